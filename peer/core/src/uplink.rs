@@ -139,14 +139,14 @@ impl Uplink {
         self.best_bps.note(rate_bps, now, u64::max);
     }
 
-    /// Returns the rate that the uplink can spare, in wire bit/s. A tenth of what it carries stays
+    /// Returns the rate that the uplink can spare, in wire bit/s. A twentieth of what it carries stays
     /// free, for acknowledgements and because the rate rises a little too high from time to time.
     pub(crate) fn spare_bps(&self) -> u64 {
         let best = self.best_bps.best(u64::max).unwrap_or(self.rate_bps);
         if self.limit_bps == 0 {
             best
         } else {
-            best / 10 * 9
+            best / 20 * 19
         }
     }
 
@@ -385,7 +385,7 @@ mod tests {
             let most = 45 * MS + 100 * MS / u32::try_from(carries).unwrap();
             assert!(longest < most, "{longest:?} at {carries} Mbit/s");
             let spare = line.uplink.spare_bps() * 100 / (carries * MBIT);
-            assert!((85..=97).contains(&spare), "{spare} % at {carries} Mbit/s");
+            assert!((90..=99).contains(&spare), "{spare} % at {carries} Mbit/s");
         }
     }
 

@@ -8,7 +8,7 @@
 //!   several others. The median uplink decides, in copies of what the viewer itself receives: see
 //!   [`suitable`].
 //! - **Rest.** What is left of an uplink below the cost of a stripe is lost. If the uplinks together
-//!   cannot carry the stream to all viewers, the number with which they carry the most is chosen.
+//!   cannot carry the stream to all viewers, [`MAX_STRIPES`] lose the least.
 //!
 //! What a new viewer claims counts until its reports show what it has.
 //!
@@ -41,8 +41,6 @@ const MAX_STRIPES: u8 = 8;
 /// The number of members from which on a tree is divided so that it becomes shallower. In a smaller
 /// one, even a chain is short.
 const MIN_MEMBERS: u32 = 5;
-/// Another number must let the uplinks carry this much more, in percent.
-const MIN_GAIN: u64 = 4;
 /// How long the uplinks must have been too slow. New ones are not known at first.
 const SHORTAGE: Duration = Duration::from_secs(10);
 /// Up to this number of peers, the number of stripes changes at once, and again after
@@ -198,8 +196,10 @@ impl Forest {
         Some(shallow.max(carried))
     }
 
-    /// The number of stripes, `least` or more, with which the uplinks carry the stream to the most
-    /// viewers. For fewer stripes than now, the uplinks need a reserve of a tenth.
+    /// `least`, or [`MAX_STRIPES`] if the uplinks then carry more and cannot carry the stream to all
+    /// viewers otherwise. For fewer stripes than now, they need a reserve of a tenth.
+    ///
+    /// A number between the two would change whenever the uplinks are measured anew.
     fn fullest_stripes(&self, current: u8, least: u8) -> u8 {
         let Some(tree) = self.largest_tree() else {
             return least;
@@ -218,10 +218,11 @@ impl Forest {
             let children: u64 = uplinks.iter().map(children).sum();
             (children * 100 / u64::from(stripes)).min(needed)
         };
-        (least..=MAX_STRIPES).fold(least, |best, stripes| {
-            let gains = carried(stripes) * 100 > carried(best) * (100 + MIN_GAIN);
-            if gains { stripes } else { best }
-        })
+        if carried(MAX_STRIPES) > carried(least) {
+            MAX_STRIPES
+        } else {
+            least
+        }
     }
 
     /// The uplinks of a tree's members that can serve others.

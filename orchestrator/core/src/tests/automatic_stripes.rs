@@ -98,7 +98,7 @@ fn the_typical_uplink_decides() {
         ([WIDE; 12], 1),
         (wide, 1),
         (mixed, 2),
-        ([2 * MBIT; 12], 5),
+        ([2 * MBIT; 12], 4),
         ([0; 12], 1),
     ] {
         let mut world = viewers(draft(None), &uploads, 0);
@@ -148,8 +148,8 @@ fn viewers_of_whole_segments_get_stripes_too() {
 #[test]
 fn a_dear_stream_is_divided_so_that_links_and_uplinks_carry_it() {
     // A copy of 6 Mbit/s costs 7.2. Links carry a quarter of it. Of an uplink of 5 Mbit/s, two
-    // quarters use 3.6 Mbit/s, and four sixths 4.8.
-    for (upload, expected) in [(10 * MBIT, 4), (5 * MBIT, 6)] {
+    // quarters use 3.6 Mbit/s, and five eighths 4.5.
+    for (upload, expected) in [(10 * MBIT, 4), (5 * MBIT, 8)] {
         let mut world = World::new(draft(None));
         set_policy(&mut world, &draft(None));
         let tracks = vec![info(0, 6_000_000)];

@@ -68,12 +68,12 @@ export class Uplink {
   }
 
   /**
-   * The rate that the uplink can spare. A tenth of what it carries stays free, for acknowledgements
+   * The rate that the uplink can spare. A twentieth of what it carries stays free, for acknowledgements
    * and because the rate rises a little too high from time to time.
    */
   get spareBps(): number {
     const best = this.best.best ?? this.rate;
-    return this.limit === 0 ? best : Math.floor(best / 10) * 9;
+    return this.limit === 0 ? best : Math.floor(best / 20) * 19;
   }
 
   /** The size of the messages into which chunks are divided. */
