@@ -1,4 +1,7 @@
-# A sample scrape configuration: the nodes' admin listeners, and peers that serve their own metrics.
+# A sample configuration: the alert rules, the nodes' admin listeners, and peers that serve their own metrics.
+rule_files:
+  - monitoring/alerts.yml
+
 scrape_configs:
   - job_name: espalier-orchestrator
     scrape_interval: 5s

@@ -10,8 +10,12 @@ use url::Url;
 use crate::auth::AuthCommand;
 use crate::cluster::ClusterCommand;
 use crate::connection::ConnectionArgs;
+use crate::customer::CustomerCommand;
+use crate::events::EventsArgs;
+use crate::issuer::IssuerCommand;
 use crate::overview::StatusArgs;
 use crate::supervise::SuperviseArgs;
+use crate::webhook::WebhookCommand;
 
 /// Manages the channels, tokens and nodes of Espalier, and runs a demo.
 #[derive(Debug, Parser)]
@@ -50,6 +54,17 @@ pub(crate) enum Command {
     /// Create, list and revoke API tokens
     #[command(subcommand)]
     Auth(AuthCommand),
+    /// Create customers with channels of their own, and set their limits
+    #[command(subcommand)]
+    Customer(CustomerCommand),
+    /// Manage the public keys that may sign viewer tokens
+    #[command(subcommand)]
+    Issuer(IssuerCommand),
+    /// Print what has happened in channels, and who changed what
+    Events(EventsArgs),
+    /// Have events posted to your own servers
+    #[command(subcommand)]
+    Webhook(WebhookCommand),
     /// Create and manage a cluster of nodes
     #[command(subcommand)]
     Cluster(ClusterCommand),
@@ -66,19 +81,29 @@ pub(crate) enum Command {
 pub(crate) enum ChannelCommand {
     /// Create a channel
     Create(CreateArgs),
+    /// Create all channels that a file lists
+    Import(ImportArgs),
     /// List the channels
-    List(ListArgs),
+    List(ChannelListArgs),
     /// Show a channel, its origin, its audience and its suspects
     #[command(after_help = "\
 Examples:
   espalier channel get news
   espalier channel get news --format json | jq .suspects")]
     Get(RecordArgs),
-    /// Change a channel's policy or origin, or turn its trees off for browsers
+    /// Change a channel's policy, origin or labels, or turn its trees off for browsers
     Update(UpdateArgs),
-    /// Delete a channel and end its sessions
-    #[command(after_help = "Examples:\n  espalier channel delete news")]
-    Delete(ChannelArgs),
+    /// Delete channels and end their sessions
+    #[command(
+        after_help = "Examples:\n  espalier channel delete news\n  espalier channel delete sport-1 sport-2"
+    )]
+    Delete {
+        #[command(flatten)]
+        channel: ChannelArgs,
+        /// Further channels
+        #[arg(value_parser = channel_id)]
+        more: Vec<String>,
+    },
     /// Remove a viewer: end its session, and refuse the viewer and its token from now on
     RemoveViewer(RemoveViewerArgs),
     /// Show a channel's trees
@@ -129,6 +154,9 @@ pub(crate) struct CreateArgs {
     /// The address of the channel's own `espalier-signer`; without it, the orchestrator signs
     #[arg(long, value_name = "URL", value_parser = web_url)]
     pub(crate) signer: Option<Url>,
+    /// A label of your own, by which `espalier channel list` can filter
+    #[arg(long = "label", value_name = "KEY=VALUE", value_parser = label)]
+    pub(crate) labels: Vec<(String, String)>,
     #[command(flatten)]
     pub(crate) headers: OriginHeaderArgs,
     #[arg(long, value_enum, default_value_t)]
@@ -161,7 +189,53 @@ pub(crate) struct OriginHeaderArgs {
 }
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  espalier channel list\n  espalier channel list --format json")]
+#[command(after_help = "\
+Examples:
+  espalier channel import channels.txt
+
+Each line has a name, the URL of a playlist, and any labels:
+  sport-1 https://cdn.example/sport-1/master.m3u8 team=sport
+
+A channel that already exists with the same settings counts as created, so the command can be repeated.")]
+pub(crate) struct ImportArgs {
+    #[command(flatten)]
+    pub(crate) connection: ConnectionArgs,
+    /// A text file with one channel per line
+    pub(crate) file: PathBuf,
+    /// The policy of all these channels, as a TOML file
+    #[arg(long, value_name = "FILE")]
+    pub(crate) policy: Option<PathBuf>,
+}
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  espalier channel list
+  espalier channel list --label team=sport --match '*-hd' --format json")]
+pub(crate) struct ChannelListArgs {
+    #[command(flatten)]
+    pub(crate) list: ListArgs,
+    /// Only channels with this label; `KEY=` matches any value
+    #[arg(long = "label", value_name = "KEY=VALUE", value_parser = label)]
+    pub(crate) labels: Vec<(String, String)>,
+    /// Only channels with such a name; `*` stands for any characters
+    #[arg(long = "match", value_name = "PATTERN")]
+    pub(crate) pattern: Option<String>,
+}
+
+/// Names an API token, an issuer or a webhook.
+#[derive(Debug, clap::Args)]
+pub(crate) struct AccountArgs {
+    #[command(flatten)]
+    pub(crate) connection: ConnectionArgs,
+    /// The name: lower-case letters, digits and '-', starting with a letter
+    pub(crate) name: String,
+    /// The customer that it belongs to (default: that of your API token)
+    #[arg(long)]
+    pub(crate) customer: Option<String>,
+}
+
+#[derive(Debug, clap::Args)]
 pub(crate) struct ListArgs {
     #[command(flatten)]
     pub(crate) connection: ConnectionArgs,
@@ -186,7 +260,7 @@ pub(crate) struct UpdateArgs {
     pub(crate) channel: ChannelArgs,
     /// The new policy, as a TOML file. It replaces the whole policy
     #[arg(long, value_name = "FILE")]
-    #[arg(required_unless_present_any = ["rollout", "origin", "origin_headers", "no_origin_headers"])]
+    #[arg(required_unless_present_any = ["rollout", "origin", "origin_headers", "no_origin_headers", "labels", "no_labels"])]
     pub(crate) policy: Option<PathBuf>,
     /// The percentage of browsers that use the trees
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(0..=100))]
@@ -199,6 +273,12 @@ pub(crate) struct UpdateArgs {
     /// Stop sending headers to the origin
     #[arg(long, conflicts_with = "origin_headers")]
     pub(crate) no_origin_headers: bool,
+    /// A new label. The given labels replace all old ones
+    #[arg(long = "label", value_name = "KEY=VALUE", value_parser = label)]
+    pub(crate) labels: Vec<(String, String)>,
+    /// Remove all labels
+    #[arg(long, conflicts_with = "labels")]
+    pub(crate) no_labels: bool,
     #[arg(long, value_enum, default_value_t)]
     pub(crate) format: RecordFormat,
 }
@@ -280,7 +360,7 @@ Examples:
   espalier token issue --channel news --ttl 30d --key issuer.pem   # offline, without an orchestrator
 
 The key is a PKCS#8 PEM file with an Ed25519 or P-256 private key. The configuration of the orchestrator must have its
-public key in [[issuers]].")]
+public key in [[issuers]], or `espalier issuer create` must have added it.")]
 pub(crate) struct IssueArgs {
     #[command(flatten)]
     pub(crate) connection: ConnectionArgs,
@@ -419,7 +499,14 @@ fn channel_id(text: &str) -> Result<String, String> {
     }
 }
 
-fn web_url(text: &str) -> Result<Url, String> {
+pub(crate) fn label(text: &str) -> Result<(String, String), String> {
+    let (key, value) = text
+        .split_once('=')
+        .ok_or("a label has the form KEY=VALUE")?;
+    Ok((key.to_owned(), value.to_owned()))
+}
+
+pub(crate) fn web_url(text: &str) -> Result<Url, String> {
     let url = Url::parse(text).ok();
     let url = url.filter(|url| matches!(url.scheme(), "http" | "https") && url.has_host());
     url.ok_or_else(|| "an http:// or https:// address is needed".to_owned())
@@ -444,91 +531,4 @@ fn positive_duration(text: &str) -> Result<Duration, String> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use clap::CommandFactory;
-
-    #[test]
-    fn the_definition_is_sound() {
-        Args::command().debug_assert();
-    }
-
-    #[test]
-    fn the_documented_commands_can_be_parsed() {
-        let table: &[&str] = &[
-            "channel create news --origin http://127.0.0.1/master.m3u8",
-            "channel create news --origin https://cdn/x.m3u8 --policy p.toml --signer http://s:1",
-            "status",
-            "status --format json --endpoint http://127.0.0.1:7300 --token t",
-            "channel list",
-            "channel get news --format json",
-            "channel delete news",
-            "channel tree news --format text",
-            "channel tree news --format json",
-            "channel tree news --format dot",
-            "channel watch news",
-            "channel check news",
-            "token issue --channel news --ttl 1h",
-            "token issue --channel news --ttl 1h --key key.pem",
-            "token issue --channel news --ttl 1h --role relay",
-            "token revoke a.b.c",
-            "token revoke --channel news 7f3a",
-            "channel remove-viewer news 00c0ffee00c0ffee",
-            "auth create ci --can all",
-            "auth create ci --can channels:read,tokens:issue --channels sport-*,news --ttl 90d",
-            "auth list --format json",
-            "auth revoke ci",
-            "demo",
-            "demo --peers 12 --duration 60s --headless --report report.json",
-            "demo --nodes 1",
-            "demo --nodes 3 --headless",
-            "demo --nodes 5",
-            "--log-format json channel list",
-            "channel list --log-format json --endpoint http://127.0.0.1:7300 --token t",
-        ];
-        for line in table {
-            let words = std::iter::once("espalier").chain(line.split(' '));
-            assert!(Args::try_parse_from(words).is_ok(), "{line}");
-        }
-    }
-
-    #[test]
-    fn mistakes_are_refused() {
-        let table: &[&str] = &[
-            "",
-            "chanel list",
-            "channel create news",
-            "channel create News --origin http://x/",
-            "channel create 9news --origin http://x/",
-            "channel create news --origin ftp://x/master.m3u8",
-            "channel create news --origin master.m3u8",
-            "channel tree news --format yaml",
-            "channel tree",
-            "token issue --channel news",
-            "token issue --channel news --ttl 3600",
-            "token issue --channel news --ttl 31d",
-            "token issue --channel news --ttl 500ms",
-            "token issue --channel news --ttl 1h --role king",
-            "auth create ci",
-            "auth revoke",
-            "demo --peers 0",
-            "demo --peers 201",
-            "demo --nodes 0",
-            "demo --nodes 2",
-            "demo --nodes many",
-            "demo --duration 0s",
-            "demo --duration 60",
-        ];
-        for line in table {
-            let words = std::iter::once("espalier").chain(line.split_whitespace());
-            assert!(Args::try_parse_from(words).is_err(), "{line}");
-        }
-    }
-
-    #[test]
-    fn a_name_of_63_is_the_longest() {
-        assert!(channel_id(&"a".repeat(63)).is_ok());
-        assert!(channel_id(&"a".repeat(64)).is_err());
-        assert!(channel_id("").is_err());
-    }
-}
+mod tests;

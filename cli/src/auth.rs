@@ -3,23 +3,29 @@
 use std::time::Duration;
 
 use clap::Subcommand;
-use espalier_process::{Failure, OrFail as _, one_line, parse_duration};
+use espalier_process::{Failure, OrFail as _, parse_duration};
 use espalier_proto::v1;
 use serde::Serialize;
 
-use crate::args::RecordFormat;
+use crate::args::{AccountArgs, ListArgs, RecordFormat};
 use crate::channel::rfc3339;
 use crate::connection::ConnectionArgs;
-use crate::{output, status};
+use crate::output;
+use crate::status::failure;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AuthCommand {
     /// Create an API token, and print only the token
     Create(CreateArgs),
     /// List the valid API tokens and their permissions
+    #[command(after_help = "Examples:\n  espalier auth list\n  espalier auth list --format json")]
     List(ListArgs),
     /// Revoke an API token on all nodes
-    Revoke(RevokeArgs),
+    #[command(after_help = "\
+Examples:
+  espalier auth revoke sports-app
+  espalier auth revoke admin    # the first admin token, if another one has all permissions")]
+    Revoke(AccountArgs),
 }
 
 #[derive(Debug, clap::Args)]
@@ -35,8 +41,8 @@ Examples:
   viewers:remove   remove viewers, and revoke their tokens
   cluster:read     see nodes and shards
   cluster:write    add, drain and remove nodes; back up and restore all channels and keys
-  auth:read        see the API tokens and their permissions
-  auth:write       create and revoke API tokens that have no more permissions than this one
+  auth:read        see API tokens, customers, issuers, webhooks, and who made which change
+  auth:write       create and revoke API tokens, issuers and webhooks that have no more permissions than this one
   all              all of these
 
 The token is shown only once, because the nodes store only its hash.")]
@@ -53,32 +59,14 @@ pub(crate) struct CreateArgs {
     /// characters (default: all channels)
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     channels: Vec<String>,
+    /// The customer that the token is for (default: that of your own token)
+    #[arg(long)]
+    customer: Option<String>,
     /// How long the token is valid, such as 12h or 90d (default: until it is revoked)
     #[arg(long, value_parser = parse_duration)]
     ttl: Option<Duration>,
     #[arg(long, value_enum, default_value_t)]
     format: RecordFormat,
-}
-
-#[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  espalier auth list\n  espalier auth list --format json")]
-pub(crate) struct ListArgs {
-    #[command(flatten)]
-    connection: ConnectionArgs,
-    #[arg(long, value_enum, default_value_t)]
-    format: RecordFormat,
-}
-
-#[derive(Debug, clap::Args)]
-#[command(after_help = "\
-Examples:
-  espalier auth revoke sports-app
-  espalier auth revoke admin    # the first admin token, if another one has all permissions")]
-pub(crate) struct RevokeArgs {
-    #[command(flatten)]
-    connection: ConnectionArgs,
-    /// The token's name
-    name: String,
 }
 
 #[derive(Debug, Serialize)]
@@ -87,6 +75,8 @@ struct TokenRecord {
     can: Vec<String>,
     /// Empty if the token is valid for all channels.
     channels: Vec<String>,
+    /// Null if the token belongs to the operator.
+    customer: Option<String>,
     origin: &'static str,
     create_time: Option<String>,
     expire_time: Option<String>,
@@ -107,6 +97,7 @@ impl From<v1::ApiToken> for TokenRecord {
             name: wire.name,
             can: wire.can,
             channels: wire.channels,
+            customer: Some(wire.customer).filter(|name| !name.is_empty()),
             create_time: wire.create_time.and_then(rfc3339),
             expire_time: wire.expire_time.and_then(rfc3339),
             token: None,
@@ -129,6 +120,7 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
         can: args.can,
         channels: args.channels,
         ttl: ttl.or_usage("--ttl is too long")?,
+        customer: args.customer.unwrap_or_default(),
     };
     let mut access = args.connection.connect().await?.access();
     let made = access
@@ -156,10 +148,11 @@ async fn list(args: ListArgs) -> Result<(), Failure> {
     output::show(args.format, &records[..], table)
 }
 
-async fn revoke(args: RevokeArgs) -> Result<(), Failure> {
+async fn revoke(args: AccountArgs) -> Result<(), Failure> {
     let mut access = args.connection.connect().await?.access();
     let request = v1::RevokeApiTokenRequest {
         name: args.name.clone(),
+        customer: args.customer.unwrap_or_default(),
     };
     access
         .revoke_api_token(request)
@@ -168,45 +161,24 @@ async fn revoke(args: RevokeArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-fn failure(what: &str, refused: &tonic::Status) -> Failure {
-    let failure = status::failure(what, refused);
-    if refused.code() == tonic::Code::NotFound {
-        failure.next("`espalier auth list` shows the existing tokens")
-    } else if refused.code() == tonic::Code::AlreadyExists {
-        failure
-            .next("choose another name, or revoke the existing token with `espalier auth revoke`")
-    } else {
-        failure
-    }
-}
-
 fn table(records: &[TokenRecord]) -> String {
-    let width = records.iter().map(|record| record.name.len()).max();
-    let width = width.unwrap_or(0).max(4);
-    let heading = format!(
-        "{:<width$}  {:<20}  {:<16}  CAN",
-        "NAME", "EXPIRES", "CHANNELS"
-    );
     let rows = records.iter().map(|record| {
-        let channels = match record.channels.is_empty() {
-            true => "all".to_owned(),
-            false => record.channels.join(","),
-        };
-        let expires = record.expire_time.as_deref().unwrap_or("never");
         let can = match record.can.len() {
             ALL_SCOPES => "all".to_owned(),
             _ => record.can.join(","),
         };
-        let row = format!(
-            "{:<width$}  {expires:<20}  {channels:<16}  {can}",
-            record.name
-        );
-        one_line(&row).into_owned()
+        let name =
+            output::of_customer(record.customer.as_deref().unwrap_or_default(), &record.name);
+        // Scripts may rely on the widths of these two columns.
+        let expires = format!("{:<20}", record.expire_time.as_deref().unwrap_or("never"));
+        [
+            name,
+            expires,
+            format!("{:<16}", output::all_or(&record.channels)),
+            can,
+        ]
     });
-    std::iter::once(heading)
-        .chain(rows)
-        .collect::<Vec<_>>()
-        .join("\n")
+    output::table(["NAME", "EXPIRES", "CHANNELS", "CAN"], rows)
 }
 
 /// The number of scopes. A token with this many scopes has all permissions.
@@ -223,6 +195,7 @@ mod tests {
                 name: name.to_owned(),
                 can: can.iter().map(|it| (*it).to_owned()).collect(),
                 channels: channels.iter().map(|it| (*it).to_owned()).collect(),
+                customer: None,
                 origin: "created",
                 create_time: None,
                 expire_time: expires.map(str::to_owned),

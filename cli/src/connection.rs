@@ -4,17 +4,19 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use espalier_process::{Failure, OrFail};
+use espalier_process::{Failure, OrFail, SELF_SIGNED_ADVICE};
 use espalier_proto::v1::access_service_client::AccessServiceClient;
 use espalier_proto::v1::channel_service_client::ChannelServiceClient;
 use espalier_proto::v1::cluster_service_client::ClusterServiceClient;
+use espalier_proto::v1::event_service_client::EventServiceClient;
 use espalier_proto::v1::topology_service_client::TopologyServiceClient;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
+use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
 use tonic::{Request, Status};
 
+use crate::nodes::Nodes;
 use crate::status;
 
 /// The configuration of a node that runs as a service. The Debian package installs it.
@@ -32,7 +34,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct ConnectionArgs {
-    /// The address of the orchestrator
+    /// The address of a node, or several separated by commas
     #[arg(
         long,
         env = "ESPALIER_ENDPOINT",
@@ -63,8 +65,10 @@ pub(crate) struct ConnectionArgs {
 /// An open connection that sends the API token with every call.
 #[derive(Clone)]
 pub(crate) struct Connection {
-    channel: Channel,
+    channel: Nodes,
     token: BearerToken,
+    /// The address that was reached first.
+    pub(crate) endpoint: String,
 }
 
 /// Adds the API token to each call.
@@ -82,10 +86,11 @@ impl Interceptor for BearerToken {
     }
 }
 
-pub(crate) type Accesses = AccessServiceClient<InterceptedService<Channel, BearerToken>>;
-pub(crate) type Channels = ChannelServiceClient<InterceptedService<Channel, BearerToken>>;
-pub(crate) type Clusters = ClusterServiceClient<InterceptedService<Channel, BearerToken>>;
-pub(crate) type Topologies = TopologyServiceClient<InterceptedService<Channel, BearerToken>>;
+pub(crate) type Accesses = AccessServiceClient<InterceptedService<Nodes, BearerToken>>;
+pub(crate) type Channels = ChannelServiceClient<InterceptedService<Nodes, BearerToken>>;
+pub(crate) type Clusters = ClusterServiceClient<InterceptedService<Nodes, BearerToken>>;
+pub(crate) type Events = EventServiceClient<InterceptedService<Nodes, BearerToken>>;
+pub(crate) type Topologies = TopologyServiceClient<InterceptedService<Nodes, BearerToken>>;
 
 impl ConnectionArgs {
     /// Connects to the orchestrator, so that an unreachable one is reported before the first call.
@@ -96,24 +101,31 @@ impl ConnectionArgs {
     /// the orchestrator cannot be reached.
     pub(crate) async fn connect(&self) -> Result<Connection, Failure> {
         let token = BearerToken(self.token.as_deref().map(bearer).transpose()?);
-        let opening = endpoint(&self.endpoint, self.ca.as_deref())?;
-        let unanswered = || {
-            let what = format!("no orchestrator answers at {}", self.endpoint);
-            let installed = Path::new(CONFIGURATION).exists();
-            Failure::unreachable(what).next(advice(&self.endpoint, installed))
-        };
-        let opened = tokio::time::timeout(OPEN_TIMEOUT, opening.connect()).await;
-        let opened = opened.map_err(|_elapsed| {
-            unanswered().because("the server at this address does not respond")
-        })?;
-        let channel = opened.map_err(|error| {
-            let failure = unanswered().caused_by(&error);
-            match tls_advice(&failure.to_string()) {
-                Some(next) => failure.next(next),
-                None => failure,
-            }
-        })?;
-        Ok(Connection { channel, token })
+        let texts: Vec<&str> = self.endpoint.split(',').map(str::trim).collect();
+        let endpoints = texts.iter().map(|text| endpoint(text, self.ca.as_deref()));
+        let endpoints: Vec<Endpoint> = endpoints.collect::<Result<_, _>>()?;
+        let installed = Path::new(CONFIGURATION).exists();
+        let what = format!("no orchestrator answers at {}", self.endpoint);
+        let mut failure = Failure::unreachable(what).next(advice(texts[0], installed));
+        for (index, opening) in endpoints.iter().enumerate() {
+            failure = match tokio::time::timeout(OPEN_TIMEOUT, opening.connect()).await {
+                Ok(Ok(line)) => {
+                    let mut lines: Vec<_> = endpoints.iter().map(Endpoint::connect_lazy).collect();
+                    lines[index] = line;
+                    return Ok(Connection {
+                        channel: Nodes::new(lines, index),
+                        token,
+                        endpoint: texts[index].to_owned(),
+                    });
+                }
+                Ok(Err(error)) => failure.caused_by(&error),
+                Err(_elapsed) => failure.because("the server at this address does not respond"),
+            };
+        }
+        Err(match tls_advice(&failure.to_string()) {
+            Some(next) => failure.next(next),
+            None => failure,
+        })
     }
 }
 
@@ -130,6 +142,10 @@ impl Connection {
         ClusterServiceClient::with_interceptor(self.channel.clone(), self.token.clone())
             // A part of a backup may contain a channel with a long window.
             .max_decoding_message_size(16 << 20)
+    }
+
+    pub(crate) fn events(&self) -> Events {
+        EventServiceClient::with_interceptor(self.channel.clone(), self.token.clone())
     }
 
     pub(crate) fn topologies(&self) -> Topologies {
@@ -162,6 +178,8 @@ fn tls_advice(why: &str) -> Option<&'static str> {
     let says = |words: &[&str]| words.iter().any(|word| why.contains(word));
     let next = if says(&["UnknownIssuer"]) {
         "name the authority that has signed the node's certificate with --ca or ESPALIER_CA"
+    } else if says(&["CaUsedAsEndEntity"]) {
+        SELF_SIGNED_ADVICE
     } else if says(&["certificate: Expired", "certificate expired"]) {
         "install a new certificate at the node ([tls] in its configuration). If its certificate is still valid, correct the clock \
          of this machine"
@@ -180,7 +198,12 @@ fn tls_advice(why: &str) -> Option<&'static str> {
 /// Returns what to do if no node answers at this endpoint. `installed` is whether this machine has
 /// a node that runs as a service.
 fn advice(endpoint: &str, installed: bool) -> String {
-    if installed && is_local(endpoint) {
+    if !is_local(endpoint) {
+        return "check that the node is running (`systemctl status espalier-orchestrator` on its machine) and that no firewall \
+                blocks its port. --endpoint and ESPALIER_ENDPOINT take the addresses of several nodes, separated by commas"
+            .to_owned();
+    }
+    if installed {
         return "`systemctl status espalier-orchestrator` shows whether the node on this machine is running, and `journalctl -u \
                 espalier-orchestrator` shows why not; or name another node with --endpoint or ESPALIER_ENDPOINT"
             .to_owned();
@@ -335,11 +358,12 @@ mod tests {
             ("https://localhost:7300", true, true),
             ("http://[::1]:7300", true, true),
             ("http://127.0.0.1:7300", false, false),
-            ("https://node-1.example.org:7300", true, false),
+            ("https://node-1.example.org:7300", false, true),
         ] {
             let advice = advice(endpoint, installed);
             let command = "systemctl status espalier-orchestrator";
             assert_eq!(advice.contains(command), service, "{endpoint}: {advice}");
+            assert_eq!(advice.contains("--dev"), !service, "{endpoint}: {advice}");
         }
     }
 

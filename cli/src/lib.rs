@@ -9,7 +9,11 @@ mod auth;
 mod channel;
 mod cluster;
 mod connection;
+mod customer;
 mod demo;
+mod events;
+mod issuer;
+mod nodes;
 mod origin;
 mod output;
 mod overview;
@@ -19,6 +23,7 @@ mod supervise;
 mod terminal;
 mod token;
 mod topology;
+mod webhook;
 
 pub use args::Args;
 
@@ -38,6 +43,10 @@ pub fn run(args: Args) -> BoxFuture<'static, Result<(), Failure>> {
         Command::Auth(command) => auth::run(command).boxed(),
         Command::Channel(command) => channel::run(command).boxed(),
         Command::Cluster(command) => cluster::run(command).boxed(),
+        Command::Customer(command) => customer::run(command).boxed(),
+        Command::Events(args) => events::run(args).boxed(),
+        Command::Issuer(command) => issuer::run(command).boxed(),
+        Command::Webhook(command) => webhook::run(command).boxed(),
         Command::Token(command) => token::run(command).boxed(),
         Command::Demo(options) => demo::run(options).boxed(),
         Command::Origin(options) => origin::run(options).boxed(),

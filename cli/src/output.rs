@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::io::{self, ErrorKind, Write};
 
-use espalier_process::{Failure, OrFail, lines};
+use espalier_process::{Failure, OrFail, lines, one_line};
 use serde::Serialize;
 
 use crate::args::RecordFormat;
@@ -45,6 +45,43 @@ pub(crate) fn show<T: Serialize + ?Sized>(
     match format {
         RecordFormat::Text => print(text(record)),
         RecordFormat::Json => print_json(record),
+    }
+}
+
+/// Formats rows under a heading, in columns that are as wide as their longest cell.
+pub(crate) fn table<const N: usize>(
+    heading: [&str; N],
+    rows: impl Iterator<Item = [String; N]>,
+) -> String {
+    let rows = rows.map(|row| row.map(|cell| one_line(&cell).into_owned()));
+    let rows: Vec<_> = std::iter::once(heading.map(str::to_owned))
+        .chain(rows)
+        .collect();
+    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
+    let widths: [usize; N] = std::array::from_fn(|column| width(column).unwrap_or(0));
+    let line = |row: &[String; N]| {
+        let cells = row
+            .iter()
+            .zip(widths)
+            .map(|(cell, width)| format!("{cell:<width$}"));
+        cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
+    };
+    rows.iter().map(line).collect::<Vec<_>>().join("\n")
+}
+
+/// Formats a name with its customer, if it has one.
+pub(crate) fn of_customer(customer: &str, name: &str) -> String {
+    match customer {
+        "" => name.to_owned(),
+        customer => format!("{customer}/{name}"),
+    }
+}
+
+/// Formats a list in which no entry means all.
+pub(crate) fn all_or(list: &[String]) -> String {
+    match list {
+        [] => "all".to_owned(),
+        list => list.join(","),
     }
 }
 

@@ -10,6 +10,11 @@ use tonic_types::StatusExt;
 pub(crate) const FIND_TOKEN: &str = "give an API token with --token or ESPALIER_TOKEN. An installed node keeps its first one \
     in a file: `export ESPALIER_TOKEN=$(sudo cat /var/lib/espalier/admin.token)`; `espalier-orchestrator --dev` prints one";
 
+/// What to do if the cluster has no majority.
+pub(crate) const WITHOUT_MAJORITY: &str = "start the nodes that are down; `espalier cluster status --local` shows which \
+    ones this node reaches. If most nodes have lost their data, start a new cluster with the same cluster.key, and run \
+    `espalier cluster restore BACKUP`";
+
 /// Returns a failure that describes the request and why the orchestrator refused it, including the
 /// details of the status.
 pub(crate) fn failure(what: &str, status: &Status) -> Failure {
@@ -132,7 +137,32 @@ fn is_temporary(status: &Status) -> bool {
     info.is_some_and(|info| matches!(info.reason.as_str(), "NO_OWNER" | "OUTCOME_UNKNOWN"))
 }
 
+fn advice_for_reason(reason: &str) -> Option<&'static str> {
+    Some(match reason {
+        "NO_MAJORITY" => WITHOUT_MAJORITY,
+        "CLOCK" => {
+            "synchronize the clock of that node, for example with `timedatectl set-ntp true`"
+        }
+        "LIMIT" => "delete what is no longer needed, or have the operator raise the limit",
+        "API_TOKEN_NOT_FOUND" => "`espalier auth list` shows the existing tokens",
+        "API_TOKEN_EXISTS" => {
+            "choose another name, or revoke the existing token with `espalier auth revoke`"
+        }
+        "CUSTOMER_NOT_FOUND" | "CUSTOMER_EXISTS" | "PREFIX_IN_USE" => {
+            "`espalier customer list` shows the customers"
+        }
+        "ISSUER_NOT_FOUND" | "ISSUER_EXISTS" => "`espalier issuer list` shows the issuers",
+        "WEBHOOK_NOT_FOUND" | "WEBHOOK_EXISTS" => "`espalier webhook list` shows the webhooks",
+        "EVENTS_GONE" => "`--after 0` begins with the oldest event that is kept",
+        _ => return None,
+    })
+}
+
 fn advice(status: &Status) -> Option<&'static str> {
+    let reason = status.get_details_error_info().map(|info| info.reason);
+    if let Some(next) = reason.as_deref().and_then(advice_for_reason) {
+        return Some(next);
+    }
     match status.code() {
         _ if is_temporary(status) => Some(
             "try again; if the message stays the same, `espalier status` shows what is missing",
@@ -154,6 +184,9 @@ fn advice(status: &Status) -> Option<&'static str> {
             Some("somebody else has changed it in the meantime: check its state and try again")
         }
         Code::ResourceExhausted => Some("wait a moment and try again"),
+        Code::Unimplemented => Some(
+            "the node runs an older release without this feature: `espalier cluster status` shows which",
+        ),
         Code::Ok
         | Code::Unavailable
         | Code::Cancelled
@@ -162,7 +195,6 @@ fn advice(status: &Status) -> Option<&'static str> {
         | Code::DeadlineExceeded
         | Code::FailedPrecondition
         | Code::OutOfRange
-        | Code::Unimplemented
         | Code::Internal
         | Code::DataLoss => None,
     }

@@ -6,7 +6,7 @@
 //!   [`SignedStatement`], which others verify with [`TrustedKeys`].
 //! - [`hls`] parses the origin's playlists into the contents of statements, and renders playlists
 //!   from statements.
-//! - [`fragment`] splits fragmented MP4.
+//! - [`fragment`] splits fragmented MP4, and [`CompletenessCheck`] notices files that are cut off.
 //!
 //! Invariant: a [`SignedStatement`] has been signed or verified by this process. It keeps its
 //! original bytes, so it is never encoded again when it is passed on.
@@ -17,6 +17,7 @@
 
 mod chunk;
 mod codec;
+mod completeness;
 pub mod fragment;
 pub mod hls;
 mod key;
@@ -28,6 +29,7 @@ mod statement;
 pub mod track_format;
 
 pub use chunk::{ChunkError, ChunkHashes, HashedObject, ObjectHasher, ObjectTooLong, chunk_count};
+pub use completeness::{Completeness, CompletenessCheck};
 pub use key::{KeyError, KeyId, PublicKey, StatementKey, TrustedKeys};
 pub use limits::CHUNK_SIZE;
 pub use object::{

@@ -71,6 +71,8 @@ impl Default for StoreOptions {
 pub struct Figures {
     /// Number of committed batches.
     pub commits: u64,
+    /// The time that the disk took for them.
+    pub commit_time: std::time::Duration,
     /// Size of all written records, in bytes.
     pub bytes: u64,
     /// Number of entries that are purged but not yet deleted.

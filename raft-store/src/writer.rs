@@ -139,8 +139,10 @@ impl<E: Engine> Writer<E> {
 
     async fn commit(&mut self, batch: &Batch) -> Result<(), Arc<str>> {
         loop {
+            let begun = std::time::Instant::now();
             match self.engine.commit(batch).await {
                 Ok(()) => {
+                    lock(&self.shared.figures).commit_time += begun.elapsed();
                     if *self.shared.health.borrow() != Health::Normal {
                         tracing::info!("the store's disk has free space again");
                         self.shared.set_health(Health::Normal);

@@ -7,8 +7,9 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
-use espalier_media::SignedStatement;
+use espalier_media::{ObjectKey, SignedStatement};
 use tokio::sync::watch;
 
 use crate::feed::StatementFeed;
@@ -91,6 +92,15 @@ impl Source {
         inserted
     }
 
+    /// Records the newest segment of a track that is not signed.
+    pub(crate) fn position(&self, newest: ObjectKey, target: Duration) {
+        let mut inner = self.shared.lock();
+        if inner.book.position(newest, target) {
+            let tracks = inner.book.tracks().to_vec();
+            self.status.send_modify(|status| status.tracks = tracks);
+        }
+    }
+
     pub(crate) fn origin(&self, origin: OriginStatus) {
         let mut inner = self.shared.lock();
         inner.origins.insert(self.number, origin);
@@ -108,7 +118,12 @@ impl Source {
 
 impl Drop for Source {
     fn drop(&mut self) {
-        self.shared.lock().origins.remove(&self.number);
+        let mut inner = self.shared.lock();
+        if inner.origins.remove(&self.number).is_some() && inner.origins.is_empty() {
+            // What is no longer read is no longer known.
+            let unknown = SignerStatus::default().origin;
+            self.status.send_modify(|status| status.origin = unknown);
+        }
     }
 }
 
@@ -156,5 +171,7 @@ mod tests {
         drop(one);
         other.origin(says(OriginState::Frozen));
         assert_eq!(status.borrow().origin.state, OriginState::Frozen);
+        drop(other);
+        assert_eq!(status.borrow().origin.state, OriginState::Starting);
     }
 }

@@ -6,20 +6,25 @@
 //! may be secret. Objects are hashed while they arrive, and their bytes are not kept.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::{Bytes, BytesMut};
 use espalier_media::hls::PreloadHint;
 use espalier_media::limits::{MAX_OBJECT_LEN, MAX_PLAYLIST_LEN};
-use espalier_media::{ByteRange, HashedObject, ObjectHasher, ObjectKind};
+use espalier_media::{
+    ByteRange, Completeness, CompletenessCheck, HashedObject, ObjectHasher, ObjectKind,
+};
 use hyper_util::client::legacy::connect::HttpConnector;
-use reqwest::header::{ETAG, HeaderMap, HeaderName, HeaderValue, IF_NONE_MATCH, LOCATION, RANGE};
+use reqwest::header::{
+    AGE, ETAG, HeaderMap, HeaderName, HeaderValue, IF_NONE_MATCH, LOCATION, RANGE, RETRY_AFTER,
+};
 use reqwest::{Client, Response, StatusCode, redirect};
 use url::Url;
 
 use crate::credentials::{Origin, Shown};
 use crate::origins::{Forbidden, Guard, OriginRules};
 use crate::parts::PartsCheck;
+use crate::throttle::Throttle;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const PLAYLIST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -27,6 +32,8 @@ const PLAYLIST_TIMEOUT: Duration = Duration::from_secs(5);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 const OBJECT_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_REDIRECTS: usize = 5;
+/// How often a request is sent while the origin answers that there are too many.
+const MAX_REFUSALS: usize = 4;
 const MAX_INIT_LEN: usize = 1 << 20;
 /// The last byte position in a range request that includes bytes which have not been written yet
 /// (RFC 8673).
@@ -51,6 +58,12 @@ pub(crate) enum FetchError {
     /// The answer does not contain the requested byte range.
     #[error("the origin does not serve the byte range asked for")]
     Range,
+    /// The origin has answered with status 429.
+    #[error("HTTP 429: the origin limits the number of requests")]
+    TooManyRequests,
+    /// The origin delivers a file that is still being written.
+    #[error("the file is incomplete")]
+    Incomplete,
 }
 
 impl FetchError {
@@ -62,6 +75,28 @@ impl FetchError {
     /// Returns whether the origin answered that the resource does not exist.
     pub(crate) fn is_gone(&self) -> bool {
         matches!(self, Self::Status(404 | 410))
+    }
+
+    /// Returns whether the origin does not know the address, or does not accept it any more. Object
+    /// stores answer 403 for missing files, and servers 401 or 403 for sessions that have ended.
+    pub(crate) fn is_wrong_address(&self) -> bool {
+        self.is_gone() || matches!(self, Self::Status(401 | 403))
+    }
+}
+
+/// An object that was read.
+#[derive(Debug, Clone)]
+pub(crate) struct Fetched {
+    pub(crate) hashed: HashedObject,
+    pub(crate) completeness: Completeness,
+}
+
+impl From<HashedObject> for Fetched {
+    fn from(hashed: HashedObject) -> Self {
+        Self {
+            hashed,
+            completeness: Completeness::Complete,
+        }
     }
 }
 
@@ -100,6 +135,7 @@ pub struct OriginClient {
     /// answers.
     previous_headers: Option<Arc<Shown>>,
     cuts_segments: bool,
+    throttle: Arc<Throttle>,
 }
 
 impl OriginClient {
@@ -129,6 +165,7 @@ impl OriginClient {
             headers: None,
             previous_headers: None,
             cuts_segments: false,
+            throttle: Arc::default(),
         })
     }
 
@@ -147,13 +184,14 @@ impl OriginClient {
 
     /// Returns a client for one channel, which sends the headers that its origin requires. If the
     /// origin has moved to another host, requests to the previous host still contain the previous
-    /// headers.
+    /// headers. Other channels do not share its back-off: they may have other limits at the same host.
     #[must_use]
     pub fn for_origin(&self, origin: &Origin) -> Self {
         let previous = self.headers.clone();
         Self {
             headers: Shown::new(origin).map(Arc::new),
             previous_headers: previous.filter(|previous| !previous.is_for(&origin.uri)),
+            throttle: Arc::default(),
             ..self.clone()
         }
     }
@@ -171,10 +209,67 @@ impl OriginClient {
         Ok(connector)
     }
 
+    /// Posts a body to an address that the rules permit, without following redirects.
+    ///
+    /// # Errors
+    /// A description of the failure, unless the answer has a status from 200 to 299.
+    pub async fn post(
+        &self,
+        uri: &str,
+        headers: Vec<(&'static str, String)>,
+        body: String,
+    ) -> Result<(), String> {
+        let url = Url::parse(uri).map_err(|error| error.to_string())?;
+        let checked = self.guard.check_literal(&url);
+        checked.map_err(|forbidden| forbidden.to_string())?;
+        let request = self.client.post(url).timeout(PLAYLIST_TIMEOUT).body(body);
+        let request = headers
+            .into_iter()
+            .fold(request, |it, (name, value)| it.header(name, value));
+        let response = request.send().await;
+        match response
+            .map_err(|error| describe(&error).to_string())?
+            .status()
+        {
+            status if status.is_success() => Ok(()),
+            status => Err(FetchError::Status(status.as_u16()).to_string()),
+        }
+    }
+
+    /// Sends a request when it is its turn, and again if the origin answers that there are too many.
     async fn get(
         &self,
         uri: &str,
         asking: Option<(HeaderName, String)>,
+        timeout: Duration,
+    ) -> Result<Response, FetchError> {
+        for _ in 0..MAX_REFUSALS {
+            if !self.throttle.turn().await {
+                break;
+            }
+            let response = self.follow(uri, asking.as_ref(), timeout).await?;
+            let (value, now) = (response.headers().get(RETRY_AFTER), SystemTime::now());
+            let asked = value.and_then(|it| espalier_process::retry_after(it.as_bytes(), now));
+            match response.status() {
+                StatusCode::TOO_MANY_REQUESTS => self.throttle.refused(asked),
+                StatusCode::SERVICE_UNAVAILABLE if asked.is_some() => {
+                    self.throttle.refused(asked);
+                    return Ok(response);
+                }
+                _ => {
+                    self.throttle.answered();
+                    return Ok(response);
+                }
+            }
+        }
+        Err(FetchError::TooManyRequests)
+    }
+
+    /// Sends a request, and follows redirects.
+    async fn follow(
+        &self,
+        uri: &str,
+        asking: Option<&(HeaderName, String)>,
         timeout: Duration,
     ) -> Result<Response, FetchError> {
         let unusable = |error: url::ParseError| FetchError::Connection(error.to_string());
@@ -187,7 +282,7 @@ impl OriginClient {
             if let Some(headers) = headers.find_map(|headers| headers.at(&url)) {
                 request = request.headers(headers);
             }
-            if let Some((name, value)) = &asking {
+            if let Some((name, value)) = asking {
                 request = request.header(name, value);
             }
             let response = request.send().await.map_err(|error| describe(&error))?;
@@ -227,11 +322,40 @@ impl OriginClient {
         uri: &str,
         byte_range: Option<ByteRange>,
         kind: ObjectKind,
-    ) -> Result<HashedObject, FetchError> {
-        let mut hasher = ObjectHasher::of(kind);
-        self.read(uri, byte_range, |bytes| hasher.push(bytes).is_ok())
-            .await?;
-        Ok(hasher.finish())
+    ) -> Result<Fetched, FetchError> {
+        let (mut hasher, mut check) = (ObjectHasher::of(kind), CompletenessCheck::default());
+        let take = |bytes: &[u8]| {
+            check.push(bytes);
+            hasher.push(bytes).is_ok()
+        };
+        self.read(uri, byte_range, take).await?;
+        match (kind, check.finish(kind)) {
+            (ObjectKind::Init, Completeness::CutOff) => Err(FetchError::Incomplete),
+            (_, completeness) => Ok(Fetched {
+                hashed: hasher.finish(),
+                completeness,
+            }),
+        }
+    }
+
+    /// Reads a segment at an address that nobody else uses. Returns `None` if that fails, or if a
+    /// cache shows that it takes the address for one that it knows.
+    pub(crate) async fn trial(
+        &self,
+        uri: &str,
+        byte_range: Option<ByteRange>,
+    ) -> Option<HashedObject> {
+        // The few requests that such an origin allows are needed for signing.
+        if self.throttle.has_refused() {
+            return None;
+        }
+        let separator = if uri.contains('?') { '&' } else { '?' };
+        let uri = format!("{uri}{separator}espalier={:x}", rand::random::<u64>());
+        let response = self.request_object(&uri, byte_range).await.ok();
+        let response = response.filter(|response| !is_from_cache(response.headers()))?;
+        let mut hasher = ObjectHasher::of(ObjectKind::Segment);
+        let read = object_body(response, byte_range, |bytes| hasher.push(bytes).is_ok()).await;
+        read.ok().map(|()| hasher.finish())
     }
 
     /// Reads an init section.
@@ -313,25 +437,52 @@ impl OriginClient {
         byte_range: Option<ByteRange>,
         take: impl FnMut(&[u8]) -> bool + Send,
     ) -> Result<(), FetchError> {
+        let response = self.request_object(uri, byte_range).await?;
+        object_body(response, byte_range, take).await
+    }
+
+    async fn request_object(
+        &self,
+        uri: &str,
+        byte_range: Option<ByteRange>,
+    ) -> Result<Response, FetchError> {
         let range = byte_range.map(|range| (RANGE, range.http_value()));
-        let response = self.get(uri, range, OBJECT_TIMEOUT).await?;
-        match byte_range {
-            None => {
-                let response = expect(response, StatusCode::OK)?;
-                pieces(response, (0, MAX_OBJECT_LEN), None, take).await
-            }
-            // An origin that does not support ranges sends the whole resource.
-            Some(range) if response.status() == StatusCode::OK => {
-                let place = (range.offset, range.length);
-                pieces(response, place, Some(range.length), take).await
-            }
-            Some(range) => {
-                let response = expect(response, StatusCode::PARTIAL_CONTENT)?;
-                let place = (0, range.length.saturating_add(1));
-                pieces(response, place, Some(range.length), take).await
-            }
+        self.get(uri, range, OBJECT_TIMEOUT).await
+    }
+}
+
+/// Passes each piece of an object to `take`, which returns whether to continue.
+async fn object_body(
+    response: Response,
+    byte_range: Option<ByteRange>,
+    take: impl FnMut(&[u8]) -> bool + Send,
+) -> Result<(), FetchError> {
+    match byte_range {
+        None => {
+            let response = expect(response, StatusCode::OK)?;
+            pieces(response, (0, MAX_OBJECT_LEN), None, take).await
+        }
+        // An origin that does not support ranges sends the whole resource.
+        Some(range) if response.status() == StatusCode::OK => {
+            let place = (range.offset, range.length);
+            pieces(response, place, Some(range.length), take).await
+        }
+        Some(range) => {
+            let response = expect(response, StatusCode::PARTIAL_CONTENT)?;
+            let place = (0, range.length.saturating_add(1));
+            pieces(response, place, Some(range.length), take).await
         }
     }
+}
+
+/// Returns whether an answer says that it was stored: by its age (RFC 9111, section 5.1), or in a
+/// header such as `Cache-Status` (RFC 9211) or `X-Cache`.
+fn is_from_cache(headers: &HeaderMap) -> bool {
+    headers.iter().any(|(name, value)| {
+        let value = String::from_utf8_lossy(value.as_bytes()).to_ascii_lowercase();
+        let reports = name.as_str().ends_with("cache") || name.as_str().ends_with("cache-status");
+        name == AGE && value != "0" || reports && value.contains("hit")
+    })
 }
 
 /// Returns the URL to which an answer redirects, if it does.

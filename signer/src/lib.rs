@@ -4,8 +4,8 @@
 //! the feed of a signer elsewhere. Both return a [`SignerHandle`], so the host uses them in the
 //! same way. [`StatementService`] serves either of them over gRPC.
 //!
-//! Invariant: a signer downloads each object once, except for retries and comparisons. In a cluster
-//! with several nodes, two of them sign each channel.
+//! Invariant: a signer downloads each object once, except for retries and the checks in `timing`,
+//! `trials` and `parts`. In a cluster with several nodes, two of them sign each channel.
 //! Invariant: the statements of a track are published in the order of their keys.
 //! Invariant: [`SignerState`] contains everything that a signer needs after a restart to continue
 //! with identical statements. The host stores it.
@@ -43,7 +43,12 @@ mod skipping_tests;
 mod state;
 mod status;
 pub mod store;
+mod throttle;
+mod timing;
+#[cfg(test)]
+mod timing_tests;
 mod track;
+mod trials;
 mod unnumbered;
 mod watcher;
 #[cfg(test)]
@@ -57,8 +62,8 @@ pub use fetch::{ClientError, OriginClient};
 pub use handle::SignerHandle;
 pub use origins::{Forbidden, OriginPlace, OriginRules};
 pub use remote::{RemoteConfig, RemoteError, RemoteInfo, RemoteSigner};
-pub use service::{ServiceLimits, SignerLookup, StatementService};
-pub use shared::{SharedConfig, SharedSigner, Sources};
+pub use service::{KEEPALIVE, ServiceLimits, SignerLookup, StatementService, without_secrets};
+pub use shared::{SharedConfig, SharedSigner, Sources, Work};
 pub use signer::{Signer, SignerConfig, StartError};
 pub use state::{InitState, MasterState, SegmentState, SignerState, TrackState};
 pub use status::{Announcement, OriginState, OriginStatus, SignerStatus, TrackStatus};

@@ -148,8 +148,8 @@ fn the_next_segment_is_signed_although_one_does_not_exist() {
     world.pass_until(segment + 1, 3);
     let newest = world.objects().rev().find(|(_, it)| it.key.track == TRACK);
     assert_eq!(newest.map(|(_, it)| it.key.sequence), Some(segment - 1));
-    // The next segment is listed together with its last part.
-    world.pass(PART);
+    // The next segment is listed together with its last part. The failure has slowed the signer down.
+    world.pass(PART + SECOND * 2);
     let next = ObjectKey::segment(TRACK, 0, segment + 1);
     let signed = world.objects().filter(|(_, it)| it.key == next);
     assert_eq!(signed.count(), 1);

@@ -2,7 +2,8 @@
 //!
 //! Invariant: objects leave the pipeline in the order in which they were listed, whatever the order
 //! in which their downloads end.
-//! Invariant: each object is downloaded once, except for a limited number of retries.
+//! Invariant: each object is downloaded once, except for a limited number of retries and the second
+//! reads that `timing` asks for.
 //!
 //! An object that the origin lists but never delivers must not block the channel. The pipeline
 //! gives it up after a few attempts, and sooner if it holds back later objects that have been read.
@@ -21,8 +22,9 @@ use espalier_media::{
     ByteRange, HashedObject, ObjectHasher, ObjectKey, ObjectKind, Statement, TrackHeader,
 };
 
-use crate::fetch::FetchError;
+use crate::fetch::{FetchError, Fetched};
 use crate::status::Announcement;
+use crate::timing::{Reads, Timing, Verdict};
 
 /// The maximum number of concurrent downloads.
 const PARALLEL: usize = 3;
@@ -73,6 +75,13 @@ enum Item {
 }
 
 impl Item {
+    fn pending_mut(&mut self) -> Option<&mut Pending> {
+        match self {
+            Self::Header(_) => None,
+            Self::Object(pending) => Some(pending),
+        }
+    }
+
     /// Returns the download in flight for this item, if there is one.
     fn download(&self) -> Option<RequestId> {
         match self {
@@ -87,7 +96,9 @@ struct Pending {
     key: ObjectKey,
     listed: Listed,
     progress: Progress,
-    tries: u32,
+    /// The number of failed attempts.
+    failures: u32,
+    reads: Reads,
     first_try: Option<Duration>,
     /// The error of the last attempt.
     error: Option<FetchError>,
@@ -124,6 +135,7 @@ pub(crate) struct Pipeline {
     items: VecDeque<Item>,
     /// Downloads that are no longer needed and must be cancelled.
     abandoned: Vec<RequestId>,
+    pub(crate) timing: Timing,
 }
 
 /// A download to start.
@@ -196,12 +208,23 @@ impl Pipeline {
             key,
             listed,
             progress,
-            tries: 0,
+            failures: 0,
+            reads: Reads::default(),
             first_try: None,
             error: None,
             is_missing: false,
         };
         self.items.push_back(Item::Object(Box::new(pending)));
+    }
+
+    /// Lets the timing decide when to read the object that was appended last. It has been listed for
+    /// `age` at least.
+    pub(crate) fn time_newest(&mut self, age: Duration, target: Duration, now: Duration) {
+        if let Some(Item::Object(pending)) = self.items.back_mut()
+            && let Progress::Waiting { until } = &mut pending.progress
+        {
+            (pending.reads, *until) = self.timing.listed(age, target, now);
+        }
     }
 
     /// Updates the URIs of the pending segments and init sections to those in the newest playlist,
@@ -285,10 +308,10 @@ impl Pipeline {
             |pending| matches!(pending.progress, Progress::Waiting { until } if until <= now),
         )?;
         ready.progress = Progress::Fetching(request);
-        ready.tries += 1;
+        let is_first = ready.first_try.is_none();
         ready.first_try.get_or_insert(now);
         let (uri, byte_range) = (ready.listed.uri().to_owned(), ready.listed.byte_range());
-        let announcement = (ready.tries == 1).then(|| Announcement {
+        let announcement = is_first.then(|| Announcement {
             key: ready.key,
             uri: uri.clone(),
             byte_range,
@@ -325,26 +348,39 @@ impl Pipeline {
     pub(crate) fn fetched(
         &mut self,
         request: RequestId,
-        result: Result<HashedObject, &FetchError>,
+        result: Result<&Fetched, &FetchError>,
         target: Duration,
         now: Duration,
     ) -> Outcome {
-        let Some(pending) = self
-            .pending_mut()
-            .find(|pending| matches!(pending.progress, Progress::Fetching(id) if id == request))
-        else {
+        let mut pending = self.items.iter_mut().filter_map(Item::pending_mut);
+        let Some(pending) = pending.find(|pending| pending.download() == Some(request)) else {
             return Outcome::Unknown;
         };
+        let key = pending.key;
         let error = match result {
-            Ok(hashed) => {
-                pending.progress = Progress::Done(hashed);
+            Ok(fetched) => {
+                match self
+                    .timing
+                    .judge(&mut pending.reads, key.kind, fetched, now)
+                {
+                    Verdict::Sign => pending.progress = Progress::Done(fetched.hashed.clone()),
+                    Verdict::ReadAgain { at } => pending.progress = Progress::Waiting { until: at },
+                    Verdict::GiveUp => {
+                        self.give_up(key);
+                        return Outcome::GivenUp(key);
+                    }
+                }
                 return Outcome::Read;
             }
             Err(error) => error,
         };
+        if error.is_wrong_address() || *error == FetchError::Range {
+            self.timing.missing(&mut pending.reads, now);
+        }
+        pending.failures += 1;
         pending.error = Some(error.clone());
-        pending.is_missing = pending.tries >= FEWEST_TRIES && error.is_gone();
-        let (key, tries) = (pending.key, pending.tries);
+        let tries = pending.failures;
+        pending.is_missing = tries >= FEWEST_TRIES && error.is_gone();
         let is_init = key.kind == ObjectKind::Init;
         let longest = if is_init { LONGEST_INIT_RETRY } else { target };
         let wait = FIRST_RETRY.saturating_mul(1 << tries.min(8)) / 2;
@@ -417,6 +453,7 @@ impl Pipeline {
         self.abandoned
             .extend(self.items.iter().filter_map(Item::download));
         self.items.clear();
+        self.timing = Timing::default();
     }
 
     /// Adds a download that does not belong to an item to those that must be cancelled.
@@ -469,10 +506,7 @@ impl Pipeline {
     }
 
     fn pending_mut(&mut self) -> impl Iterator<Item = &mut Pending> {
-        self.items.iter_mut().filter_map(|item| match item {
-            Item::Header(_) => None,
-            Item::Object(pending) => Some(pending.as_mut()),
-        })
+        self.items.iter_mut().filter_map(Item::pending_mut)
     }
 }
 

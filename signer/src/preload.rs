@@ -76,6 +76,7 @@ impl Preload {
             return (Ok(hinted), true);
         }
         let object = client.object(uri, byte_range, ObjectKind::Part).await;
+        let object = object.map(|fetched| fetched.hashed);
         let is_right = match &object {
             Ok(object) if !is_proven => self.part(byte_range).await.as_ref() == Some(object),
             Ok(_) | Err(_) => false,

@@ -40,6 +40,8 @@ const WIDE: f64 = 0.100;
 const LEAST_UNCERTAINTY: f64 = 0.020;
 /// The fraction of a measured deviation by which the prediction is corrected.
 const GAIN: f64 = 0.3;
+/// The longest time for which a cache is expected to keep a playlist, in seconds.
+const LONGEST_CACHED: f64 = 30.0;
 /// The shortest wait after a failed poll.
 const SHORTEST_BACK_OFF: Duration = Duration::from_millis(250);
 /// The longest wait between polls.
@@ -64,6 +66,8 @@ pub(crate) struct PollSchedule {
     media: f64,
     /// The average duration of a segment, in seconds.
     usual: f64,
+    /// The duration of the segments that were found last, in seconds.
+    last_found: f64,
     rhythm: Option<Rhythm>,
     /// Whether the origin has reported the end of the stream.
     ended: bool,
@@ -94,6 +98,7 @@ impl PollSchedule {
             absent: None,
             media: 0.0,
             usual: 0.0,
+            last_found: 0.0,
             rhythm: None,
             ended: false,
             holds: false,
@@ -110,6 +115,12 @@ impl PollSchedule {
         self.next
     }
 
+    /// Returns when the next poll is due if there is at most one in a target duration.
+    pub(crate) fn next_for_a_player(&self) -> Duration {
+        let earliest = self.sent.back().map(|last| *last + self.target);
+        self.next.max(earliest.unwrap_or_default())
+    }
+
     /// Returns the target duration on which the schedule is based.
     pub(crate) fn target(&self) -> Duration {
         self.target
@@ -123,9 +134,11 @@ impl PollSchedule {
         }
     }
 
-    /// Returns whether the playlist should have changed long ago.
+    /// Returns whether the playlist should have changed long ago. If it brought several segments at
+    /// once the last time, a cache may keep it for as long as these last.
     pub(crate) fn is_frozen(&self, now: Duration) -> bool {
-        let patience = Duration::from_secs_f64(self.usual) + self.target.mul_f64(1.5);
+        let pause = self.usual.max(self.last_found.min(LONGEST_CACHED));
+        let patience = Duration::from_secs_f64(pause) + self.target.mul_f64(1.5);
         !self.ended && self.found.is_some_and(|found| now > found + patience)
     }
 
@@ -155,11 +168,12 @@ impl PollSchedule {
         self.trouble = None;
         self.ended = false;
         let first = self.found.is_none();
-        self.media += new.iter().map(Duration::as_secs_f64).sum::<f64>();
+        self.last_found = new.iter().map(Duration::as_secs_f64).sum();
+        self.media += self.last_found;
         self.usual = usual(new, self.usual);
         if first {
             // The times at which the first segments appeared are unknown.
-            self.media = 0.0;
+            (self.media, self.last_found) = (0.0, 0.0);
         } else {
             self.learn(new.len(), sent, now);
         }

@@ -4,6 +4,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use espalier_proto::v1::signer_service_server::{SignerService, SignerServiceServer};
 use espalier_proto::v1::{FeedMessage, GetSignerRequest, Signer, WatchStatementsRequest};
@@ -15,6 +16,10 @@ use url::Url;
 use crate::convert;
 use crate::feed::{FeedError, Subscription};
 use crate::handle::SignerHandle;
+
+/// After this time without a message, a stream gets one that says nothing new. Proxies close
+/// streams that are silent for 30 to 60 seconds.
+pub const KEEPALIVE: Duration = Duration::from_secs(20);
 
 /// Finds the signer of a channel.
 pub trait SignerLookup: Send + Sync + 'static {
@@ -117,7 +122,8 @@ impl<L: SignerLookup> SignerService for StatementService<L> {
 
 /// Returns a URI without the components that may be secret: user name, password, query and
 /// fragment.
-fn without_secrets(uri: &str) -> String {
+#[must_use]
+pub fn without_secrets(uri: &str) -> String {
     let Ok(mut url) = Url::parse(uri) else {
         return String::new();
     };
@@ -142,7 +148,10 @@ async fn next_message(
     let Some(mut open) = open else {
         return Ok(None);
     };
-    match open.subscription.next().await {
+    let Ok(next) = tokio::time::timeout(KEEPALIVE, open.subscription.next()).await else {
+        return Ok(Some((FeedMessage::default(), Some(open))));
+    };
+    match next {
         Ok(event) => Ok(Some((convert::to_message(&event), Some(open)))),
         Err(lagged @ FeedError::Lagged(_)) => Err(Status::resource_exhausted(format!(
             "{lagged}: subscribe again"

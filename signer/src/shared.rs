@@ -24,11 +24,20 @@ use crate::state::SignerState;
 /// The sources of a channel's statements.
 #[derive(Debug, Clone, Default)]
 pub struct Sources {
-    /// Whether this node signs the statements itself.
-    pub sign: bool,
+    /// What this node does with the origin itself, if anything.
+    pub work: Option<Work>,
     /// The connections to the signers from which the statements are read, by a number that the host
     /// assigns.
     pub mirrors: BTreeMap<u64, Channel>,
+}
+
+/// How much of an origin is read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Work {
+    /// Only its playlists, as often as a player reads them, to know its status.
+    Look,
+    /// Its objects too, to sign them.
+    Sign,
 }
 
 /// The configuration of a [`SharedSigner`].
@@ -95,7 +104,7 @@ struct Follower {
     config: SharedConfig,
     board: Board,
     state: watch::Sender<SignerState>,
-    signing: Option<AbortOnDropHandle<()>>,
+    signing: Option<(Work, AbortOnDropHandle<()>)>,
     mirrors: BTreeMap<u64, AbortOnDropHandle<()>>,
 }
 
@@ -111,21 +120,18 @@ impl Follower {
     }
 
     fn follow(&mut self, now: Sources) {
-        let worked = self.signing.is_some() || !self.mirrors.is_empty();
-        match (now.sign, &self.config.key) {
-            (true, Some(key)) if self.signing.is_none() => {
-                let shell = Shell::new(
-                    self.config.origin.clone(),
-                    (key.clone(), (self.config.state)()),
-                    self.config.client.clone(),
-                    self.board.source(),
-                    self.state.clone(),
-                );
-                let signing = tokio::spawn(Box::pin(shell.run()));
-                self.signing = Some(AbortOnDropHandle::new(signing));
-            }
-            (true, _) => {}
-            (false, _) => self.signing = None,
+        let had_statements = self.has_statements();
+        self.signing.take_if(|(work, _)| Some(*work) != now.work);
+        if let (Some(work), Some(key), None) = (now.work, &self.config.key, &self.signing) {
+            let shell = Shell::new(
+                self.config.origin.clone(),
+                (key.clone(), (self.config.state)(), work),
+                self.config.client.clone(),
+                self.board.source(),
+                self.state.clone(),
+            );
+            let signing = tokio::spawn(Box::pin(shell.run()));
+            self.signing = Some((work, AbortOnDropHandle::new(signing)));
         }
         self.mirrors
             .retain(|source, _| now.mirrors.contains_key(source));
@@ -140,8 +146,12 @@ impl Follower {
                 AbortOnDropHandle::new(tokio::spawn(Box::pin(mirror.run())))
             });
         }
-        if worked && self.signing.is_none() && self.mirrors.is_empty() {
+        if had_statements && !self.has_statements() {
             self.board.feed.rest();
         }
+    }
+
+    fn has_statements(&self) -> bool {
+        matches!(self.signing, Some((Work::Sign, _))) || !self.mirrors.is_empty()
     }
 }

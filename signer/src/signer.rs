@@ -15,11 +15,12 @@ use url::Url;
 use crate::board::{Board, Source};
 use crate::credentials::Origin;
 use crate::cut::Cutter;
-use crate::fetch::{FetchError, OriginClient, PlaylistAnswer};
+use crate::fetch::{FetchError, Fetched, OriginClient, PlaylistAnswer};
 use crate::handle::SignerHandle;
 use crate::parts::Comparison;
 use crate::pipeline::RequestId;
 use crate::preload::Preload;
+use crate::shared::Work;
 use crate::state::SignerState;
 use crate::watcher::{Command, OriginWatcher};
 
@@ -65,7 +66,7 @@ impl Signer {
         let keys = vec![config.key.public_key()];
         let shell = Shell::new(
             origin.clone(),
-            (config.key, config.state),
+            (config.key, config.state, Work::Sign),
             config.client,
             board.source(),
             state,
@@ -122,16 +123,17 @@ pub(crate) struct Shell {
 
 enum Answer {
     Playlist(RequestId, Result<PlaylistAnswer, FetchError>),
-    Object(RequestId, Result<HashedObject, FetchError>),
+    Object(RequestId, Result<Fetched, FetchError>),
     /// An object that the origin had hinted at, and whether the hint was right.
     Hinted(RequestId, Result<HashedObject, FetchError>, bool),
     Comparison(RequestId, Option<bool>),
+    Trial(RequestId, Option<HashedObject>),
 }
 
 impl Shell {
     pub(crate) fn new(
         mut origin: watch::Receiver<Origin>,
-        (key, kept): (StatementKey, SignerState),
+        (key, kept, work): (StatementKey, SignerState, Work),
         client: OriginClient,
         board: Source,
         state: watch::Sender<SignerState>,
@@ -140,7 +142,7 @@ impl Shell {
         Self {
             client: client.for_origin(&now),
             cutter: Arc::default(),
-            watcher: OriginWatcher::new(now.uri, key, kept, Duration::ZERO),
+            watcher: OriginWatcher::new(now.uri, key, kept, work, Duration::ZERO),
             origin,
             started: Instant::now(),
             requests: JoinSet::new(),
@@ -189,11 +191,13 @@ impl Shell {
             Ok(Answer::Hinted(request, result, is_right)) => {
                 self.downloads.remove(&request);
                 self.watcher.handle_hint(request, is_right, now);
+                let result = result.map(Fetched::from);
                 self.watcher.handle_object(request, result, now);
             }
             Ok(Answer::Comparison(request, same)) => {
                 self.watcher.handle_comparison(request, same, now);
             }
+            Ok(Answer::Trial(request, read)) => self.watcher.handle_trial(request, read.as_ref()),
             Err(error) if error.is_cancelled() => {}
             Err(error) => std::panic::resume_unwind(error.into_panic()),
         }
@@ -250,6 +254,13 @@ impl Shell {
                     Answer::Comparison(request, same.ok())
                 });
             }
+            Command::Trial { request, download } => {
+                let client = self.client.clone();
+                self.requests.spawn(async move {
+                    let read = client.trial(&download.uri, download.byte_range).await;
+                    Answer::Trial(request, read)
+                });
+            }
             Command::CancelObject(request) => {
                 self.preloads.remove(&request);
                 if let Some(reading) = self.downloads.remove(&request) {
@@ -258,6 +269,7 @@ impl Shell {
             }
             Command::Announce(announcement) => self.board.announce(announcement),
             Command::Tell(statement) => self.tell(statement),
+            Command::Position(newest, target) => self.board.position(newest, target),
             Command::Origin(origin) => {
                 tracing::info!(state = ?origin.state, problem = origin.problem, "origin");
                 self.board.origin(origin);

@@ -10,6 +10,7 @@ use proptest::prelude::*;
 
 use crate::fetch::PlaylistAnswer;
 use crate::pipeline::RequestId;
+use crate::shared::Work;
 use crate::state::SignerState;
 use crate::watcher::{Command, OriginWatcher};
 
@@ -61,7 +62,7 @@ impl Side {
         let key = StatementKey::from_seed(&[3; 32]);
         let state = SignerState::default();
         Self {
-            watcher: OriginWatcher::new(ORIGIN.to_owned(), key, state, Duration::ZERO),
+            watcher: OriginWatcher::new(ORIGIN.to_owned(), key, state, Work::Sign, Duration::ZERO),
             leaves_out,
             updates: 0,
             polls: Vec::new(),
@@ -83,6 +84,8 @@ impl Side {
                 Command::Announce(_)
                 | Command::Origin(_)
                 | Command::State(_)
+                | Command::Position(..)
+                | Command::Trial { .. }
                 | Command::Preload { .. }
                 | Command::Compare { .. } => {}
             }
@@ -113,7 +116,7 @@ impl Side {
             let mut object = ObjectHasher::new();
             object.push(uri.as_bytes()).expect("short");
             self.watcher
-                .handle_object(request, Ok(object.finish()), now);
+                .handle_object(request, Ok(object.finish().into()), now);
             self.drain();
         }
         was_polled

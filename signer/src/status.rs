@@ -76,7 +76,8 @@ pub struct TrackStatus {
     pub name: String,
     /// The current epoch.
     pub epoch: u32,
-    /// The newest signed segment of the current epoch; `None` before the first one.
+    /// The newest signed segment of the current epoch, or the newest listed one while nothing is
+    /// signed; `None` before the first one.
     pub newest_sequence: Option<u64>,
     /// The peak payload rate of the last three segments, in bit/s; 0 before the first one.
     pub rate_bps: u64,
@@ -109,6 +110,19 @@ impl TrackBook {
             Statement::Track(header) => self.header(header),
             Statement::Object(descriptor) => self.object(descriptor),
         }
+    }
+
+    /// Records the newest segment of a track that is not signed. Returns whether its status changed.
+    pub(crate) fn position(&mut self, newest: ObjectKey, target_duration: Duration) -> bool {
+        let mut tracks = self.tracks.iter_mut();
+        tracks
+            .find(|it| it.index == newest.track)
+            .is_some_and(|status| {
+                let before = status.clone();
+                (status.epoch, status.newest_sequence) = (newest.epoch, Some(newest.sequence));
+                status.target_duration = target_duration;
+                *status != before
+            })
     }
 
     /// Returns the statuses in the order of the master header.

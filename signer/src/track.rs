@@ -25,6 +25,7 @@ use crate::parts::{Parts, Whole};
 use crate::pipeline::{Download, Listed, Pipeline, RequestId};
 use crate::reload::Reload;
 use crate::rhythm::PollSchedule;
+use crate::shared::Work;
 use crate::state::TrackState;
 use crate::status::{OriginState, OriginStatus};
 use crate::unnumbered::{Numbers, Unnumbered};
@@ -69,6 +70,7 @@ pub(crate) struct TrackWatcher {
     object_problem: Option<OriginStatus>,
     /// The problem with the header. Peers cannot play the track without a header.
     header_problem: Option<OriginStatus>,
+    work: Work,
 }
 
 #[derive(Debug)]
@@ -80,7 +82,7 @@ struct Comparison {
 }
 
 impl TrackWatcher {
-    pub(crate) fn new(track: Track, known: &TrackState, now: Duration) -> Self {
+    pub(crate) fn new(track: Track, known: &TrackState, work: Work, now: Duration) -> Self {
         Self {
             track,
             identity: known.identity.clone(),
@@ -106,7 +108,20 @@ impl TrackWatcher {
             failing: None,
             object_problem: None,
             header_problem: None,
+            work,
         }
+    }
+
+    /// Returns whether the track continues the numbering that this state describes.
+    pub(crate) fn continues(&self, known: &TrackState) -> bool {
+        self.epoch >= known.epoch
+    }
+
+    /// Returns how far the origin's playlist has got, if no statement says so.
+    pub(crate) fn position(&self) -> Option<(ObjectKey, Duration)> {
+        let newest = self.newest.filter(|_| self.work == Work::Look)?;
+        let key = ObjectKey::segment(self.track.index, self.epoch, newest);
+        Some((key, self.schedule.target()))
     }
 
     /// Returns the state of the track for a restart.
@@ -282,6 +297,7 @@ impl TrackWatcher {
             ObjectKind::Segment => {
                 let bytes = digest_of(&descriptor.chunk_hashes);
                 self.numbering.read(descriptor.key.sequence, bytes);
+                self.pipeline.timing.trials.signed(descriptor);
             }
             ObjectKind::Part => {}
         }
@@ -314,12 +330,11 @@ impl TrackWatcher {
         let before = self.numbering.discontinuities_before(playlist);
         let new = self.new_segments(playlist);
         let durations: Vec<Duration> = new.iter().map(|segment| segment.duration).collect();
-        self.update_header(playlist, new.first().map(|segment| segment.sequence));
-        for segment in new {
-            let mut segment = segment.clone();
-            segment.discontinuity_sequence += before;
-            self.list(segment);
+        if self.work == Work::Sign {
+            self.update_header(playlist, new.first().map(|segment| segment.sequence));
+            self.list_all(new, before, playlist.target_duration, now);
         }
+        self.newest = new.last().map(|last| last.sequence).or(self.newest);
         if !durations.is_empty() {
             if was_held {
                 self.schedule.was_held(now);
@@ -335,7 +350,7 @@ impl TrackWatcher {
         let lists_parts = !playlist.parts.is_empty();
         self.parts
             .refused(lists_parts && !playlist.ended && !in_parts);
-        if in_parts {
+        if in_parts && self.work == Work::Sign {
             let mut whole = Whole {
                 track: self.track.index,
                 epoch: self.epoch,
@@ -401,7 +416,30 @@ impl TrackWatcher {
         }
     }
 
-    fn list(&mut self, segment: Segment) {
+    /// Passes new segments to the pipeline. `before` discontinuities have left the playlist uncounted.
+    fn list_all(&mut self, new: &[Segment], before: u64, target: Duration, now: Duration) {
+        // A segment has been listed for about as long as the later ones last.
+        let mut age: Duration = new.iter().map(|segment| segment.duration).sum();
+        for segment in new {
+            age -= segment.duration;
+            let mut segment = segment.clone();
+            segment.discontinuity_sequence += before;
+            self.list(segment, age, target, now);
+        }
+        if let ([segment], Some(_)) = (new, self.newest)
+            && !segment.gap
+        {
+            let download = Download {
+                uri: segment.uri.clone(),
+                byte_range: segment.byte_range,
+                kind: ObjectKind::Segment,
+            };
+            let trials = &mut self.pipeline.timing.trials;
+            trials.listed(segment.sequence, download);
+        }
+    }
+
+    fn list(&mut self, segment: Segment, age: Duration, target: Duration, now: Duration) {
         let (index, epoch, sequence) = (self.track.index, self.epoch, segment.sequence);
         let discontinuity = segment.discontinuity_sequence;
         let need = segment
@@ -415,6 +453,7 @@ impl TrackWatcher {
             let key = ObjectKey::init(index, epoch, need.sequence);
             self.pipeline
                 .object(key, Listed::Init(init.clone()), need.read);
+            self.pipeline.time_newest(age, target, now);
         }
         let key = ObjectKey::segment(index, epoch, sequence);
         self.pipeline.object(
@@ -425,6 +464,6 @@ impl TrackWatcher {
             },
             None,
         );
-        self.newest = Some(sequence);
+        self.pipeline.time_newest(age, target, now);
     }
 }

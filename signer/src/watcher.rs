@@ -22,15 +22,17 @@ use std::time::Duration;
 
 use espalier_media::hls::PreloadHint;
 use espalier_media::{
-    ByteRange, HashedObject, ObjectKind, SignError, SignedStatement, Statement, StatementKey,
-    TrackIndex,
+    ByteRange, HashedObject, ObjectKey, ObjectKind, SignError, SignedStatement, Statement,
+    StatementKey, TrackIndex,
 };
 
-use crate::fetch::{FetchError, PlaylistAnswer};
+use crate::fetch::{FetchError, Fetched, PlaylistAnswer};
 use crate::hints::{Follow, Hinted};
 use crate::master::MasterPoll;
+use crate::numbering::digest_of;
 use crate::parts::Comparison;
 use crate::pipeline::{Download, Outcome, RequestId};
+use crate::shared::Work;
 use crate::state::SignerState;
 use crate::status::{Announcement, OriginState, OriginStatus};
 use crate::track::{Poll, Polled, TrackWatcher};
@@ -68,12 +70,19 @@ pub(crate) enum Command {
         request: RequestId,
         comparison: Comparison,
     },
+    /// Fetch a segment at an address that nobody else uses, and hash it.
+    Trial {
+        request: RequestId,
+        download: Download,
+    },
     /// Stop fetching this object or this hinted part. The shell must not answer the request.
     CancelObject(RequestId),
     /// Publish the announcement of an object.
     Announce(Announcement),
     /// Publish a statement.
     Tell(SignedStatement),
+    /// Publish the newest segment of a track that is not signed, and its target duration.
+    Position(ObjectKey, Duration),
     /// Publish the new status of the origin.
     Origin(OriginStatus),
     /// Publish the new state, which a restart needs.
@@ -89,6 +98,7 @@ enum Purpose {
     /// An init section that the origin hints at.
     HintedInit(TrackIndex),
     Comparison(TrackIndex),
+    Trial(TrackIndex),
 }
 
 /// The type of the origin's playlist.
@@ -118,8 +128,10 @@ pub(crate) struct OriginWatcher {
     commands: VecDeque<Command>,
     master: MasterPoll,
     status: OriginStatus,
-    /// Whether the origin has a new URI from which the tracks have not been read yet.
+    /// Whether the origin has a new URI, or another type of playlist, from which the tracks have not
+    /// been read yet.
     has_moved: bool,
+    work: Work,
 }
 
 impl OriginWatcher {
@@ -127,6 +139,7 @@ impl OriginWatcher {
         origin_uri: String,
         key: StatementKey,
         state: SignerState,
+        work: Work,
         now: Duration,
     ) -> Self {
         let mut watcher = Self {
@@ -143,6 +156,7 @@ impl OriginWatcher {
             master: MasterPoll::new(now),
             status: OriginStatus::default(),
             has_moved: false,
+            work,
         };
         watcher.advance(now);
         watcher
@@ -198,10 +212,23 @@ impl OriginWatcher {
                 match polled {
                     Polled::Fine => {}
                     Polled::Gone => self.master.soon(now),
+                    Polled::Master => {
+                        self.has_moved |= self.shape == Shape::Media;
+                        self.master.soon(now);
+                    }
                     Polled::Renumbered => self.state_changed = true,
                 }
             }
-            Some(Purpose::Object(_) | Purpose::HintedInit(_) | Purpose::Comparison(_)) | None => {}
+            Some(
+                Purpose::Object(_)
+                | Purpose::HintedInit(_)
+                | Purpose::Comparison(_)
+                | Purpose::Trial(_),
+            )
+            | None => {}
+        }
+        for (newest, target) in self.tracks.iter().filter_map(TrackWatcher::position) {
+            self.commands.push_back(Command::Position(newest, target));
         }
         self.advance(now);
     }
@@ -222,6 +249,16 @@ impl OriginWatcher {
         self.advance(now);
     }
 
+    /// Handles what a trial has read.
+    pub(crate) fn handle_trial(&mut self, request: RequestId, read: Option<&HashedObject>) {
+        if let Some(Purpose::Trial(index)) = self.requests.remove(&request)
+            && let Some(track) = self.track_mut(index)
+        {
+            let digest = read.map(|read| digest_of(&read.chunk_hashes));
+            track.pipeline.timing.trials.answered(request, digest);
+        }
+    }
+
     /// Handles whether the hinted bytes of an object were correct. The shell calls this before it
     /// answers the request for the object.
     pub(crate) fn handle_hint(&mut self, request: RequestId, is_right: bool, now: Duration) {
@@ -236,18 +273,23 @@ impl OriginWatcher {
     pub(crate) fn handle_object(
         &mut self,
         request: RequestId,
-        result: Result<HashedObject, FetchError>,
+        result: Result<Fetched, FetchError>,
         now: Duration,
     ) {
         let purpose = self.requests.remove(&request);
+        let hashed = result.as_ref().ok().map(|fetched| &fetched.hashed);
+        if let Err(FetchError::Status(401 | 403)) = result {
+            // The session may have ended, and the master playlist has a new one.
+            self.master.soon(now);
+        }
         if let Some(Purpose::HintedInit(index)) = purpose
             && let Some(track) = self.track_mut(index)
         {
-            track.init_read_ahead(request, result.as_ref().ok().cloned());
+            track.init_read_ahead(request, hashed.cloned());
         }
         if let Some(Purpose::Object(index)) = purpose
             && let Some(track) = self.track_mut(index)
-            && !track.compared(request, result.as_ref().ok())
+            && !track.compared(request, hashed)
         {
             let (pipeline, target) = if index.is_parts() {
                 let target = track.parts.target();
@@ -256,12 +298,12 @@ impl OriginWatcher {
                 (&mut track.pipeline, track.schedule.target())
             };
             let key = pipeline.requested(request);
-            let outcome = pipeline.fetched(request, result.as_ref().cloned(), target, now);
-            if let (Some(key), Ok(hashed)) = (key, &result) {
+            let outcome = pipeline.fetched(request, result.as_ref(), target, now);
+            if let (Some(key), Some(hashed)) = (key, hashed) {
                 track.parts.hashed(key, hashed);
             }
-            let problem = result.err().map(|error| error.to_string());
-            let (state, problem) = (OriginState::Unreachable, problem.unwrap_or_default());
+            let problem = result.err().unwrap_or(FetchError::Incomplete).to_string();
+            let state = OriginState::Unreachable;
             match outcome {
                 Outcome::GivenUp(key) => track.given_up(key, state, &problem),
                 Outcome::Awaited(key) => track.awaits(key, state, &problem),
@@ -345,6 +387,12 @@ impl OriginWatcher {
         if let Some(download) = self.tracks[at].start_comparison(request) {
             self.download(index, download, None);
         }
+        let request = RequestId(self.next_request);
+        if let Some(download) = self.tracks[at].pipeline.timing.trials.start(request) {
+            self.request(Purpose::Trial(index));
+            self.commands
+                .push_back(Command::Trial { request, download });
+        }
         while !self.tracks[at].compares() {
             let request = RequestId(self.next_request);
             let Some((download, announcement)) = self.tracks[at].pipeline.start(request, now)
@@ -422,6 +470,10 @@ impl OriginWatcher {
     fn update_status(&mut self, now: Duration) {
         let status = self.condition(now);
         if status != self.status {
+            if status.state == OriginState::Frozen {
+                // The stream may continue at other addresses.
+                self.master.soon(now);
+            }
             self.status = status.clone();
             self.commands.push_back(Command::Origin(status));
         }

@@ -9,6 +9,7 @@ use proptest::prelude::*;
 
 use crate::fetch::{FetchError, PlaylistAnswer};
 use crate::pipeline::RequestId;
+use crate::shared::Work;
 use crate::state::SignerState;
 use crate::watcher::{Command, OriginWatcher};
 
@@ -74,7 +75,13 @@ impl World {
     fn new() -> Self {
         let key = StatementKey::from_seed(&[3; 32]);
         let now = Duration::ZERO;
-        let watcher = OriginWatcher::new(ORIGIN.to_owned(), key, SignerState::default(), now);
+        let watcher = OriginWatcher::new(
+            ORIGIN.to_owned(),
+            key,
+            SignerState::default(),
+            Work::Sign,
+            now,
+        );
         let mut world = Self {
             watcher,
             now,
@@ -125,7 +132,9 @@ impl World {
                     }
                     Statement::Master(_) => {}
                 },
+                Command::Trial { request, .. } => self.watcher.handle_trial(request, None),
                 Command::Announce(_)
+                | Command::Position(..)
                 | Command::Origin(_)
                 | Command::State(_)
                 | Command::Preload { .. }
@@ -182,7 +191,7 @@ impl World {
         };
         self.objects.remove(&request);
         let result = if well {
-            Ok(ObjectHasher::new().finish())
+            Ok(ObjectHasher::new().finish().into())
         } else {
             Err(FetchError::Timeout)
         };
@@ -246,11 +255,17 @@ proptest! {
             }
         }
         world.check();
+        // After errors, the signer waits before it reads a new segment.
+        for _ in 0..20 {
+            world.step(Step::Pass(200));
+            world.step(Step::AnswerObject(0, true));
+        }
         let newest = world.told.iter().rev().find(|key| key.kind == ObjectKind::Segment);
         prop_assert_eq!(newest.map(|key| key.sequence), world.listed.last().copied());
     }
 
-    /// The objects of an origin that works correctly are each read once.
+    /// The objects of an origin that works correctly are each read once, except for the first two
+    /// new segments.
     #[test]
     fn each_object_is_read_once(counts in proptest::collection::vec(1u64..3, 1..60)) {
         let mut world = World::new();
@@ -262,7 +277,8 @@ proptest! {
                 world.step(Step::Pass(200));
             }
         }
-        prop_assert!(world.fetched.values().all(|count| *count == 1), "{:?}", world.fetched);
+        let more: u32 = world.fetched.values().map(|count| count - 1).sum();
+        prop_assert!(more <= 3, "{:?}", world.fetched);
         prop_assert_eq!(world.epochs, BTreeSet::from([0]));
     }
 }

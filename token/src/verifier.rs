@@ -3,6 +3,7 @@
 use core::time::Duration;
 use std::fmt;
 use std::path::Path;
+use std::time::SystemTime;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -16,8 +17,8 @@ use crate::issuer::{KeyError, check_secret, read, trim_line_break};
 
 /// Maximum length of a token, in bytes. Longer tokens are refused without parsing them.
 const MAX_TOKEN: usize = 8 * 1024;
-/// Allowed difference between the issuer's clock and the local clock, in seconds.
-const CLOCK_SKEW_SECONDS: u64 = 10;
+/// Allowed difference between the issuer's clock and the local clock.
+const CLOCK_SKEW: Duration = Duration::from_secs(10);
 
 /// A public key or a shared secret that verifies viewer tokens.
 #[derive(Clone)]
@@ -102,11 +103,11 @@ impl fmt::Debug for VerifierKey {
 /// When no key accepts the token, or when the token has expired, is for another audience, or is
 /// malformed.
 pub fn verify(keys: &[VerifierKey], token: &str) -> Result<Claims, VerifyError> {
-    verify_late(keys, token, Duration::ZERO)
+    verify_late(keys, token, SystemTime::now(), Duration::ZERO)
 }
 
-/// Like [`verify`], but also accepts a token that expired at most `grace` ago. It is for viewers
-/// that prove in another way that they were admitted while the token was valid.
+/// Like [`verify`], but also accepts a token that expired at most `grace` before `now`. It is for
+/// viewers that prove in another way that they were admitted while the token was valid.
 ///
 /// # Errors
 ///
@@ -114,6 +115,7 @@ pub fn verify(keys: &[VerifierKey], token: &str) -> Result<Claims, VerifyError> 
 pub fn verify_late(
     keys: &[VerifierKey],
     token: &str,
+    now: SystemTime,
     grace: Duration,
 ) -> Result<Claims, VerifyError> {
     if token.len() > MAX_TOKEN {
@@ -123,16 +125,42 @@ pub fn verify_late(
     let claims = keys
         .iter()
         .filter(|key| key.algorithm == algorithm)
-        .map(|key| verify_with(key, token, grace))
+        .map(|key| verify_with(key, token))
         // If the signature does not match one key, another key may still match. Any other error is
         // about the token itself, so it is final.
         .find(|result| !matches!(result, Err(VerifyError::UnknownSigner)))
         .unwrap_or(Err(VerifyError::UnknownSigner))?;
+    check_times(&claims, now, grace)?;
     let mut claims = Claims::read(&claims)?;
     if claims.id.is_empty() {
         claims.id = id_of(token);
     }
     Ok(claims)
+}
+
+/// Compares `exp` and `nbf` with `now`. The library can only compare them with the system's clock.
+fn check_times(
+    claims: &Map<String, Value>,
+    now: SystemTime,
+    grace: Duration,
+) -> Result<(), VerifyError> {
+    let now = now.duration_since(SystemTime::UNIX_EPOCH);
+    let now = now.unwrap_or_default().as_secs_f64().floor();
+    // The leeway also applies to `nbf`. That is safe, because callers only grant a grace period to
+    // tokens that were valid earlier.
+    let leeway = CLOCK_SKEW.saturating_add(grace).as_secs_f64();
+    let time = |claim| {
+        let problem = "cannot be read";
+        let read = |value: &Value| value.as_f64().ok_or(VerifyError::Claim { claim, problem });
+        claims.get(claim).map(read).transpose()
+    };
+    if time("exp")?.is_some_and(|expires| expires < now - leeway) {
+        return Err(VerifyError::Expired);
+    }
+    if time("nbf")?.is_some_and(|begins| begins > now + leeway) {
+        return Err(VerifyError::NotYetValid);
+    }
+    Ok(())
 }
 
 /// Returns the channel and the id that a token claims, without verifying anything. Returns `None`
@@ -177,16 +205,9 @@ fn id_of(token: &str) -> String {
     hexadecimal(&Sha256::digest(token)[..16])
 }
 
-fn verify_with(
-    key: &VerifierKey,
-    token: &str,
-    grace: Duration,
-) -> Result<Map<String, Value>, VerifyError> {
+fn verify_with(key: &VerifierKey, token: &str) -> Result<Map<String, Value>, VerifyError> {
     let mut validation = Validation::new(key.algorithm);
-    // This leeway also applies to `nbf`. That is safe, because callers only grant a grace period to
-    // tokens that were valid earlier.
-    validation.leeway = CLOCK_SKEW_SECONDS.saturating_add(grace.as_secs());
-    validation.validate_nbf = true;
+    validation.validate_exp = false;
     validation.set_audience(&[AUDIENCE]);
     validation.set_required_spec_claims(&["exp", "aud"]);
     let (message, signature) = token.rsplit_once('.').ok_or(VerifyError::Malformed)?;
@@ -232,7 +253,7 @@ pub enum VerifyError {
     #[error("the viewer token has expired (`exp`)")]
     Expired,
     /// The token is not valid yet.
-    #[error("the viewer token is not valid yet (`nbf`)")]
+    #[error("the viewer token is not valid yet (`nbf`): the clock of its issuer may be ahead")]
     NotYetValid,
     /// The token is for an audience other than `espalier`.
     #[error("the viewer token is for another audience (`aud`)")]
@@ -246,19 +267,13 @@ pub enum VerifyError {
 fn error_of(error: &jsonwebtoken::errors::Error) -> VerifyError {
     match error.kind() {
         ErrorKind::InvalidSignature | ErrorKind::InvalidAlgorithm => VerifyError::UnknownSigner,
-        ErrorKind::ExpiredSignature => VerifyError::Expired,
-        ErrorKind::ImmatureSignature => VerifyError::NotYetValid,
         ErrorKind::InvalidAudience => VerifyError::WrongAudience,
         ErrorKind::MissingRequiredClaim(claim) => VerifyError::Claim {
             claim: if claim == "aud" { "aud" } else { "exp" },
             problem: "is missing or cannot be read",
         },
         ErrorKind::InvalidClaimFormat(claim) => VerifyError::Claim {
-            claim: match claim.as_str() {
-                "aud" => "aud",
-                "nbf" => "nbf",
-                _ => "exp",
-            },
+            claim: if claim == "aud" { "aud" } else { "exp" },
             problem: "cannot be read",
         },
         _ => VerifyError::Malformed,

@@ -115,10 +115,18 @@ fn time_audience_and_form_are_checked() {
     .unwrap();
     assert_eq!(verify(&keys, &expired), Err(VerifyError::Expired));
     assert_eq!(
-        verify_late(&keys, &expired, Duration::from_secs(60)),
+        verify_late(&keys, &expired, SystemTime::now(), Duration::from_secs(60)),
         Err(VerifyError::Expired)
     );
-    assert!(verify_late(&keys, &expired, Duration::from_secs(3600)).is_ok());
+    assert!(
+        verify_late(
+            &keys,
+            &expired,
+            SystemTime::now(),
+            Duration::from_secs(3600)
+        )
+        .is_ok()
+    );
 
     let sign = |body: &str| {
         use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};

@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::Result;
 
 use crate::cargo::{cargo, release_directory, workspace};
-use crate::dist::{chart, installation, quick_start};
+use crate::dist::{deployment, installation, quick_start};
 use crate::{features, pages, purity, tools};
 
 /// A check with a name.
@@ -92,7 +92,11 @@ pub(crate) const STEPS: &[Step] = &[
     Step { name: "package", always: false, what: "the container image, and the Debian package on a clean system from the installation to the purge",
            action: AsRoot(installation::check) },
     Step { name: "chart", always: false, what: "Helm's output for the chart is valid, and the orchestrator accepts the configuration in it",
-           action: OnX86(chart::check) },
+           action: OnX86(deployment::check_chart) },
+    Step { name: "monitoring", always: false, what: "the alert rules and the dashboard's queries work in Prometheus",
+           action: Own(deployment::check_monitoring) },
+    Step { name: "proxies", always: false, what: "sessions last behind nginx, Traefik and Envoy",
+           action: OnX86(deployment::check_proxies) },
     Step { name: "cargo install", always: false, what: "the programs that cargo installs from the repository's address work",
            action: Own(quick_start::check_cargo_install) },
     Step { name: "e2e: more", always: false, what: "all other scenarios with real processes",

@@ -1,5 +1,6 @@
 //! `espalier channel`: each subcommand calls the orchestrator and shows the answer.
 
+mod batches;
 mod changes;
 mod plan;
 mod record;
@@ -13,8 +14,8 @@ use futures::StreamExt as _;
 use url::Url;
 
 use crate::args::{
-    ChannelArgs, ChannelCommand, CreateArgs, ListArgs, OriginHeaderArgs, PlanArgs, RecordArgs,
-    RecordFormat, RemoveViewerArgs, TreeArgs, TreeFormat, UpdateArgs,
+    ChannelArgs, ChannelCommand, ChannelListArgs, CreateArgs, OriginHeaderArgs, PlanArgs,
+    RecordArgs, RecordFormat, RemoveViewerArgs, TreeArgs, TreeFormat, UpdateArgs,
 };
 use crate::connection::{Answer as _, Channels, Connection};
 use crate::topology::{self, Topology};
@@ -33,7 +34,13 @@ pub(crate) async fn run(command: ChannelCommand) -> Result<(), Failure> {
         ChannelCommand::List(args) => list(args).await,
         ChannelCommand::Get(args) => get(args).await,
         ChannelCommand::Update(args) => update(args).await,
-        ChannelCommand::Delete(args) => delete(args).await,
+        ChannelCommand::Delete { channel, more } if more.is_empty() => delete(channel).await,
+        ChannelCommand::Delete { channel, mut more } => {
+            let channels = channel.connection.connect().await?.channels();
+            more.insert(0, channel.name);
+            batches::delete(channels, &more).await
+        }
+        ChannelCommand::Import(args) => batches::import(args).await,
         ChannelCommand::RemoveViewer(args) => remove_viewer(args).await,
         ChannelCommand::Tree(args) => tree(args).await,
         ChannelCommand::Watch(args) => watch::run(args).await,
@@ -55,6 +62,7 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
             origin_uri: args.origin.to_string(),
             signer_uri: args.signer.map(String::from).unwrap_or_default(),
             policy,
+            labels: args.labels.into_iter().collect(),
             origin_headers: headers(&args.headers)?,
             ..v1::Channel::default()
         }),
@@ -76,18 +84,22 @@ fn headers(args: &OriginHeaderArgs) -> Result<Vec<v1::OriginHeader>, Failure> {
     Ok(headers.collect())
 }
 
-/// Requests all channels, page by page.
+/// Requests all channels that a request selects, page by page.
 ///
 /// # Errors
 ///
 /// Returns the status of the first page that the node refuses.
-pub(crate) async fn all(channels: &mut Channels) -> Result<Vec<v1::Channel>, tonic::Status> {
+pub(crate) async fn all(
+    channels: &mut Channels,
+    wanted: v1::ListChannelsRequest,
+) -> Result<Vec<v1::Channel>, tonic::Status> {
     let mut all = Vec::new();
     let mut page_token = String::new();
     loop {
         let request = v1::ListChannelsRequest {
             page_size: PAGE,
             page_token: page_token.clone(),
+            ..wanted.clone()
         };
         let page = channels.list_channels(request).await?.into_inner();
         all.extend(page.channels);
@@ -99,16 +111,25 @@ pub(crate) async fn all(channels: &mut Channels) -> Result<Vec<v1::Channel>, ton
     }
 }
 
-async fn list(args: ListArgs) -> Result<(), Failure> {
+async fn list(wanted: ChannelListArgs) -> Result<(), Failure> {
+    let request = v1::ListChannelsRequest {
+        labels: wanted.labels.into_iter().collect(),
+        id_pattern: wanted.pattern.unwrap_or_default(),
+        ..v1::ListChannelsRequest::default()
+    };
+    let (args, is_filtered) = (wanted.list, request != v1::ListChannelsRequest::default());
     let mut channels = args.connection.connect().await?.channels();
-    let listed = all(&mut channels)
+    let listed = all(&mut channels, request)
         .await
         .map_err(|error| status::failure("the channels cannot be listed", &error))?;
     let records: Vec<_> = listed.into_iter().map(ChannelRecord::from).collect();
     if records.is_empty() && args.format == RecordFormat::Text {
-        output::say(
-            "there are no channels: `espalier channel create NAME --origin URL` creates one",
-        );
+        output::say(match is_filtered {
+            true => "no channel matches",
+            false => {
+                "there are no channels: `espalier channel create NAME --origin URL` creates one"
+            }
+        });
         return Ok(());
     }
     output::show(args.format, &records[..], record::table)
@@ -158,6 +179,7 @@ fn changes_of(args: &UpdateArgs) -> Result<v1::UpdateChannelRequest, Failure> {
         ),
         ("origin_uri", args.origin.is_some()),
         ("origin_headers", with_headers),
+        ("labels", args.no_labels || !args.labels.is_empty()),
     ];
     let paths = paths.iter().filter(|(_, given)| *given);
     let mut policy = args.policy.as_deref().map(policy::read).transpose()?;
@@ -168,6 +190,7 @@ fn changes_of(args: &UpdateArgs) -> Result<v1::UpdateChannelRequest, Failure> {
         channel: Some(v1::Channel {
             name: resource(&args.channel.name),
             policy,
+            labels: args.labels.iter().cloned().collect(),
             origin_uri: args.origin.as_ref().map(Url::to_string).unwrap_or_default(),
             origin_headers: headers(&args.headers)?,
             ..v1::Channel::default()

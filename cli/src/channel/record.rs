@@ -16,6 +16,7 @@ use crate::topology::count;
 pub(crate) struct ChannelRecord {
     pub(crate) name: String,
     pub(crate) origin: String,
+    pub(crate) labels: BTreeMap<String, String>,
     /// The names of the headers. Their values are secret.
     pub(crate) origin_headers: Vec<String>,
     /// Null if the orchestrator signs.
@@ -199,6 +200,7 @@ impl From<v1::Channel> for ChannelRecord {
         Self {
             name: wire.name.trim_start_matches("channels/").to_owned(),
             origin: wire.origin_uri,
+            labels: wire.labels,
             origin_headers: wire.origin_headers.into_iter().map(|it| it.name).collect(),
             signer: Some(wire.signer_uri).filter(|uri| !uri.is_empty()),
             origin_state,
@@ -370,6 +372,9 @@ pub(crate) fn text(record: &ChannelRecord) -> String {
     row("origin", record.origin.clone());
     if !record.origin_headers.is_empty() {
         row("headers", record.origin_headers.join(", "));
+    }
+    for (key, value) in &record.labels {
+        row("label", format!("{key}={value}"));
     }
     row("state", state_text(record));
     row(

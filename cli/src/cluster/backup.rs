@@ -9,7 +9,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::args::{BackupArgs, RestoreArgs};
 use super::backup_file::{Reader, Writer};
@@ -34,7 +34,15 @@ struct Done {
 
 pub(super) async fn backup(args: BackupArgs) -> Result<(), Failure> {
     let mut clusters = args.connection.connect().await?.clusters();
-    let refused = |status: Status| failure("the cluster was not backed up", &status);
+    let refused = |status: Status| {
+        let failure = failure("the cluster was not backed up", &status);
+        match status.code() == Code::Unimplemented {
+            true => failure
+                .because("release 0.1.0 cannot write backups")
+                .next("stop all nodes, copy the `data_dir` of each, and start them again"),
+            false => failure,
+        }
+    };
     let parts = clusters.backup(v1::BackupRequest {}).await;
     let mut parts = parts.map_err(refused)?.into_inner();
     let cannot = format!("cannot write {}", args.file.display());
@@ -71,8 +79,7 @@ pub(super) async fn restore(args: RestoreArgs) -> Result<(), Failure> {
     let bytes = std::fs::metadata(&args.file).or_usage(&unusable)?.len();
     let clusters = args.connection.connect().await?.clusters();
     let bar = bar(all);
-    // The keys must be restored first. The cluster accepts them only while it has no channels, or
-    // if it already has the same keys.
+    // The keys must be restored first. A cluster that is in use refuses them.
     let first = file.next().or_usage(&unusable)?;
     let (_, keys) = first.ok_or_else(|| Failure::usage(&unusable).because("it is empty"))?;
     put(clusters.clone(), keys).await?;

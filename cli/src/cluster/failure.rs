@@ -44,9 +44,6 @@ fn advice(refused: &Status) -> Option<&'static str> {
         "BACKUP_UNFIT" => {
             "start a new cluster with the cluster.key of the old one, and restore the backup there"
         }
-        "NO_MAJORITY" => {
-            "start the nodes that are down; `espalier cluster status --local` shows which ones this node reaches"
-        }
         _ if refused.code() == Code::NotFound => {
             "`espalier cluster status` shows the existing nodes and shards"
         }

@@ -34,6 +34,10 @@ pub(crate) struct NodeRecord {
     pub(crate) certificate_days: Option<i64>,
     /// Why the node stores no changes at the moment. Null if it does.
     pub(crate) problem: Option<String>,
+    /// How far the node's clock is ahead of the other nodes; negative if it is behind.
+    pub(crate) clock_error_seconds: i64,
+    /// Why the node cannot be reached although something listens at its address; null otherwise.
+    pub(crate) connection_problem: Option<String>,
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -75,6 +79,8 @@ impl From<v1::ClusterNode> for NodeRecord {
             format: Some(wire.format).filter(|format| *format > 0),
             certificate_days: wire.certificate_expire_time.map(days_until),
             problem: Some(wire.problem).filter(|problem| !problem.is_empty()),
+            clock_error_seconds: wire.clock_error_seconds,
+            connection_problem: Some(wire.connection_problem).filter(|it| !it.is_empty()),
         }
     }
 }
@@ -201,8 +207,7 @@ mod tests {
             sessions: 7,
             release: "0.2.0".to_owned(),
             format: if id == 2 { 0 } else { 2 },
-            certificate_expire_time: None,
-            problem: String::new(),
+            ..v1::ClusterNode::default()
         };
         let shard = |name: &str, leader: &str| v1::Shard {
             name: format!("shards/{name}"),

@@ -9,11 +9,13 @@ use super::channel::ChannelStatus;
 use super::observation::{ClusterStatus, Observation};
 use crate::channel::exceeded_text;
 use crate::cluster::NodeRecord;
-use crate::status::FIND_TOKEN;
+use crate::status::{FIND_TOKEN, WITHOUT_MAJORITY};
 
 /// A certificate needs attention from this number of days before it expires. From then on, nodes
 /// also log a warning.
 const CERTIFICATE_DAYS: i64 = 30;
+/// Viewer tokens permit this difference between clocks.
+const CLOCK_SECONDS: u64 = 10;
 /// The number of names that a text contains at most.
 const NAMES: usize = 3;
 
@@ -108,8 +110,8 @@ fn of_access(access: &Access) -> Vec<Finding> {
 
 fn of_cluster(cluster: &ClusterStatus) -> Vec<Finding> {
     let undecided = cluster.problem.as_ref().map(|problem| {
-        let next = "start the nodes that are down; `espalier cluster status --local` shows which ones this node reaches";
-        Finding::problem("the cluster cannot decide anything", next).because(Some(problem.clone()))
+        Finding::problem("the cluster cannot decide anything", WITHOUT_MAJORITY)
+            .because(Some(problem.clone()))
     });
     let nodes = cluster.nodes.iter();
     let mut findings: Vec<_> = undecided
@@ -143,8 +145,11 @@ fn unregistered(node: &NodeRecord) -> Option<Finding> {
 fn of_node(node: &NodeRecord, decides: bool) -> Vec<Finding> {
     let id = node.node;
     let mut findings = Vec::new();
+    findings.extend(wrong_clock(node));
+    if let Some(problem) = node.connection_problem.as_ref().filter(|_| !node.reachable) {
+        findings.push(unconnected(node, problem));
     // A node that leaves ends by itself.
-    if !node.reachable && node.state != "leaving" {
+    } else if !node.reachable && node.state != "leaving" {
         let what = format!(
             "node {id} ({}) is down or cannot be reached",
             node.cluster_address
@@ -167,6 +172,46 @@ fn of_node(node: &NodeRecord, decides: bool) -> Vec<Finding> {
         findings.push(Finding::step(format!("node {id} is drained"), next));
     }
     findings
+}
+
+/// Returns a finding about a node that runs, but to which no connection can be opened.
+fn unconnected(node: &NodeRecord, problem: &str) -> Finding {
+    let id = node.node;
+    let what = format!(
+        "node {id} ({}) runs, but cannot be reached",
+        node.cluster_address
+    );
+    let says = |word| problem.to_lowercase().contains(word);
+    let next = if says("alert") && says("certificate") {
+        "it refuses the certificate of the node that answered: renew that one with `espalier cluster certs`".to_owned()
+    } else if says("certificate") {
+        format!(
+            "create a new certificate with `espalier cluster certs --node {id}=HOST` and install it, or correct the clocks"
+        )
+    } else {
+        "its /ready and its log show what it waits for".to_owned()
+    };
+    Finding::problem(what, next).because(Some(problem.to_owned()))
+}
+
+fn wrong_clock(node: &NodeRecord) -> Option<Finding> {
+    let seconds = Some(node.clock_error_seconds.unsigned_abs()).filter(|it| *it > CLOCK_SECONDS)?;
+    let direction = if node.clock_error_seconds > 0 {
+        "ahead of"
+    } else {
+        "behind"
+    };
+    let what = format!(
+        "the clock of node {} is {seconds} seconds {direction} the others",
+        node.node
+    );
+    let finding = Finding::problem(
+        what,
+        "synchronize it, for example with `timedatectl set-ntp true`",
+    );
+    Some(finding.because(Some(
+        "if another node fails, tokens expire at the wrong time there".to_owned(),
+    )))
 }
 
 /// Returns a finding about a node whose certificate has expired or will soon.
@@ -242,6 +287,8 @@ fn of_origin(channel: &ChannelStatus) -> Option<Finding> {
                 "`espalier channel delete {name}`, or `espalier channel update {name} --origin URL` for the next one"
             ),
         ),
+        // Segments are signed only for viewers.
+        "live" if channel.viewers == Some(0) => return None,
         "starting" | "live" if !channel.signing => Finding::step(
             format!("{name}: no segment is signed yet"),
             "run `espalier status` again in a few seconds",
@@ -274,9 +321,8 @@ fn without_owner(channels: &[ChannelStatus]) -> Option<Finding> {
 
 /// Returns a finding about the channels that work and have no viewers.
 fn without_viewers(seen: &Observation, channels: &[ChannelStatus]) -> Option<Finding> {
-    let idle = |channel: &ChannelStatus| {
-        channel.signing && channel.origin_state == "live" && channel.viewers == Some(0)
-    };
+    let idle =
+        |channel: &ChannelStatus| channel.origin_state == "live" && channel.viewers == Some(0);
     let names = names(channels, idle)?;
     let first = &channels.iter().find(|channel| idle(channel))?.name;
     let command = format!(
@@ -382,7 +428,10 @@ mod tests {
                 origin_uri: "http://cdn/x.m3u8".into(),
                 origin_state: state.into(),
                 origin_problem: "HTTP 403".into(),
-                audience: Some(v1::Audience::default()),
+                audience: Some(v1::Audience {
+                    peers: 1,
+                    ..v1::Audience::default()
+                }),
                 ..v1::Channel::default()
             };
             let found = findings(&observation(vec![wire]));

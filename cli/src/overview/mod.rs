@@ -13,13 +13,11 @@ mod observation;
 mod text;
 
 use std::error::Error as _;
-use std::time::Duration;
 
 use espalier_process::Failure;
 use espalier_proto::v1;
-use futures::future::join_all;
+use futures::{StreamExt as _, stream};
 use serde::Serialize;
-use tokio::time::sleep;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
@@ -32,11 +30,8 @@ use channel::ChannelStatus;
 use findings::{Finding, Severity, findings};
 use observation::{ClusterStatus, Observation};
 
-/// The number of channels that are requested one by one. The list of channels has the state of the
-/// others, but their origins may not have been read for a while.
-const MAX_CHANNELS: usize = 20;
-/// The time that a node has to read an origin that it did not read before.
-const ORIGIN_READ: Duration = Duration::from_millis(1500);
+/// The number of channels that are requested at the same time.
+const AT_ONCE: usize = 32;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -48,7 +43,7 @@ Examples:
 It needs an API token that may do channels:read and cluster:read, and changes nothing.
 
 Exit codes: 0 nothing needs attention, 1 something does, 64 bad usage, 69 no node answers. Next steps, such as the first
-channel or a viewer, are no reason for 1.")]
+channel or a viewer, are no reason for 1. The nodes read the playlists of all channels for this command.")]
 pub(crate) struct StatusArgs {
     #[command(flatten)]
     connection: ConnectionArgs,
@@ -66,7 +61,7 @@ struct StatusRecord<'a> {
 
 pub(crate) async fn run(args: StatusArgs) -> Result<(), Failure> {
     let connection = args.connection.connect().await?;
-    let observation = observe(&connection, &args.connection.endpoint).await?;
+    let observation = observe(&connection, &connection.endpoint).await?;
     let findings = findings(&observation);
     let record = StatusRecord {
         observation: &observation,
@@ -97,11 +92,18 @@ async fn observe(connection: &Connection, endpoint: &str) -> Result<Observation,
         cluster: cluster.as_ref().err(),
         tokens: tokens.as_deref(),
     });
+    let cluster = allowed(cluster, endpoint)?;
+    // Without a majority the node does not know the channels, and the findings say why.
+    let is_undecided = cluster.as_ref().is_some_and(|it| it.problem.is_some());
+    let channels = match channels {
+        Err(refused) if is_undecided && refused.code() == Code::Unavailable => None,
+        answer => allowed(answer, endpoint)?,
+    };
     Ok(Observation {
         endpoint: endpoint.trim_end_matches('/').to_owned(),
         access,
-        cluster: allowed(cluster, endpoint)?,
-        channels: allowed(channels, endpoint)?,
+        cluster,
+        channels,
     })
 }
 
@@ -147,34 +149,38 @@ async fn cluster(mut clusters: Clusters) -> Result<ClusterStatus, Status> {
     }
 }
 
-/// Returns all channels. The first [`MAX_CHANNELS`] are up to date, and the others as in the list.
+/// Returns all channels, with the present state of their origins.
 async fn channels(mut channels: Channels) -> Result<Vec<ChannelStatus>, Status> {
-    let mut listed = crate::channel::all(&mut channels).await?;
-    let others = listed.split_off(listed.len().min(MAX_CHANNELS));
-    let looked_at = listed
-        .into_iter()
-        .map(|listed| look_at(channels.clone(), listed));
-    let looked_at = join_all(looked_at).await;
-    let all = looked_at.into_iter().chain(others);
-    Ok(all.map(ChannelStatus::from).collect())
+    let request = v1::ListChannelsRequest {
+        read_origins: true,
+        ..v1::ListChannelsRequest::default()
+    };
+    let listed = crate::channel::all(&mut channels, request).await?;
+    let seen = look_at(&channels, listed).await;
+    Ok(seen.into_iter().map(ChannelStatus::from).collect())
 }
 
-/// Returns the present state of a channel. A node reads an origin without viewers only after
-/// somebody has asked for the channel, and answers the first request with the state that it knows.
-/// So a channel without viewers is requested twice.
-async fn look_at(mut channels: Channels, listed: v1::Channel) -> v1::Channel {
-    let request = v1::GetChannelRequest {
-        name: listed.name.clone(),
+/// Completes these channels. A list does not tell relays from viewers, and older nodes do not read
+/// origins for it.
+async fn look_at(channels: &Channels, known: Vec<v1::Channel>) -> Vec<v1::Channel> {
+    let ask = |known: v1::Channel| {
+        let mut channels = channels.clone();
+        async move {
+            let has_peers = known.audience.is_some_and(|audience| audience.peers > 0);
+            let is_unread =
+                known.audience.is_some() && known.origin_state() == v1::OriginState::Unspecified;
+            if !has_peers && !is_unread {
+                return known;
+            }
+            let name = known.name.clone();
+            let now = channels.get_channel(v1::GetChannelRequest { name }).await;
+            // The channel may have no owner at the moment, or may have been deleted meanwhile.
+            now.map_or(known, tonic::Response::into_inner)
+        }
     };
-    // The channel may have no owner at the moment, or may have been deleted meanwhile.
-    let Ok(first) = channels.get_channel(request.clone()).await else {
-        return listed;
-    };
-    let first = first.into_inner();
-    if first.audience.is_some_and(|audience| audience.peers > 0) {
-        return first;
-    }
-    sleep(ORIGIN_READ).await;
-    let second = channels.get_channel(request).await;
-    second.map_or(first, tonic::Response::into_inner)
+    stream::iter(known)
+        .map(ask)
+        .buffered(AT_ONCE)
+        .collect()
+        .await
 }

@@ -15,7 +15,7 @@ pub(super) struct Observation {
     pub(super) access: Access,
     /// Null if the API token may not see the cluster.
     pub(super) cluster: Option<ClusterStatus>,
-    /// Null if the API token may not see channels.
+    /// Null if the API token may not see channels, or the cluster has no majority.
     pub(super) channels: Option<Vec<ChannelStatus>>,
 }
 

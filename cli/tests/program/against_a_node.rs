@@ -68,6 +68,29 @@ fn channel(id: &str) -> v1::Channel {
 
 #[tonic::async_trait]
 impl ChannelService for FakeNode {
+    type StreamChannelsStream = futures::stream::Empty<Result<v1::ListChannelsResponse, Status>>;
+
+    async fn stream_channels(
+        &self,
+        _: Request<v1::ListChannelsRequest>,
+    ) -> Result<Response<Self::StreamChannelsStream>, Status> {
+        Err(Status::unimplemented("no test needs it"))
+    }
+
+    async fn batch_create_channels(
+        &self,
+        _: Request<v1::BatchCreateChannelsRequest>,
+    ) -> Result<Response<v1::BatchResponse>, Status> {
+        Err(Status::unimplemented("no test needs it"))
+    }
+
+    async fn batch_delete_channels(
+        &self,
+        _: Request<v1::BatchDeleteChannelsRequest>,
+    ) -> Result<Response<v1::BatchResponse>, Status> {
+        Err(Status::unimplemented("no test needs it"))
+    }
+
     async fn create_channel(
         &self,
         request: Request<v1::CreateChannelRequest>,

@@ -198,7 +198,7 @@ async fn opens_whole(set: &str) {
     let invalid = (Code::Unauthenticated, "TOKEN_INVALID".to_owned());
     assert_eq!(refused, Some(invalid));
     // All nodes run this release, so the data is converted to its format.
-    let status = opened.json(&["cluster", "status"], |it| it["version"] == 2);
+    let status = opened.json(&["cluster", "status"], |it| it["version"] == 3);
     assert_has_fields(
         &status,
         include_str!("../released/0.1.0/json/cluster-status.json"),

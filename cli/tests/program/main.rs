@@ -12,5 +12,6 @@ mod cluster;
 mod command_line;
 mod connections;
 mod formats;
+mod platform;
 mod released;
 mod status;

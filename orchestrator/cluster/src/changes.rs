@@ -257,7 +257,7 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
         }
         if !self.may_lead(&state).contains(&to) {
             return Err(cannot(
-                "it cannot be reached, or must not lead (draining, leaving or about to stop)",
+                "it cannot be reached, or must not lead (draining, leaving, about to stop, or with a full disk or a wrong clock)",
             ));
         }
         if !status.caught_up(CAUGHT_UP).contains(&to) {

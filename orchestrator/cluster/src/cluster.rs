@@ -27,7 +27,8 @@ use crate::leader_contact::LeaderContact;
 use crate::member::Member;
 use crate::network::connections::Connections;
 use crate::network::incoming::{Host, Incoming};
-use crate::node_status::starting;
+use crate::node_status::{NodeStatus, starting};
+use crate::progress::Progress;
 use crate::snapshots::DiskSnapshots;
 use crate::start::{Starter, founders, identity, listen, open_store, prepare};
 use crate::tls::Certificates;
@@ -85,6 +86,7 @@ impl Cluster {
     ) -> Result<Self, StartError> {
         prepare(&config.dir)?;
         let known = identity(&config)?;
+        let progress = Progress::load(&config.dir)?;
         let tasks = CancellationToken::new();
         let what = "certificate for other nodes";
         let certificates = Certificates::follow(what, config.tls.as_ref(), tasks.clone());
@@ -101,14 +103,17 @@ impl Cluster {
             other_list: watch::Sender::new(None),
             dir: config.dir.clone(),
             identity: watch::Sender::new(known),
-            status: watch::Sender::new(starting()),
+            status: watch::Sender::new(NodeStatus {
+                progress: progress.counts.clone(),
+                ..starting()
+            }),
             connections: Connections::new(cluster, certificates, advertise),
             leader_contact: LeaderContact::default(),
             stopping: tasks.clone(),
         });
         let listener = listen(&config, &incoming, beside)?;
         let started = tokio::select! {
-            started = Self::start_groups(&config, &incoming, &stopping) => started,
+            started = Self::start_groups(&config, &incoming, progress, &stopping) => started,
             () = config.waiting.log() => Err(StartError::Ended),
         };
         match started {
@@ -132,6 +137,7 @@ impl Cluster {
     async fn start_groups(
         config: &ClusterConfig,
         incoming: &Incoming,
+        mut progress: Progress,
         stopping: &CancellationToken,
     ) -> Result<Self, StartError> {
         let (host, waiting) = (&incoming.host, &config.waiting);
@@ -150,6 +156,10 @@ impl Cluster {
             if !identity.has_data {
                 let other_list = || host.other_list.borrow().clone();
                 may_begin(&host.connections, &founders, &identity, waiting, other_list).await?;
+            } else if config.listen.is_some() {
+                let check =
+                    progress.check(&config.dir, identity.node, &host.connections, &founders);
+                check.await?;
             }
             Ok::<_, StartError>((identity, founders))
         };
@@ -195,9 +205,14 @@ impl Cluster {
             store: Arc::clone(&store),
             leader_contact: host.leader_contact.clone(),
             replicating: handle.replicating.clone(),
+            store_figures: handle.store_figures.clone(),
             failed: handle.failed.clone(),
         };
         tokio::spawn(until(host.stopping.clone(), monitor.run()));
+        if config.listen.is_some() {
+            let counting = progress.run(config.dir.clone(), handle.clone());
+            tokio::spawn(until(host.stopping.clone(), counting));
+        }
         let membership = until(host.stopping.clone(), tasks.membership);
         let cluster = Cluster {
             handle: handle.clone(),

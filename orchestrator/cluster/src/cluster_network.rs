@@ -97,10 +97,12 @@ pub struct Opened {
 }
 
 /// Why a connection did not open.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Unopened {
     /// No process listens at the address.
     Refused,
+    /// Something listens at the address, but the connection or the call failed for this reason.
+    Failed(String),
     /// Any other failure, which proves nothing.
     Other,
 }

@@ -6,16 +6,16 @@ use crate::groups::RaftNodeId;
 use espalier_orchestrator_core::state::Refusal;
 use espalier_raft_store::{OpenError, StoreError};
 
-use crate::identity::IdentityError;
+use crate::json_file::FileError;
 use crate::network::connections::BadAddress;
 use crate::tls::CertificateError;
 
 /// Why the node's part in the cluster did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The identity cannot be read or written.
-    #[error("the node's identity cannot be used")]
-    Identity(#[from] IdentityError),
+    /// The identity, or another file beside the data, cannot be read or written.
+    #[error("the node's data directory cannot be used")]
+    Identity(#[from] FileError),
     /// The data belong to a node of another cluster.
     #[error(
         "the data directory belongs to a node of cluster {found}, but this node's key belongs to cluster {expected}"
@@ -51,6 +51,15 @@ pub enum StartError {
          changes that the cluster has acknowledged"
     )]
     DataLost {
+        /// The node's id.
+        node: RaftNodeId,
+    },
+    /// The node's data were replaced with an older copy.
+    #[error(
+        "the data of node {node} are an older copy, because another node has seen it further ahead: with them it could \
+         undo changes that the cluster has acknowledged"
+    )]
+    SetBack {
         /// The node's id.
         node: RaftNodeId,
     },
@@ -110,6 +119,7 @@ impl StartError {
             self,
             StartError::Removed { .. }
                 | StartError::DataLost { .. }
+                | StartError::SetBack { .. }
                 | StartError::Store(OpenError::Absent { .. } | OpenError::Damaged { .. })
         )
     }

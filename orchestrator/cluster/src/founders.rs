@@ -114,7 +114,8 @@ fn describe(
     });
     let each: Vec<_> = each.collect();
     format!(
-        "to start with an empty disk until it has heard from {}",
+        "to start with an empty disk until it has heard from {}. If most nodes have lost their data, move the data of \
+         the others away too, start all of them, and run `espalier cluster restore BACKUP`",
         each.join(" and from ")
     )
 }

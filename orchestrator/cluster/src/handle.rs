@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use espalier_orchestrator_core::NodeId;
 use espalier_orchestrator_core::state::{MetaOp, MetaState, NodePhase, ShardState};
+use espalier_raft_store::Figures;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use openraft::AsyncRuntime as _;
@@ -25,7 +26,7 @@ use crate::identity::Identity;
 use crate::managed_group::ManagedGroup;
 use crate::meta_client::MetaClient;
 use crate::network::connections::Connections;
-use crate::node_status::{Neighbours, NodeStatus, replace};
+use crate::node_status::{Neighbours, NodeStatus, all_read, replace};
 use crate::tls::Certificates;
 use crate::waiting::Waiting;
 
@@ -46,6 +47,7 @@ pub struct ClusterHandle<N: ClusterNetwork = Connections> {
     pub(crate) status: watch::Sender<NodeStatus>,
     pub(crate) removed: watch::Receiver<bool>,
     pub(crate) replicating: watch::Sender<Replication>,
+    pub(crate) store_figures: watch::Sender<Figures>,
     pub(crate) failed: watch::Sender<Option<String>>,
 }
 
@@ -128,6 +130,43 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
             .send_if_modified(|own| replace(&mut own.sessions, sessions));
     }
 
+    /// Changes the number of a customer's viewers at this node, which the other nodes learn.
+    pub fn count_viewer(&self, customer: &str, change: i32) {
+        self.status.send_modify(|own| {
+            let count = own.viewers.remove(customer).unwrap_or(0);
+            let count = Some(count.saturating_add_signed(change)).filter(|count| *count > 0);
+            own.viewers
+                .extend(count.map(|count| (customer.to_owned(), count)));
+        });
+    }
+
+    /// Returns the number of a customer's viewers at this node and all that it can reach.
+    #[must_use]
+    pub fn viewers(&self, customer: &str) -> u32 {
+        let own = self.status.borrow().viewers.get(customer).copied();
+        let neighbours = self.neighbours.borrow();
+        let reachable = neighbours.values().filter(|it| it.reachable);
+        let others = reachable.filter_map(|it| it.status.viewers.get(customer).copied());
+        others.chain(own).fold(0, u32::saturating_add)
+    }
+
+    /// Returns the newest data format that all nodes read; `None` while one is unreachable.
+    #[must_use]
+    pub fn common_format(&self) -> Option<u32> {
+        let own = (self.identity.node, self.status.borrow().format);
+        all_read(&self.meta_client.state(), own, &self.neighbours.borrow())
+    }
+
+    /// Whether a node stores changes, as far as this node knows.
+    fn stores(&self, node: RaftNodeId) -> bool {
+        if node == self.identity.node {
+            return self.replicating.borrow().problem.is_empty();
+        }
+        let neighbours = self.neighbours.borrow();
+        let neighbour = neighbours.get(&node);
+        neighbour.is_none_or(|it| it.status.problem.is_empty())
+    }
+
     /// Whether a node is about to stop, as far as this node knows. Peers should then not be sent to
     /// it.
     #[must_use]
@@ -147,8 +186,8 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
         others.chain([self.identity.node]).collect()
     }
 
-    /// Returns the nodes that may lead: those that are meant to, are reachable, and are not about to
-    /// stop.
+    /// Returns the nodes that may lead: those that are meant to, are reachable, are not about to
+    /// stop, and have a working disk.
     pub(crate) fn may_lead(&self, state: &MetaState) -> BTreeSet<RaftNodeId> {
         let meant = |node: &RaftNodeId| {
             let record = state.nodes().get(&NodeId(*node));
@@ -156,6 +195,7 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
         };
         let mut nodes = self.living();
         nodes.retain(|node| meant(node) && !self.is_stopping(*node));
+        nodes.retain(|node| self.stores(*node));
         nodes
     }
 
@@ -170,6 +210,41 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
     #[must_use]
     pub fn replicates(&self) -> bool {
         self.replicating.borrow().is_current
+    }
+
+    /// Whether this node is in contact with the leader of the meta group, or leads it with a majority.
+    #[must_use]
+    pub fn follows_meta(&self) -> bool {
+        self.replicating.borrow().follows_meta
+    }
+
+    /// Waits until [`ClusterHandle::follows_meta`] is false. Never returns if the node's part ends first.
+    pub async fn cut_off(&self) {
+        reached(self.replicating.subscribe(), |it| !it.follows_meta).await;
+    }
+
+    /// Returns the statistics of the node's store.
+    #[must_use]
+    pub fn store_figures(&self) -> Figures {
+        *self.store_figures.borrow()
+    }
+
+    /// Returns why this node cannot store changes at the moment, or has no news from the cluster.
+    #[must_use]
+    pub fn problem(&self) -> Option<String> {
+        let replicating = self.replicating.borrow().clone();
+        if !replicating.problem.is_empty() {
+            return Some(format!("the node stores nothing: {}", replicating.problem));
+        }
+        if replicating.is_current {
+            return None;
+        }
+        Some(match self.missing() {
+            missing if missing.is_empty() => {
+                "the node has no contact to the leaders of all groups".to_owned()
+            }
+            missing => format!("the node waits {missing}"),
+        })
     }
 
     /// Waits until the node replicates. Never returns if the node's part ends first.
@@ -221,7 +296,12 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
             .filter(|(node, _)| **node != self.identity.node);
         let away = others.filter(|(node, _)| !reached(node));
         let away: Vec<_> = away
-            .map(|(node, address)| format!("node {node} at {address}"))
+            .map(
+                |(node, address)| match neighbours.get(node).map(|it| &it.refusal) {
+                    Some(why) if !why.is_empty() => format!("node {node} at {address} ({why})"),
+                    Some(_) | None => format!("node {node} at {address}"),
+                },
+            )
             .collect();
         let reason = match away.is_empty() {
             true => "all nodes can be reached".to_owned(),

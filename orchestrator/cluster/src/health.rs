@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::groups::Leadership;
-use espalier_raft_store::{Health, Store};
+use espalier_raft_store::{Figures, Health, Store};
 use tokio::sync::watch;
 
 use crate::leader_contact::LeaderContact;
@@ -26,6 +26,8 @@ const CONTACT_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) struct Replication {
     /// Whether the node is in contact with the leader of every group, or leads it with a majority.
     pub(crate) is_current: bool,
+    /// The same for the meta group alone.
+    pub(crate) follows_meta: bool,
     /// Why the node stores nothing at the moment; empty if it does.
     pub(crate) problem: String,
 }
@@ -36,6 +38,7 @@ pub(crate) struct HealthMonitor {
     pub(crate) store: Arc<Store>,
     pub(crate) leader_contact: LeaderContact,
     pub(crate) replicating: watch::Sender<Replication>,
+    pub(crate) store_figures: watch::Sender<Figures>,
     pub(crate) failed: watch::Sender<Option<String>>,
 }
 
@@ -51,10 +54,12 @@ impl HealthMonitor {
             }
             let replication = Replication {
                 is_current: self.groups.iter().all(|group| self.is_in_touch(&**group)),
+                follows_meta: self.is_in_touch(&*self.groups[0]),
                 problem: problem(&self.store.health()),
             };
             self.replicating
                 .send_if_modified(|known| replace(known, replication));
+            self.store_figures.send_replace(self.store.figures());
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }

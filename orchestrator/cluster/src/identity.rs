@@ -1,10 +1,9 @@
 //! A node's identity: its cluster and its id, in a file beside its data.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use crate::groups::RaftNodeId;
+use crate::json_file::{self, FileError};
 use serde::{Deserialize, Serialize};
 
 const FILE: &str = "node.json";
@@ -24,24 +23,6 @@ pub struct Identity {
     pub has_data: bool,
 }
 
-/// The identity file cannot be read or written.
-#[derive(Debug, thiserror::Error)]
-#[error("cannot use {path}")]
-pub struct IdentityError {
-    path: PathBuf,
-    #[source]
-    source: io::Error,
-}
-
-impl IdentityError {
-    pub(crate) fn of(path: &Path, source: io::Error) -> Self {
-        IdentityError {
-            path: path.to_owned(),
-            source,
-        }
-    }
-}
-
 impl Identity {
     /// Creates the identity of a node whose groups have not started yet.
     #[must_use]
@@ -55,33 +36,13 @@ impl Identity {
     }
 
     /// Reads the identity from a directory, if there is one.
-    pub(crate) fn load(dir: &Path) -> Result<Option<Self>, IdentityError> {
-        let path = dir.join(FILE);
-        let found = match fs::read(&path) {
-            Ok(bytes) => serde_json::from_slice(&bytes)
-                .map(Some)
-                .map_err(io::Error::other),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error),
-        };
-        found.map_err(|source| IdentityError { path, source })
+    pub(crate) fn load(dir: &Path) -> Result<Option<Self>, FileError> {
+        json_file::read(&dir.join(FILE))
     }
 
     /// Writes the identity. When this returns, it survives a power failure.
-    pub(crate) fn keep(&self, dir: &Path) -> Result<(), IdentityError> {
-        let path = dir.join(FILE);
-        let written = || {
-            let unfinished = dir.join("node.json.unfinished");
-            let mut file = File::create(&unfinished)?;
-            file.write_all(&serde_json::to_vec_pretty(self).map_err(io::Error::other)?)?;
-            file.sync_all()?;
-            fs::rename(&unfinished, &path)?;
-            File::open(dir)?.sync_all()
-        };
-        written().map_err(|source| IdentityError {
-            path: path.clone(),
-            source,
-        })
+    pub(crate) fn keep(&self, dir: &Path) -> Result<(), FileError> {
+        json_file::write(&dir.join(FILE), self)
     }
 }
 
@@ -96,7 +57,7 @@ mod tests {
         let identity = Identity::new("c0ffee".into(), 3, 16);
         identity.keep(dir.path()).unwrap();
         assert_eq!(Identity::load(dir.path()).unwrap(), Some(identity));
-        fs::write(dir.path().join(FILE), "{").unwrap();
+        std::fs::write(dir.path().join(FILE), "{").unwrap();
         assert!(Identity::load(dir.path()).is_err());
     }
 }

@@ -11,6 +11,7 @@
 //! This crate does not know channels, sessions or gateways, and does not interpret log entries.
 
 mod changes;
+mod clocks;
 mod cluster;
 mod cluster_network;
 mod config;
@@ -21,6 +22,7 @@ mod hand_over;
 mod handle;
 mod health;
 mod identity;
+mod json_file;
 mod leader_contact;
 mod listener;
 mod managed_group;
@@ -29,6 +31,7 @@ mod membership_controller;
 mod meta_client;
 mod network;
 mod node_status;
+mod progress;
 mod replacement_task;
 mod shard_changes;
 mod snapshots;
@@ -44,7 +47,8 @@ pub use config::{ClusterConfig, DEFAULT_SHARDS, Formation};
 pub use error::{MetaError, StartError};
 pub use founders::may_begin;
 pub use handle::ClusterHandle;
-pub use identity::{Identity, IdentityError};
+pub use identity::Identity;
+pub use json_file::FileError;
 pub use listener::{Connection, ConnectionInfo, Listener, UntrustedConnections, network_of};
 pub use managed_group::ManagedGroup;
 pub use member::{Member, MemberTasks};

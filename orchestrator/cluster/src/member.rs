@@ -79,6 +79,7 @@ impl<N: ClusterNetwork> Member<N> {
             status: self.status,
             removed,
             replicating: watch::Sender::default(),
+            store_figures: watch::Sender::default(),
             failed: watch::Sender::new(None),
         };
         let controller = MembershipController {

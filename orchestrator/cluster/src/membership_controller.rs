@@ -22,7 +22,7 @@ use crate::groups::reconcile::{Step, next_step, note_nodes};
 use crate::groups::{GroupStatus, Leadership, RaftNodeId, addresses, register_addresses};
 use crate::handle::ClusterHandle;
 use crate::managed_group::ManagedGroup;
-use crate::node_status::{all_read, replace};
+use crate::node_status::replace;
 
 /// The interval between two passes.
 const INTERVAL: Duration = Duration::from_millis(200);
@@ -30,7 +30,7 @@ const INTERVAL: Duration = Duration::from_millis(200);
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the leaders must have been stable before some are moved for balance.
 const STABLE_AFTER: Duration = Duration::from_secs(3);
-/// How many leaders may move in one pass.
+/// How many leaders may move in one pass for balance alone.
 const MAX_MOVES: usize = 4;
 
 /// The task's inputs and outputs.
@@ -112,7 +112,10 @@ impl<N: ClusterNetwork> MembershipController<N> {
             id: self.handle.identity.cluster.clone(),
             // Other founders may run an older release. The version is raised when all nodes have
             // reported which formats they read.
-            version: FIRST_FORMAT,
+            version: match self.founders.len() {
+                1 => self.handle.status.borrow().format,
+                _ => FIRST_FORMAT,
+            },
             shards: self.handle.identity.shards,
         };
         let founders = self.founders.iter();
@@ -163,8 +166,7 @@ impl<N: ClusterNetwork> MembershipController<N> {
 
     /// Raises the cluster's version when every node reads a newer format.
     fn raise_version(&self, state: &MetaState) -> Option<MetaOp> {
-        let own = self.handle.status.borrow().format;
-        let version = all_read(state, (self.me(), own), &self.handle.neighbours.borrow())?;
+        let version = self.handle.common_format()?;
         let raised = version > state.cluster()?.version;
         if raised {
             tracing::info!(
@@ -218,7 +220,11 @@ impl LedGroup {
                 return Vec::new();
             }
             let led = led_groups(me, statuses, |status| status.voters.clone());
-            let mut moves = plan_moves(&led, eligible, MAX_MOVES);
+            let limit = match eligible.contains(&me) {
+                true => MAX_MOVES,
+                false => led.len(),
+            };
+            let mut moves = plan_moves(&led, eligible, limit);
             moves.retain(|step| step.from == me);
             moves
         }

@@ -11,6 +11,9 @@ pub use espalier_proto::cluster::v1::NodeStatus;
 pub struct Neighbour {
     /// Whether the node is reachable, according to an idle connection to it.
     pub reachable: bool,
+    /// Why the node is unreachable although something listens at its address, such as an expired
+    /// certificate. Empty otherwise.
+    pub refusal: String,
     /// The last status that the node sent.
     pub status: NodeStatus,
 }
@@ -82,6 +85,7 @@ mod tests {
         state.apply(&MetaEntry::new(1, [1, 2, 3].map(add).to_vec()), at);
         let neighbour = |reachable, format| Neighbour {
             reachable,
+            refusal: String::new(),
             status: NodeStatus {
                 format,
                 ..NodeStatus::default()

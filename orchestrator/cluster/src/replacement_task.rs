@@ -83,6 +83,7 @@ impl<N: ClusterNetwork> ReplacementTask<N> {
                             }
                         }
                         PresenceEvent::Report(report) => self.handle_report(node, report),
+                        PresenceEvent::Unopened(why) => self.note_refusal(node, why),
                     }
                 }
                 Select2::Second(Ok(())) => self.follow_nodes(),
@@ -96,11 +97,24 @@ impl<N: ClusterNetwork> ReplacementTask<N> {
         let changed = self
             .neighbours
             .send_if_modified(|nodes| replace(&mut nodes.entry(node).or_default().reachable, open));
+        if open {
+            self.note_refusal(node, String::new());
+        }
         match (changed, open) {
             (true, true) => tracing::info!(node, "another node can be reached"),
             (true, false) => tracing::warn!(node, "another node can no longer be reached"),
             (false, _) => {}
         }
+    }
+
+    fn note_refusal(&self, node: RaftNodeId, why: String) {
+        self.neighbours.send_if_modified(|nodes| {
+            let known = &mut nodes.entry(node).or_default().refusal;
+            if known.is_empty() && !why.is_empty() {
+                tracing::warn!(node, why, "no connection to another node can be opened");
+            }
+            replace(known, why)
+        });
     }
 
     fn handle_report(&self, node: RaftNodeId, report: Report) {

@@ -22,7 +22,8 @@ use tonic::transport::Server;
 use crate::cluster::NodeGroup;
 use crate::config::{ClusterConfig, Formation};
 use crate::error::StartError;
-use crate::identity::{Identity, IdentityError};
+use crate::identity::Identity;
+use crate::json_file::FileError;
 use crate::listener::{ConnectionInfo, Listener, UntrustedConnections};
 use crate::network::connections::{Connections, MAX_MESSAGE};
 use crate::network::incoming::{Incoming, RaftApi};
@@ -33,7 +34,7 @@ use crate::wire::Types;
 const STORE: &str = "raft";
 const SPOOL: &str = "spool";
 /// How many calls may be open on one connection, and how many cancelled ones may wait.
-const MAX_CALLS: u32 = 4_096;
+const MAX_CALLS: u32 = 65_536;
 
 /// Starts Raft groups on this node.
 pub(crate) struct Starter<'a> {
@@ -75,7 +76,7 @@ impl Starter<'_> {
 ///
 /// Its data may be an older copy. Peers ignore assignments that are older than the last one they
 /// received, so the node must not use a term again that it has forgotten. Other nodes need no such
-/// rule, because they must never run with an older copy.
+/// rule, because they do not start with an older copy: see `progress`.
 async fn begin_later_term(
     log: &mut impl RaftLogStorage<Types>,
     node: RaftNodeId,
@@ -92,7 +93,7 @@ async fn begin_later_term(
 
 pub(crate) fn prepare(dir: &Path) -> Result<(), StartError> {
     let made = std::fs::create_dir_all(dir.join(SPOOL));
-    made.map_err(|source| StartError::Identity(IdentityError::of(dir, source)))
+    made.map_err(|source| StartError::Identity(FileError::of(dir, source)))
 }
 
 /// Determines this node's identity. `None` if the node first has to be added to a cluster.

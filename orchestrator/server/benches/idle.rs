@@ -14,9 +14,9 @@ use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::get;
@@ -26,8 +26,8 @@ use tonic::Request;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
 
-/// The default limit of channels on a node, minus the one that is created first.
-const CHANNELS: u64 = 999;
+const CHANNELS: u64 = 5_000;
+const BATCH: u64 = 1_000;
 /// How long to wait until the channels are idle. After a request about a channel, the node reads
 /// its origin for another minute. Then it closes the connections and frees the memory.
 const REST: Duration = Duration::from_secs(160);
@@ -88,25 +88,36 @@ async fn main() -> Result<()> {
         call.metadata_mut().insert("authorization", bearer.clone());
         Ok(call)
     });
-    let mut create = async |number: u64| {
-        let request = v1::CreateChannelRequest {
+    let mut create = async |first: u64, count: u64| {
+        let request = |number| v1::CreateChannelRequest {
             channel_id: format!("idle-{number}"),
             channel: Some(v1::Channel {
                 origin_uri: format!("http://{origin}/{number}/live.m3u8"),
                 ..v1::Channel::default()
             }),
         };
-        channels.create_channel(request).await
+        let requests = (first..first + count).map(request).collect();
+        let batch = v1::BatchCreateChannelsRequest { requests };
+        let results = channels
+            .batch_create_channels(batch)
+            .await?
+            .into_inner()
+            .results;
+        let failed = results.iter().find(|result| result.code != 0);
+        ensure!(failed.is_none(), "{failed:?}");
+        Ok(())
     };
-    create(0).await?;
+    create(0, 1).await?;
     tokio::time::sleep(REST).await;
     let before = node.memory()?;
     let alone = node.time()?;
     tokio::time::sleep(MEASURED).await;
     let alone = node.time()? - alone;
-    for number in 1..=CHANNELS {
-        create(number).await?;
+    let started = Instant::now();
+    for batch in 0..CHANNELS / BATCH {
+        create(1 + batch * BATCH, BATCH).await?;
     }
+    let creation = started.elapsed().as_secs_f64();
     let awake = node.memory()?;
     tokio::time::sleep(REST).await;
     let after = node.memory()?;
@@ -117,6 +128,7 @@ async fn main() -> Result<()> {
     let each = |memory: u64| memory.saturating_sub(before) / CHANNELS;
     let seconds = MEASURED.as_secs();
     println!("{CHANNELS} channels that nobody watches, at the one node that owns them:");
+    println!("  created in batches in  {creation:>6.1} s");
     println!(
         "  memory a channel       {:>6} kB; the node alone {before} kB",
         each(after)
@@ -148,7 +160,7 @@ async fn origin(reads: Arc<AtomicU64>) -> Result<std::net::SocketAddr> {
     };
     let segment = move || {
         reads.fetch_add(1, Ordering::Relaxed);
-        async { (StatusCode::OK, vec![0x47_u8; 25_000]) }
+        async { (StatusCode::OK, vec![1_u8; 25_000]) }
     };
     let router = Router::new()
         .route("/{channel}/live.m3u8", get(playlist))

@@ -13,6 +13,7 @@
 //! | `access` | authentication and authorization: tokens, tickets, secrets |
 //! | `api` | the gRPC services, and the translation between messages and the core's types |
 //! | `channels` | the channels of the cluster, those that run on this node, and their signers |
+//! | `events` | events: finding those of channels, and delivering them to webhooks |
 //! | `gateway` | the sessions of peers, and their connection to the owners of their channels |
 //! | `owner` | the channels that this node owns: one actor each |
 
@@ -20,6 +21,7 @@ mod access;
 mod api;
 mod channels;
 mod config;
+mod events;
 mod gateway;
 mod node;
 mod owner;

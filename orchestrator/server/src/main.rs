@@ -28,7 +28,7 @@ When the node is ready, it prints ESPALIER_ENDPOINT=… and ESPALIER_TOKEN=… t
 Exit codes: 0 stopped by a signal, 1 failed, 64 wrong arguments or configuration, or the node needs a new id.";
 
 /// The version of the program, and the newest data format that it reads and writes.
-const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (data format 2)");
+const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (data format 3)");
 
 /// Runs a node of the Espalier orchestrator, which arranges the viewers of live streams in trees.
 #[derive(Debug, Parser)]
@@ -181,7 +181,9 @@ impl Advice {
             Some(advertise) => format!(
                 "to let it join under a new id: `espalier cluster status` at another node, and `espalier cluster \
                  remove ID` if the old id is still listed; `mv {data} {data}.old`; remove `bootstrap` from this \
-                 node's configuration; start it; `espalier cluster add {advertise}`"
+                 node's configuration; start it; `espalier cluster add {advertise}`. That needs a majority of the nodes \
+                 with their data. Without one, start a new cluster: `mv {data} {data}.old` on every node, start them \
+                 with the same `bootstrap` and cluster.key, and run `espalier cluster restore BACKUP`"
             ),
             None => format!(
                 "restore a backup: `mv {data} {data}.damaged`, and copy this directory from the backup. Without a \

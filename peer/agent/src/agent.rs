@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::cdn::Cdn;
+use crate::cdn::{Cdn, CdnClient};
 use crate::config::AgentConfig;
 use crate::endpoint::EndpointError;
 use crate::endpoints::Endpoints;
@@ -189,7 +189,7 @@ impl Shared {
         &self,
         config: &AgentConfig,
         engine: EngineHandle,
-        cdn: (reqwest::Client, Option<Arc<Entry>>),
+        cdn: (CdnClient, Option<Arc<Entry>>),
     ) -> axum::Router {
         let identity = Identity {
             peer: config.peer.to_string(),

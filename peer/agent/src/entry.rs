@@ -17,7 +17,7 @@ use espalier_media::{
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::cdn::read_playlist;
+use crate::cdn::{CdnClient, read_playlist};
 use crate::store::Store;
 
 /// The shortest time between two reads of a playlist that lacks an object.
@@ -42,7 +42,7 @@ pub(crate) type ResourceRange = (String, Option<ByteRange>);
 #[derive(Debug)]
 pub(crate) struct Entry {
     uri: String,
-    http: reqwest::Client,
+    http: CdnClient,
     store: Arc<Store>,
     known: Mutex<Known>,
 }
@@ -60,7 +60,7 @@ struct Known {
 }
 
 impl Entry {
-    pub(crate) fn new(uri: String, http: reqwest::Client, store: Arc<Store>) -> Self {
+    pub(crate) fn new(uri: String, http: CdnClient, store: Arc<Store>) -> Self {
         Self {
             uri,
             http,

@@ -65,11 +65,14 @@ fn not_started(error: StartError) -> Failure {
 
 fn explain(end: &SessionEnd, orchestrator: &str) -> Failure {
     match end {
-        SessionEnd::Unreachable { .. } => Failure::unreachable(format!(
+        SessionEnd::Unreachable { problem, .. } => Failure::unreachable(format!(
             "the orchestrator at {orchestrator} is not reachable"
         ))
         .caused_by(end)
-        .next("check --orchestrator (or ESPALIER_ENDPOINT) and that the node runs"),
+        .next(match problem.contains("CaUsedAsEndEntity") {
+            true => espalier_process::SELF_SIGNED_ADVICE,
+            false => "check --orchestrator (or ESPALIER_ENDPOINT) and that the node runs",
+        }),
         SessionEnd::Refused { code, .. } => {
             let next = if matches!(code, Code::Unauthenticated | Code::PermissionDenied) {
                 "issue a new token: espalier token issue --channel NAME --ttl 1h"

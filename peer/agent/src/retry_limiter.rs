@@ -6,6 +6,8 @@
 //!
 //! Reads of parts are urgent, because players have little in reserve. One of them may try the
 //! server [`URGENT_WAIT`] after the last attempt began, whatever became of it.
+//!
+//! No read tries a server before the time that it has named in `Retry-After`.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -22,6 +24,9 @@ const LONGEST_WAIT: Duration = Duration::from_secs(8);
 /// The longest wait of an urgent read, from the beginning of the last attempt.
 const URGENT_WAIT: Duration = Duration::from_secs(1);
 
+/// The longest wait that a server can ask for.
+const LONGEST_ASKED: Duration = Duration::from_secs(60);
+
 /// The servers whose last request failed.
 #[derive(Debug)]
 pub(crate) struct RetryLimiter {
@@ -36,6 +41,8 @@ pub(crate) struct RetryLimiter {
 struct Failing {
     backoff: Backoff,
     until: Instant,
+    /// Until when the server has asked to wait.
+    asked: Instant,
     /// Whether a read is trying the server now.
     tried: bool,
     /// When the last attempt began.
@@ -109,18 +116,27 @@ impl Failing {
     fn wait(&self, longest: Option<Duration>) -> Option<Instant> {
         let usual = (!self.tried).then_some(self.until);
         let urgent = longest.map(|longest| self.last + longest);
-        usual.into_iter().chain(urgent).min()
+        let earliest = usual.into_iter().chain(urgent).min();
+        earliest.map(|earliest| earliest.max(self.asked))
     }
 }
 
 impl RetryPermit<'_> {
     /// Records that the server answered, even if only that it does not have the resource.
     pub(crate) fn answered(self) {
-        self.retry_limiter.lock().remove(&self.server);
+        let mut failing = self.retry_limiter.lock();
+        // This request may have been sent before the one that was refused.
+        if failing
+            .get(&self.server)
+            .is_some_and(|it| it.asked <= Instant::now())
+        {
+            failing.remove(&self.server);
+        }
     }
 
-    /// Records that the server did not answer, or that it answered with an error of its own.
-    pub(crate) fn failed(self) {
+    /// Records that the server did not answer, or that it answered with an error of its own. It may
+    /// have said how long to wait.
+    pub(crate) fn failed(self, asked: Option<Duration>) {
         let now = Instant::now();
         let (first, longest) = self.retry_limiter.waits;
         let mut failing = self.retry_limiter.lock();
@@ -129,9 +145,12 @@ impl RetryPermit<'_> {
             .or_insert_with(|| Failing {
                 backoff: Backoff::new(first, longest),
                 until: now,
+                asked: now,
                 tried: false,
                 last: now,
             });
+        let asked = asked.unwrap_or_default().min(LONGEST_ASKED);
+        known.asked = known.asked.max(now + asked);
         // Reads that run at the same time also fail at the same time. That counts as one failure.
         if known.until <= now {
             known.until = now + known.backoff.wait();
@@ -183,7 +202,7 @@ mod tests {
                     while asked.load(Ordering::Relaxed) < 12 {
                         let permit = retry_limiter.permit(URI, false).await;
                         asked.fetch_add(1, Ordering::Relaxed);
-                        permit.failed();
+                        permit.failed(None);
                     }
                 })
             })
@@ -209,7 +228,7 @@ mod tests {
             ..RetryLimiter::new(long, long)
         };
         let began = Instant::now();
-        retry_limiter.permit(URI, false).await.failed();
+        retry_limiter.permit(URI, false).await.failed(None);
         let urgent = async {
             let trying = retry_limiter.permit(URI, true).await;
             retry_limiter.permit(URI, true).await.answered();
@@ -220,9 +239,24 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn no_read_is_sent_before_the_time_that_the_server_has_named() {
+        let (short, asked) = (Duration::from_millis(1), Duration::from_millis(200));
+        let retry_limiter = RetryLimiter {
+            urgent_wait: short,
+            ..RetryLimiter::new(short, short)
+        };
+        let began = Instant::now();
+        let earlier = retry_limiter.permit(URI, false).await;
+        retry_limiter.permit(URI, false).await.failed(Some(asked));
+        earlier.answered();
+        retry_limiter.permit(URI, true).await.answered();
+        assert!(began.elapsed() >= asked);
+    }
+
+    #[tokio::test]
     async fn waiting_requests_continue_when_the_server_answers() {
         let retry_limiter = RetryLimiter::new(Duration::from_millis(1), Duration::from_secs(1));
-        retry_limiter.permit(URI, false).await.failed();
+        retry_limiter.permit(URI, false).await.failed(None);
         let trying = retry_limiter.permit(URI, false).await;
         let waiting = retry_limiter.permit(URI, false);
         tokio::pin!(waiting);

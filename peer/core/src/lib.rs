@@ -35,6 +35,7 @@ mod log;
 mod object;
 mod pacer;
 mod playout;
+mod rhythm;
 mod ring;
 mod statement_cursor;
 mod statistics;

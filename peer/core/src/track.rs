@@ -20,6 +20,7 @@ use espalier_protocol::{PeerId, SourceState, TrackName};
 use crate::ids::FetchId;
 use crate::log::StatementLog;
 use crate::playout::{Playout, TARGETS_BEHIND};
+use crate::rhythm::Rhythm;
 use crate::stripe::{Assigned, Stale, Stripe};
 
 /// The target duration that applies until a header defines it.
@@ -76,6 +77,8 @@ pub(crate) struct Bypass {
     pub(crate) plays: bool,
     /// The number of consecutive playlists without new media.
     pub(crate) idle: u32,
+    /// Whether the origin's playlist had nothing new either when the bypass began.
+    pub(crate) is_origin_late: bool,
 }
 
 /// The state of one track.
@@ -100,8 +103,7 @@ pub(crate) struct Track {
     pub(crate) signed: Option<ObjectKey>,
     /// The segments that were played in bypass.
     pub(crate) bypassed: BTreeSet<ObjectKey>,
-    /// When the newest segment's descriptor arrived, and the segment's duration.
-    pub(crate) rhythm: Option<(Duration, Duration)>,
+    pub(crate) rhythm: Rhythm,
     pub(crate) unsigned: BTreeMap<ObjectKey, Unsigned>,
     pub(crate) bypass: Bypass,
     pub(crate) playout: Playout,
@@ -129,7 +131,7 @@ impl Track {
             newest: None,
             signed: None,
             bypassed: BTreeSet::new(),
-            rhythm: None,
+            rhythm: Rhythm::default(),
             unsigned: BTreeMap::new(),
             bypass: Bypass::default(),
             playout: Playout::default(),
@@ -229,11 +231,7 @@ impl Track {
 
     /// Returns when the next statement is due.
     pub(crate) fn due(&self) -> Option<Duration> {
-        if self.has_ended() {
-            return None;
-        }
-        self.rhythm
-            .map(|(at, duration)| at + duration.max(Duration::from_millis(100)))
+        self.rhythm.due().filter(|_| !self.has_ended())
     }
 
     /// Returns whether the next statement is late by more than half of the grace period. The peer

@@ -259,6 +259,7 @@ pub mod gateway_link_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -413,6 +414,7 @@ pub mod gateway_link_service_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with GatewayLinkServiceServer.
@@ -698,7 +700,7 @@ pub struct PresenceRequest {
     #[prost(string, tag = "3")]
     pub address: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PresenceReply {
     /// A random number that identifies the process.
     #[prost(uint64, tag = "1")]
@@ -711,9 +713,12 @@ pub struct PresenceReply {
     pub removed: bool,
     #[prost(message, optional, tag = "4")]
     pub status: ::core::option::Option<NodeStatus>,
+    /// The node's clock, in milliseconds since the Unix epoch.
+    #[prost(int64, optional, tag = "5")]
+    pub time_ms: ::core::option::Option<i64>,
 }
 /// A node's status, for the other nodes. It is not stored.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NodeStatus {
     /// The release that the node runs.
     #[prost(string, tag = "1")]
@@ -734,6 +739,19 @@ pub struct NodeStatus {
     /// Why the node stores no changes at the moment, such as a full disk; empty if it does.
     #[prost(string, tag = "6")]
     pub problem: ::prost::alloc::string::String,
+    /// The highest count of seconds with changes that the node knows of each node, by id. A node whose own count is
+    /// lower has an older copy of its data.
+    #[prost(btree_map = "uint64, uint64", tag = "7")]
+    pub progress: ::prost::alloc::collections::BTreeMap<u64, u64>,
+    /// The number of each customer's viewers at the node.
+    #[prost(btree_map = "string, uint32", tag = "8")]
+    pub viewers: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u32,
+    >,
+    /// How far the node's clock is ahead of the receiver's, in seconds. The receiver sets it.
+    #[prost(int64, optional, tag = "9")]
+    pub clock_ahead_s: ::core::option::Option<i64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FounderRequest {
@@ -747,13 +765,16 @@ pub struct FounderRequest {
     #[prost(string, repeated, tag = "3")]
     pub founders: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FounderReply {
     #[prost(enumeration = "FounderAnswer", tag = "1")]
     pub answer: i32,
     /// The `bootstrap` list of the answering node; empty if it has none.
     #[prost(string, repeated, tag = "2")]
     pub founders: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// As in NodeStatus.
+    #[prost(btree_map = "uint64, uint64", tag = "3")]
+    pub progress: ::prost::alloc::collections::BTreeMap<u64, u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadIndexReply {
@@ -827,6 +848,7 @@ pub mod raft_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -1081,7 +1103,7 @@ pub mod raft_service_client {
             self.inner.server_streaming(req, path, codec).await
         }
         /// A founder with an empty disk calls this before it starts, to learn what the other founders know about it.
-        /// Founders that have not started either answer too.
+        /// Founders that have not started either answer too. A node with data calls it to learn `progress`.
         ///
         /// FAILED_PRECONDITION: the node has the key of another cluster.
         pub async fn founder(
@@ -1192,6 +1214,7 @@ pub mod raft_service_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with RaftServiceServer.
@@ -1245,7 +1268,7 @@ pub mod raft_service_server {
             request: tonic::Request<super::PresenceRequest>,
         ) -> std::result::Result<tonic::Response<Self::PresenceStream>, tonic::Status>;
         /// A founder with an empty disk calls this before it starts, to learn what the other founders know about it.
-        /// Founders that have not started either answer too.
+        /// Founders that have not started either answer too. A node with data calls it to learn `progress`.
         ///
         /// FAILED_PRECONDITION: the node has the key of another cluster.
         async fn founder(

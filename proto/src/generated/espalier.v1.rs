@@ -688,6 +688,7 @@ pub mod peer_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -695,6 +696,8 @@ pub mod peer_service_client {
     ///
     /// Order: the first message of the peer is Open. The first message of the node is Welcome, unless the call ends with
     /// an error. The messages of each direction arrive in order.
+    ///
+    /// A node sends an empty message after 20 seconds without another one, so that proxies keep the stream open.
     ///
     /// Assignments: each one is complete and replaces the previous one. A peer ignores an assignment whose generation is
     /// older than that of the one it has, and acknowledges all others.
@@ -876,6 +879,7 @@ pub mod peer_service_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with PeerServiceServer.
@@ -923,6 +927,8 @@ pub mod peer_service_server {
     ///
     /// Order: the first message of the peer is Open. The first message of the node is Welcome, unless the call ends with
     /// an error. The messages of each direction arrive in order.
+    ///
+    /// A node sends an empty message after 20 seconds without another one, so that proxies keep the stream open.
     ///
     /// Assignments: each one is complete and replaces the previous one. A peer ignores an assignment whose generation is
     /// older than that of the one it has, and acknowledges all others.
@@ -1386,6 +1392,7 @@ pub mod topology_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -1493,7 +1500,7 @@ pub mod topology_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// Streams the topology: first the current one, then the new one after changes, at most every 250 ms. A client that
-        /// reads slowly misses intermediate states.
+        /// reads slowly misses intermediate states. After 20 seconds without a change, the state is sent again.
         pub async fn watch_topology(
             &mut self,
             request: impl tonic::IntoRequest<super::WatchTopologyRequest>,
@@ -1553,6 +1560,7 @@ pub mod topology_service_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with TopologyServiceServer.
@@ -1569,7 +1577,7 @@ pub mod topology_service_server {
             + std::marker::Send
             + 'static;
         /// Streams the topology: first the current one, then the new one after changes, at most every 250 ms. A client that
-        /// reads slowly misses intermediate states.
+        /// reads slowly misses intermediate states. After 20 seconds without a change, the state is sent again.
         async fn watch_topology(
             &self,
             request: tonic::Request<super::WatchTopologyRequest>,
@@ -1862,6 +1870,9 @@ pub struct ApiToken {
     /// Output only.
     #[prost(enumeration = "ApiTokenOrigin", tag = "6")]
     pub origin: i32,
+    /// The customer that the token belongs to; empty: the operator.
+    #[prost(string, tag = "7")]
+    pub customer: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateApiTokenRequest {
@@ -1876,6 +1887,10 @@ pub struct CreateApiTokenRequest {
     /// Absent: the token does not expire.
     #[prost(message, optional, tag = "4")]
     pub ttl: ::core::option::Option<::prost_types::Duration>,
+    /// The customer that the token is for. Default: the caller's. Each customer has its own names for tokens. Its tokens
+    /// are valid only for its channels, and `all` does not include the scopes for the cluster.
+    #[prost(string, tag = "5")]
+    pub customer: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateApiTokenResponse {
@@ -1897,6 +1912,94 @@ pub struct ListApiTokensResponse {
 pub struct RevokeApiTokenRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
+    /// Default: the caller's.
+    #[prost(string, tag = "2")]
+    pub customer: ::prost::alloc::string::String,
+}
+/// A user of the cluster that has its own channels, API tokens, issuers and webhooks.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Customer {
+    /// 1 to 40 lower-case letters, digits and '-'. The first character is a letter.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The customer owns the channels whose ids begin with this. Default: the name and '-'. It cannot be changed.
+    #[prost(string, tag = "2")]
+    pub channel_prefix: ::prost::alloc::string::String,
+    /// Default: 100.
+    #[prost(uint32, optional, tag = "3")]
+    pub max_channels: ::core::option::Option<u32>,
+    /// The most peers in all of its channels. Further viewers in browsers play from the CDN. The nodes exchange their
+    /// counts about twice a second, so viewers that arrive at once can exceed it. Default: 10000.
+    #[prost(uint32, optional, tag = "4")]
+    pub max_viewers: ::core::option::Option<u32>,
+    /// The most calls with its API tokens per second at each node, on average over two seconds. Default: 500.
+    #[prost(uint32, optional, tag = "5")]
+    pub max_requests_per_second: ::core::option::Option<u32>,
+    /// Output only.
+    #[prost(uint32, tag = "6")]
+    pub channels: u32,
+    /// Output only.
+    #[prost(uint32, tag = "7")]
+    pub viewers: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateCustomerRequest {
+    #[prost(message, optional, tag = "1")]
+    pub customer: ::core::option::Option<Customer>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListCustomersRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListCustomersResponse {
+    /// By name.
+    #[prost(message, repeated, tag = "1")]
+    pub customers: ::prost::alloc::vec::Vec<Customer>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpdateCustomerRequest {
+    #[prost(message, optional, tag = "1")]
+    pub customer: ::core::option::Option<Customer>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteCustomerRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+/// A key that signs viewer tokens.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Issuer {
+    /// As in ApiToken.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// An Ed25519 or P-256 public key.
+    #[prost(string, tag = "2")]
+    pub public_key_pem: ::prost::alloc::string::String,
+    /// As in CreateApiTokenRequest.
+    #[prost(string, tag = "3")]
+    pub customer: ::prost::alloc::string::String,
+    /// Output only. As in ApiToken.
+    #[prost(string, repeated, tag = "4")]
+    pub channels: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateIssuerRequest {
+    #[prost(message, optional, tag = "1")]
+    pub issuer: ::core::option::Option<Issuer>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListIssuersRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListIssuersResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub issuers: ::prost::alloc::vec::Vec<Issuer>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteIssuerRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Default: the caller's.
+    #[prost(string, tag = "2")]
+    pub customer: ::prost::alloc::string::String,
 }
 /// How a token was created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -1942,12 +2045,14 @@ pub mod access_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// API tokens and their rights.
+    /// API tokens and their rights, customers, and issuers of viewer tokens.
     ///
-    /// ListApiTokens requires an API token with the scope `auth:read`, the other calls one with `auth:write`. A change
+    /// The lists require an API token with the scope `auth:read`, the other calls one with `auth:write`. A token that is
+    /// limited to some channels, or belongs to a customer, sees only what is limited in the same way. A change
     /// takes effect on all nodes within a second. The nodes store only hashes of the tokens, so that only CreateApiToken
     /// returns a token's text. Errors have google.rpc details.
     #[derive(Debug, Clone)]
@@ -2107,6 +2212,170 @@ pub mod access_service_client {
                 .insert(GrpcMethod::new("espalier.v1.AccessService", "RevokeApiToken"));
             self.inner.unary(req, path, codec).await
         }
+        /// Creates a customer. This and the other changes of customers require all scopes for all channels.
+        ///
+        /// ALREADY_EXISTS: a customer has this name, or a prefix that overlaps with this one.
+        pub async fn create_customer(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CreateCustomerRequest>,
+        ) -> std::result::Result<tonic::Response<super::Customer>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/espalier.v1.AccessService/CreateCustomer",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("espalier.v1.AccessService", "CreateCustomer"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// A customer's token gets only its own customer.
+        pub async fn list_customers(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListCustomersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListCustomersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/espalier.v1.AccessService/ListCustomers",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("espalier.v1.AccessService", "ListCustomers"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Replaces the limits that the request sets. Channels and viewers above a new limit stay.
+        pub async fn update_customer(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UpdateCustomerRequest>,
+        ) -> std::result::Result<tonic::Response<super::Customer>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/espalier.v1.AccessService/UpdateCustomer",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("espalier.v1.AccessService", "UpdateCustomer"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a customer with its API tokens, issuers and webhooks.
+        ///
+        /// FAILED_PRECONDITION: the customer has channels.
+        pub async fn delete_customer(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteCustomerRequest>,
+        ) -> std::result::Result<tonic::Response<()>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/espalier.v1.AccessService/DeleteCustomer",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("espalier.v1.AccessService", "DeleteCustomer"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Trusts a public key to sign viewer tokens for the channels of the caller's token. Requires `tokens:issue` too.
+        pub async fn create_issuer(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CreateIssuerRequest>,
+        ) -> std::result::Result<tonic::Response<super::Issuer>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/espalier.v1.AccessService/CreateIssuer",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("espalier.v1.AccessService", "CreateIssuer"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Does not list the issuers in the nodes' configuration files.
+        pub async fn list_issuers(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListIssuersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListIssuersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/espalier.v1.AccessService/ListIssuers",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("espalier.v1.AccessService", "ListIssuers"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// From then on, the issuer's tokens open no sessions.
+        pub async fn delete_issuer(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteIssuerRequest>,
+        ) -> std::result::Result<tonic::Response<()>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/espalier.v1.AccessService/DeleteIssuer",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("espalier.v1.AccessService", "DeleteIssuer"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -2117,6 +2386,7 @@ pub mod access_service_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with AccessServiceServer.
@@ -2148,10 +2418,56 @@ pub mod access_service_server {
             &self,
             request: tonic::Request<super::RevokeApiTokenRequest>,
         ) -> std::result::Result<tonic::Response<()>, tonic::Status>;
+        /// Creates a customer. This and the other changes of customers require all scopes for all channels.
+        ///
+        /// ALREADY_EXISTS: a customer has this name, or a prefix that overlaps with this one.
+        async fn create_customer(
+            &self,
+            request: tonic::Request<super::CreateCustomerRequest>,
+        ) -> std::result::Result<tonic::Response<super::Customer>, tonic::Status>;
+        /// A customer's token gets only its own customer.
+        async fn list_customers(
+            &self,
+            request: tonic::Request<super::ListCustomersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListCustomersResponse>,
+            tonic::Status,
+        >;
+        /// Replaces the limits that the request sets. Channels and viewers above a new limit stay.
+        async fn update_customer(
+            &self,
+            request: tonic::Request<super::UpdateCustomerRequest>,
+        ) -> std::result::Result<tonic::Response<super::Customer>, tonic::Status>;
+        /// Deletes a customer with its API tokens, issuers and webhooks.
+        ///
+        /// FAILED_PRECONDITION: the customer has channels.
+        async fn delete_customer(
+            &self,
+            request: tonic::Request<super::DeleteCustomerRequest>,
+        ) -> std::result::Result<tonic::Response<()>, tonic::Status>;
+        /// Trusts a public key to sign viewer tokens for the channels of the caller's token. Requires `tokens:issue` too.
+        async fn create_issuer(
+            &self,
+            request: tonic::Request<super::CreateIssuerRequest>,
+        ) -> std::result::Result<tonic::Response<super::Issuer>, tonic::Status>;
+        /// Does not list the issuers in the nodes' configuration files.
+        async fn list_issuers(
+            &self,
+            request: tonic::Request<super::ListIssuersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListIssuersResponse>,
+            tonic::Status,
+        >;
+        /// From then on, the issuer's tokens open no sessions.
+        async fn delete_issuer(
+            &self,
+            request: tonic::Request<super::DeleteIssuerRequest>,
+        ) -> std::result::Result<tonic::Response<()>, tonic::Status>;
     }
-    /// API tokens and their rights.
+    /// API tokens and their rights, customers, and issuers of viewer tokens.
     ///
-    /// ListApiTokens requires an API token with the scope `auth:read`, the other calls one with `auth:write`. A change
+    /// The lists require an API token with the scope `auth:read`, the other calls one with `auth:write`. A token that is
+    /// limited to some channels, or belongs to a customer, sees only what is limited in the same way. A change
     /// takes effect on all nodes within a second. The nodes store only hashes of the tokens, so that only CreateApiToken
     /// returns a token's text. Errors have google.rpc details.
     #[derive(Debug)]
@@ -2367,6 +2683,321 @@ pub mod access_service_server {
                     };
                     Box::pin(fut)
                 }
+                "/espalier.v1.AccessService/CreateCustomer" => {
+                    #[allow(non_camel_case_types)]
+                    struct CreateCustomerSvc<T: AccessService>(pub Arc<T>);
+                    impl<
+                        T: AccessService,
+                    > tonic::server::UnaryService<super::CreateCustomerRequest>
+                    for CreateCustomerSvc<T> {
+                        type Response = super::Customer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CreateCustomerRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AccessService>::create_customer(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateCustomerSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/espalier.v1.AccessService/ListCustomers" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListCustomersSvc<T: AccessService>(pub Arc<T>);
+                    impl<
+                        T: AccessService,
+                    > tonic::server::UnaryService<super::ListCustomersRequest>
+                    for ListCustomersSvc<T> {
+                        type Response = super::ListCustomersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListCustomersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AccessService>::list_customers(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListCustomersSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/espalier.v1.AccessService/UpdateCustomer" => {
+                    #[allow(non_camel_case_types)]
+                    struct UpdateCustomerSvc<T: AccessService>(pub Arc<T>);
+                    impl<
+                        T: AccessService,
+                    > tonic::server::UnaryService<super::UpdateCustomerRequest>
+                    for UpdateCustomerSvc<T> {
+                        type Response = super::Customer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UpdateCustomerRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AccessService>::update_customer(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UpdateCustomerSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/espalier.v1.AccessService/DeleteCustomer" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteCustomerSvc<T: AccessService>(pub Arc<T>);
+                    impl<
+                        T: AccessService,
+                    > tonic::server::UnaryService<super::DeleteCustomerRequest>
+                    for DeleteCustomerSvc<T> {
+                        type Response = ();
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteCustomerRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AccessService>::delete_customer(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteCustomerSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/espalier.v1.AccessService/CreateIssuer" => {
+                    #[allow(non_camel_case_types)]
+                    struct CreateIssuerSvc<T: AccessService>(pub Arc<T>);
+                    impl<
+                        T: AccessService,
+                    > tonic::server::UnaryService<super::CreateIssuerRequest>
+                    for CreateIssuerSvc<T> {
+                        type Response = super::Issuer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CreateIssuerRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AccessService>::create_issuer(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateIssuerSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/espalier.v1.AccessService/ListIssuers" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListIssuersSvc<T: AccessService>(pub Arc<T>);
+                    impl<
+                        T: AccessService,
+                    > tonic::server::UnaryService<super::ListIssuersRequest>
+                    for ListIssuersSvc<T> {
+                        type Response = super::ListIssuersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListIssuersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AccessService>::list_issuers(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListIssuersSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/espalier.v1.AccessService/DeleteIssuer" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteIssuerSvc<T: AccessService>(pub Arc<T>);
+                    impl<
+                        T: AccessService,
+                    > tonic::server::UnaryService<super::DeleteIssuerRequest>
+                    for DeleteIssuerSvc<T> {
+                        type Response = ();
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteIssuerRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AccessService>::delete_issuer(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteIssuerSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 _ => {
                     Box::pin(async move {
                         let mut response = http::Response::new(
@@ -2428,7 +3059,7 @@ pub struct Channel {
     /// Output only. The Ed25519 public keys whose statements the channel's peers accept, 32 bytes each.
     #[prost(bytes = "vec", repeated, tag = "7")]
     pub public_keys: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
-    /// Output only. Unspecified while the node has not read the origin, because nobody needs the channel.
+    /// Output only. Unspecified while the node does not read the origin, because nobody needs the channel.
     #[prost(enumeration = "OriginState", tag = "8")]
     pub origin_state: i32,
     /// Output only. A description of the problem with the origin; empty if there is none.
@@ -2465,6 +3096,13 @@ pub struct Channel {
     /// if the channel's owner did not answer.
     #[prost(message, optional, tag = "18")]
     pub possible_offload: ::core::option::Option<PossibleOffload>,
+    /// Your own keys and values, by which lists can be filtered. At most 32. A key has 1 to 63 letters, digits and
+    /// characters of `-_./`. A value has at most 255 bytes, and no control characters.
+    #[prost(btree_map = "string, string", tag = "19")]
+    pub labels: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 /// The greatest offload that the uplinks of an audience allow together, and why less is reached.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2797,18 +3435,56 @@ pub struct CreateChannelRequest {
     #[prost(message, optional, tag = "2")]
     pub channel: ::core::option::Option<Channel>,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BatchCreateChannelsRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub requests: ::prost::alloc::vec::Vec<CreateChannelRequest>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BatchDeleteChannelsRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub requests: ::prost::alloc::vec::Vec<DeleteChannelRequest>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BatchResponse {
+    /// One for each request, in the same order.
+    #[prost(message, repeated, tag = "1")]
+    pub results: ::prost::alloc::vec::Vec<BatchResult>,
+}
+/// The status that a request would have got as a call of its own.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BatchResult {
+    /// The gRPC status code; 0: OK.
+    #[prost(int32, tag = "1")]
+    pub code: i32,
+    #[prost(string, tag = "2")]
+    pub message: ::prost::alloc::string::String,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetChannelRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListChannelsRequest {
-    /// At most 1000. Default: 100.
+    /// At most 1000. Default: 100. A page can be shorter, so that it stays below 3 MB.
     #[prost(int32, tag = "1")]
     pub page_size: i32,
     #[prost(string, tag = "2")]
     pub page_token: ::prost::alloc::string::String,
+    /// Only channels that have all of these labels. An empty value matches any value.
+    #[prost(btree_map = "string, string", tag = "3")]
+    pub labels: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Only channels whose id matches this pattern, in which `*` stands for any characters.
+    #[prost(string, tag = "4")]
+    pub id_pattern: ::prost::alloc::string::String,
+    /// Whether the nodes first read the playlists of origins that they do not read anyway, so that `origin_state` is
+    /// known. This takes up to three seconds for each page, and a page has at most 250 channels.
+    #[prost(bool, tag = "5")]
+    pub read_origins: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListChannelsResponse {
@@ -2829,7 +3505,7 @@ pub struct WatchChannelsResponse {
 pub struct UpdateChannelRequest {
     #[prost(message, optional, tag = "1")]
     pub channel: ::core::option::Option<Channel>,
-    /// The fields to replace: `policy`, single fields of it, `origin_uri` and `origin_headers`.
+    /// The fields to replace: `policy`, single fields of it, `labels`, `origin_uri` and `origin_headers`.
     #[prost(message, optional, tag = "2")]
     pub update_mask: ::core::option::Option<::prost_types::FieldMask>,
 }
@@ -3032,6 +3708,7 @@ pub mod channel_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -3043,6 +3720,9 @@ pub mod channel_service_client {
     /// Get, List and Delete can be retried. So can Create: if a channel with the same `channel_id`, origin, signer and
     /// policy exists, the call returns it. If a channel with this id differs from the request, the call fails with
     /// ALREADY_EXISTS.
+    ///
+    /// A node that does not know the current state answers UNAVAILABLE, and never with a part of it. A watch sends its
+    /// state again after 20 seconds without a change, so that proxies keep it open.
     #[derive(Debug, Clone)]
     pub struct ChannelServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -3145,6 +3825,30 @@ pub mod channel_service_client {
                 .insert(GrpcMethod::new("espalier.v1.ChannelService", "CreateChannel"));
             self.inner.unary(req, path, codec).await
         }
+        /// \[channels:write\] Creates up to 1,000 channels. Each one succeeds or fails by itself.
+        pub async fn batch_create_channels(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BatchCreateChannelsRequest>,
+        ) -> std::result::Result<tonic::Response<super::BatchResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/espalier.v1.ChannelService/BatchCreateChannels",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("espalier.v1.ChannelService", "BatchCreateChannels"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// \[channels:read\] Returns a channel.
         pub async fn get_channel(
             &mut self,
@@ -3192,6 +3896,31 @@ pub mod channel_service_client {
                 .insert(GrpcMethod::new("espalier.v1.ChannelService", "ListChannels"));
             self.inner.unary(req, path, codec).await
         }
+        /// \[channels:read\] Returns all pages of ListChannels in one call. The list is complete only if the call ends with OK.
+        pub async fn stream_channels(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListChannelsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ListChannelsResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/espalier.v1.ChannelService/StreamChannels",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("espalier.v1.ChannelService", "StreamChannels"));
+            self.inner.server_streaming(req, path, codec).await
+        }
         /// \[channels:read\] Streams the names of these channels: first the current ones, then all names again after each
         /// change. The node checks for changes once a second.
         pub async fn watch_channels(
@@ -3218,11 +3947,11 @@ pub mod channel_service_client {
                 .insert(GrpcMethod::new("espalier.v1.ChannelService", "WatchChannels"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// \[channels:write\] Changes a channel's policy, or the address and headers of its origin. If the same stream has
-        /// moved to another address, it continues without a gap.
+        /// \[channels:write\] Changes a channel's policy, its labels, or the address and headers of its origin. If the same
+        /// stream has moved to another address, it continues without a gap.
         ///
-        /// Without a field mask, the request replaces the policy, the origin's address and its headers, each only if the
-        /// request contains it. `rollout_percent` keeps its value unless the request sets it.
+        /// Without a field mask, the request replaces the policy, the labels, the origin's address and its headers, each only
+        /// if the request contains it. `rollout_percent` keeps its value unless the request sets it.
         ///
         /// INVALID_ARGUMENT: the request changes a field that cannot be changed.
         pub async fn update_channel(
@@ -3266,6 +3995,30 @@ pub mod channel_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("espalier.v1.ChannelService", "DeleteChannel"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// \[channels:write\] Deletes up to 1,000 channels. Each one succeeds or fails by itself.
+        pub async fn batch_delete_channels(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BatchDeleteChannelsRequest>,
+        ) -> std::result::Result<tonic::Response<super::BatchResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/espalier.v1.ChannelService/BatchDeleteChannels",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("espalier.v1.ChannelService", "BatchDeleteChannels"),
+                );
             self.inner.unary(req, path, codec).await
         }
         /// \[channels:read\] Streams the channel: first its current state, then its state after changes, at most every 250 ms.
@@ -3433,6 +4186,7 @@ pub mod channel_service_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ChannelServiceServer.
@@ -3443,6 +4197,11 @@ pub mod channel_service_server {
             &self,
             request: tonic::Request<super::CreateChannelRequest>,
         ) -> std::result::Result<tonic::Response<super::Channel>, tonic::Status>;
+        /// \[channels:write\] Creates up to 1,000 channels. Each one succeeds or fails by itself.
+        async fn batch_create_channels(
+            &self,
+            request: tonic::Request<super::BatchCreateChannelsRequest>,
+        ) -> std::result::Result<tonic::Response<super::BatchResponse>, tonic::Status>;
         /// \[channels:read\] Returns a channel.
         async fn get_channel(
             &self,
@@ -3454,6 +4213,20 @@ pub mod channel_service_server {
             request: tonic::Request<super::ListChannelsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ListChannelsResponse>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the StreamChannels method.
+        type StreamChannelsStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ListChannelsResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// \[channels:read\] Returns all pages of ListChannels in one call. The list is complete only if the call ends with OK.
+        async fn stream_channels(
+            &self,
+            request: tonic::Request<super::ListChannelsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<Self::StreamChannelsStream>,
             tonic::Status,
         >;
         /// Server streaming response type for the WatchChannels method.
@@ -3471,11 +4244,11 @@ pub mod channel_service_server {
             tonic::Response<Self::WatchChannelsStream>,
             tonic::Status,
         >;
-        /// \[channels:write\] Changes a channel's policy, or the address and headers of its origin. If the same stream has
-        /// moved to another address, it continues without a gap.
+        /// \[channels:write\] Changes a channel's policy, its labels, or the address and headers of its origin. If the same
+        /// stream has moved to another address, it continues without a gap.
         ///
-        /// Without a field mask, the request replaces the policy, the origin's address and its headers, each only if the
-        /// request contains it. `rollout_percent` keeps its value unless the request sets it.
+        /// Without a field mask, the request replaces the policy, the labels, the origin's address and its headers, each only
+        /// if the request contains it. `rollout_percent` keeps its value unless the request sets it.
         ///
         /// INVALID_ARGUMENT: the request changes a field that cannot be changed.
         async fn update_channel(
@@ -3487,6 +4260,11 @@ pub mod channel_service_server {
             &self,
             request: tonic::Request<super::DeleteChannelRequest>,
         ) -> std::result::Result<tonic::Response<()>, tonic::Status>;
+        /// \[channels:write\] Deletes up to 1,000 channels. Each one succeeds or fails by itself.
+        async fn batch_delete_channels(
+            &self,
+            request: tonic::Request<super::BatchDeleteChannelsRequest>,
+        ) -> std::result::Result<tonic::Response<super::BatchResponse>, tonic::Status>;
         /// Server streaming response type for the WatchChannel method.
         type WatchChannelStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::Channel, tonic::Status>,
@@ -3551,6 +4329,9 @@ pub mod channel_service_server {
     /// Get, List and Delete can be retried. So can Create: if a channel with the same `channel_id`, origin, signer and
     /// policy exists, the call returns it. If a channel with this id differs from the request, the call fails with
     /// ALREADY_EXISTS.
+    ///
+    /// A node that does not know the current state answers UNAVAILABLE, and never with a part of it. A watch sends its
+    /// state again after 20 seconds without a change, so that proxies keep it open.
     #[derive(Debug)]
     pub struct ChannelServiceServer<T> {
         inner: Arc<T>,
@@ -3672,6 +4453,55 @@ pub mod channel_service_server {
                     };
                     Box::pin(fut)
                 }
+                "/espalier.v1.ChannelService/BatchCreateChannels" => {
+                    #[allow(non_camel_case_types)]
+                    struct BatchCreateChannelsSvc<T: ChannelService>(pub Arc<T>);
+                    impl<
+                        T: ChannelService,
+                    > tonic::server::UnaryService<super::BatchCreateChannelsRequest>
+                    for BatchCreateChannelsSvc<T> {
+                        type Response = super::BatchResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BatchCreateChannelsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ChannelService>::batch_create_channels(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BatchCreateChannelsSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/espalier.v1.ChannelService/GetChannel" => {
                     #[allow(non_camel_case_types)]
                     struct GetChannelSvc<T: ChannelService>(pub Arc<T>);
@@ -3758,6 +4588,53 @@ pub mod channel_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/espalier.v1.ChannelService/StreamChannels" => {
+                    #[allow(non_camel_case_types)]
+                    struct StreamChannelsSvc<T: ChannelService>(pub Arc<T>);
+                    impl<
+                        T: ChannelService,
+                    > tonic::server::ServerStreamingService<super::ListChannelsRequest>
+                    for StreamChannelsSvc<T> {
+                        type Response = super::ListChannelsResponse;
+                        type ResponseStream = T::StreamChannelsStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListChannelsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ChannelService>::stream_channels(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = StreamChannelsSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3883,6 +4760,55 @@ pub mod channel_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DeleteChannelSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/espalier.v1.ChannelService/BatchDeleteChannels" => {
+                    #[allow(non_camel_case_types)]
+                    struct BatchDeleteChannelsSvc<T: ChannelService>(pub Arc<T>);
+                    impl<
+                        T: ChannelService,
+                    > tonic::server::UnaryService<super::BatchDeleteChannelsRequest>
+                    for BatchDeleteChannelsSvc<T> {
+                        type Response = super::BatchResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BatchDeleteChannelsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ChannelService>::batch_delete_channels(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BatchDeleteChannelsSvc(inner);
                         let codec = crate::codec::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -4327,12 +5253,18 @@ pub struct ClusterNode {
     #[prost(uint32, tag = "9")]
     pub format: u32,
     /// When the first of its certificates expires. This includes those for other nodes and the one for peers and API
-    /// clients. Absent if it has none, or if this is unknown.
+    /// clients. Absent if it has none, or cannot be reached.
     #[prost(message, optional, tag = "10")]
     pub certificate_expire_time: ::core::option::Option<::prost_types::Timestamp>,
     /// Why the node stores no changes at the moment, according to its last status; empty if it does.
     #[prost(string, tag = "11")]
     pub problem: ::prost::alloc::string::String,
+    /// How many seconds its clock is ahead of the median of the reachable nodes; negative if it is behind.
+    #[prost(int64, tag = "12")]
+    pub clock_error_seconds: i64,
+    /// Why it cannot be reached although something listens at its address, such as an expired certificate.
+    #[prost(string, tag = "13")]
+    pub connection_problem: ::prost::alloc::string::String,
 }
 /// A Raft group.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4405,6 +5337,7 @@ pub mod cluster_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -4715,6 +5648,7 @@ pub mod cluster_service_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ClusterServiceServer.
@@ -5287,6 +6221,659 @@ pub mod cluster_service_server {
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Event {
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// Such as "channel.live". Later versions may have other types.
+    #[prost(string, tag = "2")]
+    pub r#type: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub time: ::core::option::Option<::prost_types::Timestamp>,
+    /// The id of the channel that it concerns, if any.
+    #[prost(string, tag = "4")]
+    pub channel: ::prost::alloc::string::String,
+    /// The customer that it concerns, if any.
+    #[prost(string, tag = "5")]
+    pub customer: ::prost::alloc::string::String,
+    /// What else it concerns, such as the name of a token or the id of a node.
+    #[prost(string, tag = "6")]
+    pub subject: ::prost::alloc::string::String,
+    /// A sentence for people.
+    #[prost(string, tag = "7")]
+    pub text: ::prost::alloc::string::String,
+    /// The name of the API token with which the change was made.
+    #[prost(string, tag = "8")]
+    pub api_token: ::prost::alloc::string::String,
+    /// The address from which the change was made.
+    #[prost(string, tag = "9")]
+    pub address: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WatchEventsRequest {
+    /// The stream begins after the event with this number. 0: with the oldest event that is kept. Absent: with the next
+    /// new event.
+    #[prost(uint64, optional, tag = "1")]
+    pub after: ::core::option::Option<u64>,
+    /// Only events of these types; `*` stands for any characters. Empty: all types.
+    #[prost(string, repeated, tag = "2")]
+    pub types: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WatchEventsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub events: ::prost::alloc::vec::Vec<Event>,
+    /// The number up to which the stream has sent or skipped all events.
+    #[prost(uint64, tag = "2")]
+    pub position: u64,
+    /// Whether the node knows no later event.
+    #[prost(bool, tag = "3")]
+    pub caught_up: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Webhook {
+    /// As in ApiToken.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// An http(s) URI. The nodes' rules for origins apply to it too. Lists omit its user name, password and query.
+    #[prost(string, tag = "2")]
+    pub uri: ::prost::alloc::string::String,
+    /// As in WatchEventsRequest. If it names "channel.live" or "channel.down" without `*`, the nodes read the playlists
+    /// of all of the caller's channels, also while nobody watches.
+    #[prost(string, repeated, tag = "3")]
+    pub types: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// As in CreateApiTokenRequest.
+    #[prost(string, tag = "4")]
+    pub customer: ::prost::alloc::string::String,
+    /// Output only. The number up to which all events have been delivered, skipped or given up.
+    #[prost(uint64, tag = "5")]
+    pub position: u64,
+    /// Output only. Why the last attempt failed; empty if it did not.
+    #[prost(string, tag = "6")]
+    pub problem: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateWebhookRequest {
+    #[prost(message, optional, tag = "1")]
+    pub webhook: ::core::option::Option<Webhook>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateWebhookResponse {
+    #[prost(message, optional, tag = "1")]
+    pub webhook: ::core::option::Option<Webhook>,
+    /// The key of the signatures, as Standard Webhooks define it. Only this call returns it.
+    #[prost(string, tag = "2")]
+    pub secret: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListWebhooksRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListWebhooksResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub webhooks: ::prost::alloc::vec::Vec<Webhook>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteWebhookRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Default: the caller's.
+    #[prost(string, tag = "2")]
+    pub customer: ::prost::alloc::string::String,
+}
+/// Generated client implementations.
+pub mod event_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// What has happened in the cluster, as a stream and as webhooks. `docs/events.md` lists the types of events.
+    ///
+    /// The cluster numbers its events from 1 on without gaps, and keeps the newest 100,000. A caller gets the events of the
+    /// channels for which its API token is valid. Events about API tokens, customers and nodes, and the fields that name
+    /// who made a change, also require the scope `auth:read`.
+    #[derive(Debug, Clone)]
+    pub struct EventServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl EventServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> EventServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> EventServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            EventServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// \[channels:read\] Streams events in order. To continue after an interruption, at any node, call it again with the
+        /// last `position`. The first message comes at once, and then one at least every 20 seconds.
+        ///
+        /// OUT_OF_RANGE: events after this number are no longer kept, or there is no event with this number yet.
+        pub async fn watch_events(
+            &mut self,
+            request: impl tonic::IntoRequest<super::WatchEventsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::WatchEventsResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/espalier.v1.EventService/WatchEvents",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("espalier.v1.EventService", "WatchEvents"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// \[auth:write\] Has the cluster post the events that the caller may see to a URI, from now on.
+        pub async fn create_webhook(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CreateWebhookRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CreateWebhookResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/espalier.v1.EventService/CreateWebhook",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("espalier.v1.EventService", "CreateWebhook"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// \[auth:read\] Lists the webhooks that have no more rights than the caller.
+        pub async fn list_webhooks(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListWebhooksRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListWebhooksResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/espalier.v1.EventService/ListWebhooks",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("espalier.v1.EventService", "ListWebhooks"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// \[auth:write\] Deletes a webhook.
+        pub async fn delete_webhook(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteWebhookRequest>,
+        ) -> std::result::Result<tonic::Response<()>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/espalier.v1.EventService/DeleteWebhook",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("espalier.v1.EventService", "DeleteWebhook"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod event_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with EventServiceServer.
+    #[async_trait]
+    pub trait EventService: std::marker::Send + std::marker::Sync + 'static {
+        /// Server streaming response type for the WatchEvents method.
+        type WatchEventsStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::WatchEventsResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// \[channels:read\] Streams events in order. To continue after an interruption, at any node, call it again with the
+        /// last `position`. The first message comes at once, and then one at least every 20 seconds.
+        ///
+        /// OUT_OF_RANGE: events after this number are no longer kept, or there is no event with this number yet.
+        async fn watch_events(
+            &self,
+            request: tonic::Request<super::WatchEventsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<Self::WatchEventsStream>,
+            tonic::Status,
+        >;
+        /// \[auth:write\] Has the cluster post the events that the caller may see to a URI, from now on.
+        async fn create_webhook(
+            &self,
+            request: tonic::Request<super::CreateWebhookRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CreateWebhookResponse>,
+            tonic::Status,
+        >;
+        /// \[auth:read\] Lists the webhooks that have no more rights than the caller.
+        async fn list_webhooks(
+            &self,
+            request: tonic::Request<super::ListWebhooksRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListWebhooksResponse>,
+            tonic::Status,
+        >;
+        /// \[auth:write\] Deletes a webhook.
+        async fn delete_webhook(
+            &self,
+            request: tonic::Request<super::DeleteWebhookRequest>,
+        ) -> std::result::Result<tonic::Response<()>, tonic::Status>;
+    }
+    /// What has happened in the cluster, as a stream and as webhooks. `docs/events.md` lists the types of events.
+    ///
+    /// The cluster numbers its events from 1 on without gaps, and keeps the newest 100,000. A caller gets the events of the
+    /// channels for which its API token is valid. Events about API tokens, customers and nodes, and the fields that name
+    /// who made a change, also require the scope `auth:read`.
+    #[derive(Debug)]
+    pub struct EventServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> EventServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for EventServiceServer<T>
+    where
+        T: EventService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/espalier.v1.EventService/WatchEvents" => {
+                    #[allow(non_camel_case_types)]
+                    struct WatchEventsSvc<T: EventService>(pub Arc<T>);
+                    impl<
+                        T: EventService,
+                    > tonic::server::ServerStreamingService<super::WatchEventsRequest>
+                    for WatchEventsSvc<T> {
+                        type Response = super::WatchEventsResponse;
+                        type ResponseStream = T::WatchEventsStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::WatchEventsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as EventService>::watch_events(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WatchEventsSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/espalier.v1.EventService/CreateWebhook" => {
+                    #[allow(non_camel_case_types)]
+                    struct CreateWebhookSvc<T: EventService>(pub Arc<T>);
+                    impl<
+                        T: EventService,
+                    > tonic::server::UnaryService<super::CreateWebhookRequest>
+                    for CreateWebhookSvc<T> {
+                        type Response = super::CreateWebhookResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CreateWebhookRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as EventService>::create_webhook(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateWebhookSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/espalier.v1.EventService/ListWebhooks" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListWebhooksSvc<T: EventService>(pub Arc<T>);
+                    impl<
+                        T: EventService,
+                    > tonic::server::UnaryService<super::ListWebhooksRequest>
+                    for ListWebhooksSvc<T> {
+                        type Response = super::ListWebhooksResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListWebhooksRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as EventService>::list_webhooks(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListWebhooksSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/espalier.v1.EventService/DeleteWebhook" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteWebhookSvc<T: EventService>(pub Arc<T>);
+                    impl<
+                        T: EventService,
+                    > tonic::server::UnaryService<super::DeleteWebhookRequest>
+                    for DeleteWebhookSvc<T> {
+                        type Response = ();
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteWebhookRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as EventService>::delete_webhook(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteWebhookSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for EventServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "espalier.v1.EventService";
+    impl<T> tonic::server::NamedService for EventServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetSignerRequest {
     /// The channel's id. A signer with only one channel ignores it.
     #[prost(string, tag = "1")]
@@ -5361,6 +6948,7 @@ pub mod signer_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -5369,7 +6957,7 @@ pub mod signer_service_client {
     /// Order of WatchStatements: first all current headers and the descriptors of all segments in the current playlists,
     /// oldest first; then CaughtUp; then new statements as they are signed. If a reader falls 1,024 messages behind, the
     /// call ends with RESOURCE_EXHAUSTED. The reader then opens it again, and gets the current statements again. Retry
-    /// with increasing pauses.
+    /// with increasing pauses. A node sends an empty message after 20 seconds without another one.
     #[derive(Debug, Clone)]
     pub struct SignerServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -5505,6 +7093,7 @@ pub mod signer_service_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with SignerServiceServer.
@@ -5533,7 +7122,7 @@ pub mod signer_service_server {
     /// Order of WatchStatements: first all current headers and the descriptors of all segments in the current playlists,
     /// oldest first; then CaughtUp; then new statements as they are signed. If a reader falls 1,024 messages behind, the
     /// call ends with RESOURCE_EXHAUSTED. The reader then opens it again, and gets the current statements again. Retry
-    /// with increasing pauses.
+    /// with increasing pauses. A node sends an empty message after 20 seconds without another one.
     #[derive(Debug)]
     pub struct SignerServiceServer<T> {
         inner: Arc<T>,

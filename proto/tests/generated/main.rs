@@ -19,6 +19,7 @@ const FILES: &[&str] = &[
     "espalier/v1/channel.proto",
     "espalier/v1/cluster.proto",
     "espalier/v1/common.proto",
+    "espalier/v1/event.proto",
     "espalier/v1/peer.proto",
     "espalier/v1/signer.proto",
     "espalier/v1/topology.proto",
@@ -37,6 +38,7 @@ fn generate(out: &Path) -> Result<(), Box<dyn Error>> {
         .bytes(".espalier.wire.v1")
         .bytes(".espalier.cluster.v1.RaftMessage.body")
         .bytes(".espalier.cluster.v1.SnapshotPart.content")
+        .btree_map(".")
         .out_dir(out)
         .compile_fds(descriptors)?;
     Ok(())

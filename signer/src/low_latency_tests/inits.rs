@@ -4,6 +4,15 @@ use espalier_media::ObjectKey;
 
 use super::world::{PARTS, SECOND, TRACK, World, part};
 
+/// Returns whether the newest part is signed, and the newest segment soon after. The signer waits
+/// with the segments of an origin that was late.
+fn is_up_to_date(world: &mut World) -> bool {
+    let (whole, part) = world.newest_listed();
+    let has_part = world.newest().1 == part;
+    world.pass(SECOND * 2);
+    has_part && world.newest().0 >= whole
+}
+
 #[test]
 fn the_stream_goes_on_at_once_when_a_missing_init_section_appears() {
     for seconds in [0, 1, 2, 3, 5, 7, 8, 12, 20, 45, 200] {
@@ -22,7 +31,7 @@ fn the_stream_goes_on_at_once_when_a_missing_init_section_appears() {
         assert!(is_reported || seconds < 2, "{}", world.problem);
         world.absent.clear();
         world.pass(SECOND);
-        assert_eq!(world.newest(), world.newest_listed(), "after {seconds} s");
+        assert!(is_up_to_date(&mut world), "after {seconds} s");
         world.pass(SECOND * 5);
         assert_eq!(world.problem, "");
         assert_eq!(world.with_wrong_inits(), [], "after {seconds} s");
@@ -44,7 +53,7 @@ fn a_missing_init_section_does_not_hold_back_the_next_one() {
         };
         files.insert("init1.mp4".to_owned());
         world.pass_until(segment + 5, 1);
-        assert_eq!(world.newest(), world.newest_listed(), "{answers}");
+        assert!(is_up_to_date(&mut world), "{answers}");
         assert_eq!(world.with_wrong_inits(), [], "{answers}");
         let is_closed = |segment| world.was_signed(ObjectKey::segment(TRACK.parts(), 0, segment));
         let closed = [segment - 1, segment, segment + 3, segment + 4].map(is_closed);
@@ -66,7 +75,7 @@ fn an_init_section_may_change_in_its_file_when_the_packager_restarts() {
         }
         world.pass(SECOND * 30);
         assert_eq!(world.with_wrong_inits(), [], "{is_missing}");
-        assert_eq!(world.newest(), world.newest_listed(), "{is_missing}");
+        assert!(is_up_to_date(&mut world), "{is_missing}");
     }
 }
 

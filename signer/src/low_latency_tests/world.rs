@@ -12,6 +12,7 @@ use espalier_media::{
 use crate::fetch::{FetchError, PlaylistAnswer};
 use crate::parts::is_given_up;
 use crate::pipeline::RequestId;
+use crate::shared::Work;
 use crate::state::SignerState;
 use crate::watcher::{Command, OriginWatcher};
 
@@ -70,7 +71,7 @@ impl World {
         let key = StatementKey::from_seed(&[3; 32]);
         let (state, now) = (SignerState::default(), Duration::ZERO);
         Self {
-            watcher: OriginWatcher::new(ORIGIN.to_owned(), key, state, now),
+            watcher: OriginWatcher::new(ORIGIN.to_owned(), key, state, Work::Sign, now),
             now,
             listed: 6 * PARTS,
             next_part: PART,
@@ -195,7 +196,15 @@ impl World {
                 }
                 Command::Tell(signed) => self.told.push((self.now, signed)),
                 Command::Origin(status) => self.problem = status.problem,
-                Command::Announce(_) | Command::State(_) | Command::Preload { .. } => {}
+                Command::Trial { request, download } => {
+                    let file = download.uri.rsplit('/').next().expect("a file");
+                    let read = hashed(download.kind, file);
+                    self.watcher.handle_trial(request, Some(&read));
+                }
+                Command::Announce(_)
+                | Command::Position(..)
+                | Command::State(_)
+                | Command::Preload { .. } => {}
             }
         }
     }
@@ -218,7 +227,7 @@ impl World {
                 let content = self.content(&file, self.listed / PARTS);
                 let result = match self.absent.contains(&file) {
                     true => Err(FetchError::Status(404)),
-                    false => Ok(hashed(kind, &content)),
+                    false => Ok(hashed(kind, &content).into()),
                 };
                 self.watcher.handle_object(request, result, self.now);
             }

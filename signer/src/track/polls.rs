@@ -10,6 +10,7 @@ use crate::fetch::{FetchError, PlaylistAnswer};
 use crate::numbering::identity;
 use crate::pipeline::RequestId;
 use crate::reload::Place;
+use crate::shared::Work;
 use crate::status::{OriginState, OriginStatus};
 
 /// The shortest target duration for which conditional requests are used. Servers derive the entity
@@ -29,8 +30,10 @@ pub(crate) struct Poll {
 pub(crate) enum Polled {
     /// The playlist was read, or will be requested again.
     Fine,
-    /// The origin responds that the playlist does not exist.
+    /// The origin responds that the playlist does not exist, or refuses its address.
     Gone,
+    /// The address has a master playlist now.
+    Master,
     /// The origin has restarted its numbering.
     Renumbered,
 }
@@ -38,7 +41,11 @@ pub(crate) enum Polled {
 impl TrackWatcher {
     /// Returns the time of the next poll, or `None` while a poll is in flight.
     pub(crate) fn next_poll(&self) -> Option<Duration> {
-        self.poll.is_none().then(|| self.schedule.next())
+        let next = match self.work {
+            Work::Sign => self.schedule.next(),
+            Work::Look => self.schedule.next_for_a_player(),
+        };
+        self.poll.is_none().then_some(next)
     }
 
     /// Records that a poll is sent, and returns the request to send.
@@ -133,7 +140,7 @@ impl TrackWatcher {
                 // The failure is not related to blocking reloads.
                 self.poll_plainly();
                 self.failed(OriginState::Unreachable, error.to_string(), now);
-                if error.is_gone() {
+                if error.is_wrong_address() {
                     Polled::Gone
                 } else {
                     Polled::Fine
@@ -204,7 +211,11 @@ impl TrackWatcher {
             format!("the playlist cannot be used: {error}"),
             now,
         );
-        Polled::Fine
+        if matches!(error, PlaylistError::WrongKind(_)) {
+            Polled::Master
+        } else {
+            Polled::Fine
+        }
     }
 
     pub(super) fn failed(&mut self, state: OriginState, problem: String, now: Duration) {

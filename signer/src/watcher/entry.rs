@@ -66,22 +66,9 @@ impl OriginWatcher {
             )),
             Err(error) => Err((OriginState::Unreachable, error.to_string())),
         };
-        let result = playlist.and_then(|playlist| match (self.shape, playlist) {
-            (Shape::Unknown, OriginPlaylist::Media(media)) => self.become_media(*media, now),
-            (Shape::Media, OriginPlaylist::Media(media)) if self.has_moved => {
-                self.become_media(*media, now)
-            }
-            (Shape::Unknown | Shape::Master, OriginPlaylist::Master(master)) => {
-                self.become_master(&master, now)
-            }
-            (Shape::Media, OriginPlaylist::Master(_)) => Err((
-                OriginState::Invalid,
-                "its media playlist was replaced by a master playlist".to_owned(),
-            )),
-            (Shape::Media | Shape::Master, OriginPlaylist::Media(_)) => Err((
-                OriginState::Invalid,
-                "its master playlist was replaced by a media playlist".to_owned(),
-            )),
+        let result = playlist.and_then(|playlist| match playlist {
+            OriginPlaylist::Media(media) => self.become_media(*media, now),
+            OriginPlaylist::Master(master) => self.become_master(&master, now),
         });
         match result {
             Ok(()) => {
@@ -97,20 +84,14 @@ impl OriginWatcher {
             names::only_track(&self.origin_uri, &mut self.state.tracks).ok_or_else(no_indices)?;
         self.tell_master(vec![track.clone()], String::new())?;
         self.shape = Shape::Media;
-        let known = self.known(&track);
-        let mut watcher = match self.tracks.pop() {
-            Some(mut held) => {
-                held.declared(track, &known, &Variables::new());
-                held
-            }
-            None => TrackWatcher::new(track, &known, now),
-        };
-        watcher.forget_poll();
+        self.watch(vec![track], &Variables::new(), now);
         // This answer also counts as the answer to the track's first poll.
         let sent = self.master.sent_at().unwrap_or(now);
-        watcher.schedule.sent(sent);
-        watcher.updated(media, sent, now);
-        self.tracks = vec![watcher];
+        if let Some(watcher) = self.tracks.first_mut() {
+            watcher.forget_poll();
+            watcher.schedule.sent(sent);
+            watcher.updated(media, sent, now);
+        }
         Ok(())
     }
 
@@ -130,23 +111,29 @@ impl OriginWatcher {
         let playlist = master.playlist(&names);
         self.tell_master(tracks.clone(), playlist)?;
         self.shape = Shape::Master;
+        self.watch(tracks, &master.variables, now);
+        Ok(())
+    }
+
+    /// Watches these tracks from now on, and no others.
+    fn watch(&mut self, tracks: Vec<Track>, variables: &Variables, now: Duration) {
         let mut before = std::mem::take(&mut self.tracks);
         let reported = |track: &Track| before.iter().find_map(|it| it.reported_end(&track.uri));
         let ends: Vec<_> = tracks.iter().map(reported).collect();
         for (track, end) in tracks.into_iter().zip(ends) {
+            let known = self.known(&track);
             let held = before
                 .iter()
-                .position(|held| held.track.index == track.index);
-            let known = self.known(&track);
+                .position(|held| held.track.index == track.index && held.continues(&known));
             let mut watcher = match held {
                 Some(at) => before.swap_remove(at),
                 None => {
-                    let mut new = TrackWatcher::new(track.clone(), &known, now);
+                    let mut new = TrackWatcher::new(track.clone(), &known, self.work, now);
                     new.start_at(end);
                     new
                 }
             };
-            watcher.declared(track, &known, &master.variables);
+            watcher.declared(track, &known, variables);
             if self.has_moved {
                 watcher.forget_poll();
             }
@@ -162,7 +149,6 @@ impl OriginWatcher {
             self.commands
                 .extend(abandoned.into_iter().map(Command::CancelObject));
         }
-        Ok(())
     }
 
     /// Returns the stored state of a track, or an initial one.

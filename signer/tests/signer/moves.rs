@@ -27,7 +27,7 @@ fn start(origin: espalier_signer::Origin) -> Movable {
         state: Box::new(SignerState::default),
     };
     let (sources, told) = watch::channel(Sources {
-        sign: true,
+        work: Some(espalier_signer::Work::Sign),
         ..Sources::default()
     });
     Movable {

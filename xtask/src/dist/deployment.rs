@@ -1,7 +1,8 @@
-//! Tests the Helm chart with Helm.
+//! Tests the files in `deploy` with the programs that they are for: Helm, Prometheus and proxies.
 //!
-//! The tests are in `deploy/helm/test`. Helm is a library in a package from PyPI, which exists for
-//! x86-64 only. It talks to a small server that the tests start, and to no Kubernetes cluster.
+//! Helm is a library in a package from PyPI, which exists for x86-64 only. It talks to a small server
+//! that the tests start, and to no Kubernetes cluster. Debian has neither Envoy nor Traefik: Envoy
+//! comes from PyPI, and Traefik from conda-forge unless it is installed.
 
 use std::env;
 use std::fs;
@@ -13,33 +14,87 @@ use anyhow::{Context, Result, ensure};
 use super::{PROGRAMS, copy};
 use crate::cargo::{release_directory, workspace};
 use crate::console::say;
+use crate::tools::{find, run};
 
 /// Runs the tests of the chart. The first call installs Helm in the target directory.
 ///
 /// # Errors
 ///
 /// When Helm cannot be installed, or a test fails.
-pub(crate) fn check() -> Result<()> {
+pub(crate) fn check_chart() -> Result<()> {
     let tests = workspace().join("deploy/helm/test");
+    let helm = release_directory()?.with_file_name("helm");
+    install(&tests.join("requirements.txt"), &helm)?;
+    let mut python = unittest(&tests, "test_chart")?;
+    python
+        .env("PYTHONPATH", &helm)
+        // Helm keeps the releases in memory, and writes its caches to its home.
+        .env("HELM_DRIVER", "memory")
+        .env("HOME", helm.join("home"));
+    run(&mut python)
+}
+
+/// Runs the alert rules and the dashboard's queries in Prometheus.
+///
+/// # Errors
+///
+/// When a test fails.
+pub(crate) fn check_monitoring() -> Result<()> {
+    run(&mut unittest(
+        &workspace().join("deploy/test"),
+        "test_monitoring",
+    )?)
+}
+
+/// Runs the tests of the proxies. The first call installs Envoy and Traefik in the target directory.
+///
+/// # Errors
+///
+/// When a proxy cannot be installed, or a test fails.
+pub(crate) fn check_proxies() -> Result<()> {
+    let tests = workspace().join("deploy/test");
+    let [envoy, traefik] =
+        ["envoy", "traefik"].map(|name| release_directory().map(|it| it.with_file_name(name)));
+    let (envoy, traefik) = (envoy?, traefik?);
+    install(&tests.join("requirements.txt"), &envoy)?;
+    if find("traefik").is_none() && !traefik.join("bin/traefik").exists() {
+        ensure!(
+            find("micromamba").is_some(),
+            "install Traefik 3, or micromamba to get it from conda-forge"
+        );
+        let options = [
+            "create",
+            "--yes",
+            "--quiet",
+            "--channel=conda-forge",
+            "traefik=3",
+            "--prefix",
+        ];
+        run(Command::new("micromamba").args(options).arg(&traefik))?;
+    }
+    let path = env::var_os("PATH").unwrap_or_default();
+    let more = [
+        envoy.join("envoy/_bin"),
+        traefik.join("bin"),
+        "/usr/sbin".into(),
+    ];
+    let path = env::join_paths(env::split_paths(&path).chain(more))?;
+    run(unittest(&tests, "test_proxies")?.env("PATH", path))
+}
+
+/// Returns the command that runs a module of tests with the programs.
+fn unittest(directory: &Path, module: &str) -> Result<Command> {
     let programs = match env::var_os(PROGRAMS) {
         Some(programs) => PathBuf::from(programs),
         None => release_directory()?,
     };
-    let helm = release_directory()?.with_file_name("helm");
-    install(&tests.join("requirements.txt"), &helm)?;
     let mut python = Command::new("python3");
     python
-        .args(["-m", "unittest", "--verbose", "test_chart"])
-        .current_dir(tests)
+        .args(["-m", "unittest", "--verbose", module])
+        .current_dir(directory)
         .env(PROGRAMS, programs)
-        .env("PYTHONPATH", &helm)
-        .env("PYTHONDONTWRITEBYTECODE", "1")
-        // Helm keeps the releases in memory, and writes its caches to its home.
-        .env("HELM_DRIVER", "memory")
-        .env("HOME", helm.join("home"));
-    let status = python.status().context("python3 did not run")?;
-    ensure!(status.success(), "a test of the chart failed");
-    Ok(())
+        .env("PYTHONDONTWRITEBYTECODE", "1");
+    Ok(python)
 }
 
 /// Installs Python packages in a directory, unless it has them.
@@ -49,7 +104,10 @@ fn install(list: &Path, directory: &Path) -> Result<()> {
     if fs::read(&installed).is_ok_and(|there| there == wanted) {
         return Ok(());
     }
-    say(format!("installing Helm in {}", directory.display()));
+    say(format!(
+        "installing packages from PyPI in {}",
+        directory.display()
+    ));
     if directory.exists() {
         fs::remove_dir_all(directory).with_context(|| format!("remove {}", directory.display()))?;
     }
@@ -62,7 +120,6 @@ fn install(list: &Path, directory: &Path) -> Result<()> {
         .arg(list)
         .arg("--target")
         .arg(directory);
-    let status = pip.status().context("python3 did not run")?;
-    ensure!(status.success(), "pip cannot install Helm");
+    run(&mut pip)?;
     copy(list, &installed)
 }

@@ -12,7 +12,7 @@ use crate::cargo::workspace;
 
 /// The files and directories, as in the workspace, so that their links to each other work. Debian's
 /// scripts and the chart are left out: both are in packages of their own.
-const MANUAL: [&str; 13] = [
+const MANUAL: [&str; 15] = [
     "ARCHITECTURE.md",
     "CONTRIBUTING.md",
     "README.md",
@@ -21,8 +21,10 @@ const MANUAL: [&str; 13] = [
     "deploy/cluster",
     "deploy/compose.yaml",
     "deploy/espalier-orchestrator.service",
+    "deploy/monitoring",
     "deploy/node.toml",
     "deploy/prometheus.yml",
+    "deploy/proxies",
     "docs",
     "examples",
     "proto/WIRE.md",

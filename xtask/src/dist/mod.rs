@@ -9,9 +9,9 @@
 
 mod bill;
 mod browser;
-pub(crate) mod chart;
 mod container;
 mod debian;
+pub(crate) mod deployment;
 mod documents;
 mod image;
 pub(crate) mod installation;

@@ -27,7 +27,13 @@ pub(super) fn install(packages: &[&str]) -> Result<()> {
     }
     let root = root().with_context(|| format!("as root, run: {by_hand}"))?;
     say(format!("installing with apt-get: {}", packages.join(", ")));
-    let had_nginx = find("nginx").is_some();
+    let services = [("nginx-light", "nginx"), ("prometheus", "prometheus")].into_iter();
+    let is_new =
+        |(package, service): &(&str, &str)| packages.contains(package) && find(service).is_none();
+    let services: Vec<&str> = services
+        .filter(is_new)
+        .map(|(_, service)| service)
+        .collect();
     run(root.command("apt-get").args(["update", "-q"]))?;
     let options = [
         "DEBIAN_FRONTEND=noninteractive",
@@ -41,15 +47,17 @@ pub(super) fn install(packages: &[&str]) -> Result<()> {
         .args(options)
         .arg("--no-install-recommends")
         .args(packages))?;
-    if !had_nginx && packages.contains(&"nginx-light") && find("systemctl").is_some() {
-        say(
-            "the package has started nginx as a service, which the checks do not need: disabling it",
-        );
+    if !services.is_empty() && find("systemctl").is_some() {
+        say(format!(
+            "disabling services that the checks do not need: {}",
+            services.join(", ")
+        ));
         // In a container, systemctl may exist without a running systemd. Then the service was not
         // started either.
         let _nothing_runs = root
             .command("systemctl")
-            .args(["disable", "--now", "nginx"])
+            .args(["disable", "--now"])
+            .args(services)
             .status();
     }
     Ok(())

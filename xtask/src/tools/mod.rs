@@ -57,6 +57,8 @@ const TOOLS: &[Tool] = &[
     Tool { program: "ss", from: Debian("iproute2"), needed: Test, why: "finding and cutting the connections of a node" },
     Tool { program: "strace", from: Debian("strace"), needed: All, why: "a node whose disk is slow" },
     Tool { program: "etcd", from: Debian("etcd-server"), needed: All, why: "the comparison with the nodes' commits" },
+    Tool { program: "prometheus", from: Debian("prometheus"), needed: All, why: "the alert rules and the dashboard" },
+    Tool { program: "openssl", from: Debian("openssl"), needed: All, why: "the certificate of the proxies" },
     Tool { program: "debootstrap", from: Debian("debootstrap"), needed: All, why: "a clean system to install the package in" },
     Tool { program: "dpkg-shlibdeps", from: Debian("dpkg-dev"), needed: All, why: "the dependencies of the Debian package" },
     Tool { program: "systemd-nspawn", from: Debian("systemd-container"), needed: All, why: "booting that system" },
@@ -242,14 +244,14 @@ fn version_in(text: &str) -> Option<(u32, u32)> {
 }
 
 /// Searches for a program in `PATH` and in Debian's directories for administrator programs.
-fn find(program: &str) -> Option<PathBuf> {
+pub(crate) fn find(program: &str) -> Option<PathBuf> {
     env::split_paths(&path())
         .chain(["/usr/sbin", "/sbin"].map(PathBuf::from))
         .map(|directory| directory.join(program))
         .find(|path| path.is_file())
 }
 
-fn run(command: &mut Command) -> Result<()> {
+pub(crate) fn run(command: &mut Command) -> Result<()> {
     let shown = format!("{command:?}");
     let status = command
         .status()

@@ -38,6 +38,14 @@ fn origins() -> Vec<(&'static str, Habits)> {
                 ..usual
             },
         ),
+        (
+            "late",
+            Habits {
+                late: Duration::from_millis(300),
+                remembers_errors: Duration::from_secs(10),
+                ..usual
+            },
+        ),
         ("frozen", disturbed(Disturbance::Frozen)),
         ("missing", disturbed(Disturbance::Missing)),
         ("garbage", disturbed(Disturbance::Garbage)),

@@ -11,16 +11,18 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Endpoint;
-use tonic::{Code, Request};
+use tonic::{Code, Request, Status};
 
 use super::connections::{CONNECT, Client, Connections, client};
 use crate::changes::ChangeError;
+use crate::clocks::now_ms;
 use crate::cluster_network::{ClusterNetwork, FounderReply, Opened, Report, Unopened};
 use crate::error::MetaError;
 use crate::groups::founding::FounderAnswer;
 use crate::groups::{GroupId, ProposeError, RaftNodeId, Replica};
 use crate::identity::Identity;
-use crate::node_status::received;
+use crate::node_status::{NodeStatus, received};
+use crate::progress::Counts;
 use crate::snapshots::DiskSnapshots;
 
 /// Marks a request that a node forwards to the leader. A marked request is not forwarded again.
@@ -100,7 +102,7 @@ impl ClusterNetwork for Connections {
                     reason: status.message().to_owned(),
                 })
             }
-            Err(status) => Err(unanswered(status.message().to_owned())),
+            Err(status) => Err(unanswered(cause_of(&status))),
         }
     }
 
@@ -126,7 +128,7 @@ impl ClusterNetwork for Connections {
             Err(status) if status.code() == Code::Unimplemented => {
                 ask_older(&mut client, self, identity.node, node).await
             }
-            Err(status) => Err(status.message().to_owned()),
+            Err(status) => Err(cause_of(&status)),
         }
     }
 
@@ -146,23 +148,38 @@ impl ClusterNetwork for Connections {
             Ok(Err(_)) | Err(_) => return Err(Unopened::Other),
         }
         let endpoint = self.endpoint(&address).map_err(|_| Unopened::Other)?;
-        let line = endpoint.connect().await.map_err(|_| Unopened::Other)?;
+        let mut client = connect(endpoint).await.map_err(Unopened::Failed)?;
         let request = proto::PresenceRequest {
             to: Some(self.destination(node, GroupId::META)),
             from: me,
             address: self.own_address().to_owned(),
         };
         let call = async {
-            let mut replies = client(line).presence(request).await.ok()?.into_inner();
-            let first = replies.message().await.ok()??;
+            let failed = |status: Status| Unopened::Failed(cause_of(&status));
+            let mut replies = client.presence(request).await.map_err(failed)?.into_inner();
+            let first = replies.message().await.map_err(failed)?;
+            let first = first.ok_or(Unopened::Other)?;
             let (boot, first) = (first.boot, report(first));
             // The replies end when the other process or the connection does.
             let later = tokio_stream::StreamExt::map_while(replies, |reply| reply.ok().map(report));
             let reports = stream::iter([first]).chain(later).boxed();
-            Some(Opened { boot, reports })
+            Ok(Opened { boot, reports })
         };
         let opened = timeout(CONNECT, call).await;
-        opened.ok().flatten().ok_or(Unopened::Other)
+        opened.unwrap_or(Err(Unopened::Other))
+    }
+}
+
+impl Connections {
+    /// Returns the counts that the node at an address knows, even if it has not started yet.
+    pub(crate) async fn known_counts(&self, me: RaftNodeId, address: &str) -> Option<Counts> {
+        let mut client = connect(self.endpoint(address).ok()?).await.ok()?;
+        let request = proto::FounderRequest {
+            cluster: self.destination(me, GroupId::META).cluster,
+            from: me,
+            founders: Vec::new(),
+        };
+        Some(client.founder(request).await.ok()?.into_inner().progress)
     }
 }
 
@@ -172,8 +189,12 @@ pub(crate) fn is_passed_on<T>(request: &Request<T>) -> bool {
 }
 
 fn report(reply: proto::PresenceReply) -> Report {
+    let clock_ahead_s = reply.time_ms.map(|time| (time - now_ms()) / 1000);
     Report {
-        status: received(reply.status),
+        status: NodeStatus {
+            clock_ahead_s,
+            ..received(reply.status)
+        },
         removed: reply.removed,
     }
 }
@@ -210,15 +231,21 @@ async fn ask_older(
     }
 }
 
-/// Connects to another node. The error is the innermost cause, because the outer layers only say
-/// that there was one.
+/// Connects to another node.
 async fn connect(endpoint: Endpoint) -> Result<Client, String> {
-    let line = endpoint.connect().await.map_err(|error| {
-        let mut error: &dyn std::error::Error = &error;
-        while let Some(source) = error.source() {
-            error = source;
-        }
-        error.to_string()
-    });
-    line.map(client)
+    let line = endpoint.connect().await;
+    line.map(client).map_err(|error| innermost(&error))
+}
+
+fn cause_of(status: &Status) -> String {
+    let source = std::error::Error::source(status);
+    source.map_or_else(|| status.message().to_owned(), innermost)
+}
+
+/// Returns the innermost cause of an error, because the outer layers only say that there was one.
+fn innermost(mut error: &dyn std::error::Error) -> String {
+    while let Some(source) = error.source() {
+        error = source;
+    }
+    error.to_string()
 }

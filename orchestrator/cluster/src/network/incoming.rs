@@ -22,10 +22,11 @@ use openraft_rt_tokio::TokioRuntime;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::{mpsc, watch};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::clocks::now_ms;
 use crate::cluster::{MetaGroup, ShardGroup};
 use crate::founders::OtherList;
 use crate::identity::Identity;
@@ -41,6 +42,8 @@ use crate::wire::{Append, decode, encode};
 
 /// The shortest interval between two status updates to a watching node.
 const STATUS_INTERVAL: Duration = Duration::from_millis(250);
+/// The longest interval between two status updates. Each one shows this node's clock.
+const CLOCK_INTERVAL: Duration = Duration::from_secs(5);
 
 type Served = Arc<dyn Inbound<TokioRuntime, DiskSnapshots>>;
 type RaftReply = Result<Response<proto::RaftMessage>, Status>;
@@ -151,6 +154,7 @@ impl Incoming {
             had_data: self.knows_with_data(from),
             removed: meta.is_some_and(|meta| meta.read(|_, state| gone(state))),
             status: Some(self.host.status.borrow().clone()),
+            time_ms: None,
         }
     }
 
@@ -326,6 +330,7 @@ impl RaftService for RaftApi {
         Ok(Response::new(proto::FounderReply {
             answer: self.0.answer_about(from).into(),
             founders: self.0.host.founders.clone(),
+            progress: self.0.host.status.borrow().progress.clone(),
         }))
     }
 
@@ -416,10 +421,15 @@ fn presence_replies(
     let last = (incoming, None::<proto::PresenceReply>);
     futures::stream::unfold(last, move |(incoming, last)| async move {
         let mut status = incoming.host.status.subscribe();
+        let begun = Instant::now();
         loop {
             let reply = incoming.presence_reply(from);
-            if last.as_ref() != Some(&reply) {
-                return Some((reply.clone(), (incoming, Some(reply))));
+            if last.as_ref() != Some(&reply) || begun.elapsed() >= CLOCK_INTERVAL {
+                let sent = proto::PresenceReply {
+                    time_ms: Some(now_ms()),
+                    ..reply.clone()
+                };
+                return Some((sent, (incoming, Some(reply))));
             }
             let stopping = status.borrow().stopping;
             let soon = status.wait_for(|now| now.stopping != stopping);

@@ -31,6 +31,8 @@ pub(crate) enum PresenceEvent {
     Link(LinkEvent),
     /// The node has sent a report.
     Report(Report),
+    /// A connection was not opened. The text is the reason, if something listens at the address.
+    Unopened(String),
 }
 
 /// Watches a node. Ends when the receiver is gone.
@@ -66,7 +68,9 @@ pub(crate) async fn watch<N: ClusterNetwork>(
             }
             Err(Unopened::Refused) => {
                 send(PresenceEvent::Link(LinkEvent::Refused)).await.ok()?;
+                send(PresenceEvent::Unopened(String::new())).await.ok()?;
             }
+            Err(Unopened::Failed(why)) => send(PresenceEvent::Unopened(why)).await.ok()?,
             Err(Unopened::Other) => {}
         }
         N::Runtime::sleep(pause).await;

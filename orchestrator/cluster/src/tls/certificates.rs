@@ -17,6 +17,7 @@ use rustls::{RootCertStore, ServerConfig};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::{Certificate, ClientTlsConfig, Identity};
+use x509_parser::parse_x509_certificate;
 use x509_parser::prelude::Pem;
 
 use super::{CertificateFiles, CertificatePems, TlsConfig};
@@ -124,6 +125,13 @@ impl Loaded {
         let expires = expires.into_iter().flatten().filter_map(expiry).min();
         let expires = expires.ok_or_else(|| fault("it contains no certificate"))?;
         let chain = read_all(&pems.certificate)?;
+        let first = chain.first().and_then(|it| parse_x509_certificate(it).ok());
+        if first.is_some_and(|(_, certificate)| certificate.is_ca()) {
+            tracing::warn!(
+                "a certificate of this node is marked as that of an authority, so peers and `espalier` refuse it: \
+                 create it with `openssl req -x509 -addext basicConstraints=critical,CA:FALSE`"
+            );
+        }
         let key = PrivateKeyDer::from_pem_slice(&pems.key)
             .map_err(|error| fault(&format!("the private key cannot be read: {error}")))?;
         let provider = Arc::new(rustls::crypto::ring::default_provider());

@@ -43,9 +43,9 @@ async fn a_founder_that_lost_its_data_does_not_start_as_if_new() {
     }
 }
 
-/// Such a node has forgotten what it acknowledged, so operators are told to replace it instead.
+/// Such a node has forgotten what it acknowledged, and could undo it together with a node that is behind.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_with_an_older_copy_of_its_data_does_not_stop_the_cluster() {
+async fn a_node_with_an_older_copy_of_its_data_does_not_start() {
     let dir = tempfile::tempdir().unwrap();
     let addresses = addresses(3);
     let mut nodes = founded(dir.path(), &addresses).await;
@@ -64,15 +64,19 @@ async fn a_node_with_an_older_copy_of_its_data_does_not_stop_the_cluster() {
     }
     let knows = |node: &Cluster, count| node.meta().read(|_, it| it.secrets().len() == count);
     until("the changes", || knows(&node, 20)).await;
+    let count = |node: &Cluster| node.status().progress.get(&3).copied();
+    let counted = count(&node);
+    nodes[0].change(secret("counted")).await.unwrap();
+    until("the others to know", || count(&nodes[1]) > counted).await;
     node.shutdown().await;
     restore(&third.dir, &copy);
-    nodes.push(start(third).await.unwrap());
-    until("the lost changes", || knows(&nodes[2], 20)).await;
+    let is_set_back = |started| matches!(started, Err(StartError::SetBack { node: 3 }));
+    assert!(is_set_back(start(third.clone()).await));
     nodes[0].change(secret("after")).await.unwrap();
-    until("another change", || knows(&nodes[2], 21)).await;
     for node in nodes {
         node.shutdown().await;
     }
+    assert!(is_set_back(start(third).await), "without the others too");
 }
 
 /// Waits until a starting node reports that it waits for `what`.

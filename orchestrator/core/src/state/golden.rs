@@ -344,6 +344,45 @@ fn the_bytes_of_format_2_never_change() {
 }
 
 #[test]
+fn the_bytes_of_format_3_never_change() {
+    let event = NewEvent {
+        id: 9,
+        content: Sealed::new(b"{}".to_vec()),
+        change: Some(ConditionChange {
+            channel: news(),
+            incarnation: 7,
+            condition: 1,
+            value: 2,
+        }),
+    };
+    let add = MetaOp::AddEvent { event };
+    let reserve = MetaOp::ReserveChannelWithin {
+        channel: "sport-1".parse().unwrap(),
+        shard: ShardId(3),
+        incarnation: 8,
+        quotas: vec![Quota {
+            prefix: "sport-".to_owned(),
+            channels: 100,
+        }],
+    };
+    let version = EVENTS_FORMAT;
+    let all = vec![
+        MetaOp::RaiseVersion { version },
+        add.clone(),
+        reserve.clone(),
+    ];
+    let found = [
+        ("meta entry, add event", meta_entry(add)),
+        ("meta entry, reserve channel within", meta_entry(reserve)),
+        ("meta snapshot with events", meta_snapshot(&meta(all))),
+    ];
+    check(
+        3,
+        found.map(|(name, bytes)| (name.to_owned(), bytes)).into(),
+    );
+}
+
+#[test]
 fn times_are_whole_milliseconds_and_the_highest_value_means_for_ever() {
     // Times are stored in milliseconds, and the highest value means for ever. Both are part of the
     // format.

@@ -29,6 +29,8 @@ pub(super) enum Kind {
     Meta,
     Nats,
     Program,
+    Event,
+    Conditions,
 }
 
 impl StateHash {

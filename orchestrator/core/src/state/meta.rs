@@ -1,5 +1,5 @@
-//! The state of the meta group: the cluster itself, its nodes, the shard of each channel, and the
-//! secrets that all nodes share.
+//! The state of the meta group: the cluster itself, its nodes, the shard of each channel, the
+//! secrets that all nodes share, and the newest events.
 //!
 //! Invariant: `apply` is total and deterministic.
 //! Invariant: a node's id is never used for another node.
@@ -12,9 +12,10 @@ use std::sync::Arc;
 use espalier_protocol::{ChannelId, NodeId, ShardId};
 use serde::{Deserialize, Serialize};
 
-use super::format::PROGRAMS_FORMAT;
+use super::events::{EventLog, NewEvent};
+use super::format::{EVENTS_FORMAT, PROGRAMS_FORMAT};
 use super::hash::{Kind, StateHash};
-use super::meta_entry::{MetaEntry, MetaOp};
+use super::meta_entry::{MetaEntry, MetaOp, Quota};
 use super::outcome::{LogPosition, Outcome, Refusal, same_term};
 use super::sealed::Sealed;
 
@@ -22,8 +23,8 @@ use super::sealed::Sealed;
 const MAX_SHARDS: u32 = 1024;
 /// The most nodes that a cluster may have at a time.
 const MAX_NODES: usize = 1024;
-/// The most secrets that a cluster may have.
-const MAX_SECRETS: usize = 4096;
+/// The most secrets that a cluster may have before format 3, and from then on.
+const MAX_SECRETS: [usize; 2] = [4096, 65_536];
 /// The most addresses of each kind that a node may have. [`MAX_TEXT_BYTES`] limits the length of
 /// one.
 const MAX_ADDRESSES: usize = 16;
@@ -136,6 +137,9 @@ pub(super) struct Inner {
     /// first format.
     #[serde(skip)]
     pub(super) programs: BTreeMap<NodeId, Program>,
+    /// The hash covers these separately too.
+    #[serde(skip)]
+    pub(super) events: EventLog,
 }
 
 impl MetaState {
@@ -164,6 +168,21 @@ impl MetaState {
         &self.inner.programs
     }
 
+    /// Returns the newest events.
+    pub fn events(&self) -> &EventLog {
+        &self.inner.events
+    }
+
+    /// Returns the format of the cluster's data; 0 before the cluster is initialised.
+    pub fn format(&self) -> u32 {
+        self.inner.format()
+    }
+
+    /// Returns the number of channels whose ids begin with a prefix, in any phase.
+    pub fn count_channels(&self, prefix: &str) -> u64 {
+        self.inner.count_channels(prefix)
+    }
+
     /// Returns an id that no node has ever had.
     pub fn unused_node_id(&self) -> NodeId {
         let nodes = self.inner.nodes.last_key_value().map(|(id, _)| *id);
@@ -183,6 +202,7 @@ impl MetaState {
         for noted in &self.inner.programs {
             hash.add(StateHash::of(Kind::Program, &noted));
         }
+        hash.add(self.inner.events.hash());
         hash
     }
 
@@ -222,6 +242,16 @@ impl Inner {
                 shard,
                 incarnation,
             } => self.reserve(channel, *shard, *incarnation),
+            MetaOp::ReserveChannelWithin {
+                channel,
+                shard,
+                incarnation,
+                quotas,
+            } => {
+                self.expect_room(channel, quotas)?;
+                self.reserve(channel, *shard, *incarnation)
+            }
+            MetaOp::AddEvent { event } => self.add_event(event),
             MetaOp::ActivateChannel {
                 channel,
                 incarnation,
@@ -250,6 +280,41 @@ impl Inner {
                 dropped.map(drop).ok_or(Refusal::UnknownSecret)
             }
         }
+    }
+
+    fn format(&self) -> u32 {
+        self.cluster.as_ref().map_or(0, |cluster| cluster.version)
+    }
+
+    fn count_channels(&self, prefix: &str) -> u64 {
+        if prefix.is_empty() {
+            return self.channels.len() as u64;
+        }
+        // The prefix of an id is an id itself.
+        let Ok(first) = prefix.parse::<ChannelId>() else {
+            return 0;
+        };
+        let ids = self.channels.range(first..).map(|(id, _)| id.as_str());
+        ids.take_while(|id| id.starts_with(prefix)).count() as u64
+    }
+
+    fn expect_room(&self, channel: &ChannelId, quotas: &[Quota]) -> Outcome {
+        if self.format() < EVENTS_FORMAT {
+            return Err(Refusal::UnsupportedByCluster);
+        }
+        let has_room = |quota: &Quota| self.count_channels(&quota.prefix) < quota.channels;
+        let fits = self.channels.contains_key(channel) || quotas.iter().all(has_room);
+        fits.then_some(()).ok_or(Refusal::LimitExceeded)
+    }
+
+    fn add_event(&mut self, event: &NewEvent) -> Outcome {
+        if self.format() < EVENTS_FORMAT {
+            return Err(Refusal::UnsupportedByCluster);
+        }
+        if let Some(change) = &event.change {
+            self.channel_mut(&change.channel, change.incarnation)?;
+        }
+        self.events.add(event)
     }
 
     fn initialise(&mut self, cluster: &ClusterRecord) -> Result<(), Refusal> {
@@ -372,6 +437,7 @@ impl Inner {
             Some(known) if known.phase == ChannelPhase::Active => Err(Refusal::WrongPhase),
             Some(_) => {
                 self.channels.remove(channel);
+                self.events.conditions.remove(channel);
                 Ok(())
             }
         }
@@ -394,7 +460,8 @@ impl Inner {
     }
 
     fn put_secret(&mut self, name: &str, secret: &Sealed) -> Result<(), Refusal> {
-        let full = self.secrets.len() >= MAX_SECRETS && !self.secrets.contains_key(name);
+        let most = MAX_SECRETS[usize::from(self.format() >= EVENTS_FORMAT)];
+        let full = self.secrets.len() >= most && !self.secrets.contains_key(name);
         if full || secret.is_too_long() || name.len() > MAX_TEXT_BYTES {
             return Err(Refusal::LimitExceeded);
         }

@@ -4,6 +4,7 @@ use espalier_protocol::{ChannelId, NodeId, ShardId};
 use serde::{Deserialize, Serialize};
 
 use super::codec::{DecodeError, EntryTooLong, Reader, Writer};
+use super::events::NewEvent;
 use super::meta::{ClusterRecord, NodeAddresses, NodePhase, NodeRecord, Program};
 use super::sealed::Sealed;
 
@@ -116,10 +117,35 @@ pub enum MetaOp {
         /// Its release.
         program: Program,
     },
+    /// Adds an event. Since format 3.
+    AddEvent {
+        /// The event.
+        event: NewEvent,
+    },
+    /// Like [`MetaOp::ReserveChannel`], but refused if a quota is used up. Since format 3.
+    ReserveChannelWithin {
+        /// The channel.
+        channel: ChannelId,
+        /// Its shard.
+        shard: ShardId,
+        /// The incarnation of the channel's state.
+        incarnation: u64,
+        /// The quotas that the channel counts for.
+        quotas: Vec<Quota>,
+    },
+}
+
+/// A limit on the number of channels whose ids begin with a prefix.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Quota {
+    /// The prefix; empty for all channels.
+    pub prefix: String,
+    /// The limit.
+    pub channels: u64,
 }
 
 /// The number of the newest operation.
-const NEWEST_OP: u16 = 13;
+const NEWEST_OP: u16 = 15;
 
 impl MetaEntry {
     /// Makes an entry with these operations.

@@ -1,4 +1,5 @@
-//! The snapshot of the meta group: the cluster, then its nodes, channels, secrets and releases.
+//! The snapshot of the meta group: the cluster, then its nodes, channels, secrets, releases and
+//! events.
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -6,10 +7,11 @@ use std::sync::Arc;
 use espalier_protocol::{ChannelId, NodeId};
 use serde::{Deserialize, Serialize};
 
+use super::events::Conditions;
 use super::meta::{ClusterRecord, DirectoryRecord, Inner, MetaState, NodeRecord, Program};
 use super::sealed::Sealed;
 use super::snapshot::{
-    FIRST_VERSION, PROGRAMS_VERSION, SnapshotError, SnapshotReader, SnapshotWriter,
+    EVENTS_VERSION, FIRST_VERSION, PROGRAMS_VERSION, SnapshotError, SnapshotReader, SnapshotWriter,
 };
 
 const KIND: u8 = 2;
@@ -23,6 +25,10 @@ enum Record {
     Secret(String, Sealed),
     /// Since [`PROGRAMS_VERSION`].
     Program(NodeId, Program),
+    /// An event with its number and its id. Since [`EVENTS_VERSION`].
+    Event(u64, u64, Sealed),
+    /// Since [`EVENTS_VERSION`].
+    Conditions(ChannelId, Conditions),
 }
 
 impl MetaState {
@@ -31,7 +37,9 @@ impl MetaState {
     /// # Errors
     /// If the stream fails.
     pub fn write_snapshot(&self, to: impl Write) -> io::Result<()> {
-        let version = if self.programs().is_empty() {
+        let version = if !self.events().is_empty() {
+            EVENTS_VERSION
+        } else if self.programs().is_empty() {
             FIRST_VERSION
         } else {
             PROGRAMS_VERSION
@@ -54,6 +62,12 @@ impl MetaState {
         }
         for (node, program) in self.programs() {
             writer.put(&Record::Program(*node, program.clone()))?;
+        }
+        for (number, (id, content)) in self.events().events.iter() {
+            writer.put(&Record::Event(*number, *id, content.clone()))?;
+        }
+        for (channel, conditions) in self.events().conditions.iter() {
+            writer.put(&Record::Conditions(channel.clone(), *conditions))?;
         }
         writer.finish(self.hash())
     }
@@ -82,6 +96,10 @@ impl MetaState {
                 }
                 Record::Program(node, program) => {
                     inner.programs.insert(node, program);
+                }
+                Record::Event(number, id, content) => inner.events.put(number, id, content),
+                Record::Conditions(channel, conditions) => {
+                    inner.events.conditions.insert(channel, conditions);
                 }
             }
         }

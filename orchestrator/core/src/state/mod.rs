@@ -28,6 +28,7 @@ mod channel_step;
 mod codec;
 mod cow_map;
 mod entry;
+mod events;
 mod format;
 mod hash;
 mod meta;
@@ -49,13 +50,14 @@ pub use entry::{
     Accusation, AssignmentRecord, DecidedEdgeChange, ENTRY_VERSION, Edge, Entry, Offer, PeerChange,
     Separation, TrackRecord,
 };
-pub use format::{FIRST_FORMAT, NEWEST_FORMAT, PROGRAMS_FORMAT};
+pub use events::{ConditionChange, Conditions, EventLog, KEPT_EVENTS, NewEvent};
+pub use format::{EVENTS_FORMAT, FIRST_FORMAT, NEWEST_FORMAT, PROGRAMS_FORMAT};
 pub use hash::StateHash;
 pub use meta::{
     ChannelPhase, ClusterRecord, DirectoryRecord, Membership, MetaState, NodeAddresses, NodePhase,
     NodeRecord, Program,
 };
-pub use meta_entry::{META_ENTRY_VERSION, MetaEntry, MetaOp};
+pub use meta_entry::{META_ENTRY_VERSION, MetaEntry, MetaOp, Quota};
 pub use outcome::{LogPosition, Outcome, Refusal, decode_outcomes, encode_outcomes};
 pub use sealed::{MAX_SEALED_BYTES, Sealed};
 pub use shard::{

@@ -23,6 +23,8 @@ pub(super) const FIRST_VERSION: u16 = 7;
 /// The version since format 2, in which the cluster's snapshot may contain the releases that nodes
 /// run.
 pub(super) const PROGRAMS_VERSION: u16 = 8;
+/// The version since format 3, in which the cluster's snapshot may contain events.
+pub(super) const EVENTS_VERSION: u16 = 9;
 const WHAT: &str = "a snapshot";
 /// A frame is closed when it has at least this many bytes.
 const FRAME_BYTES: usize = 64 << 10;
@@ -107,7 +109,7 @@ impl<R: Read> SnapshotReader<R> {
             return Err(DecodeError::Damaged { what: WHAT }.into());
         }
         let version = u16::from_le_bytes(read_array(&mut from)?);
-        if !(FIRST_VERSION..=PROGRAMS_VERSION).contains(&version) {
+        if !(FIRST_VERSION..=EVENTS_VERSION).contains(&version) {
             let what = WHAT;
             return Err(DecodeError::UnknownVersion { what, version }.into());
         }

@@ -7,8 +7,9 @@ use espalier_orchestrator_core::ChannelId;
 use http::HeaderMap;
 use tonic::{Request, Status};
 
-use super::{CallerSigner, Grant, Scope};
+use super::{Account, CallerSigner, Grant, Scope};
 use crate::api::status::AccessError;
+use crate::events::Event;
 
 /// The caller of an API method. The access middleware adds it to the extensions of each request
 /// that it admits.
@@ -60,10 +61,32 @@ impl Caller {
         self.signer.write(self, headers);
     }
 
-    /// Writes a change to the audit log. `what` describes the change, `of` names the changed
-    /// object.
-    pub(crate) fn log_change(&self, what: &str, of: &dyn core::fmt::Display) {
-        let from = self.address.map(tracing::field::display);
-        tracing::info!(target: "audit", token = self.token, from, "{what} {of}");
+    /// Returns the event for a change that this caller makes.
+    pub(crate) fn event(&self, kind: &'static str, text: &str) -> Event {
+        Event {
+            api_token: match &self.grant.customer {
+                Some(customer) => format!("{customer}/{}", self.token),
+                None => self.token.clone(),
+            },
+            address: self.address.map(|it| it.to_string()).unwrap_or_default(),
+            ..Event::new(kind, text)
+        }
+    }
+
+    /// Returns the event for a change of an account. `what` describes it, without the account's name.
+    pub(crate) fn event_about(
+        &self,
+        kind: &'static str,
+        what: &str,
+        account: &impl Account,
+    ) -> Event {
+        let event = self.event(kind, &format!("{what} {}", account.name()));
+        event.about(&account.name()).of_customer(account.owner())
+    }
+
+    /// Returns the event for a change of a channel. `what` describes it, without the channel's id.
+    pub(crate) fn event_in(&self, kind: &'static str, what: &str, channel: &ChannelId) -> Event {
+        self.event(kind, &format!("{what} {channel}"))
+            .of_channel(channel)
     }
 }

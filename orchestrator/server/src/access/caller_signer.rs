@@ -5,7 +5,6 @@
 //! The header is authenticated with a key that is derived from the cluster's key. A certificate
 //! alone is not enough to forge it.
 
-use core::time::Duration;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -16,12 +15,12 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use serde::{Deserialize, Serialize};
 
 use super::{Caller, Grant, now, secret};
+use crate::api::status::AccessError;
 
 const HEADER: HeaderName = HeaderName::from_static("espalier-caller");
 const LABEL: &[u8] = b"espalier.caller.v1\0";
-/// How long the header is valid. This is also the largest permitted difference between the clocks
-/// of two nodes.
-const VALIDITY: Duration = Duration::from_secs(300);
+/// How long the header is valid.
+const VALIDITY_SECONDS: u64 = 300;
 
 /// Writes and reads the header. All nodes with the same cluster key can read each other's.
 pub(crate) struct CallerSigner([u8; 32]);
@@ -57,22 +56,26 @@ impl CallerSigner {
         }
     }
 
-    /// Returns the caller that another node has named; `None` if the header is missing, forged or
-    /// too old.
-    pub(super) fn read(self: &Arc<Self>, headers: &HeaderMap) -> Option<Caller> {
+    /// Returns the caller that another node has named; `None` if the header is missing or forged.
+    /// It is an error if the header is too old, or the two nodes' clocks differ by as much.
+    pub(super) fn read(
+        self: &Arc<Self>,
+        headers: &HeaderMap,
+    ) -> Option<Result<Caller, AccessError>> {
         let bytes = URL_SAFE_NO_PAD.decode(headers.get(HEADER)?).ok()?;
         let (tag, signed) = bytes.split_first_chunk::<32>()?;
         secret::mac(&self.0, &[signed]).verify_slice(tag).ok()?;
         let signed: SignedCaller = serde_json::from_slice(signed).ok()?;
-        if signed.at.abs_diff(now()) > VALIDITY.as_secs() {
-            return None;
+        let seconds = signed.at.abs_diff(now());
+        if seconds > VALIDITY_SECONDS {
+            return Some(Err(AccessError::Clock { seconds }));
         }
-        Some(Caller {
+        Some(Ok(Caller {
             token: signed.token,
             address: signed.from,
             grant: signed.grant,
             signer: Arc::clone(self),
-        })
+        }))
     }
 }
 
@@ -92,7 +95,7 @@ mod tests {
         let mut headers = HeaderMap::new();
         assert!(signer.read(&headers).is_none());
         caller.sign(&mut headers);
-        let read = signer.read(&headers).unwrap();
+        let read = signer.read(&headers).unwrap().unwrap();
         assert_eq!((read.token, read.address), (caller.token, caller.address));
         assert_eq!(read.grant, caller.grant);
         assert!(

@@ -1,12 +1,18 @@
 //! Middleware that checks API tokens before a request reaches its service.
 
+use core::pin::Pin;
+use core::task::{Context, Poll};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
 use espalier_cluster::ConnectionInfo;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use http_body::{Frame, SizeHint};
 use tonic::Status;
 
 use super::{Access, Authorization, Scope, required_authorization};
@@ -32,8 +38,17 @@ pub(crate) async fn authorize_public(
     };
     let address = request.extensions().get::<ClientAddress>();
     let address = address.and_then(|address| address.0);
+    let method = request.uri().path().rsplit('/').next().unwrap_or_default();
+    let is_stream = ["Watch", "Stream", "Backup"]
+        .iter()
+        .any(|it| method.starts_with(it));
+    // Operators need these two most when the cluster has no majority.
+    let needs_news = !["GetCluster", "WatchCluster"].contains(&method);
+    if needs_news && let Err(refused) = access.expect_news().await {
+        return refuse(refused, scope, address);
+    }
     let caller = access.api(request.headers(), address);
-    let caller = match caller.and_then(|caller| caller.may(scope).map(|()| caller)) {
+    let (caller, sha256) = match caller.and_then(|it| it.0.may(scope).map(|()| it)) {
         Ok(caller) => caller,
         Err(refused) => return refuse(refused, scope, address),
     };
@@ -41,7 +56,63 @@ pub(crate) async fn authorize_public(
         connection.trust();
     }
     request.extensions_mut().insert(caller);
-    next.run(request).await
+    let answer = next.run(request).await;
+    if !is_stream {
+        return answer;
+    }
+    let ended = async move {
+        if needs_news {
+            return access.ended(sha256).await;
+        }
+        access.revoked(sha256).await;
+        AccessError::Unknown
+    };
+    answer.map(|body| Body::new(WhileValid::new(body, ended)))
+}
+
+/// The body of an answer. It ends with an error when the caller's token is no longer valid.
+struct WhileValid {
+    body: Body,
+    ended: BoxFuture<'static, AccessError>,
+    is_cut: bool,
+}
+
+impl WhileValid {
+    fn new(body: Body, ended: impl Future<Output = AccessError> + Send + 'static) -> Self {
+        Self {
+            body,
+            ended: ended.boxed(),
+            is_cut: false,
+        }
+    }
+}
+
+impl HttpBody for WhileValid {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        if self.is_cut {
+            return Poll::Ready(None);
+        }
+        if let Poll::Ready(refused) = self.ended.poll_unpin(context) {
+            self.is_cut = true;
+            let refused = Status::from(refused).into_http::<Body>();
+            return Poll::Ready(Some(Ok(Frame::trailers(refused.into_parts().0.headers))));
+        }
+        Pin::new(&mut self.body).poll_frame(context)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.is_cut || self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
 }
 
 /// Checks requests on the listener for other nodes. The methods that gateways use need no further

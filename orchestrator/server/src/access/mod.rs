@@ -8,11 +8,14 @@
 //!
 //! Invariant: a token's text is never logged and never part of an error.
 
+mod accounts;
 mod caller;
 mod caller_signer;
+mod clock;
 mod gate;
 pub(crate) mod keys;
 mod methods;
+mod quotas;
 mod scope;
 pub(crate) mod seal;
 pub(crate) mod secret;
@@ -26,51 +29,110 @@ use std::sync::Arc;
 
 use espalier_cluster::ClusterHandle;
 use espalier_orchestrator_core::state::PROGRAMS_FORMAT;
-use espalier_token::{Claims, verify, verify_late};
+use espalier_token::{Claims, VerifyError, named_by, verify_late};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
-use tokio::sync::watch;
 
+pub(crate) use self::accounts::{
+    Account, Accounts, Customer, Granted, Issuer, StoredAccounts, Webhook,
+};
 pub(crate) use self::caller::Caller;
 pub(crate) use self::caller_signer::CallerSigner;
+pub(crate) use self::clock::{correct_clock, now, now_ms, time, unix_seconds};
 pub(crate) use self::gate::{ClientAddress, authorize_forwarded, authorize_public};
 pub(crate) use self::methods::{Authorization, required_authorization};
-pub(crate) use self::scope::{Grant, Scope};
+pub(crate) use self::quotas::{CountedViewer, RequestRates};
+pub(crate) use self::scope::{Grant, Scope, matches};
 pub use self::token_file::TokenHash;
 pub(crate) use self::token_file::read_token_file;
-pub(crate) use self::tokens::{
-    ApiToken, ApiTokens, StoredTokens, TokenOrigin, now, now_ms, unix_seconds,
-};
+pub(crate) use self::tokens::{ApiToken, ApiTokens, TokenOrigin};
 use crate::access::keys::SharedKeys;
 use crate::api::status::AccessError;
+use crate::channels::registry::Registry;
 
 /// How long a viewer with a valid resume ticket may reattach after its token has expired.
-const RESUME_GRACE: Duration = Duration::from_secs(24 * 3600);
+pub(crate) const RESUME_GRACE: Duration = Duration::from_secs(24 * 3600);
 
 /// The tokens and keys with which this node checks its callers.
 pub(crate) struct Access {
-    pub(crate) tokens: watch::Receiver<Arc<ApiTokens>>,
+    pub(crate) registry: Arc<Registry>,
+    pub(crate) rates: RequestRates,
     pub(crate) keys: SharedKeys,
     pub(crate) signer: Arc<CallerSigner>,
     pub(crate) cluster: ClusterHandle,
 }
 
 impl Access {
-    /// Admits the holder of a valid API token.
+    /// Admits the holder of a valid API token. Returns the token's hash too.
     pub(crate) fn api(
         &self,
         headers: &HeaderMap,
         address: Option<IpAddr>,
-    ) -> Result<Caller, AccessError> {
-        let tokens = Arc::clone(&self.tokens.borrow());
-        let known = tokens.find(bearer(headers)?);
+    ) -> Result<(Caller, [u8; 32]), AccessError> {
+        let accounts = self.registry.accounts();
+        let known = accounts.tokens.find(bearer(headers)?);
         let known = known.ok_or(AccessError::Unknown)?;
-        Ok(Caller {
+        if let Some(customer) = known.owner().and_then(|name| accounts.customer(name)) {
+            self.rates.count(customer)?;
+        }
+        let caller = Caller {
             token: known.name.clone(),
             address,
             grant: known.grant.clone(),
             signer: Arc::clone(&self.signer),
-        })
+        };
+        Ok((caller, known.sha256))
+    }
+
+    /// Whether a request has a valid API token.
+    pub(crate) fn has_api_token(&self, headers: &HeaderMap) -> bool {
+        bearer(headers).is_ok_and(|text| self.registry.accounts().tokens.find(text).is_some())
+    }
+
+    /// Makes sure that this node would know of a token's revocation.
+    pub(crate) async fn expect_news(&self) -> Result<(), AccessError> {
+        if !self.cluster.follows_meta() {
+            let current = self.registry.current_accounts().await;
+            current.map_err(|_no_majority| AccessError::CutOff)?;
+        }
+        Ok(())
+    }
+
+    /// Waits until the API token with this hash is no longer valid, or this node would not learn of it.
+    pub(crate) async fn ended(&self, sha256: [u8; 32]) -> AccessError {
+        tokio::select! {
+            () = self.revoked(sha256) => AccessError::Unknown,
+            () = self.cluster.cut_off() => AccessError::CutOff,
+        }
+    }
+
+    /// Waits until the API token with this hash has been revoked or has expired.
+    pub(crate) async fn revoked(&self, sha256: [u8; 32]) {
+        let mut tokens = self.registry.follow_accounts();
+        loop {
+            let known = tokens
+                .borrow_and_update()
+                .tokens
+                .with_hash(&sha256)
+                .cloned();
+            let Some(known) = known else {
+                return;
+            };
+            let expiry = async {
+                match known.expires {
+                    Some(at) => {
+                        tokio::time::sleep(Duration::from_secs(at.saturating_sub(now()))).await
+                    }
+                    None => core::future::pending().await,
+                }
+            };
+            tokio::select! {
+                Ok(()) = tokens.changed() => {}
+                () = expiry => {}
+            }
+        }
     }
 
     /// Returns a caller that stands for this node itself, for calls that it makes to other nodes on
@@ -91,10 +153,7 @@ impl Access {
     /// Whether a node of the first release may be running. This is possible as long as the
     /// cluster's data are in that release's format.
     fn is_any_node_old(&self) -> bool {
-        self.cluster.meta().read(|_, state| {
-            let cluster = state.cluster();
-            cluster.is_some_and(|cluster| cluster.version < PROGRAMS_FORMAT)
-        })
+        self.registry.format() < PROGRAMS_FORMAT
     }
 
     /// Whether every node that could become a channel's owner supports viewers that want segments
@@ -106,7 +165,7 @@ impl Access {
     /// Admits a caller whom another node has admitted.
     fn signed_caller(&self, headers: &HeaderMap) -> Result<Caller, AccessError> {
         if let Some(caller) = self.signer.read(headers) {
-            return Ok(caller);
+            return caller;
         }
         // Nodes of the first release forward calls without naming the caller. Such calls are
         // accepted only while such a node may be running.
@@ -140,12 +199,46 @@ impl Access {
     ) -> Result<Claims, AccessError> {
         let token = bearer(headers)?;
         let keys = Arc::clone(&self.keys.borrow());
-        let claims = if resuming {
-            verify_late(&keys.viewers, token, RESUME_GRACE)
+        let grace = if resuming {
+            RESUME_GRACE
         } else {
-            verify(&keys.viewers, token)
+            Duration::ZERO
+        };
+        let claims = match verify_late(&keys.viewers, token, time(), grace) {
+            Err(VerifyError::UnknownSigner) => self.verify_by_issuers(token, grace).map(|it| it.0),
+            decided => decided,
         };
         claims.map_err(AccessError::Viewer)
+    }
+
+    /// Verifies a token with the keys of the stored issuers that may sign for its channel.
+    fn verify_by_issuers(
+        &self,
+        token: &str,
+        grace: Duration,
+    ) -> Result<(Claims, Issuer), VerifyError> {
+        let channel = named_by(token).and_then(|(channel, _id)| channel.parse().ok());
+        let channel = channel.ok_or(VerifyError::UnknownSigner)?;
+        let accounts = self.registry.accounts();
+        let issuers = accounts.issuers_of(&channel);
+        issuers
+            .map(|(issuer, key)| Ok((verify_late(&[key], token, time(), grace)?, issuer.clone())))
+            .find(|verified| !matches!(verified, Err(VerifyError::UnknownSigner)))
+            .unwrap_or(Err(VerifyError::UnknownSigner))
+    }
+
+    /// Returns a future that ends when the stored issuer of a viewer's token has been deleted. `None`:
+    /// the token has no such issuer.
+    pub(crate) fn issuer_deleted(&self, headers: &HeaderMap) -> Option<BoxFuture<'static, ()>> {
+        let mut accounts = self.registry.follow_accounts();
+        let (_, issuer) = self
+            .verify_by_issuers(bearer(headers).ok()?, RESUME_GRACE)
+            .ok()?;
+        let deleted = async move {
+            let is_gone = |now: &Arc<Accounts>| !now.stored.issuers.contains(&issuer);
+            drop(accounts.wait_for(is_gone).await);
+        };
+        Some(deleted.boxed())
     }
 }
 

@@ -96,6 +96,9 @@ pub(crate) struct Grant {
     /// for all channels.
     #[serde(default)]
     pub(crate) channels: Vec<String>,
+    /// The customer that the token belongs to; `None`: the operator.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) customer: Option<String>,
 }
 
 impl Grant {
@@ -104,6 +107,7 @@ impl Grant {
         Self {
             can: Scope::ALL.into(),
             channels: Vec::new(),
+            customer: None,
         }
     }
 
@@ -112,23 +116,23 @@ impl Grant {
         self.channels.is_empty() || patterns.any(|pattern| matches(pattern, channel.as_str()))
     }
 
-    /// Whether this grant permits nothing beyond `other`. The check on channels is conservative:
-    /// each pattern must also be in `other`, or be a plain id that one of `other`'s patterns
-    /// matches.
+    /// Whether this grant permits nothing beyond `other`.
     pub(crate) fn is_within(&self, other: &Self) -> bool {
-        let known = |pattern: &String| {
-            other.channels.contains(pattern)
-                || (!pattern.contains('*')
-                    && other.channels.iter().any(|wider| matches(wider, pattern)))
-        };
+        self.can.is_subset(&other.can) && self.is_visible_to(other)
+    }
+
+    /// Whether this grant concerns no other customer and no other channels than `other`. One of
+    /// `other`'s patterns must match each pattern as a text, so only a `*` can match a `*`.
+    pub(crate) fn is_visible_to(&self, other: &Self) -> bool {
+        let known = |pattern: &String| other.channels.iter().any(|wider| matches(wider, pattern));
         let channels = other.channels.is_empty()
             || (!self.channels.is_empty() && self.channels.iter().all(known));
-        self.can.is_subset(&other.can) && channels
+        channels && (other.customer.is_none() || self.customer == other.customer)
     }
 }
 
 /// Whether `text` matches a pattern, in which `*` stands for any characters.
-fn matches(pattern: &str, text: &str) -> bool {
+pub(crate) fn matches(pattern: &str, text: &str) -> bool {
     let Some((head, rest)) = pattern.split_once('*') else {
         return pattern == text;
     };
@@ -176,12 +180,15 @@ mod tests {
         let grant = |can: &[Scope], channels: &[&str]| Grant {
             can: can.iter().copied().collect(),
             channels: channels.iter().map(|it| (*it).to_owned()).collect(),
+            customer: None,
         };
         use Scope::{AuthWrite, ChannelsRead, TokensIssue};
         let sport = grant(&[ChannelsRead, AuthWrite], &["sport-*"]);
         for (wanted, expect) in [
             (grant(&[ChannelsRead], &["sport-*"]), true),
             (grant(&[ChannelsRead], &["sport-1"]), true),
+            (grant(&[ChannelsRead], &["sport-a*"]), true),
+            (grant(&[ChannelsRead], &["sport*"]), false),
             (grant(&[ChannelsRead], &["news"]), false),
             (grant(&[ChannelsRead], &["*"]), false),
             (grant(&[ChannelsRead], &[]), false),

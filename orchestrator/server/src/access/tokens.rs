@@ -1,11 +1,9 @@
 //! The API tokens that a node accepts. They are stored as hashes and compared in constant time.
 
-use std::time::SystemTime;
-
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use super::Grant;
+use super::{Grant, now};
 use crate::access::secret;
 
 /// Where a token comes from.
@@ -37,13 +35,10 @@ pub(crate) struct ApiToken {
     pub(crate) expires: Option<u64>,
 }
 
-/// The part of the cluster's state that concerns API tokens.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct StoredTokens {
-    pub(crate) made: Vec<ApiToken>,
-    /// Hashes of revoked tokens that come from the cluster key file or from `api_tokens_file`.
-    pub(crate) revoked: Vec<[u8; 32]>,
+impl ApiToken {
+    pub(crate) fn has_expired(&self) -> bool {
+        self.expires.is_some_and(|expires| expires <= now())
+    }
 }
 
 /// All API tokens that a node accepts at present.
@@ -54,11 +49,9 @@ impl ApiTokens {
     /// Combines the node's own tokens, except revoked ones, with those that were created with the
     /// API.
     #[must_use]
-    pub(crate) fn new(own: &[ApiToken], stored: StoredTokens) -> Self {
-        let own = own
-            .iter()
-            .filter(|own| !stored.revoked.contains(&own.sha256));
-        Self(own.cloned().chain(stored.made).collect())
+    pub(crate) fn new(own: &[ApiToken], revoked: &[[u8; 32]], made: &[ApiToken]) -> Self {
+        let own = own.iter().filter(|own| !revoked.contains(&own.sha256));
+        Self(own.chain(made).cloned().collect())
     }
 
     /// Returns the token with this text, if it exists and has not expired.
@@ -68,29 +61,15 @@ impl ApiTokens {
         self.all().find(|known| same(&known.sha256, &hash))
     }
 
+    /// Returns the token with this hash, if it exists and has not expired.
+    pub(crate) fn with_hash(&self, sha256: &[u8; 32]) -> Option<&ApiToken> {
+        self.all().find(|known| known.sha256 == *sha256)
+    }
+
     /// Returns all tokens that have not expired.
     pub(crate) fn all(&self) -> impl Iterator<Item = &ApiToken> {
-        let now = now();
-        let holds = move |token: &&ApiToken| token.expires.is_none_or(|expires| now < expires);
-        self.0.iter().filter(holds)
+        self.0.iter().filter(|token| !token.has_expired())
     }
-}
-
-/// Returns the current time in seconds since the Unix epoch.
-pub(crate) fn now() -> u64 {
-    unix_seconds(SystemTime::now())
-}
-
-/// Returns the current time in milliseconds since the Unix epoch.
-pub(crate) fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    u64::try_from(since.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
-}
-
-/// Returns a time in seconds since the Unix epoch.
-pub(crate) fn unix_seconds(time: SystemTime) -> u64 {
-    let since = time.duration_since(SystemTime::UNIX_EPOCH);
-    since.unwrap_or_default().as_secs()
 }
 
 /// Compares in constant time, so that the duration does not reveal where the first difference is.
@@ -123,15 +102,13 @@ mod tests {
 
     #[test]
     fn only_the_text_of_a_valid_token_is_accepted() {
-        let stored = StoredTokens {
-            made: vec![
-                made("c", "three", None),
-                made("d", "four", Some(now() + 60)),
-                made("e", "five", Some(now())),
-            ],
-            revoked: vec![own("b", "two").sha256],
-        };
-        let tokens = ApiTokens::new(&[own("a", "one"), own("b", "two")], stored);
+        let stored = [
+            made("c", "three", None),
+            made("d", "four", Some(now() + 60)),
+            made("e", "five", Some(now())),
+        ];
+        let own = [own("a", "one"), own("b", "two")];
+        let tokens = ApiTokens::new(&own, &[own[1].sha256], &stored);
         let found = |text| tokens.find(text).map(|token| token.name.as_str());
         assert_eq!(found("one"), Some("a"));
         assert_eq!(found("two"), None, "revoked");

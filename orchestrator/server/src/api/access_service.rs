@@ -8,49 +8,52 @@ use std::time::SystemTime;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use espalier_orchestrator_core::ChannelId;
-use espalier_orchestrator_core::state::Refusal;
+use espalier_orchestrator_core::state::MetaOp;
 use espalier_proto::v1;
 use espalier_proto::v1::access_service_server::AccessService;
 use sha2::{Digest as _, Sha256};
 use tonic::{Request, Response, Status};
 
-use super::resource::short;
+use super::accounts;
+use super::customers::describe_issuer;
 use crate::access::secret;
-use crate::access::{Access, ApiToken, Caller, Grant, Scope, TokenOrigin, now};
-use crate::api::status::TokenError;
+use crate::access::{
+    Access, Account as _, ApiToken, Caller, Customer, Grant, Scope, TokenOrigin, now,
+};
+use crate::api::status::AccountError;
 use crate::api::topology_view::timestamp;
-use crate::channels::registry::{Registry, RegistryError};
+use crate::channels::registry::Registry;
 use espalier_proto::convert::Faults;
 
 /// The most channel patterns in one token.
 const MAX_CHANNELS: usize = 100;
+/// The most API tokens of one customer.
+const MAX_TOKENS: usize = 100;
 
 /// Implements the service.
 pub(crate) struct AccessApi {
     pub(crate) access: Arc<Access>,
-    pub(crate) registry: Arc<Registry>,
 }
 
 impl AccessApi {
-    fn known(&self) -> Vec<ApiToken> {
-        self.access.tokens.borrow().all().cloned().collect()
+    pub(super) fn registry(&self) -> &Registry {
+        &self.access.registry
     }
 }
+
+type Answer<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
 impl AccessService for AccessApi {
     async fn create_api_token(
         &self,
         request: Request<v1::CreateApiTokenRequest>,
-    ) -> Result<Response<v1::CreateApiTokenResponse>, Status> {
+    ) -> Answer<v1::CreateApiTokenResponse> {
         let caller = Caller::of(&request)?.clone();
-        let (name, grant, ttl) = check(request.into_inner())?;
-        if !grant.is_within(&caller.grant) {
-            return Err(TokenError::ExceedsCaller.into());
-        }
-        if self.known().iter().any(|token| token.name == name) {
-            return Err(TokenError::Exists(name).into());
-        }
+        let request = request.into_inner();
+        let known = self.registry().current_accounts().await?;
+        let customer = accounts::customer(&known, &caller, &request.customer)?;
+        let (name, grant, ttl) = check(request, customer)?;
         let text = URL_SAFE_NO_PAD.encode(secret::random::<32>());
         let token = ApiToken {
             name,
@@ -60,15 +63,15 @@ impl AccessService for AccessApi {
             created: now(),
             expires: ttl.map(|ttl| now().saturating_add(ttl.as_secs())),
         };
-        let made = self.registry.make_api_token(&token).await;
-        made.map_err(|error| {
-            if matches!(error, RegistryError::Refused(Refusal::AlreadyExists)) {
-                Status::from(TokenError::Exists(token.name.clone()))
-            } else {
-                error.into()
-            }
-        })?;
-        caller.log_change("made API token", &token.name);
+        accounts::check_new(known.tokens.all(), &token, &caller, MAX_TOKENS)?;
+        // Expired tokens make room.
+        let is_over = |it: &&ApiToken| it.has_expired() && it.key() != token.key();
+        let expired = known.stored.made.iter().filter(is_over);
+        let drops = expired
+            .map(|it| MetaOp::DropSecret { name: it.key() })
+            .collect();
+        let event = caller.event_about("api_token.created", "made API token", &token);
+        self.registry().put_account(&token, drops, event).await?;
         Ok(Response::new(v1::CreateApiTokenResponse {
             token: text,
             api_token: Some(describe(&token)),
@@ -77,47 +80,103 @@ impl AccessService for AccessApi {
 
     async fn list_api_tokens(
         &self,
-        _request: Request<v1::ListApiTokensRequest>,
-    ) -> Result<Response<v1::ListApiTokensResponse>, Status> {
-        let mut known = self.known();
-        known.sort_by(|one, other| one.name.cmp(&other.name));
+        request: Request<v1::ListApiTokensRequest>,
+    ) -> Answer<v1::ListApiTokensResponse> {
+        let known = self.registry().current_accounts().await?;
+        let visible = accounts::visible(known.tokens.all(), Caller::of(&request)?);
         Ok(Response::new(v1::ListApiTokensResponse {
-            api_tokens: known.iter().map(describe).collect(),
+            api_tokens: visible.into_iter().map(describe).collect(),
         }))
     }
 
-    async fn revoke_api_token(
-        &self,
-        request: Request<v1::RevokeApiTokenRequest>,
-    ) -> Result<Response<()>, Status> {
-        let caller = Caller::of(&request)?.clone();
-        let name = request.into_inner().name;
-        let known = self.known();
-        let token = known.iter().find(|token| token.name == name);
-        let token = token.ok_or_else(|| TokenError::NotFound(short(&name)))?;
-        if !token.grant.is_within(&caller.grant) {
-            return Err(TokenError::ExceedsCaller.into());
-        }
+    async fn revoke_api_token(&self, request: Request<v1::RevokeApiTokenRequest>) -> Answer<()> {
+        let (caller, wanted) = (Caller::of(&request)?, request.get_ref());
+        let registry = self.registry();
+        let known = registry.current_accounts().await?;
+        let owner = accounts::customer(&known, caller, &wanted.customer)?;
+        let token = accounts::find(known.tokens.all(), (owner, &wanted.name), caller)?;
         let rules = |token: &&ApiToken| {
             token.grant.can.contains(&Scope::AuthWrite) && token.grant.channels.is_empty()
         };
-        if rules(&token) && known.iter().filter(rules).count() == 1 {
-            return Err(TokenError::Last(name).into());
+        if rules(&token) && known.tokens.all().filter(rules).count() == 1 {
+            return Err(AccountError::Last(token.name.clone()).into());
         }
+        let event = caller.event_about("api_token.revoked", "revoked API token", token);
         match token.origin {
-            TokenOrigin::Created => self.registry.drop_api_token(&name).await?,
+            TokenOrigin::Created => registry.drop_accounts(vec![token.key()], event).await?,
             TokenOrigin::First | TokenOrigin::File => {
-                self.registry.revoke_own_api_token(&token.sha256).await?;
+                registry.revoke_own_api_token(&token.sha256, event).await?;
             }
         }
-        caller.log_change("revoked API token", &name);
         Ok(Response::new(()))
+    }
+
+    async fn create_customer(
+        &self,
+        request: Request<v1::CreateCustomerRequest>,
+    ) -> Answer<v1::Customer> {
+        let wanted = request.get_ref().customer.clone().unwrap_or_default();
+        self.new_customer(Caller::of(&request)?, wanted)
+            .await
+            .map(Response::new)
+    }
+
+    async fn list_customers(
+        &self,
+        request: Request<v1::ListCustomersRequest>,
+    ) -> Answer<v1::ListCustomersResponse> {
+        let customers = self.customers(Caller::of(&request)?).await?;
+        Ok(Response::new(v1::ListCustomersResponse { customers }))
+    }
+
+    async fn update_customer(
+        &self,
+        request: Request<v1::UpdateCustomerRequest>,
+    ) -> Answer<v1::Customer> {
+        let wanted = request.get_ref().customer.clone().unwrap_or_default();
+        self.change_customer(Caller::of(&request)?, wanted)
+            .await
+            .map(Response::new)
+    }
+
+    async fn delete_customer(&self, request: Request<v1::DeleteCustomerRequest>) -> Answer<()> {
+        let name = &request.get_ref().name;
+        self.drop_customer(Caller::of(&request)?, name)
+            .await
+            .map(Response::new)
+    }
+
+    async fn create_issuer(&self, request: Request<v1::CreateIssuerRequest>) -> Answer<v1::Issuer> {
+        let wanted = request.get_ref().issuer.clone().unwrap_or_default();
+        self.new_issuer(Caller::of(&request)?, wanted)
+            .await
+            .map(Response::new)
+    }
+
+    async fn list_issuers(
+        &self,
+        request: Request<v1::ListIssuersRequest>,
+    ) -> Answer<v1::ListIssuersResponse> {
+        let known = self.registry().current_accounts().await?;
+        let visible = accounts::visible(&known.stored.issuers, Caller::of(&request)?);
+        let issuers = visible.into_iter().map(describe_issuer).collect();
+        Ok(Response::new(v1::ListIssuersResponse { issuers }))
+    }
+
+    async fn delete_issuer(&self, request: Request<v1::DeleteIssuerRequest>) -> Answer<()> {
+        self.drop_issuer(Caller::of(&request)?, request.get_ref())
+            .await
+            .map(Response::new)
     }
 }
 
 type Wanted = (String, Grant, Option<Duration>);
 
-fn check(request: v1::CreateApiTokenRequest) -> Result<Wanted, Status> {
+fn check(
+    request: v1::CreateApiTokenRequest,
+    customer: Option<&Customer>,
+) -> Result<Wanted, Status> {
+    let most = customer.map_or_else(Grant::all, Customer::grant);
     let mut faults = Faults::default();
     // Token names have the same form as channel ids.
     let name: Option<ChannelId> = faults.parse("name", &request.name);
@@ -127,9 +186,12 @@ fn check(request: v1::CreateApiTokenRequest) -> Result<Wanted, Status> {
     let mut can = BTreeSet::new();
     for (row, scope) in request.can.iter().enumerate() {
         if scope == "all" {
-            can.extend(Scope::ALL);
+            can.extend(&most.can);
         } else {
             match scope.parse::<Scope>() {
+                Ok(scope) if !most.can.contains(&scope) => {
+                    faults.add(format!("can[{row}]"), "is not available to customers");
+                }
                 Ok(scope) => drop(can.insert(scope)),
                 Err(problem) => faults.add(format!("can[{row}]"), problem),
             }
@@ -143,6 +205,12 @@ fn check(request: v1::CreateApiTokenRequest) -> Result<Wanted, Status> {
         if pattern.is_empty() || pattern.len() > 63 || !pattern.bytes().all(allowed) {
             let problem = "is neither a channel id nor a pattern such as sport-*";
             faults.add(format!("channels[{row}]"), problem);
+        } else if let Some(customer) = customer.filter(|it| !pattern.starts_with(&it.prefix)) {
+            let problem = format!(
+                "does not begin with the customer's prefix `{}`",
+                customer.prefix
+            );
+            faults.add(format!("channels[{row}]"), problem);
         }
     }
     let ttl = request.ttl.map(Duration::try_from);
@@ -155,7 +223,10 @@ fn check(request: v1::CreateApiTokenRequest) -> Result<Wanted, Status> {
     let name = faults.result(name).map_err(crate::api::status::invalid)?;
     let grant = Grant {
         can,
-        channels: request.channels,
+        channels: Some(request.channels)
+            .filter(|it| !it.is_empty())
+            .unwrap_or(most.channels),
+        customer: most.customer,
     };
     Ok((name.to_string(), grant, ttl.and_then(Result::ok)))
 }
@@ -174,6 +245,7 @@ fn describe(token: &ApiToken) -> v1::ApiToken {
         create_time: (token.created > 0).then(|| time(token.created)),
         expire_time: token.expires.map(time),
         origin: origin.into(),
+        customer: token.owner().unwrap_or_default().to_owned(),
     }
 }
 

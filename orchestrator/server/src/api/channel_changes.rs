@@ -1,10 +1,12 @@
 //! Applies updates with field masks to channels.
 
+use std::collections::BTreeMap;
+
 use espalier_orchestrator_core::PolicyDraft;
 use espalier_proto::v1;
 use espalier_signer::is_same_origin;
 
-use super::channel_requests::{check_headers, check_uri, given_policy, invalid};
+use super::channel_requests::{check_headers, check_labels, check_uri, given_policy, invalid};
 use super::resource::short;
 use crate::api::status::ChannelError;
 use crate::channels::registry::{ChannelRecord, HeaderRecord};
@@ -17,6 +19,7 @@ pub(super) struct ChannelUpdate {
     given: PolicyDraft,
     origin_uri: Option<String>,
     origin_headers: Option<Vec<HeaderRecord>>,
+    labels: Option<BTreeMap<String, String>>,
 }
 
 /// The fields of the policy that an update replaces.
@@ -45,7 +48,7 @@ pub(super) fn check_mask(paths: &[String], has_policy: bool) -> Result<PolicyMas
         let field = path.strip_prefix("policy.").and_then(PolicyDraft::replace);
         if field.is_none() {
             let problem = format!(
-                "`{}` cannot be changed: only policy and its fields, origin_uri and origin_headers can",
+                "`{}` cannot be changed: only policy and its fields, labels, origin_uri and origin_headers can",
                 short(path)
             );
             faults.add("update_mask", problem);
@@ -96,8 +99,13 @@ pub(super) fn check_update(
         check_uri(&mut faults, "channel.origin_uri", &wanted.origin_uri);
     }
     let new_headers = named("origin_headers") || (whole && !wanted.origin_headers.is_empty());
+    let new_labels = named("labels") || (whole && !wanted.labels.is_empty());
+    if new_labels {
+        check_labels(&mut faults, &wanted.labels);
+    }
     faults.result(Some(())).map_err(ChannelError::Invalid)?;
-    let of_policy = |path: &&String| !["origin_uri", "origin_headers"].contains(&path.as_str());
+    let of_policy =
+        |path: &&String| !["origin_uri", "origin_headers", "labels"].contains(&path.as_str());
     let policy_paths: Vec<String> = paths.iter().filter(of_policy).cloned().collect();
     let only_origin = policy_paths.is_empty() && !paths.is_empty();
     Ok(ChannelUpdate {
@@ -108,6 +116,7 @@ pub(super) fn check_update(
         given: given_policy("channel.policy", wanted.policy.as_ref())?,
         origin_uri: new_uri.then(|| wanted.origin_uri.clone()),
         origin_headers: new_headers.then(|| headers_in(&wanted.origin_headers)),
+        labels: new_labels.then(|| wanted.labels.clone()),
     })
 }
 
@@ -156,6 +165,9 @@ impl ChannelUpdate {
             check_headers(&headers, record.signer_uri.is_some())?;
             record.origin_headers = headers;
         }
+        if let Some(labels) = self.labels {
+            record.labels = labels;
+        }
         if let Some(uri) = self.origin_uri {
             record.origin_uri = uri;
         }
@@ -183,6 +195,7 @@ mod tests {
                 name: "Cookie".to_owned(),
                 value: "secret".to_owned(),
             }],
+            labels: BTreeMap::new(),
         }
     }
 

@@ -1,6 +1,7 @@
 //! Validation of the requests of `espalier.v1.ChannelService`.
 
 use core::time::Duration;
+use std::collections::BTreeMap;
 
 use espalier_orchestrator_core::PolicyDraft;
 use espalier_proto::v1;
@@ -11,12 +12,17 @@ use super::channel_changes::headers_in;
 use super::resource::short;
 use crate::api::policies::{check_policy, policy_in};
 use crate::api::status::ChannelError;
-use crate::channels::directory::{MAX_TTL, NewChannel};
+use crate::channels::directory::NewChannel;
+use crate::channels::registry::MAX_TTL;
 use crate::channels::registry::{ChannelRecord, HeaderRecord};
 use espalier_proto::convert::Faults;
 
 /// The longest URI that is accepted, in bytes.
 const MAX_URI: usize = 2_048;
+/// The most labels of a channel, and their longest keys and values in bytes.
+const MAX_LABELS: usize = 32;
+const MAX_KEY: usize = 63;
+const MAX_VALUE: usize = 255;
 
 pub(super) fn given_policy(
     field: &str,
@@ -45,6 +51,7 @@ pub(super) fn check_create(request: v1::CreateChannelRequest) -> Result<NewChann
     if !channel.signer_uri.is_empty() {
         check_uri(&mut faults, "channel.signer_uri", &channel.signer_uri);
     }
+    check_labels(&mut faults, &channel.labels);
     let policy = policy_in(&mut faults, "channel.policy", channel.policy.as_ref());
     if let Err(ChannelError::Invalid(mistakes)) = check_policy(&policy) {
         faults.0.extend(mistakes);
@@ -59,7 +66,31 @@ pub(super) fn check_create(request: v1::CreateChannelRequest) -> Result<NewChann
         signer_uri,
         policy,
         origin_headers,
+        labels: channel.labels,
     })
+}
+
+pub(super) fn check_labels(faults: &mut Faults, labels: &BTreeMap<String, String>) {
+    if labels.len() > MAX_LABELS {
+        return faults.add(
+            "channel.labels",
+            format!("has more than {MAX_LABELS} entries"),
+        );
+    }
+    for (key, value) in labels {
+        let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./".contains(&byte);
+        let problem = if !(1..=MAX_KEY).contains(&key.len()) || !key.bytes().all(allowed) {
+            format!("a key has 1 to {MAX_KEY} letters, digits and characters of `-_./`")
+        } else if value.len() > MAX_VALUE || value.chars().any(char::is_control) {
+            format!("a value has at most {MAX_VALUE} bytes, and no control characters")
+        } else {
+            continue;
+        };
+        faults.add(
+            "channel.labels",
+            format!("cannot have `{}`: {problem}", short(key)),
+        );
+    }
 }
 
 /// Refuses to change `signer_uri`, which is immutable, in an update without a field mask. Without

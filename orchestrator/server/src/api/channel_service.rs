@@ -2,7 +2,6 @@
 
 use core::pin::Pin;
 use core::time::Duration;
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -11,40 +10,38 @@ use espalier_proto::v1::channel_service_client::ChannelServiceClient;
 use espalier_proto::v1::channel_service_server::ChannelService;
 use espalier_token::{Claims, issue};
 use futures::Stream;
+use futures::stream::BoxStream;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
-use super::MAX_ANSWER;
 use super::access_service::reaching;
 use super::channel_changes::{check_mask, check_update};
 use super::channel_requests::{
     check_create, check_fixed, check_role, check_ttl, given_policy, invalid,
 };
-use super::channel_view::{describe, describe_now, describe_with_census};
-use super::forward::{
-    answer, answers, elsewhere, forwarded_for, is_forwarded, retry_without_owner,
-};
+use super::channel_view::{describe_now, describe_with_census};
+use super::forward::{answer, answers, elsewhere, is_forwarded, retry_without_owner};
 use super::policies::check_policy;
 use super::predictions::predict;
 use super::resource::channel_id;
-use super::{paging, watch};
-use crate::access::Caller;
-use crate::access::keys::SharedKeys;
+use super::{batches, channel_list, watch};
+use crate::access::{Access, Caller};
 use crate::api::statistics;
 use crate::api::status::ChannelError;
 use crate::api::topology_view;
-use crate::channels::directory::{Directory, Refused};
-use crate::channels::registry::ChannelRecord;
-use crate::owner::channel::{ChannelView, HandleError};
+use crate::channels::directory::{Directory, Refused, User};
+use crate::channels::registry::{ChannelRecord, expiring_id};
+use crate::events::Condition;
+use crate::owner::channel::HandleError;
 use espalier_orchestrator_core::PeerId;
 use espalier_proto::convert::Faults;
 
 /// The longest token id, in bytes.
 const MAX_TOKEN_ID: usize = 256;
 
-/// How long `ListChannels` waits for the state of the channels that other nodes own.
-const OTHER_NODES_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long `GetChannel` waits for an origin that was not being read.
+const ORIGIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// The most names that `WatchChannels` returns.
 const MAX_NAMES: usize = 10_000;
 
@@ -52,7 +49,7 @@ const MAX_NAMES: usize = 10_000;
 /// the channel.
 pub(crate) struct ChannelApi {
     directory: Arc<Directory>,
-    keys: SharedKeys,
+    access: Arc<Access>,
     stopping: CancellationToken,
     /// Permits one prediction at a time, because each uses a whole CPU core.
     predictions: Arc<Semaphore>,
@@ -61,12 +58,12 @@ pub(crate) struct ChannelApi {
 impl ChannelApi {
     pub(crate) fn new(
         directory: &Arc<Directory>,
-        keys: SharedKeys,
+        access: &Arc<Access>,
         stopping: CancellationToken,
     ) -> Self {
         Self {
             directory: Arc::clone(directory),
-            keys,
+            access: Arc::clone(access),
             stopping,
             predictions: Arc::new(Semaphore::new(1)),
         }
@@ -74,40 +71,6 @@ impl ChannelApi {
 }
 
 type Client = ChannelServiceClient<tonic::transport::Channel>;
-
-impl ChannelApi {
-    /// Asks all other nodes for the same page, and returns the channels that they own, by id.
-    /// Without a `page`, asks nobody.
-    async fn ask_others(
-        &self,
-        caller: &Caller,
-        page: Option<v1::ListChannelsRequest>,
-    ) -> HashMap<String, v1::Channel> {
-        let Some(page) = page else {
-            return HashMap::new();
-        };
-        let ownership = self.directory.ownership();
-        let others = ownership.signers().unwrap_or_default().into_iter();
-        let others = others.filter(|node| *node != ownership.this());
-        let lines = others.filter_map(|node| ownership.transport(node));
-        let asking = lines.map(|line| {
-            let request = forwarded_for(caller, page.clone());
-            tokio::time::timeout(OTHER_NODES_TIMEOUT, async move {
-                let mut client = Client::new(line).max_decoding_message_size(MAX_ANSWER);
-                client.list_channels(request).await
-            })
-        });
-        let answers = futures::future::join_all(asking).await;
-        let answers = answers.into_iter().filter_map(|answer| answer.ok()?.ok());
-        let channels = answers.flat_map(|answer| answer.into_inner().channels);
-        let owned = channels.filter(|channel| channel.audience.is_some());
-        let named = owned.filter_map(|channel| {
-            let id = channel.name.strip_prefix("channels/")?.to_owned();
-            Some((id, channel))
-        });
-        named.collect()
-    }
-}
 
 #[tonic::async_trait]
 impl ChannelService for ChannelApi {
@@ -122,8 +85,14 @@ impl ChannelService for ChannelApi {
             {
                 return answer(Client::new(owner).create_channel(request).await);
             }
-            let channel = self.directory.create(wanted).await?;
-            caller.log_change("created channel", &channel.id);
+            let channel = self.directory.create(wanted, &caller.grant).await?;
+            let event = caller.event_in("channel.created", "created channel", &channel.id);
+            let incarnation = channel.record.borrow().incarnation;
+            let created = Condition::Created.to(1, (&channel.id, incarnation));
+            self.directory
+                .registry()
+                .record_change(Some(event), created)
+                .await?;
             Ok(Response::new(describe_now(&channel).await?))
         })
         .await
@@ -138,7 +107,7 @@ impl ChannelService for ChannelApi {
             return answer(Client::new(owner).get_channel(request).await);
         }
         let channel = self.directory.find_current(&id).await?;
-        channel.look_at_origin().await;
+        let _reading = channel.look_at_origin(User::Watcher, ORIGIN_TIMEOUT).await;
         Ok(Response::new(describe_now(&channel).await?))
     }
 
@@ -146,34 +115,55 @@ impl ChannelService for ChannelApi {
         &self,
         request: Request<v1::ListChannelsRequest>,
     ) -> Result<Response<v1::ListChannelsResponse>, Status> {
-        let caller = Caller::of(&request)?.clone();
-        let grant = caller.grant.clone();
-        let by_caller = !is_forwarded(&request);
-        let request = request.into_inner();
-        let asked = self.ask_others(&caller, by_caller.then(|| request.clone()));
-        let size = paging::size(request.page_size)?;
-        let after = paging::after(&request.page_token)?;
-        let (page, more) = self.directory.page(after.as_ref(), size, &grant);
-        let next = page
-            .last()
-            .filter(|_| more)
-            .map(|last| paging::token(&last.id));
-        // The actor publishes its view every 250 ms. For a list, that is recent enough.
-        let mut elsewhere = asked.await;
-        let channels = page.iter().map(|channel| match channel.actor() {
-            Ok(actor) => describe(channel, &actor.watch().borrow()),
-            Err(_elsewhere) => elsewhere.remove(channel.id.as_str()).unwrap_or_else(|| {
-                // The channel's owner did not answer in time.
-                v1::Channel {
-                    audience: None,
-                    ..describe(channel, &ChannelView::default())
-                }
-            }),
+        let (caller, wanted) = (Caller::of(&request)?, request.get_ref());
+        let page = channel_list::page(&self.directory, caller, wanted, is_forwarded(&request));
+        page.await.map(Response::new)
+    }
+
+    type StreamChannelsStream = BoxStream<'static, Result<v1::ListChannelsResponse, Status>>;
+
+    async fn stream_channels(
+        &self,
+        request: Request<v1::ListChannelsRequest>,
+    ) -> Result<Response<Self::StreamChannelsStream>, Status> {
+        let (directory, caller) = (Arc::clone(&self.directory), Caller::of(&request)?.clone());
+        let mut first = request.into_inner();
+        if first.page_size == 0 {
+            first.page_size = i32::MAX;
+        }
+        let pages = futures::stream::try_unfold(Some(first), move |wanted| {
+            let (directory, caller) = (Arc::clone(&directory), caller.clone());
+            async move {
+                let Some(mut wanted) = wanted else {
+                    return Ok(None);
+                };
+                let page = channel_list::page(&directory, &caller, &wanted, false).await?;
+                wanted.page_token.clone_from(&page.next_page_token);
+                Ok(Some((
+                    page,
+                    Some(wanted).filter(|it| !it.page_token.is_empty()),
+                )))
+            }
         });
-        Ok(Response::new(v1::ListChannelsResponse {
-            channels: channels.collect(),
-            next_page_token: next.unwrap_or_default(),
-        }))
+        Ok(Response::new(Box::pin(pages)))
+    }
+
+    async fn batch_create_channels(
+        &self,
+        request: Request<v1::BatchCreateChannelsRequest>,
+    ) -> Result<Response<v1::BatchResponse>, Status> {
+        let caller = Caller::of(&request)?.clone();
+        let requests = request.into_inner().requests;
+        batches::run(caller, requests, |one| self.create_channel(one)).await
+    }
+
+    async fn batch_delete_channels(
+        &self,
+        request: Request<v1::BatchDeleteChannelsRequest>,
+    ) -> Result<Response<v1::BatchResponse>, Status> {
+        let caller = Caller::of(&request)?.clone();
+        let requests = request.into_inner().requests;
+        batches::run(caller, requests, |one| self.delete_channel(one)).await
     }
 
     type WatchChannelsStream =
@@ -184,15 +174,16 @@ impl ChannelService for ChannelApi {
         request: Request<v1::WatchChannelsRequest>,
     ) -> Result<Response<Self::WatchChannelsStream>, Status> {
         let grant = Caller::of(&request)?.grant.clone();
-        let directory = Arc::clone(&self.directory);
+        let registry = Arc::clone(self.directory.registry());
+        // A node that has just started first gets what it has missed.
+        registry.current_channels().await?;
         let read = move || {
-            let (page, _more) = directory.page(None, MAX_NAMES, &grant);
-            let names = page
-                .iter()
-                .map(|channel| format!("channels/{}", channel.id));
-            v1::WatchChannelsResponse {
+            let known = registry.known_channels()?;
+            let ids = known.after(None).filter(|id| grant.reaches(id));
+            let names = ids.take(MAX_NAMES).map(|id| format!("channels/{id}"));
+            Ok(v1::WatchChannelsResponse {
                 names: names.collect(),
-            }
+            })
         };
         Ok(Response::new(Box::pin(watch::polled(
             self.stopping.clone(),
@@ -219,7 +210,8 @@ impl ChannelService for ChannelApi {
             let changes = check_update(&wanted, mask)?;
             let update = |record: &mut ChannelRecord| changes.apply(record);
             let channel = self.directory.update(&id, &wanted.etag, update).await?;
-            caller.log_change("changed channel", &id);
+            let event = caller.event_in("channel.updated", "changed channel", &id);
+            self.directory.registry().record(event).await?;
             Ok(Response::new(describe_now(&channel).await?))
         })
         .await
@@ -236,8 +228,8 @@ impl ChannelService for ChannelApi {
                 return answer(Client::new(owner).delete_channel(request).await);
             }
             let request = request.into_inner();
-            self.directory.delete(&id, &request.etag).await?;
-            caller.log_change("deleted channel", &id);
+            let event = caller.event_in("channel.deleted", "deleted channel", &id);
+            self.directory.delete(&id, &request.etag, event).await?;
             Ok(Response::new(()))
         })
         .await
@@ -300,23 +292,19 @@ impl ChannelService for ChannelApi {
         reaching(&request, &id)?;
         let ttl = check_ttl(request.get_ref().ttl)?;
         let relay = check_role(request.get_ref().role)?;
-        let channel = match self.directory.find(id.as_str()) {
-            Ok(channel) => channel,
-            // The channel may have been created at another node a moment ago, and not be known here
-            // yet.
-            Err(absent) => {
-                let elsewhere = elsewhere(&self.directory, &id, &request).await?;
-                let (owner, request) = elsewhere.ok_or(absent)?;
-                return answer(Client::new(owner).issue_viewer_token(request).await);
-            }
-        };
+        let channel = self.directory.find_anywhere(&id).await?;
+        let channel = channel.ok_or_else(|| ChannelError::NotFound(id.to_string()))?;
+        // A viewer is about to come, and should find statements.
+        channel.demand.note(User::Viewer);
+        let claims = Claims::new(channel.id.as_str(), crate::access::time(), ttl);
         let claims = Claims {
+            id: expiring_id(claims.expires_at, &claims.id),
             relay,
             channel_created: Some(channel.record.borrow().create_time_ms),
-            ..Claims::new(channel.id.as_str(), SystemTime::now(), ttl)
+            ..claims
         };
         let expires = Duration::from_secs(claims.expires_at);
-        let keys = Arc::clone(&self.keys.borrow());
+        let keys = Arc::clone(&self.access.keys.borrow());
         let token = issue(&keys.issuer, &claims).map_err(|error| {
             tracing::error!(
                 error = crate::error_chain(&error),
@@ -349,7 +337,12 @@ impl ChannelService for ChannelApi {
             return Err(ChannelError::NoViewer(peer.to_string()).into());
         }
         self.directory.refuse(&id, Refused::Peer(peer)).await?;
-        caller.log_change(&format!("removed viewer {peer} from channel"), &id);
+        let event = caller.event_in(
+            "viewer.removed",
+            &format!("removed viewer {peer} from channel"),
+            &id,
+        );
+        self.directory.registry().record(event.about(&peer)).await?;
         Ok(Response::new(()))
     }
 
@@ -367,8 +360,14 @@ impl ChannelService for ChannelApi {
         if let Some((owner, request)) = elsewhere(&self.directory, &id, &request).await? {
             return answer(Client::new(owner).revoke_viewer_token(request).await);
         }
+        let event = caller.event_in(
+            "viewer_token.revoked",
+            "revoked a viewer's token of channel",
+            &id,
+        );
+        let event = event.about(&token);
         self.directory.refuse(&id, Refused::Token(token)).await?;
-        caller.log_change("revoked a viewer's token of channel", &id);
+        self.directory.registry().record(event).await?;
         Ok(Response::new(()))
     }
 }

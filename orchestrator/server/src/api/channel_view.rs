@@ -7,7 +7,7 @@ use tonic::Status;
 
 use crate::api::{policies, statistics, topology_view};
 use crate::channels::directory::Channel;
-use crate::channels::registry::HeaderRecord;
+use crate::channels::registry::{HeaderRecord, public_etag};
 use crate::owner::channel::ChannelView;
 
 pub(super) async fn describe_now(channel: &Channel) -> Result<v1::Channel, Status> {
@@ -28,7 +28,7 @@ pub(super) fn describe(channel: &Channel, view: &ChannelView) -> v1::Channel {
     let record = channel.record.borrow();
     let signer = channel.signer.status();
     let state = match signer.origin.state {
-        // Nobody has needed the origin since this node started, so it has not been read.
+        // Nobody has needed the origin lately, so it is not read.
         OriginState::Starting if !channel.demand.is_there() => v1::OriginState::Unspecified,
         OriginState::Starting => v1::OriginState::Starting,
         OriginState::Live => v1::OriginState::Live,
@@ -46,7 +46,7 @@ pub(super) fn describe(channel: &Channel, view: &ChannelView) -> v1::Channel {
         signer_uri: record.signer_uri.clone().unwrap_or_default(),
         policy: Some(policies::policy_out(&record.policy)),
         create_time: Some(topology_view::timestamp_ms(record.create_time_ms)),
-        etag: record.etag.clone(),
+        etag: public_etag(&record.etag).to_owned(),
         public_keys: channel.public_keys(&[]),
         origin_state: state.into(),
         origin_problem: signer.origin.problem,
@@ -57,6 +57,7 @@ pub(super) fn describe(channel: &Channel, view: &ChannelView) -> v1::Channel {
         census: None,
         exceeded_budgets: exceeded.collect(),
         origin_headers: record.origin_headers.iter().map(header_out).collect(),
+        labels: record.labels.clone(),
         stripes: view.stripes.into(),
         possible_offload: view
             .possible_offload

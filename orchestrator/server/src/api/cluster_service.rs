@@ -57,6 +57,19 @@ impl ClusterApi {
         }
     }
 
+    /// Records a change of the cluster. `text` names the subject at its end.
+    async fn record(
+        &self,
+        caller: &Caller,
+        (kind, text): (&'static str, &str),
+        subject: &str,
+    ) -> Result<(), Status> {
+        let event = caller
+            .event(kind, &format!("{text} {subject}"))
+            .about(&subject);
+        Ok(self.directory.registry().record(event).await?)
+    }
+
     /// Returns a node's state after a change. If the node has already left the cluster, returns
     /// `before`.
     async fn changed(
@@ -87,7 +100,7 @@ impl ClusterService for ClusterApi {
         _request: Request<v1::WatchClusterRequest>,
     ) -> Result<Response<Self::WatchClusterStream>, Status> {
         let api = self.clone();
-        let read = move || api.view_of(api.cluster.meta().state().1).cluster();
+        let read = move || Ok(api.view_of(api.cluster.meta().state().1).cluster());
         Ok(Response::new(Box::pin(watch::polled(
             self.stopping.clone(),
             read,
@@ -103,7 +116,12 @@ impl ClusterService for ClusterApi {
         check_address(&address)?;
         let node = self.cluster.add_node(&address).await;
         let node = node.map_err(ClusterError)?;
-        caller.log_change(&format!("added node {node} at"), &address);
+        self.record(
+            &caller,
+            ("node.added", &format!("added {address} as node")),
+            &node.to_string(),
+        )
+        .await?;
         self.changed(node, None).await
     }
 
@@ -115,7 +133,8 @@ impl ClusterService for ClusterApi {
         let node = node_id("name", &request.get_ref().name)?;
         let before = self.view(false).await?.node(node);
         self.cluster.remove_node(node).await.map_err(ClusterError)?;
-        caller.log_change("removed node", &node);
+        self.record(&caller, ("node.removed", "removed node"), &node.to_string())
+            .await?;
         let leaving = before.map(|before| v1::ClusterNode {
             state: v1::ClusterNodeState::Leaving.into(),
             ..before
@@ -150,7 +169,12 @@ impl ClusterService for ClusterApi {
         }
         let moved = self.cluster.transfer(group, to).await;
         let moved = moved.map_err(ClusterError)?;
-        caller.log_change(&format!("moved shards/{group} to node"), &to);
+        self.record(
+            &caller,
+            ("shard.moved", &format!("moved shards/{group} to node")),
+            &to.to_string(),
+        )
+        .await?;
         Ok(Response::new(self.view(true).await?.shard(&moved)))
     }
 
@@ -164,10 +188,10 @@ impl ClusterService for ClusterApi {
         let drained = self.cluster.drain_node(node, undo).await;
         drained.map_err(ClusterError)?;
         let what = match undo {
-            true => "ended the draining of node",
-            false => "drained node",
+            true => ("node.undrained", "ended the draining of node"),
+            false => ("node.drained", "drained node"),
         };
-        caller.log_change(what, &node);
+        self.record(&caller, what, &node.to_string()).await?;
         self.changed(node, None).await
     }
 
@@ -178,8 +202,16 @@ impl ClusterService for ClusterApi {
         request: Request<v1::BackupRequest>,
     ) -> Result<Response<Self::BackupStream>, Status> {
         let cluster = &self.cluster.identity().cluster;
-        Caller::of(&request)?.log_change("backed up cluster", cluster);
         let backup = self.directory.registry().backup().await?;
+        // A cluster whose disks are full stores no event, and needs its backup most.
+        drop(
+            self.record(
+                Caller::of(&request)?,
+                ("cluster.backed_up", "backed up cluster"),
+                cluster,
+            )
+            .await,
+        );
         let all_channels = count(backup.channels());
         let mut parts = backup.parts().peekable();
         let parts = std::iter::from_fn(move || {
@@ -209,14 +241,13 @@ impl ClusterService for ClusterApi {
         let channels = match registry.open_part(sealed.clone())? {
             Part::Keys { ticket, issuer } => {
                 registry.restore_keys(ticket, issuer).await?;
-                caller.log_change(
-                    "restored a backup into cluster",
-                    &self.cluster.identity().cluster,
-                );
+                let what = ("cluster.restored", "restored a backup into cluster");
+                self.record(&caller, what, &self.cluster.identity().cluster)
+                    .await?;
                 return Ok(Response::new(v1::RestoreResponse::default()));
             }
-            Part::ApiTokens(tokens) => {
-                registry.restore_api_tokens(&tokens).await?;
+            Part::ApiTokens(accounts) => {
+                registry.restore_accounts(&accounts).await?;
                 return Ok(Response::new(v1::RestoreResponse::default()));
             }
             Part::Channels(channels) => channels,

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use espalier_cluster::ClusterHandle;
 use espalier_cluster::groups::{GroupStatus, RaftNodeId};
 use espalier_orchestrator_core::NodeId;
-use espalier_orchestrator_core::state::{MetaState, NodePhase, NodeRecord};
+use espalier_orchestrator_core::state::{ChannelPhase, MetaState, NodePhase, NodeRecord};
 use espalier_proto::v1::{self, ClusterNodeState};
 
 use crate::api::status::shard_name;
@@ -43,12 +43,12 @@ impl ClusterView {
 
     fn of(&self, node: RaftNodeId, record: &NodeRecord) -> v1::ClusterNode {
         let first = |list: &[String]| list.first().cloned().unwrap_or_default();
-        let (reachable, status) = if node == self.cluster.identity().node {
-            (true, self.cluster.status())
+        let (reachable, status, connection_problem) = if node == self.cluster.identity().node {
+            (true, self.cluster.status(), String::new())
         } else {
             let neighbours = self.cluster.neighbours();
             let neighbour = neighbours.borrow().get(&node).cloned().unwrap_or_default();
-            (neighbour.reachable, neighbour.status)
+            (neighbour.reachable, neighbour.status, neighbour.refusal)
         };
         let expires = status.certificates_expire;
         // The status that a node reports itself is newer than the release and format recorded in
@@ -66,12 +66,18 @@ impl ClusterView {
             state: phase(record.phase).into(),
             reachable,
             leads: count(led.count()),
-            sessions: status.sessions,
+            sessions: if reachable { status.sessions } else { 0 },
             release,
             format,
-            certificate_expire_time: (expires > 0)
+            certificate_expire_time: (reachable && expires > 0)
                 .then(|| timestamp(SystemTime::UNIX_EPOCH + Duration::from_secs(expires))),
-            problem: status.problem,
+            problem: if reachable {
+                status.problem
+            } else {
+                String::new()
+            },
+            clock_error_seconds: self.cluster.clock_error(node),
+            connection_problem,
         }
     }
 
@@ -82,8 +88,10 @@ impl ClusterView {
             .members
             .keys()
             .filter(|it| !status.voters.contains(it));
-        let channels = self.cluster.shard(status.group);
-        let channels = channels.map(|it| it.read(|_, state| state.channel_count()));
+        // This node's replica of the shard may be behind the directory.
+        let channels = self.state.channels().values();
+        let channels =
+            channels.filter(|it| it.shard.0 == status.group.0 && it.phase == ChannelPhase::Active);
         v1::Shard {
             name: shard_name(status.group.0),
             leader: status.leader.map(node_name).unwrap_or_default(),
@@ -91,7 +99,7 @@ impl ClusterView {
             applied_index: status.applied.map(|at| at.index).unwrap_or_default(),
             voters: names(&mut status.voters.iter()),
             learners: names(&mut { learners }),
-            channels: count(channels.unwrap_or_default()),
+            channels: count(channels.count()),
         }
     }
 }

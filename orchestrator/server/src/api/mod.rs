@@ -2,12 +2,17 @@
 //! into protobuf messages.
 
 mod access_service;
+mod accounts;
+mod batches;
 mod channel_changes;
+mod channel_list;
 mod channel_requests;
 mod channel_service;
 mod channel_view;
 mod cluster_service;
 mod cluster_view;
+mod customers;
+mod event_service;
 mod forward;
 mod paging;
 mod peer_service;
@@ -26,6 +31,7 @@ mod watch;
 pub(crate) use access_service::AccessApi;
 pub(crate) use channel_service::ChannelApi;
 pub(crate) use cluster_service::ClusterApi;
+pub(crate) use event_service::EventApi;
 pub(crate) use forward::forwarded_for;
 pub(crate) use peer_service::PeerApi;
 pub(crate) use signer_service::SignerApi;
@@ -33,6 +39,8 @@ pub(crate) use topology_service::TopologyApi;
 
 /// The largest request to the API, in bytes.
 pub(crate) const MAX_REQUEST: usize = 256 * 1024;
+/// The largest request about channels, in bytes. The largest ones are batches.
+pub(crate) const MAX_BATCH: usize = 4 << 20;
 /// The largest part of a backup that is accepted, in bytes. A part can always hold one channel,
 /// whatever state its signer keeps.
 pub(crate) const MAX_BACKUP_PART: usize = 16 << 20;

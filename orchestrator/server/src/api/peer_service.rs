@@ -7,15 +7,21 @@ use espalier_proto::v1;
 use espalier_proto::v1::peer_message;
 use espalier_proto::v1::peer_service_client::PeerServiceClient;
 use espalier_proto::v1::peer_service_server::PeerService;
+use espalier_signer::KEEPALIVE;
 use futures::StreamExt as _;
+use futures::stream::BoxStream;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::forward::{answer, forwarded, is_forwarded};
 use crate::access::ClientAddress;
 use crate::api::status::SessionError;
-use crate::gateway::{Admission, Outgoing, PeerNode, SendOutcome, SendQueues, SessionSender};
+use crate::gateway::{Admission, PeerNode, SendOutcome, SendQueues, SessionSender};
+
+/// The messages to a peer, and an empty one after each [`KEEPALIVE`] without another.
+type Messages = BoxStream<'static, Result<v1::NodeMessage, Status>>;
 
 /// Implements the service.
 pub(crate) struct PeerApi {
@@ -41,7 +47,7 @@ impl PeerApi {
     /// The caller must present a token that a trusted issuer has signed. The token may have expired
     /// recently, because the peer may have a resume ticket. The ticket and the token's channel are
     /// checked when the peer's `Open` arrives.
-    fn receive<T>(&self, request: Request<T>) -> Result<(Admission, T, Outgoing), Status> {
+    fn receive<T>(&self, request: Request<T>) -> Result<(Admission, T, Messages), Status> {
         if self.node.directory.is_stopping() {
             return Err(SessionError::Stopping.into());
         }
@@ -60,13 +66,16 @@ impl PeerApi {
             sender,
             attached: None,
         };
-        Ok((admission, message, outgoing))
+        let intervals = tokio::time::interval_at(Instant::now() + KEEPALIVE, KEEPALIVE);
+        let outgoing = tokio_stream::StreamExt::timeout_repeating(outgoing, intervals);
+        let outgoing = outgoing.map(|next| next.unwrap_or_else(|_silent| Ok(Default::default())));
+        Ok((admission, message, outgoing.boxed()))
     }
 }
 
 #[tonic::async_trait]
 impl PeerService for PeerApi {
-    type SessionStream = Outgoing;
+    type SessionStream = Messages;
 
     async fn session(
         &self,
@@ -77,7 +86,7 @@ impl PeerService for PeerApi {
         Ok(Response::new(outgoing))
     }
 
-    type AttachStream = Outgoing;
+    type AttachStream = Messages;
 
     async fn attach(
         &self,

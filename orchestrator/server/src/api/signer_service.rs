@@ -10,13 +10,26 @@ use espalier_proto::v1;
 use espalier_proto::v1::signer_service_server::SignerService;
 use espalier_signer::{ServiceLimits, StatementService};
 use espalier_token::Claims;
-use futures::{Stream, StreamExt as _};
+use futures::future::{BoxFuture, OptionFuture};
+use futures::{FutureExt as _, Stream, StreamExt as _};
 use tonic::{Request, Response, Status};
 
 use crate::access::{Access, ClientAddress, Scope};
-use crate::api::status::AccessError;
-use crate::channels::directory::{Channel, Directory};
+use crate::api::resource::short;
+use crate::api::status::{AccessError, ChannelError};
+use crate::channels::directory::{Channel, Directory, User};
 use crate::channels::registry::ChannelRecord;
+
+/// Ends when the stored issuer of a viewer's token has been deleted, if it has one.
+type IssuerDeleted = Option<BoxFuture<'static, ()>>;
+
+/// Who reads a channel's statements.
+enum Reader {
+    Viewer(Claims, IssuerDeleted),
+    /// The holder of the API token with this hash.
+    Api([u8; 32]),
+    Node,
+}
 
 /// Adds this node's authorization checks to the signer crate's service.
 pub(crate) struct SignerApi {
@@ -36,44 +49,67 @@ impl SignerApi {
         }
     }
 
-    /// Checks that the caller may read a channel's statements. Returns the claims of a viewer, and
-    /// `None` for the holder of an API token and for other nodes.
-    fn admit<T>(&self, request: &Request<T>, channel: &str) -> Result<Option<Claims>, Status> {
+    /// Checks that the caller may read a channel's statements.
+    fn admit<T>(&self, request: &Request<T>, channel: &str) -> Result<Reader, Status> {
         let Some(access) = &self.access else {
-            return Ok(None);
+            return Ok(Reader::Node);
         };
         let headers = request.metadata().as_ref();
         let address = request.extensions().get::<ClientAddress>();
-        let claims = match access.api(headers, address.and_then(|it| it.0)) {
-            Ok(caller) => {
+        let reader = match access.api(headers, address.and_then(|it| it.0)) {
+            Ok((caller, token)) => {
                 caller.may(Scope::ChannelsRead)?;
                 if let Ok(id) = channel.parse::<ChannelId>() {
                     caller.may_reach(&id)?;
                 }
-                None
+                Reader::Api(token)
             }
             Err(AccessError::Unknown) => {
                 let claims = access.viewer(headers, channel, false)?;
                 if let Ok(channel) = self.directory.find(channel) {
                     channel.record.borrow().admit(&claims, None)?;
                 }
-                Some(claims)
+                Reader::Viewer(claims, access.issuer_deleted(headers))
             }
             Err(other) => return Err(other.into()),
         };
         if let Some(connection) = request.extensions().get::<ConnectionInfo>() {
             connection.trust();
         }
-        Ok(claims)
+        Ok(reader)
+    }
+
+    /// Finds a channel. A node that cannot know whether it exists does not call it absent.
+    async fn find(&self, channel: &str) -> Result<Arc<Channel>, Status> {
+        let absent = || ChannelError::NotFound(short(channel));
+        let id = channel.parse().map_err(|_| absent())?;
+        Ok(self
+            .directory
+            .find_anywhere(&id)
+            .await?
+            .ok_or_else(absent)?)
+    }
+
+    /// Waits until the reader has lost the right to read the channel's statements.
+    fn refused(&self, reader: Reader, channel: Arc<Channel>) -> BoxFuture<'static, AccessError> {
+        match (reader, &self.access) {
+            (Reader::Viewer(claims, issuer), _) => refused(channel, claims, issuer).boxed(),
+            (Reader::Api(token), Some(access)) => {
+                let access = Arc::clone(access);
+                async move { access.ended(token).await }.boxed()
+            }
+            (Reader::Api(_) | Reader::Node, _) => core::future::pending().boxed(),
+        }
     }
 }
 
-/// Waits until the channel refuses a viewer's token.
-async fn refused(channel: Arc<Channel>, claims: Claims) {
+/// Waits until the channel refuses a viewer's token, or its issuer has been deleted.
+async fn refused(channel: Arc<Channel>, claims: Claims, issuer: IssuerDeleted) -> AccessError {
     let mut record = channel.record.subscribe();
     let refuses = |record: &ChannelRecord| record.refusals.refuse(&claims.id, None);
-    if record.wait_for(refuses).await.is_err() {
-        std::future::pending::<()>().await;
+    tokio::select! {
+        _ = record.wait_for(refuses) => AccessError::Removed,
+        Some(()) = OptionFuture::from(issuer) => AccessError::IssuerDeleted,
     }
 }
 
@@ -84,6 +120,7 @@ impl SignerService for SignerApi {
         request: Request<v1::GetSignerRequest>,
     ) -> Result<Response<v1::Signer>, Status> {
         self.admit(&request, &request.get_ref().channel)?;
+        self.find(&request.get_ref().channel).await?;
         self.inner.get_signer(request).await
     }
 
@@ -94,26 +131,21 @@ impl SignerService for SignerApi {
         &self,
         request: Request<v1::WatchStatementsRequest>,
     ) -> Result<Response<Self::WatchStatementsStream>, Status> {
-        let claims = self.admit(&request, &request.get_ref().channel)?;
-        let channel = self.directory.find(&request.get_ref().channel).ok();
+        let reader = self.admit(&request, &request.get_ref().channel)?;
+        let channel = self.find(&request.get_ref().channel).await?;
         let statements = self.inner.watch_statements(request).await?.into_inner();
-        let Some(channel) = channel else {
-            return Ok(Response::new(statements));
-        };
         let user = match &self.access {
-            Some(_) => channel.demand.here(),
-            None => channel.demand.by_node(),
+            Some(_) => channel.demand.count(User::Viewer),
+            None => channel.demand.count(User::Node),
         };
         // The stream owns the guard, so the node reads the channel's statements while it exists.
         let statements = statements.inspect(move |_statement| {
             let _user = &user;
         });
-        Ok(Response::new(match claims {
-            Some(claims) => {
-                let refused = Box::pin(refused(channel, claims));
-                Box::pin(statements.take_until(refused))
-            }
-            None => Box::pin(statements),
-        }))
+        let refused = self.refused(reader, channel).map(|error| Err(error.into()));
+        Ok(Response::new(Box::pin(futures::stream::select(
+            refused.into_stream(),
+            statements,
+        ))))
     }
 }

@@ -3,15 +3,19 @@
 //! Invariant: a status describes what the caller did wrong or can do next. It reveals no internal
 //! details; this module logs internal errors, once each.
 
+mod accounts;
 mod cluster;
 
 use core::time::Duration;
 use std::collections::HashMap;
 
+use espalier_cluster::MetaError;
+use espalier_orchestrator_core::state::Refusal;
 use espalier_proto::convert::Violation;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
+pub(crate) use self::accounts::AccountError;
 pub(crate) use self::cluster::{ClusterError, shard_name};
 use crate::access::Scope;
 use crate::channels::registry::RegistryError;
@@ -31,6 +35,9 @@ pub(crate) enum ChannelError {
     /// There is no such channel.
     #[error("there is no channel {0}")]
     NotFound(String),
+    /// The node is stopping, and does not know the channel any more.
+    #[error("the node is stopping: ask another node, or again in a moment")]
+    Stopping,
     /// The channel has no such viewer.
     #[error("the channel has no viewer {0}")]
     NoViewer(String),
@@ -46,12 +53,6 @@ pub(crate) enum ChannelError {
     /// The channel has changed since the caller read it.
     #[error("channel {0} has changed: its etag differs from the one in the request")]
     Changed(String),
-    /// The node has reached its limit of channels.
-    #[error("the node has {limit} channels, which is its limit")]
-    TooMany {
-        /// The limit.
-        limit: usize,
-    },
     /// The channel's external signer does not answer.
     #[error("the signer at {uri} does not answer")]
     SignerUnreachable {
@@ -105,6 +106,12 @@ pub(crate) enum SessionError {
     TooMany {
         /// The limit.
         limit: usize,
+    },
+    /// The channel's customer has reached its limit of viewers.
+    #[error("the channel's customer has {limit} viewers, which is its limit")]
+    TooManyViewers {
+        /// The limit.
+        limit: u32,
     },
     /// A newer session of the same peer replaced this one.
     #[error("a newer session of this peer replaced this one")]
@@ -164,6 +171,20 @@ pub(crate) enum AccessError {
     /// The API token is not valid for this channel.
     #[error("the API token is not valid for channel {0}")]
     Channel(String),
+    /// The viewer token's issuer was deleted.
+    #[error("the viewer token's issuer was deleted")]
+    IssuerDeleted,
+    /// The token's customer makes too many requests.
+    #[error("the customer makes more than {limit} requests per second, which is its limit")]
+    Rate { limit: u32, wait: Duration },
+    /// The node would not know whether the token has been revoked.
+    #[error("no majority of the cluster's nodes can be reached from here")]
+    CutOff,
+    /// The node cannot tell whether something has expired.
+    #[error(
+        "the clocks of the nodes differ by {seconds} seconds: `espalier status` shows which one is wrong"
+    )]
+    Clock { seconds: u64 },
 }
 
 impl From<ChannelError> for Status {
@@ -174,6 +195,12 @@ impl From<ChannelError> for Status {
             ChannelError::NotFound(id) => {
                 resource(Code::NotFound, message, "CHANNEL_NOT_FOUND", &id)
             }
+            ChannelError::Stopping => later(
+                Code::Unavailable,
+                message,
+                "STOPPING",
+                Duration::from_secs(1),
+            ),
             ChannelError::NoViewer(peer) => {
                 let details = info("VIEWER_NOT_FOUND", [("peer", peer)]);
                 failed(Code::NotFound, message, details)
@@ -183,7 +210,6 @@ impl From<ChannelError> for Status {
                 resource(Code::AlreadyExists, message, "CHANNEL_EXISTS", &id)
             }
             ChannelError::Changed(id) => resource(Code::Aborted, message, "ETAG_MISMATCH", &id),
-            ChannelError::TooMany { limit } => quota("channels", message, limit),
             ChannelError::SignerUnreachable { uri, problem } => {
                 let metadata = [("signer_uri", uri), ("problem", problem)];
                 let details = info("SIGNER_UNREACHABLE", metadata);
@@ -219,6 +245,7 @@ impl From<SessionError> for Status {
             }
             SessionError::OpenTimeout(_) => plain(Code::DeadlineExceeded, message, "NO_OPEN"),
             SessionError::TooMany { limit } => quota("sessions", message, limit),
+            SessionError::TooManyViewers { limit } => quota("viewers", message, limit),
             SessionError::Superseded => plain(Code::Aborted, message, "SUPERSEDED"),
             SessionError::UnknownSession => plain(Code::NotFound, message, "SESSION_ENDED"),
             SessionError::SequenceGap { next, .. } => {
@@ -245,43 +272,20 @@ impl From<AccessError> for Status {
             AccessError::Viewer(espalier_token::VerifyError::Expired) => {
                 (Code::Unauthenticated, "TOKEN_EXPIRED")
             }
-            AccessError::Viewer(_) => (Code::Unauthenticated, "TOKEN_INVALID"),
+            AccessError::Viewer(_) | AccessError::IssuerDeleted => {
+                (Code::Unauthenticated, "TOKEN_INVALID")
+            }
             AccessError::OtherChannel | AccessError::EarlierChannel => {
                 (Code::PermissionDenied, "TOKEN_OF_OTHER_CHANNEL")
             }
             AccessError::Removed => (Code::PermissionDenied, "VIEWER_REMOVED"),
             AccessError::Scope(_) => (Code::PermissionDenied, "TOKEN_SCOPE"),
             AccessError::Channel(_) => (Code::PermissionDenied, "TOKEN_CHANNELS"),
-        };
-        plain(code, message, reason)
-    }
-}
-
-/// The error of an operation on API tokens.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum TokenError {
-    /// A token with this name exists.
-    #[error("there is already an API token {0}")]
-    Exists(String),
-    /// There is no token with this name.
-    #[error("there is no API token {0}")]
-    NotFound(String),
-    /// The token has rights that the caller does not have.
-    #[error("the API token would have more rights than your own")]
-    ExceedsCaller,
-    /// This is the last token that can create others.
-    #[error("{0} is the last API token that can create others: create another one first")]
-    Last(String),
-}
-
-impl From<TokenError> for Status {
-    fn from(error: TokenError) -> Self {
-        let message = error.to_string();
-        let (code, reason) = match error {
-            TokenError::Exists(_) => (Code::AlreadyExists, "API_TOKEN_EXISTS"),
-            TokenError::NotFound(_) => (Code::NotFound, "API_TOKEN_NOT_FOUND"),
-            TokenError::ExceedsCaller => (Code::PermissionDenied, "TOKEN_SCOPE"),
-            TokenError::Last(_) => (Code::FailedPrecondition, "API_TOKEN_LAST"),
+            AccessError::Rate { wait, .. } => {
+                return later(Code::ResourceExhausted, message, "RATE_LIMIT", wait);
+            }
+            AccessError::CutOff => return RegistryError::NoMajority.into(),
+            AccessError::Clock { .. } => (Code::Unavailable, "CLOCK"),
         };
         plain(code, message, reason)
     }
@@ -304,6 +308,17 @@ impl From<RegistryError> for Status {
     fn from(error: RegistryError) -> Self {
         match error {
             RegistryError::NoLeader => HandleError::NoOwner.into(),
+            RegistryError::NoMajority => ClusterError::from(MetaError::Unavailable).into(),
+            RegistryError::TooManyChannels(customer, limit) => {
+                let owner =
+                    customer.map_or("the cluster".to_owned(), |it| format!("customer {it}"));
+                let message = format!("{owner} has reached its limit of {limit} channels");
+                quota("channels", message, limit)
+            }
+            RegistryError::Refused(Refusal::UnsupportedByCluster) => {
+                let message = "a node runs an older release, or was not reachable since the upgrade: upgrade and start all nodes first";
+                plain(Code::FailedPrecondition, message, "REFUSED")
+            }
             RegistryError::Unknown => outcome_unknown(Duration::from_millis(250)),
             RegistryError::Refused(refusal) => {
                 plain(Code::FailedPrecondition, refusal.to_string(), "REFUSED")
@@ -328,6 +343,20 @@ pub(crate) fn invalid(violations: Vec<Violation>) -> Status {
         details.add_bad_request_violation(field, problem);
     }
     failed(Code::InvalidArgument, message.join("; "), details)
+}
+
+/// Returns OUT_OF_RANGE for a stream of events that cannot continue without a gap.
+pub(crate) fn events_gone(dropped: u64, newest: u64) -> Status {
+    let message =
+        format!("the cluster has the events after number {dropped}, up to number {newest}");
+    let details = info(
+        "EVENTS_GONE",
+        [
+            ("dropped", dropped.to_string()),
+            ("newest", newest.to_string()),
+        ],
+    );
+    failed(Code::OutOfRange, message, details)
 }
 
 /// Returns RESOURCE_EXHAUSTED for a client that exceeds its call rate.
@@ -395,7 +424,7 @@ fn resource(code: Code, message: String, reason: &str, id: &str) -> Status {
     failed(code, message, details)
 }
 
-fn quota(what: &str, message: String, limit: usize) -> Status {
+fn quota(what: &str, message: String, limit: impl core::fmt::Display) -> Status {
     let mut details = info("LIMIT", [("limit", limit.to_string())]);
     details.add_quota_failure_violation(what, message.clone());
     failed(Code::ResourceExhausted, message, details)

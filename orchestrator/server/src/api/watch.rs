@@ -4,18 +4,17 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use futures::{Stream, StreamExt as _};
+use futures::Stream;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tokio_stream::wrappers::IntervalStream;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use crate::api::status::ChannelError;
-use crate::channels::directory::{Channel, DemandGuard};
-use crate::channels::registry::ChannelRecord;
+use crate::channels::directory::{Channel, DemandGuard, User};
+use crate::channels::registry::{ChannelRecord, RegistryError};
 use crate::owner::channel::{ChannelHandle, ChannelView, HandleError};
-use espalier_signer::SignerStatus;
+use espalier_signer::{KEEPALIVE, SignerStatus};
 
 /// How long to wait after a channel's actor has ended to find out whether the channel has been
 /// deleted.
@@ -26,6 +25,7 @@ const INTERVAL: Duration = Duration::from_millis(250);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the present state of a channel, and then each different state that `render` produces.
+/// After [`KEEPALIVE`] without one, it returns the last one again.
 ///
 /// # Errors
 /// If this node does not own the channel.
@@ -43,32 +43,49 @@ where
         actor,
         signer: channel.signer.watch_status(),
         record: channel.record.subscribe(),
-        _wanted: channel.demand.here(),
+        _wanted: channel.demand.count(User::Watcher),
         channel,
         last: None,
         render,
     };
     Ok(futures::stream::try_unfold(start, |mut watch| async move {
-        let state = watch.next().await?;
+        let state = loop {
+            match tokio::time::timeout(KEEPALIVE, watch.next()).await {
+                Ok(state) => break state?,
+                Err(_silent) => match &watch.last {
+                    Some((_, last)) => break last.clone(),
+                    None => continue,
+                },
+            }
+        };
         Ok(Some((state, watch)))
     }))
 }
 
-/// Calls `read` every second, and returns each result that differs from the previous one. When the
-/// node stops, the stream ends, so that the client continues at another node.
+/// Calls `read` every second, and returns each result that differs from the previous one, or
+/// comes [`KEEPALIVE`] after it. The stream ends with an error when `read` fails or the node stops, so that the client continues at another
+/// node.
 pub(super) fn polled<T: Clone + PartialEq>(
     stopping: CancellationToken,
-    mut read: impl FnMut() -> T,
+    read: impl FnMut() -> Result<T, RegistryError>,
 ) -> impl Stream<Item = Result<T, Status>> {
-    let mut last = None;
-    let ticks = IntervalStream::new(tokio::time::interval(POLL_INTERVAL));
-    let states = ticks.filter_map(move |_tick| {
-        let now = Some(read());
-        let state = now.clone().filter(|_| now != last);
-        last = now;
-        std::future::ready(state.map(Ok))
-    });
-    states.take_until(stopping.cancelled_owned())
+    let ticks = tokio::time::interval(POLL_INTERVAL);
+    let start = (ticks, read, None, stopping);
+    futures::stream::try_unfold(
+        start,
+        |(mut ticks, mut read, mut last, stopping)| async move {
+            let begun = Instant::now();
+            loop {
+                let tick = stopping.run_until_cancelled(ticks.tick()).await;
+                tick.ok_or(ChannelError::Stopping)?;
+                let now = Some(read()?);
+                if now != last || begun.elapsed() >= KEEPALIVE {
+                    last.clone_from(&now);
+                    return Ok(now.map(|now| (now, (ticks, read, last, stopping))));
+                }
+            }
+        },
+    )
 }
 
 /// Everything that determines the state of a channel, watched for changes.
@@ -118,7 +135,7 @@ where
     /// If the channel has been deleted, or this node does not own it any more.
     async fn changed(&mut self) -> Result<(), Status> {
         let ended = self.channel.ended.clone();
-        let gone = || Status::from(ChannelError::NotFound(self.channel.id.to_string()));
+        let gone = || Status::from(self.channel.why_ended());
         let changed = tokio::select! {
             () = ended.cancelled() => return Err(gone()),
             changed = self.view.changed() => changed,

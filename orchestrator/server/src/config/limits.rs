@@ -7,7 +7,7 @@ use super::reader::Section;
 /// Limits on what clients may use.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
-    /// The most channels on this node.
+    /// The most channels in the cluster.
     pub max_channels: usize,
     /// The most sessions of peers on this node.
     pub max_sessions: usize,
@@ -15,7 +15,7 @@ pub struct Limits {
     /// RESOURCE_EXHAUSTED.
     pub max_concurrent_calls: usize,
     /// The average number of calls per second that one client address may make. All addresses of an
-    /// IPv6 /64 network count as one.
+    /// IPv6 /64 network count as one. Calls with a valid API token do not count.
     pub calls_per_second_per_address: u32,
     /// The most open connections from one client address on which no valid token has been presented
     /// yet. All addresses of an IPv6 /64 network count as one.
@@ -46,7 +46,7 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            max_channels: 1_000,
+            max_channels: 10_000,
             max_sessions: 50_000,
             max_concurrent_calls: 4_096,
             calls_per_second_per_address: 500,

@@ -2,7 +2,6 @@
 
 use core::time::Duration;
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use espalier_orchestrator_core::gateway::demote_relay;
 use espalier_orchestrator_core::{ChannelId, Locality, PeerId, PeerRole, SessionOpened, TrackName};
@@ -20,9 +19,9 @@ use super::send_queues::QueueGuard;
 use super::session::{Incoming, Session};
 use super::session_sender::{Closing, SessionSender};
 use super::shard_gateway::Attachment;
-use crate::access::{Access, ClientAddress};
+use crate::access::{Access, ClientAddress, CountedViewer};
 use crate::api::status::SessionError;
-use crate::channels::directory::{Channel, DemandGuard, Directory};
+use crate::channels::directory::{Channel, DemandGuard, Directory, User};
 use crate::config::Limits;
 use crate::owner::channel::HandleError;
 
@@ -73,6 +72,7 @@ struct Admitted {
     /// The permit is returned when the session ends.
     _place: OwnedSemaphorePermit,
     _wanted: DemandGuard,
+    _counted: Option<Box<CountedViewer>>,
 }
 
 impl Admission {
@@ -115,10 +115,11 @@ impl Admission {
             .directory
             .find_anywhere(&id)
             .await
-            .map_err(|_unknown| SessionError::Channel(HandleError::NoOwner))?
-            .ok_or_else(|| self.absent(id.as_str()))?;
-        let wanted = channel.demand.here();
+            .map_err(|_unknown| self.unavailable())?
+            .ok_or_else(|| SessionError::NoChannel(id.to_string()))?;
+        let wanted = channel.demand.count(User::Viewer);
         self.apply_settings(&channel, &claims, &mut opened)?;
+        let counted = self.count(&id, proven)?;
         let profile = opened.profile;
         let attachment = self.attach(&channel, &claims, (opened, proven)).await?;
         let session = Session {
@@ -135,6 +136,7 @@ impl Admission {
             claims,
             _place: place,
             _wanted: wanted,
+            _counted: counted,
         })
     }
 
@@ -145,11 +147,25 @@ impl Admission {
         let proven = open.peer.parse().is_ok_and(|peer: PeerId| {
             let keys = Arc::clone(&self.node.access.keys.borrow());
             keys.tickets
-                .admits(&open.ticket, id.as_str(), peer.0, SystemTime::now())
+                .admits(&open.ticket, id.as_str(), peer.0, crate::access::time())
         });
         let headers = self.metadata.as_ref();
         let claims = self.node.access.viewer(headers, id.as_str(), proven)?;
         Ok((id, claims, proven))
+    }
+
+    /// Counts the peer for the channel's customer, if it has one.
+    fn count(
+        &self,
+        channel: &ChannelId,
+        returns: bool,
+    ) -> Result<Option<Box<CountedViewer>>, SessionError> {
+        let access = &self.node.access;
+        let accounts = access.registry.accounts();
+        let customer = accounts.customer_of(channel.as_str());
+        customer
+            .map(|it| CountedViewer::new(&access.cluster, it, returns))
+            .transpose()
     }
 
     /// Checks that the channel accepts the peer, and applies the channel's settings to what the peer
@@ -186,11 +202,10 @@ impl Admission {
                 .gateway()
                 .attach(&channel.id, (opened, proven), self.sender.clone(), welcome);
         let (attachment, admitted) = attached.map_err(|error| {
-            let ended = matches!(error, SessionError::NoChannel(_));
-            if ended {
-                self.absent(channel.id.as_str())
-            } else {
-                error
+            let is_absent = matches!(error, SessionError::NoChannel(_));
+            match is_absent && self.node.directory.is_stopping() {
+                true => SessionError::Stopping,
+                false => error,
             }
         })?;
         let admitted = tokio::time::timeout(ADMIT_WITHIN, admitted).await;
@@ -204,13 +219,12 @@ impl Admission {
         Ok(attachment)
     }
 
-    /// Returns the error for a channel that this node does not have: either there is none, or the
-    /// node is stopping.
-    fn absent(&self, id: &str) -> SessionError {
-        if self.node.directory.is_stopping() {
-            return SessionError::Stopping;
+    /// Returns the error for a channel of which this node does not know whether it exists.
+    fn unavailable(&self) -> SessionError {
+        match self.node.directory.is_stopping() {
+            true => SessionError::Stopping,
+            false => SessionError::Channel(HandleError::NoOwner),
         }
-        SessionError::NoChannel(id.to_owned())
     }
 
     fn welcome(&self, channel: &Channel, pinned: &[String], peer: u64) -> v1::Welcome {
@@ -220,7 +234,7 @@ impl Admission {
         let keys = Arc::clone(&node.access.keys.borrow());
         let ticket = keys
             .tickets
-            .seal(record.id.as_str(), peer, SystemTime::now(), lifetime);
+            .seal(record.id.as_str(), peer, crate::access::time(), lifetime);
         // The external signer comes first, because its feed continues while all orchestrator nodes
         // are down. An empty string stands for this node.
         let elsewhere = record.signer_uri.clone();

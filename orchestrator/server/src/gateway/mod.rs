@@ -23,6 +23,6 @@ pub(crate) use locator::Locator;
 pub(crate) use move_pace::MovePace;
 pub(crate) use remote_link::LinkService;
 pub(crate) use send_queues::{SendOutcome, SendQueues};
-pub(crate) use session_sender::{Outgoing, SessionSender};
+pub(crate) use session_sender::SessionSender;
 pub(crate) use shard_gateway::ShardGateway;
 pub(crate) use signal_forwarder::{SignalForwarder, signal_in};

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use espalier_proto::v1;
 use espalier_proto::v1::channel_service_client::ChannelServiceClient;
 use espalier_token::Claims;
+use futures::future::OptionFuture;
 use tokio::sync::watch;
 use tonic::Status;
 
@@ -20,7 +21,7 @@ use crate::owner::channel::HandleError;
 
 impl Admission {
     /// Removes the viewer from the trees and ends its session if the channel starts to refuse it.
-    /// The reasons are a removed viewer, a revoked or expired token, or a rollout that no longer
+    /// The reasons are a removed viewer, a revoked or expired token, a deleted issuer, or a rollout that no longer
     /// includes the viewer.
     pub(super) async fn withdraw(
         &self,
@@ -42,7 +43,9 @@ impl Admission {
                 false => SessionError::NotRolledOut.into(),
             })
         };
+        let issuer = self.node.access.issuer_deleted(self.metadata.as_ref());
         let status = tokio::select! {
+            Some(()) = OptionFuture::from(issuer) => AccessError::IssuerDeleted.into(),
             () = self.sender.closed() => return,
             Some(status) = refused => status,
             () = expired(channel.record.subscribe(), claims.expires_at) => {

@@ -3,6 +3,7 @@
 pub(crate) mod metrics;
 pub(crate) mod peer_drain;
 pub(crate) mod readiness;
+mod self_check;
 mod start;
 pub(crate) mod store;
 pub(crate) mod stun;
@@ -174,7 +175,9 @@ impl Node {
 
     async fn end(self) {
         let directory = &self.directory;
-        self.readiness.set(false).await;
+        self.readiness
+            .set(Some("the node is stopping".to_owned()))
+            .await;
         self.cluster.handle().hand_over().await;
         wait_until_peers_moved(directory, self.stop_grace).await;
         if !has_elsewhere(directory) {

@@ -1,6 +1,5 @@
 //! Sends peers to other nodes while this one is being drained, leaves the cluster or is about to
-//! stop. Also reports the number of peers here, the expiry of the certificates, and a full disk to
-//! the other nodes.
+//! stop.
 //!
 //! During that time the probes report the node as not ready, so that load balancers send it no new
 //! peers. New peers are still accepted, because some know no other node: they get the list of nodes
@@ -10,28 +9,24 @@ use core::time::Duration;
 use std::sync::Arc;
 use std::time::Instant;
 
-use espalier_cluster::{Certificates, ClusterHandle};
+use espalier_cluster::ClusterHandle;
 use espalier_orchestrator_core::NodeId;
 use espalier_orchestrator_core::state::NodePhase;
 
-use crate::access::unix_seconds;
 use crate::channels::directory::Directory;
 use crate::gateway::MovePace;
-use crate::node::readiness::Readiness;
 
 /// How often peers are asked to leave, while they have to.
 const DRAIN_INTERVAL: Duration = Duration::from_millis(50);
-/// How often to check whether peers have to leave, and how many there are.
+/// How often to check whether peers have to leave.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The task that sends peers to other nodes.
+#[derive(Clone)]
 pub(crate) struct PeerDrain {
     pub(crate) directory: Arc<Directory>,
     pub(crate) cluster: ClusterHandle,
-    pub(crate) readiness: Readiness,
     pub(crate) arrivals_per_second: u32,
-    /// The certificates that peers and API clients see.
-    pub(crate) certificates: Option<Certificates>,
 }
 
 impl PeerDrain {
@@ -39,28 +34,15 @@ impl PeerDrain {
     pub(crate) async fn run(self) {
         let begun = Instant::now();
         let mut pace: Option<MovePace> = None;
-        let mut ready = None;
         loop {
-            let sessions = self.directory.sessions();
-            self.cluster
-                .publish_sessions(u32::try_from(sessions).unwrap_or(u32::MAX));
-            self.cluster.publish_expiry(self.expiry());
-            self.cluster.publish_problem();
             let go = self.are_to_go();
             if go != pace.is_some() {
                 tracing::info!(
-                    sessions,
+                    sessions = self.directory.sessions(),
                     go,
                     "whether peers are sent to other nodes has changed"
                 );
                 pace = go.then(|| MovePace::new(self.arrivals_per_second));
-            }
-            // A node that gets no log entries, or that leads without a majority, should get no new
-            // peers.
-            let now = !go && self.cluster.replicates();
-            if ready != Some(now) && !self.directory.is_stopping() {
-                self.readiness.set(now).await;
-                ready = Some(now);
             }
             match &mut pace {
                 Some(pace) => {
@@ -72,15 +54,8 @@ impl PeerDrain {
         }
     }
 
-    /// Returns when the first of the node's certificates expires, in seconds since the Unix epoch;
-    /// 0: it has none.
-    fn expiry(&self) -> u64 {
-        let shown = [self.certificates.as_ref(), self.cluster.certificates()];
-        let expires = shown.into_iter().flatten().map(Certificates::expires).min();
-        expires.map_or(0, unix_seconds)
-    }
-
-    fn are_to_go(&self) -> bool {
+    /// Whether peers are sent to other nodes.
+    pub(super) fn are_to_go(&self) -> bool {
         let me = self.cluster.identity().node;
         let phase = self.cluster.meta().read(|_, state| {
             let record = state.nodes().get(&NodeId(me));

@@ -1,14 +1,15 @@
 //! Reports whether the node is ready, to the probes and to the standard gRPC health service.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
+use tokio::sync::watch;
 use tonic_health::server::HealthReporter;
 
 /// The services that the health service reports on. The empty name stands for the whole node.
-const SERVICES: [&str; 6] = [
+const SERVICES: [&str; 7] = [
     "",
     "espalier.v1.ChannelService",
+    "espalier.v1.EventService",
     "espalier.v1.TopologyService",
     "espalier.v1.ClusterService",
     "espalier.v1.PeerService",
@@ -19,7 +20,8 @@ const SERVICES: [&str; 6] = [
 #[derive(Clone)]
 pub(crate) struct Readiness {
     health: HealthReporter,
-    ready: Arc<AtomicBool>,
+    /// Why the node is not ready; `None` if it is.
+    problem: Arc<watch::Sender<Option<String>>>,
 }
 
 impl Readiness {
@@ -27,7 +29,7 @@ impl Readiness {
     pub(crate) fn new() -> Self {
         Self {
             health: HealthReporter::new(),
-            ready: Arc::default(),
+            problem: Arc::new(watch::Sender::new(Some(String::new()))),
         }
     }
 
@@ -36,17 +38,22 @@ impl Readiness {
         self.health.clone()
     }
 
-    /// Whether the node is ready.
-    pub(crate) fn is_ready(&self) -> bool {
-        self.ready.load(Ordering::Relaxed)
+    /// Returns why the node is not ready, or `None` if it is. The reason may be empty.
+    pub(crate) fn problem(&self) -> Option<String> {
+        self.problem.borrow().clone()
     }
 
-    pub(crate) async fn set(&self, ready: bool) {
-        self.ready.store(ready, Ordering::Relaxed);
-        let status = if ready {
-            tonic_health::ServingStatus::Serving
-        } else {
-            tonic_health::ServingStatus::NotServing
+    /// Reports whether the node is ready, and why not.
+    pub(crate) async fn set(&self, problem: Option<String>) {
+        let changed = self
+            .problem
+            .send_if_modified(|known| core::mem::replace(known, problem.clone()) != problem);
+        if !changed {
+            return;
+        }
+        let status = match problem {
+            None => tonic_health::ServingStatus::Serving,
+            Some(_) => tonic_health::ServingStatus::NotServing,
         };
         for service in SERVICES {
             self.health.set_service_status(service, status).await;

@@ -5,7 +5,7 @@
 
 use core::time::Duration;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use espalier_cluster::groups::Settings;
@@ -24,14 +24,16 @@ use tokio_util::sync::CancellationToken;
 
 use super::peer_drain::PeerDrain;
 use super::readiness::Readiness;
+use super::self_check::SelfCheck;
 use super::store::{DataDir, on_disk};
 use super::stun::StunPorts;
 use super::{Node, StartError, TestOwnership, metrics};
 use crate::access::keys::{Keys, SharedKeys};
-use crate::access::{Access, ApiToken, ApiTokens, CallerSigner, Grant, TokenOrigin};
+use crate::access::{Access, ApiToken, CallerSigner, Grant, RequestRates, TokenOrigin};
 use crate::channels::directory::Directory;
 use crate::channels::registry::{NodeSecrets, Registry};
 use crate::config::NodeConfig;
+use crate::events::deliver_all;
 use crate::gateway::Locator;
 use crate::owner::channel::Arbiters;
 use crate::owner::ownership::{Clustered, Ownership};
@@ -51,19 +53,25 @@ pub(super) async fn start(
     test: Option<TestOwnership>,
 ) -> Result<Node, StartError> {
     let (path, temporary) = data_path(&config)?;
-    let (data, key, admin_token) = open_data(path, &config).await?;
+    let (data, key, admin_token) = open_data(path.clone(), &config).await?;
     let arbiters = Arbiters::start(config.limits.channel_queue).map_err(StartError::Threads)?;
     let stopping = CancellationToken::new();
     // If the start fails or is cancelled, this ends everything that was started.
     let unfinished = stopping.clone().drop_guard();
-    let mut listening = Listening::start(&config, &stopping).await?;
+    let mut listening = Listening::start(&config, &path, &stopping).await?;
     let stun = listening.stun.take();
 
     let (for_nodes, beside) = DeferredRoutes::new(&listening.waiting);
     let membership = membership(&config, &data, &key, &listening);
     let cluster = Cluster::start(membership, beside, stopping.clone()).await?;
     let place = cluster.handle();
-    let registry = Arc::new(Registry::new(place.clone(), &key.seal));
+    let registry = Arc::new(Registry::new(
+        place.clone(),
+        &key.seal,
+        own_api_tokens(&config, &key),
+    ));
+    let following = Arc::clone(&registry).follow_meta();
+    tokio::spawn(stopping.clone().run_until_cancelled_owned(following));
     let secrets = registry.secrets().await?;
     let keys = follow_keys(&registry, &secrets, &config, &stopping)?;
     let own_groups = test.is_none();
@@ -79,8 +87,13 @@ pub(super) async fn start(
     drop(listening.known.set((Arc::clone(&directory), place.clone())));
     wait_for_owners(&cluster, &directory, own_groups).await?;
     listening.waiting.set("");
+    let (registry, client) = (
+        Arc::clone(directory.registry()),
+        directory.origins().clone(),
+    );
+    let delivering = deliver_all(place.clone(), registry, client);
+    tokio::spawn(stopping.clone().run_until_cancelled_owned(delivering));
 
-    listening.drain_peers(&directory, &place, &config, &stopping);
     let shared = ServiceContext {
         cluster: &place,
         directory: &directory,
@@ -94,7 +107,9 @@ pub(super) async fn start(
     let servers = &mut listening.servers;
     servers.extend(nodes.map(|nodes| serve_nodes(served.nodes, nodes, &stopping)));
     servers.extend(stun.map(|stun| tokio::spawn(stun.serve(stopping.clone()))));
-    listening.readiness.set(true).await;
+    listening
+        .drain_peers(&directory, &place, &config, &stopping)
+        .await;
     unfinished.disarm();
     Ok(Node {
         address: listening.address,
@@ -131,7 +146,11 @@ struct Listening {
 
 impl Listening {
     /// Binds all ports, and then starts the listeners.
-    async fn start(config: &NodeConfig, stopping: &CancellationToken) -> Result<Self, StartError> {
+    async fn start(
+        config: &NodeConfig,
+        data_dir: &Path,
+        stopping: &CancellationToken,
+    ) -> Result<Self, StartError> {
         let refused = |(address, source)| StartError::Listen { address, source };
         let failed = |source| refused((config.listen, source));
         let listener = Listener::bind(config.listen).map_err(failed)?;
@@ -159,6 +178,7 @@ impl Listening {
                 waiting: waiting.clone(),
                 certificates: certificates.clone(),
                 metrics: metrics::install(),
+                data_dir: data_dir.to_owned(),
             };
             servers.push(serve_admin(listener, admin, stopping));
         }
@@ -175,8 +195,9 @@ impl Listening {
         })
     }
 
-    /// Sends peers to other nodes whenever this one is drained.
-    fn drain_peers(
+    /// Reports from now on whether the node is ready, and sends peers to other nodes whenever this
+    /// one is drained.
+    async fn drain_peers(
         &self,
         directory: &Arc<Directory>,
         place: &ClusterHandle,
@@ -186,11 +207,17 @@ impl Listening {
         let drain = PeerDrain {
             directory: Arc::clone(directory),
             cluster: place.clone(),
-            readiness: self.readiness.clone(),
             arrivals_per_second: config.limits.moves_per_second,
-            certificates: self.certificates.clone(),
         };
-        tokio::spawn(stopping.clone().run_until_cancelled_owned(drain.run()));
+        let mut check = SelfCheck {
+            drain: drain.clone(),
+            readiness: self.readiness.clone(),
+            certificates: self.certificates.clone(),
+            is_clock_wrong: false,
+        };
+        check.report().await;
+        let both = futures::future::join(drain.run(), check.run());
+        tokio::spawn(stopping.clone().run_until_cancelled_owned(both));
     }
 }
 
@@ -235,6 +262,13 @@ async fn wait_for_owners(
     let settled = async {
         cluster.led().await;
         place.replicating().await;
+        // Tokens may have been revoked while the node was down. Without a majority, it accepts none.
+        let registry = directory.registry();
+        drop(registry.current_accounts().await);
+        // A new cluster stores events as soon as its nodes have told each other that they can.
+        if let Some(format) = place.common_format() {
+            drop(registry.require_format(format).await);
+        }
         if own_groups {
             directory.settled().await;
         }
@@ -259,7 +293,8 @@ fn services(
 ) -> Result<ListenerRoutes, StartError> {
     let registry = shared.directory.registry();
     let access = Arc::new(Access {
-        tokens: follow_api_tokens(registry, config, key, shared.stopping),
+        registry: Arc::clone(registry),
+        rates: RequestRates::default(),
         keys,
         signer: Arc::new(CallerSigner::new(&key.seal)),
         cluster: shared.cluster.clone(),
@@ -340,14 +375,8 @@ fn follow_keys(
     Ok(shared)
 }
 
-/// Watches the API tokens that the node accepts: those of its own configuration, and those in the
-/// cluster's state.
-fn follow_api_tokens(
-    registry: &Arc<Registry>,
-    config: &NodeConfig,
-    key: &ClusterKey,
-    stopping: &CancellationToken,
-) -> watch::Receiver<Arc<ApiTokens>> {
+/// Returns the API tokens that the node's configuration and the cluster's key define.
+fn own_api_tokens(config: &NodeConfig, key: &ClusterKey) -> Vec<ApiToken> {
     let token = |name: &str, sha256, origin| ApiToken {
         name: name.to_owned(),
         sha256,
@@ -359,12 +388,5 @@ fn follow_api_tokens(
     let first = token("admin", key.admin_token_sha256, TokenOrigin::First);
     let of_file = config.api_tokens.iter();
     let of_file = of_file.map(|it| token(&it.name, it.sha256, TokenOrigin::File));
-    let own: Vec<ApiToken> = std::iter::once(first).chain(of_file).collect();
-    let now = ApiTokens::new(&own, registry.api_tokens());
-    let (publish, tokens) = watch::channel(Arc::new(now));
-    let following = Arc::clone(registry).follow_api_tokens(move |kept| {
-        publish.send_replace(Arc::new(ApiTokens::new(&own, kept)));
-    });
-    tokio::spawn(stopping.clone().run_until_cancelled_owned(following));
-    tokens
+    std::iter::once(first).chain(of_file).collect()
 }

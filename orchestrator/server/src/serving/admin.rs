@@ -1,5 +1,6 @@
 //! The admin listener: metrics for Prometheus, and probes.
 
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use axum::Router;
@@ -7,11 +8,11 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
-use espalier_cluster::{Certificates, ClusterHandle, Waiting, days_until};
+use espalier_cluster::{Certificates, ClusterHandle, Waiting};
 use metrics_exporter_prometheus::PrometheusHandle;
 
 use crate::channels::directory::Directory;
-use crate::node::metrics;
+use crate::node::metrics::snapshot::Snapshot;
 use crate::node::readiness::Readiness;
 
 /// The state that the admin listener reports.
@@ -24,6 +25,7 @@ pub(crate) struct Admin {
     /// The certificates for peers and API clients.
     pub(crate) certificates: Option<Certificates>,
     pub(crate) metrics: PrometheusHandle,
+    pub(crate) data_dir: PathBuf,
 }
 
 /// Returns the routes of the admin listener.
@@ -36,47 +38,31 @@ pub(crate) fn router(admin: Admin) -> Router {
 }
 
 async fn ready(State(admin): State<Admin>) -> impl IntoResponse {
-    if admin.readiness.is_ready() {
+    let Some(problem) = admin.readiness.problem() else {
         return (StatusCode::OK, "ready\n".to_owned());
-    }
-    let why = match admin.waiting.text().as_str() {
-        "" => String::new(),
-        text => format!("the node waits {text}\n"),
+    };
+    let why = match (admin.waiting.text().as_str(), problem.as_str()) {
+        ("", "") => String::new(),
+        ("", problem) => format!("{problem}\n"),
+        (text, _) => format!("the node waits {text}\n"),
     };
     (StatusCode::SERVICE_UNAVAILABLE, format!("not ready\n{why}"))
 }
 
 async fn scrape(State(admin): State<Admin>) -> impl IntoResponse {
-    let (directory, cluster) = admin.known.get().cloned().unzip();
-    let channels = directory.map(|directory| directory.all());
-    let audiences: Vec<_> = channels
-        .unwrap_or_default()
-        .iter()
-        // Each node reports only the channels that it owns, so that no channel is counted twice.
-        .filter_map(|channel| {
-            let actor = channel.actor().ok()?;
-            let view = actor.watch();
-            let view = view.borrow();
-            let possible = view.possible_offload.as_ref();
-            Some(metrics::ChannelFigures {
-                channel: channel.id.to_string(),
-                audience: view.audience,
-                possible_offload_permille: possible.map(|possible| possible.permille),
-            })
-        })
-        .collect();
-    let authorize_forwarded = cluster.as_ref().and_then(ClusterHandle::certificates);
-    let certificates = [
-        ("public", admin.certificates.as_ref()),
-        ("nodes", authorize_forwarded),
-    ];
-    let days = |(what, shown): (&'static str, Option<&Certificates>)| {
-        Some((what, days_until(shown?.expires())))
-    };
-    let certificates: Vec<_> = certificates.into_iter().filter_map(days).collect();
+    let mut now = Snapshot::default();
+    now.process(&admin.data_dir);
+    now.readiness(admin.readiness.problem().is_none());
+    now.certificate("public", admin.certificates.as_ref());
+    if let Some((directory, cluster)) = admin.known.get() {
+        now.certificate("nodes", cluster.certificates());
+        now.cluster(cluster);
+        now.channels(directory);
+        now.events(directory.registry());
+    }
     admin.metrics.run_upkeep();
     (
         [(header::CONTENT_TYPE, "text/plain; version=0.0.4")],
-        admin.metrics.render() + &metrics::now(&audiences, &certificates),
+        admin.metrics.render() + &now.render(),
     )
 }

@@ -15,6 +15,7 @@ use axum::response::Response;
 use espalier_cluster::{ConnectionInfo, network_of};
 use governor::clock::{Clock as _, DefaultClock};
 use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
+use http::HeaderMap;
 use tokio::sync::Semaphore;
 use tonic::Status;
 
@@ -26,6 +27,8 @@ use crate::node::metrics;
 
 /// The header in which proxies name the client.
 const FORWARDED: &str = "x-forwarded-for";
+/// How long before a caller's deadline its call ends. It is more than the resolution of timers.
+const BEFORE_DEADLINE: Duration = Duration::from_millis(3);
 
 /// The limits on public calls, and the calls that count towards them.
 pub(crate) struct Limiter {
@@ -34,10 +37,17 @@ pub(crate) struct Limiter {
     calls: Semaphore,
     timeout: Duration,
     locator: Arc<Locator>,
+    /// Whether a request has a valid API token. One backend makes the calls for many viewers, so
+    /// the limit for an address does not apply to it.
+    has_api_token: Box<dyn Fn(&HeaderMap) -> bool + Send + Sync>,
 }
 
 impl Limiter {
-    pub(crate) fn new(limits: &Limits, locator: Arc<Locator>) -> Self {
+    pub(crate) fn new(
+        limits: &Limits,
+        locator: Arc<Locator>,
+        has_api_token: impl Fn(&HeaderMap) -> bool + Send + Sync + 'static,
+    ) -> Self {
         let rate = NonZeroU32::new(limits.calls_per_second_per_address).unwrap_or(NonZeroU32::MIN);
         let burst = rate.saturating_mul(NonZeroU32::new(2).unwrap_or(NonZeroU32::MIN));
         Self {
@@ -46,6 +56,7 @@ impl Limiter {
             calls: Semaphore::new(limits.max_concurrent_calls),
             timeout: limits.call_timeout,
             locator,
+            has_api_token: Box::new(has_api_token),
         }
     }
 
@@ -98,6 +109,7 @@ pub(crate) async fn limit_calls(
     next: Next,
 ) -> Response {
     let client = limiter.identify(&mut request);
+    let client = client.filter(|_| !(limiter.has_api_token)(request.headers()));
     if let Err(refused) = limiter.check_rate(client) {
         return refused.into_http();
     }
@@ -105,11 +117,30 @@ pub(crate) async fn limit_calls(
         metrics::call_refused("concurrency");
         return status::overloaded().into_http();
     };
-    let answer = tokio::time::timeout(limiter.timeout, next.run(request));
+    // At the caller's deadline, tonic would answer CANCELLED.
+    let wanted = deadline(request.headers()).map(|it| it.saturating_sub(BEFORE_DEADLINE));
+    let timeout = wanted.map_or(limiter.timeout, |it| it.min(limiter.timeout));
+    let answer = tokio::time::timeout(timeout, next.run(request));
     answer.await.unwrap_or_else(|_elapsed| {
         metrics::call_refused("timeout");
         status::timed_out().into_http()
     })
+}
+
+/// Returns the time that the caller waits, as the protocol of gRPC over HTTP/2 defines it.
+fn deadline(headers: &HeaderMap) -> Option<Duration> {
+    let text = headers.get("grpc-timeout")?.to_str().ok()?;
+    let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
+    let unit = match unit {
+        "H" => Duration::from_secs(3600),
+        "M" => Duration::from_secs(60),
+        "S" => Duration::from_secs(1),
+        "m" => Duration::from_millis(1),
+        "u" => Duration::from_micros(1),
+        "n" => Duration::from_nanos(1),
+        _ => return None,
+    };
+    unit.checked_mul(number.parse().ok()?)
 }
 
 #[cfg(test)]
@@ -130,6 +161,7 @@ mod tests {
         Arc::new(Limiter::new(
             limits,
             Arc::new(Locator::new(config, [0; 32])),
+            |_| false,
         ))
     }
 

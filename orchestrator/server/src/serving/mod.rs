@@ -16,6 +16,7 @@ use espalier_proto::cluster::v1::gateway_link_service_server::GatewayLinkService
 use espalier_proto::v1::access_service_server::AccessServiceServer;
 use espalier_proto::v1::channel_service_server::ChannelServiceServer;
 use espalier_proto::v1::cluster_service_server::ClusterServiceServer;
+use espalier_proto::v1::event_service_server::EventServiceServer;
 use espalier_proto::v1::peer_service_server::PeerServiceServer;
 use espalier_proto::v1::signer_service_server::SignerServiceServer;
 use espalier_proto::v1::topology_service_server::TopologyServiceServer;
@@ -23,6 +24,7 @@ use futures::Stream;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+use tonic::codec::CompressionEncoding;
 use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
@@ -32,8 +34,8 @@ use tonic_health::server::HealthService;
 use crate::access::{Access, authorize_forwarded};
 use crate::api::reflection;
 use crate::api::{
-    AccessApi, ChannelApi, ClusterApi, MAX_BACKUP_PART, MAX_PEER_MESSAGE, MAX_REQUEST, PeerApi,
-    SignerApi, TopologyApi,
+    AccessApi, ChannelApi, ClusterApi, EventApi, MAX_BACKUP_PART, MAX_BATCH, MAX_PEER_MESSAGE,
+    MAX_REQUEST, PeerApi, SignerApi, TopologyApi,
 };
 use crate::channels::directory::Directory;
 use crate::config::NodeConfig;
@@ -46,9 +48,18 @@ use crate::serving::layers::Limiter;
 
 /// The interval of HTTP/2 pings on a connection, and how long the client may take to answer one.
 const KEEPALIVE: Duration = Duration::from_secs(10);
-/// With more streams on one connection, messages were lost in load tests.
-const MAX_STREAMS_PER_CONNECTION: u32 = 1_000;
+/// A client makes further calls wait, so this leaves room for a watch of each channel.
+const MAX_STREAMS_PER_CONNECTION: u32 = 20_000;
 const MAX_HEADER_BYTES: u32 = 32 * 1024;
+
+/// Wraps a service for tonic. Its requests may be compressed, and have at most this size afterwards.
+macro_rules! service {
+    ($server:ident, $service:expr, $max_bytes:expr) => {
+        $server::new($service)
+            .accept_compressed(CompressionEncoding::Gzip)
+            .max_decoding_message_size($max_bytes)
+    };
+}
 
 /// Loads the certificate for peers and API clients, and reloads it when its files change, until
 /// `stopping` is cancelled.
@@ -114,6 +125,8 @@ pub(crate) fn serve(
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(KEEPALIVE))
         .max_concurrent_streams(MAX_STREAMS_PER_CONNECTION)
+        // With the default of 20, a client that cancels many calls at once loses its connection.
+        .http2_max_pending_accept_reset_streams(Some(MAX_STREAMS_PER_CONNECTION as usize))
         .http2_max_header_list_size(MAX_HEADER_BYTES)
         .add_routes(public)
         .serve_with_incoming_shutdown(taken_in, stopping.clone().cancelled_owned());
@@ -151,7 +164,9 @@ pub(crate) fn routes(
     let common = common_services(config, access, &locator, shared);
     let nodes = services_for_nodes(common.clone(), shared.directory);
     let public = public_services(common, access, shared)?;
-    let limiter = Arc::new(Limiter::new(&config.limits, locator));
+    let tokens = Arc::clone(access);
+    let has_api_token = move |headers: &_| tokens.has_api_token(headers);
+    let limiter = Arc::new(Limiter::new(&config.limits, locator, has_api_token));
     let tidying = Arc::clone(&limiter).tidy();
     tokio::spawn(shared.stopping.clone().run_until_cancelled_owned(tidying));
     let allowed = web::AllowedOrigins {
@@ -174,7 +189,7 @@ fn common_services(
     shared: &ServiceContext<'_>,
 ) -> Routes {
     let directory = shared.directory;
-    let channels = ChannelApi::new(directory, access.keys.clone(), shared.stopping.clone());
+    let channels = ChannelApi::new(directory, access, shared.stopping.clone());
     let topology = TopologyApi {
         directory: Arc::clone(directory),
     };
@@ -191,12 +206,12 @@ fn common_services(
         stun: shared.stun.clone(),
         locator: Arc::clone(locator),
     });
-    Routes::new(ChannelServiceServer::new(channels).max_decoding_message_size(MAX_REQUEST))
-        .add_service(TopologyServiceServer::new(topology).max_decoding_message_size(MAX_REQUEST))
-        .add_service(ClusterServiceServer::new(cluster).max_decoding_message_size(MAX_BACKUP_PART))
+    Routes::new(service!(ChannelServiceServer, channels, MAX_BATCH))
+        .add_service(service!(TopologyServiceServer, topology, MAX_REQUEST))
+        .add_service(service!(ClusterServiceServer, cluster, MAX_BACKUP_PART))
         // A `Send` call of an attached peer can reach any node. That node forwards it to the one
         // that holds the peer's stream.
-        .add_service(PeerServiceServer::new(peers).max_decoding_message_size(MAX_PEER_MESSAGE))
+        .add_service(service!(PeerServiceServer, peers, MAX_PEER_MESSAGE))
 }
 
 /// Returns the services for other nodes.
@@ -218,15 +233,27 @@ fn public_services(
     let signer = SignerApi::new(shared.directory, Some(Arc::clone(access)));
     let api_tokens = AccessApi {
         access: Arc::clone(access),
+    };
+    let events = EventApi {
         registry: Arc::clone(shared.directory.registry()),
+        stopping: shared.stopping.clone(),
     };
     let health = HealthService::from_health_reporter(shared.readiness.health());
     let reflection = reflection::public().build_v1();
     let older_reflection = reflection::public().build_v1alpha();
     Ok(common
-        .add_service(SignerServiceServer::new(signer).max_decoding_message_size(MAX_REQUEST))
-        .add_service(AccessServiceServer::new(api_tokens).max_decoding_message_size(MAX_REQUEST))
-        .add_service(HealthServer::new(health))
-        .add_service(reflection.map_err(StartError::Reflection)?)
-        .add_service(older_reflection.map_err(StartError::Reflection)?))
+        .add_service(service!(SignerServiceServer, signer, MAX_REQUEST))
+        .add_service(service!(AccessServiceServer, api_tokens, MAX_REQUEST))
+        .add_service(service!(EventServiceServer, events, MAX_REQUEST))
+        .add_service(service!(HealthServer, health, MAX_REQUEST))
+        .add_service(
+            reflection
+                .map_err(StartError::Reflection)?
+                .accept_compressed(CompressionEncoding::Gzip),
+        )
+        .add_service(
+            older_reflection
+                .map_err(StartError::Reflection)?
+                .accept_compressed(CompressionEncoding::Gzip),
+        ))
 }

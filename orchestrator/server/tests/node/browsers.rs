@@ -251,7 +251,8 @@ async fn a_page_can_read_the_error_for_too_many_calls() {
         ..NodeConfig::dev()
     })
     .await;
-    let page = Page::of(&node, &node.token);
+    // Calls with an API token are not limited by address.
+    let page = Page::of(&node, "");
     let list = v1::ListChannelsRequest::default();
     let refused = until(|| async {
         let mut answers = page
@@ -259,7 +260,7 @@ async fn a_page_can_read_the_error_for_too_many_calls() {
             .await;
         let headers = answers.response.headers().clone();
         let refused = answers.next::<v1::ListChannelsResponse>().await.err()?;
-        Some((refused, headers))
+        (refused.code() != Code::Unauthenticated).then_some((refused, headers))
     })
     .await;
     assert_refused(&refused.0, Code::ResourceExhausted, "RATE_LIMIT");

@@ -204,6 +204,7 @@ async fn bad_requests_are_refused_with_every_violated_field() {
         let list = v1::ListChannelsRequest {
             page_size,
             page_token: page_token.to_owned(),
+            ..Default::default()
         };
         assert_invalid(&channels.list_channels(list).await.unwrap_err(), &[field]);
     }
@@ -262,6 +263,7 @@ async fn lists_come_in_pages_and_the_number_of_channels_is_limited() {
         let request = v1::ListChannelsRequest {
             page_size: 2,
             page_token: token,
+            ..Default::default()
         };
         let page = channels.list_channels(request).await.unwrap().into_inner();
         assert!(page.channels.len() <= 2);

@@ -432,19 +432,17 @@ async fn three_of_five_nodes_continue_and_two_of_five_refuse_calls() {
 
     drop(members.pop());
     let survivor = &members[0];
-    let mut channels = survivor.channels();
+    let channels = survivor.channels();
     let name_of = || "channels/news".to_owned();
     let get = v1::GetChannelRequest { name: name_of() };
     // It can take the remaining nodes a moment to notice that there is no leader.
     let refused = until(async || channels.clone().get_channel(get.clone()).await.err()).await;
     assert_unavailable(&refused);
     let create = create_request("more", &origin);
-    assert_unavailable(&channels.create_channel(create).await.unwrap_err());
     let delete = v1::DeleteChannelRequest {
         name: name_of(),
         etag: String::new(),
     };
-    assert_unavailable(&channels.delete_channel(delete).await.unwrap_err());
     let update = v1::UpdateChannelRequest {
         channel: Some(v1::Channel {
             name: name_of(),
@@ -456,21 +454,26 @@ async fn three_of_five_nodes_continue_and_two_of_five_refuse_calls() {
         }),
         update_mask: None,
     };
-    assert_unavailable(&channels.update_channel(update).await.unwrap_err());
-    let channel = name_of();
-    let topology = v1::GetTopologyRequest { channel };
-    assert_unavailable(
-        &survivor
-            .topologies()
-            .get_topology(topology)
-            .await
-            .unwrap_err(),
+    let topology = v1::GetTopologyRequest { channel: name_of() };
+    let (list, cluster) = (
+        v1::ListChannelsRequest::default(),
+        v1::GetClusterRequest::default(),
     );
-    let cluster = v1::GetClusterRequest::default();
-    assert_unavailable(&survivor.clusters().get_cluster(cluster).await.unwrap_err());
-    assert_unavailable(&drain(survivor, "nodes/2", false).await.unwrap_err());
-    assert_unavailable(&remove(survivor, "nodes/5").await.unwrap_err());
-    assert_unavailable(&add(survivor, &loopback().to_string()).await.unwrap_err());
+    // Each call waits five seconds for a leader.
+    let refusals = tokio::join!(
+        async { survivor.channels().create_channel(create).await.err() },
+        async { survivor.channels().delete_channel(delete).await.err() },
+        async { survivor.channels().update_channel(update).await.err() },
+        async { survivor.channels().list_channels(list).await.err() },
+        async { survivor.topologies().get_topology(topology).await.err() },
+        async { survivor.clusters().get_cluster(cluster).await.err() },
+        async { drain(survivor, "nodes/2", false).await.err() },
+        async { remove(survivor, "nodes/5").await.err() },
+        async { add(survivor, &loopback().to_string()).await.err() },
+    );
+    for refused in <[_; 9]>::from(refusals) {
+        assert_unavailable(&refused.unwrap());
+    }
     // With `local`, the node answers from its own state, without a majority.
     let local = v1::GetClusterRequest { local: true };
     let local = survivor.clusters().get_cluster(local).await.unwrap();

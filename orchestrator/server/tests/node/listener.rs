@@ -132,6 +132,7 @@ async fn reflection_of_either_version_lists_the_public_services_alone() {
         "espalier.v1.AccessService",
         "espalier.v1.ChannelService",
         "espalier.v1.ClusterService",
+        "espalier.v1.EventService",
         "espalier.v1.PeerService",
         "espalier.v1.SignerService",
         "espalier.v1.TopologyService",
@@ -151,7 +152,7 @@ async fn reflection_of_either_version_lists_the_public_services_alone() {
 #[tokio::test]
 async fn requests_that_are_too_large_and_methods_that_are_not_there_are_refused() {
     let node = TestNode::dev().await;
-    let huge = create_request("news", &"x".repeat(1_000_000));
+    let huge = create_request("news", &"x".repeat(5_000_000));
     let refused = node.channels().create_channel(huge).await.unwrap_err();
     assert_eq!(refused.code(), Code::OutOfRange, "{refused:?}");
     node.channels()

@@ -353,3 +353,35 @@ fn database(dir: &Path) -> std::path::PathBuf {
     }
     largest.expect("a database").1
 }
+
+#[tokio::test]
+async fn a_stopping_node_lists_all_channels_or_refuses() {
+    let node = TestNode::dev().await;
+    for number in 0..20 {
+        node.create(&format!("c-{number}"), &no_origin()).await;
+    }
+    let mut channels = node.channels();
+    let mut names = channels.watch_channels(v1::WatchChannelsRequest {}).await;
+    let names = names.as_mut().unwrap().get_mut();
+    let first = within(names.message()).await.unwrap().unwrap();
+    assert_eq!(first.names.len(), 20);
+    let mut list = async move || {
+        let listed = channels
+            .list_channels(v1::ListChannelsRequest::default())
+            .await?;
+        assert_eq!(listed.into_inner().channels.len(), 20);
+        Ok::<(), tonic::Status>(())
+    };
+    list().await.unwrap();
+    let refused = async {
+        loop {
+            if let Err(refused) = list().await {
+                return refused;
+            }
+        }
+    };
+    let (refused, ()) = tokio::join!(within(refused), node.node.shutdown());
+    assert_ne!(refused.code(), tonic::Code::NotFound, "{refused}");
+    let ended = within(names.message()).await.unwrap_err();
+    assert_eq!(ended.code(), tonic::Code::Unavailable, "{ended}");
+}

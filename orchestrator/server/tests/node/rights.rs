@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use espalier_orchestrator::NodeConfig;
 use espalier_proto::v1;
+use espalier_proto::v1::cluster_service_client::ClusterServiceClient;
 use espalier_proto::v1::peer_message::Kind as FromPeer;
+use futures::TryStreamExt as _;
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
 use tonic::client::Grpc;
@@ -27,12 +29,31 @@ const METHODS: &[(&str, &[(&str, &str)])] = &[
             ("CreateApiToken", "auth:write"),
             ("ListApiTokens", "auth:read"),
             ("RevokeApiToken", "auth:write"),
+            ("CreateCustomer", "all"),
+            ("ListCustomers", "auth:read"),
+            ("UpdateCustomer", "all"),
+            ("DeleteCustomer", "all"),
+            ("CreateIssuer", "auth:write and tokens:issue"),
+            ("ListIssuers", "auth:read"),
+            ("DeleteIssuer", "auth:write"),
+        ],
+    ),
+    (
+        "EventService",
+        &[
+            ("WatchEvents", "channels:read"),
+            ("CreateWebhook", "auth:write and channels:read"),
+            ("ListWebhooks", "auth:read"),
+            ("DeleteWebhook", "auth:write"),
         ],
     ),
     (
         "ChannelService",
         &[
             ("CreateChannel", "channels:write"),
+            ("BatchCreateChannels", "channels:write"),
+            ("BatchDeleteChannels", "channels:write"),
+            ("StreamChannels", "channels:read"),
             ("GetChannel", "channels:read"),
             ("ListChannels", "channels:read"),
             ("WatchChannels", "channels:read"),
@@ -101,7 +122,7 @@ async fn api_token(node: &TestNode, name: &str, can: &[&str], channels: &[&str])
         name: name.to_owned(),
         can: texts(can),
         channels: texts(channels),
-        ttl: None,
+        ..Default::default()
     };
     // The cluster accepts new API tokens only when it knows that all its nodes support them.
     until(|| async {
@@ -245,7 +266,7 @@ async fn a_token_is_for_its_channels_and_gives_no_more_than_it_has() {
         name: name.to_owned(),
         can: vec![can.to_owned()],
         channels: vec![channels.to_owned()],
-        ttl: None,
+        ..Default::default()
     };
     let mut own = node.access_as(Bearer::new(&sport));
     let more = own
@@ -277,6 +298,7 @@ async fn a_token_is_for_its_channels_and_gives_no_more_than_it_has() {
     }
     let admin = |name: &str| v1::RevokeApiTokenRequest {
         name: name.to_owned(),
+        customer: String::new(),
     };
     let refused = own.revoke_api_token(admin("admin")).await.unwrap_err();
     assert_refused(&refused, Code::PermissionDenied, "TOKEN_SCOPE");
@@ -587,4 +609,76 @@ async fn the_port_for_other_nodes_gives_no_rights_over_the_api() {
             }
         }
     }
+}
+
+#[tokio::test]
+async fn a_revoked_api_token_ends_its_open_streams() {
+    let node = TestNode::dev().await;
+    node.create("news", &nowhere()).await;
+    let token = api_token(&node, "watcher", &["channels:read"], &[]).await;
+    let mut watcher = node.channels_as(Bearer::new(&token));
+    let request = v1::WatchChannelRequest {
+        name: "channels/news".to_owned(),
+    };
+    let mut channel = watcher.watch_channel(request).await.unwrap().into_inner();
+    let names = watcher.watch_channels(v1::WatchChannelsRequest {}).await;
+    let mut names = names.unwrap().into_inner();
+    assert!(within(channel.message()).await.unwrap().is_some());
+    assert!(within(names.message()).await.unwrap().is_some());
+    let revoke = v1::RevokeApiTokenRequest {
+        name: "watcher".to_owned(),
+        customer: String::new(),
+    };
+    let mut admin = node.access_as(Bearer::new(&node.token));
+    admin.revoke_api_token(revoke).await.unwrap();
+    let refused = within(async {
+        loop {
+            if let Err(refused) = channel.message().await {
+                return refused;
+            }
+        }
+    });
+    assert_refused(&refused.await, Code::Unauthenticated, "TOKEN_UNKNOWN");
+    let refused = within(names.message()).await.unwrap_err();
+    assert_refused(&refused, Code::Unauthenticated, "TOKEN_UNKNOWN");
+    node.node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_revoked_viewer_token_does_not_change_the_channel() {
+    let node = TestNode::dev().await;
+    let made = node.create("news", &nowhere()).await;
+    for token in ["one", "two"] {
+        let revoke = v1::RevokeViewerTokenRequest {
+            channel: "channels/news".to_owned(),
+            token_id: token.to_owned(),
+        };
+        node.channels().revoke_viewer_token(revoke).await.unwrap();
+        assert_eq!(node.get("news").await.etag, made.etag);
+    }
+    let delete = v1::DeleteChannelRequest {
+        name: "channels/news".to_owned(),
+        etag: made.etag,
+    };
+    node.channels().delete_channel(delete).await.unwrap();
+    node.node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_backup_is_refused_by_a_cluster_that_is_in_use() {
+    let node = TestNode::dev().await;
+    node.create("news", &nowhere()).await;
+    let mut clusters =
+        ClusterServiceClient::with_interceptor(node.transport.clone(), Bearer::new(&node.token));
+    let parts = clusters.backup(v1::BackupRequest {}).await.unwrap();
+    let parts: Vec<v1::BackupPart> = parts.into_inner().try_collect().await.unwrap();
+    assert!(parts.len() > 1);
+    for part in parts {
+        let restore = v1::RestoreRequest {
+            sealed: part.sealed,
+        };
+        let refused = clusters.restore(restore).await.unwrap_err();
+        assert_refused(&refused, Code::FailedPrecondition, "BACKUP_UNFIT");
+    }
+    node.node.shutdown().await;
 }

@@ -77,7 +77,7 @@ impl tonic::service::Interceptor for Bearer {
     }
 }
 
-type Authed = InterceptedService<Channel, Bearer>;
+pub(crate) type Authed = InterceptedService<Channel, Bearer>;
 
 /// A node for one test.
 pub(crate) struct TestNode {
@@ -282,7 +282,7 @@ fn routes() -> Router {
             } else {
                 25_000
             };
-            (StatusCode::OK, vec![0x47_u8; length])
+            (StatusCode::OK, vec![1_u8; length])
         } else {
             (StatusCode::NOT_FOUND, Vec::new())
         }
@@ -292,7 +292,7 @@ fn routes() -> Router {
         .route("/{name}", get(segment))
 }
 
-async fn serve(router: Router) -> SocketAddr {
+pub(crate) async fn serve(router: Router) -> SocketAddr {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move { axum::serve(listener, router).await.unwrap() });

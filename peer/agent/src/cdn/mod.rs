@@ -8,10 +8,12 @@
 //! | module | purpose |
 //! |---|---|
 //! | this one | starts and cancels reads, and reports their results to the engine |
-//! | `reader` | sends the requests, and limits them |
+//! | `reader` | makes the reads, and limits them |
+//! | `client` | sends requests, and waits for failing servers |
 //! | `response` | checks whether a response fits its request |
 //! | `playlist` | reads the text of playlists |
 
+mod client;
 mod playlist;
 mod reader;
 mod response;
@@ -24,6 +26,7 @@ use espalier_peer_core::{Event, FetchId, FetchRequest, FetchUpdate, TrackName};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
+pub(crate) use client::CdnClient;
 pub(crate) use playlist::read_playlist;
 
 use crate::entry::Entry;
@@ -49,8 +52,8 @@ impl Cdn {
     }
 
     /// Returns the HTTP client for other reads from the CDN. They send the same headers and have
-    /// the same time limits.
-    pub(crate) fn client(&self) -> reqwest::Client {
+    /// the same time limits and back-off.
+    pub(crate) fn client(&self) -> CdnClient {
         self.reader.client()
     }
 

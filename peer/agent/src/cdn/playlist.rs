@@ -3,6 +3,8 @@
 use espalier_media::limits::MAX_PLAYLIST_LEN;
 use reqwest::Response;
 
+use super::CdnClient;
+
 /// Reads the text of a playlist. Returns it and its URL after redirects. Of a text that is too long
 /// for a playlist only the beginning is read, which is still long enough for the parser to refuse.
 pub(super) async fn playlist_text(mut response: Response) -> reqwest::Result<(Vec<u8>, String)> {
@@ -19,10 +21,10 @@ pub(super) async fn playlist_text(mut response: Response) -> reqwest::Result<(Ve
 /// Reads a playlist for a player. Returns its text, and its URL after redirects. An error omits the
 /// URL, because it may contain a token.
 pub(crate) async fn read_playlist(
-    http: &reqwest::Client,
+    http: &CdnClient,
     uri: &str,
 ) -> reqwest::Result<(Vec<u8>, String)> {
-    let get = http.get(uri);
-    let read = async { playlist_text(get.send().await?.error_for_status()?).await };
+    let get = http.get(uri, false).await;
+    let read = async { playlist_text(get.send(|get| get).await?.error_for_status()?).await };
     read.await.map_err(reqwest::Error::without_url)
 }

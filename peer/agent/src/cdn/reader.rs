@@ -12,14 +12,14 @@ use espalier_media::hls::{MediaPlaylist, Variables, parse_media_playlist};
 use espalier_media::limits::MAX_OBJECT_LEN;
 use espalier_peer_core::{Event, FetchId, FetchRequest, FetchUpdate, TrackName};
 use reqwest::header::{HeaderMap, RANGE};
-use reqwest::{RequestBuilder, Response, StatusCode, redirect};
+use reqwest::{StatusCode, redirect};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
 
+use super::client::CdnClient;
 use super::playlist::playlist_text;
 use super::response::{CdnError, is_partial};
 use crate::entry::Entry;
-use crate::retry_limiter::{RetryLimiter, RetryPermit};
 
 /// The header that tells an origin which peer sent a request.
 pub(super) const PEER_HEADER: &str = "X-Peer-Id";
@@ -43,9 +43,8 @@ const MAX_BODY: u64 = MAX_OBJECT_LEN;
 /// What all reads share.
 #[derive(Debug, Clone)]
 pub(super) struct Reader {
-    http: reqwest::Client,
+    http: CdnClient,
     turns: Arc<Semaphore>,
-    retry_limiter: Arc<RetryLimiter>,
     /// The highest rate of any read so far, in bit/s.
     fastest: Arc<AtomicU64>,
     events: mpsc::Sender<Event>,
@@ -65,16 +64,15 @@ impl Reader {
             .redirect(redirect::Policy::limited(5))
             .build()?;
         Ok(Self {
-            http,
+            http: CdnClient::new(http),
             turns: Arc::new(Semaphore::new(MAX_CONCURRENT)),
-            retry_limiter: Arc::default(),
             fastest: Arc::default(),
             events,
             entry: None,
         })
     }
 
-    pub(super) fn client(&self) -> reqwest::Client {
+    pub(super) fn client(&self) -> CdnClient {
         self.http.clone()
     }
 
@@ -112,15 +110,15 @@ impl Reader {
         let Ok(_turn) = self.turns.acquire().await else {
             return Ok(());
         };
-        let mut get = self.http.get(&request.uri);
-        if let Some(range) = request.range {
-            get = get.header(RANGE, range.http_value());
-        }
         let is_urgent = request.object.track.is_parts();
-        let permit = self.retry_limiter.permit(&request.uri, is_urgent).await;
+        let get = self.http.get(&request.uri, is_urgent).await;
         self.update(request.id, FetchUpdate::Sent).await;
         let asked = Instant::now();
-        let mut response = ask(permit, get).await?;
+        let sent = get.send(|get| match request.range {
+            Some(range) => get.header(RANGE, range.http_value()),
+            None => get,
+        });
+        let mut response = sent.await?;
         let partial = is_partial(response.status(), response.headers(), request.range)?;
         let length = response.content_length();
         if length.is_some_and(|length| length > MAX_BODY) {
@@ -155,9 +153,8 @@ impl Reader {
         {
             (uri, variables) = (own, entry.variables().await);
         }
-        let get = self.http.get(&uri).timeout(READ_TIMEOUT);
-        let permit = self.retry_limiter.permit(&uri, false).await;
-        let response = ask(permit, get).await?;
+        let get = self.http.get(&uri, false).await;
+        let response = get.send(|get| get.timeout(READ_TIMEOUT)).await?;
         if response.status() != StatusCode::OK {
             return Err(CdnError::Status(response.status()));
         }
@@ -174,19 +171,6 @@ impl Reader {
         // The send fails only when the peer is shutting down, which ends this task too.
         drop(self.events.send(event).await);
     }
-}
-
-/// Sends a request, and records whether the server answered.
-async fn ask(permit: RetryPermit<'_>, request: RequestBuilder) -> Result<Response, reqwest::Error> {
-    let answer = request.send().await;
-    let is_troubled =
-        |status: StatusCode| status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
-    match &answer {
-        Ok(response) if !is_troubled(response.status()) => permit.answered(),
-        Err(error) if error.is_redirect() => permit.answered(),
-        Ok(_) | Err(_) => permit.failed(),
-    }
-    answer
 }
 
 /// Returns whether a status may mean that an address of this viewer's own has expired.

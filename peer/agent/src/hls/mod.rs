@@ -74,7 +74,7 @@ impl Served {
         engine: EngineHandle,
         identity: stats::Identity,
         viewer: Arc<Viewer>,
-        (cdn, entry): (reqwest::Client, Option<Arc<Entry>>),
+        (cdn, entry): (crate::cdn::CdnClient, Option<Arc<Entry>>),
     ) -> Self {
         let past = Past::new(cdn, Arc::clone(&store));
         Self {

@@ -18,7 +18,7 @@ use espalier_media::{Descriptor, HashedObject, ObjectHasher, ObjectKey, ObjectKi
 use futures::StreamExt as _;
 use tokio::time::{Instant, timeout};
 
-use crate::cdn::read_playlist;
+use crate::cdn::{CdnClient, read_playlist};
 use crate::store::{Store, TrackView};
 
 /// If an origin lists no more segments than this, the peer has all of them after some seconds, and
@@ -36,7 +36,7 @@ const PAUSE: Duration = Duration::from_secs(10);
 /// The older segments of every track that the player reads.
 #[derive(Debug)]
 pub(super) struct Past {
-    http: reqwest::Client,
+    http: CdnClient,
     store: Arc<Store>,
     tracks: Mutex<BTreeMap<TrackIndex, Arc<Listed>>>,
     /// Locked while a playlist is read, so that only one is read at a time. Contains the time of
@@ -69,7 +69,7 @@ struct Known {
 }
 
 impl Past {
-    pub(super) fn new(http: reqwest::Client, store: Arc<Store>) -> Self {
+    pub(super) fn new(http: CdnClient, store: Arc<Store>) -> Self {
         Self {
             http,
             store,
@@ -142,13 +142,13 @@ impl Past {
         descriptor: &Descriptor,
         asked: Option<&header::HeaderValue>,
     ) -> Option<Response> {
-        let mut request = self.http.get(&descriptor.uri);
-        if let Some(range) = descriptor.byte_range {
-            request = request.header(header::RANGE, range.http_value());
-        } else if let Some(range) = asked {
-            request = request.header(header::RANGE, range);
-        }
-        let answer = match request.send().await {
+        let get = self.http.get(&descriptor.uri, false).await;
+        let sent = get.send(|get| match (descriptor.byte_range, asked) {
+            (Some(range), _) => get.header(header::RANGE, range.http_value()),
+            (None, Some(range)) => get.header(header::RANGE, range),
+            (None, None) => get,
+        });
+        let answer = match sent.await {
             Ok(answer) if answer.status().is_success() => answer,
             Ok(answer) => {
                 let why = format!("the CDN answers {}\n", answer.status());

@@ -71,7 +71,7 @@ impl Scene {
             handle,
             identity,
             Arc::default(),
-            (Client::new(), None),
+            (crate::cdn::CdnClient::default(), None),
         );
         (served.first_wait, served.part_wait) = (first_wait, first_wait);
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();

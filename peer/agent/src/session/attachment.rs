@@ -23,6 +23,9 @@ use super::{Outcome, Session, SessionEvent, SessionRequest};
 /// How long connecting to a node and being welcomed may take, and how long the node may take to
 /// read a message.
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Proxies end streams after a time, or after a number of bytes. A session that has lasted this long
+/// counts as lost only if the next attempt fails too.
+const RENEWED_AFTER: Duration = Duration::from_secs(10);
 /// How many messages to the node may wait.
 const OUTGOING: usize = 64;
 /// How often to send a Report if the node has not named an interval.
@@ -53,6 +56,7 @@ impl Session {
         };
         // The new node ends the session at the old one, so the old stream is not needed any more.
         drop(self.leaving.take());
+        self.renewing = None;
         self.nodes.learn(&welcome.endpoints);
         self.attached_to.send_replace(self.nodes.nearest());
         self.serve(streams, welcome).await
@@ -106,11 +110,19 @@ impl Session {
         if let Err(outcome) = self.begin(&streams.outgoing, welcome).await {
             return outcome;
         }
-        let outcome = self.exchange(streams, report_interval, observe(stun)).await;
-        if matches!(outcome, Outcome::Lost { .. }) && self.tell_detached().await.is_none() {
-            return Outcome::Left;
+        let begun = Instant::now();
+        match self.exchange(streams, report_interval, observe(stun)).await {
+            Outcome::Lost { problem, .. } if begun.elapsed() >= RENEWED_AFTER => {
+                Outcome::Ended { problem }
+            }
+            Outcome::Lost { .. } if self.tell_detached().await.is_none() => Outcome::Left,
+            outcome @ (Outcome::Lost { .. }
+            | Outcome::Left
+            | Outcome::ChannelDeleted
+            | Outcome::Refused { .. }
+            | Outcome::Ended { .. }
+            | Outcome::Moving(_)) => outcome,
         }
-        outcome
     }
 
     /// Passes the Welcome to the engine's task, and sends the node what it does not know yet.

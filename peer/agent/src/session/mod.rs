@@ -101,6 +101,10 @@ enum Outcome {
         problem: String,
         attached: bool,
     },
+    /// A long session has ended, and this peer opens another one before it calls it lost.
+    Ended {
+        problem: String,
+    },
     /// The node refused the session.
     Refused {
         code: Code,
@@ -129,6 +133,8 @@ pub(crate) struct Session {
     attempt: u64,
     /// The session at a node that is about to stop, kept while the peer attaches to another node.
     leaving: Option<Box<Streams>>,
+    /// Why the last session ended, while its loss has not been reported.
+    renewing: Option<String>,
 }
 
 impl Session {
@@ -152,6 +158,7 @@ impl Session {
             attached_once: false,
             attempt: 0,
             leaving: None,
+            renewing: None,
         }
     }
 
@@ -161,10 +168,17 @@ impl Session {
         let mut backoff = Backoff::reconnecting();
         loop {
             let outcome = self.attach().await;
-            if self.leaving.take().is_some() && self.tell_detached().await.is_none() {
+            let unreported = self.renewing.take().inspect(|problem| log_loss(problem));
+            let was_attached = self.leaving.take().is_some() || unreported.is_some();
+            if was_attached && self.tell_detached().await.is_none() {
                 return SessionEnd::Left;
             }
             let problem = match outcome {
+                Outcome::Ended { problem } => {
+                    backoff.reset();
+                    self.renewing = Some(problem.clone());
+                    problem
+                }
                 Outcome::Moving(left) => {
                     self.leaving = Some(left);
                     self.nodes.advance();
@@ -175,7 +189,7 @@ impl Session {
                 Outcome::Lost { problem, attached } => {
                     if attached {
                         backoff.reset();
-                        tracing::info!(problem, "session lost; the peer continues without it");
+                        log_loss(&problem);
                     }
                     problem
                 }
@@ -232,4 +246,8 @@ impl Session {
             }
         }
     }
+}
+
+fn log_loss(problem: &str) {
+    tracing::info!(problem, "session lost; the peer continues without it");
 }

@@ -37,7 +37,7 @@ impl RelayEngine {
         let known = track.header.is_some() && track.index.is_some_and(is_played);
         let assigned_at = track.stripes.iter().map(|stripe| stripe.assigned_at).max();
         let waited = assigned_at.is_some_and(|at| now >= at + grace * 2);
-        let never = track.rhythm.is_none() && waited;
+        let never = track.rhythm.due().is_none() && waited;
         if !track.bypass.active && known && (late || never) {
             let poll_at = now + self.jitter(target / 4);
             let bypass = &mut self.tracks[t].bypass;
@@ -59,6 +59,9 @@ impl RelayEngine {
         if !self.tracks[t].bypass.active {
             return;
         }
+        if playlist.is_some_and(|playlist| self.waits_for_signer(t, playlist)) {
+            return;
+        }
         let found = playlist.is_some_and(|playlist| self.follow(t, playlist));
         let target = self.tracks[t].target();
         let idle = if found {
@@ -78,8 +81,25 @@ impl RelayEngine {
             poll_at,
             idle,
             plays,
+            is_origin_late: bypass.is_origin_late || playlist.is_some() && !plays,
         };
         self.dirty = true;
+    }
+
+    /// Gives the signer time for the segments of a playlist if the origin has listed them late, for
+    /// example because its playlists are cached. Returns whether it does.
+    fn waits_for_signer(&mut self, t: usize, playlist: &MediaPlaylist) -> bool {
+        let track = &mut self.tracks[t];
+        let is_new = playlist.last_sequence() > track.newest.map(|newest| newest.sequence);
+        let waits = is_new && track.bypass.is_origin_late && !track.is_in_parts();
+        if waits {
+            track.bypass = Bypass {
+                active: true,
+                poll_at: self.now + track.grace(),
+                ..Bypass::default()
+            };
+        }
+        waits
     }
 
     /// Plays the new segments of a playlist. Returns whether there were any.

@@ -298,7 +298,7 @@ impl RelayEngine {
                 .ring
                 .get(&key)
                 .map(|object| object.descriptor().duration);
-            track.rhythm = Some((now, duration.unwrap_or_default()));
+            track.rhythm.note(duration.unwrap_or_default(), now);
         }
         if self.tracks[t].is_wanted(&key) {
             self.admit(t, key);

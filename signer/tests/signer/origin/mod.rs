@@ -1,6 +1,7 @@
 //! Tests the signer with a real HTTP origin on loopback: valid playlists and all kinds of faults.
 
 mod faults;
+mod first_answers;
 mod numbering;
 mod objects;
 mod polls;
@@ -8,7 +9,7 @@ mod polls;
 use espalier_media::StatementKey;
 use espalier_signer::{OriginState, Signer, SignerConfig, SignerHandle, SignerState};
 
-use crate::support::{Live, Origin, wait_for};
+use crate::support::{Live, Origin, Resource, wait_for, whole_init};
 
 fn key() -> StatementKey {
     StatementKey::from_seed(&[9; 32])
@@ -47,7 +48,10 @@ fn cmaf(origin: &Origin) -> Vec<Live> {
     );
     let track = |name: &str| {
         let folder = format!("/cmaf/{name}/");
-        origin.put_text(&format!("{folder}init.mp4"), &format!("init of {name}"));
+        origin.put(
+            &format!("{folder}init.mp4"),
+            Resource::Bytes(whole_init(name)),
+        );
         let mut live = Live::new(origin, &folder);
         live.head += "#EXT-X-MAP:URI=\"init.mp4\"\n";
         live

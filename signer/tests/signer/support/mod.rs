@@ -126,3 +126,9 @@ pub(crate) fn refusing_port() -> (TcpSocket, String) {
 pub(crate) fn anywhere() -> OriginClient {
     OriginClient::new(None).expect("a client")
 }
+
+/// Returns an init section whose `moov` box contains this text.
+pub(crate) fn whole_init(text: &str) -> axum::body::Bytes {
+    let length = u32::try_from(text.len() + 8).expect("short").to_be_bytes();
+    [&length, b"moov", text.as_bytes()].concat().into()
+}

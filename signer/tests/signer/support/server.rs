@@ -29,6 +29,8 @@ pub(crate) enum Resource {
     Redirect(String),
     /// A response with this status.
     Status(u16),
+    /// A refusal that asks to wait for so many seconds.
+    TooMany { retry_after: u32 },
     /// More bytes than an object may have.
     Endless,
     /// These bytes, after the gate has been opened.
@@ -214,6 +216,10 @@ async fn respond(resource: Option<Resource>, headers: &HeaderMap) -> Response {
         Some(Resource::Status(status)) => StatusCode::from_u16(status)
             .expect("a status")
             .into_response(),
+        Some(Resource::TooMany { retry_after }) => {
+            let wait = [(header::RETRY_AFTER, retry_after.to_string())];
+            (StatusCode::TOO_MANY_REQUESTS, wait).into_response()
+        }
         Some(Resource::Redirect(to)) => {
             (StatusCode::FOUND, [(header::LOCATION, to)]).into_response()
         }

@@ -1,5 +1,6 @@
 //! A channel that runs at this node.
 
+use core::sync::atomic::{AtomicBool, Ordering};
 use core::time::Duration;
 use std::sync::Arc;
 
@@ -14,14 +15,14 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::LocalShard;
-use super::demand::Demand;
-use crate::channels::registry::ChannelRecord;
+use super::demand::{Demand, DemandGuard, User};
+use crate::api::status::ChannelError;
+use crate::channels::registry::{ChannelRecord, Registry};
 use crate::channels::signing;
+use crate::events::Observer;
 use crate::gateway::ShardGateway;
 use crate::owner::channel::{ChannelHandle, HandleError};
 
-/// How long a caller that asks for a channel waits until its origin has been read.
-const ORIGIN: Duration = Duration::from_secs(1);
 /// How long to wait for a channel's tasks to end.
 const END_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -37,7 +38,10 @@ pub(crate) struct Channel {
     pub(crate) demand: Demand,
     /// Cancelled when the channel ends.
     pub(crate) ended: CancellationToken,
+    /// Whether it ends because it was deleted, and not because the node stops.
+    pub(super) is_deleted: AtomicBool,
     pub(super) shard: Arc<LocalShard>,
+    pub(super) registry: Arc<Registry>,
     pub(super) tasks: TaskTracker,
 }
 
@@ -61,14 +65,15 @@ impl Channel {
         self.shard.owner.shard()
     }
 
-    /// Asks for the origin's state. If the origin was not being read, waits up to a second for the
-    /// first result.
-    pub(crate) async fn look_at_origin(&self) {
-        self.demand.ask();
+    /// Asks for the origin's state. If the origin was not being read, waits for the first result, at
+    /// most for `patience`.
+    pub(crate) async fn look_at_origin(&self, user: User, patience: Duration) -> DemandGuard {
+        let looking = self.demand.count(user);
         let mut status = self.signer.watch_status();
         let read = status.wait_for(|status| status.origin.state != OriginState::Starting);
         // If the origin has not answered by then, the caller gets the state as it is.
-        drop(tokio::time::timeout(ORIGIN, read).await);
+        drop(tokio::time::timeout(patience, read).await);
+        looking
     }
 
     /// Runs a future until the channel ends.
@@ -98,7 +103,16 @@ impl Channel {
         self.shard.owner.records(&self.id)
     }
 
+    /// Returns the error for those who use the channel when it ends.
+    pub(crate) fn why_ended(&self) -> ChannelError {
+        match self.is_deleted.load(Ordering::Relaxed) {
+            true => ChannelError::NotFound(self.id.to_string()),
+            false => ChannelError::Stopping,
+        }
+    }
+
     pub(super) async fn end(&self, deleted: bool) {
+        self.is_deleted.store(deleted, Ordering::Relaxed);
         self.gateway().end(&self.id, EndReason::Stopped);
         self.ended.cancel();
         self.tasks.close();
@@ -121,12 +135,22 @@ impl Channel {
         }
     }
 
-    /// Runs the tasks that feed the actor, until `ended` is cancelled.
+    /// Runs the tasks that feed and observe the actor, until `ended` is cancelled.
     pub(crate) fn run_feeds(&self, actor: ChannelHandle, ended: CancellationToken) {
+        let observer = Observer {
+            registry: Arc::clone(&self.registry),
+            channel: self.id.clone(),
+            incarnation: self.record.borrow().incarnation,
+            demand: self.demand.clone(),
+            signer: self.signer.watch_status(),
+            view: actor.watch(),
+        };
+        let observe = Box::pin(observer.run());
         let feed = Box::pin(signing::feed_engine(self.signer.clone(), actor));
         self.spawn(async move {
             // If the actor ends first, its successor gets the tracks from the start.
-            let _ended = ended.run_until_cancelled(feed).await;
+            let both = futures::future::join(feed, observe);
+            let _ended = ended.run_until_cancelled(both).await;
         });
     }
 }

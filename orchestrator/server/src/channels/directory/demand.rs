@@ -3,15 +3,15 @@
 //! Two nodes sign a channel that has viewers: its owner, and a second node that a hash of the
 //! channel's id selects. A node with viewers of the channel reads the statements of both, so that
 //! one can fail without a gap. Nodes that neither sign the channel nor have viewers of it do
-//! nothing. The origin of a channel without viewers is read only for a minute after a caller has
-//! asked for its state.
+//! nothing. If callers only ask for a channel's state or watch it, its playlists are read, and no
+//! media.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use espalier_orchestrator_core::{ChannelId, NodeId, ShardId};
-use espalier_signer::Sources;
+use espalier_signer::{Sources, Work};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -25,24 +25,42 @@ const LINGER: Duration = Duration::from_secs(60);
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Counts the users of a channel's statements at this node.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Demand(watch::Sender<Users>);
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Users {
-    /// Viewers at this node, and callers that watch the channel.
-    here: usize,
-    /// Other nodes that mirror the signer.
-    nodes: usize,
-    /// When a caller last asked for the origin's state, or the last user left.
-    asked: Option<Instant>,
+    here: Group,
+    nodes: Group,
+    watchers: Group,
+}
+
+/// The users of one kind.
+#[derive(Debug, Clone, Copy, Default)]
+struct Group {
+    count: usize,
+    /// When the last one left.
+    left: Option<Instant>,
+}
+
+/// A kind of user.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum User {
+    /// A viewer at this node.
+    Viewer,
+    /// Another node that mirrors the signer.
+    Node,
+    /// A caller that wants to know the origin's state.
+    Watcher,
+    /// The same, but it counts only until its guard is dropped.
+    Glance,
 }
 
 /// Counts as one user of the statements until it is dropped.
 #[derive(Debug)]
 pub(crate) struct DemandGuard {
     users: watch::Sender<Users>,
-    by_node: bool,
+    user: User,
 }
 
 impl Default for Demand {
@@ -52,57 +70,56 @@ impl Default for Demand {
 }
 
 impl Demand {
-    /// Counts a viewer at this node, or a caller that watches the channel.
-    pub(crate) fn here(&self) -> DemandGuard {
-        self.count_user(false)
+    /// Counts a user, and for [`LINGER`] after the guard is dropped.
+    pub(crate) fn count(&self, user: User) -> DemandGuard {
+        let users = self.0.clone();
+        users.send_modify(|users| users.group(user).count += 1);
+        DemandGuard { users, user }
     }
 
-    /// Counts another node that mirrors the signer.
-    pub(crate) fn by_node(&self) -> DemandGuard {
-        self.count_user(true)
+    /// Counts a user for [`LINGER`].
+    pub(crate) fn note(&self, user: User) {
+        drop(self.count(user));
     }
 
-    /// Records that a caller asks for the origin's state. The origin is then read for [`LINGER`].
-    pub(crate) fn ask(&self) {
-        self.0
-            .send_modify(|users| users.asked = Some(Instant::now()));
-    }
-
-    /// Returns whether the statements have a user, or had one within [`LINGER`].
+    /// Returns whether the channel has a user, or had one within [`LINGER`].
     pub(crate) fn is_there(&self) -> bool {
-        let users = self.0.borrow();
-        users.here + users.nodes > 0 || users.lately()
+        self.0.borrow().are_there()
     }
 
     pub(super) fn follow(&self) -> watch::Receiver<Users> {
         self.0.subscribe()
     }
-
-    fn count_user(&self, by_node: bool) -> DemandGuard {
-        let users = self.0.clone();
-        users.send_modify(|users| *users.count(by_node) += 1);
-        DemandGuard { users, by_node }
-    }
 }
 
 impl Users {
-    fn lately(&self) -> bool {
-        self.asked.is_some_and(|asked| asked.elapsed() < LINGER)
+    fn are_there(&self) -> bool {
+        self.here.is_there() || self.nodes.is_there() || self.watchers.is_there()
     }
 
-    fn count(&mut self, by_node: bool) -> &mut usize {
-        match by_node {
-            true => &mut self.nodes,
-            false => &mut self.here,
+    fn group(&mut self, user: User) -> &mut Group {
+        match user {
+            User::Viewer => &mut self.here,
+            User::Node => &mut self.nodes,
+            User::Watcher | User::Glance => &mut self.watchers,
         }
+    }
+}
+
+impl Group {
+    fn is_there(&self) -> bool {
+        self.count > 0 || self.left.is_some_and(|left| left.elapsed() < LINGER)
     }
 }
 
 impl Drop for DemandGuard {
     fn drop(&mut self) {
         self.users.send_modify(|users| {
-            *users.count(self.by_node) -= 1;
-            users.asked = Some(Instant::now());
+            let group = users.group(self.user);
+            group.count -= 1;
+            if !matches!(self.user, User::Glance) {
+                group.left = Some(Instant::now());
+            }
         });
     }
 }
@@ -122,17 +139,16 @@ impl SourceSelector {
         let mut demand = demand;
         loop {
             let users = *demand.borrow_and_update();
-            let (here, nodes) = (users.here > 0 || users.lately(), users.nodes > 0);
-            let sources = self.sources(here, nodes);
+            let sources = self.sources(&users);
             sender.send_if_modified(|known| {
                 let same =
-                    known.sign == sources.sign && known.mirrors.keys().eq(sources.mirrors.keys());
+                    known.work == sources.work && known.mirrors.keys().eq(sources.mirrors.keys());
                 if !same {
                     *known = sources;
                 }
                 !same
             });
-            let changed = if here || nodes {
+            let changed = if users.are_there() {
                 tokio::time::timeout(CHECK_INTERVAL, demand.changed())
                     .await
                     .unwrap_or(Ok(()))
@@ -145,12 +161,18 @@ impl SourceSelector {
         }
     }
 
-    fn sources(&self, here: bool, nodes: bool) -> Sources {
+    fn sources(&self, users: &Users) -> Sources {
+        let (here, nodes) = (users.here.is_there(), users.nodes.is_there());
+        let watched = users.watchers.is_there();
+        let work = |signs: bool| match signs {
+            true => Some(Work::Sign),
+            false => (watched && !here).then_some(Work::Look),
+        };
         if let Some(signer) = &self.external_signer {
-            let mirrors = here.then(|| (0, signer.clone())).into_iter().collect();
+            let mirrors = (here || watched).then(|| (0, signer.clone()));
             return Sources {
-                sign: false,
-                mirrors,
+                work: None,
+                mirrors: mirrors.into_iter().collect(),
             };
         }
         let this = self.ownership.this();
@@ -158,7 +180,7 @@ impl SourceSelector {
             // While a node runs the first release, each node signs for itself: that release does
             // not let others mirror its signer.
             return Sources {
-                sign: here || nodes,
+                work: work(here || nodes),
                 mirrors: BTreeMap::new(),
             };
         };
@@ -166,7 +188,7 @@ impl SourceSelector {
         let signers = signers(&self.channel, owner, &able);
         let others = signers.iter().filter(|node| here && **node != this);
         Sources {
-            sign: nodes || (here && signers.contains(&this)),
+            work: work(nodes || (here && signers.contains(&this))),
             mirrors: others
                 .filter_map(|node| self.ownership.versioned_transport(*node))
                 .collect(),

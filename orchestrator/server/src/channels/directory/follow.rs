@@ -1,5 +1,6 @@
 //! Makes the running channels at this node match the replicated state of the shards.
 
+use core::sync::atomic::AtomicBool;
 use core::time::Duration;
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::demand::{Demand, SourceSelector};
+use super::demand::{Demand, SourceSelector, User};
 use super::{Channel, Directory, LocalShard};
 use crate::channels::registry::{Changed, ChannelRecord, RecordError, RegistryError};
 use crate::channels::signing::{self, SigningError};
@@ -108,7 +109,7 @@ impl Directory {
 
     /// Finishes the changes of channels that an earlier owner left incomplete.
     async fn finish(&self, shard: ShardId) {
-        let _changing = self.changing.lock().await;
+        let _changing = self.changing.write().await;
         if let Err(error) = self.registry.finish(shard).await {
             tracing::debug!(shard = shard.0, %error, "the incomplete changes of channels cannot be finished now");
         }
@@ -200,9 +201,9 @@ impl Directory {
         let (client, read) = (self.origins.clone(), origin.subscribe());
         let signer = signing::start(&record, Box::new(kept), client, (read, sources))?;
         let demand = Demand::default();
-        if is_new(&record) {
-            // The caller that created the channel wants to see whether its origin works.
-            demand.ask();
+        if is_new(&record) && self.probes.check().is_ok() {
+            // The caller that created the channel wants to see whether its media can be read.
+            demand.note(User::Viewer);
         }
         let selector = SourceSelector {
             channel: id.clone(),
@@ -220,7 +221,9 @@ impl Directory {
             signer,
             demand,
             ended: CancellationToken::new(),
+            is_deleted: AtomicBool::new(false),
             shard: Arc::clone(local),
+            registry: Arc::clone(&self.registry),
             tasks: TaskTracker::new(),
         });
         self.write().insert(id, Arc::clone(&channel));

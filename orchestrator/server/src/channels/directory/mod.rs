@@ -4,7 +4,7 @@
 //! channels that it runs.
 //!
 //! Invariant: every channel in the directory was committed.
-//! Invariant: this node changes one channel at a time.
+//! Invariant: this node makes one change of a channel at a time.
 //! Invariant: a channel that is ending accepts no new sessions.
 
 mod channel;
@@ -12,9 +12,10 @@ mod demand;
 mod follow;
 mod restore;
 
+use core::num::NonZeroU32;
 use core::time::Duration;
 use std::collections::BTreeMap;
-use std::ops::Bound;
+use std::hash::{BuildHasher as _, RandomState};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -23,22 +24,25 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use espalier_orchestrator_core::owner::OwnerEvent;
 #[cfg(test)]
 use espalier_orchestrator_core::state::ChannelPhase;
-use espalier_orchestrator_core::state::ShardOp;
+use espalier_orchestrator_core::state::{PROGRAMS_FORMAT, ShardOp};
 use espalier_orchestrator_core::{ChannelId, PolicyDraft, ShardId};
 use espalier_signer::{OriginClient, SignerHandle, SignerLookup};
-use tokio::sync::Mutex;
+use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
+use tokio::sync::{Mutex, MutexGuard, RwLockReadGuard};
 
 pub(crate) use self::channel::Channel;
-pub(crate) use self::demand::DemandGuard;
-use crate::access::{Grant, now, now_ms, secret};
+pub(crate) use self::demand::{Demand, DemandGuard, User};
+use crate::access::{Grant, now_ms, secret};
 use crate::api::policies::check_policy;
 use crate::api::status::ChannelError;
 pub(crate) use crate::channels::registry::Refused;
 use crate::channels::registry::{
     ChannelRecord, HeaderRecord, MAX_REFUSED, Refusals, Registry, RegistryError, SigningRecord,
+    public_etag,
 };
 use crate::channels::signing;
 use crate::config::Limits;
+use crate::events::Event;
 use crate::gateway::{ShardGateway, SignalForwarder};
 use crate::owner::ShardOwner;
 use crate::owner::channel::Arbiters;
@@ -47,12 +51,10 @@ use crate::owner::ownership::Ownership;
 /// How long a committed channel may take until it runs at every node that is connected to the
 /// cluster.
 const RUNS_WITHIN: Duration = Duration::from_secs(2);
-
-/// The longest lifetime of a viewer token that this cluster issues.
-pub(crate) const MAX_TTL: Duration = Duration::from_secs(30 * 86_400);
-/// How long a revoked token is refused. It is longer than [`MAX_TTL`], because other issuers may
-/// issue tokens with longer lifetimes.
-const REVOKED_FOR: Duration = Duration::from_secs(400 * 86_400);
+/// The most channels that are changed at the same time.
+const CHANGED_AT_ONCE: usize = 256;
+/// The most new channels per minute whose origins are read although nobody watches them.
+const PROBES_PER_MINUTE: NonZeroU32 = NonZeroU32::new(16).expect("invariant: it is not 0");
 
 /// The owner's side and the gateway's side of one shard at this node.
 pub(crate) struct LocalShard {
@@ -71,13 +73,17 @@ pub(crate) struct NewChannel {
     pub(crate) signer_uri: Option<String>,
     pub(crate) policy: PolicyDraft,
     pub(crate) origin_headers: Vec<HeaderRecord>,
+    pub(crate) labels: BTreeMap<String, String>,
 }
 
 /// The channels of this node.
 pub(crate) struct Directory {
     channels: RwLock<BTreeMap<ChannelId, Arc<Channel>>>,
-    /// Held while a channel is created, changed or deleted.
-    changing: Mutex<()>,
+    /// Shared while one channel is created, changed or deleted, and exclusive for other changes.
+    changing: tokio::sync::RwLock<()>,
+    /// One of these is held too. The hash of the channel's id selects it.
+    turns: (Vec<Mutex<()>>, RandomState),
+    probes: DefaultDirectRateLimiter,
     /// True while the node stops. A channel that is missing then may still exist in the cluster.
     stopping: AtomicBool,
     registry: Arc<Registry>,
@@ -114,7 +120,12 @@ impl Directory {
         };
         Self {
             channels: RwLock::default(),
-            changing: Mutex::default(),
+            changing: tokio::sync::RwLock::default(),
+            turns: (
+                (0..CHANGED_AT_ONCE).map(|_| Mutex::default()).collect(),
+                RandomState::new(),
+            ),
+            probes: RateLimiter::direct(Quota::per_minute(PROBES_PER_MINUTE)),
             stopping: AtomicBool::new(false),
             registry,
             shards: ownership.shards().into_iter().map(local).collect(),
@@ -149,9 +160,12 @@ impl Directory {
     }
 
     pub(crate) fn find(&self, id: &str) -> Result<Arc<Channel>, ChannelError> {
-        let missing = || ChannelError::NotFound(id.to_owned());
-        let id: ChannelId = id.parse().map_err(|_| missing())?;
-        self.read().get(&id).cloned().ok_or_else(missing)
+        let channels = self.read();
+        let known = id.parse().ok().and_then(|id: ChannelId| channels.get(&id));
+        known.cloned().ok_or_else(|| match self.is_stopping() {
+            true => ChannelError::Stopping,
+            false => ChannelError::NotFound(id.to_owned()),
+        })
     }
 
     /// Returns whether the channel exists, or `None` while the cluster and this node still differ.
@@ -167,6 +181,10 @@ impl Directory {
 
     /// Finds a channel that another node may have created a moment ago: if it does not run here,
     /// this asks the cluster before it returns `None`.
+    ///
+    /// # Errors
+    /// Returns an error when the cluster does not answer, or when it has the channel but this node
+    /// does not run it.
     pub(crate) async fn find_anywhere(
         &self,
         id: &ChannelId,
@@ -174,7 +192,10 @@ impl Directory {
         if let Ok(channel) = self.find(id.as_str()) {
             return Ok(Some(channel));
         }
-        if self.is_stopping() || !self.registry.is_active(id).await? {
+        if self.is_stopping() {
+            return Err(RegistryError::NoLeader);
+        }
+        if !self.registry.is_active(id).await? {
             return Ok(None);
         }
         let runs_here = async {
@@ -185,7 +206,8 @@ impl Directory {
                 tokio::time::sleep(follow::INTERVAL).await;
             }
         };
-        Ok(tokio::time::timeout(RUNS_WITHIN, runs_here).await.ok())
+        let found = tokio::time::timeout(RUNS_WITHIN, runs_here).await;
+        found.map(Some).map_err(|_elapsed| RegistryError::NoLeader)
     }
 
     /// Finds a channel that this node owns, after everything that was committed before the call has
@@ -195,9 +217,7 @@ impl Directory {
         id: &ChannelId,
     ) -> Result<Arc<Channel>, ChannelError> {
         self.catch_up(self.ownership.shard_of(id)).await?;
-        let channel = self.find(id.as_str())?;
-        channel.demand.ask();
-        Ok(channel)
+        self.find(id.as_str())
     }
 
     /// Applies everything that was committed in a shard before the call. This works only at the
@@ -208,26 +228,51 @@ impl Directory {
         Ok(())
     }
 
-    /// Returns up to `count` channels that the grant covers, in the order of their ids and
-    /// beginning after `after`, and whether there are more.
-    pub(crate) fn page(
+    /// Waits until no other change of this channel is in progress.
+    async fn turn(&self, id: &ChannelId) -> (MutexGuard<'_, ()>, RwLockReadGuard<'_, ()>) {
+        let (turns, hasher) = &self.turns;
+        let turn = usize::try_from(hasher.hash_one(id) % turns.len() as u64).unwrap_or(0);
+        (turns[turn].lock().await, self.changing.read().await)
+    }
+
+    /// Returns up to `count` channels that the grant covers and that are wanted, in the order of their ids and
+    /// beginning after `after`, and whether there may be more. The cluster's directory decides which
+    /// channels exist, because a node that starts or stops does not run all of them.
+    ///
+    /// # Errors
+    /// Returns an error when the cluster does not answer, or this node does not run all of these
+    /// channels.
+    pub(crate) async fn page(
         &self,
         after: Option<&ChannelId>,
         count: usize,
         grant: &Grant,
-    ) -> (Vec<Arc<Channel>>, bool) {
-        let channels = self.read();
-        let from = after.map_or(Bound::Unbounded, |id| Bound::Excluded(id.clone()));
-        let mut rest = channels
-            .range((from, Bound::Unbounded))
-            .filter(|(id, _)| grant.reaches(id))
-            .map(|(_, channel)| Arc::clone(channel));
-        let page = rest.by_ref().take(count).collect();
-        (page, rest.next().is_some())
+        is_wanted: impl Fn(&Channel) -> bool,
+    ) -> Result<(Vec<Arc<Channel>>, bool), RegistryError> {
+        let known = self.registry.current_channels().await?;
+        let mut ids = known.after(after).filter(|id| grant.reaches(id));
+        let mut page = Vec::new();
+        while page.len() < count
+            && let Some(id) = ids.next()
+        {
+            // A channel that was deleted in the meantime is missing for good reason.
+            let channel = self.find_anywhere(id).await?;
+            page.extend(channel.filter(|channel| is_wanted(channel)));
+        }
+        Ok((page, ids.next().is_some()))
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<Channel>> {
         self.read().values().cloned().collect()
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.read().len()
+    }
+
+    /// Returns the client that reaches only the addresses that the node's rules permit.
+    pub(crate) fn origins(&self) -> &OriginClient {
+        &self.origins
     }
 
     /// Returns the number of sessions at this node.
@@ -240,12 +285,23 @@ impl Directory {
     pub(crate) async fn create(
         self: &Arc<Self>,
         wanted: NewChannel,
+        creator: &Grant,
     ) -> Result<Arc<Channel>, ChannelError> {
         let directory = Arc::clone(self);
-        run_to_completion(async move { directory.make(wanted).await }).await
+        let mut limit = self.limits.max_channels as u64;
+        if self.registry.accounts().shares_cluster(creator) {
+            // Whoever has more than half of all channels leaves the last tenth to the others.
+            let own = self.read().keys().filter(|id| creator.reaches(id)).count() as u64;
+            limit -= if own * 2 > limit { limit / 10 } else { 0 };
+        }
+        run_to_completion(async move { directory.make(wanted, limit).await }).await
     }
 
-    async fn make(self: &Arc<Self>, wanted: NewChannel) -> Result<Arc<Channel>, ChannelError> {
+    async fn make(
+        self: &Arc<Self>,
+        wanted: NewChannel,
+        limit: u64,
+    ) -> Result<Arc<Channel>, ChannelError> {
         let shard = self.ownership.shard_of(&wanted.id);
         // A node that has lost the shard may still run a channel that has been deleted since.
         self.catch_up(shard).await?;
@@ -259,20 +315,15 @@ impl Directory {
                 signing::pin(uri, wanted.id.as_str(), &wanted.origin_uri, &self.origins).await?,
             ),
         };
-        let _changing = self.changing.lock().await;
+        let _turn = self.turn(&wanted.id).await;
         self.catch_up(shard).await?;
         if let Ok(existing) = self.find(wanted.id.as_str()) {
             return same_or_conflict(existing, &wanted);
         }
-        if self.read().len() >= self.limits.max_channels {
-            return Err(ChannelError::TooMany {
-                limit: self.limits.max_channels,
-            });
-        }
         let policy = check_policy(&wanted.policy)?;
         let id = wanted.id.clone();
         let record = new_record(wanted, signing);
-        let created = self.registry.create(shard, record, policy).await;
+        let created = self.registry.create(shard, (record, policy), limit).await;
         created.map_err(|error| refused_by_state(error, &id))?;
         self.sync(shard).await;
         tracing::info!(channel = %id, "channel created");
@@ -297,7 +348,7 @@ impl Directory {
         etag: &str,
         change: impl FnOnce(&mut ChannelRecord) -> Result<(), ChannelError>,
     ) -> Result<Arc<Channel>, ChannelError> {
-        let _changing = self.changing.lock().await;
+        let _turn = self.turn(id).await;
         let channel = self.find_current(id).await?;
         let before = channel.record.borrow().clone();
         check_etag(&before, etag)?;
@@ -309,9 +360,12 @@ impl Directory {
         }
         if record.origin_uri != before.origin_uri {
             // Nodes of the first release would keep reading the old address.
-            self.registry.require_newest_format().await?;
+            self.registry.require_format(PROGRAMS_FORMAT).await?;
         }
-        record.etag = new_etag();
+        record.etag = match record.differs_in_settings(&before) {
+            true => new_etag(),
+            false => before.next_revision(),
+        };
         let update = Box::new(ShardOp::Update {
             channel: id.clone(),
             expected_etag: Some(before.etag),
@@ -330,12 +384,7 @@ impl Directory {
         id: &ChannelId,
         refused: Refused,
     ) -> Result<(), ChannelError> {
-        let lasts = match refused {
-            Refused::Peer(_) => MAX_TTL,
-            Refused::Token(_) => REVOKED_FOR,
-        };
-        let until = now() + lasts.as_secs();
-        let add = move |record: &mut ChannelRecord| match record.refusals.add(refused, until) {
+        let add = move |record: &mut ChannelRecord| match record.refusals.add(refused) {
             true => Ok(()),
             false => Err(ChannelError::TooManyRefused { limit: MAX_REFUSED }),
         };
@@ -347,14 +396,20 @@ impl Directory {
         self: &Arc<Self>,
         id: &ChannelId,
         etag: &str,
+        event: Event,
     ) -> Result<(), ChannelError> {
         let directory = Arc::clone(self);
         let (id, etag) = (id.clone(), etag.to_owned());
-        run_to_completion(async move { directory.remove(&id, &etag).await }).await
+        run_to_completion(async move { directory.remove(&id, &etag, &event).await }).await
     }
 
-    async fn remove(self: &Arc<Self>, id: &ChannelId, etag: &str) -> Result<(), ChannelError> {
-        let _changing = self.changing.lock().await;
+    async fn remove(
+        self: &Arc<Self>,
+        id: &ChannelId,
+        etag: &str,
+        event: &Event,
+    ) -> Result<(), ChannelError> {
+        let _turn = self.turn(id).await;
         let channel = self.find_current(id).await?;
         let incarnation = {
             let record = channel.record.borrow();
@@ -362,7 +417,7 @@ impl Directory {
             record.incarnation
         };
         let shard = channel.shard.owner.shard();
-        let deleted = self.registry.delete(shard, id, incarnation).await;
+        let deleted = self.registry.delete(shard, id, incarnation, event).await;
         deleted.map_err(|error| refused_by_state(error, id))?;
         self.sync(shard).await;
         tracing::info!(channel = %id, "channel deleted");
@@ -425,6 +480,7 @@ fn same_or_conflict(
             && record.signer_uri == wanted.signer_uri
             && record.policy == wanted.policy
             && record.origin_headers == wanted.origin_headers
+            && record.labels == wanted.labels
     };
     if same {
         Ok(existing)
@@ -434,7 +490,7 @@ fn same_or_conflict(
 }
 
 fn check_etag(record: &ChannelRecord, etag: &str) -> Result<(), ChannelError> {
-    if etag.is_empty() || etag == record.etag {
+    if etag.is_empty() || public_etag(etag) == public_etag(&record.etag) {
         return Ok(());
     }
     Err(ChannelError::Changed(record.id.to_string()))
@@ -452,6 +508,7 @@ fn new_record(wanted: NewChannel, signing: SigningRecord) -> ChannelRecord {
         signing,
         refusals: Refusals::default(),
         origin_headers: wanted.origin_headers,
+        labels: wanted.labels,
     }
 }
 

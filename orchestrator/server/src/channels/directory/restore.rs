@@ -8,7 +8,7 @@ use espalier_orchestrator_core::{ChannelId, NodeId, Policy, ShardId};
 use super::Directory;
 use crate::api::policies::check_policy;
 use crate::api::status::ChannelError;
-use crate::channels::registry::BackupChannel;
+use crate::channels::registry::{BackupChannel, RegistryError};
 use crate::owner::channel::HandleError;
 
 /// The result of restoring channels at one node.
@@ -44,7 +44,7 @@ impl Directory {
                 restored.elsewhere.insert(owner);
             }
         }
-        let _changing = self.changing.lock().await;
+        let _changing = self.changing.write().await;
         for (shard, channels) in mine {
             self.sync(shard).await;
             self.expect_room(channels.iter().map(|(it, _)| &it.record.id))?;
@@ -64,7 +64,7 @@ impl Directory {
         let new = wanted.filter(|id| !channels.contains_key(*id)).count();
         let limit = self.limits.max_channels;
         if channels.len() + new > limit {
-            return Err(ChannelError::TooMany { limit });
+            return Err(RegistryError::TooManyChannels(None, limit as u64).into());
         }
         Ok(())
     }

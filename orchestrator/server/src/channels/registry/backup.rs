@@ -1,4 +1,4 @@
-//! Backups of a cluster: the keys that its nodes share, its API tokens and its channels, in sealed
+//! Backups of a cluster: the keys that its nodes share, its accounts and its channels, in sealed
 //! parts.
 //!
 //! A part is JSON, so that a newer release can read the backup of an older one: releases only add
@@ -9,7 +9,8 @@ use std::sync::Arc;
 
 use ed25519_dalek::SigningKey;
 use espalier_orchestrator_core::state::{
-    MetaOp, Sealed, ShardChannel, ShardOp, ShardState, remove_channel,
+    EVENTS_FORMAT, MetaOp, PROGRAMS_FORMAT, Sealed, ShardChannel, ShardOp, ShardState,
+    remove_channel,
 };
 use espalier_orchestrator_core::{ChannelId, Policy, ShardId};
 use espalier_signer::SignerState;
@@ -17,13 +18,15 @@ use serde::{Deserialize, Serialize};
 
 use super::record::{NewerSettings, signer_state_in, signer_state_out};
 use super::{ChannelRecord, NodeSecrets, Registry, RegistryError};
-use crate::access::StoredTokens;
+use crate::access::StoredAccounts;
 use crate::access::secret;
 
 /// The purpose under which a part is sealed.
 const PURPOSE: &str = "part of a backup";
 /// The approximate size of a part with channels, bytes.
 const PART_BYTES: usize = 256 << 10;
+/// The most accounts in one entry of the log.
+const ACCOUNTS_AT_ONCE: usize = 500;
 
 /// One part of a backup.
 #[derive(Serialize, Deserialize)]
@@ -36,8 +39,8 @@ pub(crate) enum Part {
         #[serde(with = "secret::base64_32")]
         issuer: [u8; 32],
     },
-    /// API tokens and revocations.
-    ApiTokens(StoredTokens),
+    /// API tokens and the other accounts.
+    ApiTokens(StoredAccounts),
     /// Some of the channels.
     Channels(Vec<BackupChannel>),
 }
@@ -58,6 +61,7 @@ pub(crate) struct BackupChannel {
 pub(crate) struct Backup {
     registry: Arc<Registry>,
     secrets: NodeSecrets,
+    accounts: StoredAccounts,
     shards: Vec<ShardState>,
 }
 
@@ -71,15 +75,18 @@ impl Registry {
     /// # Errors
     /// Returns an error when a shard has no leader, or the nodes' keys cannot be unsealed.
     pub(crate) async fn backup(self: &Arc<Self>) -> Result<Backup, RegistryError> {
+        let accounts = self.current_accounts().await?.stored.clone();
         let secrets = self.secrets().await;
         let secrets = secrets.map_err(|error| RegistryError::Backup(error.to_string()))?;
         let mut shards = Vec::new();
         for shard in self.cluster.shards() {
-            shards.push(self.cluster.current_shard(shard).await?);
+            let current = self.cluster.current_shard(shard).await;
+            shards.push(current.map_err(|_unavailable| RegistryError::NoMajority)?);
         }
         Ok(Backup {
             registry: Arc::clone(self),
             secrets,
+            accounts,
             shards,
         })
     }
@@ -114,8 +121,7 @@ impl Registry {
     /// Replaces the keys that the nodes share with those of a backup.
     ///
     /// # Errors
-    /// Returns an error when the cluster already has channels and its keys differ from the
-    /// backup's.
+    /// Returns an error when the cluster is in use, or another backup was restored into it.
     pub(crate) async fn restore_keys(
         &self,
         ticket: [u8; 32],
@@ -125,32 +131,43 @@ impl Registry {
             ticket_key: ticket,
             issuer_key: SigningKey::from_bytes(&issuer),
         };
-        let meta = self.cluster.current_meta().await?;
+        let meta = self.current_meta().await?;
+        let begin = self.begin_restore(&meta)?;
         let known = self.secrets().await;
-        if known.is_ok_and(|known| known == secrets) {
-            return Ok(());
-        }
-        if !meta.channels().is_empty() {
+        if !meta.channels().is_empty() && known.is_ok_and(|known| known != secrets) {
             return Err(RegistryError::Backup(
-                "the cluster already has channels: restore into a new cluster".to_owned(),
+                "another backup was restored into this cluster: restore into a new cluster"
+                    .to_owned(),
             ));
         }
         let ops = self.secret_ops(&secrets);
-        let ops = ops.map_err(|error| RegistryError::Backup(error.to_string()))?;
+        let mut ops = ops.map_err(|error| RegistryError::Backup(error.to_string()))?;
+        ops.push(begin);
         Ok(self.cluster.change(ops).await?)
     }
 
-    /// Stores the API tokens of a backup.
+    /// Stores the accounts of a backup.
     ///
     /// # Errors
     /// Returns an error when the meta group has no leader, or a node runs a release that does not
-    /// support such tokens.
-    pub(crate) async fn restore_api_tokens(
+    /// support them.
+    pub(crate) async fn restore_accounts(
         &self,
-        tokens: &StoredTokens,
+        accounts: &StoredAccounts,
     ) -> Result<(), RegistryError> {
-        self.require_newest_format().await?;
-        Ok(self.cluster.change(self.token_ops(tokens)?).await?)
+        self.expect_restore(&self.current_meta().await?)?;
+        let only_tokens =
+            accounts.customers.len() + accounts.issuers.len() + accounts.webhooks.len() == 0;
+        let format = if only_tokens {
+            PROGRAMS_FORMAT
+        } else {
+            EVENTS_FORMAT
+        };
+        self.require_format(format).await?;
+        for ops in self.account_ops(accounts)?.chunks(ACCOUNTS_AT_ONCE) {
+            self.cluster.change(ops.to_vec()).await?;
+        }
+        Ok(())
     }
 
     /// Creates channels of a backup in a shard that this node leads. Channels that already exist
@@ -164,7 +181,8 @@ impl Registry {
         shard: ShardId,
         channels: Vec<(BackupChannel, Policy)>,
     ) -> Result<(), RegistryError> {
-        let meta = self.cluster.current_meta().await?;
+        let meta = self.current_meta().await?;
+        self.expect_restore(&meta)?;
         let here = self.group(shard)?.state().1;
         let (mut reserve, mut make, mut activate) = (Vec::new(), Vec::new(), Vec::new());
         for (stored, policy) in channels {
@@ -191,7 +209,7 @@ impl Registry {
             });
             make.push(ShardOp::Create {
                 channel: channel.clone(),
-                settings: record.settings(&self.sealer)?,
+                settings: self.settings(&record).await?,
                 policy,
             });
             make.push(ShardOp::KeepSignerState {
@@ -239,7 +257,7 @@ impl Backup {
             .sum()
     }
 
-    /// Returns the parts of the backup: first the keys, then the API tokens, then the channels.
+    /// Returns the parts of the backup: first the keys, then the accounts, then the channels.
     /// Each part is sealed only when the iterator reaches it.
     pub(crate) fn parts(self) -> impl Iterator<Item = SealedPart> + Send {
         let keys = Part::Keys {
@@ -247,9 +265,8 @@ impl Backup {
             issuer: self.secrets.issuer_key.to_bytes(),
         };
         let first = self.registry.seal_part(&keys).map(|sealed| (sealed, 0));
-        let tokens = self.registry.api_tokens();
-        let tokens = (tokens != StoredTokens::default()).then(|| {
-            let sealed = self.registry.seal_part(&Part::ApiTokens(tokens));
+        let tokens = (self.accounts != StoredAccounts::default()).then(|| {
+            let sealed = self.registry.seal_part(&Part::ApiTokens(self.accounts));
             sealed.map(|sealed| (sealed, 0))
         });
         let registry = self.registry;

@@ -1,14 +1,18 @@
 //! Creates, updates and deletes channels, and compares a shard's state with the channels that run
 //! here.
 
+use std::ops::Bound;
+
 use espalier_orchestrator_core::state::{
-    ChannelPhase, ChannelSettings, Refusal, ShardOp, create_channel, delete_channel,
+    ChannelPhase, ChannelSettings, ChannelStep, EVENTS_FORMAT, MetaOp, MetaState, Quota, Refusal,
+    ShardOp, create_channel, delete_channel,
 };
 use espalier_orchestrator_core::{ChannelId, Policy, PolicyDraft, ShardId};
 use espalier_signer::SignerState;
 
 use super::record::{self, ChannelRecord, RecordError};
 use super::{Registry, RegistryError};
+use crate::events::Event;
 
 /// A channel that is new, or whose record has changed.
 pub(crate) struct Changed {
@@ -17,6 +21,22 @@ pub(crate) struct Changed {
     /// unusable, so that it does not try the same record again.
     pub(crate) mark: (u64, String),
     pub(crate) record: Result<ChannelRecord, RecordError>,
+}
+
+/// The channels that the cluster's directory contains.
+pub(crate) struct KnownChannels(MetaState);
+
+impl KnownChannels {
+    /// Returns the ids of the active channels after this one, in order.
+    pub(crate) fn after(&self, id: Option<&ChannelId>) -> impl Iterator<Item = &ChannelId> {
+        let from = id.map_or(Bound::Unbounded, Bound::Excluded);
+        let channels = self
+            .0
+            .channels()
+            .range::<ChannelId, _>((from, Bound::Unbounded));
+        let active = channels.filter(|(_, record)| record.phase == ChannelPhase::Active);
+        active.map(|(id, _)| id)
+    }
 }
 
 /// The differences between a shard's state and the channels that the caller knows.
@@ -39,8 +59,27 @@ impl Registry {
         &self,
         id: &ChannelId,
     ) -> Result<Option<ChannelPhase>, RegistryError> {
-        let state = self.cluster.current_meta().await?;
+        let state = self.current_meta().await?;
         Ok(state.channels().get(id).map(|record| record.phase))
+    }
+
+    /// Returns the channels, according to everything that the cluster has committed.
+    ///
+    /// # Errors
+    /// Returns an error when the meta group has no leader.
+    pub(crate) async fn current_channels(&self) -> Result<KnownChannels, RegistryError> {
+        Ok(KnownChannels(self.current_meta().await?))
+    }
+
+    /// Returns the channels as far as this node knows them.
+    ///
+    /// # Errors
+    /// Returns an error when this node gets no news from the cluster.
+    pub(crate) fn known_channels(&self) -> Result<KnownChannels, RegistryError> {
+        match self.cluster.follows_meta() {
+            true => Ok(KnownChannels(self.cluster.meta().state().1)),
+            false => Err(RegistryError::NoMajority),
+        }
     }
 
     /// Compares the shard's state on this node with the incarnations and etags of the known
@@ -88,18 +127,72 @@ impl Registry {
     /// yet.
     ///
     /// # Errors
-    /// Returns an error when this node does not lead the shard, or when another channel has the
-    /// same name.
+    /// Returns an error when this node does not lead the shard, when another channel has the same
+    /// name, or when the cluster would have more than `limit` channels or the customer too many.
     pub(crate) async fn create(
         &self,
         shard: ShardId,
-        record: ChannelRecord,
-        policy: Policy,
+        (record, policy): (ChannelRecord, Policy),
+        limit: u64,
     ) -> Result<(), RegistryError> {
-        let meta = self.cluster.current_meta().await?;
         let settings = self.settings(&record).await?;
-        let steps = create_channel(&record.id, shard, settings, policy, &meta);
-        Ok(self.cluster.apply_steps(steps).await?)
+        loop {
+            let meta = self.current_meta().await?;
+            let quotas = self.quotas(&meta, &record.id, limit)?;
+            let mut steps =
+                create_channel(&record.id, shard, settings.clone(), policy.clone(), &meta);
+            // While a clone of the state exists, each change copies the directory.
+            drop(meta);
+            if self.format() >= EVENTS_FORMAT {
+                steps.iter_mut().for_each(|step| add_quotas(step, &quotas));
+            }
+            let reserves = self
+                .cluster
+                .apply_steps(steps)
+                .await
+                .map_err(RegistryError::from);
+            // If another channel has taken the last place, the next check names the limit.
+            let is_full = matches!(
+                reserves,
+                Err(RegistryError::Refused(Refusal::LimitExceeded))
+            );
+            if !is_full || self.phase(&record.id).await?.is_some() {
+                return reserves;
+            }
+        }
+    }
+
+    /// Returns the quotas that a new channel counts for, if all of them have room.
+    fn quotas(
+        &self,
+        meta: &MetaState,
+        id: &ChannelId,
+        limit: u64,
+    ) -> Result<Vec<Quota>, RegistryError> {
+        self.refresh();
+        let accounts = self.accounts();
+        let of_customer = accounts.customer_of(id.as_str());
+        let of_customer =
+            of_customer.map(|it| (Some(&it.name), &*it.prefix, it.max_channels.into()));
+        let quota = |(customer, prefix, channels): (Option<&String>, &str, u64)| {
+            if meta.count_channels(prefix) >= channels {
+                return Err(RegistryError::TooManyChannels(customer.cloned(), channels));
+            }
+            let prefix = prefix.to_owned();
+            Ok(Quota { prefix, channels })
+        };
+        of_customer
+            .into_iter()
+            .chain([(None, "", limit)])
+            .map(quota)
+            .collect()
+    }
+
+    /// Returns the number of channels whose ids begin with a prefix, as far as this node knows.
+    pub(crate) fn count_channels(&self, prefix: &str) -> u64 {
+        self.cluster
+            .meta()
+            .read(|_, state| state.count_channels(prefix))
     }
 
     /// Returns a channel's settings in the form that its shard stores.
@@ -110,9 +203,7 @@ impl Registry {
         &self,
         record: &ChannelRecord,
     ) -> Result<ChannelSettings, RegistryError> {
-        if record.needs_newest_format() {
-            self.require_newest_format().await?;
-        }
+        self.require_format(record.needed_format()).await?;
         Ok(record.settings(&self.sealer)?)
     }
 
@@ -126,8 +217,20 @@ impl Registry {
         shard: ShardId,
         channel: &ChannelId,
         incarnation: u64,
+        event: &Event,
     ) -> Result<(), RegistryError> {
-        let steps = delete_channel(channel, shard, incarnation);
+        let end = self.end_restores(&self.current_meta().await?)?;
+        let mut steps = delete_channel(channel, shard, incarnation);
+        // The first step decides the deletion. The event is in the same entry, because a repeated
+        // call would not find the channel.
+        let ChannelStep::Meta(retire) = steps.remove(0) else {
+            unreachable!("invariant: a deletion begins in the meta group");
+        };
+        let first = [Some(retire), end, self.event_op(Some(event), None)];
+        self.cluster
+            .change(first.into_iter().flatten().collect())
+            .await?;
+        event.log();
         Ok(self.cluster.apply_steps(steps).await?)
     }
 
@@ -173,5 +276,23 @@ impl Registry {
             state: record::signer_state_out(state).map_err(RecordError::from)?,
         };
         Ok(self.cluster.change_shard(shard, vec![keep]).await?)
+    }
+}
+
+/// Lets the step that reserves a channel's name check the quotas, so that they also hold for channels
+/// that are created at the same time.
+fn add_quotas(step: &mut ChannelStep, quotas: &[Quota]) {
+    if let ChannelStep::Meta(MetaOp::ReserveChannel {
+        channel,
+        shard,
+        incarnation,
+    }) = step
+    {
+        *step = ChannelStep::Meta(MetaOp::ReserveChannelWithin {
+            channel: channel.clone(),
+            shard: *shard,
+            incarnation: *incarnation,
+            quotas: quotas.to_vec(),
+        });
     }
 }

@@ -1,5 +1,5 @@
-//! The cluster's state as the rest of the node uses it: the channels with their records, and the
-//! secrets that all nodes share.
+//! The cluster's state as the rest of the node uses it: the channels with their records, the
+//! accounts, the events, and the secrets that all nodes share.
 //!
 //! A channel is created in three idempotent steps: the meta group reserves the name, the shard
 //! creates the channel, and the meta group marks it active. Deletion takes the same steps in
@@ -9,29 +9,42 @@
 //! refuses it in any other term.
 //! Invariant: the replicated state contains secrets only in sealed form.
 
-mod api_tokens;
+mod accounts;
 mod backup;
 mod channels;
+mod events;
 mod record;
 mod refusals;
+mod restoring;
 mod secrets;
+
+use core::time::Duration;
+use std::sync::{Arc, Mutex};
 
 use espalier_cluster::groups::{GroupId, LogPosition, ReadError, Types};
 use espalier_cluster::{ClusterHandle, MetaError, ShardGroup};
-use espalier_orchestrator_core::state::Refusal;
+use espalier_orchestrator_core::state::{MetaState, Refusal};
 use espalier_orchestrator_core::{ChannelId, ShardId};
+use openraft::async_runtime::WatchReceiver as _;
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft_rt_tokio::TokioRuntime;
+use tokio::sync::watch;
 
 pub(crate) use backup::{BackupChannel, Part};
 pub(crate) use channels::Changed;
+pub(crate) use events::delivery_key;
 pub use record::RecordError;
-pub(crate) use record::{ChannelRecord, HeaderRecord, PublicKeyRecord, SigningRecord};
-pub(crate) use refusals::{MAX_REFUSED, Refusals, Refused};
+pub(crate) use record::{ChannelRecord, HeaderRecord, PublicKeyRecord, SigningRecord, public_etag};
+pub(crate) use refusals::{MAX_REFUSED, MAX_TTL, Refusals, Refused, expiring_id};
 pub(crate) use secrets::NodeSecrets;
 pub use secrets::SecretsError;
 
 use crate::access::seal::Sealer;
+use crate::access::{Accounts, ApiToken};
+
+/// How long to wait for a node that has just started to report the formats that it reads, and for
+/// the cluster to record that all nodes read a newer one.
+const START_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Reports the position up to which this node has applied a group's entries.
 pub(crate) type Applied = WatchReceiverOf<Types<TokioRuntime>, Option<LogPosition>>;
@@ -40,6 +53,11 @@ pub(crate) type Applied = WatchReceiverOf<Types<TokioRuntime>, Option<LogPositio
 pub(crate) struct Registry {
     cluster: ClusterHandle,
     sealer: Sealer,
+    /// The API tokens that this node's configuration defines.
+    own_tokens: Vec<ApiToken>,
+    accounts: watch::Sender<Arc<Accounts>>,
+    sealed_accounts: Mutex<accounts::SealedAccounts>,
+    newest_event: watch::Sender<u64>,
 }
 
 /// Why the state could not be changed or read.
@@ -48,6 +66,12 @@ pub(crate) enum RegistryError {
     /// This node does not lead the channel's shard, or the meta group has no leader.
     #[error("there is no leader at the moment")]
     NoLeader,
+    /// The cluster's state cannot be read, because no majority of its nodes answers.
+    #[error("no majority of the cluster's nodes can be reached from here")]
+    NoMajority,
+    /// The cluster, or the customer with this name, has as many channels as it may have.
+    #[error("there are {1} channels, which is the limit")]
+    TooManyChannels(Option<String>, u64),
     /// The change may have been committed, or may still be. The caller can safely repeat it.
     #[error("it is unknown whether the change took place")]
     Unknown,
@@ -79,11 +103,43 @@ impl From<MetaError> for RegistryError {
 }
 
 impl Registry {
-    pub(crate) fn new(cluster: ClusterHandle, key: &[u8; 32]) -> Self {
-        Self {
+    pub(crate) fn new(cluster: ClusterHandle, key: &[u8; 32], own_tokens: Vec<ApiToken>) -> Self {
+        let registry = Self {
             cluster,
             sealer: Sealer::new(key),
-        }
+            own_tokens,
+            accounts: watch::Sender::default(),
+            sealed_accounts: Mutex::default(),
+            newest_event: watch::Sender::default(),
+        };
+        registry.refresh();
+        registry
+    }
+
+    /// Returns the meta group's state with everything that was committed before the call.
+    async fn current_meta(&self) -> Result<MetaState, RegistryError> {
+        let current = self.cluster.current_meta().await;
+        current.map_err(|_unavailable| RegistryError::NoMajority)
+    }
+
+    /// Returns the format of the cluster's data, as far as this node knows.
+    pub(crate) fn format(&self) -> u32 {
+        self.cluster.meta().read(|_, state| state.format())
+    }
+
+    /// Returns an error while a node runs a release that would ignore what the caller is about to
+    /// store in this format. A node that has just started gets a moment to report its release.
+    pub(crate) async fn require_format(&self, format: u32) -> Result<(), RegistryError> {
+        let mut applied = self.cluster.meta().applied();
+        let raised = async {
+            while self.format() < format {
+                applied.changed().await.ok()?;
+            }
+            Some(())
+        };
+        let raised = tokio::time::timeout(START_TIMEOUT, raised).await;
+        let refused = RegistryError::Refused(Refusal::UnsupportedByCluster);
+        raised.ok().flatten().ok_or(refused)
     }
 
     fn group(&self, shard: ShardId) -> Result<&ShardGroup, RegistryError> {

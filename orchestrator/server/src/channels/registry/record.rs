@@ -1,9 +1,12 @@
 //! A channel's record, in the sealed form that its shard stores and in the form that this node
 //! uses.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use espalier_orchestrator_core::state::{ChannelSettings, Sealed};
+use espalier_orchestrator_core::state::{
+    ChannelSettings, EVENTS_FORMAT, FIRST_FORMAT, PROGRAMS_FORMAT, Sealed,
+};
 use espalier_orchestrator_core::{ChannelId, PolicyDraft, SealedPolicy};
 use espalier_signer::{Origin, OriginHeaders};
 use serde::{Deserialize, Serialize};
@@ -11,6 +14,9 @@ use serde::{Deserialize, Serialize};
 use super::Refusals;
 use crate::access::seal::{SealError, Sealer};
 use crate::access::secret;
+
+/// Separates an etag from its revision.
+const REVISION: char = '.';
 
 /// A channel's settings. Backups contain them in serialized form, without the incarnation and with
 /// [`NewerSettings`] beside them.
@@ -40,6 +46,9 @@ pub(crate) struct ChannelRecord {
     /// Headers that are sent to the origin.
     #[serde(skip)]
     pub origin_headers: Vec<HeaderRecord>,
+    /// The caller's own keys and values.
+    #[serde(skip)]
+    pub labels: BTreeMap<String, String>,
 }
 
 /// A header that is sent to the origin. Its value is secret, so `Debug` shows only the name.
@@ -75,6 +84,9 @@ pub(super) struct NewerSettings {
     policy: SealedPolicy,
     #[serde(skip_serializing_if = "is_default")]
     origin_headers: Vec<HeaderRecord>,
+    /// Since format 3.
+    #[serde(skip_serializing_if = "is_default")]
+    labels: BTreeMap<String, String>,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -122,7 +134,35 @@ impl From<serde_json::Error> for RecordError {
     }
 }
 
+/// Returns the part of an etag that callers see. A revision may follow, which counts the changes
+/// that are no settings.
+pub(crate) fn public_etag(etag: &str) -> &str {
+    etag.split(REVISION).next().unwrap_or(etag)
+}
+
 impl ChannelRecord {
+    /// Whether the two records differ in more than whom the channel refuses.
+    pub(crate) fn differs_in_settings(&self, other: &Self) -> bool {
+        let refusals = self.refusals.clone();
+        let other = Self {
+            refusals,
+            etag: self.etag.clone(),
+            ..other.clone()
+        };
+        *self != other
+    }
+
+    /// Returns an etag that tells the nodes of a change, and is the same for callers.
+    pub(crate) fn next_revision(&self) -> String {
+        let revision = self.etag.split(REVISION).nth(1);
+        let revision: u64 = revision.and_then(|it| it.parse().ok()).unwrap_or(0);
+        format!(
+            "{}{REVISION}{}",
+            public_etag(&self.etag),
+            revision.wrapping_add(1)
+        )
+    }
+
     /// Returns the settings in the form that the shard stores.
     pub(super) fn settings(&self, sealer: &Sealer) -> Result<ChannelSettings, RecordError> {
         let stored = SealedSettings {
@@ -160,6 +200,7 @@ impl ChannelRecord {
             signing: stored.signing,
             refusals: Refusals::default(),
             origin_headers: Vec::new(),
+            labels: BTreeMap::new(),
         };
         Ok(record.with(stored.newer))
     }
@@ -169,6 +210,7 @@ impl ChannelRecord {
             refusals: self.refusals.clone(),
             policy: self.policy.sealed(),
             origin_headers: self.origin_headers.clone(),
+            labels: self.labels.clone(),
         }
     }
 
@@ -177,12 +219,19 @@ impl ChannelRecord {
         self.refusals = newer.refusals;
         self.policy = self.policy.with_sealed(newer.policy);
         self.origin_headers = newer.origin_headers;
+        self.labels = newer.labels;
         self
     }
 
-    /// Returns whether the record uses fields that the first release does not know.
-    pub(super) fn needs_newest_format(&self) -> bool {
-        !is_default(&self.newer_settings())
+    /// Returns the oldest format that has all fields that the record uses.
+    pub(super) fn needed_format(&self) -> u32 {
+        if !self.labels.is_empty() {
+            EVENTS_FORMAT
+        } else if !is_default(&self.newer_settings()) {
+            PROGRAMS_FORMAT
+        } else {
+            FIRST_FORMAT
+        }
     }
 
     /// Returns the origin's address and the headers to send to it.
@@ -254,6 +303,7 @@ mod tests {
                     name: "Cookie".to_owned(),
                     value: "a=b".to_owned(),
                 }],
+                labels: BTreeMap::from([("team".to_owned(), "sport".to_owned())]),
             };
             let settings = record.settings(&sealer).unwrap();
             let open =
@@ -278,7 +328,7 @@ mod tests {
         let first = r#"{"own":"AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"}"#;
         assert_eq!(stored(Refusals::default()), first);
         let mut refusals = Refusals::default();
-        refusals.add(super::super::Refused::Token("a".to_owned()), u64::MAX);
+        refusals.add(super::super::Refused::Token("a".to_owned()));
         let back: SealedSettings = serde_json::from_str(&stored(refusals.clone())).unwrap();
         assert_eq!(back.newer.refusals, refusals);
     }

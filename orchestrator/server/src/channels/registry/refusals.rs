@@ -1,16 +1,19 @@
 //! The viewers and tokens that a channel refuses although their tokens are valid.
 
+use core::time::Duration;
 use std::collections::BTreeMap;
 
 use espalier_orchestrator_core::PeerId;
 use espalier_token::Claims;
 use serde::{Deserialize, Serialize};
 
-use crate::access::now;
+use crate::access::{RESUME_GRACE, now};
 use crate::api::status::AccessError;
 
 /// The largest number of tokens and viewers that a channel can refuse at the same time.
 pub(crate) const MAX_REFUSED: usize = 5_000;
+/// Marks an id that begins with the token's expiry.
+const EXPIRES: &str = "until-";
 /// How far the clock of a token's issuer may lag behind the nodes' clocks, seconds.
 const CLOCK_SKEW: u64 = 10;
 
@@ -19,6 +22,36 @@ const CLOCK_SKEW: u64 = 10;
 pub(crate) enum Refused {
     Token(String),
     Peer(PeerId),
+}
+
+/// The longest lifetime of a viewer token that this cluster issues.
+pub(crate) const MAX_TTL: Duration = Duration::from_secs(30 * 86_400);
+/// How long a revoked token is refused if its expiry is unknown. It is longer than [`MAX_TTL`],
+/// because other issuers may issue tokens with longer lifetimes.
+const REVOKED_FOR: Duration = Duration::from_secs(400 * 86_400);
+
+impl Refused {
+    /// Returns when the refusal may be forgotten, in seconds since the Unix epoch.
+    fn until(&self) -> u64 {
+        match self {
+            Self::Peer(_) => now() + MAX_TTL.as_secs(),
+            Self::Token(id) => expiry_in(id).map_or_else(
+                || now() + REVOKED_FOR.as_secs(),
+                |expires| expires + RESUME_GRACE.as_secs(),
+            ),
+        }
+    }
+}
+
+/// Returns the id of a viewer token with its expiry in front, in seconds since the Unix epoch. So a
+/// revocation, which gets only the id, can be forgotten when the token has expired.
+pub(crate) fn expiring_id(expires_at: u64, id: &str) -> String {
+    format!("{EXPIRES}{expires_at}.{id}")
+}
+
+fn expiry_in(id: &str) -> Option<u64> {
+    let (expires, _id) = id.strip_prefix(EXPIRES)?.split_once('.')?;
+    expires.parse().ok()
 }
 
 /// The tokens and viewers that a channel refuses, each with the time until when, in seconds since
@@ -33,9 +66,14 @@ pub(crate) struct Refusals {
 }
 
 impl Refusals {
-    /// Adds a refusal that lasts until `until`, and removes those that have expired. Returns
-    /// whether the list is still within [`MAX_REFUSED`].
-    pub(crate) fn add(&mut self, refused: Refused, until: u64) -> bool {
+    /// Adds a refusal, and removes those that have expired. Returns whether the list is still within
+    /// [`MAX_REFUSED`].
+    pub(crate) fn add(&mut self, refused: Refused) -> bool {
+        let until = refused.until();
+        self.add_until(refused, until)
+    }
+
+    fn add_until(&mut self, refused: Refused, until: u64) -> bool {
         let now = now();
         self.tokens.retain(|_, until| *until > now);
         self.peers.retain(|_, until| *until > now);
@@ -90,15 +128,30 @@ mod tests {
     fn refusals_expire() {
         let mut refusals = Refusals::default();
         let (token, peer) = (Refused::Token("a".to_owned()), PeerId(7));
-        assert!(refusals.add(token, now() + 60) && refusals.refuse("a", None));
+        assert!(refusals.add_until(token, now() + 60) && refusals.refuse("a", None));
         assert!(!refusals.refuse("b", Some(peer)));
-        assert!(refusals.add(Refused::Peer(peer), now()) && refusals.refuse("b", Some(peer)));
+        assert!(refusals.add_until(Refused::Peer(peer), now()) && refusals.refuse("b", Some(peer)));
         assert!(refusals.refuse_peer(peer) && !refusals.refuse_peer(PeerId(8)));
-        assert!(refusals.add(Refused::Token("c".to_owned()), now() + 60));
+        assert!(refusals.add_until(Refused::Token("c".to_owned()), now() + 60));
         assert!(!refusals.refuse("b", Some(peer)) && refusals.refuse("a", Some(peer)));
         for number in 2..MAX_REFUSED {
-            assert!(refusals.add(Refused::Token(number.to_string()), now() + 60));
+            assert!(refusals.add_until(Refused::Token(number.to_string()), now() + 60));
         }
-        assert!(!refusals.add(Refused::Token("one too many".to_owned()), now() + 60));
+        assert!(!refusals.add_until(Refused::Token("one too many".to_owned()), now() + 60));
+    }
+
+    #[test]
+    fn a_revoked_token_is_forgotten_when_it_has_expired() {
+        let long_ago = now() - 2 * RESUME_GRACE.as_secs();
+        let mut refusals = Refusals::default();
+        for number in 0..MAX_REFUSED {
+            let expired = expiring_id(long_ago, &number.to_string());
+            assert!(refusals.add(Refused::Token(expired)), "{number}");
+        }
+        let valid = expiring_id(now() + 60, "x");
+        assert!(refusals.add(Refused::Token(valid.clone())) && refusals.refuse(&valid, None));
+        assert_eq!(refusals.tokens.len(), 1);
+        let foreign = Refused::Token("an id of another issuer".to_owned());
+        assert!(foreign.until() > now() + MAX_TTL.as_secs());
     }
 }

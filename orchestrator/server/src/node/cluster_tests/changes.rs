@@ -7,8 +7,10 @@ use espalier_orchestrator_core::{ChannelId, PolicyDraft};
 use openraft::async_runtime::WatchReceiver as _;
 
 use super::support::{TestNode, open, origin, until, within};
+use crate::access::Grant;
 use crate::channels::directory::NewChannel;
 use crate::channels::registry::ChannelRecord;
+use crate::events::Event;
 
 #[tokio::test]
 async fn a_cancelled_call_leaves_no_incomplete_channel() {
@@ -28,14 +30,20 @@ async fn a_cancelled_call_leaves_no_incomplete_channel() {
             signer_uri: None,
             policy: PolicyDraft::default(),
             origin_headers: Vec::new(),
+            labels: Default::default(),
         };
-        let _hung_up = tokio::time::timeout(patience(number), directory.create(wanted)).await;
+        let _hung_up =
+            tokio::time::timeout(patience(number), directory.create(wanted, &Grant::all())).await;
     }
     for id in &ids {
         until(async || directory.is_settled(id).await.filter(|there| *there)).await;
     }
     for (number, id) in ids.iter().enumerate() {
-        let _hung_up = tokio::time::timeout(patience(number), directory.delete(id, "")).await;
+        let _hung_up = tokio::time::timeout(
+            patience(number),
+            directory.delete(id, "", Event::new("channel.deleted", "")),
+        )
+        .await;
     }
     for id in &ids {
         until(async || directory.is_settled(id).await.filter(|there| !there)).await;
@@ -93,8 +101,9 @@ async fn a_new_owner_gets_the_whole_configured_policy() {
         signer_uri: None,
         policy: policy.clone(),
         origin_headers: Vec::new(),
+        labels: Default::default(),
     };
-    directory.create(wanted).await.unwrap();
+    directory.create(wanted, &Grant::all()).await.unwrap();
     let ownership = directory.ownership();
     let state = ownership.log(ownership.shard_of(&id)).state(&id);
     assert_eq!(state.unwrap().settings.policy, policy);

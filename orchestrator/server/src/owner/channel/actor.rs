@@ -182,6 +182,8 @@ pub(super) struct ChannelActor {
     view_is_old: bool,
     publishing: bool,
     pub(super) history: History,
+    /// The time of the history's last sample.
+    pub(super) sampled: Duration,
     timer: Option<(Duration, SpawnHandle)>,
 }
 
@@ -208,6 +210,7 @@ impl ChannelActor {
             view_is_old: true,
             publishing: false,
             history: History::default(),
+            sampled: Duration::ZERO,
             timer: None,
         }
     }
@@ -290,6 +293,7 @@ impl ChannelActor {
         }
         self.publishing = true;
         self.view_is_old = false;
+        self.sample();
         if let Some(view) = self.current_view() {
             self.view.send_replace(view);
         }
@@ -342,7 +346,6 @@ impl Actor for ChannelActor {
 
     fn started(&mut self, context: &mut Context<Self>) {
         self.carry_out(context);
-        context.run_interval(History::INTERVAL, |actor, _context| actor.sample());
     }
 }
 

@@ -62,22 +62,32 @@ pub(crate) struct CheckReport {
 }
 
 impl ChannelActor {
-    /// Adds the last published view to the audience's history.
+    /// Adds the last published view to the audience's history, for each sample that is due. This
+    /// happens before the view changes, so a channel without changes needs no timer.
     pub(super) fn sample(&mut self) {
+        let now = self.now();
+        if now < self.sampled + History::INTERVAL {
+            return;
+        }
         let view = self.view.borrow();
         let census = Census::of(&view.nodes);
         let sample = Sample {
-            at: self.now(),
+            at: now,
             audience: view.audience,
             states: census.states,
             join_ms: census.join_ms,
             latency_ms: census.latency_ms,
         };
         drop(view);
-        self.history.record(sample);
+        while self.sampled + History::INTERVAL <= now {
+            self.sampled += History::INTERVAL;
+            let at = self.sampled;
+            self.history.record(Sample { at, ..sample });
+        }
     }
 
     pub(super) fn history(&mut self) -> Option<AudienceHistory> {
+        self.sample();
         Some(AudienceHistory {
             history: self.history.clone(),
             started_at: self.started_at,
