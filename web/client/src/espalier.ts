@@ -136,10 +136,11 @@ export class Espalier {
 
   /**
    * Requests an object for the player. If it is not held, it is fetched and verified. Returns false
-   * if nothing is known about it.
+   * if nothing is known about it. With `withinMs`, what peers do not send in time for that is read
+   * from the CDN. Otherwise the player is assumed to be three target durations behind live.
    */
-  want(object: ObjectKey): boolean {
-    return this.running?.playerWants(object) ?? false;
+  want(object: ObjectKey, withinMs?: number): boolean {
+    return this.running?.playerWants(object, withinMs) ?? false;
   }
 
   /** Whether an object could not be read from the CDN, so that the player may try by itself. */

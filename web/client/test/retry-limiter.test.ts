@@ -78,3 +78,19 @@ test("an urgent request waits only briefly, and not for another one", async () =
     expect(granted).toBe(expected);
   }
 });
+
+test.each([
+  ["20", 20_000],
+  ["Fri, 31 Dec 2999 23:59:59 GMT", 60_000],
+])("no request is sent before Retry-After: %s, not even for a part", async (header, wait) => {
+  const uri = "https://cdn.example/1.ts";
+  const limiter = new RetryLimiter();
+  const { signal } = new AbortController();
+  (await limiter.permit(uri, signal, true))(false, header);
+  const allowed = vi.fn();
+  void limiter.permit(uri, signal, true).then(allowed);
+  await vi.advanceTimersByTimeAsync(wait - 100);
+  expect(allowed).not.toHaveBeenCalled();
+  await vi.advanceTimersByTimeAsync(200);
+  expect(allowed).toHaveBeenCalled();
+});

@@ -218,3 +218,20 @@ test("the nodes that are tried are those of the page and those that were named l
   expect(tried).toEqual(["five.example", "four.example", "one.example", "two.example"]);
   session.close();
 });
+
+test.each([
+  [3_000, 1],
+  [15_000, 0],
+])("a stream that a proxy ends after %i ms is reported %i times", async (lasts, reports) => {
+  const states: (string | undefined)[] = [];
+  answers = { stream: true, calls: true };
+  vi.stubGlobal("fetch", (uri: string, options: { signal: AbortSignal }) => {
+    if (!uri.endsWith("/Attach") || asked.length > 0) return node(uri, options);
+    return node(uri, { signal: AbortSignal.timeout(lasts) });
+  });
+  const session = open({ state: (state?: string) => states.push(state) });
+  await vi.advanceTimersByTimeAsync(lasts + 2_000);
+  expect(asked).toHaveLength(2);
+  expect(states.filter(Boolean)).toHaveLength(reports);
+  session.close();
+});

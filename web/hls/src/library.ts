@@ -383,10 +383,10 @@ export class Library {
   }
 
   /** Requests an object for the player. Returns false if nothing is known about it. */
-  want(key: ObjectKey): boolean {
+  want(key: ObjectKey, withinMs?: number): boolean {
     const parts = this.partsOf(key);
     if (parts) return parts.map((part) => this.want(part.key)).every(Boolean);
-    return this.viewer()?.want(key) ?? false;
+    return this.viewer()?.want(key, withinMs) ?? false;
   }
 
   /** Whether an object may still arrive. It may not if reading it from the CDN has failed. */

@@ -49,8 +49,21 @@ class FragmentLoader extends TreeLoader {
     );
     const isNew = descriptor && !playlists.isOutdated(descriptor.key);
     const probes = descriptor && rate.isWorthAProbe(library.better(descriptor.key));
-    if (isNew && !probes && library.want(descriptor.key)) this.follow(descriptor);
+    const within = descriptor && !part ? this.timeFor(frag.start, descriptor) : undefined;
+    if (isNew && !probes && library.want(descriptor.key, within)) this.follow(descriptor);
     else this.readFragment();
+  }
+
+  /**
+   * Returns how long peers may take for a fragment that begins at `start`, in ms, so that the CDN
+   * could still send it before it is played.
+   */
+  private timeFor(start: number, { length, durationMs }: Descriptor): number | undefined {
+    const { hls, rate } = this.tree;
+    const media = hls?.media;
+    if (!media || media.paused || media.buffered.length === 0) return undefined;
+    const left = ((start - media.currentTime) * 1_000) / (media.playbackRate || 1);
+    return left - Math.min(rate.timeFor(length, durationMs, durationMs), durationMs / 2);
   }
 
   /** Waits for an object in the tree, and reports its progress to hls.js. */
@@ -152,7 +165,7 @@ class FragmentLoader extends TreeLoader {
 
   protected ended(answered: boolean | undefined): void {
     this.waiting?.abort();
-    this.asking?.(answered);
+    this.asking?.(answered, answered === false ? this.getResponseHeader("Retry-After") : null);
     this.asking = undefined;
   }
 

@@ -41,7 +41,7 @@ export interface Tree {
   readonly hls: Hls | undefined;
 }
 
-export type Asking = (answered: boolean | undefined) => void;
+export type Asking = (answered: boolean | undefined, retryAfter?: string | null) => void;
 type Callbacks = LoaderCallbacks<LoaderContext>;
 
 export abstract class TreeLoader implements Loader<LoaderContext> {

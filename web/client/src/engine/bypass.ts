@@ -17,7 +17,7 @@ export function tendBypass(e: RelayEngine, track: Track): void {
   // If the player gets the segments in parts, nobody plays them whole.
   const known = track.header && track.index !== undefined && !e.partsOf(track.index);
   const assignedAt = Math.max(...track.stripes.map((stripe) => stripe.assignedAt));
-  const never = !track.rhythm && e.now >= assignedAt + track.grace * 2;
+  const never = track.rhythm.due === undefined && e.now >= assignedAt + track.grace * 2;
   if (!track.bypass && known && (late || never)) setBypass(e, track, true);
 }
 

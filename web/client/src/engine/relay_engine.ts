@@ -165,7 +165,7 @@ export class RelayEngine {
         onFetch(this, event.id, event.update);
         break;
       case "player_wants":
-        onPlayerWants(this, event.object);
+        onPlayerWants(this, event.object, event.within);
         break;
       case "tracks_wanted":
         this.commands.push({ type: "report_tracks_wanted", tracks: event.tracks });

@@ -193,7 +193,8 @@ function timeLeft(e: RelayEngine, track: Track, key: ObjectKey): number {
   const left = isPlayed(key)
     ? track.playout.timeTo(key, e.now)
     : track.playout.timeToFirstFrom(key, e.now);
-  return left ?? track.target * 2;
+  const told = Math.max(0, (e.ring.get(key)?.neededAt ?? Infinity) - e.now);
+  return Math.min(left ?? track.target * 2, told);
 }
 
 function askEach(

@@ -37,6 +37,8 @@ export class RingObject {
   /** Whether the player knows the object, so that its chunks can be published. */
   listed = false;
   playerWaits: number | undefined;
+  /** When the real player needs the object, if it has said so. */
+  neededAt = Infinity;
   failedFetches = 0;
   retryAt = 0;
   /** Whether the CDN has delivered other bytes than the signed ones, so that it is read once more. */

@@ -219,7 +219,7 @@ function takeDescriptor(
   if (isPlayed(key) && (!track.newest || compareKeys(key, track.newest) > 0)) {
     track.newest = key;
     endBypass(e, track, key, descriptor.durationMs);
-    track.rhythm = { at: e.now, duration: descriptor.durationMs };
+    track.rhythm.note(descriptor.durationMs, e.now);
   }
   if (track.isWanted(key)) admit(e, track, key);
   // On a new channel the feed catches up before any object exists. The first one starts the track.
@@ -305,10 +305,11 @@ function list(e: RelayEngine, object: RingObject): void {
  * Handles a request of the player for a listed object. If it is not held, it is
  * fetched, verified and published.
  */
-export function onPlayerWants(e: RelayEngine, key: ObjectKey): void {
+export function onPlayerWants(e: RelayEngine, key: ObjectKey, within = Infinity): void {
   const track = e.trackOf(key.track);
   if (!track) return;
   const object = e.ring.get(key);
+  if (object) object.neededAt = e.now + within;
   const init = object && initOf(object.descriptor);
   for (const one of [init && e.ring.get(init), object]) {
     if (!one) continue;

@@ -4,6 +4,7 @@ import { MAX_DEPTH, PARTS_INDEX } from "../media/limits.js";
 import type { MasterHeader, SignedStatement, TrackHeader } from "../media/statement.js";
 import { KeyMap } from "./key_map.js";
 import { Playout } from "./playout.js";
+import { Rhythm } from "./rhythm.js";
 import { StatementLog } from "./statement_log.js";
 import { inOrder, peerOf, sameSource, type Source, type SourceState } from "./types.js";
 import { UNDECIDED, type Decision } from "./upstream.js";
@@ -182,7 +183,7 @@ export class Track {
   readonly log = new StatementLog();
   start: ObjectKey | undefined;
   newest: ObjectKey | undefined;
-  rhythm: { readonly at: number; readonly duration: number } | undefined;
+  readonly rhythm = new Rhythm();
   readonly unsigned = new KeyMap<Unsigned>();
   bypass = false;
   /** When the bypass ends, unless a newer descriptor arrives first. */
@@ -266,8 +267,7 @@ export class Track {
 
   /** When the next statement is due. */
   get due(): number | undefined {
-    if (this.hasEnded || !this.rhythm) return undefined;
-    return this.rhythm.at + Math.max(100, this.rhythm.duration);
+    return this.hasEnded ? undefined : this.rhythm.due;
   }
 
   isOverdue(now: number): boolean {

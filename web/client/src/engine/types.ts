@@ -116,7 +116,11 @@ export type Event =
   | { readonly type: "buffered"; readonly peer: string; readonly bytes: number }
   | { readonly type: "feed"; readonly event: FeedEvent }
   | { readonly type: "fetch"; readonly id: number; readonly update: FetchUpdate }
-  | { readonly type: "player_wants"; readonly object: ObjectKey }
+  | {
+      readonly type: "player_wants";
+      readonly object: ObjectKey;
+      readonly within?: number | undefined;
+    }
   | { readonly type: "tracks_wanted"; readonly tracks: readonly string[] }
   | { readonly type: "timeout" };
 

@@ -280,8 +280,8 @@ export class EngineShell {
     this.session.want(wanted);
   }
 
-  playerWants(object: ObjectKey): boolean {
-    this.handle({ type: "player_wants", object });
+  playerWants(object: ObjectKey, within?: number): boolean {
+    this.handle({ type: "player_wants", object, within });
     return this.engine.ring.get(object) !== undefined;
   }
 

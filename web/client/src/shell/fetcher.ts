@@ -56,7 +56,7 @@ export class Fetcher {
       const last = range && range.offset + range.length - 1;
       const headers: HeadersInit = range ? { Range: `bytes=${range.offset}-${last ?? ""}` } : {};
       const answer = await this.request(address, { headers, signal });
-      outcome(answer.status < 500 && answer.status !== 429);
+      outcome(answer.status < 500 && answer.status !== 429, answer.headers.get("Retry-After"));
       outcome = undefined;
       if ((answer.status !== 200 && answer.status !== 206) || !answer.body) {
         // Nobody reads the body, which would keep the connection busy.

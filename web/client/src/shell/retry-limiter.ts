@@ -1,7 +1,8 @@
 /**
  * Limits the requests to failing servers, for all readers together. One request at a time tries
  * again, after a delay that doubles. The others wait for its result. A request for a part is
- * urgent: it waits until at most a second after the beginning of the last attempt.
+ * urgent: it waits until at most a second after the beginning of the last attempt. No request is
+ * sent before the time that the server has named in `Retry-After`.
  */
 import { Backoff } from "./backoff.js";
 
@@ -9,6 +10,8 @@ import { Backoff } from "./backoff.js";
 const FIRST_WAIT = 2_000;
 const LONGEST_WAIT = 8_000;
 const URGENT_WAIT = 1_000;
+/** The longest wait that a server can ask for, in ms. */
+const LONGEST_ASKED = 60_000;
 
 interface Failing {
   readonly backoff: Backoff;
@@ -16,13 +19,21 @@ interface Failing {
   until: number;
   /** When the last attempt began. */
   last: number;
+  /** Until when the server has asked to wait. */
+  asked: number;
 }
 
 /**
  * Permission to send a request to a server. It must be called with whether the server answered, or
- * with `undefined` if the request was given up.
+ * with `undefined` if the request was given up. `retryAfter` is that header of a refusal.
  */
-export type Outcome = (answered: boolean | undefined) => void;
+export type Outcome = (answered: boolean | undefined, retryAfter?: string | null) => void;
+
+/** Returns how long `Retry-After` asks to wait, in ms. It has a number of seconds or a date. */
+function waitOf(value: string): number {
+  const ms = /^\d+$/.test(value) ? Number(value) * 1_000 : Date.parse(value) - Date.now();
+  return ms > 0 ? Math.min(ms, LONGEST_ASKED) : 0;
+}
 
 const serverOf = (uri: string): string => new URL(uri, globalThis.location.href).host;
 
@@ -47,16 +58,17 @@ export class RetryLimiter {
 
   /** Returns how long a request must wait, in ms. */
   private left(uri: string, isUrgent: boolean): number {
-    const { until, last } = this.failing.get(serverOf(uri)) ?? { until: 0, last: 0 };
-    return (isUrgent ? Math.min(until, last + URGENT_WAIT) : until) - performance.now();
+    const { until = 0, last = 0, asked = 0 } = this.failing.get(serverOf(uri)) ?? {};
+    const earliest = isUrgent ? Math.min(until, last + URGENT_WAIT) : until;
+    return Math.max(earliest, asked) - performance.now();
   }
 
   private take(uri: string): Outcome {
     const server = serverOf(uri);
     const failing = this.failing.get(server);
     if (failing) [failing.until, failing.last] = [Infinity, performance.now()];
-    return (answered) => {
-      this.end(server, answered);
+    return (answered, retryAfter) => {
+      this.end(server, answered, waitOf(retryAfter ?? ""));
     };
   }
 
@@ -73,13 +85,15 @@ export class RetryLimiter {
     });
   }
 
-  private end(server: string, answered: boolean | undefined): void {
+  private end(server: string, answered: boolean | undefined, wait: number): void {
     const now = performance.now();
     const known = this.failing.get(server);
-    if (answered) this.failing.delete(server);
+    // An answered request may have been sent before the one that was refused.
+    if (answered && (known?.asked ?? 0) <= now) this.failing.delete(server);
     else if (answered === false) {
       const backoff = new Backoff(FIRST_WAIT, LONGEST_WAIT);
-      const failing = known ?? { backoff, until: Infinity, last: now };
+      const failing = known ?? { backoff, until: Infinity, last: now, asked: 0 };
+      failing.asked = Math.max(failing.asked, now + wait);
       // Requests that ran at the same time also fail at the same time. That counts as one failure.
       if (failing.until <= now || failing.until === Infinity)
         failing.until = now + failing.backoff.next();

@@ -32,8 +32,13 @@ const MAX_WAITING = 1_024;
  */
 const ANSWER_MS = 5_000;
 const WELCOME_MS = 8_000;
+/**
+ * Proxies end streams after some time. A session that has lasted this long counts as lost only if
+ * the next attempt fails too.
+ */
+const RENEWED_AFTER_MS = 10_000;
 const SILENCE = "the node does not answer";
-const AGENT = "espalier-client/0.2.0";
+const AGENT = "espalier-client/0.3.0";
 
 /** What a viewer receives. */
 export interface Wanted {
@@ -102,9 +107,11 @@ export class Session {
     const backoff = new Backoff(RETRY.first, RETRY.most);
     while (!this.stop.signal.aborted) {
       let end: unknown = new CallError("the node ended the session");
+      let opened = Infinity;
       try {
         this.release = reserve(this.endpoint);
         await this.attach(() => {
+          opened = Date.now();
           backoff.reset();
         });
       } catch (error) {
@@ -120,7 +127,8 @@ export class Session {
         return;
       }
       const reason = usualReason(this.endpoint, end, this.wasWelcomed);
-      this.events.state(reason === undefined ? problem : `${problem}: ${reason}`);
+      const isRenewed = Date.now() - opened >= RENEWED_AFTER_MS;
+      if (!isRenewed) this.events.state(reason === undefined ? problem : `${problem}: ${reason}`);
       const turn = this.endpoints.indexOf(this.endpoint) + 1;
       this.endpoint = this.endpoints[turn % this.endpoints.length] ?? "";
       await new Promise((resolve) => setTimeout(resolve, backoff.next()));
