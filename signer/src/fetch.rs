@@ -89,6 +89,8 @@ impl FetchError {
 pub(crate) struct Fetched {
     pub(crate) hashed: HashedObject,
     pub(crate) completeness: Completeness,
+    /// Whether the origin allows only few requests.
+    pub(crate) is_limited: bool,
 }
 
 impl From<HashedObject> for Fetched {
@@ -96,6 +98,7 @@ impl From<HashedObject> for Fetched {
         Self {
             hashed,
             completeness: Completeness::Complete,
+            is_limited: false,
         }
     }
 }
@@ -334,6 +337,7 @@ impl OriginClient {
             (_, completeness) => Ok(Fetched {
                 hashed: hasher.finish(),
                 completeness,
+                is_limited: self.throttle.has_refused(),
             }),
         }
     }

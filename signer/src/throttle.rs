@@ -3,7 +3,7 @@
 //! After a refusal (status 429), nothing is sent for as long as `Retry-After` says, or else for a
 //! pause that doubles while the refusals continue. At two refusals in a row the origin's allowance
 //! was used up both times, so the answers between them show its rate. Requests are then spaced a
-//! tenth wider than that, and the spacing shrinks slowly again.
+//! twentieth wider than that, and the spacing shrinks slowly again.
 //!
 //! Requests take their turns in order. A track waits for its playlist before it requests another
 //! one, so with few turns each playlist brings several segments.
@@ -43,6 +43,10 @@ struct Allowance {
     /// When the last pause began and ended, and the number of answers since.
     pause: Option<(Duration, Duration)>,
     answers: u32,
+    /// During a pause: the time since the one before, if it was recent. The answers in this time are
+    /// counted when the pause ends, because some of them arrive after the refusal.
+    interval: Option<Duration>,
+    is_paused: bool,
 }
 
 impl Default for Throttle {
@@ -96,9 +100,20 @@ impl Allowance {
     fn take(&mut self, now: Duration) -> Duration {
         let wait = self.next.saturating_sub(now);
         if wait.is_zero() {
+            if std::mem::take(&mut self.is_paused) {
+                self.resume();
+            }
             self.next = now + self.spacing;
         }
         wait
+    }
+
+    fn resume(&mut self) {
+        let answers = std::mem::take(&mut self.answers);
+        if let Some(spacing) = self.interval.and_then(|it| it.checked_div(answers)) {
+            let spacing = spacing.max(self.spacing);
+            self.spacing = (spacing + spacing / 20).min(WIDEST_SPACING);
+        }
     }
 
     fn answered(&mut self) {
@@ -112,15 +127,12 @@ impl Allowance {
             // This request was sent before the pause began.
             Some((_, ends)) if now < ends => return self.next = self.next.max(now + asked),
             Some((began, ended)) if self.answers == 0 => ((ended - began) * 2).min(PAUSE.1),
-            Some((began, ended)) if now < ended + IN_A_ROW => {
-                let spacing = ((now - began) / self.answers).max(self.spacing);
-                self.spacing = (spacing + spacing / 10).min(WIDEST_SPACING);
-                PAUSE.0
-            }
             Some(_) | None => PAUSE.0,
         };
+        let recent = self.pause.filter(|(_, ended)| now < *ended + IN_A_ROW);
+        self.interval = recent.map(|(began, _)| now - began);
         self.next = now + pause.max(asked);
-        (self.pause, self.answers) = (Some((now, self.next)), 0);
+        (self.pause, self.is_paused) = (Some((now, self.next)), true);
     }
 }
 
@@ -162,6 +174,18 @@ mod tests {
             );
             assert!(refused <= 2 + limit, "{refused} refused at {limit}/s");
         }
+    }
+
+    #[test]
+    fn answers_that_arrive_after_a_refusal_count_for_the_rate() {
+        let mut allowance = Allowance::default();
+        allowance.refused(None, Duration::ZERO);
+        allowance.take(SECOND);
+        allowance.answered();
+        allowance.refused(None, SECOND);
+        (0..4).for_each(|_| allowance.answered());
+        assert_eq!(allowance.take(2 * SECOND), Duration::ZERO);
+        assert_eq!(allowance.take(2 * SECOND), Duration::from_millis(210));
     }
 
     #[test]

@@ -11,8 +11,9 @@
 //! | a new segment was missing | twice as long as before, and at least half a target duration |
 //! | a new segment has grown between two reads | as long as it took to be complete |
 //!
-//! The first segments are read twice. So are all segments of an origin where one has grown, and each
-//! one whose container is cut off. What was learned from a fault counts for [`REMEMBERED`].
+//! The first segments are read twice, unless the origin limits requests. So are all segments of an
+//! origin where one has grown, and each one whose container is cut off. What was learned from a
+//! fault counts for [`REMEMBERED`].
 //!
 //! Parts of segments are read at once, as players do.
 
@@ -125,7 +126,7 @@ impl Timing {
         reads.count += 1;
         let has_grown = before.is_some_and(|before| length > before);
         let pause = match before {
-            None => self.pause(reads, kind, fetched.completeness),
+            None => self.pause(reads, kind, fetched),
             Some(_) if has_grown => Some(self.target / 4),
             Some(_) => None,
         };
@@ -145,9 +146,10 @@ impl Timing {
     }
 
     /// Returns after how long an object that was read once is read again, if it is.
-    fn pause(&self, reads: &Reads, kind: ObjectKind, seen: Completeness) -> Option<Duration> {
-        let is_doubted = reads.listed_at.is_some() && (self.grows || self.read < READ_TWICE);
-        match (kind, seen) {
+    fn pause(&self, reads: &Reads, kind: ObjectKind, seen: &Fetched) -> Option<Duration> {
+        let is_early = self.read < READ_TWICE && !seen.is_limited;
+        let is_doubted = reads.listed_at.is_some() && (self.grows || is_early);
+        match (kind, seen.completeness) {
             (ObjectKind::Init, Completeness::Unknown) if !self.has_init => Some(INIT_SETTLED),
             (ObjectKind::Segment, Completeness::CutOff) => Some(self.target / 2),
             (ObjectKind::Segment, _) if is_doubted => Some(self.target / 4),

@@ -82,6 +82,7 @@ impl Habits {
         Ok(Fetched {
             hashed: hashed(number, length),
             completeness,
+            is_limited: false,
         })
     }
 
