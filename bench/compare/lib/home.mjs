@@ -3,6 +3,7 @@
 // is left behind after a failure.
 import { execFile } from "node:child_process";
 import { readFile } from "node:fs/promises";
+import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { Program, until } from "../../../web/e2e/processes.mjs";
 
@@ -15,6 +16,7 @@ export const HUB = "198.18.255.1";
 
 /** A token bucket must have room for a packet. This is room for two, in bytes. */
 const LEAST_BURST = 3_028;
+const FAR_LINE = fileURLToPath(new URL("far-line.py", import.meta.url));
 
 /** Prepares the namespace in which this program runs. */
 export async function makeHub() {
@@ -35,9 +37,10 @@ export class Home {
 
   /**
    * Opens the connection. Rates are in Mbit/s. The router queues `queueMs` in each direction. After
-   * a pause, `burstMs` pass at once before the rate applies, or else 32 KiB.
+   * a pause, `burstMs` pass at once before the rate applies, or else 32 KiB. `far` has the round trip
+   * `ms` between two such homes, and the share of the packets between them that are `lost`.
    */
-  async open({ up, down, queueMs = 100, burstMs }) {
+  async open({ up, down, queueMs = 100, burstMs, far }) {
     this.holder = new Program("unshare", [
       "--net",
       "sh",
@@ -46,8 +49,7 @@ export class Home {
     ]);
     await this.holder.announced("HOME");
     this.pid = String(this.holder.child.pid);
-    const peer = ["type", "veth", "peer", "name", "uplink", "netns", this.pid];
-    await run("ip", ["link", "add", this.device, ...peer]);
+    await this.#connect(far);
     await run("ip", ["addr", "add", `${this.subnet}.1/24`, "dev", this.device]);
     await run("ip", ["link", "set", this.device, "up"]);
     const inside = (...command) => run("nsenter", ["--net", "--target", this.pid, ...command]);
@@ -66,6 +68,17 @@ export class Home {
     await run("tc", bucket(this.device, down).slice(1));
   }
 
+  /** Creates the device at the hub, and the device `uplink` in the home. */
+  async #connect(far) {
+    const inHome = ["name", "uplink", "netns", this.pid];
+    if (!far) return run("ip", ["link", "add", this.device, "type", "veth", "peer", ...inHome]);
+    const end = `${this.device}-end`;
+    const settings = [far.ms / 4, far.lost].map(String);
+    this.line = new Program("python3", [FAR_LINE, end, this.device, ...settings]);
+    await this.line.announced("LINE");
+    return run("ip", ["link", "set", end, ...inHome]);
+  }
+
   /** Returns the command that runs a program in this home. */
   command(...words) {
     return ["nsenter", "--net", "--target", this.pid, ...words];
@@ -80,6 +93,7 @@ export class Home {
   }
 
   async close() {
+    await this.line?.kill();
     await this.holder?.kill();
     // The kernel removes the veth pair a little later, and another home may use the same subnet.
     const gone = () =>

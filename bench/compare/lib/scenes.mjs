@@ -26,6 +26,14 @@ const line = (up, down) => ({ up, down, queueMs: 200, burstMs: 5 });
 /** Four browsers at 6 Mbit/s are the most that two cores carry, if they do not start at once. */
 const hd = (stage, wishes) => steady(stage, { viewers: 4, apart: 3, ...wishes });
 
+/** The scene `hd` with a round trip in ms between viewers, and a loss in percent. */
+const far = (ms, percent) => ({
+  about: `the same as \`hd\`, with ${ms} ms and ${percent} % loss between viewers`,
+  rate: 6,
+  lines: [{ ...line(10, 50), far: { ms, lost: percent / 100 } }],
+  play: hd,
+});
+
 /** Measures what others in the first viewer's house notice. */
 async function house(stage, { seconds = 30, viewers = 1, apart = 3 }) {
   const home = await stage.viewers.openHome();
@@ -107,6 +115,10 @@ export const scenes = {
     lines: [line(10, 50)],
     play: hd,
   },
+  "hd-near": far(20, 0.1),
+  "hd-lossy": far(20, 1),
+  "hd-far": far(80, 0.1),
+  "hd-far-lossy": far(80, 1),
   ladder: {
     about:
       "4 viewers in browsers and 4 native ones at home, with 2, 2, 10 and 40 Mbit/s up; 1.2, 3 and 6 Mbit/s",

@@ -1,0 +1,52 @@
+"""Joins two TUN devices like a long line that loses packets. Not every kernel has netem.
+
+    far-line.py HOME_DEVICE HUB_DEVICE DELAY_MS LOSS
+
+Each packet waits for DELAY_MS. Of those from the home, the share LOSS is dropped.
+"""
+
+import collections
+import fcntl
+import os
+import random
+import select
+import struct
+import sys
+import time
+
+TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x1, 0x1000
+
+
+def device(name):
+    file = os.open("/dev/net/tun", os.O_RDWR | os.O_NONBLOCK)
+    fcntl.ioctl(file, TUNSETIFF, struct.pack("16sH22x", name.encode(), IFF_TUN | IFF_NO_PI))
+    return file
+
+
+def packets(file):
+    while True:
+        try:
+            yield os.read(file, 65_536)
+        except BlockingIOError:
+            return
+
+
+def main():
+    home, hub = device(sys.argv[1]), device(sys.argv[2])
+    delay, loss = float(sys.argv[3]) / 1000, float(sys.argv[4])
+    print("LINE=open", flush=True)
+    waiting = collections.deque()
+    while True:
+        timeout = max(0, waiting[0][0] - time.monotonic()) if waiting else None
+        for file in select.select([home, hub], [], [], timeout)[0]:
+            due, to = time.monotonic() + delay, hub if file == home else home
+            waiting.extend((due, to, it) for it in packets(file) if to == home or random.random() >= loss)
+        while waiting and waiting[0][0] <= time.monotonic():
+            _, to, packet = waiting.popleft()
+            try:
+                os.write(to, packet)
+            except OSError:
+                pass  # The device is not up yet.
+
+
+main()
