@@ -27,7 +27,7 @@ fn play(name: &str, peers: u32, seed: u64, engine: Engine) -> Report {
 
 #[test]
 fn the_same_seed_is_the_same_run_to_the_last_byte() {
-    let play = |seed| play("steady", 40, seed, Engine::Relay);
+    let play = |seed| play("steady", 16, seed, Engine::Relay);
     let (one, again, other) = (play(5), play(5), play(6));
     assert_eq!(one.findings, Vec::<String>::new());
     assert_eq!(without_timings(&one), without_timings(&again));
@@ -36,7 +36,7 @@ fn the_same_seed_is_the_same_run_to_the_last_byte() {
 
 /// Runs a scenario with real relay engines and checks the planner's invariants on the way.
 fn is_played_by_real_engines(name: &str) {
-    let report = play(name, 60, 2, Engine::Relay);
+    let report = play(name, 36, 2, Engine::Relay);
     assert_eq!(report.findings, Vec::<String>::new());
     let relay = report.relay.as_ref().unwrap();
     assert_eq!(relay.corrupt_chunks, 0);

@@ -244,9 +244,12 @@ impl World {
         let known = self.state.peer(child).map(|record| &record.edges);
         let mut known = known.into_iter().flatten();
         let source = edge.map(|edge| edge.source);
+        // A new stripe comes over the link that its chunks have used so far.
+        let place = (decided.track, decided.stripe);
+        let is_new = !known.clone().any(|it| (it.track, it.stripe) == place);
         if known.any(|known| {
-            (known.track, known.stripe) == (decided.track, decided.stripe)
-                && Some(known.edge.source) == source
+            let counts = known.track == decided.track && (is_new || known.stripe == decided.stripe);
+            counts && Some(known.edge.source) == source
         }) {
             return;
         }

@@ -286,7 +286,7 @@ impl RelayEngine {
             }
             Inserted::New => {}
         }
-        let bypassed = self.tracks[t].bypass.plays;
+        let was_ahead = self.tracks[t].signed < self.tracks[t].newest;
         let now = self.now;
         let track = &mut self.tracks[t];
         track.log.push(statement);
@@ -308,7 +308,8 @@ impl RelayEngine {
             self.start_at_newest(t);
         }
         self.absorb_unsigned(t, key);
-        if bypassed && !self.tracks[t].bypass.active {
+        // Children need the statements of all that was played in bypass, so they are awaited first.
+        if was_ahead && self.tracks[t].signed == self.tracks[t].newest {
             self.move_on(t);
         }
     }

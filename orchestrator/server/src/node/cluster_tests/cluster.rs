@@ -232,10 +232,11 @@ impl Cluster {
     }
 
     pub(super) async fn end(self) {
-        for node in self.nodes {
+        let ends = self.nodes.into_iter().map(|node| {
             drop(node.transport);
-            node.node.shutdown().await;
-        }
+            node.node.shutdown()
+        });
+        futures::future::join_all(ends).await;
     }
 }
 
