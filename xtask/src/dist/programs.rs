@@ -15,8 +15,9 @@ pub(super) const NAMES: [&str; 4] = [
     "espalier-signer",
 ];
 
-/// The maximum size of a stripped program in bytes.
-const MAX_SIZE: u64 = 25_000_000;
+/// The maximum size of a stripped program in bytes. The orchestrator is the largest: it contains
+/// the signer, the dashboard and four web players.
+const MAX_SIZE: u64 = 30_000_000;
 
 /// Copies the programs without their symbols, and returns the directory of the copies.
 ///
@@ -82,7 +83,7 @@ mod tests {
     fn large_programs_are_refused() {
         assert!(check_size("tool", MAX_SIZE).is_ok());
         let error = check_size("tool", MAX_SIZE + 1).unwrap_err().to_string();
-        assert!(error.contains("tool has 25000001 bytes"), "{error}");
+        assert!(error.contains("tool has 30000001 bytes"), "{error}");
     }
 
     #[test]
