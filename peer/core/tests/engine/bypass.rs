@@ -34,8 +34,9 @@ fn without_a_signer_all_peers_use_bypass_until_it_returns() {
     network.run_for(TARGET * 5);
     for (id, before) in (1..=12).zip(before) {
         let again = duplicates(&network, id) - before;
+        // Parents send until the peer has the statements of all that it played: two segments at most.
         assert!(
-            again <= 160_000,
+            again <= 300_000,
             "peer {id} got {again} bytes that it had played"
         );
     }
