@@ -99,6 +99,8 @@ impl Cutter {
         }
         let (base, awaited) = split_directives(uri);
         let found = self.followed().get(&base).cloned();
+        // Directives are for whoever wrote the last playlist: this cutter, or the origin itself.
+        let asked = if found.is_some() { &base } else { uri };
         if let Some(mut followed) = found {
             followed.last_request.send_replace(LastRequest {
                 client: client.clone(),
@@ -128,7 +130,7 @@ impl Cutter {
             }
             self.followed().remove(&base);
         }
-        let unchanged = client.playlist(&base, etag).await?;
+        let unchanged = client.playlist(asked, etag).await?;
         let listing = match &unchanged {
             PlaylistAnswer::Body { text, uri, .. } => Listing::read(text, uri),
             PlaylistAnswer::NotModified => None,

@@ -10,6 +10,7 @@ use espalier_media::{ObjectKey, ObjectKind, StatementKey, TrackIndex};
 use espalier_signer::{Signer, SignerConfig, SignerHandle, SignerState};
 use tokio::sync::watch;
 
+use crate::low_latency::{LowLatency, Style};
 use crate::support::{
     Origin, Reader, Resource, anywhere, descriptors, headers, segments, wait_for,
 };
@@ -18,6 +19,16 @@ const TRACK: TrackIndex = TrackIndex(0);
 /// The number of fragments in a segment. Each lasts half a second.
 const FRAGMENTS: u32 = 4;
 const PLAYLIST: &str = "/live/index.m3u8";
+
+fn cutting_signer(origin: &Origin) -> SignerHandle {
+    Signer::start(SignerConfig {
+        origin: espalier_signer::Origin::open(origin.url(PLAYLIST)),
+        key: StatementKey::from_seed(&[9; 32]),
+        state: SignerState::default(),
+        client: anywhere().cutting_segments(true),
+    })
+    .expect("a signer")
+}
 
 /// A packager whose newest segment can be read while it is being written.
 struct Packager {
@@ -56,13 +67,7 @@ impl Packager {
     }
 
     fn sign(&self) -> SignerHandle {
-        Signer::start(SignerConfig {
-            origin: espalier_signer::Origin::open(self.origin.url(PLAYLIST)),
-            key: StatementKey::from_seed(&[9; 32]),
-            state: SignerState::default(),
-            client: anywhere().cutting_segments(true),
-        })
-        .expect("a signer")
+        cutting_signer(&self.origin)
     }
 
     fn path(&self) -> String {
@@ -314,4 +319,19 @@ async fn an_origin_without_growing_segments_is_read_as_ever() {
     }
     assert_eq!(signer.status().tracks.len(), 1, "there are no parts");
     assert!(signer.status().origin.problem.is_empty());
+}
+
+#[tokio::test]
+async fn an_origin_with_parts_of_its_own_is_asked_to_hold_requests() {
+    let mut live = LowLatency::start(Style::default()).await;
+    let signer = cutting_signer(&live.origin);
+    wait_for("a track of parts", || {
+        (signer.status().tracks.len() == 2).then_some(())
+    })
+    .await;
+    live.add();
+    wait_for("a request for the next part", || {
+        live.origin.log().iter().find_map(|hit| hit.waits_for)
+    })
+    .await;
 }
