@@ -1,5 +1,6 @@
 // Bundles the packages. Code that few browsers need is in a separate file, loaded on demand.
 import { build } from "esbuild";
+import { cp } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { gzipSync } from "node:zlib";
@@ -11,6 +12,19 @@ export const bundles = [
   { name: "espalier.bundle.js", entry: at("client/src/index.ts"), directory: at("client/dist") },
   { name: "espalier-hls.bundle.js", entry: at("hls/src/index.ts"), directory: at("hls/dist") },
 ];
+
+/** Lets bundles contain the client's sources, so that it need not be built first. */
+export const SOURCES = {
+  "@espalier/client": at("client/src/index.ts"),
+  "@espalier/client/any-player": at("client/src/any/index.ts"),
+  "@espalier/client/internal": at("client/src/internal.ts"),
+};
+
+/** Copies the script for any player and its worker, as nodes serve them, into the client's package. */
+export async function writeScripts() {
+  for (const name of ["espalier.js", "espalier-worker.js"])
+    await cp(at(`player/dist/assets/${name}`), at(`client/dist/scripts/${name}`));
+}
 
 const apart = {
   name: "apart",
@@ -32,7 +46,7 @@ async function bundled(entry, outfile, plugins) {
     format: "esm",
     target: "es2022",
     external: ["hls.js"],
-    alias: { "@espalier/client": at("client/src/index.ts") },
+    alias: SOURCES,
     plugins,
     sourcemap: "external",
     metafile: true,

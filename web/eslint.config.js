@@ -49,6 +49,7 @@ export default tseslint.config(
         AbortSignal: "readonly",
         DOMException: "readonly",
         ReadableStream: "readonly",
+        Request: "readonly",
         Response: "readonly",
       },
     },

@@ -23,6 +23,8 @@ export async function page(directory, bundles, styles = []) {
     const { outputFiles, metafile } = await bundle(directory, options);
     for (const { path, contents } of outputFiles) files.set(`assets/${basename(path)}`, contents);
     for (const path of Object.keys(metafile.inputs)) {
+      // Such a package is replaced by an empty one in browsers.
+      if (path.startsWith("(disabled):")) continue;
       const found = /^.*node_modules\/(@[^/]+\/)?[^/]+/.exec(resolve(directory, path));
       if (found) packages.add(found[0]);
     }

@@ -3,7 +3,7 @@
 import { execFileSync } from "node:child_process";
 import { copyFile, rm, writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
-import { bundle, bundles } from "./bundle.mjs";
+import { bundle, bundles, writeScripts } from "./bundle.mjs";
 
 const here = import.meta.dirname;
 // `npm pack` prints the names of its files to stdout, and nothing else may appear there.
@@ -15,5 +15,6 @@ run("npm", ["run", "--silent", "generate"], here);
 run("tsc", ["-b"]);
 const one = bundles.find(({ directory }) => directory === resolve("dist"));
 for (const [name, contents] of await bundle(one)) await writeFile(join("dist", name), contents);
+if (one === bundles[0]) await writeScripts();
 for (const licence of ["LICENSE-MIT", "LICENSE-APACHE"])
   await copyFile(join(here, "..", licence), licence);

@@ -136,7 +136,7 @@ fn create_help() -> String {
     format!("{CREATE_EXAMPLES}{}", crate::policy::examples())
 }
 
-/// Creates a channel from an HLS origin.
+/// Creates a channel from an HLS or DASH origin.
 #[derive(Debug, clap::Args)]
 #[command(after_help = create_help())]
 pub(crate) struct CreateArgs {
@@ -145,7 +145,7 @@ pub(crate) struct CreateArgs {
     /// The channel's name: lower-case letters, digits and '-', starting with a letter
     #[arg(value_parser = channel_id)]
     pub(crate) name: String,
-    /// The HLS master or media playlist
+    /// The HLS master or media playlist, or the MPD
     #[arg(long, value_name = "URL", value_parser = web_url)]
     pub(crate) origin: Url,
     /// The channel's policy, as a TOML file

@@ -22,8 +22,10 @@ use reqwest::{Client, Response, StatusCode, redirect};
 use url::Url;
 
 use crate::credentials::{Origin, Shown};
+use crate::dash::{self, MpdError};
 use crate::origins::{Forbidden, Guard, OriginRules};
 use crate::parts::PartsCheck;
+use crate::status::OriginState;
 use crate::throttle::Throttle;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -64,9 +66,26 @@ pub(crate) enum FetchError {
     /// The origin delivers a file that is still being written.
     #[error("the file is incomplete")]
     Incomplete,
+    /// The origin has answered with an MPD that cannot be used.
+    #[error(transparent)]
+    Mpd(#[from] MpdError),
 }
 
 impl FetchError {
+    /// Returns the state of an origin whose playlist has this error.
+    pub(crate) fn state(&self) -> OriginState {
+        match self {
+            Self::Mpd(_) => OriginState::Invalid,
+            Self::Connection(_)
+            | Self::Timeout
+            | Self::Status(_)
+            | Self::TooLong(_)
+            | Self::Range
+            | Self::TooManyRequests
+            | Self::Incomplete => OriginState::Unreachable,
+        }
+    }
+
     /// Returns whether another attempt cannot succeed.
     pub(crate) fn is_final(&self) -> bool {
         matches!(self, Self::TooLong(_))
@@ -74,7 +93,7 @@ impl FetchError {
 
     /// Returns whether the origin answered that the resource does not exist.
     pub(crate) fn is_gone(&self) -> bool {
-        matches!(self, Self::Status(404 | 410))
+        matches!(self, Self::Status(404 | 410) | Self::Mpd(MpdError::Gone))
     }
 
     /// Returns whether the origin does not know the address, or does not accept it any more. Object
@@ -297,7 +316,7 @@ impl OriginClient {
         Err(FetchError::Connection("too many redirects".to_owned()))
     }
 
-    /// Reads a playlist. With an entity tag, reads it only if it has changed.
+    /// Reads a playlist, or an MPD as one. With an entity tag, reads it only if it has changed.
     pub(crate) async fn playlist(
         &self,
         uri: &str,
@@ -309,13 +328,22 @@ impl OriginClient {
             return Ok(PlaylistAnswer::NotModified);
         }
         let response = expect(response, StatusCode::OK)?;
-        let uri = response.url().to_string();
+        let base = response.url().clone();
         let etag = response
             .headers()
             .get(ETAG)
             .and_then(|etag| etag.to_str().ok());
         let etag = etag.map(str::to_owned);
         let text = body(response, MAX_PLAYLIST_LEN).await?;
+        let (text, etag) = match dash::is_mpd(&text) {
+            // The same MPD may describe more segments later, so it has no entity tag.
+            true => (
+                dash::playlist(&text, (uri, &base), SystemTime::now())?.into(),
+                None,
+            ),
+            false => (text, etag),
+        };
+        let uri = base.into();
         Ok(PlaylistAnswer::Body { text, uri, etag })
     }
 

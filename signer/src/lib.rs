@@ -16,6 +16,7 @@ mod board;
 mod convert;
 mod credentials;
 mod cut;
+mod dash;
 mod failures;
 mod feed;
 mod fetch;

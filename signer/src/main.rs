@@ -21,7 +21,7 @@ use tonic::transport::server::TcpIncoming;
 #[derive(Debug, Parser)]
 #[command(version, after_help = EXAMPLES)]
 struct Args {
-    /// The origin's HLS master or media playlist (HTTP or HTTPS)
+    /// The origin's HLS master or media playlist, or its MPD (HTTP or HTTPS)
     #[arg(long, value_name = "URL")]
     origin: String,
 

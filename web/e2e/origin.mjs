@@ -13,10 +13,17 @@ const TYPES = {
   mjs: "text/javascript",
   html: "text/html",
   m3u8: "application/vnd.apple.mpegurl",
+  mpd: "application/dash+xml",
   ts: "video/mp2t",
   m4s: "video/mp4",
   mp4: "video/mp4",
   vtt: "text/vtt",
+};
+
+/** A service worker serves only the pages in its own folder and below. */
+const AT_ROOT = {
+  "/espalier-worker.js": "client/dist/scripts/espalier-worker.js",
+  "/site-worker.js": "e2e/pages/site-worker.js",
 };
 
 const PICTURE = "-re -f lavfi -i testsrc2=size=320x180:rate=15 -re -f lavfi -i sine";
@@ -29,7 +36,7 @@ const CODEC =
   "-c:v libx264 -preset ultrafast -tune zerolatency -g 30 -keyint_min 30 -sc_threshold 0 -x264-params nal-hrd=cbr";
 
 /** One media playlist, in MPEG-TS. */
-const SINGLE = {
+export const SINGLE = {
   playlist: "live.m3u8",
   watched: "live.m3u8",
   words:
@@ -69,6 +76,19 @@ export const APART = {
     "-var_stream_map v:0,s:0,agroup:sound,sgroup:words_a:0,agroup:sound -hls_segment_filename v%v/seg-%d.ts v%v/live.m3u8",
 };
 
+/** One set of files with an MPD and with playlists. `form` has ffmpeg's options for the MPD. */
+export const dash = (form = "") => ({
+  playlist: "master.m3u8",
+  watched: "media_0.m3u8",
+  words:
+    `${PICTURE} -map 0:v -map 1:a ${CODEC} ${video(1400)} -pix_fmt yuv420p ${AUDIO} -f dash ` +
+    `-seg_duration 2 -window_size 15 -extra_window_size 1000 -hls_playlist 1 ${form} live.mpd`,
+});
+
+/** Returns ffmpeg's options for sending MPEG-TS to a packager. */
+export const transport = (address) =>
+  `${PICTURE} -map 0:v -map 1:a ${CODEC} ${video(1400)} -pix_fmt yuv420p ${AUDIO} -f mpegts ${address}`;
+
 export class Origin {
   /** Media bytes that viewers have fetched, by channel. The signer's requests are not counted. */
   carried = new Map();
@@ -93,7 +113,7 @@ export class Origin {
     await new Promise((resolve) => this.server.listen(0, HUB, resolve));
     this.uri = `http://${HUB}:${this.server.address().port}`;
     // ffmpeg needs a space between the streams of `-var_stream_map`, which is written as `_` above.
-    const words = `-nostdin -loglevel error ${this.stream.words}`.split(" ");
+    const words = `-nostdin -loglevel error ${this.stream.words}`.split(/ +/);
     this.encoder = new Program(
       "ffmpeg",
       words.map((word) => word.replace(/_([av]:)/, " $1")),
@@ -119,12 +139,12 @@ export class Origin {
     if (request.method === "OPTIONS") return response.writeHead(204).end();
     const [, live, channel, file] = /^\/(live)\/([^/]+)\/(.+)$/.exec(pathname) ?? [];
     if (this.closed.has(channel)) return response.writeHead(404).end();
-    const isMedia = live && !pathname.endsWith(".m3u8");
+    const isMedia = live && !/\.(m3u8|mpd)$/.test(pathname);
     if (isMedia && this.troubled.has(channel) && request.headers["x-peer-id"] !== "signer") {
       this.troubled.set(channel, this.troubled.get(channel) + 1);
       return response.writeHead(503).end();
     }
-    const path = live ? join(this.directory, file) : join(WEB, pathname);
+    const path = live ? join(this.directory, file) : join(WEB, AT_ROOT[pathname] ?? pathname);
     if (
       this.locked.has(channel) &&
       !request.headers["x-session"] &&
@@ -133,10 +153,12 @@ export class Origin {
       this.locked.set(channel, this.locked.get(channel) + 1);
       return response.writeHead(403).end();
     }
+    if (live && !isMedia && this.stream.rewrite)
+      return response.end(this.stream.rewrite(await readFile(path, "utf8")));
     const { size } = await stat(path);
     const range = /^bytes=(\d+)-(\d+)$/.exec(request.headers.range ?? "");
     const [start, end] = range ? [+range[1], Math.min(+range[2], size - 1)] : [0, size - 1];
-    if (live && !path.endsWith(".m3u8") && request.headers["x-peer-id"] !== "signer")
+    if (isMedia && request.headers["x-peer-id"] !== "signer")
       this.carried.set(channel, (this.carried.get(channel) ?? 0) + end - start + 1);
     response.writeHead(range ? 206 : 200, {
       "Content-Type": TYPES[path.split(".").pop()] ?? "application/octet-stream",

@@ -20,18 +20,21 @@ const chosen = files
   });
 if (chosen.length === 0) throw new Error(`there is no such scene: ${files.join(", ")}`);
 
-/** Scenes with programs of the previous release need the directory of these programs. */
-const canPlay = (name) => process.env.ESPALIER_RELEASED || !name.startsWith("released-");
+/** Scenes whose names begin with these words need a variable that names their programs. */
+const NEEDED = { released: "ESPALIER_RELEASED", packager: "ESPALIER_PACKAGER" };
+const needed = (name) => NEEDED[name.split("-")[0]];
+const canPlay = (name) => !needed(name) || process.env[needed(name)];
 const names = chosen.filter(canPlay);
 if (names.length < chosen.length) {
-  const skipped = chosen.filter((name) => !canPlay(name)).join(", ");
-  const reason = `ESPALIER_RELEASED names no directory, so this is skipped: ${skipped}`;
+  const skipped = chosen.filter((name) => !canPlay(name));
+  const reason = skipped.map((name) => `${name} is skipped: ${needed(name)} is not set`).join("\n");
   if (names.length === 0) throw new Error(reason);
   console.log(reason);
 }
 
 /** Scenes that run alone, because they disturb the node for others or need the whole machine. */
 const ALONE = [
+  "any-players",
   "churn",
   "demo",
   "firefox-crowd",

@@ -59,13 +59,13 @@ export class Stage {
    * `unreachable`: tabs have no address that others could use. `line`: the browser has its
    * own connection to the network.
    */
-  async launch({ mdns = false, unreachable = false, line } = {}) {
+  async launch({ mdns = false, unreachable = false, line, secure = this.origin.uri } = {}) {
     const args = [
       "--no-sandbox",
       "--autoplay-policy=no-user-gesture-required",
       "--allow-loopback-in-peer-connection",
       // Pages are secure contexts, as in production. The node's own page is not.
-      `--unsafely-treat-insecure-origin-as-secure=${this.origin.uri}`,
+      `--unsafely-treat-insecure-origin-as-secure=${secure}`,
     ];
     if (!mdns) args.push("--disable-features=WebRtcHideLocalIpsWithMdns");
     if (unreachable) args.push("--webrtc-ip-handling-policy=disable_non_proxied_udp");
@@ -99,6 +99,7 @@ export class Stage {
   async firstNode(name = "node", tls = "", settings = "") {
     const [port, admin] = await freePorts(2);
     this.endpoint = `${tls ? "https" : "http"}://${HUB}:${port}`;
+    this.admin = `http://127.0.0.1:${admin}`;
     this.config = join(this.directory, `${name}.toml`);
     const lines = [
       `data_dir = "${join(this.directory, name)}"`,

@@ -85,6 +85,8 @@ pub(crate) const STEPS: &[Step] = &[
                            "--filterset", "binary(scenarios) & test(/^promises::/)"]) },
     Step { name: "web: more", always: false, what: "all other scenarios in Chromium and Firefox",
            action: Npm("web", &["run", "browser", "--", "--others"]) },
+    Step { name: "web: packager", always: false, what: "DASH players share an encrypted stream from Shaka Packager",
+           action: OnX86(deployment::check_packager) },
     Step { name: "web: demo", always: false, what: "the demo of three nodes in the dashboard",
            action: Npm("web/dashboard", &["run", "demo"]) },
     Step { name: "web: installation", always: false, what: "the browser packages in a new project: from files and from git, with Vite and without",

@@ -16,7 +16,7 @@ const USAGE = `Plays scenes with each system in turn and prints the figures. REA
   npm run compare -- --scene hd --system plain --system espalier --runs 3
 
   --scene NAME               ${Object.keys(scenes).join(", ")}; may be repeated
-  --system NAME[:VARIANT]    plain, p2p-media-loader, espalier
+  --system NAME[:VARIANT]    plain, p2p-media-loader, espalier, espalier-script
   --rate MBIT                the stream's rate, instead of the scene's own
   --runs N  --seconds N  --viewers N  --natives N  --apart SECONDS  --lock FILE  --results FOLDER`;
 
@@ -66,7 +66,7 @@ function number(name, text) {
 
 /** Checks that the programs exist, before a scene starts. */
 export function checkPrograms({ scenes: names, systems }) {
-  const espalier = systems.some((name) => name.split(":")[0] === "espalier");
+  const espalier = systems.some((name) => name.startsWith("espalier"));
   const own = espalier ? ["espalier", "espalier-orchestrator", "espalier-peer"] : [];
   if (names.some((name) => scenes[name].parts)) own.push("espalier");
   const missing = [CHROMIUM, ...own.map((name) => join(PROGRAMS, name))].find(

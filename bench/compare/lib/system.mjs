@@ -40,10 +40,12 @@ export class System {
       alias: {
         "system-page": here(`../systems/${this.folder}/page.js`),
         "@espalier/hls.js": here("../../../web/hls/dist/espalier-hls.bundle.js"),
+        "@espalier/client/any-player": here("../../../web/client/dist/any/index.js"),
         // All systems use the same version of hls.js.
         "hls.js": here("../node_modules/hls.js"),
       },
     });
+    await this.program.publish?.(pages);
     const page = await readFile(here("../page/viewer.html"), "utf8");
     this.page = `${this.folder}.html`;
     await writeFile(join(pages, this.page), page.replace("SYSTEM", this.folder));

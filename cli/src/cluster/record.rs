@@ -227,6 +227,7 @@ mod tests {
             ],
             shards: vec![shard("meta", "nodes/1"), shard("1", "")],
             answered_by: "nodes/1".to_owned(),
+            script_integrity: String::new(),
         })
     }
 

@@ -28,6 +28,8 @@ pub(super) struct ClusterStatus {
     pub(super) problem: Option<String>,
     /// The id of the node that answered.
     pub(super) answered_by: Option<u64>,
+    /// The hash of that node's `/espalier.js`, for the `integrity` attribute.
+    pub(super) script_integrity: Option<String>,
     /// As in `espalier cluster status`.
     pub(super) nodes: Vec<NodeRecord>,
 }
@@ -38,6 +40,7 @@ impl ClusterStatus {
             id: wire.id,
             problem,
             answered_by: crate::cluster::node_id(&wire.answered_by),
+            script_integrity: Some(wire.script_integrity).filter(|it| !it.is_empty()),
             nodes: wire.nodes.into_iter().map(NodeRecord::from).collect(),
         }
     }

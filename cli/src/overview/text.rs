@@ -21,6 +21,13 @@ pub(super) fn text(seen: &Observation, findings: &[Finding]) -> String {
     if let Some(cluster) = &seen.cluster {
         add(&mut text, &format!("cluster   {}", cluster_text(cluster)));
     }
+    if let Some(hash) = seen
+        .cluster
+        .as_ref()
+        .and_then(|it| it.script_integrity.as_ref())
+    {
+        add(&mut text, &format!("script    /espalier.js {hash}"));
+    }
     add(&mut text, &format!("access    {}", access_text(seen)));
     if let Some(channels) = &seen.channels {
         add(&mut text, &format!("channels  {}", channels.len()));

@@ -5223,6 +5223,9 @@ pub struct Cluster {
     /// The resource name of the node that answered.
     #[prost(string, tag = "5")]
     pub answered_by: ::prost::alloc::string::String,
+    /// The value of the `integrity` attribute for the script `/espalier.js` of that node.
+    #[prost(string, tag = "6")]
+    pub script_integrity: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClusterNode {

@@ -139,7 +139,7 @@ impl TrackWatcher {
             Err(error) => {
                 // The failure is not related to blocking reloads.
                 self.poll_plainly();
-                self.failed(OriginState::Unreachable, error.to_string(), now);
+                self.failed(error.state(), error.to_string(), now);
                 if error.is_wrong_address() {
                     Polled::Gone
                 } else {

@@ -64,7 +64,7 @@ impl OriginWatcher {
                 OriginState::Invalid,
                 "it answered 304 to a request without an entity tag".to_owned(),
             )),
-            Err(error) => Err((OriginState::Unreachable, error.to_string())),
+            Err(error) => Err((error.state(), error.to_string())),
         };
         let result = playlist.and_then(|playlist| match playlist {
             OriginPlaylist::Media(media) => self.become_media(*media, now),

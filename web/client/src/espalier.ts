@@ -118,6 +118,7 @@ export class Espalier {
     this.returning = setTimeout(() => {
       this.start();
     }, again);
+    this.options.onTurnedAway?.();
   };
 
   private readonly comeBack = (event: PageTransitionEvent): void => {

@@ -78,6 +78,8 @@ export interface EspalierOptions {
   /** Called when the viewer has joined the tree, and when it has left it, with the reason. */
   readonly onJoined?: () => void;
   readonly onLeft?: (reason: string) => void;
+  /** Called when the channel does not admit this viewer for now, for example by its `rollout`. */
+  readonly onTurnedAway?: () => void;
   /** Called when the source of a track's stripe or the state of that source changes. */
   readonly onSource?: (change: SourceChange) => void;
   /** Called when a link to another viewer opens, ends, or cannot be opened. */
@@ -130,6 +132,7 @@ export function harmless(options: EspalierOptions): Partial<EspalierOptions> {
     onSession: guarded(options.onSession ?? warnings()),
     onJoined: guarded(options.onJoined),
     onLeft: guarded(options.onLeft),
+    onTurnedAway: guarded(options.onTurnedAway),
     onSource: guarded(options.onSource),
     onLink: guarded(options.onLink),
   };

@@ -13,6 +13,13 @@ import {
   type EspalierOptions,
   type Publication,
 } from "@espalier/client";
+import {
+  Rate,
+  placeOf,
+  totalsOf,
+  type PlayerStatistics,
+  type Totals,
+} from "@espalier/client/internal";
 import type Hls from "hls.js";
 import type { HlsConfig } from "hls.js";
 import { entrance, type Plain } from "./entrance.js";
@@ -25,23 +32,14 @@ import { numbersByKind } from "./numbers.js";
 import { watchOutsiders } from "./outsiders.js";
 import { OwnPlaylists, type Answer } from "./own_playlists.js";
 import { Presence } from "./presence.js";
-import { Rate } from "./rate.js";
 import { Recognition } from "./recognition.js";
 
 export type { Consent, EspalierOptions, LinkChange, SourceChange } from "@espalier/client";
+export type { PlayerStatistics, Totals };
 
 export interface PlayerOptions extends EspalierOptions {
   /** The share of viewers, 0 to 1, that use the tree at all: 0 is the kill switch. By default 1. */
   readonly rollout?: number;
-}
-
-/** Bytes of media since the player was created, over all of its sessions. */
-export interface Totals {
-  readonly fromPeers: number;
-  /** Read by the relay engine and by hls.js's own loader. */
-  readonly fromCdn: number;
-  readonly toPeers: number;
-  readonly corruptChunks: number;
 }
 
 /**
@@ -49,23 +47,6 @@ export interface Totals {
  * the URL and afterwards.
  */
 const ASKING_MS = { before: 5_000, after: 15_000 };
-
-/** Figures to show to the viewer or to collect. */
-export interface PlayerStatistics extends Totals {
-  /** The source of the stream: a viewer's id, or the CDN. Undefined without a place in the tree. */
-  readonly parent: string | undefined;
-  /**
-   * The distance from the CDN in hops: 1 if it feeds this viewer. Undefined if
-   * unknown or not in the tree.
-   */
-  readonly depth: number | undefined;
-  readonly children: number;
-  /** The distance from live and the length of the buffer, in seconds. */
-  readonly latency: number;
-  readonly buffer: number;
-  /** Whether no link to another viewer could be opened, so that the stream comes from the CDN. */
-  readonly isAlone: boolean;
-}
 
 /** A viewer, and the configuration that makes hls.js play from it. */
 export class EspalierPlayer {
@@ -234,28 +215,13 @@ export class EspalierPlayer {
 
   /** The bytes of media since the player was created. */
   get totals(): Totals {
-    const all = this.viewer?.totals;
-    return {
-      fromPeers: all?.bytesFromPeers ?? 0,
-      fromCdn: (all?.bytesFromCdn ?? 0) + this.plainBytes,
-      toPeers: all?.bytesToPeers ?? 0,
-      corruptChunks: all?.corruptChunks ?? 0,
-    };
+    return totalsOf(this.viewer, this.plainBytes);
   }
 
   /** Returns the current figures. `hls` is the player, which knows the latency and the buffer. */
   statistics(hls: Pick<Hls, "latency" | "mainForwardBufferInfo">): PlayerStatistics {
-    const now = this.viewer?.statistics();
-    const { source, depth } = now?.sources[0] ?? { source: undefined, depth: 0 };
-    return {
-      ...this.totals,
-      parent: typeof source === "object" ? source.peer : source,
-      depth: depth > 0 ? depth : undefined,
-      children: now?.children.length ?? 0,
-      latency: hls.latency,
-      buffer: hls.mainForwardBufferInfo?.len ?? 0,
-      isAlone: now !== undefined && now.linksFailed > 0 && now.linksOpened === 0,
-    };
+    const buffer = hls.mainForwardBufferInfo?.len ?? 0;
+    return { ...this.totals, ...placeOf(this.viewer), latency: hls.latency, buffer };
   }
 
   /**

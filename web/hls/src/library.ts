@@ -15,9 +15,9 @@ import {
   type Publication,
   type TrackHeader,
 } from "@espalier/client";
-import { Demand } from "./demand.js";
+import { Demand, areAllParts } from "@espalier/client/internal";
 import { epochOf, isAtItsPlace, type PlayerList, type PlayerSegment } from "./epochs.js";
-import { areAllParts, lowLatencyPlaylist } from "./low_latency.js";
+import { lowLatencyPlaylist } from "./low_latency.js";
 import { masterPlaylist, mediaPlaylist } from "./playlist.js";
 import { trackOf, type Rendition } from "./renditions.js";
 

@@ -1,5 +1,6 @@
 /** Writes and adapts playlists that list segments in parts. Pure. */
 import { initOf, type Descriptor, type TrackHeader } from "@espalier/client";
+import { areAllParts } from "@espalier/client/internal";
 import {
   DATE,
   dated,
@@ -152,14 +153,6 @@ function newestRun(segments: readonly Segment[], init: InitOf): readonly Segment
     if (next && !(one.whole && areAllParts(one.parts, one.whole))) break;
   }
   return segments.slice(from);
-}
-
-/** Whether these are all parts of a segment: together they must be as long, within half a part. */
-export function areAllParts(parts: readonly Descriptor[], segment: Descriptor): boolean {
-  const follow = parts.every(({ key }, index) => key.part === index);
-  const total = parts.reduce((sum, { durationMs }) => sum + durationMs, 0);
-  const longest = Math.max(0, ...parts.map(({ durationMs }) => durationMs));
-  return follow && parts.length > 0 && total + longest / 2 >= segment.durationMs;
 }
 
 function partLine({ lines, uri, byteRange }: Descriptor): string {

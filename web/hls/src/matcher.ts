@@ -14,7 +14,16 @@
  * - If a query parameter has changed within such a run, any value of it is accepted from then on.
  */
 import type { ByteRange, Descriptor } from "@espalier/client";
-import { differences, partsOf, type Difference, type Parts } from "./addresses.js";
+import {
+  cutsOf,
+  differences,
+  hasBytes,
+  pairText,
+  partsOf,
+  type Difference,
+  type Digest,
+  type Parts,
+} from "@espalier/client/internal";
 
 /** A segment or an init section, as a viewer's own playlist lists it. */
 export interface Listed {
@@ -33,12 +42,6 @@ export interface Listed {
   readonly discontinuity: number;
   readonly durationMs: number;
   readonly dateMs: number | undefined;
-}
-
-/** The length of data from the CDN, and the hashes of its chunks one after the other. */
-export interface Digest {
-  readonly length: number;
-  readonly chunkHashes: Uint8Array;
 }
 
 /** An object in the tree. If it was only announced, less is known about it. */
@@ -73,14 +76,7 @@ export class Matcher {
    * from the channel's policy.
    */
   cut(expressions: readonly string[]): void {
-    this.cuts = expressions.flatMap((expression) => {
-      try {
-        return new RegExp(expression, "g");
-      } catch {
-        // The node accepts some expressions that browsers do not.
-        return [];
-      }
-    });
+    this.cuts = cutsOf(expressions);
     this.known = new WeakMap();
   }
 
@@ -94,17 +90,8 @@ export class Matcher {
    * Returns the object of a track that has the same bytes as a segment from the CDN,
    * if there is exactly one.
    */
-  prove<T extends Descriptor>(
-    own: Listed,
-    { length, chunkHashes }: Digest,
-    track: readonly T[],
-  ): T | undefined {
-    const same = track.filter(
-      (object) =>
-        object.key.kind === own.kind &&
-        object.length === length &&
-        object.chunkHashes.every((byte, index) => byte === chunkHashes[index]),
-    );
+  prove<T extends Descriptor>(own: Listed, digest: Digest, track: readonly T[]): T | undefined {
+    const same = track.filter((object) => object.key.kind === own.kind && hasBytes(object, digest));
     const [object] = same;
     // Some services watermark segments for each viewer. There, URLs say nothing about the bytes.
     if (!object && this.find(own, track)) this.isRefuted = true;
@@ -217,5 +204,3 @@ function isAtSamePlace(own: Listed, object: Candidate): boolean {
     date === undefined || own.dateMs === undefined || Math.abs(date - own.dateMs) <= SAME_DATE_MS;
   return isAsLong && isThen;
 }
-
-const pairText = ({ place, own, tree }: Difference): string => `${place}\n${own}\n${tree}`;

@@ -5,12 +5,12 @@
  * tree has at the same position. If this shows that the tree cannot help, the viewer
  * leaves it, and tries again later.
  */
-import { CHUNK_SIZE, hashOf, type Descriptor } from "@espalier/client";
+import type { Descriptor } from "@espalier/client";
+import { Worth, digestOf, type Digest } from "@espalier/client/internal";
 import type { PlayerSegment } from "./epochs.js";
 import type { Library } from "./library.js";
-import type { Digest, Listed, Matcher } from "./matcher.js";
+import type { Listed, Matcher } from "./matcher.js";
 import type { OwnPlaylists } from "./own_playlists.js";
-import { Worth } from "./worth.js";
 
 /** The most fragments from the CDN to keep until they can be compared. */
 const MAX_EVIDENCE = 6;
@@ -116,20 +116,4 @@ export class Recognition {
       ? dateMs - date
       : sequence - this.matcher.offset(playlist) - Number(key.sequence);
   }
-}
-
-/** Returns the digest of a fragment. All bytes are read before the first `await`. */
-async function digestOf(body: ArrayBuffer): Promise<Digest> {
-  const hashes: Promise<ArrayBuffer | Uint8Array>[] = [];
-  for (let at = 0; at < body.byteLength; at += CHUNK_SIZE) {
-    const chunk = new Uint8Array(body, at, Math.min(CHUNK_SIZE, body.byteLength - at));
-    // Pages without TLS have no WebCrypto.
-    const digest = "subtle" in crypto && crypto.subtle.digest("SHA-256", chunk);
-    hashes.push(digest || Promise.resolve(hashOf(chunk)));
-  }
-  const length = body.byteLength;
-  const chunkHashes = new Uint8Array(hashes.length * 32);
-  for (const [index, hash] of (await Promise.all(hashes)).entries())
-    chunkHashes.set(new Uint8Array(hash), index * 32);
-  return { length, chunkHashes };
 }

@@ -10,7 +10,7 @@ import type {
 import type { Library } from "./library.js";
 import type { NumbersByKind } from "./numbers.js";
 import type { OwnPlaylists } from "./own_playlists.js";
-import type { Rate } from "./rate.js";
+import type { Rate } from "@espalier/client/internal";
 import type { Recognition } from "./recognition.js";
 
 /** How often to check while nothing arrives, in ms. */

@@ -8,7 +8,7 @@ import { beforeEach, expect, test, vi } from "vitest";
 import { Library, type Store } from "../src/library.js";
 import { Matcher } from "../src/matcher.js";
 import { OwnPlaylists } from "../src/own_playlists.js";
-import { Rate } from "../src/rate.js";
+import { Rate } from "@espalier/client/internal";
 import { Recognition } from "../src/recognition.js";
 
 vi.stubGlobal("self", globalThis);

@@ -5,7 +5,7 @@ import { Library, type Store } from "../src/library.js";
 import { Matcher } from "../src/matcher.js";
 import { OwnPlaylists } from "../src/own_playlists.js";
 import { Recognition } from "../src/recognition.js";
-import { Rate } from "../src/rate.js";
+import { Rate } from "@espalier/client/internal";
 
 vi.stubGlobal("self", globalThis);
 const { loaders } = await import("../src/loaders.js");
@@ -305,5 +305,5 @@ test("if there is no URL for a fragment, hls.js learns it, and others may read",
   held.known = false;
   const { outcome } = load();
   await vi.waitFor(() => expect(outcome.end).toBe("error"));
-  expect(asked).toHaveBeenCalledExactlyOnceWith(undefined);
+  expect(asked).toHaveBeenCalledExactlyOnceWith(undefined, null);
 });

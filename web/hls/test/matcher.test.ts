@@ -1,7 +1,8 @@
 /** Tests URLs as real services write them: which stand for the same bytes, and which never do. */
 import type { Descriptor } from "@espalier/client";
 import { expect, test } from "vitest";
-import { Matcher, type Digest, type Listed } from "../src/matcher.js";
+import type { Digest } from "@espalier/client/internal";
+import { Matcher, type Listed } from "../src/matcher.js";
 
 /** A URL with `N` for a segment's number. */
 type Form = string;

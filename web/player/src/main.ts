@@ -1,17 +1,20 @@
 /** The player page: login, consent, the stream, and what the tree does for the viewer. */
 import { ConnectError } from "@connectrpc/connect";
-import type { Consent } from "@espalier/client";
-import { EspalierPlayer } from "@espalier/hls.js";
+import type { Consent, EspalierOptions } from "@espalier/client";
 import Hls from "hls.js";
 import { Api } from "./api.js";
 import { Panel } from "./panel.js";
 import type { Node } from "./place.js";
+import { librariesFor, withHlsJs, withOther } from "./playback.js";
 
 const KEPT_TOKEN = "espalier-watch-token";
 const KEPT_CONSENT = "espalier-consent";
+const KEPT_LIBRARY = "espalier-library";
 const get = (id: string) => document.getElementById(id) as HTMLElement;
 const channel = decodeURIComponent(location.pathname.split("/").pop() ?? "");
 const fragment = new URLSearchParams(location.hash.slice(1));
+/** The page is loaded again for another player, and must still know the stream's URL then. */
+const KEPT_SOURCE = `espalier-source-${channel}`;
 
 /** A viewer token is a JWT, which has three parts. An API token is not. */
 const isViewerToken = (token: string) => token.split(".").length === 3;
@@ -31,7 +34,11 @@ async function watch(shown: string): Promise<void> {
   get("app").hidden = false;
   get("channel").textContent = channel;
   document.title = `${channel} · Espalier`;
-  play(api, shown, source ?? fragment.get("source") ?? undefined);
+  play(
+    api,
+    shown,
+    source ?? fragment.get("source") ?? sessionStorage.getItem(KEPT_SOURCE) ?? undefined,
+  );
 }
 
 /**
@@ -60,10 +67,22 @@ function play(api: Api | undefined, shown: string, known: string | undefined): v
   let source = known;
   // The viewer's address is not disclosed before the viewer agrees.
   const kept = keptConsent() ?? "off";
-  const load = (uri: string) => {
-    if (hls.url === null) hls.loadSource(uri);
+  const menu = get("library") as HTMLSelectElement;
+  const reload = (): void => {
+    sessionStorage.setItem(KEPT_LIBRARY, menu.value);
+    if (source !== undefined) sessionStorage.setItem(KEPT_SOURCE, source);
+    location.reload();
   };
-  const player = new EspalierPlayer({
+  /** Offers the players that can play the stream, and returns the chosen one or else the first. */
+  const offer = (): string => {
+    const able = librariesFor(source);
+    for (const option of menu.options) option.disabled = !able.includes(option.value);
+    const chosen = sessionStorage.getItem(KEPT_LIBRARY);
+    return (menu.value = able.find((name) => name === chosen) ?? able[0]);
+  };
+  const library = offer();
+  menu.onchange = reload;
+  const options: EspalierOptions = {
     endpoints: [location.origin],
     channel,
     token: () => api?.viewerToken() ?? shown,
@@ -80,25 +99,26 @@ function play(api: Api | undefined, shown: string, known: string | undefined): v
     onOrigin: (uri) => {
       source ??= uri;
       panel.know({ hasSource: true });
-      load(source);
+      if (offer() === library) playback.load(source);
+      else reload();
     },
-  });
-  const hls = new Hls(player.config());
-  hls.attachMedia(video);
-  if (source !== undefined) load(source);
+  };
+  const playback =
+    library === "hlsjs" ? withHlsJs(video, options) : withOther(library, video, options);
+  if (source !== undefined) playback.load(source);
   for (const choice of document.querySelectorAll<HTMLInputElement>("[name=consent]")) {
     choice.checked = choice.value === keptConsent();
     choice.onchange = () => {
       const consent = choice.value as Consent;
       localStorage.setItem(KEPT_CONSENT, consent);
       panel.know({ consent, problem: undefined });
-      player.setConsent(consent);
+      playback.player.setConsent(consent);
     };
   }
   panel.know({ consent: kept, hasSource: source !== undefined });
   void api?.watch((now) => (nodes = now));
   setInterval(() => {
-    panel.show(player, hls, nodes);
+    panel.show(playback, nodes);
   }, 500);
 }
 

@@ -1,7 +1,6 @@
 /** The panel beside the stream, which shows this viewer's figures. It decides nothing. */
-import type { EspalierPlayer } from "@espalier/hls.js";
-import type Hls from "hls.js";
 import { placeOf, type Node } from "./place.js";
+import type { Playback } from "./playback.js";
 import { stateOf, type Known } from "./state.js";
 
 const get = (id: string) => document.getElementById(id) as HTMLElement;
@@ -46,7 +45,7 @@ export class Panel {
     write("state", stateOf(this.known, plays));
   }
 
-  show(player: EspalierPlayer, hls: Hls, nodes: readonly Node[]): void {
+  show({ player, shownDate, latency }: Playback, nodes: readonly Node[]): void {
     this.know({});
     const { totals, viewer } = player;
     const all = totals.fromPeers + totals.fromCdn;
@@ -61,8 +60,8 @@ export class Panel {
     write("to-peers", size(totals.toPeers));
     const statistics = viewer?.statistics();
     write("children", String(statistics?.children.length ?? 0));
-    const [now, at] = [Date.now(), hls.playingDate?.getTime()];
-    const behind = at === undefined ? hls.latency : (now - at) / 1000;
+    const [now, at] = [Date.now(), shownDate()?.getTime()];
+    const behind = at === undefined ? latency() : (now - at) / 1000;
     write("clock", clock(now));
     write("encoded", at === undefined ? "–" : clock(at));
     write("latency", behind > 0 ? seconds(behind) : "–");

@@ -32,6 +32,7 @@ impl ClusterView {
                 .collect(),
             shards: self.statuses.iter().map(|it| self.shard(it)).collect(),
             answered_by: node_name(self.cluster.identity().node),
+            script_integrity: crate::serving::pages::script_integrity().to_owned(),
         }
     }
 

@@ -6,12 +6,15 @@
 //! the API with the visitor's own token.
 
 use std::io::{self, Read as _};
+use std::sync::LazyLock;
 
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{MethodRouter, get, post};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use espalier_process::accepts_gzip;
 use flate2::read::GzDecoder;
 use http::header::{
@@ -19,6 +22,12 @@ use http::header::{
     IF_NONE_MATCH, REFERRER_POLICY, VARY, X_CONTENT_TYPE_OPTIONS,
 };
 use http::{HeaderMap, HeaderValue, StatusCode};
+use sha2::{Digest as _, Sha384};
+
+/// The script for any player, among the player page's files.
+const SCRIPT: &str = "assets/espalier.js";
+/// The reasons for which this script takes no part.
+const OBSTACLES: [&str; 4] = ["native_player", "no_worker", "other_stream", "too_late"];
 
 /// Permits only this node's own scripts, and connections only to this node. Other sites cannot show
 /// the page in a frame.
@@ -54,7 +63,8 @@ const PLAYER: Pages = Pages {
     files: PLAYER_FILES,
 };
 
-/// Returns the routes `/` and `/watch/{channel}`, and those of the assets that these pages load.
+/// Returns the routes `/` and `/watch/{channel}`, those of the assets that these pages load, and
+/// those of the script for any player.
 pub(crate) fn router() -> Router {
     let assets = |pages: &'static Pages| {
         get(
@@ -74,6 +84,37 @@ pub(crate) fn router() -> Router {
             get(async |headers: HeaderMap| PLAYER.page(&headers)),
         )
         .route("/player/assets/{*path}", assets(&PLAYER))
+        .route("/espalier.js", script(SCRIPT))
+        .route("/espalier-worker.js", script("assets/espalier-worker.js"))
+        .route("/bystanders/{reason}", post(count_bystander))
+}
+
+/// Serves a script that pages of any origin may load, also with an integrity check.
+fn script(path: &'static str) -> MethodRouter {
+    let open = [
+        ("access-control-allow-origin", "*"),
+        ("cross-origin-resource-policy", "cross-origin"),
+    ];
+    get(move |headers: HeaderMap| async move { (open, PLAYER.asset(path, &headers)) })
+}
+
+/// Returns the value of the `integrity` attribute for `/espalier.js`.
+pub(crate) fn script_integrity() -> &'static str {
+    static INTEGRITY: LazyLock<Option<String>> = LazyLock::new(|| {
+        let (_, file) = PLAYER.files.iter().find(|(name, _)| *name == SCRIPT)?;
+        let hash = Sha384::digest(plain(file).ok()?);
+        Some(format!("sha384-{}", STANDARD.encode(hash)))
+    });
+    INTEGRITY.as_deref().unwrap_or_default()
+}
+
+/// Counts a page that plays without the tree. It has no session, so it shows no token.
+async fn count_bystander(Path(reason): Path<String>) -> StatusCode {
+    let Some(reason) = OBSTACLES.into_iter().find(|known| *known == reason) else {
+        return StatusCode::NOT_FOUND;
+    };
+    crate::node::metrics::bystander(reason);
+    StatusCode::NO_CONTENT
 }
 
 impl Pages {
@@ -192,6 +233,19 @@ mod tests {
         }
         assert!(bodies[1].starts_with(b"<!doctype html>"), "{bodies:?}");
         assert_eq!(plain(&bodies[0]).unwrap(), bodies[1]);
+    }
+
+    #[tokio::test]
+    async fn the_script_has_the_hash_that_the_node_tells() {
+        let request = http::Request::get("/espalier.js").body(Body::empty());
+        let response = tower::ServiceExt::oneshot(router(), request.unwrap());
+        let (head, body) = response.await.unwrap().into_parts();
+        assert_eq!(head.headers["access-control-allow-origin"], "*");
+        let hash = Sha384::digest(axum::body::to_bytes(body, usize::MAX).await.unwrap());
+        assert_eq!(
+            script_integrity(),
+            format!("sha384-{}", STANDARD.encode(hash))
+        );
     }
 
     #[test]

@@ -13,6 +13,7 @@ const LAGGARDS: &str = "espalier_orchestrator_laggards_dropped_total";
 const EVENTS_DROPPED: &str = "espalier_orchestrator_events_dropped_total";
 const ENGINES: &str = "espalier_orchestrator_engines_replaced_total";
 const REFUSED: &str = "espalier_orchestrator_calls_refused_total";
+const BYSTANDERS: &str = "espalier_orchestrator_bystanders_total";
 
 /// Installs the process's metrics recorder on the first call, and returns the handle that renders
 /// its metrics.
@@ -38,6 +39,7 @@ fn describe() {
         EVENTS_DROPPED,
         "Events dropped because each caused a panic in two engines"
     );
+    describe_counter!(BYSTANDERS, "Pages that played without the tree, by reason");
     describe_counter!(ENGINES, "Channel engines replaced after a panic");
     describe_counter!(
         REFUSED,
@@ -72,6 +74,10 @@ pub(crate) fn event_dropped() {
 
 pub(crate) fn engine_replaced() {
     counter!(ENGINES).increment(1);
+}
+
+pub(crate) fn bystander(reason: &'static str) {
+    counter!(BYSTANDERS, "reason" => reason).increment(1);
 }
 
 pub(crate) fn call_refused(reason: &'static str) {

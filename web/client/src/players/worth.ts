@@ -18,8 +18,11 @@ const PATIENCE_MS = 180_000;
  * because something else may be playing.
  */
 const TRY_AGAIN_MS = { soonest: 60_000, latest: 300_000 };
+/** How many of the latest segments show whether the tree is too late for the player. */
+const JUDGED = 20;
 
 export class Worth {
+  private latest: { readonly bytes: number; readonly isLate: boolean }[] = [];
   private misses = 0;
   /** Whether the tree has had anything that the player reads. */
   wasHelped = false;
@@ -43,6 +46,18 @@ export class Worth {
     const isHopeless =
       (!this.wasHelped && this.misses >= MAX_MISSES) || now - this.last > PATIENCE_MS;
     if (isHopeless) [this.last, this.run] = [now, run];
+    return isHopeless;
+  }
+
+  /**
+   * Records whether a segment that the tree has came in time. Returns whether to leave the tree,
+   * because the viewer receives most bytes twice.
+   */
+  timed(now: number, run: number, bytes: number, isLate: boolean): boolean {
+    this.latest = [...this.latest, { bytes, isLate }].slice(-JUDGED);
+    const excess = this.latest.reduce((sum, one) => sum + (one.isLate ? 1 : -1) * one.bytes, 0);
+    const isHopeless = this.latest.length === JUDGED && excess > 0;
+    if (isHopeless) [this.last, this.run, this.latest] = [now, run, []];
     return isHopeless;
   }
 

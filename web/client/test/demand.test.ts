@@ -1,6 +1,6 @@
-import type { MasterTrack } from "@espalier/client";
+import type { MasterTrack } from "../src/index.js";
 import { expect, test } from "vitest";
-import { Demand } from "../src/demand.js";
+import { Demand } from "../src/players/demand.js";
 
 const track = (index: number, name: string, kind: MasterTrack["kind"], more = {}): MasterTrack => ({
   index,

@@ -6,7 +6,7 @@
  * track flows. If the new track has a lower bandwidth, the old one is left at once, because the
  * network may not carry both.
  */
-import type { MasterTrack } from "@espalier/client";
+import type { MasterTrack } from "../media/statement.js";
 
 export class Demand {
   private readonly current = new Map<MasterTrack["kind"], MasterTrack>();

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { Rate } from "../src/rate.js";
+import { Rate } from "../src/players/rate.js";
 
 /** Receives chunks of one object, `gap` ms after each other. */
 function come(

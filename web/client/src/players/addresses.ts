@@ -47,3 +47,17 @@ export function differences(own: Parts, tree: Parts): Difference[] {
   }
   return found;
 }
+
+/** Compiles the regular expressions of a channel's policy for {@link partsOf}. */
+export function cutsOf(expressions: readonly string[]): RegExp[] {
+  return expressions.flatMap((expression) => {
+    try {
+      return new RegExp(expression, "g");
+    } catch {
+      // The node accepts some expressions that browsers do not.
+      return [];
+    }
+  });
+}
+
+export const pairText = ({ place, own, tree }: Difference): string => `${place}\n${own}\n${tree}`;

@@ -1,6 +1,6 @@
 /** Tests when the tree can help a viewer, and when the viewer leaves it. */
 import { expect, test } from "vitest";
-import { Worth } from "../src/worth.js";
+import { Worth } from "../src/players/worth.js";
 
 test("a viewer that the tree never helped leaves after a few segments, and tries again later", () => {
   const worth = new Worth();
@@ -35,4 +35,16 @@ test("segments that are older than the tree's count only after a long time", () 
   const worth = new Worth();
   for (let at = 0; at < 180_000; at += 2_000) expect(worth.miss(at, 0, false)).toBe(false);
   expect(worth.miss(181_000, 0, false)).toBe(true);
+});
+
+test("a viewer leaves if most bytes of its last twenty segments came too late", () => {
+  const verdicts = (isVideoLate: boolean): boolean[] => {
+    const worth = new Worth();
+    // Large video segments alternate with small ones of sound.
+    return Array.from({ length: 20 }, (_, index) =>
+      index % 2 ? worth.timed(0, 0, 1_000, isVideoLate) : worth.timed(0, 0, 50, !isVideoLate),
+    );
+  };
+  expect(verdicts(true).indexOf(true)).toBe(19);
+  expect(verdicts(false)).not.toContain(true);
 });

@@ -1,0 +1,105 @@
+/**
+ * Compares the URLs of segments, without any playlist. Pure.
+ *
+ * The bytes are the proof. If a segment from the CDN has the bytes of an object in the tree, the
+ * differences between their URLs have no meaning. If a query parameter has differed in two ways, none
+ * of its values has a meaning.
+ */
+import {
+  differences,
+  pairText,
+  partsOf,
+  type Difference,
+  type Parts,
+} from "../players/addresses.js";
+
+/** The most pairs and parsed URLs to remember. */
+const MAX_KNOWN = 2_048;
+/** Players describe their state in this parameter (CTA-5004). */
+const CMCD = /(?<=[?&])CMCD=[^&]*&?/;
+
+/** What the URLs of a track's segments have in common. */
+export interface Pattern {
+  readonly parts: Parts;
+  readonly varying: ReadonlySet<string>;
+}
+
+export class Names {
+  private readonly pairs = new Set<string>();
+  private readonly lastPairs = new Map<string, string>();
+  private readonly volatile = new Set<string>();
+  private readonly parsed = new Map<string, Parts>();
+  private cuts: readonly RegExp[] = [];
+  /** The last URLs of the same bytes. */
+  private last: { own: URL; tree: URL } | undefined;
+
+  /** Sets what to remove from URLs before they are compared. */
+  cut(cuts: readonly RegExp[]): void {
+    this.cuts = cuts;
+    this.parsed.clear();
+  }
+
+  /** Splits a URL. Each number in its path is a part of its own. */
+  private partsOf(url: string): Parts {
+    const known = this.parsed.get(url);
+    if (known) return known;
+    const rest = [CMCD, ...this.cuts].reduce((text, cut) => text.replace(cut, ""), url);
+    const apart = (path: string): string => path.replace(/\d+/g, "_$&_");
+    const parts = partsOf(rest.replace(/(?<=\/\/[^/]*)\/[^?]*/, apart));
+    if (this.parsed.size >= MAX_KNOWN) this.parsed.clear();
+    this.parsed.set(url, parts);
+    return parts;
+  }
+
+  private meaningful(own: string, tree: Parts): Difference[] {
+    return differences(this.partsOf(own), tree).filter(
+      (one) => !this.volatile.has(one.place) && !this.pairs.has(pairText(one)),
+    );
+  }
+
+  /** Whether two URLs are known to name the same resource. */
+  areSame(own: string, tree: string): boolean {
+    return own === tree || this.meaningful(own, this.partsOf(tree)).length === 0;
+  }
+
+  /** Records that two URLs have the same bytes. */
+  learn(own: string, tree: string): void {
+    if (this.pairs.size >= MAX_KNOWN) this.pairs.clear();
+    for (const one of differences(this.partsOf(own), this.partsOf(tree))) {
+      const pair = pairText(one);
+      const hasChanged = (this.lastPairs.get(one.place) ?? pair) !== pair;
+      if (hasChanged && one.place.startsWith("?")) this.volatile.add(one.place);
+      this.pairs.add(pair);
+      this.lastPairs.set(one.place, pair);
+    }
+    this.last = { own: new URL(own.replace(CMCD, "").replace(/[?&]$/, "")), tree: new URL(tree) };
+  }
+
+  /** Returns the URL at which this viewer's player would read an object. */
+  ownUrl(tree: string): string {
+    if (!this.last) return tree;
+    const folders = ({ origin, pathname }: URL): string[] => [origin, ...pathname.split("/")];
+    const [own, other, url] = [folders(this.last.own), folders(this.last.tree), new URL(tree)];
+    while (own.length > 2 && other.length > 2 && own.at(-1) === other.at(-1))
+      for (const names of [own, other]) names.pop();
+    const names = folders(url);
+    if (other.some((name, index) => name !== names[index])) return tree;
+    const [origin, ...path] = [...own, ...names.slice(other.length)];
+    const { search } = this.last.own.search === this.last.tree.search ? url : this.last.own;
+    return `${origin}${path.join("/")}${search}`;
+  }
+
+  pattern(urls: readonly string[]): Pattern | undefined {
+    const all = urls.map((url) => this.partsOf(url));
+    const parts = all.at(-1);
+    if (!parts) return undefined;
+    const changes = all.flatMap((other) => differences(other, parts));
+    return { parts, varying: new Set(changes.map(({ place }) => place)) };
+  }
+
+  /** Returns the positions at which a URL does not fit a pattern. */
+  misfits(own: string, { parts, varying }: Pattern): string[] {
+    const places = this.meaningful(own, parts).map(({ place }) => place);
+    return places.filter((place) => !varying.has(place));
+  }
+}

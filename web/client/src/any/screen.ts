@@ -1,0 +1,76 @@
+/** Finds the element on which the page plays a live stream. */
+
+/** Players give live streams a duration beyond this one in seconds, or one that grows. */
+const ENDLESS = 1e7;
+/** How long a paused viewer stays, in ms. */
+const PAUSED_MS = 60_000;
+/** How long a stream plays before the viewer joins, in ms. The start needs the whole network. */
+const START_MS = 3_000;
+const MANIFEST = /\.(m3u8|mpd)($|[?#])/i;
+
+export class Screen {
+  /** Whether the browser's own player plays a stream. Its requests cannot be answered. */
+  isNative = false;
+  private element: HTMLMediaElement | undefined;
+  private source = "";
+  private duration = Infinity;
+  private isLive = false;
+  /** Since when the stream plays, and when it last did. */
+  private since = 0;
+  private played = 0;
+
+  /**
+   * Returns why the tree is not needed, or undefined if it is. Called regularly. A viewer that
+   * `serves` others stays while it is paused.
+   */
+  look(serves: boolean): string | undefined {
+    const now = performance.now();
+    const isSame = this.element?.isConnected && this.element.currentSrc === this.source;
+    if (!isSame || !this.isLive) this.search(now);
+    const { element } = this;
+    if (!element || !this.isLive) return "the page plays no live stream";
+    if (plays(element) || serves) this.played = now;
+    if (now - this.since < START_MS) return "the player has just started";
+    return now - this.played < PAUSED_MS ? undefined : "playback is paused";
+  }
+
+  private search(now: number): void {
+    const playing = elementsIn(document).filter(plays);
+    this.isNative = playing.some(({ currentSrc }) => MANIFEST.test(currentSrc));
+    const byScript = playing.filter(
+      ({ src, currentSrc, srcObject }) =>
+        /^blob:/.test(currentSrc || src) || (srcObject && !(srcObject instanceof MediaStream)),
+    );
+    const element = byScript.sort((one, other) => other.clientWidth - one.clientWidth)[0];
+    if (element !== this.element || element?.currentSrc !== this.source)
+      [this.since, this.duration] = [now, Infinity];
+    const duration = element?.duration ?? 0;
+    this.isLive = duration > ENDLESS || duration > this.duration + 0.5;
+    [this.element, this.source, this.duration] = [element, element?.currentSrc ?? "", duration];
+  }
+
+  /** How long the buffer lasts, in ms. */
+  get buffer(): number {
+    if (!this.element) return 0;
+    const { buffered, currentTime, playbackRate } = this.element;
+    for (let index = 0; index < buffered.length; index++)
+      if (buffered.start(index) <= currentTime && currentTime < buffered.end(index))
+        return ((buffered.end(index) - currentTime) * 1_000) / (playbackRate || 1);
+    return 0;
+  }
+}
+
+/** Returns the address of the first playlist or MPD that the page has loaded. */
+export const streamAddress = (): string | undefined =>
+  performance.getEntriesByType("resource").find(({ name }) => MANIFEST.test(name))?.name;
+
+const plays = ({ paused, ended, readyState }: HTMLMediaElement): boolean =>
+  !paused && !ended && readyState > 0;
+
+/** Returns the media elements, including those in web components. */
+function elementsIn(root: Document | ShadowRoot): HTMLMediaElement[] {
+  return [...root.querySelectorAll("*")].flatMap((element) => {
+    if (element instanceof HTMLMediaElement) return element;
+    return element.shadowRoot ? elementsIn(element.shadowRoot) : [];
+  });
+}

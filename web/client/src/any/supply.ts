@@ -1,0 +1,191 @@
+/** Supplies the requests that the worker passes on, and follows the renditions that they are for. */
+import type { Publication } from "../engine/types.js";
+import type { Espalier } from "../espalier.js";
+import { PARTS_INDEX } from "../media/limits.js";
+import { keyText, type ByteRange } from "../media/object.js";
+import type { Descriptor, MasterTrack } from "../media/statement.js";
+import { Demand } from "../players/demand.js";
+import { digestOf, type Digest } from "../players/objects.js";
+import { Rate } from "../players/rate.js";
+import { Catalogue, type Requested } from "./catalogue.js";
+import { Delivery, type Source } from "./delivery.js";
+import { OWN, type Asked, type Reply, type Report } from "./messages.js";
+import { Names } from "./names.js";
+import { Tracks } from "./tracks.js";
+
+/** How often a delivery looks at the player's buffer, in ms. */
+const GLANCE_MS = 100;
+/** How many segments from the CDN are kept until the tree has their statements. */
+const MAX_EVIDENCE = 6;
+/** Headers that belong to one request. */
+const NOT_REPEATED = /^(range|cmcd-.*|if-.*|accept|user-agent|sec-.*)$/;
+
+export class Supply {
+  readonly names = new Names();
+  readonly catalogue = new Catalogue(this.names, () => this.descriptors);
+  /** The bytes that the worker has read from the CDN. */
+  plainBytes = 0;
+  private readonly rate = new Rate();
+  private readonly tracks = new Tracks(this.names, (url) => this.request(url, {}));
+  private readonly deliveries = new Set<Delivery>();
+  private master: readonly MasterTrack[] = [];
+  private demand: Demand | undefined;
+  private evidence: { url: string; digest: Digest }[] = [];
+  /** The player's last request for an object in the tree. */
+  private model: Asked | undefined;
+
+  constructor(
+    private readonly viewer: () => Espalier,
+    private readonly buffer: () => number,
+    /** Called with whether the tree has a segment that the player reads. */
+    private readonly judged: (has: boolean) => void,
+    /** Called with the size of a segment that the tree has, and whether the CDN had to send it. */
+    private readonly timed: (bytes: number, isLate: boolean) => void,
+  ) {}
+
+  private get descriptors(): (readonly Descriptor[])[] {
+    const names = this.demand?.names ?? [];
+    const indices = this.master.flatMap(({ name, index }) => (names.includes(name) ? index : []));
+    return indices
+      .flatMap((index) => [index, index + PARTS_INDEX])
+      .map((index) => this.viewer().descriptors(index));
+  }
+
+  take(publication: Publication): void {
+    const { counters } = this.viewer();
+    if (publication.type === "chunk") {
+      if (counters) this.rate.chunk(keyText(publication.object), counters);
+      return;
+    }
+    if (publication.type === "header" && publication.header.type === "master") {
+      this.master = publication.header.tracks;
+      this.demand ??= new Demand(this.master);
+    } else if (publication.type === "complete") {
+      this.rate.complete(keyText(publication.object));
+      if (this.demand?.flows(publication.object.track % PARTS_INDEX)) this.receive();
+    }
+    // The engine is still at work, and more may follow.
+    queueMicrotask(this.look);
+  }
+
+  private readonly look = (): void => {
+    this.evidence = this.evidence.filter(({ url, digest }) => {
+      const isProven = this.catalogue.prove(url, digest);
+      if (!isProven) return true;
+      this.judged(true);
+      this.timed(digest.length, true);
+      return false;
+    });
+    for (const delivery of this.deliveries) delivery.look();
+  };
+
+  private receive(): void {
+    this.viewer().wantTracks(this.demand?.names ?? []);
+  }
+
+  /** Handles a request of the player. */
+  asked(asked: Asked, port: MessagePort): void {
+    const header = new Headers(asked.headers).get("Range");
+    const requested = { url: asked.url, range: rangeOf(header) };
+    const timer = setInterval(() => {
+      delivery.look();
+    }, GLANCE_MS);
+    const end = (): void => {
+      clearInterval(timer);
+      this.deliveries.delete(delivery);
+    };
+    let sent = 0;
+    const delivery = new Delivery(this.source, requested, (reply: Reply) => {
+      if (reply.type === "bytes") sent += reply.body.byteLength;
+      port.postMessage(reply, reply.type === "bytes" ? [reply.body] : []);
+      if (!delivery.isOver) return;
+      end();
+      if (reply.type === "end") this.timed(sent, false);
+      this.ended(delivery, asked, requested);
+    });
+    port.onmessage = ({ data }: MessageEvent<Report>) => {
+      end();
+      if (data.type === "read") this.read(asked.url, data, delivery.found !== undefined);
+    };
+    this.deliveries.add(delivery);
+    delivery.look();
+  }
+
+  private ended({ found }: Delivery, asked: Asked, { url }: Requested): void {
+    if (found || !this.model) this.model = asked;
+    if (found) {
+      this.names.learn(url, found.uri);
+      this.judged(true);
+      return;
+    }
+    void this.tracks.of(url, this.master).then((identified) => {
+      if (!identified) return;
+      // Only whole segments can prove that two URLs are the same.
+      if (!identified.isExact) this.viewer().takeParts(false);
+      if (this.demand?.asked(identified.track)) this.receive();
+    });
+  }
+
+  private read(
+    url: string,
+    { body, ms }: { body: ArrayBuffer; ms: number },
+    isKnown: boolean,
+  ): void {
+    this.plainBytes += body.byteLength;
+    this.viewer().countPlain(body.byteLength);
+    this.rate.measured(body.byteLength, ms);
+    if (isKnown) {
+      this.timed(body.byteLength, true);
+      return;
+    }
+    void digestOf(body).then((digest) => {
+      this.evidence.push({ url, digest });
+      this.look();
+      if (this.evidence.length > MAX_EVIDENCE && this.evidence.shift()) this.judged(false);
+    });
+  }
+
+  private get source(): Source {
+    const { catalogue, rate, buffer } = this;
+    /** Returns by how much the other variants' bandwidths exceed that of an object's own. */
+    const others = ({ key }: Descriptor): { own: number; all: number[] } => {
+      const track = this.master.find(({ index }) => index === key.track % PARTS_INDEX);
+      const variants = this.master.filter(({ kind }) => kind === "variant" && kind === track?.kind);
+      return { own: track?.bandwidthBps ?? 0, all: variants.map((one) => one.bandwidthBps) };
+    };
+    const hasLower = (object: Descriptor): boolean => {
+      const { own, all } = others(object);
+      return all.some((bandwidth) => bandwidth < own);
+    };
+    const probes = (object: Descriptor): boolean => {
+      const { own, all } = others(object);
+      const better = all.filter((bandwidth) => bandwidth > own);
+      return better.length > 0 && rate.isWorthAProbe(Math.min(...better));
+    };
+    return { viewer: this.viewer(), catalogue, rate, buffer, hasLower, probes };
+  }
+
+  /** Sends a request to the CDN as the player would, or else as the signer has. */
+  async request(url: string, init: RequestInit): Promise<Response> {
+    const own = this.names.ownUrl(url);
+    const answer = await this.send(own, init);
+    return answer.ok || own === url ? answer : this.send(url, init);
+  }
+
+  private send(url: string, init: RequestInit): Promise<Response> {
+    const { model } = this;
+    const headers = new Headers(init.headers);
+    const isSameHost = model && new URL(model.url).origin === new URL(url).origin;
+    if (!isSameHost) return fetch(url + OWN, init);
+    for (const [name, value] of model.headers)
+      if (!NOT_REPEATED.test(name)) headers.set(name, value);
+    return fetch(url + OWN, { ...init, headers, credentials: model.credentials });
+  }
+}
+
+/** Parses a `Range` header. One that has no end, or several ranges, matches no object. */
+function rangeOf(header: string | null): ByteRange | undefined {
+  if (header === null) return undefined;
+  const [, first, last] = /^bytes=(\d+)-(\d+)$/.exec(header) ?? [];
+  return { offset: Number(first), length: Number(last) - Number(first) + 1 };
+}

@@ -1,0 +1,10 @@
+/**
+ * `@espalier/client/internal`: what the adapter for hls.js shares with the script for any player. It
+ * is not for pages, and may change with each release.
+ */
+export * from "./players/addresses.js";
+export * from "./players/demand.js";
+export * from "./players/figures.js";
+export * from "./players/objects.js";
+export * from "./players/rate.js";
+export * from "./players/worth.js";

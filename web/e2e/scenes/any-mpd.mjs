@@ -1,0 +1,36 @@
+// Channels whose origin is an MPD, in the forms that ffmpeg writes.
+import {
+  anyPlayer,
+  behind,
+  copiesFromCdn,
+  fedByPeers,
+  mpdOf,
+  ownOrigin,
+  says,
+} from "../any_player.mjs";
+import { dash } from "../origin.mjs";
+import { flawless } from "../players.mjs";
+
+const FORMS = {
+  duration: ["dashjs", "-use_timeline 0"],
+  time: ["shaka", "-media_seg_name chunk-$RepresentationID$-$Time$.m4s"],
+};
+
+export default async function anyMpd(stage, say) {
+  for (const [name, [player, form]] of Object.entries(FORMS)) {
+    const origin = await ownOrigin(stage, dash(form));
+    await stage.channel(`mpd-${name}`, { playlist: (id) => mpdOf(origin.playlist(id)) });
+    await stage.native();
+    const tab = await anyPlayer(stage, player, { settings: behind(player) });
+    await fedByPeers(tab);
+    say(`${name}: ${await copiesFromCdn(stage, origin, [tab], 1.4)} copies for two viewers`);
+    await flawless(stage, [tab], origin);
+    if (name === "duration") {
+      // Without settings it asks for each segment in the moment in which it needs it.
+      await tab.context().close();
+      const near = await anyPlayer(stage, player);
+      await says(near, "needs its segments before the tree has them");
+    }
+    await stage.tidy();
+  }
+}
