@@ -24,12 +24,15 @@ test("a viewer leaves if its segments have numbers that the tree never reaches",
   const playlists = new OwnPlaylists(library, matcher, () => Promise.reject(new Error("none")));
   const helps: boolean[] = [];
   const recognition = new Recognition(library, playlists, matcher, (can) => helps.push(can));
+  const digest = vi.spyOn(globalThis.crypto.subtle, "digest");
   /** Reads a new segment of two seconds. */
   const reads = async (sequence: number) => {
     const text = `#EXTM3U\n#EXT-X-MEDIA-SEQUENCE:${sequence}\n#EXTINF:2,\n${sequence}.ts\n`;
     playlists.take("main/0", rendition, { text, url: LIST });
     const uri = `https://cdn.example/${sequence}.ts`;
     recognition.came(playlists.listed("main/0", uri, 0, sequence)!, new ArrayBuffer(8));
+    // Hashing takes real time, so the fake clock waits for it.
+    await digest.mock.results.at(-1)!.value;
     await vi.advanceTimersByTimeAsync(2_000);
   };
   for (let sequence = 9_000; sequence < 9_080; sequence++) await reads(sequence);
