@@ -44,8 +44,9 @@ export async function ping(home, line, seconds) {
     for (const [, trip] of text.matchAll(/time=([\d.]+) ms/g)) trips.push(Number(trip));
   });
   await pings.ended;
+  const waits = await queue();
   if (trips.length === 0) throw new Error(`no ping came back: ${pings.log}`);
-  return { ...spread(trips), count: trips.length, queue: await queue() };
+  return { ...spread(trips), count: trips.length, queue: waits };
 }
 
 /**

@@ -1,14 +1,24 @@
 // Measures the processor time of programs and all their child processes, from /proc.
-import { readFile, readdir } from "node:fs/promises";
+import { readFileSync, readdirSync } from "node:fs";
+import { readFile } from "node:fs/promises";
 
 const TICKS_PER_SECOND = 100;
 const INTERVAL_MS = 1_000;
 
-async function processes() {
+/** Returns nothing if the process has just ended. Asynchronous reads take more processor time. */
+function statusOf(pid) {
+  try {
+    return readFileSync(`/proc/${pid}/stat`, "utf8");
+  } catch {
+    return undefined;
+  }
+}
+
+function processes() {
   const found = new Map();
-  for (const name of await readdir("/proc")) {
+  for (const name of readdirSync("/proc")) {
     if (!/^\d+$/.test(name)) continue;
-    const text = await readFile(`/proc/${name}/stat`, "utf8").catch(() => undefined);
+    const text = statusOf(name);
     if (!text) continue;
     // The process name may contain any character, but the fields after its closing bracket do not.
     const fields = text.slice(text.lastIndexOf(")") + 2).split(" ");
@@ -41,14 +51,14 @@ export class Processor {
   async start(groups) {
     for (const [name, pid] of Object.entries(groups)) this.#groups.set(pid, name);
     this.busy = await busySeconds();
-    await this.#sample();
+    this.#sample();
     this.#first = new Map(this.#last);
     // A process that ends between two samples counts with its value in the last one.
-    this.timer = setInterval(() => void this.#sample(), INTERVAL_MS);
+    this.timer = setInterval(() => this.#sample(), INTERVAL_MS);
   }
 
-  async #sample() {
-    const all = await processes();
+  #sample() {
+    const all = processes();
     const groupOf = (pid) => {
       for (let at = pid; at > 1; at = all.get(at)?.parent ?? 0) {
         if (this.#groups.has(at)) return this.#groups.get(at);
@@ -65,7 +75,7 @@ export class Processor {
   /** Returns the seconds of each group, and those of all other processes on this machine. */
   async end() {
     clearInterval(this.timer);
-    await this.#sample();
+    this.#sample();
     const seconds = {};
     for (const [pid, { group, seconds: now }] of this.#last)
       seconds[group] = (seconds[group] ?? 0) + now - (this.#first.get(pid)?.seconds ?? 0);

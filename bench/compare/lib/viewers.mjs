@@ -1,7 +1,7 @@
 // Opens the viewers. Each has a page in its own browser context. They share a few browsers, or each
 // has a browser behind its own home connection.
 import { fileURLToPath } from "node:url";
-import { chromium } from "playwright-core";
+import puppeteer from "puppeteer-core";
 import { Home } from "./home.mjs";
 
 export const CHROMIUM = process.env.CHROMIUM ?? "/usr/bin/chromium";
@@ -40,13 +40,21 @@ export class Viewers {
     return this.all.filter((viewer) => viewer.page && !viewer.left);
   }
 
-  /** Real pages are served over TLS, so this one is treated as a secure context. */
-  get #arguments() {
-    return [...ARGUMENTS, `--unsafely-treat-insecure-origin-as-secure=${this.origin.uri}`];
+  #launch(executablePath, env) {
+    return puppeteer.launch({
+      executablePath,
+      env,
+      // Real pages are served over TLS, so this one is treated as a secure context.
+      args: [...ARGUMENTS, `--unsafely-treat-insecure-origin-as-secure=${this.origin.uri}`],
+      pipe: true,
+      defaultViewport: { width: 340, height: 200 },
+      // Otherwise the browser records each request and its body, which would be measured too.
+      networkEnabled: false,
+    });
   }
 
   async open() {
-    const launch = () => chromium.launch({ executablePath: CHROMIUM, args: this.#arguments });
+    const launch = () => this.#launch(CHROMIUM, process.env);
     if (!this.lines)
       this.#browsers = await Promise.all(Array.from({ length: BROWSERS }, () => launch()));
   }
@@ -58,12 +66,10 @@ export class Viewers {
     const viewer = { id, group, line, joined: Date.now(), errors: [] };
     this.all.push(viewer);
     const browser = line ? await this.#atHome(viewer) : this.#browsers[this.all.length % BROWSERS];
-    viewer.context = await browser.newContext({
-      viewport: { width: 340, height: 200 },
-      // With permission for the camera, a page can use every interface, including loopback.
-      permissions: line ? [] : ["camera", "microphone"],
-    });
-    await viewer.context.addCookies([{ name: "viewer", value: id, url: this.origin.uri }]);
+    viewer.context = await browser.createBrowserContext();
+    // With permission for the camera, a page can use every interface, including loopback.
+    if (!line) await viewer.context.overridePermissions(this.origin.uri, ["camera", "microphone"]);
+    await viewer.context.setCookie({ name: "viewer", value: id, domain: this.origin.host });
     const page = await viewer.context.newPage();
     page.on("pageerror", (error) => viewer.errors.push(String(error.message).slice(0, 200)));
     await page.goto(`${this.origin.uri}/${this.page}`);
@@ -84,7 +90,7 @@ export class Viewers {
     if (!this.#ready) await viewer.home.open(viewer.line);
     this.#ready = undefined;
     const env = { ...process.env, CHROMIUM, HOME_PID: viewer.home.pid };
-    viewer.browser = await chromium.launch({ executablePath: AT_HOME, args: this.#arguments, env });
+    viewer.browser = await this.#launch(AT_HOME, env);
     return viewer.browser;
   }
 
