@@ -5,10 +5,13 @@
 //! which hops receive the channel's headers. No request has a `Referer`, because the origin's query
 //! may be secret. Objects are hashed while they arrive, and their bytes are not kept.
 
+mod error;
+mod response;
+
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use espalier_media::hls::PreloadHint;
 use espalier_media::limits::{MAX_OBJECT_LEN, MAX_PLAYLIST_LEN};
 use espalier_media::{
@@ -16,16 +19,20 @@ use espalier_media::{
 };
 use hyper_util::client::legacy::connect::HttpConnector;
 use reqwest::header::{
-    AGE, ETAG, HeaderMap, HeaderName, HeaderValue, IF_NONE_MATCH, LOCATION, RANGE, RETRY_AFTER,
+    ETAG, HeaderMap, HeaderName, HeaderValue, IF_NONE_MATCH, RANGE, RETRY_AFTER,
 };
 use reqwest::{Client, Response, StatusCode, redirect};
 use url::Url;
 
+pub(crate) use self::error::FetchError;
+use self::error::describe;
+use self::response::{
+    body, expect, is_from_cache, object_body, pieces, redirected, with_directives,
+};
 use crate::credentials::{Origin, Shown};
-use crate::dash::{self, MpdError};
+use crate::dash;
 use crate::origins::{Forbidden, Guard, OriginRules};
 use crate::parts::PartsCheck;
-use crate::status::OriginState;
 use crate::throttle::Throttle;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -41,67 +48,6 @@ const MAX_INIT_LEN: usize = 1 << 20;
 /// (RFC 8673).
 const LAST_BYTE: &str = "9007199254740991";
 const PEER_ID: HeaderName = HeaderName::from_static("x-peer-id");
-
-/// The reason why a playlist or an object could not be read from the origin.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum FetchError {
-    /// The connection could not be established, or it broke.
-    #[error("{0}")]
-    Connection(String),
-    /// The answer took too long.
-    #[error("no answer in time")]
-    Timeout,
-    /// The origin answered with this HTTP status.
-    #[error("HTTP {0}")]
-    Status(u16),
-    /// The answer is longer than allowed.
-    #[error("longer than {0} bytes")]
-    TooLong(u64),
-    /// The answer does not contain the requested byte range.
-    #[error("the origin does not serve the byte range asked for")]
-    Range,
-    /// The origin has answered with status 429.
-    #[error("HTTP 429: the origin limits the number of requests")]
-    TooManyRequests,
-    /// The origin delivers a file that is still being written.
-    #[error("the file is incomplete")]
-    Incomplete,
-    /// The origin has answered with an MPD that cannot be used.
-    #[error(transparent)]
-    Mpd(#[from] MpdError),
-}
-
-impl FetchError {
-    /// Returns the state of an origin whose playlist has this error.
-    pub(crate) fn state(&self) -> OriginState {
-        match self {
-            Self::Mpd(_) => OriginState::Invalid,
-            Self::Connection(_)
-            | Self::Timeout
-            | Self::Status(_)
-            | Self::TooLong(_)
-            | Self::Range
-            | Self::TooManyRequests
-            | Self::Incomplete => OriginState::Unreachable,
-        }
-    }
-
-    /// Returns whether another attempt cannot succeed.
-    pub(crate) fn is_final(&self) -> bool {
-        matches!(self, Self::TooLong(_))
-    }
-
-    /// Returns whether the origin answered that the resource does not exist.
-    pub(crate) fn is_gone(&self) -> bool {
-        matches!(self, Self::Status(404 | 410) | Self::Mpd(MpdError::Gone))
-    }
-
-    /// Returns whether the origin does not know the address, or does not accept it any more. Object
-    /// stores answer 403 for missing files, and servers 401 or 403 for sessions that have ended.
-    pub(crate) fn is_wrong_address(&self) -> bool {
-        self.is_gone() || matches!(self, Self::Status(401 | 403))
-    }
-}
 
 /// An object that was read.
 #[derive(Debug, Clone)]
@@ -481,131 +427,4 @@ impl OriginClient {
         let range = byte_range.map(|range| (RANGE, range.http_value()));
         self.get(uri, range, OBJECT_TIMEOUT).await
     }
-}
-
-/// Passes each piece of an object to `take`, which returns whether to continue.
-async fn object_body(
-    response: Response,
-    byte_range: Option<ByteRange>,
-    take: impl FnMut(&[u8]) -> bool + Send,
-) -> Result<(), FetchError> {
-    match byte_range {
-        None => {
-            let response = expect(response, StatusCode::OK)?;
-            pieces(response, (0, MAX_OBJECT_LEN), None, take).await
-        }
-        // An origin that does not support ranges sends the whole resource.
-        Some(range) if response.status() == StatusCode::OK => {
-            let place = (range.offset, range.length);
-            pieces(response, place, Some(range.length), take).await
-        }
-        Some(range) => {
-            let response = expect(response, StatusCode::PARTIAL_CONTENT)?;
-            let place = (0, range.length.saturating_add(1));
-            pieces(response, place, Some(range.length), take).await
-        }
-    }
-}
-
-/// Returns whether an answer says that it was stored: by its age (RFC 9111, section 5.1), or in a
-/// header such as `Cache-Status` (RFC 9211) or `X-Cache`.
-fn is_from_cache(headers: &HeaderMap) -> bool {
-    headers.iter().any(|(name, value)| {
-        let value = String::from_utf8_lossy(value.as_bytes()).to_ascii_lowercase();
-        let reports = name.as_str().ends_with("cache") || name.as_str().ends_with("cache-status");
-        name == AGE && value != "0" || reports && value.contains("hit")
-    })
-}
-
-/// Returns the URL to which an answer redirects, if it does.
-fn redirected(response: &Response) -> Result<Option<Url>, FetchError> {
-    let moved = matches!(response.status().as_u16(), 301 | 302 | 303 | 307 | 308);
-    let Some(to) = response.headers().get(LOCATION).filter(|_| moved) else {
-        return Ok(None);
-    };
-    let to = String::from_utf8_lossy(to.as_bytes());
-    let next = response.url().join(&to).ok();
-    let next = next.filter(|url| matches!(url.scheme(), "http" | "https"));
-    let nowhere = || FetchError::Connection("the redirect has no valid address".to_owned());
-    next.map(Some).ok_or_else(nowhere)
-}
-
-/// Adds the delivery directives in the URL of a playlist to the URL to which it redirects, if they
-/// are missing there. Otherwise the origin does not know what to wait for.
-fn with_directives(mut next: Url, from: &Url) -> Url {
-    let is_directive = |name: &str| name.starts_with("_HLS_");
-    let directives = from.query_pairs().filter(|(name, _)| is_directive(name));
-    let directives: Vec<_> = directives.collect();
-    if !directives.is_empty() && !next.query_pairs().any(|(name, _)| is_directive(&name)) {
-        next.query_pairs_mut().extend_pairs(directives);
-    }
-    next
-}
-
-/// Skips the first `skip` bytes of an answer and passes the next ones to `take`, at most `most`. If
-/// `expected` is given, their number must be exactly that.
-async fn pieces(
-    mut response: Response,
-    (mut skip, most): (u64, u64),
-    expected: Option<u64>,
-    mut take: impl FnMut(&[u8]) -> bool + Send,
-) -> Result<(), FetchError> {
-    let mut length = 0;
-    while let Some(bytes) = response.chunk().await.map_err(|error| describe(&error))? {
-        let skipped = skip.min(bytes.len() as u64);
-        skip -= skipped;
-        let bytes = bytes.slice(usize::try_from(skipped).unwrap_or(bytes.len())..);
-        let left = most - length;
-        let kept = usize::try_from(left).unwrap_or(usize::MAX).min(bytes.len());
-        if expected.is_none() && kept < bytes.len() || !take(&bytes[..kept]) {
-            return Err(FetchError::TooLong(MAX_OBJECT_LEN));
-        }
-        length += kept as u64;
-        if expected.is_some() && length == most {
-            break;
-        }
-    }
-    match expected {
-        Some(expected) if expected != length => Err(FetchError::Range),
-        Some(_) | None => Ok(()),
-    }
-}
-
-async fn body(mut response: Response, limit: usize) -> Result<Bytes, FetchError> {
-    let mut body = BytesMut::new();
-    while let Some(bytes) = response.chunk().await.map_err(|error| describe(&error))? {
-        if body.len() + bytes.len() > limit {
-            return Err(FetchError::TooLong(limit as u64));
-        }
-        body.extend_from_slice(&bytes);
-    }
-    Ok(body.freeze())
-}
-
-fn expect(response: Response, status: StatusCode) -> Result<Response, FetchError> {
-    if response.status() == status {
-        Ok(response)
-    } else {
-        Err(FetchError::Status(response.status().as_u16()))
-    }
-}
-
-/// Describes an error without the URI, because the URI may contain a token.
-fn describe(error: &reqwest::Error) -> FetchError {
-    if error.is_timeout() {
-        return FetchError::Timeout;
-    }
-    let mut cause: &dyn std::error::Error = error;
-    while let Some(source) = cause.source() {
-        cause = source;
-    }
-    if cause.is::<Forbidden>() {
-        return FetchError::Connection(cause.to_string());
-    }
-    let what = if error.is_connect() {
-        "cannot connect"
-    } else {
-        "the connection broke"
-    };
-    FetchError::Connection(format!("{what}: {cause}"))
 }
