@@ -203,7 +203,8 @@ fn advice(endpoint: &str, installed: bool) -> String {
                 blocks its port. --endpoint and ESPALIER_ENDPOINT take the addresses of several nodes, separated by commas"
             .to_owned();
     }
-    if installed {
+    // A node for trials has no TLS.
+    if installed || endpoint.starts_with("https:") {
         return "`systemctl status espalier-orchestrator` shows whether the node on this machine is running, and `journalctl -u \
                 espalier-orchestrator` shows why not; or name another node with --endpoint or ESPALIER_ENDPOINT"
             .to_owned();
@@ -358,6 +359,7 @@ mod tests {
             ("https://localhost:7300", true, true),
             ("http://[::1]:7300", true, true),
             ("http://127.0.0.1:7300", false, false),
+            ("https://127.0.0.1:7300", false, true),
             ("https://node-1.example.org:7300", false, true),
         ] {
             let advice = advice(endpoint, installed);

@@ -43,7 +43,8 @@ pub(super) fn read(mut section: Section<'_>) -> Option<ClusterSettings> {
     let public_uri = section.required_text("public_uri");
     let key = key(&mut section);
     let formation = formation(&mut section, advertise.as_deref());
-    let tls = section.section("tls").and_then(|it| tls(it, true));
+    // A section with a mistake is there, but has no value.
+    let tls = section.section("tls").map(|it| tls(it, true));
     let election_timeout_ms = section.number("election_timeout_ms", ELECTION_TIMEOUTS_MS);
     let plain = section.text("between_nodes");
     match plain.as_deref() {
@@ -63,7 +64,7 @@ pub(super) fn read(mut section: Section<'_>) -> Option<ClusterSettings> {
         advertise: advertise?,
         public_uri: public_uri?,
         formation,
-        tls,
+        tls: tls.flatten(),
         election_timeout_ms: election_timeout_ms.unwrap_or(ELECTION_TIMEOUT_MS),
     })
 }
@@ -109,6 +110,17 @@ mod tests {
 
     const GOOD: &str = "key_file = \"key\"\nadvertise = \"a:7301\"\npublic_uri = \"http://a:7300\"\n\
                         between_nodes = \"plain\"\n";
+
+    #[test]
+    fn a_certificate_that_cannot_be_read_is_not_called_a_missing_section() {
+        let tls = "[cluster.tls]\nauthority = \"none\"\ncertificate = \"none\"\nkey = \"none\"\n";
+        let mistakes = config(&GOOD.replace("between_nodes = \"plain\"\n", tls)).unwrap_err();
+        assert!(
+            mistakes.contains("contains no PEM CERTIFICATE"),
+            "{mistakes}"
+        );
+        assert!(!mistakes.contains("is missing"), "{mistakes}");
+    }
 
     #[test]
     fn a_node_without_a_bootstrap_list_waits_to_be_added() {

@@ -16,6 +16,9 @@ const SERVICES: [&str; 7] = [
     "espalier.v1.SignerService",
 ];
 
+const STARTING: &str =
+    "the node is starting; if this lasts, its log says which other nodes it cannot reach, and why";
+
 /// The node's readiness. Clones share the same state.
 #[derive(Clone)]
 pub(crate) struct Readiness {
@@ -29,7 +32,7 @@ impl Readiness {
     pub(crate) fn new() -> Self {
         Self {
             health: HealthReporter::new(),
-            problem: Arc::new(watch::Sender::new(Some(String::new()))),
+            problem: Arc::new(watch::Sender::new(Some(STARTING.to_owned()))),
         }
     }
 
