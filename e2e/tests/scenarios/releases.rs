@@ -84,6 +84,7 @@ fn a_cluster_is_upgraded_with_a_step_back_while_a_stream_plays() -> Result<()> {
     };
     Scene::play("upgrade", setup, |scene| {
         mixed_audience(scene)?;
+        let before = scene.cli.status()?.version;
         // The third node is upgraded, downgraded and upgraded again, and then the others are
         // upgraded. So the cluster runs with one and with two upgraded nodes.
         let steps = [
@@ -96,13 +97,13 @@ fn a_cluster_is_upgraded_with_a_step_back_while_a_stream_plays() -> Result<()> {
         for (number, (node, programs)) in steps.into_iter().enumerate() {
             wait_until_whole(scene)?;
             let version = scene.cli.status()?.version;
-            ensure!(version == 1, "version {version} while nodes are old");
+            ensure!(version == before, "version {version} while nodes are old");
             scene.nodes[node].replace(programs)?;
             create(scene, &format!("step-{number}"))?;
             scene.play_on(2)?;
         }
         wait_until("the cluster's version is raised", TIMEOUT, || {
-            Ok((scene.cli.status()?.version == 2).then_some(()))
+            Ok((scene.cli.status()?.version == before + 1).then_some(()))
         })?;
         create(scene, "afterwards")?;
         let list = scene.cli.text(&["channel", "list"])?;
