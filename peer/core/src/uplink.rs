@@ -1,19 +1,22 @@
 //! Learns how fast the uplink may send, and paces what is sent to children.
 //!
 //! The uplink also carries what else the viewer's household sends. The engine therefore notices its
-//! own queue before packets are lost, like LEDBAT (RFC 6817): it pings a child directly before it
-//! sends a message. An uplink that keeps up is empty at that time. The answer has the time at which
-//! the ping arrived, on the child's clock. So a later arrival than the earliest one, compared with
-//! the time of sending, shows how long data waits. The rate then changes:
+//! own queue before packets are lost, like LEDBAT (RFC 6817): it pings a neighbour directly before
+//! it sends a message. An uplink that keeps up is empty at that time. The answer has the time at
+//! which the ping arrived, on the neighbour's clock. So a later arrival than the earliest one,
+//! compared with the time of sending, shows how long data waits. The rate then changes:
 //!
 //! | how long data waits | effect on the rate |
 //! |---|---|
-//! | less than [`TARGET`] | rises by up to 10 % if data waits for the pacer, and by up to 1 % near the rate at which a queue was found the last time |
-//! | more, at the last [`PROBES`] pings | falls by 10 % for each [`TARGET`] beyond, by half at most |
+//! | up to [`TARGET`], at the last two pings | returns to what the uplink has carried lately, and rises by up to 6 % if data waits for the pacer |
+//! | longer | falls by 10 %, but not below what the uplink has carried lately |
+//! | longer, at the last [`PROBES`] pings | falls by 10 % for each [`TARGET`] of the shortest wait, by half at most, unless the newest of them waited least |
 //!
-//! So an upload of the viewer's own, which fills the queue, gets most of the line. A few late
-//! answers do not count: a computer may be busy, and a ping may wait for a segment in the child's
-//! downlink.
+//! So an upload of the viewer's own, which fills the queue, gets most of the line.
+//!
+//! A ping is also late if the neighbour's computer is busy, or a segment waits in its downlink. A
+//! punctual one, however, proves that the uplink is free. So the neighbours are pinged in turn, and
+//! a single punctual answer ends a fall.
 //!
 //! This module does not decide what is sent, or to which child.
 
@@ -34,10 +37,9 @@ const NEXT_PROBE: Duration = Duration::from_millis(100);
 /// How long to wait for the answer to a ping. Then it counts as one that has waited that long,
 /// because a full queue drops packets.
 const PROBE_LIFETIME: Duration = Duration::from_secs(1);
-/// The changes of the rate per mille: the highest rise, the highest one near the limit, the fall for
-/// each [`TARGET`], and the deepest fall.
-const RISE: u64 = 100;
-const RISE_NEAR_LIMIT: u64 = 10;
+/// The changes of the rate per mille: the highest rise, the fall for each [`TARGET`], and the
+/// deepest fall.
+const RISE: u64 = 60;
 const FALL: u64 = 100;
 const DEEPEST_FALL: u64 = 500;
 /// The rate in bit/s to begin with if the line is not known. Hardly any line carries less.
@@ -49,6 +51,8 @@ const FORGOTTEN_AFTER: Duration = Duration::from_secs(30);
 /// The best rates of at least this long count in the report. The rate rises and falls a little all
 /// the time.
 const REPORTED_OVER: Duration = Duration::from_secs(5);
+/// What the uplink has carried counts for at least this long, which is more than a segment.
+const CARRIED_OVER: Duration = Duration::from_secs(3);
 /// How long a message occupies the uplink at most. Other traffic of the household waits as long.
 const LONGEST_MESSAGE: Duration = Duration::from_millis(20);
 /// The largest number of messages for a chunk.
@@ -57,6 +61,16 @@ const MOST_FRAGMENTS: u64 = 8;
 /// are accurate to about a millisecond. Without a burst, a fast uplink would wait for a timer after
 /// every message.
 const AT_ONCE: Duration = Duration::from_millis(10);
+
+/// A ping that measures the queue.
+#[derive(Debug, Clone, Copy)]
+struct Probe {
+    number: u32,
+    at: Duration,
+    /// The bytes that were sent since the ping before, and the time since that one.
+    bytes: u64,
+    span: Duration,
+}
 
 /// The pace of everything that a peer sends to its children.
 #[derive(Debug)]
@@ -67,13 +81,16 @@ pub(crate) struct Uplink {
     is_limited: bool,
     rate_bps: u64,
     best_bps: Windowed<u64>,
-    /// The rate at which a queue was found the last time.
-    limit_bps: u64,
-    is_falling: bool,
+    /// The highest rate at which data has passed the uplink between two pings.
+    carried_bps: Windowed<u64>,
+    /// The bytes that were sent since the last ping.
+    sent: u64,
+    /// Whether a ping has ever waited.
+    has_queued: bool,
     /// How long data waited at the last pings, the newest first.
     waits: [Duration; PROBES],
-    /// The number of the last ping that was not answered, and when it was sent.
-    probe: Option<(u32, Duration)>,
+    /// The last ping that was not answered.
+    probe: Option<Probe>,
     probes: u32,
     probed_at: Option<Duration>,
     /// Whether data has waited for the pacer since the last answer.
@@ -92,8 +109,9 @@ impl Uplink {
             is_limited,
             rate_bps: 0,
             best_bps: Windowed::new(REPORTED_OVER),
-            limit_bps: 0,
-            is_falling: false,
+            carried_bps: Windowed::new(CARRIED_OVER),
+            sent: 0,
+            has_queued: false,
             waits: [Duration::ZERO; PROBES],
             probe: None,
             probes: 0,
@@ -139,14 +157,15 @@ impl Uplink {
         self.best_bps.note(rate_bps, now, u64::max);
     }
 
-    /// Returns the rate that the uplink can spare, in wire bit/s. A twentieth of what it carries stays
-    /// free, for acknowledgements and because the rate rises a little too high from time to time.
+    /// Returns the rate that the uplink can spare, in wire bit/s. Once data has waited, it is an eighth
+    /// below the best rate, which is a little more than the line carries.
     pub(crate) fn spare_bps(&self) -> u64 {
         let best = self.best_bps.best(u64::max).unwrap_or(self.rate_bps);
-        if self.limit_bps == 0 {
-            best
+        let is_at_limit = self.is_limited && best == self.offer_bps;
+        if self.has_queued && !is_at_limit {
+            best / 8 * 7
         } else {
-            best / 20 * 19
+            best
         }
     }
 
@@ -181,9 +200,10 @@ impl Uplink {
     /// Records that a message of this length is sent.
     pub(crate) fn take(&mut self, length: u64, now: Duration) {
         self.pacer.take(wire_cost(length), now);
+        self.sent += wire_cost(length);
     }
 
-    /// Returns whether the receiver of the next message should be pinged.
+    /// Returns whether a neighbour should be pinged before the next message.
     pub(crate) fn wants_probe(&self, now: Duration) -> bool {
         let has_waited = self.waits[0] > TARGET;
         let interval = if has_waited {
@@ -192,17 +212,30 @@ impl Uplink {
             PROBE_INTERVAL
         };
         let is_due = |at: Duration| now >= at + interval;
-        let is_lost = |(_, at): (u32, Duration)| now >= at + PROBE_LIFETIME;
+        let is_lost = |probe: Probe| now >= probe.at + PROBE_LIFETIME;
         self.probed_at.is_none_or(is_due) && self.probe.is_none_or(is_lost)
+    }
+
+    /// Returns which of the neighbours gets the next ping.
+    pub(crate) fn turn<T: Copy>(&self, neighbours: &[T]) -> Option<T> {
+        let turn = (self.probes as usize).checked_rem(neighbours.len())?;
+        neighbours.get(turn).copied()
     }
 
     /// Returns the nonce of a ping that is sent now.
     pub(crate) fn probe(&mut self, now: Duration) -> u64 {
-        if self.probe.is_some() {
-            self.learn(PROBE_LIFETIME, now);
+        if let Some(lost) = self.probe {
+            self.learn(lost, PROBE_LIFETIME, now);
         }
         self.probes = self.probes.wrapping_add(1);
-        self.probe = Some((self.probes, now));
+        self.probe = Some(Probe {
+            number: self.probes,
+            at: now,
+            bytes: core::mem::take(&mut self.sent),
+            span: self
+                .probed_at
+                .map_or(Duration::MAX, |at| now.saturating_sub(at)),
+        });
         self.probed_at = Some(now);
         u64::from(TIMED) << 32 | u64::from(self.probes)
     }
@@ -219,37 +252,43 @@ impl Uplink {
     /// Handles the answer to a ping. `shortest` has the shortest ways to the same peer.
     pub(crate) fn on_pong(&mut self, nonce: u64, shortest: &mut Windowed<i32>, now: Duration) {
         let (time, number) = halves(nonce);
-        let Some((_, sent)) = self.probe.take_if(|(probe, _)| *probe == number) else {
+        let Some(probe) = self.probe.take_if(|probe| probe.number == number) else {
             return;
         };
         // An earlier release returns the nonce as it is. Then the whole round trip counts.
         let arrived = if time == TIMED { clock(now) } else { time };
-        let way = arrived.wrapping_sub(clock(sent)).cast_signed();
+        let way = arrived.wrapping_sub(clock(probe.at)).cast_signed();
         shortest.note(way, now, i32::min);
         let least = shortest.best(i32::min).unwrap_or(way);
-        self.learn(TICK * way.abs_diff(least), now);
+        self.learn(probe, TICK * way.abs_diff(least), now);
     }
 
     /// Adapts the rate after a ping has waited this long.
-    fn learn(&mut self, waits: Duration, now: Duration) {
+    fn learn(&mut self, probe: Probe, waits: Duration, now: Duration) {
+        let took = probe.span.saturating_add(waits).as_micros().max(1);
+        let passed = u64::try_from(u128::from(probe.bytes) * 8_000_000 / took).unwrap_or(u64::MAX);
+        self.carried_bps
+            .note(passed.min(self.rate_bps), now, u64::max);
         self.waits.rotate_right(1);
         self.waits[0] = waits;
         let has_waited = core::mem::replace(&mut self.has_waited, self.waits_now);
         let queue = self.waits.iter().copied().fold(waits, Duration::min);
-        if queue > TARGET {
-            if !self.is_falling {
-                self.limit_bps = self.rate_bps;
-            }
-            self.is_falling = true;
-            let fall = part(queue - TARGET, FALL).min(DEEPEST_FALL);
-            self.set_rate(self.rate_bps / 1_000 * (1_000 - fall), now);
-        } else if waits < TARGET && has_waited {
-            self.is_falling = false;
-            let is_near = self.rate_bps.abs_diff(self.limit_bps) < self.limit_bps / 8;
-            let pace = if is_near { RISE_NEAR_LIMIT } else { RISE };
-            let rise = part(TARGET - waits, pace);
-            self.set_rate(self.rate_bps / 1_000 * (1_000 + rise), now);
-        }
+        let is_shrinking = self.waits[1..].iter().all(|earlier| waits < *earlier);
+        let safe = self.carried_bps.best(u64::max).unwrap_or(0) / 8 * 7;
+        let changed = |per_mille: u64| self.rate_bps / 1_000 * per_mille;
+        let rate_bps = if queue > TARGET && !is_shrinking {
+            changed(1_000 - part(queue, FALL).min(DEEPEST_FALL))
+        } else if waits > TARGET {
+            safe.clamp(changed(1_000 - FALL), self.rate_bps)
+        } else if self.waits[1] > TARGET {
+            self.rate_bps
+        } else if has_waited {
+            safe.max(changed(1_000 + part(TARGET - waits, RISE)))
+        } else {
+            safe.max(self.rate_bps)
+        };
+        self.has_queued |= waits > TARGET;
+        self.set_rate(rate_bps, now);
     }
 }
 
@@ -299,7 +338,7 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
     const MBIT: u64 = 1_000_000;
 
-    /// A peer that always has data to send, and its line.
+    /// A peer that has data to send, and its line.
     struct Line {
         uplink: Uplink,
         carries_bps: u64,
@@ -309,6 +348,11 @@ mod tests {
         queue: u64,
         /// What other programs of the household keep in the router's queue, in bits.
         others: u64,
+        /// For how long in each two seconds the neighbour's computer answers no ping.
+        busy: Duration,
+        /// The bytes to send in each two seconds, and what is left of them.
+        segment: u64,
+        unsent: u64,
         pongs: VecDeque<(Duration, u64)>,
         sent_bits: u64,
         probes: u32,
@@ -325,6 +369,9 @@ mod tests {
                 now: Duration::ZERO,
                 queue: 0,
                 others: 0,
+                busy: Duration::ZERO,
+                segment: u64::MAX,
+                unsent: 0,
                 pongs: VecDeque::new(),
                 sent_bits: 0,
                 probes: 0,
@@ -334,6 +381,12 @@ mod tests {
         /// How long data waits in the router.
         fn wait(&self) -> Duration {
             Duration::from_micros((self.queue + self.others) * MBIT / self.carries_bps)
+        }
+
+        /// How long a ping waits for the neighbour's computer.
+        fn lateness(&self) -> Duration {
+            let is_busy = self.now.as_millis() % 2_000 < self.busy.as_millis();
+            (60 + self.probes * 37 % 90) * u32::from(is_busy) * MS
         }
 
         /// Puts data into the router's queue, which has room for 200 ms.
@@ -351,10 +404,14 @@ mod tests {
                 while let Some((_, nonce)) = self.pongs.pop_front_if(|(at, _)| *at <= self.now) {
                     self.uplink.on_pong(nonce, &mut self.shortest, self.now);
                 }
-                while self.uplink.is_ready(self.now) {
+                if self.now.as_millis() % 2_000 == 1 {
+                    self.unsent = self.segment;
+                }
+                self.uplink.forget_waiting();
+                while self.unsent > 0 && self.uplink.is_ready(self.now) {
                     if self.uplink.wants_probe(self.now) {
                         let nonce = self.uplink.probe(self.now);
-                        let there = self.now + 10 * MS + self.wait();
+                        let there = self.now + 10 * MS + self.wait() + self.lateness();
                         // The child's clock is another one, and the way back is never the same.
                         let clock = there + Duration::from_secs(7_000);
                         let back = there + 10 * MS * (1 + self.probes % 9);
@@ -363,6 +420,7 @@ mod tests {
                     }
                     let length = self.uplink.fragment() as u64;
                     self.uplink.take(length, self.now);
+                    self.unsent = self.unsent.saturating_sub(length);
                     self.pass(wire_cost(length) * 8);
                     self.sent_bits += wire_cost(length) * 8;
                 }
@@ -402,6 +460,29 @@ mod tests {
         line.others = 0;
         line.send(20);
         assert!(line.uplink.rate_bps > 8 * MBIT, "{}", line.uplink.rate_bps);
+    }
+
+    #[test]
+    fn a_neighbour_that_is_busy_with_each_segment_does_not_make_the_line_look_slow() {
+        let mut line = Line::new(false, 3 * MBIT, 10 * MBIT);
+        line.send(12);
+        line.busy = 800 * MS;
+        line.sent_bits = 0;
+        line.send(40);
+        let spare = line.uplink.spare_bps();
+        assert!(spare > 8 * MBIT, "{spare}");
+        assert!(line.sent_bits > 40 * 6 * MBIT, "{}", line.sent_bits / 40);
+    }
+
+    #[test]
+    fn a_line_that_is_used_for_a_part_of_each_segment_does_not_look_faster_than_it_is() {
+        let mut line = Line::new(false, 3 * MBIT, 2 * MBIT);
+        line.segment = 150_000;
+        line.send(30);
+        let longest = line.send(30);
+        let spare = line.uplink.spare_bps();
+        assert!((1_700_000..2_100_000).contains(&spare), "{spare}");
+        assert!(longest < 100 * MS, "{longest:?}");
     }
 
     #[test]

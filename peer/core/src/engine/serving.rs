@@ -15,6 +15,7 @@ use crate::command::Command;
 use crate::downstream::Next;
 use crate::frame::{DATA_HEADER_LENGTH, DataHeader, Frame, OutgoingFrame, Ping, StatementPart};
 use crate::link::Sending;
+use crate::liveness::Health;
 
 use super::RelayEngine;
 
@@ -84,7 +85,7 @@ impl RelayEngine {
                 turn += 1;
             } else if self.uplink.is_ready(self.now) {
                 idle = 0;
-                self.probe_uplink(peer);
+                self.probe_uplink();
                 self.send_next(peer);
                 self.served = peer;
                 turn += usize::from(!self.is_amid_chunk(peer));
@@ -184,9 +185,16 @@ impl RelayEngine {
         }
     }
 
-    /// Pings a child before it gets the next message, if this is due.
-    fn probe_uplink(&mut self, peer: PeerId) {
-        if self.uplink.wants_probe(self.now) {
+    /// Pings a neighbour before the next message is sent, if this is due.
+    fn probe_uplink(&mut self) {
+        if !self.uplink.wants_probe(self.now) {
+            return;
+        }
+        let neighbours: Vec<PeerId> = (self.links.iter())
+            .filter(|(_, link)| link.is_ready() && link.health(self.now) == Health::Alive)
+            .map(|(peer, _)| *peer)
+            .collect();
+        if let Some(peer) = self.uplink.turn(&neighbours) {
             let nonce = self.uplink.probe(self.now);
             let bytes = Ping::Ping(nonce).encode();
             self.commands.push_back(Command::SendPing { peer, bytes });

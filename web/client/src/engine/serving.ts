@@ -61,7 +61,7 @@ function serveInTurn(e: RelayEngine, children: readonly string[]): boolean {
       turn += 1;
     } else if (e.uplink.isReady(e.now)) {
       idle = 0;
-      probeUplink(e, peer);
+      probeUplink(e);
       if (e.links.get(peer)?.sending) sendFragment(e, peer);
       else sendEarlierStatements(e, peer);
       e.served = peer;
@@ -80,9 +80,14 @@ function isAmidChunk(e: RelayEngine, peer: string): boolean {
   return (e.links.get(peer)?.sending?.offset ?? 0) > 0;
 }
 
-/** Pings a child before it gets the next message, if this is due. */
-function probeUplink(e: RelayEngine, peer: string): void {
+/** Pings a neighbour before the next message is sent, if this is due. */
+function probeUplink(e: RelayEngine): void {
   if (!e.uplink.wantsProbe(e.now)) return;
+  const neighbours = inOrder(e.links)
+    .filter(([, link]) => link.isReady && link.health(e.now) === "alive")
+    .map(([peer]) => peer);
+  const peer = e.uplink.turn(neighbours);
+  if (peer === undefined) return;
   const nonce = e.uplink.probe(e.now);
   e.commands.push({ type: "send_ping", peer, bytes: encodePing({ type: "ping", nonce }) });
 }

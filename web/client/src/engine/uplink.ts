@@ -14,30 +14,41 @@ const PROBE_INTERVAL = 200;
 const NEXT_PROBE = 100;
 const PROBE_LIFETIME = 1_000;
 /** The changes of the rate per mille. */
-const RISE = 100;
-const RISE_NEAR_LIMIT = 10;
+const RISE = 60;
 const FALL = 100;
 const DEEPEST_FALL = 500;
 const FIRST = 3_000_000;
 const LOWEST = 256_000;
 const FORGOTTEN_AFTER = 30_000;
 const REPORTED_OVER = 5_000;
+const CARRIED_OVER = 3_000;
 const LONGEST_MESSAGE = 20;
 const MOST_FRAGMENTS = 8;
 const AT_ONCE = 10;
+
+interface Probe {
+  readonly number: number;
+  readonly at: number;
+  /** The bytes that were sent since the ping before, and the time since that one. */
+  readonly bytes: number;
+  readonly span: number;
+}
 
 export class Uplink {
   pacer = new TokenBucket(0, 0, 0);
   private offer = 0;
   private rate = 0;
   private readonly best = new Windowed(REPORTED_OVER, Math.max);
-  /** The rate at which a queue was found the last time. */
-  private limit = 0;
-  private isFalling = false;
+  /** The highest rate at which data has passed the uplink between two pings. */
+  private readonly carried = new Windowed(CARRIED_OVER, Math.max);
+  /** The bytes that were sent since the last ping. */
+  private sent = 0;
+  /** Whether a ping has ever waited. */
+  private hasQueued = false;
   /** How long data waited at the last pings, the newest first. */
   private waits: readonly number[] = Array.from({ length: PROBES }, () => 0);
   /** The last ping that was not answered. */
-  private pinged: { readonly number: number; readonly at: number } | undefined;
+  private pinged: Probe | undefined;
   private pings = 0;
   private pingedAt = -Infinity;
   /** Whether data has waited for the pacer since the last answer, and whether it does so now. */
@@ -68,12 +79,13 @@ export class Uplink {
   }
 
   /**
-   * The rate that the uplink can spare. A twentieth of what it carries stays free, for acknowledgements
-   * and because the rate rises a little too high from time to time.
+   * The rate that the uplink can spare. Once data has waited, it is an eighth below the best rate, which
+   * is a little more than the line carries.
    */
   get spareBps(): number {
     const best = this.best.best ?? this.rate;
-    return this.limit === 0 ? best : Math.floor(best / 20) * 19;
+    const isAtLimit = this.isLimited && best === this.offer;
+    return this.hasQueued && !isAtLimit ? Math.floor(best / 8) * 7 : best;
   }
 
   /** The size of the messages into which chunks are divided. */
@@ -103,21 +115,29 @@ export class Uplink {
 
   /** Records that a message of this length is sent. The headers add a twelfth. */
   take(length: number, now: number): void {
-    this.pacer.take(length + Math.floor(length / 12), now);
+    const bytes = length + Math.floor(length / 12);
+    this.pacer.take(bytes, now);
+    this.sent += bytes;
   }
 
-  /** Returns whether the receiver of the next message should be pinged. */
+  /** Returns whether a neighbour should be pinged before the next message. */
   wantsProbe(now: number): boolean {
     const isOpen = this.pinged && now < this.pinged.at + PROBE_LIFETIME;
     const interval = (this.waits[0] ?? 0) > TARGET ? NEXT_PROBE : PROBE_INTERVAL;
     return now >= this.pingedAt + interval && !isOpen;
   }
 
+  /** Returns which of the neighbours gets the next ping. */
+  turn(neighbours: readonly string[]): string | undefined {
+    return neighbours[this.pings % neighbours.length];
+  }
+
   /** Returns the nonce of a ping that is sent now. */
   probe(now: number): bigint {
-    if (this.pinged) this.learn(PROBE_LIFETIME, now);
+    if (this.pinged) this.learn(this.pinged, PROBE_LIFETIME, now);
     this.pings = (this.pings + 1) >>> 0;
-    this.pinged = { number: this.pings, at: now };
+    this.pinged = { number: this.pings, at: now, bytes: this.sent, span: now - this.pingedAt };
+    this.sent = 0;
     this.pingedAt = now;
     return join(TIMED, this.pings);
   }
@@ -132,36 +152,41 @@ export class Uplink {
   /** Handles the answer to a ping. `shortest` has the shortest ways to the same peer. */
   onPong(nonce: bigint, shortest: Windowed, now: number): void {
     const [time, number] = halves(nonce);
-    if (this.pinged?.number !== number) return;
+    const probe = this.pinged;
+    if (probe?.number !== number) return;
     // An earlier release returns the nonce as it is. Then the whole round trip counts.
     const arrived = time === TIMED ? clock(now) : time;
-    const way = (arrived - clock(this.pinged.at)) | 0;
+    const way = (arrived - clock(probe.at)) | 0;
     this.pinged = undefined;
     shortest.note(way, now);
-    this.learn((way - (shortest.best ?? way)) / TICKS, now);
+    this.learn(probe, (way - (shortest.best ?? way)) / TICKS, now);
   }
 
   /** Adapts the rate after a ping has waited this long. */
-  private learn(waits: number, now: number): void {
+  private learn({ bytes, span }: Probe, waits: number, now: number): void {
+    const passed = Math.floor((bytes * 8_000) / (span + waits));
+    this.carried.note(Math.min(passed, this.rate), now);
     this.waits = [waits, ...this.waits.slice(0, -1)];
     const queue = Math.min(...this.waits);
     const { hasWaited } = this;
     this.hasWaited = this.waitsNow;
-    const thousandth = Math.floor(this.rate / 1_000);
-    if (queue > TARGET) {
-      const fall = Math.min(Math.floor(((queue - TARGET) * FALL) / TARGET), DEEPEST_FALL);
-      if (!this.isFalling) this.limit = this.rate;
-      this.isFalling = true;
-      this.setRate(thousandth * (1_000 - fall), now);
-    } else if (waits < TARGET && hasWaited) {
-      this.isFalling = false;
-      const isNear = Math.abs(this.rate - this.limit) < Math.floor(this.limit / 8);
-      const pace = isNear ? RISE_NEAR_LIMIT : RISE;
-      const rise = Math.floor(((TARGET - waits) * pace) / TARGET);
-      this.setRate(thousandth * (1_000 + rise), now);
-    }
+    const before = this.waits.slice(1);
+    const isShrinking = before.every((earlier) => waits < earlier);
+    const safe = Math.floor((this.carried.best ?? 0) / 8) * 7;
+    const changed = (perMille: number): number => Math.floor(this.rate / 1_000) * perMille;
+    let rate = Math.max(safe, this.rate);
+    if (queue > TARGET && !isShrinking)
+      rate = changed(1_000 - Math.min(part(queue, FALL), DEEPEST_FALL));
+    else if (waits > TARGET) rate = Math.min(Math.max(safe, changed(1_000 - FALL)), this.rate);
+    else if ((before[0] ?? 0) > TARGET) rate = this.rate;
+    else if (hasWaited) rate = Math.max(safe, changed(1_000 + part(TARGET - waits, RISE)));
+    this.hasQueued ||= waits > TARGET;
+    this.setRate(rate, now);
   }
 }
+
+/** Returns `pace` for each {@link TARGET} in this time. */
+const part = (ms: number, pace: number): number => Math.floor((ms * pace) / TARGET);
 
 /** The first half of a nonce that asks for the time of arrival. */
 const TIMED = 0x7469_6d65;
