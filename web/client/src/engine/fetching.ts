@@ -3,7 +3,7 @@
  * arrive before it are held back until they can be verified.
  */
 import { compareKeys, type ByteRange, type ObjectKey } from "../media/object.js";
-import { chunkCount, chunkFault, hashOf, resourceRange } from "../media/statement.js";
+import { chunkCount, chunkFault, resourceRange } from "../media/statement.js";
 import { Body } from "./cdn.js";
 import { comesInParts } from "./parts.js";
 import { accept, FROM_CDN } from "./receive.js";
@@ -139,7 +139,7 @@ function takeChunks(e: RelayEngine, id: number, chunks: readonly IndexedChunk[])
     if (found.purpose === "verified") {
       verifyFetched(e, track, found.object, index, bytes);
     } else {
-      track.unsigned.get(found.object)?.chunks.push({ bytes, hash: hashOf(bytes) });
+      track.unsigned.get(found.object)?.chunks.push(bytes);
       boundUnsigned(e, track);
     }
   }
@@ -247,7 +247,7 @@ function playUnsigned(e: RelayEngine, track: Track, key: ObjectKey): void {
   unsigned.published = true;
   track.unsigned.delete(key);
   track.playout.makeAvailable(key, e.now);
-  e.publish({ type: "unverified", object: key, body: unsigned.chunks.map(({ bytes }) => bytes) });
+  e.publish({ type: "unverified", object: key, body: unsigned.chunks });
 }
 
 /** Verifies bytes that were read before the object was signed, and stores them if they match. */
@@ -259,7 +259,7 @@ export function absorbUnsigned(e: RelayEngine, track: Track, key: ObjectKey): vo
   object.publishedUnverified = unsigned.published;
   if (unsigned.fetch !== undefined) object.beginReading(unsigned.fetch, 0, object.chunkCount);
   const agrees = unsigned.chunks.every(
-    ({ bytes }, index) => chunkFault(object.descriptor, index, bytes) === undefined,
+    (bytes, index) => chunkFault(object.descriptor, index, bytes) === undefined,
   );
   if (!agrees || (unsigned.whole && unsigned.chunks.length !== object.chunkCount)) {
     onMismatch(e, track, key, unsigned.whole ? unsigned.chunks : undefined);
@@ -270,7 +270,7 @@ export function absorbUnsigned(e: RelayEngine, track: Track, key: ObjectKey): vo
     found.purpose = "verified";
     found.body.limit(object.descriptor.length);
   }
-  for (const [index, { bytes }] of unsigned.chunks.entries())
+  for (const [index, bytes] of unsigned.chunks.entries())
     accept(e, track, key, index, bytes, FROM_CDN);
 }
 
@@ -309,7 +309,7 @@ function boundUnsigned(e: RelayEngine, track: Track): void {
   const entries = track.unsigned.entries();
   const bytes = entries
     .flatMap(([, unsigned]) => unsigned.chunks)
-    .reduce((sum, chunk) => sum + chunk.bytes.length, 0);
+    .reduce((sum, chunk) => sum + chunk.length, 0);
   const oldest = entries[0]?.[0];
   if (bytes > e.config.prefetchBytes && oldest) dropUnsigned(e, track, oldest);
 }

@@ -150,7 +150,7 @@ export class Stripe {
 export interface Unsigned {
   readonly uri: string;
   readonly byteRange: ByteRange | undefined;
-  chunks: { readonly bytes: Uint8Array; readonly hash: Uint8Array }[];
+  chunks: Uint8Array[];
   fetch: number | undefined;
   whole: boolean;
   failures: number;
