@@ -62,10 +62,20 @@ test("a fast peer raises the estimate", () => {
   expect(told(rate)).toBeCloseTo(5);
 });
 
+test("a single measurement changes nothing", () => {
+  const { rate, clock } = made();
+  come(rate, clock, "cdn", 6, 120);
+  come(rate, clock, "peers", 3, 30);
+  come(rate, clock, "peers", 6, 120);
+  expect(told(rate), "the page was busy").toBeCloseTo(4);
+  come(rate, clock, "cdn", 2, 900);
+  expect(told(rate), "the CDN was asked late").toBeCloseTo(4);
+});
+
 test("a slow CDN lowers the estimate", () => {
   const { rate, clock } = made();
   come(rate, clock, "cdn", 6, 48);
-  come(rate, clock, "cdn", 3, 600);
+  come(rate, clock, "cdn", 4, 600);
   expect(told(rate)).toBeCloseTo(0.8);
   rate.measured(1_000_000, 4_000);
   expect(told(rate)).toBeCloseTo(2);
@@ -91,9 +101,9 @@ test("parts are too short to be measured alone, and are measured together", () =
   expect(rate.timeFor(80_000, 500, 70), "one part is no measurement").toBe(70);
   comeInParts(rate, clock, "cdn", 3, 10);
   expect(told(rate)).toBeCloseTo(10);
-  comeInParts(rate, clock, "cdn", 4, 2);
+  comeInParts(rate, clock, "cdn", 6, 2);
   expect(told(rate), "the line has become slow").toBeCloseTo(2);
-  comeInParts(rate, clock, "cdn", 4, 10);
+  comeInParts(rate, clock, "cdn", 6, 10);
   expect(told(rate)).toBeCloseTo(10);
 });
 
@@ -102,7 +112,7 @@ test("parts from a peer with a slow uplink do not lower the estimate either", ()
   comeInParts(rate, clock, "cdn", 4, 10);
   comeInParts(rate, clock, "peers", 4, 2);
   expect(told(rate)).toBeCloseTo(10);
-  comeInParts(rate, clock, "peers", 4, 20);
+  comeInParts(rate, clock, "peers", 6, 20);
   expect(told(rate)).toBeCloseTo(20);
   for (let part = 0; part < 8; part++) {
     comeInParts(rate, clock, "cdn", 1, 20);

@@ -20,6 +20,8 @@ const PART_TIMEOUT_MS = 1_500;
 const PART_RESERVE = { left: 600, moving: 200 };
 /** How long a fragment may make no progress before all of it is read from the CDN, in ms. */
 const FRAGMENT_PATIENCE_MS = 6_000;
+/** How long the CDN has for a fragment that came too slowly from peers, before its rate is judged. */
+const CDN_PATIENCE_MS = 600;
 
 type PlainLoader = new (config: HlsConfig) => Loader<LoaderContext>;
 
@@ -28,6 +30,7 @@ class FragmentLoader extends TreeLoader {
   private isPart = false;
   private waiting: AbortController | undefined;
   private asking: Asking | undefined;
+  private watching: ReturnType<typeof setInterval> | undefined;
 
   protected begin(context: LoaderContext): void {
     const { library, playlists, rate, recognition, numbers } = this.tree;
@@ -70,8 +73,8 @@ class FragmentLoader extends TreeLoader {
   private follow({ key, length, durationMs }: Descriptor): void {
     const { library, rate } = this.tree;
     const { stats } = this;
-    const { start } = stats.loading;
-    const had = library.loaded(key);
+    // Since when the present source has had time for the fragment, and what was there before.
+    let since = { at: stats.loading.start, had: library.loaded(key), isCdn: false };
     stats.total = length;
     let moved = performance.now();
     const look = () => {
@@ -84,16 +87,34 @@ class FragmentLoader extends TreeLoader {
       return library.body(key);
     };
     const deadline = () => (this.isPart ? this.partDeadline(moved) : moved + FRAGMENT_PATIENCE_MS);
-    const slow = () => this.isTooSlow(length, stats.loaded - had, durationMs);
+    const slow = () => {
+      const came = stats.loaded - since.had;
+      const waited = performance.now() - since.at;
+      // While nothing arrives, the parent may have failed and another source may be on its way.
+      const patience = since.isCdn ? CDN_PATIENCE_MS : came > 0 ? durationMs / 2 : durationMs;
+      // A part is usually complete before its rate can be judged.
+      if (waited < Math.max(patience, this.isPart ? PART_TIMEOUT_MS : 0)) return undefined;
+      // Requests to the CDN take time to begin, so what the line is known to carry counts too.
+      const line = since.isCdn ? (rate.bps ?? 0) / 8_000 : 0;
+      if (!this.isTooSlow(length, Math.max(came / waited, line), durationMs)) return undefined;
+      if (since.isCdn || this.isPart) return (came * 8_000) / waited;
+      // Slow peers are no reason for a lower rendition. Only a slow line is.
+      since = { at: performance.now(), had: stats.loaded, isCdn: true };
+      library.want(key, 0);
+      return undefined;
+    };
     this.wait(
       look,
       // A viewer that has left the tree receives nothing from it.
       () => (library.mayCome(key) && slow() === undefined ? deadline() : 0),
       (body) => {
-        const bps = slow();
-        if (body) this.succeed(body, rate.timeFor(length, durationMs, moved - start));
+        const bps = body ? undefined : slow();
+        if (body) this.succeed(body, rate.timeFor(length, durationMs, moved - since.at));
         else if (bps === undefined) this.readFragment();
-        else this.takeLesser(bps);
+        else {
+          this.preferLesser(bps);
+          this.giveUp();
+        }
       },
     );
   }
@@ -111,31 +132,40 @@ class FragmentLoader extends TreeLoader {
   }
 
   /**
-   * Returns the rate at which a fragment arrives in bit/s, if it is too slow and the player could
-   * switch to a lower rendition. A fragment is too slow if the rest of it would need more than half
-   * of the time that the buffer lasts. While nothing arrives, the parent may have failed and
-   * another source may be on its way, so this waits longer.
+   * Returns whether a fragment that arrives with so many bytes per ms is too slow, and the player
+   * could switch to a lower rendition. A fragment is too slow if the rest of it would need more than
+   * half of the time that the buffer lasts.
    *
    * hls.js makes such a check itself, but never abandons a fragment for the lowest rendition.
    */
-  private isTooSlow(length: number, came: number, durationMs: number): number | undefined {
+  private isTooSlow(length: number, pace: number, durationMs: number): boolean {
     const { hls } = this.tree;
-    const waited = performance.now() - this.stats.loading.start;
-    // A part is usually complete before its rate can be judged.
-    const least = this.isPart ? PART_TIMEOUT_MS : 0;
-    const enough = Math.max(least, came > 0 ? durationMs / 2 : durationMs);
-    if (!hls?.autoLevelEnabled || hls.loadLevel <= hls.minAutoLevel || waited < enough)
-      return undefined;
+    if (!hls?.autoLevelEnabled || hls.loadLevel <= hls.minAutoLevel) return false;
     const left = (hls.mainForwardBufferInfo?.len ?? 0) * 1_000;
-    const needs = came > 0 ? ((length - this.stats.loaded) * waited) / came : Infinity;
-    return left < durationMs * 2.5 && needs > left / 2 ? (came * 8_000) / waited : undefined;
+    return left < durationMs * 2.5 && length - this.stats.loaded > (pace * left) / 2;
   }
 
-  private takeLesser(bps: number): void {
+  private preferLesser(bps: number): void {
     const { hls } = this.tree;
     const least = hls?.levels[hls.minAutoLevel]?.maxBitrate ?? 0;
     if (hls) hls.bandwidthEstimate = Math.max(bps, least);
-    this.giveUp();
+  }
+
+  /**
+   * Abandons a fragment that hls.js's own loader reads too slowly. It shares the line with the tree,
+   * which goes on sending a rendition that the line may not carry.
+   */
+  private watchPlainRead(durationMs: number): void {
+    const { stats } = this;
+    const start = performance.now();
+    this.watching = setInterval(() => {
+      const waited = performance.now() - start;
+      const pace = stats.loaded / waited;
+      const isJudged = waited >= durationMs && this.tree.isThere();
+      if (!isJudged || !this.isTooSlow(stats.total || Infinity, pace, durationMs)) return;
+      this.preferLesser(pace * 8_000);
+      this.abort();
+    }, CDN_PATIENCE_MS);
   }
 
   private readFragment(): void {
@@ -164,12 +194,15 @@ class FragmentLoader extends TreeLoader {
   }
 
   protected ended(answered: boolean | undefined): void {
+    clearInterval(this.watching);
     this.waiting?.abort();
     this.asking?.(answered, answered === false ? this.getResponseHeader("Retry-After") : null);
     this.asking = undefined;
   }
 
   private readNow(): void {
+    const { frag } = this.context as FragmentLoaderContext;
+    if (!this.isPart && frag.duration > 0) this.watchPlainRead(frag.duration * 1_000);
     this.readPlainly(({ data }) => {
       const { loaded, loading } = this.stats;
       this.tree.plain(loaded);

@@ -40,7 +40,9 @@ let held: { loaded: number; body: ArrayBuffer | undefined; known: boolean; unrea
 let tree: any;
 
 beforeEach(() => {
-  vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "performance"] });
+  vi.useFakeTimers({
+    toFake: ["setTimeout", "clearTimeout", "setInterval", "clearInterval", "performance"],
+  });
   vi.advanceTimersByTime(1_000);
   read.length = parts.length = 0;
   held = { loaded: 0, body: undefined, known: true };
@@ -190,12 +192,51 @@ test("a fragment that would be late is abandoned for a lower rendition, if there
   vi.advanceTimersByTime(1_900);
   expect(outcome.end, "not before it should have been here").toBe("");
   vi.advanceTimersByTime(400);
+  expect(outcome.end, "not before the CDN has been too slow as well").toBe("");
+  vi.advanceTimersByTime(700);
   expect(outcome.end).toBe("abort");
   expect(tree.hls.bandwidthEstimate).toBe(400_000);
   tree.hls.loadLevel = 0;
   const least = load();
   vi.advanceTimersByTime(5_000);
   expect(least.outcome.end, "there is nothing less").toBe("");
+});
+
+test("a fragment that peers send too slowly comes from the CDN, in the same rendition", () => {
+  const levels = [{ maxBitrate: 400_000 }, { maxBitrate: 1_600_000 }];
+  tree.hls = { autoLevelEnabled: true, loadLevel: 1, minAutoLevel: 0, levels };
+  tree.hls.mainForwardBufferInfo = { len: 3.5 };
+  const want = vi.spyOn(tree.library, "want");
+  const { outcome } = load();
+  held.loaded = 1;
+  vi.advanceTimersByTime(1_300);
+  expect(want).toHaveBeenLastCalledWith(key, 0);
+  held = { ...held, loaded: 8, body: new ArrayBuffer(8) };
+  vi.advanceTimersByTime(300);
+  expect(outcome.end).toBe("success");
+  expect(tree.hls.bandwidthEstimate).toBeUndefined();
+});
+
+test("a slow read from the CDN is abandoned even for the lowest rendition", () => {
+  const levels = [{ maxBitrate: 400_000 }, { maxBitrate: 1_600_000 }];
+  tree.hls = { autoLevelEnabled: true, loadLevel: 1, minAutoLevel: 0, levels };
+  tree.hls.mainForwardBufferInfo = { len: 3.5 };
+  held.known = false;
+  const abort = vi.fn();
+  class Slow extends Plain {
+    override load() {
+      Object.assign(this.stats, { loaded: 50_000, total: 400_000 });
+    }
+    override abort = abort;
+  }
+  const { fLoader: Fragments } = loaders(tree, { loader: Slow as any }) as any;
+  const frag = { type: "main", level: 1, sn: 5, duration: 2 };
+  new Fragments({}).load({ url: SEGMENT, frag }, {}, {});
+  vi.advanceTimersByTime(1_900);
+  expect(abort).not.toHaveBeenCalled();
+  vi.advanceTimersByTime(5_000);
+  expect(abort).toHaveBeenCalledOnce();
+  expect(tree.hls.bandwidthEstimate).toBe(400_000);
 });
 
 test("a viewer plays whole segments while it has URLs of its own", () => {

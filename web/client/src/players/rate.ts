@@ -9,6 +9,9 @@
  * If the CDN sends, this is the capacity of the viewer's network. If only peers send, their uplinks
  * may be the limit, so the result can raise the estimate but never lower it. As long as there is a
  * better rendition, the capacity is measured again at the CDN from time to time.
+ *
+ * Only two measurements in a row change the estimate. A single one is too high if data has waited
+ * for a busy page, and too low if it includes the wait for a peer.
  */
 
 /** The total of media bytes that have arrived. */
@@ -50,7 +53,9 @@ export class Rate {
   private readonly windows = new Map<string, Window>();
   /** What arrived of the last objects since the last measurement. Parts are too short for one. */
   private rest: Amount | undefined;
-  private bps: number | undefined;
+  /** The estimate in bit/s, if there is one. */
+  bps: number | undefined;
+  private lastBps: number | undefined;
   private nextProbe: number;
   private pause = PROBE.first;
 
@@ -76,7 +81,10 @@ export class Rate {
     this.windows.set(object, next);
     this.rest = undefined;
     const bps = (came.bytes * 8_000) / came.ms;
-    this.bps = isFromCdn(came) ? bps : Math.max(bps, this.bps ?? 0);
+    const both = [bps, this.lastBps ?? bps];
+    this.lastBps = bps;
+    const raised = Math.max(this.bps ?? 0, Math.min(...both));
+    this.bps = isFromCdn(came) ? Math.min(raised, Math.max(...both)) : raised;
   }
 
   /** Adds what arrived before, unless it had another source. */
@@ -126,5 +134,5 @@ export class Rate {
   }
 }
 
-const isFromCdn = ({ fromCdn, bytes }: Amount) => fromCdn > bytes / 4;
+const isFromCdn = ({ fromCdn, bytes }: Amount) => fromCdn > bytes * 0.75;
 const isEnough = (bytes: number, ms: number) => bytes >= ENOUGH.bytes || ms >= ENOUGH.ms;
