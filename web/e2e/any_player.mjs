@@ -16,6 +16,10 @@ export async function ownOrigin(stage, stream, beside) {
   return origin;
 }
 
+/** ffmpeg suggests to stay one segment behind live. Players stall then, also without the tree. */
+export const threeSegments = (text) =>
+  text.replace(/(?<=suggestedPresentationDelay=")[^"]*/, "PT6S");
+
 export const mpdOf = (playlist) => new URL("live.mpd", playlist).href;
 
 /** The settings with which DASH players stay three segments behind live. ffmpeg suggests one. */

@@ -77,11 +77,11 @@ export const APART = {
 };
 
 /** One set of files with an MPD and with playlists. `form` has ffmpeg's options for the MPD. */
-export const dash = (form = "") => ({
+export const dash = (form = "", kbps = 1400) => ({
   playlist: "master.m3u8",
   watched: "media_0.m3u8",
   words:
-    `${PICTURE} -map 0:v -map 1:a ${CODEC} ${video(1400)} -pix_fmt yuv420p ${AUDIO} -f dash ` +
+    `${PICTURE} -map 0:v -map 1:a ${CODEC} ${video(kbps)} -pix_fmt yuv420p ${AUDIO} -f dash ` +
     `-seg_duration 2 -window_size 15 -extra_window_size 1000 -hls_playlist 1 ${form} live.mpd`,
 });
 

@@ -11,11 +11,13 @@ const asked = process.argv.slice(2);
  * parent that is killed, the same near live, and a parent that alters what it relays.
  */
 const PROMISED = ["corrupt", "firefox", "low-latency", "mixed", "page", "parent-killed"];
+/** These scenes only print figures. They are played when they are named. */
+const isMeasurement = (name) => name.startsWith("figures");
 const chosen = files
   .map((file) => file.replace(/\.mjs$/, ""))
   .filter((name) => {
     if (asked.length === 0) return PROMISED.includes(name);
-    if (asked[0] === "--others") return !PROMISED.includes(name);
+    if (asked[0] === "--others") return !PROMISED.includes(name) && !isMeasurement(name);
     return asked.some((start) => name.startsWith(start));
   });
 if (chosen.length === 0) throw new Error(`there is no such scene: ${files.join(", ")}`);
@@ -43,7 +45,8 @@ const ALONE = [
   "node-killed",
   "released-low-latency",
 ];
-const playsAlone = (name) => ALONE.includes(name) || name.startsWith("low-latency");
+const playsAlone = (name) =>
+  ALONE.includes(name) || name.startsWith("low-latency") || isMeasurement(name);
 /** How many scenes run at the same time. Most of a scene is waiting for the live stream. */
 const LANES = 2;
 

@@ -1,13 +1,18 @@
 // Six unchanged pages, with HLS and DASH, play the same files from one tree. They come two at a time,
 // because a small machine does not carry more.
-import { anyPlayer, copiesFromCdn, fedByPeers, mpdOf, ownOrigin } from "../any_player.mjs";
+import {
+  anyPlayer,
+  copiesFromCdn,
+  fedByPeers,
+  mpdOf,
+  ownOrigin,
+  threeSegments,
+} from "../any_player.mjs";
 import { dash } from "../origin.mjs";
 import { flawless } from "../players.mjs";
 
 export default async function anyPlayers(stage, say) {
-  // ffmpeg suggests to stay one segment behind live. Players stall then, also without the tree.
-  const rewrite = (text) => text.replace(/(?<=suggestedPresentationDelay=")[^"]*/, "PT6S");
-  const origin = await ownOrigin(stage, { ...dash(), rewrite });
+  const origin = await ownOrigin(stage, { ...dash(), rewrite: threeSegments });
   await stage.channel("both-protocols", origin);
   await stage.native();
   const source = mpdOf(stage.source);
