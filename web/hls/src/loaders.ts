@@ -162,10 +162,18 @@ class FragmentLoader extends TreeLoader {
       const waited = performance.now() - start;
       const pace = stats.loaded / waited;
       const isJudged = waited >= durationMs && this.tree.isThere();
-      if (!isJudged || !this.isTooSlow(stats.total || Infinity, pace, durationMs)) return;
+      // A response need not say how long it is.
+      const length = stats.total || (this.bitrate() * durationMs) / 8_000;
+      if (!isJudged || !this.isTooSlow(length, pace, durationMs)) return;
       this.preferLesser(pace * 8_000);
       this.abort();
     }, CDN_PATIENCE_MS);
+  }
+
+  /** Returns the rate of the rendition that the player loads, in bit/s. */
+  private bitrate(): number {
+    const { hls } = this.tree;
+    return hls?.levels[hls.loadLevel]?.maxBitrate ?? 0;
   }
 
   private readFragment(): void {

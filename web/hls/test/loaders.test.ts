@@ -217,7 +217,8 @@ test("a fragment that peers send too slowly comes from the CDN, in the same rend
   expect(tree.hls.bandwidthEstimate).toBeUndefined();
 });
 
-test("a slow read from the CDN is abandoned even for the lowest rendition", () => {
+/** Begins a read of 400 kB from the CDN that makes this much progress, and returns its `abort`. */
+function readSlowly(progress: { loaded: number; total: number }) {
   const levels = [{ maxBitrate: 400_000 }, { maxBitrate: 1_600_000 }];
   tree.hls = { autoLevelEnabled: true, loadLevel: 1, minAutoLevel: 0, levels };
   tree.hls.mainForwardBufferInfo = { len: 3.5 };
@@ -225,18 +226,29 @@ test("a slow read from the CDN is abandoned even for the lowest rendition", () =
   const abort = vi.fn();
   class Slow extends Plain {
     override load() {
-      Object.assign(this.stats, { loaded: 50_000, total: 400_000 });
+      Object.assign(this.stats, progress);
     }
     override abort = abort;
   }
   const { fLoader: Fragments } = loaders(tree, { loader: Slow as any }) as any;
   const frag = { type: "main", level: 1, sn: 5, duration: 2 };
   new Fragments({}).load({ url: SEGMENT, frag }, {}, {});
+  return abort;
+}
+
+test.each([400_000, 0])("a slow read from the CDN with the length %i is abandoned", (total) => {
+  const abort = readSlowly({ loaded: 50_000, total });
   vi.advanceTimersByTime(1_900);
   expect(abort).not.toHaveBeenCalled();
   vi.advanceTimersByTime(5_000);
   expect(abort).toHaveBeenCalledOnce();
   expect(tree.hls.bandwidthEstimate).toBe(400_000);
+});
+
+test("a slow read from the CDN that is nearly complete goes on, also without a length", () => {
+  const abort = readSlowly({ loaded: 390_000, total: 0 });
+  vi.advanceTimersByTime(3_000);
+  expect(abort).not.toHaveBeenCalled();
 });
 
 test("a viewer plays whole segments while it has URLs of its own", () => {
