@@ -49,6 +49,7 @@ impl Forest {
         forest.restore_former_sources(&layout);
         forest.restore_successors(&layout);
         forest.restore_indices(&layout);
+        forest.inherit_uploads();
         forest.newest_root = (forest.roots_so_far, now);
         // The alarms about these roots have been raised already.
         forest.crossings().clear();

@@ -3,6 +3,7 @@
 //! Each of these rules can ask for more stripes:
 //!
 //! - **Links.** Packet loss limits what one link carries, so a stripe costs at most [`MAX_STRIPE`].
+//!   If the links of many viewers are too slow even so, there are [`MAX_STRIPES`].
 //! - **Depth.** A viewer whose uplink carries only one copy of the stream can serve a single other
 //!   one, so such viewers form a chain. With stripes, each of them sends a part of the stream to
 //!   several others. The median uplink decides, in copies of what the viewer itself receives: see
@@ -24,8 +25,9 @@
 //! different and shallower.
 
 use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
 
-use espalier_protocol::PeerRole;
+use espalier_protocol::{PeerId, PeerRole};
 
 use super::improve::MOVE;
 use super::node::{FormerSource, NodeRef, NodeSource, PeerRef, TreeKey};
@@ -38,6 +40,11 @@ use crate::policy::Policy;
 const MAX_STRIPE: u64 = 2_200_000;
 /// The largest number of stripes.
 const MAX_STRIPES: u8 = 8;
+/// How long a child's report of a slow link counts.
+const SLOW_COUNTS: Duration = Duration::from_secs(60);
+/// How long the links of an audience count as slow. With small stripes nobody reports them, so only
+/// another try shows whether they still are.
+const SLOW_LINKS: Duration = Duration::from_secs(1_800);
 /// The number of members from which on a tree is divided so that it becomes shallower. In a smaller
 /// one, even a chain is short.
 const MIN_MEMBERS: u32 = 5;
@@ -66,6 +73,10 @@ pub(super) struct Striping {
     candidate: Option<(u8, Duration)>,
     examined_at: Duration,
     changed_at: Option<Duration>,
+    /// For each child that has lately reported a late parent: the last such parent, and when.
+    slow: BTreeMap<PeerId, (PeerId, Duration)>,
+    /// Until when the links count as slow.
+    slow_until: Duration,
 }
 
 /// What a viewer can send to others.
@@ -117,6 +128,23 @@ fn better(current: u8, uplink: u64) -> u8 {
 }
 
 impl Forest {
+    /// Takes a child's report that its parent is late. The links count as slow if a quarter of the
+    /// viewers report this, and not all about the same parent.
+    pub(super) fn note_slow_link(&mut self, parent: PeerId, child: PeerId, now: Duration) {
+        let peers = self.peer_count();
+        if peers > MAX_PEERS {
+            return;
+        }
+        let striping = &mut self.striping;
+        striping.slow.retain(|_, (_, at)| now < *at + SLOW_COUNTS);
+        striping.slow.insert(child, (parent, now));
+        let parents: BTreeSet<PeerId> = striping.slow.values().map(|(it, _)| *it).collect();
+        if parents.len() > 1 && striping.slow.len() * 4 >= peers {
+            striping.slow_until = now + SLOW_LINKS;
+            striping.examined_at = Duration::ZERO;
+        }
+    }
+
     /// Changes the number of stripes if another one suits the uplinks better.
     pub(super) fn choose_stripes(&mut self, now: Duration) {
         let peers = self.peer_count();
@@ -184,6 +212,9 @@ impl Forest {
         let tree = self.tree(largest);
         if !tree.measured {
             return None;
+        }
+        if now < self.striping.slow_until {
+            return Some(MAX_STRIPES);
         }
         let watched = self.trees().filter(|tree| tree.members > 0);
         let copies = watched.map(|tree| self.policy.edge_cost(tree.rate_bps));

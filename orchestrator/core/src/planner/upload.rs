@@ -93,6 +93,15 @@ impl Upload {
         }
     }
 
+    /// Makes the record of a peer for which a previous owner has planned this upload. That owner
+    /// rounded the budget down to whole slots, so the budget is the highest one with as many. With
+    /// the lowest one, the least rise of the stream's rate would take a child from every peer.
+    pub(crate) fn inherited(planned_bps: u64, slot_bps: u64) -> Self {
+        let rest = slot_bps - 1 - planned_bps % slot_bps;
+        let budget_bps = planned_bps.saturating_add(rest);
+        Self::resumed(budget_bps, budget_bps)
+    }
+
     /// Sets the budget to the claim, unless the peer's reports have already shown what it carries.
     pub(crate) fn trust_claim(&mut self) {
         if !self.proven && !self.has_failed() {

@@ -51,6 +51,16 @@ impl Forest {
         self.policy.learn_upload() && role == PeerRole::Contributor
     }
 
+    /// Continues with the budgets of a previous owner.
+    pub(super) fn inherit_uploads(&mut self) {
+        let inherited = |(id, peer): (PeerId, PeerRef)| {
+            let record = self.peer(peer);
+            let upload = || Upload::inherited(record.upload_bps, self.slot_cost(peer));
+            self.learns_from(record.role).then(|| (id, upload()))
+        };
+        self.uploads.of = self.peers().into_iter().filter_map(inherited).collect();
+    }
+
     /// Returns the upload to plan with for a peer's claim. For a new peer it holds until
     /// [`Forest::start_upload`].
     pub(crate) fn upload_for_claim(&mut self, id: PeerId, role: PeerRole, claim: u64) -> u64 {
@@ -143,6 +153,7 @@ impl Forest {
     /// Takes a child's report that its parent sends too little.
     pub(crate) fn learn_from_lateness(&mut self, parent: PeerId, child: PeerId, now: Duration) {
         if self.takes_from(child, parent) {
+            self.note_slow_link(parent, child, now);
             self.learn(parent, now, |upload, costs| upload.late(child, costs, now));
         }
     }

@@ -166,6 +166,37 @@ fn a_dear_stream_is_divided_so_that_links_and_uplinks_carry_it() {
 }
 
 #[test]
+fn slow_links_of_many_viewers_get_the_smallest_stripes_for_a_while() {
+    let mut world = world(draft(None));
+    (1..=8).for_each(|id| world.join(id, Contributor, WIDE));
+    world.run(60);
+    let edges = |world: &World| -> Vec<(u64, u64)> {
+        let edge = |id| Some((id, world.row(id).source?.peer()?.0));
+        (1..=8).filter_map(edge).collect()
+    };
+    // One parent that is late for all of its children says nothing about the links.
+    let root = world.roots().first().unwrap().0;
+    let below_root = edges(&world).into_iter().filter(|edge| edge.1 == root);
+    let below_root: Vec<_> = below_root.collect();
+    assert!(below_root.len() > 1, "{below_root:?}");
+    for (child, parent) in below_root {
+        world.report_link(child, parent, LinkState::Late);
+    }
+    world.run(120);
+    assert_eq!(stripes(&world), 1);
+    for (child, parent) in edges(&world) {
+        world.report_link(child, parent, LinkState::Late);
+    }
+    world.run(15);
+    assert_eq!(stripes(&world), 8);
+    for (seconds, expected) in [(1_700, 8), (200, 1)] {
+        world.run(seconds);
+        world.attach(1);
+        assert_eq!(stripes(&world), expected);
+    }
+}
+
+#[test]
 fn uplinks_near_a_limit_do_not_change_the_number_again() {
     let mut world = viewers(draft(None), &[5_100_000; 12], 0);
     world.run(60);

@@ -89,6 +89,28 @@ fn learned_uploads_survive_a_change_of_owner_and_a_lost_session() {
 }
 
 #[test]
+fn a_slightly_higher_rate_takes_no_child_from_the_peers_of_a_new_owner() {
+    for has_session in [false, true] {
+        let mut world = world();
+        world.join(1, Contributor, 5 * MBIT);
+        world.run(5);
+        let mut report = PeerReport::default();
+        (0..3).for_each(|_| send(&mut world, 1, &mut report, CHILD));
+        (2..=3).for_each(|id| world.join(id, Contributor, 0));
+        world.run(60);
+        assert_eq!(world.row(1).children.len(), 2);
+        world.fail_over();
+        if has_session {
+            (1..=3).for_each(|id| world.attach(id));
+        }
+        let tracks = vec![info(0, 1_530_000)];
+        world.event(ChannelEvent::TracksChanged { tracks });
+        assert_eq!(budget(&world, 1), 2 * 1_836_000, "{has_session}");
+        assert_eq!(world.row(1).children.len(), 2, "{has_session}");
+    }
+}
+
+#[test]
 fn two_late_children_lower_the_budget_and_one_does_not() {
     let mut world = world();
     world.join(1, Contributor, 20 * MBIT);
