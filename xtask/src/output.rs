@@ -29,7 +29,7 @@ pub(crate) struct Heard {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Played {
     pub(crate) took: Duration,
-    /// Whether the test failed at first and was repeated.
+    /// Whether the test failed at first, and passed when it was repeated.
     pub(crate) repeated: bool,
 }
 
@@ -180,7 +180,7 @@ fn test_in(line: &str) -> Option<(&str, Played)> {
     };
     let played = Played {
         took: seconds(took)?,
-        repeated: attempt != "1",
+        repeated: attempt != "1" && ["PASS", "LEAK"].contains(&verdict.trim()),
     };
     Some((name.trim(), played))
 }
@@ -245,6 +245,10 @@ mod tests {
             (
                 "  TRY 1 FAIL [   0.450s] (───) nx flaky",
                 Some(("nx flaky", 450, false)),
+            ),
+            (
+                "  TRY 2 FAIL [   0.450s] (3/4) nx broken",
+                Some(("nx broken", 450, false)),
             ),
             ("ok mixed (12.3 s)", Some(("mixed", 12_300, false))),
             (
