@@ -57,8 +57,8 @@ pub(crate) struct Assigned {
 pub(crate) struct Subscribed {
     /// When the subscription was made.
     pub(crate) since: Duration,
-    /// When the other peer last reported that it has a source again. Initially, when the
-    /// subscription was made.
+    /// When the other peer last reported that it has a source again, or a bypass ended. Initially,
+    /// when the subscription was made.
     pub(crate) resumed: Duration,
     /// The first object of the subscription; `None` if it started with the newest segment of the
     /// other peer.

@@ -294,6 +294,13 @@ impl RelayEngine {
             track.signed = Some(key);
             track.newest = track.newest.max(Some(key));
             track.bypass = Bypass::default();
+            if was_ahead {
+                // The peer has read this object in bypass, which is not the fault of its parents.
+                let stripes = track.stripes.iter_mut();
+                for subscribed in stripes.flat_map(|stripe| stripe.subscribed.values_mut()) {
+                    subscribed.resumed = now;
+                }
+            }
             let duration = self
                 .ring
                 .get(&key)

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use espalier_peer_core::{Source, SourceState};
+use espalier_peer_core::{LinkState, Source, SourceState};
 use espalier_peer_network::{MS, Network, TARGET, peer};
 
 use super::tree::{MBIT, chain, from, tree};
@@ -53,6 +53,9 @@ fn without_a_signer_all_peers_use_bypass_until_it_returns() {
         );
         let snapshot = node.engine.snapshot(network.now);
         assert_eq!(snapshot.playout.stalls, 0, "peer {id}");
+        let mut reports = node.link_reports.iter();
+        let late = reports.find(|(_, _, state)| *state == LinkState::Late);
+        assert_eq!(late, None, "peer {id} blames its parent for the bypass");
     }
     let quiet = network.now;
     network.run_for(TARGET * 6);
