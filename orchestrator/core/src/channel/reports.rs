@@ -41,9 +41,9 @@ impl ChannelEngine {
             LinkState::Invalid => self.forbid_for(peer, neighbour, AFTER_VIOLATION),
             LinkState::Dead => self.handle_silent_neighbour(peer, neighbour),
             // Peers also close links because of a new assignment. So the other peer counts as dead
-            // only if its session is lost as well.
+            // only if the link is still planned, and its session is lost as well.
             LinkState::Closed => {
-                if !self.forest.is_attached(neighbour) {
+                if !self.forest.is_attached(neighbour) && self.forest.are_linked(peer, neighbour) {
                     self.handle_silent_neighbour(peer, neighbour);
                 }
             }

@@ -337,6 +337,23 @@ fn a_newcomer_whose_link_fails_gets_another_parent() {
 }
 
 #[test]
+fn a_closed_link_removes_a_peer_without_a_session_only_if_the_link_is_planned() {
+    let mut world = contributors(1..=4, 40 * MBIT);
+    world.report_link(4, 1, LinkState::Late);
+    assert_ne!(world.row(4).source, under(1));
+    world.detach(1);
+    world.report_link(4, 1, LinkState::Closed);
+    assert_eq!(world.alarms, []);
+    let child = world.row(1).children[0];
+    world.report_link(child.0, 1, LinkState::Closed);
+    let gone = Alarm::PeerPresumedGone {
+        peer: peer(1),
+        reported: true,
+    };
+    assert_eq!(world.alarms, [gone]);
+}
+
+#[test]
 fn a_child_with_a_slow_link_moves_to_another_source() {
     let mut world = contributors(1..=4, 40 * MBIT);
     assert_eq!(world.row(4).source, under(1));
