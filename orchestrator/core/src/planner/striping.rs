@@ -9,7 +9,7 @@
 //!   several others. The median uplink decides, in copies of what the viewer itself receives: see
 //!   [`suitable`].
 //! - **Rest.** What is left of an uplink below the cost of a stripe is lost. If the uplinks together
-//!   cannot carry the stream to all viewers, [`MAX_STRIPES`] lose the least.
+//!   cannot carry a track to all of its viewers, [`MAX_STRIPES`] lose the least.
 //!
 //! What a new viewer claims counts until its reports show what it has.
 //!
@@ -95,6 +95,11 @@ impl Striping {
             changed_at,
             ..Self::default()
         }
+    }
+
+    /// Whether the links between the viewers count as slow.
+    pub(super) fn has_slow_links(&self, now: Duration) -> bool {
+        now < self.slow_until
     }
 
     /// Whether another number would be better, and has to wait.
@@ -196,24 +201,25 @@ impl Forest {
         }
     }
 
-    /// The tree with the most members among the first ones of all tracks.
-    fn largest_tree(&self) -> Option<u8> {
-        let firsts = self.tree_indices().filter(|tree| {
+    /// The first tree of each track that is watched.
+    fn first_trees(&self) -> impl Iterator<Item = u8> {
+        self.tree_indices().filter(|tree| {
             let tree = self.tree(*tree);
             tree.key.stripe == 0 && tree.members > 0
-        });
-        firsts.max_by_key(|tree| self.tree(*tree).members)
+        })
     }
 
     /// The least number of stripes with which links carry each stripe and the trees are shallow;
     /// `None` if the rate is not known yet.
     fn least_stripes(&self, current: u8, now: Duration) -> Option<u8> {
-        let largest = self.largest_tree()?;
+        let largest = self
+            .first_trees()
+            .max_by_key(|tree| self.tree(*tree).members)?;
         let tree = self.tree(largest);
         if !tree.measured {
             return None;
         }
-        if now < self.striping.slow_until {
+        if self.striping.has_slow_links(now) {
             return Some(MAX_STRIPES);
         }
         let watched = self.trees().filter(|tree| tree.members > 0);
@@ -227,33 +233,32 @@ impl Forest {
         Some(shallow.max(carried))
     }
 
-    /// `least`, or [`MAX_STRIPES`] if the uplinks then carry more and cannot carry the stream to all
-    /// viewers otherwise. For fewer stripes than now, they need a reserve of a tenth.
+    /// `least`, or [`MAX_STRIPES`] if the uplinks then carry more of a track that they cannot carry to
+    /// all of its viewers otherwise.
     ///
     /// A number between the two would change whenever the uplinks are measured anew.
     fn fullest_stripes(&self, current: u8, least: u8) -> u8 {
-        let Some(tree) = self.largest_tree() else {
-            return least;
-        };
-        let uplinks = self.uplinks(tree);
-        let members = self.tree(tree).members;
-        let needed = u64::from(members.saturating_sub(self.policy.target_roots())) * 100;
-        // How many copies of the stream the members can send to each other, in hundredths. More than
-        // they need does not count.
-        let carried = |stripes: u8| {
-            let tenths = if stripes < current { 9 } else { 10 };
-            let children = |uplink: &Uplink| {
-                let cost = uplink.copy_bps.div_ceil(u64::from(stripes)).max(1);
-                (uplink.upload_bps / 10 * tenths / cost).min(uplink.most_children)
-            };
-            let children: u64 = uplinks.iter().map(children).sum();
-            (children * 100 / u64::from(stripes)).min(needed)
-        };
-        if carried(MAX_STRIPES) > carried(least) {
+        let gains =
+            |tree| self.carried(tree, current, MAX_STRIPES) > self.carried(tree, current, least);
+        if self.first_trees().any(gains) {
             MAX_STRIPES
         } else {
             least
         }
+    }
+
+    /// How many copies of a track its viewers can send to each other in so many stripes, in hundredths.
+    /// More than they need does not count. For fewer stripes than now, they need a reserve of a tenth.
+    fn carried(&self, tree: u8, current: u8, stripes: u8) -> u64 {
+        let members = self.tree(tree).members;
+        let needed = u64::from(members.saturating_sub(self.policy.target_roots())) * 100;
+        let tenths = if stripes < current { 9 } else { 10 };
+        let children = |uplink: &Uplink| {
+            let cost = uplink.copy_bps.div_ceil(u64::from(stripes)).max(1);
+            (uplink.upload_bps / 10 * tenths / cost).min(uplink.most_children)
+        };
+        let children: u64 = self.uplinks(tree).iter().map(children).sum();
+        (children * 100 / u64::from(stripes)).min(needed)
     }
 
     /// The uplinks of a tree's members that can serve others.

@@ -57,6 +57,8 @@ pub(crate) struct Upload {
     proven: bool,
     /// Whether data has ever waited for the uplink.
     is_full: bool,
+    /// Whether the claim is a rate that the peer has measured.
+    is_measured: bool,
 }
 
 /// The counters of a report from which the budget is learned.
@@ -90,6 +92,7 @@ impl Upload {
             lowered: 0,
             proven: false,
             is_full: false,
+            is_measured: false,
         }
     }
 
@@ -105,6 +108,14 @@ impl Upload {
     /// Sets the budget to the claim, unless the peer's reports have already shown what it carries.
     pub(crate) fn trust_claim(&mut self) {
         if !self.proven && !self.has_failed() {
+            self.budget_bps = self.claim_bps;
+        }
+    }
+
+    /// Believes what the peer has measured, and forgets that its children were late.
+    pub(crate) fn trust_measurement(&mut self) {
+        if self.is_measured {
+            (self.late, self.lowered_at, self.lowered) = ([None; 2], None, 0);
             self.budget_bps = self.claim_bps;
         }
     }
@@ -129,7 +140,8 @@ impl Upload {
     /// has no effect, because the measured rate varies.
     fn measured(&mut self, upload_bps: u64) {
         let is_near = |claim: u64| (claim - claim / 16..=claim).contains(&upload_bps);
-        if upload_bps > 0 && !is_near(self.claim_bps) {
+        self.is_measured = upload_bps > 0;
+        if self.is_measured && !is_near(self.claim_bps) {
             self.claim(upload_bps);
         }
     }

@@ -168,6 +168,10 @@ impl Forest {
         };
         let before = *upload;
         update(upload, costs);
+        // What passes slow links says nothing about the uplink.
+        if self.striping.has_slow_links(now) {
+            upload.trust_measurement();
+        }
         let after = *upload;
         if after.is_proven() && !before.is_proven() {
             self.uploads.note(true);

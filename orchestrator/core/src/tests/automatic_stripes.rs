@@ -166,6 +166,21 @@ fn a_dear_stream_is_divided_so_that_links_and_uplinks_carry_it() {
 }
 
 #[test]
+fn narrow_uplinks_of_a_rendition_with_few_viewers_count_too() {
+    for (upload, expected) in [(4 * MBIT, 4), (1_500_000, 8)] {
+        let mut world = World::new(draft(None));
+        set_policy(&mut world, &draft(None));
+        let tracks = vec![info(0, 6_000_000), info(1, 3_000_000)];
+        let lower = tracks[1].name.to_string();
+        world.event(ChannelEvent::TracksChanged { tracks });
+        (1..=3).for_each(|id| world.join(id, Contributor, 20 * MBIT));
+        (4..=5).for_each(|id| world.join_for(id, Contributor, upload, &[&lower]));
+        world.run(60);
+        assert_eq!(stripes(&world), expected, "{upload}");
+    }
+}
+
+#[test]
 fn slow_links_of_many_viewers_get_the_smallest_stripes_for_a_while() {
     let mut world = world(draft(None));
     (1..=8).for_each(|id| world.join(id, Contributor, WIDE));

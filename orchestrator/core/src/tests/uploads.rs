@@ -143,6 +143,32 @@ fn two_late_children_lower_the_budget_and_one_does_not() {
 }
 
 #[test]
+fn slow_links_do_not_lower_the_budget_of_a_peer_that_measures_its_uplink() {
+    for (measured, children) in [(6 * MBIT, 3), (0, 2)] {
+        let mut world = world();
+        world.join(1, Contributor, 6 * MBIT);
+        world.run(5);
+        let mut report = PeerReport {
+            upload_bps: measured,
+            ..PeerReport::default()
+        };
+        (0..3).for_each(|_| send(&mut world, 1, &mut report, CHILD));
+        (2..=7).for_each(|id| world.join(id, Contributor, 3 * MBIT));
+        world.run(60);
+        assert_eq!(budget(&world, 1), 3 * CHILD);
+        let edges = world.edges().into_iter();
+        let edges = edges.filter_map(|((child, _), source)| Some((source?.peer()?, child)));
+        let mut edges: Vec<_> = edges.collect();
+        // The children of other peers report first.
+        edges.sort_by_key(|(parent, _)| *parent == peer(1));
+        for (parent, child) in edges {
+            world.report_link(child.0, parent.0, LinkState::Late);
+        }
+        assert_eq!(budget(&world, 1), children * CHILD, "{measured}");
+    }
+}
+
+#[test]
 fn learning_can_be_turned_on_and_off_while_peers_are_present() {
     let mut world = World::new(PolicyDraft::default());
     world.join(1, Contributor, 20 * MBIT);
