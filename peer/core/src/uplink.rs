@@ -16,7 +16,11 @@
 //!
 //! A ping is also late if the neighbour's computer is busy, or a segment waits in its downlink. A
 //! punctual one, however, proves that the uplink is free. So the neighbours are pinged in turn, and
-//! a single punctual answer ends a fall.
+//! a single punctual answer ends a fall. All roots of a stream read from the CDN at the same time,
+//! though. So an answer says whether the neighbour does, and then does not count if it is late.
+//!
+//! What the peer receives takes a part of the uplink too, for acknowledgements. A segment that the
+//! CDN sends at 50 Mbit/s needs 2 of them. The pacer counts this, because pings would show it too late.
 //!
 //! This module does not decide what is sent, or to which child.
 
@@ -28,7 +32,7 @@ use crate::pacer::TokenBucket;
 use crate::windowed::Windowed;
 
 /// How long data may wait in the uplink's queue.
-const TARGET: Duration = Duration::from_millis(10);
+const TARGET: Duration = Duration::from_millis(6);
 /// How many pings must have waited before the rate falls.
 const PROBES: usize = 4;
 /// The time between two pings, and after one that has waited.
@@ -57,10 +61,15 @@ const CARRIED_OVER: Duration = Duration::from_secs(3);
 const LONGEST_MESSAGE: Duration = Duration::from_millis(20);
 /// The largest number of messages for a chunk.
 const MOST_FRAGMENTS: u64 = 8;
-/// The size of the pacer's burst, as time on the uplink. The burst is at least one message. Timers
-/// are accurate to about a millisecond. Without a burst, a fast uplink would wait for a timer after
-/// every message.
-const AT_ONCE: Duration = Duration::from_millis(10);
+/// The size of the pacer's burst, as time on the uplink. Timers are accurate to about a millisecond.
+/// Without a burst, a fast uplink would wait for a timer after every message.
+const AT_ONCE: Duration = Duration::from_millis(5);
+
+/// For so many received bytes, about one byte of acknowledgements is sent, by TCP as by SCTP.
+const ACKNOWLEDGED: u64 = 25;
+
+/// For this long after data from the CDN, a ping may have waited behind it.
+const READING: Duration = Duration::from_millis(100);
 
 /// A ping that measures the queue.
 #[derive(Debug, Clone, Copy)]
@@ -85,6 +94,10 @@ pub(crate) struct Uplink {
     carried_bps: Windowed<u64>,
     /// The bytes that were sent since the last ping.
     sent: u64,
+    /// The bytes that were received since the last message.
+    received: u64,
+    /// When data from the CDN arrived last.
+    read_at: Option<Duration>,
     /// Whether a ping has ever waited.
     has_queued: bool,
     /// How long data waited at the last pings, the newest first.
@@ -111,6 +124,8 @@ impl Uplink {
             best_bps: Windowed::new(REPORTED_OVER),
             carried_bps: Windowed::new(CARRIED_OVER),
             sent: 0,
+            received: 0,
+            read_at: None,
             has_queued: false,
             waits: [Duration::ZERO; PROBES],
             probe: None,
@@ -147,7 +162,6 @@ impl Uplink {
         self.rate_bps = rate_bps.max(LOWEST).min(most);
         let at_once = u128::from(self.rate_bps) * AT_ONCE.as_millis() / 8_000;
         let burst = u64::try_from(at_once).unwrap_or(u64::MAX);
-        let burst = burst.max(self.fragment() as u64);
         if self.pacer.rate_bps() == 0 {
             self.pacer = TokenBucket::new(self.rate_bps, burst, now);
         } else {
@@ -197,10 +211,26 @@ impl Uplink {
         self.pacer.ready_at().filter(|_| self.waits_now)
     }
 
-    /// Records that a message of this length is sent.
+    /// Records that media have arrived. Their acknowledgements do not count against a viewer's limit.
+    pub(crate) fn receive(&mut self, length: u64) {
+        if !self.is_limited || self.rate_bps < self.offer_bps {
+            self.received += length;
+        }
+    }
+
+    /// Records that media have arrived from the CDN.
+    pub(crate) fn read(&mut self, length: u64, now: Duration) {
+        self.read_at = Some(now);
+        self.receive(length);
+    }
+
+    /// Records that a message of this length is sent, and the acknowledgements before it. Those that
+    /// exceed a third of the message are from a pause, and have left the uplink.
     pub(crate) fn take(&mut self, length: u64, now: Duration) {
-        self.pacer.take(wire_cost(length), now);
-        self.sent += wire_cost(length);
+        let acknowledgements = core::mem::take(&mut self.received) / ACKNOWLEDGED;
+        let bytes = wire_cost(length) + acknowledgements.min(length / 3);
+        self.pacer.take(bytes, now);
+        self.sent += bytes;
     }
 
     /// Returns whether a neighbour should be pinged before the next message.
@@ -216,10 +246,13 @@ impl Uplink {
         self.probed_at.is_none_or(is_due) && self.probe.is_none_or(is_lost)
     }
 
-    /// Returns which of the neighbours gets the next ping.
-    pub(crate) fn turn<T: Copy>(&self, neighbours: &[T]) -> Option<T> {
-        let turn = (self.probes as usize).checked_rem(neighbours.len())?;
-        neighbours.get(turn).copied()
+    /// Returns which of the neighbours gets the next ping. Each comes with the bytes in flight to it.
+    /// On a slow link a ping waits behind these, so idle links take turns if there are several.
+    pub(crate) fn turn<T: Copy>(&self, neighbours: &[(T, u64)]) -> Option<T> {
+        let idle: Vec<_> = neighbours.iter().filter(|it| it.1 == 0).copied().collect();
+        let among = if idle.len() > 1 { &idle } else { neighbours };
+        let turn = (self.probes as usize).checked_rem(among.len())?;
+        among.get(turn).map(|(neighbour, _)| *neighbour)
     }
 
     /// Returns the nonce of a ping that is sent now.
@@ -249,6 +282,16 @@ impl Uplink {
         }
     }
 
+    /// Returns the nonce of the answer to a ping that has just arrived: the same, or with the time in
+    /// its first half if the ping asks for it. The time is odd while this peer reads from the CDN.
+    pub(crate) fn answer(&self, nonce: u64, now: Duration) -> u64 {
+        let (TIMED, number) = halves(nonce) else {
+            return nonce;
+        };
+        let reads = self.read_at.is_some_and(|at| now < at + READING);
+        u64::from(clock(now) & !1 | u32::from(reads)) << 32 | u64::from(number)
+    }
+
     /// Handles the answer to a ping. `shortest` has the shortest ways to the same peer.
     pub(crate) fn on_pong(&mut self, nonce: u64, shortest: &mut Windowed<i32>, now: Duration) {
         let (time, number) = halves(nonce);
@@ -260,7 +303,11 @@ impl Uplink {
         let way = arrived.wrapping_sub(clock(probe.at)).cast_signed();
         shortest.note(way, now, i32::min);
         let least = shortest.best(i32::min).unwrap_or(way);
-        self.learn(probe, TICK * way.abs_diff(least), now);
+        let waits = TICK * way.abs_diff(least);
+        let reads = time != TIMED && time % 2 == 1;
+        if !reads || waits <= TARGET {
+            self.learn(probe, waits, now);
+        }
     }
 
     /// Adapts the rate after a ping has waited this long.
@@ -297,15 +344,6 @@ const TIMED: u32 = 0x7469_6d65;
 /// The unit of the clock in answers.
 const TICK: Duration = Duration::from_micros(100);
 
-/// Returns the nonce of the answer to a ping that has just arrived: the same, or with the time in its
-/// first half if the ping asks for it.
-pub(crate) fn answer(nonce: u64, now: Duration) -> u64 {
-    match halves(nonce) {
-        (TIMED, number) => u64::from(clock(now)) << 32 | u64::from(number),
-        _ => nonce,
-    }
-}
-
 fn halves(nonce: u64) -> (u32, u32) {
     let half = |bits: u64| u32::try_from(bits & u64::from(u32::MAX)).unwrap_or(0);
     (half(nonce >> 32), half(nonce))
@@ -341,6 +379,7 @@ mod tests {
     /// A peer that has data to send, and its line.
     struct Line {
         uplink: Uplink,
+        neighbour: Uplink,
         carries_bps: u64,
         shortest: Windowed<i32>,
         now: Duration,
@@ -350,6 +389,10 @@ mod tests {
         others: u64,
         /// For how long in each two seconds the neighbour's computer answers no ping.
         busy: Duration,
+        /// Whether the neighbour reads from the CDN in that time.
+        reads: bool,
+        /// For how long in each two seconds a segment arrives at 50 Mbit/s.
+        download: Duration,
         /// The bytes to send in each two seconds, and what is left of them.
         segment: u64,
         unsent: u64,
@@ -364,12 +407,15 @@ mod tests {
             uplink.offer(offer_bps, Duration::ZERO);
             Self {
                 uplink,
+                neighbour: Uplink::new(false),
                 carries_bps,
                 shortest: Windowed::new(Duration::from_secs(30)),
                 now: Duration::ZERO,
                 queue: 0,
                 others: 0,
                 busy: Duration::ZERO,
+                reads: false,
+                download: Duration::ZERO,
                 segment: u64::MAX,
                 unsent: 0,
                 pongs: VecDeque::new(),
@@ -407,6 +453,10 @@ mod tests {
                 if self.now.as_millis() % 2_000 == 1 {
                     self.unsent = self.segment;
                 }
+                if self.now.as_millis() % 2_000 < self.download.as_millis() {
+                    self.uplink.read(6_250, self.now);
+                    self.pass(2_000);
+                }
                 self.uplink.forget_waiting();
                 while self.unsent > 0 && self.uplink.is_ready(self.now) {
                     if self.uplink.wants_probe(self.now) {
@@ -415,7 +465,11 @@ mod tests {
                         // The child's clock is another one, and the way back is never the same.
                         let clock = there + Duration::from_secs(7_000);
                         let back = there + 10 * MS * (1 + self.probes % 9);
-                        self.pongs.push_back((back, answer(nonce, clock)));
+                        if self.reads && !self.lateness().is_zero() {
+                            self.neighbour.read(1, clock);
+                        }
+                        self.pongs
+                            .push_back((back, self.neighbour.answer(nonce, clock)));
                         self.probes += 1;
                     }
                     let length = self.uplink.fragment() as u64;
@@ -475,6 +529,16 @@ mod tests {
     }
 
     #[test]
+    fn a_neighbour_that_reads_from_the_cdn_whenever_data_is_sent_does_not_either() {
+        let mut line = Line::new(false, 3 * MBIT, 10 * MBIT);
+        line.send(12);
+        (line.busy, line.reads, line.segment) = (1_500 * MS, true, 400_000);
+        line.send(40);
+        let spare = line.uplink.spare_bps();
+        assert!(spare > 7 * MBIT, "{spare}");
+    }
+
+    #[test]
     fn a_line_that_is_used_for_a_part_of_each_segment_does_not_look_faster_than_it_is() {
         let mut line = Line::new(false, 3 * MBIT, 2 * MBIT);
         line.segment = 150_000;
@@ -483,6 +547,29 @@ mod tests {
         let spare = line.uplink.spare_bps();
         assert!((1_700_000..2_100_000).contains(&spare), "{spare}");
         assert!(longest < 100 * MS, "{longest:?}");
+    }
+
+    #[test]
+    fn acknowledgements_for_a_segment_from_the_cdn_make_no_queue() {
+        let mut line = Line::new(false, 3 * MBIT, 10 * MBIT);
+        line.download = 400 * MS;
+        line.send(12);
+        let longest = line.send(40);
+        assert!(longest < 55 * MS, "{longest:?}");
+    }
+
+    #[test]
+    fn idle_links_are_pinged_in_turn_if_there_are_several() {
+        for (in_flight, expected) in [([0, 9, 0], "acac"), ([0, 9, 9], "abca")] {
+            let mut uplink = Uplink::new(false);
+            let neighbours: Vec<_> = "abc".chars().zip(in_flight).collect();
+            let next = |_| {
+                let turn = uplink.turn(&neighbours);
+                uplink.probe(Duration::ZERO);
+                turn.unwrap()
+            };
+            assert_eq!((0..4).map(next).collect::<String>(), expected);
+        }
     }
 
     #[test]

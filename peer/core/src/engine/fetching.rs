@@ -178,6 +178,7 @@ impl RelayEngine {
 
     fn on_body(&mut self, id: FetchId, bytes: &Bytes) {
         self.counters.bytes_from_cdn += bytes.len() as u64;
+        self.uplink.read(bytes.len() as u64, self.now);
         self.first_cdn_byte.get_or_insert(self.now);
         let Some(fetch) = self.fetches.get_mut(&id) else {
             return;

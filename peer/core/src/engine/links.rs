@@ -15,7 +15,6 @@ use crate::frame::{Frame, Hello, OutgoingFrame, Ping, VERSIONS};
 use crate::link::{Link, Phase};
 use crate::liveness::{Health, Liveness};
 use crate::stripe::Stripe;
-use crate::uplink;
 
 use super::RelayEngine;
 
@@ -299,7 +298,7 @@ impl RelayEngine {
         self.dirty |= was != Health::Alive;
         match Ping::decode(bytes) {
             Ok(Ping::Ping(nonce)) if link.control_allowance.try_take(1, now) => {
-                let bytes = Ping::Pong(uplink::answer(nonce, now)).encode();
+                let bytes = Ping::Pong(self.uplink.answer(nonce, now)).encode();
                 self.commands.push_back(Command::SendPing { peer, bytes });
             }
             Ok(Ping::Pong(nonce)) => {

@@ -109,6 +109,7 @@ impl RelayEngine {
         let length = bytes.len() as u64;
         let key = header.object;
         self.counters.bytes_from_peers += length;
+        self.uplink.receive(length);
         let Some(t) = self.track_of(key.track) else {
             self.on_unexpected(peer, length);
             return;

@@ -190,9 +190,9 @@ impl RelayEngine {
         if !self.uplink.wants_probe(self.now) {
             return;
         }
-        let neighbours: Vec<PeerId> = (self.links.iter())
+        let neighbours: Vec<(PeerId, u64)> = (self.links.iter())
             .filter(|(_, link)| link.is_ready() && link.health(self.now) == Health::Alive)
-            .map(|(peer, _)| *peer)
+            .map(|(peer, link)| (*peer, link.in_flight))
             .collect();
         if let Some(peer) = self.uplink.turn(&neighbours) {
             let nonce = self.uplink.probe(self.now);

@@ -119,6 +119,7 @@ type IndexedChunk = readonly [index: number, bytes: Uint8Array];
 
 function onBody(e: RelayEngine, id: number, bytes: Uint8Array): void {
   e.counters.bytesFromCdn += bytes.length;
+  e.uplink.read(bytes.length, e.now);
   const chunks: IndexedChunk[] = [];
   const fits = e.fetches.get(id)?.body.push(bytes, (index, chunk) => chunks.push([index, chunk]));
   if (fits) {

@@ -13,7 +13,6 @@ import { Liveness } from "./liveness.js";
 import type { RelayEngine } from "./relay_engine.js";
 import { sendStatement } from "./serving.js";
 import { inOrder, type LinkSide, type LinkState } from "./types.js";
-import { answer } from "./uplink.js";
 
 const CLOSING_GRACE = 10_000;
 const SEPARATION = 60_000;
@@ -219,7 +218,7 @@ export function onPing(e: RelayEngine, peer: string, bytes: Uint8Array): void {
       e.commands.push({
         type: "send_ping",
         peer,
-        bytes: encodePing({ type: "pong", nonce: answer(nonce, e.now) }),
+        bytes: encodePing({ type: "pong", nonce: e.uplink.answer(nonce, e.now) }),
       });
     else failLink(e, peer, "invalid", "too many pings");
   } catch (error) {

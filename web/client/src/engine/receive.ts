@@ -101,6 +101,7 @@ function onControl(e: RelayEngine, peer: string, frame: Frame): void {
 function onData(e: RelayEngine, peer: string, data: Data): void {
   const { object: key, chunk: index, offset, bytes } = data;
   e.counters.bytesFromPeers += bytes.length;
+  e.uplink.receive(bytes.length);
   const track = e.trackOf(key.track);
   if (!track) {
     onUnexpected(e, peer, bytes.length);

@@ -83,9 +83,9 @@ function isAmidChunk(e: RelayEngine, peer: string): boolean {
 /** Pings a neighbour before the next message is sent, if this is due. */
 function probeUplink(e: RelayEngine): void {
   if (!e.uplink.wantsProbe(e.now)) return;
-  const neighbours = inOrder(e.links)
-    .filter(([, link]) => link.isReady && link.health(e.now) === "alive")
-    .map(([peer]) => peer);
+  const neighbours = inOrder(e.links).filter(
+    ([, link]) => link.isReady && link.health(e.now) === "alive",
+  );
   const peer = e.uplink.turn(neighbours);
   if (peer === undefined) return;
   const nonce = e.uplink.probe(e.now);

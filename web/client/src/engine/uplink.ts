@@ -8,7 +8,7 @@ import { CHUNK_SIZE } from "../media/limits.js";
 import { TokenBucket } from "./pacer.js";
 import { Windowed } from "./windowed.js";
 
-const TARGET = 10;
+const TARGET = 6;
 const PROBES = 4;
 const PROBE_INTERVAL = 200;
 const NEXT_PROBE = 100;
@@ -24,7 +24,9 @@ const REPORTED_OVER = 5_000;
 const CARRIED_OVER = 3_000;
 const LONGEST_MESSAGE = 20;
 const MOST_FRAGMENTS = 8;
-const AT_ONCE = 10;
+const AT_ONCE = 5;
+const ACKNOWLEDGED = 25;
+const READING = 100;
 
 interface Probe {
   readonly number: number;
@@ -43,6 +45,10 @@ export class Uplink {
   private readonly carried = new Windowed(CARRIED_OVER, Math.max);
   /** The bytes that were sent since the last ping. */
   private sent = 0;
+  /** The bytes that were received since the last message. */
+  private received = 0;
+  /** When data from the CDN arrived last. */
+  private readAt = -Infinity;
   /** Whether a ping has ever waited. */
   private hasQueued = false;
   /** How long data waited at the last pings, the newest first. */
@@ -72,7 +78,7 @@ export class Uplink {
   private setRate(rate: number, now: number): void {
     const most = this.isLimited || this.offer === 0 ? this.offer : Infinity;
     this.rate = Math.min(Math.max(rate, LOWEST), most);
-    const burst = Math.max(Math.floor((this.rate * AT_ONCE) / 8_000), this.fragment);
+    const burst = Math.floor((this.rate * AT_ONCE) / 8_000);
     if (this.pacer.rateBps === 0) this.pacer = new TokenBucket(this.rate, burst, now);
     else this.pacer.configure(this.rate, burst, now);
     this.best.note(this.rate, now);
@@ -113,9 +119,25 @@ export class Uplink {
     return this.waitsNow ? this.pacer.readyAt() : undefined;
   }
 
-  /** Records that a message of this length is sent. The headers add a twelfth. */
+  /** Records that media have arrived. Their acknowledgements do not count against a viewer's limit. */
+  receive(length: number): void {
+    if (!this.isLimited || this.rate < this.offer) this.received += length;
+  }
+
+  /** Records that media have arrived from the CDN. */
+  read(length: number, now: number): void {
+    this.readAt = now;
+    this.receive(length);
+  }
+
+  /**
+   * Records that a message of this length is sent, and the acknowledgements before it. The headers
+   * add a twelfth.
+   */
   take(length: number, now: number): void {
-    const bytes = length + Math.floor(length / 12);
+    const acknowledgements = Math.min(this.received / ACKNOWLEDGED, length / 3);
+    const bytes = length + Math.floor(length / 12) + Math.floor(acknowledgements);
+    this.received = 0;
     this.pacer.take(bytes, now);
     this.sent += bytes;
   }
@@ -127,9 +149,11 @@ export class Uplink {
     return now >= this.pingedAt + interval && !isOpen;
   }
 
-  /** Returns which of the neighbours gets the next ping. */
-  turn(neighbours: readonly string[]): string | undefined {
-    return neighbours[this.pings % neighbours.length];
+  /** Returns which of the neighbours gets the next ping. Idle links take turns if there are several. */
+  turn(neighbours: readonly (readonly [string, { inFlight: number }])[]): string | undefined {
+    const idle = neighbours.filter(([, link]) => link.inFlight === 0);
+    const among = idle.length > 1 ? idle : neighbours;
+    return among[this.pings % among.length]?.[0];
   }
 
   /** Returns the nonce of a ping that is sent now. */
@@ -149,6 +173,16 @@ export class Uplink {
     if (this.rate < this.first && isOld) this.setRate(this.first, now);
   }
 
+  /**
+   * Returns the nonce of the answer to a ping that has just arrived: the same, or with the time in
+   * its first half if the ping asks for it. The time is odd while this viewer reads from the CDN.
+   */
+  answer(nonce: bigint, now: number): bigint {
+    const [first, number] = halves(nonce);
+    const time = clock(now) - (clock(now) % 2) + Number(now < this.readAt + READING);
+    return first === TIMED ? join(time, number) : nonce;
+  }
+
   /** Handles the answer to a ping. `shortest` has the shortest ways to the same peer. */
   onPong(nonce: bigint, shortest: Windowed, now: number): void {
     const [time, number] = halves(nonce);
@@ -159,7 +193,9 @@ export class Uplink {
     const way = (arrived - clock(probe.at)) | 0;
     this.pinged = undefined;
     shortest.note(way, now);
-    this.learn(probe, (way - (shortest.best ?? way)) / TICKS, now);
+    const waits = (way - (shortest.best ?? way)) / TICKS;
+    const reads = time !== TIMED && time % 2 === 1;
+    if (!reads || waits <= TARGET) this.learn(probe, waits, now);
   }
 
   /** Adapts the rate after a ping has waited this long. */
@@ -192,15 +228,6 @@ const part = (ms: number, pace: number): number => Math.floor((ms * pace) / TARG
 const TIMED = 0x7469_6d65;
 /** The clock in answers counts tenths of a millisecond. */
 const TICKS = 10;
-
-/**
- * Returns the nonce of the answer to a ping that has just arrived: the same, or with the time in its
- * first half if the ping asks for it.
- */
-export function answer(nonce: bigint, now: number): bigint {
-  const [first, number] = halves(nonce);
-  return first === TIMED ? join(clock(now), number) : nonce;
-}
 
 const join = (first: number, second: number): bigint => (BigInt(first) << 32n) | BigInt(second);
 const halves = (nonce: bigint): [number, number] => [
