@@ -8,7 +8,7 @@
 //!
 //! | how long data waits | effect on the rate |
 //! |---|---|
-//! | up to [`TARGET`], at the last two pings | returns to what the uplink has carried lately, and rises by up to 6 % if data waits for the pacer |
+//! | up to [`TARGET`], at the last two pings | returns to what the uplink has carried lately, and rises by up to 6 % if data waits for the pacer and the rate is [in use](IN_USE) |
 //! | longer | falls by 10 %, but not below what the uplink has carried lately |
 //! | longer, at the last [`PROBES`] pings | falls by 10 % for each [`TARGET`] of the shortest wait, by half at most, unless the newest of them waited least |
 //!
@@ -46,6 +46,9 @@ const PROBE_LIFETIME: Duration = Duration::from_secs(1);
 const RISE: u64 = 60;
 const FALL: u64 = 100;
 const DEEPEST_FALL: u64 = 500;
+/// The rate rises only if one part in so many was used since the last ping. A ping after a pause
+/// finds no queue, however slow the line is.
+const IN_USE: u64 = 3;
 /// The rate in bit/s to begin with if the line is not known. Hardly any line carries less.
 const FIRST: u64 = 3_000_000;
 /// The rate does not fall below this one in bit/s, so that pings still show when the line is free.
@@ -329,7 +332,7 @@ impl Uplink {
             safe.clamp(changed(1_000 - FALL), self.rate_bps)
         } else if self.waits[1] > TARGET {
             self.rate_bps
-        } else if has_waited {
+        } else if has_waited && passed >= self.rate_bps / IN_USE {
             safe.max(changed(1_000 + part(TARGET - waits, RISE)))
         } else {
             safe.max(self.rate_bps)
@@ -547,6 +550,15 @@ mod tests {
         let spare = line.uplink.spare_bps();
         assert!((1_700_000..2_100_000).contains(&spare), "{spare}");
         assert!(longest < 100 * MS, "{longest:?}");
+    }
+
+    #[test]
+    fn bursts_that_end_before_the_next_ping_do_not_make_a_line_look_faster_than_it_is() {
+        let mut line = Line::new(false, 3 * MBIT, 5 * MBIT);
+        line.segment = 100_000;
+        line.send(60);
+        let spare = line.uplink.spare_bps();
+        assert!((3 * MBIT..5 * MBIT).contains(&spare), "{spare}");
     }
 
     #[test]

@@ -17,6 +17,7 @@ const PROBE_LIFETIME = 1_000;
 const RISE = 60;
 const FALL = 100;
 const DEEPEST_FALL = 500;
+const IN_USE = 3;
 const FIRST = 3_000_000;
 const LOWEST = 256_000;
 const FORGOTTEN_AFTER = 30_000;
@@ -215,7 +216,8 @@ export class Uplink {
       rate = changed(1_000 - Math.min(part(queue, FALL), DEEPEST_FALL));
     else if (waits > TARGET) rate = Math.min(Math.max(safe, changed(1_000 - FALL)), this.rate);
     else if ((before[0] ?? 0) > TARGET) rate = this.rate;
-    else if (hasWaited) rate = Math.max(safe, changed(1_000 + part(TARGET - waits, RISE)));
+    else if (hasWaited && passed >= Math.floor(this.rate / IN_USE))
+      rate = Math.max(safe, changed(1_000 + part(TARGET - waits, RISE)));
     this.hasQueued ||= waits > TARGET;
     this.setRate(rate, now);
   }
