@@ -20,7 +20,7 @@
 //! though. So an answer says whether the neighbour does, and then does not count if it is late.
 //!
 //! What the peer receives takes a part of the uplink too, for acknowledgements. A segment that the
-//! CDN sends at 50 Mbit/s needs 2 of them. The pacer counts this, because pings would show it too late.
+//! CDN sends at 50 Mbit/s takes 2 Mbit/s. The pacer counts this, because pings would show it too late.
 //!
 //! This module does not decide what is sent, or to which child.
 
