@@ -14,6 +14,10 @@ use crate::customer::CustomerCommand;
 use crate::events::EventsArgs;
 use crate::issuer::IssuerCommand;
 use crate::overview::StatusArgs;
+use crate::reports::experiment::ExperimentCommand;
+use crate::reports::forecast::ForecastArgs;
+use crate::reports::prices::PricesArgs;
+use crate::reports::report::ReportArgs;
 use crate::supervise::SuperviseArgs;
 use crate::webhook::WebhookCommand;
 
@@ -35,6 +39,7 @@ Examples:
   espalier status
   espalier channel create news --origin https://cdn.example/news/master.m3u8
   espalier channel tree news
+  espalier report news --from 7d
   espalier token issue --channel news --ttl 1h
   espalier auth create sports-app --can channels:read,tokens:issue --channels 'sport-*'
   espalier cluster status
@@ -48,6 +53,15 @@ pub(crate) enum Command {
     /// Create, list, inspect and delete channels
     #[command(subcommand)]
     Channel(ChannelCommand),
+    /// Show who watched a channel, how well it played, and what the trees saved
+    Report(ReportArgs),
+    /// Show what the trees would save with the audience that a channel has
+    Forecast(ForecastArgs),
+    /// Compare viewers in the trees with viewers who play from the CDN alone
+    #[command(subcommand)]
+    Experiment(ExperimentCommand),
+    /// Show or set the prices with which reports count money
+    Prices(PricesArgs),
     /// Issue tokens for viewers, and revoke them
     #[command(subcommand)]
     Token(TokenCommand),
@@ -385,6 +399,7 @@ Examples:
   espalier demo --peers 20 --duration 60s
   espalier demo --nodes 3
   espalier demo --low-latency
+  espalier demo --origin https://cdn.example/news/master.m3u8
   espalier demo --headless --nodes 3 --duration 40s --report report.json
 
 With --nodes 3 or 5, you can kill a node, whose process id is shown (kill -9 PID). The other nodes take over its channels and
@@ -418,6 +433,9 @@ pub(crate) struct DemoArgs {
     /// Send segments in parts, so that viewers are about two seconds behind live; needs ffmpeg
     #[arg(long, conflicts_with = "stream")]
     pub(crate) low_latency: bool,
+    /// Play your own live stream: its HLS playlist or MPD. The viewers get uplinks of 10 and 20 Mbit/s
+    #[arg(long, value_name = "URL", value_parser = web_url, conflicts_with_all = ["stream", "low_latency"])]
+    pub(crate) origin: Option<Url>,
 }
 
 /// The source of the demo's live stream.

@@ -18,6 +18,7 @@ mod origin;
 mod output;
 mod overview;
 mod policy;
+mod reports;
 mod status;
 mod supervise;
 mod terminal;
@@ -48,6 +49,10 @@ pub fn run(args: Args) -> BoxFuture<'static, Result<(), Failure>> {
         Command::Issuer(command) => issuer::run(command).boxed(),
         Command::Webhook(command) => webhook::run(command).boxed(),
         Command::Token(command) => token::run(command).boxed(),
+        Command::Report(args) => reports::report::run(args).boxed(),
+        Command::Forecast(args) => reports::forecast::run(args).boxed(),
+        Command::Experiment(command) => reports::experiment::run(command).boxed(),
+        Command::Prices(args) => reports::prices::run(args).boxed(),
         Command::Demo(options) => demo::run(options).boxed(),
         Command::Origin(options) => origin::run(options).boxed(),
         Command::Supervise(options) => ready(Err(supervise::run(&options))).boxed(),

@@ -3,6 +3,7 @@
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::console::say;
+use crate::dist::deployment;
 use crate::pages;
 use crate::steps::Action::{self, Cargo, CargoBesideReleased, Npm, Own};
 use crate::tools::{self, Needed};
@@ -27,6 +28,12 @@ const BENCHES: &[Bench] = &[
             commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-orchestrator", "--bench=sessions"])] },
     Bench { name: "failover", what: "how soon three nodes serve a channel again after its owner was killed",
             commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-orchestrator", "--bench=failover"])] },
+    Bench { name: "records", what: "the size of ten million rows, reports of them compared with DuckDB, and what 10,000 viewers cost a node",
+            commands: &[
+                Own(deployment::install_databases),
+                Cargo(&["bench", "--profile=release", "--package=espalier-records", "--bench=reports"]),
+                Cargo(&["bench", "--profile=release", "--package=espalier-orchestrator", "--bench=records"]),
+            ] },
     Bench { name: "released", what: "joins, failover and memory, compared with the node in the directory ESPALIER_RELEASED",
             commands: &[
                 CargoBesideReleased(&["bench", "--profile=release", "--package=espalier-orchestrator", "--bench=joins", "--",

@@ -99,6 +99,8 @@ pub(crate) const STEPS: &[Step] = &[
            action: Own(deployment::check_monitoring) },
     Step { name: "proxies", always: false, what: "sessions last behind nginx, Traefik and Envoy",
            action: OnX86(deployment::check_proxies) },
+    Step { name: "records", always: false, what: "DuckDB and ClickHouse read the records as documented, and a node keeps them in S3",
+           action: OnX86(deployment::check_records) },
     Step { name: "cargo install", always: false, what: "the programs that cargo installs from the repository's address work",
            action: Own(quick_start::check_cargo_install) },
     Step { name: "e2e: more", always: false, what: "all other scenarios with real processes",

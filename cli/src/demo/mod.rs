@@ -12,6 +12,7 @@ mod audience;
 mod leadership;
 mod nodes;
 mod observer;
+mod own_stream;
 mod peer_stats;
 mod picture;
 mod process;

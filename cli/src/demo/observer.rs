@@ -36,6 +36,7 @@ impl Observer {
     /// Starts to observe everything that the stage has started.
     pub(crate) fn start(stage: &Stage, nodes: Vec<Connection>) -> (Self, watch::Receiver<Picture>) {
         let mut first = Picture::new(stage.addresses.len(), stage.stream.clone());
+        first.own_segment = stage.traffic().is_none().then_some(stage.segment);
         first.dashboard = stage.dashboard.clone();
         first.player = stage.player.clone();
         let (publish, picture) = watch::channel(first);
@@ -60,7 +61,11 @@ impl Drop for Observer {
     }
 }
 
-async fn measure(peers: Vec<PeerAddress>, traffic: Traffic, picture: watch::Sender<Picture>) {
+async fn measure(
+    peers: Vec<PeerAddress>,
+    traffic: Option<Traffic>,
+    picture: watch::Sender<Picture>,
+) {
     // The peers are on this machine, so the proxy of the environment must not be used.
     let client = reqwest::Client::builder()
         .no_proxy()
@@ -78,7 +83,8 @@ async fn measure(peers: Vec<PeerAddress>, traffic: Traffic, picture: watch::Send
         });
         let stats: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
         picture.send_modify(|picture| {
-            picture.update(started.elapsed(), traffic.totals(), stats);
+            let totals = traffic.as_ref().map(Traffic::totals).unwrap_or_default();
+            picture.update(started.elapsed(), totals, stats);
             picture.keep_time(unix_ms());
             if picture.url.is_none() && picture.formed_after.is_some() {
                 picture.url = deepest(&picture.topology, &peers);

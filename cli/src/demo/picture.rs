@@ -47,6 +47,8 @@ pub(crate) struct Picture {
     /// The number of peers that were started.
     pub(crate) peers: usize,
     pub(crate) stream: String,
+    /// The duration of the segments, if the stream is the user's own. Only the peers count its bytes.
+    pub(crate) own_segment: Option<Duration>,
     /// The time since the peers were attached.
     pub(crate) elapsed: Duration,
     pub(crate) topology: Topology,
@@ -119,20 +121,27 @@ impl Picture {
         if settled.is_none_or(|settled| self.elapsed < settled) {
             return;
         }
+        let segment = self.own_segment.unwrap_or(SEGMENT);
         for (peer, stats) in &self.stats {
             let completed = stats.segments_completed_ms();
-            self.rhythm.update(peer, &completed, SEGMENT);
+            self.rhythm.update(peer, &completed, segment);
         }
         self.longest_gap = self
             .rhythm
-            .longest(now_unix_ms, SEGMENT)
+            .longest(now_unix_ms, segment)
             .max(self.longest_gap);
     }
 
     /// Returns the bytes received so far, as counted by the origin and the peers.
     pub(crate) fn received(&self) -> ReceivedBytes {
+        let counted = self
+            .stats
+            .values()
+            .map(|stats| stats.counters.bytes_from_cdn);
         ReceivedBytes {
-            from_cdn: self.traffic.peers,
+            from_cdn: self
+                .own_segment
+                .map_or(self.traffic.peers, |_| counted.sum()),
             from_peers: self
                 .stats
                 .values()

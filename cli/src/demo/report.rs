@@ -36,11 +36,14 @@ pub(crate) struct Report {
     offload_total: Option<f64>,
     stalls: u64,
     stall_ms: u64,
-    /// The media bytes that peers received from the CDN, as counted by the CDN.
+    /// The media bytes that peers received from the CDN, as counted by the CDN. With
+    /// `--origin`, the peers count them.
     cdn_bytes: u64,
     /// The media bytes that peers received from each other, as counted by the peers.
     p2p_bytes: u64,
-    /// The media bytes that the signer received.
+    /// The media bytes that the CDN would have sent without the tree.
+    cdn_alone_bytes: u64,
+    /// The media bytes that the signer received. This and the next are 0 with `--origin`.
     signer_bytes: u64,
     playlist_bytes: u64,
     corrupt_chunks: u64,
@@ -85,6 +88,7 @@ impl Report {
             stall_ms: all().map(|stats| stats.playout.stall_ms).sum(),
             cdn_bytes: received.from_cdn,
             p2p_bytes: received.from_peers,
+            cdn_alone_bytes: received.from_cdn.saturating_add(received.from_peers),
             signer_bytes: picture.traffic.signer,
             playlist_bytes: picture.traffic.playlists,
             corrupt_chunks: all().map(|stats| stats.counters.corrupt_chunks).sum(),
@@ -110,7 +114,7 @@ impl Report {
         format!(
             "{}, {}, depth {}, {offload}, {} stalls in {:.0} s\n\
              {}, {}, longest gap {} ms\n\
-             from the CDN {}, from peers {}, to the signer {}",
+             from the CDN {} instead of {} with the CDN alone, from peers {}",
             count(self.peers, "peer"),
             count(self.roots, "root"),
             self.depth,
@@ -123,8 +127,8 @@ impl Report {
             ),
             self.longest_gap_ms,
             bytes(self.cdn_bytes),
+            bytes(self.cdn_alone_bytes),
             bytes(self.p2p_bytes),
-            bytes(self.signer_bytes),
         )
     }
 }

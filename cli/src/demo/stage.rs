@@ -7,15 +7,16 @@ use espalier_process::Failure;
 use espalier_proto::v1;
 use tokio::sync::watch;
 
-use super::audience::{Viewer, audience};
+use super::audience::{Uplinks, Viewer, audience};
 use super::nodes::NodeProcesses;
 use super::observer::Observer;
+use super::own_stream;
 use super::picture::Picture;
 use super::process::{self, CommandLine, Process};
 use super::programs::Programs;
 use super::progress::Progress;
 use super::scratch::Scratch;
-use super::stream::LiveStream;
+use super::stream::{LiveStream, SEGMENT};
 use crate::args::DemoArgs;
 use crate::connection::{Answer as _, Connection, ConnectionArgs};
 use crate::origin::{OriginServer, Traffic};
@@ -41,6 +42,8 @@ pub(crate) struct Stage {
     peers: Vec<Process>,
     pub(super) addresses: Vec<PeerAddress>,
     pub(super) stream: String,
+    /// The duration of the stream's segments.
+    pub(super) segment: Duration,
     observer: Option<(Observer, watch::Receiver<Picture>)>,
     /// The URL of the first node's dashboard, including a login.
     pub(super) dashboard: Option<String>,
@@ -72,6 +75,7 @@ impl Stage {
             peers: Vec::new(),
             addresses: Vec::new(),
             stream: String::new(),
+            segment: SEGMENT,
             observer: None,
             dashboard: None,
             player: None,
@@ -92,17 +96,7 @@ impl Stage {
     ) -> Result<Vec<Connection>, Failure> {
         let programs = Programs::find()?;
         progress.doing("starting the live stream");
-        let directory = self.directory.path();
-        let stream = if args.low_latency {
-            LiveStream::in_parts(&programs, directory).await?
-        } else {
-            LiveStream::start(args.stream, &programs, directory).await?
-        };
-        self.encoder = stream.encoder;
-        self.stream = stream.description;
-        let origin = OriginServer::start(stream.content).await?;
-        let origin_url = origin.url("master.m3u8");
-        self.origin = Some(origin);
+        let (origin_url, uplinks) = self.start_stream(args, &programs).await?;
         progress.step(format!("live stream: {} at {origin_url}", self.stream));
 
         progress.doing("starting the orchestrator");
@@ -124,13 +118,41 @@ impl Stage {
 
         progress.doing("creating the channel");
         let viewer_token = create_channel(&connections[0], origin_url).await?;
+        if args.origin.is_some() {
+            progress.doing("reading your stream");
+            self.segment = own_stream::wait_until_live(&connections[0]).await?;
+        }
         progress.step(format!("channel: {CHANNEL}"));
 
-        let viewers = audience(args.peers, stream.uplinks);
+        let viewers = audience(args.peers, uplinks);
         self.start_peers(&programs, &viewer_token, &viewers, progress)
             .await?;
         progress.step(format!("{} peers are attached", viewers.len()));
         Ok(connections)
+    }
+
+    /// Returns the stream's address, and the uplinks that its viewers get.
+    async fn start_stream(
+        &mut self,
+        args: &DemoArgs,
+        programs: &Programs,
+    ) -> Result<(String, Uplinks), Failure> {
+        if let Some(own) = &args.origin {
+            "your own stream".clone_into(&mut self.stream);
+            return Ok((own.to_string(), own_stream::UPLINKS));
+        }
+        let directory = self.directory.path();
+        let stream = if args.low_latency {
+            LiveStream::in_parts(programs, directory).await?
+        } else {
+            LiveStream::start(args.stream, programs, directory).await?
+        };
+        self.encoder = stream.encoder;
+        self.stream = stream.description;
+        let origin = self
+            .origin
+            .insert(OriginServer::start(stream.content).await?);
+        Ok((origin.url("master.m3u8"), stream.uplinks))
     }
 
     async fn start_nodes(
@@ -200,11 +222,9 @@ impl Stage {
             .map(|(_, picture)| picture.borrow().clone())
     }
 
-    pub(crate) fn traffic(&self) -> Traffic {
-        self.origin
-            .as_ref()
-            .map(|origin| origin.traffic().clone())
-            .unwrap_or_default()
+    /// Returns the origin's counters; `None` if the stream is the user's own.
+    pub(crate) fn traffic(&self) -> Option<Traffic> {
+        self.origin.as_ref().map(|origin| origin.traffic().clone())
     }
 
     /// Stops everything. The peers stop first, so that they can still sign off from the

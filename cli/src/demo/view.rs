@@ -182,8 +182,12 @@ fn draw_offload(frame: &mut Frame<'_>, area: Rect, picture: &Picture) {
         .values()
         .map(|stats| stats.playout.stalls)
         .sum();
+    let received = picture.received();
+    let alone = bytes(received.from_cdn.saturating_add(received.from_peers));
     let gauge = Gauge::default()
-        .block(framed(&format!(" offload, {stalls} stalls ")))
+        .block(framed(&format!(
+            " offload, {stalls} stalls; CDN alone: {alone} "
+        )))
         .gauge_style(Style::new().fg(Color::Green).bg(Color::Black))
         .ratio(share.unwrap_or(0.0).clamp(0.0, 1.0))
         .label(share.map_or_else(|| "-".to_owned(), |share| format!("{:.1} %", share * 100.0)));

@@ -29,6 +29,8 @@ pub(super) struct ChannelStatus {
     /// The number of objects whose bytes at the CDN differ from the signed ones. It returns to 0 ten
     /// minutes after the last one.
     pub(super) origin_mismatches: u64,
+    /// Whether an experiment has turned the trees off for new viewers.
+    pub(super) trees_off: bool,
 }
 
 impl From<v1::Channel> for ChannelStatus {
@@ -53,6 +55,7 @@ impl From<v1::Channel> for ChannelStatus {
             late: audience.map_or(0, |audience| audience.late),
             origin_mismatches: audience.map_or(0, |audience| audience.origin_mismatches),
             degraded: wire.degraded,
+            trees_off: wire.experiment.is_some_and(|it| it.trees_off),
             exceeded_budgets: wire
                 .exceeded_budgets
                 .into_iter()

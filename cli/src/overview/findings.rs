@@ -251,6 +251,14 @@ fn of_channel(channel: &ChannelStatus) -> Vec<Finding> {
         let next = "raise `max_planned_roots` or `latency_target_ms`, or add relays";
         findings.push(Finding::problem(what, next).because(Some(why.to_owned())));
     }
+    if channel.trees_off {
+        let what = format!("{name}: the trees are off for new viewers in browsers");
+        let why = "in the experiment, more viewers stalled in the trees than with the CDN alone";
+        let next = format!(
+            "`espalier experiment report {name}` has the figures; `espalier experiment stop {name}` turns the trees on again"
+        );
+        findings.push(Finding::problem(what, next).because(Some(why.to_owned())));
+    }
     findings.extend(of_mismatches(channel));
     findings.into_iter().map(|it| it.of(channel)).collect()
 }

@@ -14,4 +14,5 @@ mod connections;
 mod formats;
 mod platform;
 mod released;
+mod reports;
 mod status;

@@ -32,7 +32,7 @@ pub use channel::commands::{Alarm, ChannelCommand};
 pub use channel::events::{ChannelEvent, TrackInfo};
 pub use channel::history::{History, Sample};
 pub use channel::view::{ExceededBudget, Finding, NodeState, NodeView, Suspect};
-pub use channel::what_if::{PlanFigures, WhatIf, what_if};
+pub use channel::what_if::{PlanFigures, WhatIf, plan_audience, what_if};
 pub use espalier_protocol::{
     Assignment, CdnLease, ChannelId, ChildAssignment, ClientKind, DeviceClass, Generation,
     HeldEdge, IdError, LinkReport, LinkState, Locality, NatClass, NodeId, PeerId, PeerProfile,

@@ -10,13 +10,14 @@
 
 #![expect(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
-use std::io::{BufRead as _, BufReader};
-use std::process::{Child, Command, Stdio};
+#[path = "support/dev_node.rs"]
+mod dev_node;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::get;
@@ -26,56 +27,14 @@ use tonic::Request;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
 
+use dev_node::Node;
+
 const CHANNELS: u64 = 5_000;
 const BATCH: u64 = 1_000;
 /// How long to wait until the channels are idle. After a request about a channel, the node reads
 /// its origin for another minute. Then it closes the connections and frees the memory.
 const REST: Duration = Duration::from_secs(160);
 const MEASURED: Duration = Duration::from_secs(30);
-
-struct Node(Child);
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        // The process may have exited already.
-        drop(self.0.kill());
-        drop(self.0.wait());
-    }
-}
-
-impl Node {
-    fn start() -> Result<(Self, String, String)> {
-        let mut child = Command::new(env!("CARGO_BIN_EXE_espalier-orchestrator"))
-            .args(["--dev", "--listen", "127.0.0.1:0", "--log-level", "error"])
-            .stdout(Stdio::piped())
-            .spawn()?;
-        let output = BufReader::new(child.stdout.take().context("no stdout")?);
-        let mut values = output.lines().map_while(Result::ok);
-        let mut value = || {
-            let line = values.next().context("the node says nothing")?;
-            let (_, value) = line.split_once('=').context("no value")?;
-            anyhow::Ok(value.to_owned())
-        };
-        let (endpoint, token) = (value()?, value()?);
-        Ok((Self(child), endpoint, token))
-    }
-
-    /// Returns the resident memory in kB.
-    fn memory(&self) -> Result<u64> {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.0.id()))?;
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-        let size = line.and_then(|line| line.split_whitespace().next());
-        Ok(size.context("no VmRSS")?.parse()?)
-    }
-
-    /// Returns the CPU time used so far, in ticks of 10 ms.
-    fn time(&self) -> Result<u64> {
-        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.0.id()))?;
-        let (_, rest) = stat.rsplit_once(')').context("no stat")?;
-        let fields: Vec<&str> = rest.split_whitespace().collect();
-        Ok(fields[11].parse::<u64>()? + fields[12].parse::<u64>()?)
-    }
-}
 
 #[tokio::main]
 async fn main() -> Result<()> {

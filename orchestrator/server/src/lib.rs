@@ -16,6 +16,7 @@
 //! | `events` | events: finding those of channels, and delivering them to webhooks |
 //! | `gateway` | the sessions of peers, and their connection to the owners of their channels |
 //! | `owner` | the channels that this node owns: one actor each |
+//! | `records` | writing the records of viewers, and reading those of all nodes for reports |
 
 mod access;
 mod api;
@@ -25,6 +26,7 @@ mod events;
 mod gateway;
 mod node;
 mod owner;
+mod records;
 mod serving;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -36,7 +38,7 @@ pub use channels::registry::{RecordError, SecretsError};
 pub use channels::signing::SigningError;
 pub use config::{
     ClusterSettings, ConfigMistakes, DEFAULT_ADMIN_PORT, DEFAULT_CLUSTER_PORT, DEFAULT_PORT,
-    Limits, LocalityConfig, Mistake, NodeConfig, StunConfig, TlsConfig, WebOrigins,
+    Limits, LocalityConfig, Mistake, NodeConfig, RecordsConfig, StunConfig, TlsConfig, WebOrigins,
 };
 pub use node::store::StoreError;
 pub use node::{Node, StartError};

@@ -138,6 +138,9 @@ impl Advice {
                     .caused_by(error)
                     .next(listen_advice(*address, source.kind()))
             }
+            StartError::Records(_) => Failure::usage("the node did not start")
+                .caused_by(error)
+                .next("correct `[records]` in the configuration, or set `off = true` there"),
             StartError::Store(_)
             | StartError::Temporary(_)
             | StartError::Cluster(_)

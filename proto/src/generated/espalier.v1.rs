@@ -184,6 +184,10 @@ pub struct Open {
     /// Whether the peer can play segments in parts. If the channel has them, the peer gets the tracks of parts assigned.
     #[prost(bool, tag = "14")]
     pub parts: bool,
+    /// Whether the viewer reports to MeasurementService. The node then does not record its Reports, and an experiment may
+    /// keep it out of the trees.
+    #[prost(bool, tag = "15")]
+    pub measured: bool,
 }
 /// The peer's device, power supply and network. The node determines the peer's location itself.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3103,6 +3107,64 @@ pub struct Channel {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// Output only: ReportService changes it. The last experiment; absent if there never was one.
+    #[prost(message, optional, tag = "20")]
+    pub experiment: ::core::option::Option<Experiment>,
+    /// Output only: ReportService changes them. Absent: the prices in the nodes' configuration apply.
+    #[prost(message, optional, tag = "21")]
+    pub prices: ::core::option::Option<Prices>,
+}
+/// A comparison of viewers in the trees with viewers who play from the CDN alone.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Experiment {
+    /// The percentage that is drawn for the trees: 1 to 99.
+    #[prost(uint32, tag = "1")]
+    pub share_percent: u32,
+    /// Absent: each viewer is drawn. Otherwise each period of this length is drawn, for all viewers: 5 minutes to 7 days.
+    #[prost(message, optional, tag = "2")]
+    pub period: ::core::option::Option<::prost_types::Duration>,
+    /// Whether to turn the trees off for new viewers in browsers if more viewers stall in the trees, beyond doubt.
+    #[prost(bool, tag = "3")]
+    pub stop_if_worse: bool,
+    /// Output only.
+    #[prost(message, optional, tag = "4")]
+    pub start_time: ::core::option::Option<::prost_types::Timestamp>,
+    /// Output only. Absent while the experiment runs.
+    #[prost(message, optional, tag = "5")]
+    pub end_time: ::core::option::Option<::prost_types::Timestamp>,
+    /// Output only. Whether `stop_if_worse` has ended the experiment, and the trees are still off for new viewers.
+    #[prost(bool, tag = "6")]
+    pub trees_off: bool,
+}
+/// What the delivery of a channel costs. A gigabyte is 10^9 bytes.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Prices {
+    /// A name such as "USD", at most 8 characters.
+    #[prost(string, tag = "1")]
+    pub currency: ::prost::alloc::string::String,
+    /// At most 256. One of them must have no countries and begin at 0.
+    #[prost(message, repeated, tag = "2")]
+    pub cdn: ::prost::alloc::vec::Vec<CdnPrice>,
+    /// The price of what relays send to viewers.
+    #[prost(double, tag = "3")]
+    pub relay_per_gb: f64,
+    /// The price of one relay, and of one node, for an hour.
+    #[prost(double, tag = "4")]
+    pub relay_per_hour: f64,
+    #[prost(double, tag = "5")]
+    pub node_per_hour: f64,
+}
+/// One step of the CDN's price in a region. Prices with the same countries form a region.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CdnPrice {
+    /// Codes such as "DE". Empty: all countries that no other price names.
+    #[prost(string, repeated, tag = "1")]
+    pub countries: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The region's volume from which on the price applies.
+    #[prost(double, tag = "2")]
+    pub from_gb: f64,
+    #[prost(double, tag = "3")]
+    pub per_gb: f64,
 }
 /// The greatest offload that the uplinks of an audience allow together, and why less is reached.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6873,6 +6935,1302 @@ pub mod event_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "espalier.v1.EventService";
     impl<T> tonic::server::NamedService for EventServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MeasureRequest {
+    /// The channel's id, as in Open.
+    #[prost(string, tag = "1")]
+    pub channel: ::prost::alloc::string::String,
+    /// As in Open. A viewer that has no session chooses its id in the same way.
+    #[prost(string, tag = "2")]
+    pub peer: ::prost::alloc::string::String,
+    /// The name of the player, such as "hls.js". At most 64 bytes are kept.
+    #[prost(string, tag = "3")]
+    pub player: ::prost::alloc::string::String,
+    #[prost(enumeration = "ClientKind", tag = "4")]
+    pub client: i32,
+    #[prost(message, optional, tag = "5")]
+    pub profile: ::core::option::Option<Profile>,
+    /// At most 64, the oldest first.
+    #[prost(message, repeated, tag = "6")]
+    pub measurements: ::prost::alloc::vec::Vec<Measurement>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MeasureResponse {
+    /// Whether the node keeps records. If not, the viewer stops measuring.
+    #[prost(bool, tag = "1")]
+    pub recording: bool,
+    /// Whether the channel would let this viewer into its trees now.
+    #[prost(bool, tag = "2")]
+    pub admitted: bool,
+}
+/// One minute of a session, or its last seconds. The fields after `last` describe its end.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Measurement {
+    /// How long ago it ended. Measurements that are older than an hour are not recorded.
+    #[prost(uint32, tag = "1")]
+    pub ago_ms: u32,
+    /// The totals at its beginning and at its end.
+    #[prost(message, optional, tag = "2")]
+    pub before: ::core::option::Option<PlaybackTotals>,
+    #[prost(message, optional, tag = "3")]
+    pub after: ::core::option::Option<PlaybackTotals>,
+    /// Whether the session has ended.
+    #[prost(bool, tag = "4")]
+    pub last: bool,
+    /// What the viewer has agreed to: "off", "receive" or "share".
+    #[prost(string, tag = "5")]
+    pub consent: ::prost::alloc::string::String,
+    #[prost(bool, tag = "6")]
+    pub in_tree: bool,
+    /// The name of the rendition, such as "1080p". At most 64 bytes are kept.
+    #[prost(string, tag = "7")]
+    pub rendition: ::prost::alloc::string::String,
+    /// For these four, 0 stands for unknown.
+    #[prost(uint64, tag = "8")]
+    pub bitrate_bps: u64,
+    #[prost(uint32, tag = "9")]
+    pub latency_ms: u32,
+    #[prost(uint64, tag = "10")]
+    pub download_bps: u64,
+    #[prost(uint64, tag = "11")]
+    pub upload_bps: u64,
+    /// Whether `bytes_from_cdn` is an estimate.
+    #[prost(bool, tag = "12")]
+    pub estimated: bool,
+}
+/// Counters since the beginning of a session.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PlaybackTotals {
+    #[prost(uint64, tag = "1")]
+    pub age_ms: u64,
+    /// The time in which the picture moved.
+    #[prost(uint64, tag = "2")]
+    pub watched_ms: u64,
+    /// How long the viewer waited for the first frame; 0: unknown, or there was none yet.
+    #[prost(uint64, tag = "3")]
+    pub first_frame_ms: u64,
+    /// How often, and for how long, playback waited for data after the first frame.
+    #[prost(uint64, tag = "4")]
+    pub stalls: u64,
+    #[prost(uint64, tag = "5")]
+    pub stall_ms: u64,
+    /// Media bytes.
+    #[prost(uint64, tag = "6")]
+    pub bytes_from_cdn: u64,
+    #[prost(uint64, tag = "7")]
+    pub bytes_from_peers: u64,
+    #[prost(uint64, tag = "8")]
+    pub bytes_to_peers: u64,
+}
+/// Generated client implementations.
+pub mod measurement_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// What viewers in browsers measure at their players, whether or not they are in a tree. The nodes keep it in their
+    /// records.
+    ///
+    /// Every node accepts every call. A viewer sends one measurement a minute, and a last one when it ends.
+    ///
+    /// Retry: none. If the outcome of a call is unknown, the viewer drops its measurements, so that none is recorded twice.
+    /// So it first sends an empty request, and keeps its measurements until a node has answered that.
+    #[derive(Debug, Clone)]
+    pub struct MeasurementServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl MeasurementServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> MeasurementServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> MeasurementServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            MeasurementServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Requires a viewer token in the header `authorization: Bearer TOKEN`. It may have expired up to a day ago. An
+        /// empty request needs none, and gets an empty response.
+        pub async fn measure(
+            &mut self,
+            request: impl tonic::IntoRequest<super::MeasureRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::MeasureResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/espalier.v1.MeasurementService/Measure",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("espalier.v1.MeasurementService", "Measure"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod measurement_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with MeasurementServiceServer.
+    #[async_trait]
+    pub trait MeasurementService: std::marker::Send + std::marker::Sync + 'static {
+        /// Requires a viewer token in the header `authorization: Bearer TOKEN`. It may have expired up to a day ago. An
+        /// empty request needs none, and gets an empty response.
+        async fn measure(
+            &self,
+            request: tonic::Request<super::MeasureRequest>,
+        ) -> std::result::Result<tonic::Response<super::MeasureResponse>, tonic::Status>;
+    }
+    /// What viewers in browsers measure at their players, whether or not they are in a tree. The nodes keep it in their
+    /// records.
+    ///
+    /// Every node accepts every call. A viewer sends one measurement a minute, and a last one when it ends.
+    ///
+    /// Retry: none. If the outcome of a call is unknown, the viewer drops its measurements, so that none is recorded twice.
+    /// So it first sends an empty request, and keeps its measurements until a node has answered that.
+    #[derive(Debug)]
+    pub struct MeasurementServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> MeasurementServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for MeasurementServiceServer<T>
+    where
+        T: MeasurementService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/espalier.v1.MeasurementService/Measure" => {
+                    #[allow(non_camel_case_types)]
+                    struct MeasureSvc<T: MeasurementService>(pub Arc<T>);
+                    impl<
+                        T: MeasurementService,
+                    > tonic::server::UnaryService<super::MeasureRequest>
+                    for MeasureSvc<T> {
+                        type Response = super::MeasureResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::MeasureRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MeasurementService>::measure(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = MeasureSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for MeasurementServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "espalier.v1.MeasurementService";
+    impl<T> tonic::server::NamedService for MeasurementServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetReportRequest {
+    /// "channels/{channel}".
+    #[prost(string, tag = "1")]
+    pub channel: ::prost::alloc::string::String,
+    /// By default, a day before `end_time`.
+    #[prost(message, optional, tag = "2")]
+    pub start_time: ::core::option::Option<::prost_types::Timestamp>,
+    /// By default, now.
+    #[prost(message, optional, tag = "3")]
+    pub end_time: ::core::option::Option<::prost_types::Timestamp>,
+    /// The parts to compute: "time", "country", "provider", "device", "player", "rendition", "money", "experiment". By
+    /// default all. The total and the steps are always there. Each further part takes time.
+    #[prost(string, repeated, tag = "4")]
+    pub parts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether to fill `html`.
+    #[prost(bool, tag = "5")]
+    pub html: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ChannelReport {
+    #[prost(string, tag = "1")]
+    pub channel: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub start_time: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(message, optional, tag = "3")]
+    pub end_time: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(message, optional, tag = "4")]
+    pub total: ::core::option::Option<Usage>,
+    /// The length of the steps: the shortest of a minute, 10 minutes, an hour and a day that gives at most 400 steps.
+    #[prost(message, optional, tag = "5")]
+    pub step: ::core::option::Option<::prost_types::Duration>,
+    /// The steps in which somebody watched. The key is the beginning, in RFC 3339.
+    #[prost(message, repeated, tag = "6")]
+    pub steps: ::prost::alloc::vec::Vec<Usage>,
+    #[prost(message, repeated, tag = "7")]
+    pub breakdowns: ::prost::alloc::vec::Vec<Breakdown>,
+    /// Absent without prices.
+    #[prost(message, optional, tag = "8")]
+    pub money: ::core::option::Option<Money>,
+    /// The newest experiment in the span; absent if there was none.
+    #[prost(message, optional, tag = "9")]
+    pub experiment: ::core::option::Option<ExperimentResult>,
+    /// Why the report may be incomplete or inexact.
+    #[prost(string, repeated, tag = "10")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The report as a web page that needs no other file.
+    #[prost(string, tag = "11")]
+    pub html: ::prost::alloc::string::String,
+}
+/// What a part of the audience watched.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Usage {
+    /// The part, such as "DE"; empty: unknown.
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    /// The sessions that began, and those that had their first stall.
+    #[prost(uint64, tag = "2")]
+    pub sessions: u64,
+    #[prost(uint64, tag = "3")]
+    pub sessions_with_stall: u64,
+    #[prost(uint64, tag = "4")]
+    pub watched_ms: u64,
+    #[prost(uint64, tag = "5")]
+    pub stalls: u64,
+    #[prost(uint64, tag = "6")]
+    pub stall_ms: u64,
+    /// The media bytes that the CDN sent to viewers and relays.
+    #[prost(uint64, tag = "7")]
+    pub bytes_from_cdn: u64,
+    /// The media bytes that viewers received, which the CDN alone would have sent.
+    #[prost(uint64, tag = "8")]
+    pub bytes_received: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Breakdown {
+    /// A name as in `parts`.
+    #[prost(string, tag = "1")]
+    pub dimension: ::prost::alloc::string::String,
+    /// The 50 with the most time watched, and then the rest as "others".
+    #[prost(message, repeated, tag = "2")]
+    pub groups: ::prost::alloc::vec::Vec<Usage>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Money {
+    #[prost(string, tag = "1")]
+    pub currency: ::prost::alloc::string::String,
+    /// What the CDN would have cost without the trees, and what it did cost.
+    #[prost(double, tag = "2")]
+    pub cdn_alone: f64,
+    #[prost(double, tag = "3")]
+    pub cdn: f64,
+    #[prost(double, tag = "4")]
+    pub relays: f64,
+    #[prost(double, tag = "5")]
+    pub nodes: f64,
+    /// `cdn_alone` without the three others.
+    #[prost(double, tag = "6")]
+    pub saved: f64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExperimentResult {
+    #[prost(message, optional, tag = "1")]
+    pub start_time: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(uint32, tag = "2")]
+    pub share_percent: u32,
+    /// Whether periods were drawn instead of viewers.
+    #[prost(bool, tag = "3")]
+    pub by_periods: bool,
+    /// The number of sessions or periods that were drawn for each group.
+    #[prost(uint64, tag = "4")]
+    pub tree_size: u64,
+    #[prost(uint64, tag = "5")]
+    pub cdn_size: u64,
+    /// Whether these numbers contradict `share_percent`. The comparisons may then be biased.
+    #[prost(bool, tag = "6")]
+    pub unbalanced: bool,
+    /// The first one is the share of sessions with a stall.
+    #[prost(message, repeated, tag = "7")]
+    pub comparisons: ::prost::alloc::vec::Vec<Comparison>,
+    /// What is known so far, in one sentence.
+    #[prost(string, tag = "8")]
+    pub summary: ::prost::alloc::string::String,
+}
+/// A figure of both groups.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Comparison {
+    /// "stall_share" (0 to 1), "first_frame_ms", "latency_ms", "bitrate_bps", "cdn_bytes_per_hour" or "cost_per_hour".
+    #[prost(string, tag = "1")]
+    pub figure: ::prost::alloc::string::String,
+    #[prost(double, tag = "2")]
+    pub tree: f64,
+    #[prost(double, tag = "3")]
+    pub cdn: f64,
+    /// The interval for `tree` − `cdn`. With a probability of 95 %, all intervals that were ever reported for this figure
+    /// and experiment contain the true difference. Absent while the groups are too small.
+    #[prost(double, optional, tag = "4")]
+    pub low: ::core::option::Option<f64>,
+    #[prost(double, optional, tag = "5")]
+    pub high: ::core::option::Option<f64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetPastTreeRequest {
+    #[prost(string, tag = "1")]
+    pub channel: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub time: ::core::option::Option<::prost_types::Timestamp>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PastTree {
+    /// At most 20,000, ordered by track, stripe and depth.
+    #[prost(message, repeated, tag = "1")]
+    pub edges: ::prost::alloc::vec::Vec<PastEdge>,
+    /// The number of all edges.
+    #[prost(uint64, tag = "2")]
+    pub total_edges: u64,
+    #[prost(string, repeated, tag = "3")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PastEdge {
+    #[prost(string, tag = "1")]
+    pub track: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub stripe: u32,
+    /// Session ids as in the records.
+    #[prost(int64, tag = "3")]
+    pub session: i64,
+    /// Absent if the CDN is the source.
+    #[prost(int64, optional, tag = "4")]
+    pub parent: ::core::option::Option<i64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetForecastRequest {
+    #[prost(string, tag = "1")]
+    pub channel: ::prost::alloc::string::String,
+    /// As in GetReportRequest.
+    #[prost(message, optional, tag = "2")]
+    pub start_time: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(message, optional, tag = "3")]
+    pub end_time: ::core::option::Option<::prost_types::Timestamp>,
+    /// The upload to assume for viewers whose upload was never measured. 0: a fifth of their download rate.
+    #[prost(uint64, tag = "4")]
+    pub upload_bps: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Forecast {
+    /// What the audience did watch.
+    #[prost(message, optional, tag = "1")]
+    pub total: ::core::option::Option<Usage>,
+    /// The share of `bytes_received` that the CDN would not send.
+    #[prost(double, tag = "2")]
+    pub offload: f64,
+    /// The same if the assumed uploads are half, or twice as high.
+    #[prost(double, tag = "3")]
+    pub offload_low: f64,
+    #[prost(double, tag = "4")]
+    pub offload_high: f64,
+    /// Absent without prices.
+    #[prost(message, optional, tag = "5")]
+    pub money: ::core::option::Option<Money>,
+    /// What the forecast assumes, and why it may be incomplete.
+    #[prost(string, repeated, tag = "6")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StartExperimentRequest {
+    #[prost(string, tag = "1")]
+    pub channel: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub experiment: ::core::option::Option<Experiment>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StopExperimentRequest {
+    #[prost(string, tag = "1")]
+    pub channel: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetPricesRequest {
+    #[prost(string, tag = "1")]
+    pub channel: ::prost::alloc::string::String,
+    /// Absent: the prices in the nodes' configuration apply.
+    #[prost(message, optional, tag = "2")]
+    pub prices: ::core::option::Option<Prices>,
+}
+/// Generated client implementations.
+pub mod report_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Reports from the records of a channel, and the settings for them: experiments and prices.
+    ///
+    /// Every call requires an API token, as for ChannelService. Any node answers, and reads the records of all nodes. The
+    /// records of a deleted channel can be read until they expire. All calls can be retried, but StartExperiment then fails
+    /// with FAILED_PRECONDITION if the first call has taken effect.
+    #[derive(Debug, Clone)]
+    pub struct ReportServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl ReportServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> ReportServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> ReportServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            ReportServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// \[channels:read\] Returns the audience, the traffic and the money of a span of time, and what an experiment showed.
+        pub async fn get_report(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetReportRequest>,
+        ) -> std::result::Result<tonic::Response<super::ChannelReport>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/espalier.v1.ReportService/GetReport",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("espalier.v1.ReportService", "GetReport"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// \[channels:read\] Returns the trees as they were at a time.
+        pub async fn get_past_tree(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetPastTreeRequest>,
+        ) -> std::result::Result<tonic::Response<super::PastTree>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/espalier.v1.ReportService/GetPastTree",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("espalier.v1.ReportService", "GetPastTree"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// \[channels:read\] Returns what the trees would save with the audience of a span of time.
+        pub async fn get_forecast(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetForecastRequest>,
+        ) -> std::result::Result<tonic::Response<super::Forecast>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/espalier.v1.ReportService/GetForecast",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("espalier.v1.ReportService", "GetForecast"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// \[channels:write\] Starts to draw viewers in browsers into two groups, of which one plays from the CDN alone.
+        pub async fn start_experiment(
+            &mut self,
+            request: impl tonic::IntoRequest<super::StartExperimentRequest>,
+        ) -> std::result::Result<tonic::Response<super::Experiment>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/espalier.v1.ReportService/StartExperiment",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("espalier.v1.ReportService", "StartExperiment"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// \[channels:write\] Ends the experiment. If it has turned the trees off, they are turned on again.
+        pub async fn stop_experiment(
+            &mut self,
+            request: impl tonic::IntoRequest<super::StopExperimentRequest>,
+        ) -> std::result::Result<tonic::Response<super::Experiment>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/espalier.v1.ReportService/StopExperiment",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("espalier.v1.ReportService", "StopExperiment"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// \[channels:write\] Sets the channel's own prices, or removes them.
+        pub async fn set_prices(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetPricesRequest>,
+        ) -> std::result::Result<tonic::Response<super::Prices>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/espalier.v1.ReportService/SetPrices",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("espalier.v1.ReportService", "SetPrices"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod report_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with ReportServiceServer.
+    #[async_trait]
+    pub trait ReportService: std::marker::Send + std::marker::Sync + 'static {
+        /// \[channels:read\] Returns the audience, the traffic and the money of a span of time, and what an experiment showed.
+        async fn get_report(
+            &self,
+            request: tonic::Request<super::GetReportRequest>,
+        ) -> std::result::Result<tonic::Response<super::ChannelReport>, tonic::Status>;
+        /// \[channels:read\] Returns the trees as they were at a time.
+        async fn get_past_tree(
+            &self,
+            request: tonic::Request<super::GetPastTreeRequest>,
+        ) -> std::result::Result<tonic::Response<super::PastTree>, tonic::Status>;
+        /// \[channels:read\] Returns what the trees would save with the audience of a span of time.
+        async fn get_forecast(
+            &self,
+            request: tonic::Request<super::GetForecastRequest>,
+        ) -> std::result::Result<tonic::Response<super::Forecast>, tonic::Status>;
+        /// \[channels:write\] Starts to draw viewers in browsers into two groups, of which one plays from the CDN alone.
+        async fn start_experiment(
+            &self,
+            request: tonic::Request<super::StartExperimentRequest>,
+        ) -> std::result::Result<tonic::Response<super::Experiment>, tonic::Status>;
+        /// \[channels:write\] Ends the experiment. If it has turned the trees off, they are turned on again.
+        async fn stop_experiment(
+            &self,
+            request: tonic::Request<super::StopExperimentRequest>,
+        ) -> std::result::Result<tonic::Response<super::Experiment>, tonic::Status>;
+        /// \[channels:write\] Sets the channel's own prices, or removes them.
+        async fn set_prices(
+            &self,
+            request: tonic::Request<super::SetPricesRequest>,
+        ) -> std::result::Result<tonic::Response<super::Prices>, tonic::Status>;
+    }
+    /// Reports from the records of a channel, and the settings for them: experiments and prices.
+    ///
+    /// Every call requires an API token, as for ChannelService. Any node answers, and reads the records of all nodes. The
+    /// records of a deleted channel can be read until they expire. All calls can be retried, but StartExperiment then fails
+    /// with FAILED_PRECONDITION if the first call has taken effect.
+    #[derive(Debug)]
+    pub struct ReportServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> ReportServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for ReportServiceServer<T>
+    where
+        T: ReportService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/espalier.v1.ReportService/GetReport" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetReportSvc<T: ReportService>(pub Arc<T>);
+                    impl<
+                        T: ReportService,
+                    > tonic::server::UnaryService<super::GetReportRequest>
+                    for GetReportSvc<T> {
+                        type Response = super::ChannelReport;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetReportRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ReportService>::get_report(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetReportSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/espalier.v1.ReportService/GetPastTree" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetPastTreeSvc<T: ReportService>(pub Arc<T>);
+                    impl<
+                        T: ReportService,
+                    > tonic::server::UnaryService<super::GetPastTreeRequest>
+                    for GetPastTreeSvc<T> {
+                        type Response = super::PastTree;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetPastTreeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ReportService>::get_past_tree(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetPastTreeSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/espalier.v1.ReportService/GetForecast" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetForecastSvc<T: ReportService>(pub Arc<T>);
+                    impl<
+                        T: ReportService,
+                    > tonic::server::UnaryService<super::GetForecastRequest>
+                    for GetForecastSvc<T> {
+                        type Response = super::Forecast;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetForecastRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ReportService>::get_forecast(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetForecastSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/espalier.v1.ReportService/StartExperiment" => {
+                    #[allow(non_camel_case_types)]
+                    struct StartExperimentSvc<T: ReportService>(pub Arc<T>);
+                    impl<
+                        T: ReportService,
+                    > tonic::server::UnaryService<super::StartExperimentRequest>
+                    for StartExperimentSvc<T> {
+                        type Response = super::Experiment;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::StartExperimentRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ReportService>::start_experiment(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = StartExperimentSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/espalier.v1.ReportService/StopExperiment" => {
+                    #[allow(non_camel_case_types)]
+                    struct StopExperimentSvc<T: ReportService>(pub Arc<T>);
+                    impl<
+                        T: ReportService,
+                    > tonic::server::UnaryService<super::StopExperimentRequest>
+                    for StopExperimentSvc<T> {
+                        type Response = super::Experiment;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::StopExperimentRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ReportService>::stop_experiment(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = StopExperimentSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/espalier.v1.ReportService/SetPrices" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetPricesSvc<T: ReportService>(pub Arc<T>);
+                    impl<
+                        T: ReportService,
+                    > tonic::server::UnaryService<super::SetPricesRequest>
+                    for SetPricesSvc<T> {
+                        type Response = super::Prices;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetPricesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ReportService>::set_prices(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetPricesSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for ReportServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "espalier.v1.ReportService";
+    impl<T> tonic::server::NamedService for ReportServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -15,12 +15,15 @@ const FILES: &[&str] = &[
     "espalier/wire/v1/wire.proto",
     "espalier/cluster/v1/link.proto",
     "espalier/cluster/v1/raft.proto",
+    "espalier/cluster/v1/records.proto",
     "espalier/v1/access.proto",
     "espalier/v1/channel.proto",
     "espalier/v1/cluster.proto",
     "espalier/v1/common.proto",
     "espalier/v1/event.proto",
+    "espalier/v1/measurement.proto",
     "espalier/v1/peer.proto",
+    "espalier/v1/report.proto",
     "espalier/v1/signer.proto",
     "espalier/v1/topology.proto",
 ];
@@ -38,6 +41,7 @@ fn generate(out: &Path) -> Result<(), Box<dyn Error>> {
         .bytes(".espalier.wire.v1")
         .bytes(".espalier.cluster.v1.RaftMessage.body")
         .bytes(".espalier.cluster.v1.SnapshotPart.content")
+        .bytes(".espalier.cluster.v1.ReadRecordFileResponse.content")
         .btree_map(".")
         .out_dir(out)
         .compile_fds(descriptors)?;

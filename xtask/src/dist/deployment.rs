@@ -1,5 +1,5 @@
 //! Tests the files in `deploy` with the programs that they are for: Helm, Prometheus and proxies.
-//! Shaka Packager is installed in the same way.
+//! Shaka Packager, and the programs that read the records, are installed in the same way.
 //!
 //! Helm is a library in a package from PyPI, which exists for x86-64 only. It talks to a small server
 //! that the tests start, and to no Kubernetes cluster. Debian has neither Envoy nor Traefik: Envoy
@@ -59,19 +59,7 @@ pub(crate) fn check_proxies() -> Result<()> {
     let (envoy, traefik) = (envoy?, traefik?);
     install(&tests.join("requirements.txt"), &envoy)?;
     if find("traefik").is_none() && !traefik.join("bin/traefik").exists() {
-        ensure!(
-            find("micromamba").is_some(),
-            "install Traefik 3, or micromamba to get it from conda-forge"
-        );
-        let options = [
-            "create",
-            "--yes",
-            "--quiet",
-            "--channel=conda-forge",
-            "traefik=3",
-            "--prefix",
-        ];
-        run(Command::new("micromamba").args(options).arg(&traefik))?;
+        from_conda_forge("traefik=3", &traefik).context("Traefik 3 is not installed")?;
     }
     let path = env::var_os("PATH").unwrap_or_default();
     let more = [
@@ -81,6 +69,55 @@ pub(crate) fn check_proxies() -> Result<()> {
     ];
     let path = env::join_paths(env::split_paths(&path).chain(more))?;
     run(unittest(&tests, "test_proxies")?.env("PATH", path))
+}
+
+/// Installs DuckDB and ClickHouse in the target directory, unless they are there.
+///
+/// # Errors
+///
+/// When they cannot be installed.
+pub(crate) fn install_databases() -> Result<()> {
+    install(
+        &workspace().join("records/tests/requirements.txt"),
+        &release_directory()?.with_file_name("databases"),
+    )
+}
+
+/// Runs the queries of `docs/records.md`, and a node whose records are in S3. The first call installs
+/// the databases, and rclone as the S3 server.
+///
+/// # Errors
+///
+/// When a program cannot be installed, or a test fails.
+pub(crate) fn check_records() -> Result<()> {
+    install_databases()?;
+    let target = release_directory()?;
+    let rclone = target.with_file_name("rclone");
+    if !rclone.join("bin/rclone").exists() {
+        from_conda_forge("rclone>=1.70", &rclone)
+            .context("Debian's rclone is too old to serve S3")?;
+    }
+    run(
+        unittest(&workspace().join("records/tests"), "test_elsewhere")?
+            .env("PYTHONPATH", target.with_file_name("databases"))
+            .env("RCLONE", rclone.join("bin/rclone")),
+    )
+}
+
+fn from_conda_forge(package: &str, directory: &Path) -> Result<()> {
+    ensure!(
+        find("micromamba").is_some(),
+        "install micromamba, to get {package} from conda-forge"
+    );
+    let options = [
+        "create",
+        "--yes",
+        "--quiet",
+        "--channel=conda-forge",
+        package,
+        "--prefix",
+    ];
+    run(Command::new("micromamba").args(options).arg(directory))
 }
 
 /// Plays the scenes with Shaka Packager. The first call installs it in the target directory.

@@ -4,8 +4,9 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use espalier_e2e::Process;
+use espalier_e2e::scene::Setup;
 use espalier_e2e::wait::{observe_for, wait_until};
+use espalier_e2e::{Process, Scene};
 use nix::sys::signal::Signal;
 
 use crate::demo::{expect_no_process_left, expect_nothing_left, marked, start_demo};
@@ -63,6 +64,37 @@ fn a_demo_of_three_nodes_survives_the_suggested_kill() -> Result<()> {
     ensure!(number("stalls") == Some(0), "{report}");
     ensure!(number("longest_gap_ms").is_some(), "{report}");
     expect_nothing_left("cluster", scene.path())
+}
+
+#[test]
+fn a_demo_plays_the_users_own_stream() -> Result<()> {
+    Scene::play("demo_own_stream", Setup::default(), |scene| {
+        let directory = tempfile::tempdir()?;
+        let file = directory.path().join("report.json").display().to_string();
+        let run = |name: &str, entry: &str| {
+            let words = [
+                "--duration",
+                "15s",
+                "--origin",
+                &scene.cdn.url(entry),
+                "--report",
+                &file,
+            ];
+            let mut demo = start_demo(name, &words.map(str::to_owned), directory.path())?;
+            anyhow::Ok((
+                demo.wait_for_end(Duration::from_secs(90))?.success(),
+                demo.log(),
+            ))
+        };
+        let (has_played, said) = run("missing", "missing.m3u8")?;
+        ensure!(!has_played && said.contains("404"), "{said}");
+        let (has_played, said) = run("own", scene.origin.form().entry())?;
+        ensure!(has_played && said.contains("with the CDN alone"), "{said}");
+        let report: serde_json::Value = serde_json::from_slice(&fs::read(&file)?)?;
+        let [cdn, alone] = ["cdn_bytes", "cdn_alone_bytes"].map(|key| report[key].as_u64());
+        ensure!(Some(0) < cdn && cdn < alone, "{report}");
+        Ok(())
+    })
 }
 
 #[test]

@@ -8,6 +8,7 @@ mod harness;
 mod ipv6;
 mod lines;
 mod origin_faults;
+mod records;
 mod relay;
 mod stripes;
 mod trees;

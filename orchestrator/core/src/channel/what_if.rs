@@ -21,7 +21,7 @@ use espalier_protocol::{
 
 use crate::channel::ChannelEngine;
 use crate::channel::commands::ChannelCommand;
-use crate::channel::events::ChannelEvent;
+use crate::channel::events::{ChannelEvent, TrackInfo};
 use crate::policy::Policy;
 use crate::state::{ChannelState, Entry, LogPosition};
 
@@ -34,6 +34,8 @@ const LONGEST: Duration = Duration::from_secs(4 * 3600);
 /// whose trees never settle.
 const MAX_STEPS: usize = 200_000;
 const STEPS_A_PEER: usize = 16;
+/// The time between the joins of a simulated audience.
+const BETWEEN_JOINS: Duration = Duration::from_millis(500);
 
 /// The effects of another policy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -100,6 +102,31 @@ pub fn what_if(
         takes: trial.last_change.saturating_sub(began),
         settled,
     }
+}
+
+/// Lets an audience join a new channel, one viewer after the other, and returns the trees once they
+/// have settled.
+pub fn plan_audience(
+    policy: Policy,
+    tracks: Vec<TrackInfo>,
+    audience: Vec<SessionOpened>,
+) -> PlanFigures {
+    let mut trial = Trial::new(ChannelState::new(1, policy.clone()));
+    trial.handle(ChannelEvent::PolicyChanged { policy });
+    trial.handle(ChannelEvent::TracksChanged { tracks });
+    for session in audience {
+        trial.now += BETWEEN_JOINS;
+        trial.handle(ChannelEvent::SessionOpened(session));
+        trial.events.push_back(ChannelEvent::Tick);
+        for _ in 0..MAX_STEPS {
+            let Some(event) = trial.events.pop_front() else {
+                break;
+            };
+            trial.handle(event);
+        }
+    }
+    trial.run_until_settled();
+    trial.figures()
 }
 
 /// An engine with its own log, and peers that follow their assignments.

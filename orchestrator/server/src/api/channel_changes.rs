@@ -196,6 +196,8 @@ mod tests {
                 value: "secret".to_owned(),
             }],
             labels: BTreeMap::new(),
+            experiment: None,
+            prices: None,
         }
     }
 

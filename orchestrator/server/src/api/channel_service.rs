@@ -196,12 +196,12 @@ impl ChannelService for ChannelApi {
         request: Request<v1::UpdateChannelRequest>,
     ) -> Result<Response<v1::Channel>, Status> {
         retry_without_owner(request, |request| async move {
-            let wanted = request.get_ref().channel.clone();
+            let wanted = request.get_ref().channel.clone().map(Box::new);
             let wanted = wanted.ok_or_else(|| invalid("channel", "is missing"))?;
             let id = channel_id("channel.name", &wanted.name)?;
             let caller = Caller::of(&request)?.clone();
             if let Some((owner, request)) = elsewhere(&self.directory, &id, &request).await? {
-                return answer(Client::new(owner).update_channel(request).await);
+                return answer(Box::pin(Client::new(owner).update_channel(request)).await);
             }
             let request = request.into_inner();
             let current = self.directory.find_current(&id).await?;
@@ -209,7 +209,7 @@ impl ChannelService for ChannelApi {
             check_fixed(&current.record.borrow(), &wanted, mask)?;
             let changes = check_update(&wanted, mask)?;
             let update = |record: &mut ChannelRecord| changes.apply(record);
-            let channel = self.directory.update(&id, &wanted.etag, update).await?;
+            let channel = Box::pin(self.directory.update(&id, &wanted.etag, update)).await?;
             let event = caller.event_in("channel.updated", "changed channel", &id);
             self.directory.registry().record(event).await?;
             Ok(Response::new(describe_now(&channel).await?))

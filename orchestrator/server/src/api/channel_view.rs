@@ -58,6 +58,8 @@ pub(super) fn describe(channel: &Channel, view: &ChannelView) -> v1::Channel {
         exceeded_budgets: exceeded.collect(),
         origin_headers: record.origin_headers.iter().map(header_out).collect(),
         labels: record.labels.clone(),
+        experiment: record.experiment.as_ref().map(Into::into),
+        prices: record.prices.clone().map(Into::into),
         stripes: view.stripes.into(),
         possible_offload: view
             .possible_offload

@@ -5,6 +5,7 @@
 
 mod accounts;
 mod cluster;
+mod reports;
 
 use core::time::Duration;
 use std::collections::HashMap;
@@ -17,6 +18,7 @@ use tonic_types::{ErrorDetails, StatusExt as _};
 
 pub(crate) use self::accounts::AccountError;
 pub(crate) use self::cluster::{ClusterError, shard_name};
+pub(crate) use self::reports::ReportError;
 use crate::access::Scope;
 use crate::channels::registry::RegistryError;
 use crate::owner::channel::HandleError;
@@ -53,6 +55,12 @@ pub(crate) enum ChannelError {
     /// The channel has changed since the caller read it.
     #[error("channel {0} has changed: its etag differs from the one in the request")]
     Changed(String),
+    /// A channel has one experiment at a time.
+    #[error("an experiment already runs in the channel: stop it first")]
+    ExperimentRuns,
+    /// There is no experiment to stop.
+    #[error("the channel never had an experiment")]
+    NoExperiment,
     /// The channel's external signer does not answer.
     #[error("the signer at {uri} does not answer")]
     SignerUnreachable {
@@ -210,6 +218,10 @@ impl From<ChannelError> for Status {
                 resource(Code::AlreadyExists, message, "CHANNEL_EXISTS", &id)
             }
             ChannelError::Changed(id) => resource(Code::Aborted, message, "ETAG_MISMATCH", &id),
+            ChannelError::ExperimentRuns => {
+                plain(Code::FailedPrecondition, message, "EXPERIMENT_RUNS")
+            }
+            ChannelError::NoExperiment => plain(Code::FailedPrecondition, message, "NO_EXPERIMENT"),
             ChannelError::SignerUnreachable { uri, problem } => {
                 let metadata = [("signer_uri", uri), ("problem", problem)];
                 let details = info("SIGNER_UNREACHABLE", metadata);

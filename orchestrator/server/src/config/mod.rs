@@ -9,6 +9,7 @@ mod limits;
 mod locality;
 mod origins;
 mod reader;
+mod records;
 mod stun;
 mod toml_file;
 mod web;
@@ -20,10 +21,12 @@ pub use cluster::{ClusterSettings, DEFAULT_CLUSTER_PORT};
 pub use limits::Limits;
 pub use locality::LocalityConfig;
 pub use reader::{ConfigMistakes, Mistake};
+pub use records::RecordsConfig;
 pub use stun::StunConfig;
 pub use web::WebOrigins;
 
 pub use espalier_cluster::TlsConfig;
+use espalier_records::Prices;
 use espalier_signer::OriginRules;
 use espalier_token::VerifierKey;
 
@@ -68,6 +71,10 @@ pub struct NodeConfig {
     pub cluster: Option<ClusterSettings>,
     /// Limits on what clients may use.
     pub limits: Limits,
+    /// Where the node keeps its records of viewers; `None` if it keeps none.
+    pub records: Option<RecordsConfig>,
+    /// The prices of channels that have none of their own.
+    pub prices: Option<Prices>,
 }
 
 impl NodeConfig {
@@ -89,6 +96,8 @@ impl NodeConfig {
             locality: LocalityConfig::default(),
             cluster: None,
             limits: Limits::default(),
+            records: Some(RecordsConfig::default()),
+            prices: None,
         }
     }
 }

@@ -135,6 +135,13 @@ impl<'a> Section<'a> {
         read.map_err(|problem| self.mistake(key, problem)).ok()
     }
 
+    /// Reads a value of a type that describes its own form. Only its first mistake is found.
+    pub(super) fn deserialize<T: serde::de::DeserializeOwned>(&mut self, key: &str) -> Option<T> {
+        let read: Result<T, toml::de::Error> = self.table.remove(key)?.try_into();
+        read.map_err(|error| self.mistake(key, error.to_string().trim_end().replace('\n', " ")))
+            .ok()
+    }
+
     pub(super) fn section(&mut self, key: &str) -> Option<Section<'a>> {
         let value = self.table.remove(key)?;
         self.as_section(key, value)

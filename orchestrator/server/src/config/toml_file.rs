@@ -11,7 +11,7 @@ use espalier_token::{KeyError, VerifierKey};
 use super::reader::{ConfigMistakes, Mistake, Section};
 use super::{
     DEFAULT_ADMIN_PORT, DEFAULT_PORT, Limits, NodeConfig, TlsConfig, WebOrigins, cluster, locality,
-    origins, stun, web,
+    origins, records, stun, web,
 };
 use crate::access::{TokenHash, read_token_file};
 
@@ -88,6 +88,11 @@ fn read(root: &mut Section<'_>, base: &Path) -> NodeConfig {
             .unwrap_or_default(),
         cluster: root.section("cluster").and_then(cluster::read),
         limits: root.section("limits").map(Limits::read).unwrap_or_default(),
+        records: match root.section("records") {
+            Some(section) => records::read(section, base),
+            None => Some(Default::default()),
+        },
+        prices: records::prices(root),
     }
 }
 

@@ -8,6 +8,7 @@ use espalier_orchestrator_core::{ChannelId, Locality, PeerId, PeerRole, SessionO
 use espalier_proto::convert::Faults;
 use espalier_proto::v1::peer_message;
 use espalier_proto::{convert, v1};
+use espalier_records::Viewer;
 use espalier_token::Claims;
 use futures::StreamExt as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -24,6 +25,7 @@ use crate::api::status::SessionError;
 use crate::channels::directory::{Channel, DemandGuard, Directory, User};
 use crate::config::Limits;
 use crate::owner::channel::HandleError;
+use crate::records::{self, PeerRecord, Records};
 
 /// How long a peer may take to send its `Open`.
 const OPEN_WITHIN: Duration = Duration::from_secs(10);
@@ -48,6 +50,8 @@ pub(crate) struct PeerNode {
     /// The host and the ports of the node's own STUN service; no ports if it has none.
     pub(crate) stun: (String, Vec<u32>),
     pub(crate) locator: Arc<Locator>,
+    /// `None`: the node keeps no records.
+    pub(crate) records: Option<Arc<Records>>,
 }
 
 /// Runs the session of one peer: admits the peer, reads its messages, and ends the session if the
@@ -69,6 +73,8 @@ struct Admitted {
     session: Session,
     channel: Arc<Channel>,
     claims: Claims,
+    /// Whether the viewer measures itself.
+    is_measured: bool,
     /// The permit is returned when the session ends.
     _place: OwnedSemaphorePermit,
     _wanted: DemandGuard,
@@ -87,7 +93,12 @@ impl Admission {
         match admitted {
             Ok(admitted) => {
                 let attachment = Arc::clone(&admitted.session.attachment);
-                let withdrawal = self.withdraw(&admitted.channel, &admitted.claims, attachment);
+                let withdrawal = self.withdraw(
+                    &admitted.channel,
+                    &admitted.claims,
+                    attachment,
+                    admitted.is_measured,
+                );
                 tokio::join!(withdrawal, Box::pin(admitted.session.run(incoming)));
             }
             Err(status) => {
@@ -95,12 +106,13 @@ impl Admission {
                 self.sender.close(Closing::Now(Box::new(status)));
             }
         }
+        self.sender.record(PeerRecord::end);
     }
 
     async fn admit<S: Incoming>(&self, incoming: &mut S) -> Result<Admitted, Status> {
         let mut open = first_message(incoming).await?;
         let node = &self.node;
-        let parts = core::mem::take(&mut open.parts);
+        let (parts, is_measured) = (core::mem::take(&mut open.parts), open.measured);
         // The token is checked first, so that a caller without a valid one learns nothing about the
         // channel.
         let (id, claims, proven) = self.authorize(&open)?;
@@ -119,7 +131,9 @@ impl Admission {
             .ok_or_else(|| SessionError::NoChannel(id.to_string()))?;
         let wanted = channel.demand.count(User::Viewer);
         self.apply_settings(&channel, &claims, &mut opened)?;
+        self.check_browser(&channel, opened.peer, is_measured, proven)?;
         let counted = self.count(&id, proven)?;
+        self.begin_record(&channel, &opened, is_measured);
         let profile = opened.profile;
         let attachment = self.attach(&channel, &claims, (opened, proven)).await?;
         let session = Session {
@@ -134,6 +148,7 @@ impl Admission {
             session,
             channel,
             claims,
+            is_measured,
             _place: place,
             _wanted: wanted,
             _counted: counted,
@@ -178,15 +193,54 @@ impl Admission {
     ) -> Result<(), Status> {
         let (record, peer) = (channel.record.borrow(), opened.peer);
         record.admit(claims, Some(peer))?;
-        if self.attached.is_some() && !record.policy.rolls_out_to(peer) {
-            return Err(SessionError::NotRolledOut.into());
-        }
         if demote_relay(opened, claims.relay, record.policy.learn_upload()) {
             tracing::debug!(channel = %channel.id, %peer, "a peer without a relay token becomes a contributor");
         }
         let locator = &self.node.locator;
         opened.profile.locality = locator.locate(self.address.0, &record.policy.sites);
         Ok(())
+    }
+
+    /// Refuses a viewer in a browser that is to play from the CDN.
+    fn check_browser(
+        &self,
+        channel: &Channel,
+        peer: PeerId,
+        is_measured: bool,
+        returns: bool,
+    ) -> Result<(), SessionError> {
+        let record = channel.record.borrow();
+        let belongs = record.has_browser(peer, is_measured, records::now());
+        if self.attached.is_none() || (belongs && (returns || record.takes_new_browsers())) {
+            Ok(())
+        } else {
+            Err(SessionError::NotRolledOut)
+        }
+    }
+
+    fn begin_record(&self, channel: &Channel, opened: &SessionOpened, is_measured: bool) {
+        let Some(records) = &self.node.records else {
+            return;
+        };
+        let player = if self.attached.is_some() {
+            "browser"
+        } else {
+            "native"
+        };
+        let viewer = Viewer {
+            player: player.to_owned(),
+            ..self
+                .node
+                .locator
+                .viewer(self.address.0, &channel.record.borrow())
+        };
+        self.sender.begin_record(PeerRecord::new(
+            &records.recorder,
+            viewer,
+            opened,
+            is_measured,
+            records::now(),
+        ));
     }
 
     /// Adds the session to the gateway, and waits until the peer has been welcomed.

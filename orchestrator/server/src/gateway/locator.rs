@@ -13,10 +13,12 @@
 
 use std::net::IpAddr;
 
-use espalier_orchestrator_core::{Locality, SiteRule, SiteTable};
+use espalier_orchestrator_core::{Locality, SiteRule, SiteTable, region_name};
+use espalier_records::Viewer;
 use hmac::Mac as _;
 
 use crate::access::secret;
+use crate::channels::registry::ChannelRecord;
 use crate::config::LocalityConfig;
 
 /// Separates the hashes of addresses from other uses of the key.
@@ -76,6 +78,22 @@ impl Locator {
                 .map_or(0, |it| it.system(client)),
             region: region.unwrap_or_else(|| self.country(client)),
             measured: false,
+        }
+    }
+
+    /// Returns what the records keep of an address: its country and its network. Without a
+    /// database, the country is the region of its subnet, if that is a country.
+    pub(crate) fn viewer(&self, client: Option<IpAddr>, channel: &ChannelRecord) -> Viewer {
+        let locality = self.locate(client, &channel.policy.sites);
+        let known = client
+            .map(|it| self.country(it.to_canonical()))
+            .filter(|it| *it != 0);
+        let region = region_name(known.unwrap_or(locality.region));
+        Viewer {
+            channel: channel.id.to_string(),
+            country: Some(region).filter(|it| it.len() == 2).unwrap_or_default(),
+            network: locality.asn,
+            ..Viewer::default()
         }
     }
 

@@ -105,7 +105,11 @@ impl Session {
                 self.place_by_round_trip(&generation)?;
             }
             Kind::Signal(signal) => self.signal(signal)?,
-            Kind::Report(report) => self.attachment.report(convert::report(&report)),
+            Kind::Report(report) => {
+                self.attachment.report(convert::report(&report));
+                self.sender
+                    .record(|record, now| record.report(&report, now));
+            }
             Kind::WantTracks(mut wanted) => {
                 let parts = core::mem::take(&mut wanted.parts);
                 let names = convert::want_tracks(&wanted).map_err(SessionError::Invalid)?;

@@ -20,6 +20,7 @@ use super::round_trip::RoundTrip;
 use crate::api::status::SessionError;
 use crate::lock;
 use crate::node::metrics;
+use crate::records::{self, PeerRecord};
 
 /// How a session ends.
 #[derive(Debug)]
@@ -49,6 +50,16 @@ struct Shared {
     how: OnceLock<Closing>,
     end: CancellationToken,
     round_trip: RoundTrip,
+    /// Set when the peer is admitted, if the node keeps records.
+    record: OnceLock<Box<Mutex<PeerRecord>>>,
+}
+
+impl Shared {
+    fn record(&self, note: impl FnOnce(&mut PeerRecord, i64)) {
+        if let Some(record) = self.record.get() {
+            note(&mut lock(record), records::now());
+        }
+    }
 }
 
 /// The messages that do not wait in the queue.
@@ -123,6 +134,18 @@ impl SessionSender {
         self.shared.end.cancel();
     }
 
+    /// Lets a record see all messages that are sent from now on.
+    pub(super) fn begin_record(&self, record: PeerRecord) {
+        self.shared
+            .record
+            .get_or_init(|| Box::new(Mutex::new(record)));
+    }
+
+    /// Passes the session's record and the time to `note`, if there is a record.
+    pub(super) fn record(&self, note: impl FnOnce(&mut PeerRecord, i64)) {
+        self.shared.record(note);
+    }
+
     /// Returns the measurement of the peer's round trip.
     pub(super) fn round_trip(&self) -> &RoundTrip {
         &self.shared.round_trip
@@ -177,6 +200,7 @@ impl Stream for Outgoing {
         self.poll_message(context).map(|message| {
             let message = message?;
             self.shared.round_trip.sent(&message);
+            self.shared.record(|record, now| record.sent(&message, now));
             Some(Ok(*message))
         })
     }

@@ -18,30 +18,46 @@ use crate::api::status::{AccessError, SessionError};
 use crate::channels::directory::{Channel, Refused};
 use crate::channels::registry::ChannelRecord;
 use crate::owner::channel::HandleError;
+use crate::records::now;
 
 impl Admission {
     /// Removes the viewer from the trees and ends its session if the channel starts to refuse it.
-    /// The reasons are a removed viewer, a revoked or expired token, a deleted issuer, or a rollout that no longer
-    /// includes the viewer.
+    /// The reasons are a removed viewer, a revoked or expired token, a deleted issuer, or a rollout or an
+    /// experiment that no longer includes the viewer.
     pub(super) async fn withdraw(
         &self,
         channel: &Channel,
         claims: &Claims,
         attachment: Arc<Attachment>,
+        is_measured: bool,
     ) {
         let peer = attachment.peer;
         let mut record = channel.record.subscribe();
         let in_browser = self.attached.is_some();
         let refused = async {
             let refuses = |record: &ChannelRecord| {
-                let rolled_back = in_browser && !record.policy.rolls_out_to(peer);
+                let rolled_back = in_browser && !record.has_browser(peer, is_measured, now());
                 rolled_back || record.refusals.refuse(&claims.id, Some(peer))
             };
-            let record = record.wait_for(refuses).await.ok()?.clone();
-            Some(match record.refusals.refuse(&claims.id, Some(peer)) {
-                true => Status::from(AccessError::Removed),
-                false => SessionError::NotRolledOut.into(),
-            })
+            while !refuses(&record.borrow_and_update()) {
+                let experiment = record.borrow().experiment;
+                let period = experiment.and_then(|it| it.next_period(now()));
+                let period = period.map(|at| {
+                    Box::pin(tokio::time::sleep(Duration::from_millis(
+                        at.abs_diff(now()),
+                    )))
+                });
+                tokio::select! {
+                    changed = record.changed() => changed.ok()?,
+                    Some(()) = OptionFuture::from(period) => {}
+                }
+            }
+            Some(
+                match record.borrow().refusals.refuse(&claims.id, Some(peer)) {
+                    true => Status::from(AccessError::Removed),
+                    false => SessionError::NotRolledOut.into(),
+                },
+            )
         };
         let issuer = self.node.access.issuer_deleted(self.metadata.as_ref());
         let status = tokio::select! {

@@ -29,6 +29,7 @@ use crate::config::NodeConfig;
 use crate::node::readiness::Readiness;
 use crate::node::store::{DataDir, StoreError};
 use crate::owner::ownership::Ownership;
+use crate::records::Records;
 
 /// How long peers get to reconnect when the node stops and there is no other node.
 const DRAIN: Duration = Duration::from_secs(2);
@@ -43,6 +44,7 @@ pub struct Node {
     admin_token: Option<String>,
     directory: Arc<Directory>,
     cluster: Cluster,
+    records: Option<Arc<Records>>,
     readiness: Readiness,
     stopping: CancellationToken,
     servers: Vec<JoinHandle<()>>,
@@ -75,6 +77,9 @@ pub enum StartError {
     /// The secrets that the nodes share cannot be used.
     #[error("the secrets that the nodes share cannot be used")]
     Secrets(#[from] SecretsError),
+    /// The target of the records cannot be used.
+    #[error("the target of the records cannot be used")]
+    Records(#[source] espalier_records::StoreError),
     /// The address is in use, or does not belong to this machine.
     #[error("cannot listen on {address}")]
     Listen {
@@ -199,6 +204,9 @@ impl Node {
             }
         }
         self.cluster.shutdown().await;
+        if let Some(records) = &self.records {
+            records.close().await;
+        }
     }
 }
 

@@ -37,6 +37,7 @@ use crate::events::deliver_all;
 use crate::gateway::Locator;
 use crate::owner::channel::Arbiters;
 use crate::owner::ownership::{Clustered, Ownership};
+use crate::records::{Records, watch_experiments};
 use crate::serving::admin::Admin;
 use crate::serving::deferred_routes::DeferredRoutes;
 use crate::serving::{
@@ -94,7 +95,20 @@ pub(super) async fn start(
     let delivering = deliver_all(place.clone(), registry, client);
     tokio::spawn(stopping.clone().run_until_cancelled_owned(delivering));
 
+    let records = config.records.as_ref().map(|wanted| {
+        let (folder, prices) = (path.join("records"), config.prices.clone());
+        Records::open(
+            wanted,
+            folder,
+            prices,
+            &secrets.ticket_key,
+            &directory,
+            &place,
+        )
+    });
+    let records = records.transpose().map_err(StartError::Records)?;
     let shared = ServiceContext {
+        records: records.clone(),
         cluster: &place,
         directory: &directory,
         readiness: &listening.readiness,
@@ -118,6 +132,7 @@ pub(super) async fn start(
         admin_token,
         directory,
         cluster,
+        records,
         readiness: listening.readiness,
         stopping,
         servers: listening.servers,
@@ -284,7 +299,7 @@ async fn wait_for_owners(
     Ok(())
 }
 
-/// Creates the services of all listeners.
+/// Creates the services of all listeners, and starts the tasks of the records.
 fn services(
     config: &NodeConfig,
     key: &ClusterKey,
@@ -299,6 +314,11 @@ fn services(
         signer: Arc::new(CallerSigner::new(&key.seal)),
         cluster: shared.cluster.clone(),
     });
+    if let Some(records) = &shared.records {
+        let watching = watch_experiments(Arc::clone(records), Arc::clone(&access));
+        let both = futures::future::join(Arc::clone(records).run(), watching);
+        tokio::spawn(shared.stopping.clone().run_until_cancelled_owned(both));
+    }
     let locator = Locator::new(config.locality.clone(), secrets.ticket_key);
     routes(config, &access, Arc::new(locator), shared)
 }

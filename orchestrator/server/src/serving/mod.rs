@@ -13,11 +13,14 @@ use std::sync::Arc;
 use axum::middleware::from_fn_with_state;
 use espalier_cluster::{Certificates, ClusterHandle, Connection, UntrustedConnections};
 use espalier_proto::cluster::v1::gateway_link_service_server::GatewayLinkServiceServer;
+use espalier_proto::cluster::v1::record_file_service_server::RecordFileServiceServer;
 use espalier_proto::v1::access_service_server::AccessServiceServer;
 use espalier_proto::v1::channel_service_server::ChannelServiceServer;
 use espalier_proto::v1::cluster_service_server::ClusterServiceServer;
 use espalier_proto::v1::event_service_server::EventServiceServer;
+use espalier_proto::v1::measurement_service_server::MeasurementServiceServer;
 use espalier_proto::v1::peer_service_server::PeerServiceServer;
+use espalier_proto::v1::report_service_server::ReportServiceServer;
 use espalier_proto::v1::signer_service_server::SignerServiceServer;
 use espalier_proto::v1::topology_service_server::TopologyServiceServer;
 use futures::Stream;
@@ -35,7 +38,7 @@ use crate::access::{Access, authorize_forwarded};
 use crate::api::reflection;
 use crate::api::{
     AccessApi, ChannelApi, ClusterApi, EventApi, MAX_BACKUP_PART, MAX_BATCH, MAX_PEER_MESSAGE,
-    MAX_REQUEST, PeerApi, SignerApi, TopologyApi,
+    MAX_REQUEST, MeasurementApi, PeerApi, ReportApi, SignerApi, TopologyApi,
 };
 use crate::channels::directory::Directory;
 use crate::config::NodeConfig;
@@ -43,6 +46,7 @@ use crate::gateway::LinkService;
 use crate::gateway::{Locator, PeerNode};
 use crate::node::StartError;
 use crate::node::readiness::Readiness;
+use crate::records::{FileService, Records};
 use crate::serving::admin::Admin;
 use crate::serving::layers::Limiter;
 
@@ -111,6 +115,8 @@ pub(crate) struct ServiceContext<'a> {
     pub(crate) stopping: &'a CancellationToken,
     /// The host and the ports of the node's own STUN service, as peers are to use them.
     pub(crate) stun: (String, Vec<u32>),
+    /// `None`: the node keeps no records.
+    pub(crate) records: Option<Arc<Records>>,
 }
 
 /// Serves peers and the API on the public listener.
@@ -162,8 +168,18 @@ pub(crate) fn routes(
     shared: &ServiceContext<'_>,
 ) -> Result<ListenerRoutes, StartError> {
     let common = common_services(config, access, &locator, shared);
-    let nodes = services_for_nodes(common.clone(), shared.directory);
-    let public = public_services(common, access, shared)?;
+    let nodes = services_for_nodes(common.clone(), shared);
+    let measurements = MeasurementApi {
+        directory: Arc::clone(shared.directory),
+        access: Arc::clone(access),
+        locator: Arc::clone(&locator),
+        records: shared.records.clone(),
+    };
+    let public = public_services(common, access, shared)?.add_service(service!(
+        MeasurementServiceServer,
+        measurements.clone(),
+        MAX_REQUEST
+    ));
     let tokens = Arc::clone(access);
     let has_api_token = move |headers: &_| tokens.has_api_token(headers);
     let limiter = Arc::new(Limiter::new(&config.limits, locator, has_api_token));
@@ -173,7 +189,13 @@ pub(crate) fn routes(
         origins: config.web_origins.clone(),
         cluster: shared.cluster.clone(),
     };
-    let public = web::public(public, Arc::clone(access), limiter, allowed);
+    let public = web::public(
+        public,
+        measurements.cmcd_route(),
+        Arc::clone(access),
+        limiter,
+        allowed,
+    );
     let from_nodes = from_fn_with_state(Arc::clone(access), authorize_forwarded);
     Ok(ListenerRoutes {
         public: public.merge(pages::router()),
@@ -205,9 +227,15 @@ fn common_services(
         stun_uris: config.stun_uris.clone(),
         stun: shared.stun.clone(),
         locator: Arc::clone(locator),
+        records: shared.records.clone(),
     });
+    let reports = ReportApi {
+        directory: Arc::clone(directory),
+        records: shared.records.clone(),
+    };
     Routes::new(service!(ChannelServiceServer, channels, MAX_BATCH))
         .add_service(service!(TopologyServiceServer, topology, MAX_REQUEST))
+        .add_service(service!(ReportServiceServer, reports, MAX_REQUEST))
         .add_service(service!(ClusterServiceServer, cluster, MAX_BACKUP_PART))
         // A `Send` call of an attached peer can reach any node. That node forwards it to the one
         // that holds the peer's stream.
@@ -215,12 +243,16 @@ fn common_services(
 }
 
 /// Returns the services for other nodes.
-fn services_for_nodes(common: Routes, directory: &Arc<Directory>) -> Routes {
+fn services_for_nodes(common: Routes, shared: &ServiceContext<'_>) -> Routes {
+    let directory = shared.directory;
     let links = LinkService {
         directory: Arc::clone(directory),
     };
     common
         .add_service(SignerServiceServer::new(SignerApi::new(directory, None)))
+        .add_service(RecordFileServiceServer::new(FileService(
+            shared.records.clone(),
+        )))
         .add_service(GatewayLinkServiceServer::new(links))
 }
 

@@ -70,20 +70,23 @@ fn is_origin_of(origin: &str, address: &str) -> bool {
     Url::parse(address).is_ok_and(|address| address.origin().ascii_serialization() == origin)
 }
 
-/// Wraps the services in the middleware for public calls.
+/// Wraps the services, and the `plain` HTTP routes for viewers, in the middleware for public calls.
 pub(crate) fn public(
     services: Routes,
+    plain: Router,
     access: Arc<Access>,
     limiter: Arc<Limiter>,
     allowed: AllowedOrigins,
 ) -> Router {
     let traced = TraceLayer::new_for_grpc().on_failure(DefaultOnFailure::new().level(Level::DEBUG));
+    let limited = from_fn_with_state(limiter, limit_calls);
     services
         .into_axum_router()
         .layer(from_fn_with_state(access, authorize_public))
-        .layer(from_fn_with_state(limiter, limit_calls))
+        .layer(limited.clone())
         .layer(traced)
         .layer(GrpcWebLayer::new())
+        .merge(plain.route_layer(limited))
         .layer(cors(allowed))
 }
 

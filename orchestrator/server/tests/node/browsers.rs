@@ -15,24 +15,24 @@ use crate::support::{
 
 const PAGE: &str = "http://localhost:5173";
 const SEND: &str = "espalier.v1.PeerService/Send";
-const ATTACH: &str = "espalier.v1.PeerService/Attach";
+pub(crate) const ATTACH: &str = "espalier.v1.PeerService/Attach";
 
 /// A web page that calls the node. It sends HTTP/1.1 requests with gRPC-Web frames and does not use
 /// tonic.
-struct Page {
+pub(crate) struct Page {
     http: reqwest::Client,
     endpoint: String,
     token: String,
 }
 
 /// The response stream of one call.
-struct Answers {
+pub(crate) struct Answers {
     response: Response,
     bytes: Vec<u8>,
 }
 
 impl Page {
-    fn of(node: &TestNode, token: &str) -> Self {
+    pub(crate) fn of(node: &TestNode, token: &str) -> Self {
         Self {
             http: reqwest::Client::builder().http1_only().build().unwrap(),
             endpoint: node.node.endpoint(),
@@ -40,7 +40,7 @@ impl Page {
         }
     }
 
-    async fn call(&self, method: &str, message: impl Message) -> Answers {
+    pub(crate) async fn call(&self, method: &str, message: impl Message) -> Answers {
         let message = message.encode_to_vec();
         let length = u32::try_from(message.len()).unwrap().to_be_bytes();
         let body = [&[0][..], &length, &message].concat();
@@ -60,7 +60,7 @@ impl Page {
         }
     }
 
-    async fn unary<T: Message + Default>(
+    pub(crate) async fn unary<T: Message + Default>(
         &self,
         method: &str,
         message: impl Message,
@@ -71,7 +71,7 @@ impl Page {
         Ok(answer)
     }
 
-    async fn attach(&self, open: v1::Open) -> Attached {
+    pub(crate) async fn attach(&self, open: v1::Open) -> Attached {
         let answers = self
             .call(ATTACH, v1::AttachRequest { open: Some(open) })
             .await;
@@ -103,7 +103,7 @@ impl Page {
 
 impl Answers {
     /// Returns the next message; `None` if the stream ended with status OK.
-    async fn next<T: Message + Default>(&mut self) -> Result<Option<T>, Status> {
+    pub(crate) async fn next<T: Message + Default>(&mut self) -> Result<Option<T>, Status> {
         let early = Status::from_header_map(self.response.headers());
         if let Some(status) = early.filter(|status| status.code() != Code::Ok) {
             return Err(status);
@@ -144,9 +144,9 @@ impl Answers {
 }
 
 /// A page's session.
-struct Attached {
+pub(crate) struct Attached {
     answers: Answers,
-    welcome: v1::Welcome,
+    pub(crate) welcome: v1::Welcome,
     sequence: u64,
 }
 
@@ -165,7 +165,7 @@ impl Attached {
     }
 
     /// Reads messages until the stream ends, and returns its status.
-    async fn end(mut self) -> Status {
+    pub(crate) async fn end(mut self) -> Status {
         loop {
             match self.answers.next::<v1::NodeMessage>().await {
                 Ok(Some(_)) => {}

@@ -17,6 +17,7 @@ mod many_channels;
 mod members;
 mod origins;
 mod profiles;
+mod records;
 mod released;
 mod restart;
 mod rights;

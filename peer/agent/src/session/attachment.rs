@@ -81,6 +81,7 @@ impl Session {
         let config = &self.config;
         v1::Open {
             peer: config.peer.to_string(),
+            measured: false,
             channel: config.channel.clone(),
             role: convert::role_out(config.role).into(),
             upload_bps: config.upload_bps,
@@ -238,6 +239,8 @@ impl Session {
             outgoing,
             mut incoming,
         } = streams;
+        // The node's records count up to the last report.
+        self.report(&outgoing);
         let sent = self.pass_on(SessionRequest::Leave, &outgoing).await;
         if sent.is_ok() {
             drop(outgoing);

@@ -509,6 +509,8 @@ fn new_record(wanted: NewChannel, signing: SigningRecord) -> ChannelRecord {
         refusals: Refusals::default(),
         origin_headers: wanted.origin_headers,
         labels: wanted.labels,
+        experiment: None,
+        prices: None,
     }
 }
 

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use espalier_orchestrator_core::state::{
     ChannelSettings, EVENTS_FORMAT, FIRST_FORMAT, PROGRAMS_FORMAT, Sealed,
 };
-use espalier_orchestrator_core::{ChannelId, PolicyDraft, SealedPolicy};
+use espalier_orchestrator_core::{ChannelId, PeerId, PolicyDraft, SealedPolicy};
+use espalier_records::{Experiment, Prices};
 use espalier_signer::{Origin, OriginHeaders};
 use serde::{Deserialize, Serialize};
 
@@ -49,6 +50,12 @@ pub(crate) struct ChannelRecord {
     /// The caller's own keys and values.
     #[serde(skip)]
     pub labels: BTreeMap<String, String>,
+    /// The last experiment.
+    #[serde(skip)]
+    pub experiment: Option<Experiment>,
+    /// The channel's own prices.
+    #[serde(skip)]
+    pub prices: Option<Prices>,
 }
 
 /// A header that is sent to the origin. Its value is secret, so `Debug` shows only the name.
@@ -84,9 +91,13 @@ pub(super) struct NewerSettings {
     policy: SealedPolicy,
     #[serde(skip_serializing_if = "is_default")]
     origin_headers: Vec<HeaderRecord>,
-    /// Since format 3.
+    /// Since format 3, like those after it.
     #[serde(skip_serializing_if = "is_default")]
     labels: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "is_default")]
+    experiment: Option<Experiment>,
+    #[serde(skip_serializing_if = "is_default")]
+    prices: Option<Prices>,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -201,6 +212,8 @@ impl ChannelRecord {
             refusals: Refusals::default(),
             origin_headers: Vec::new(),
             labels: BTreeMap::new(),
+            experiment: None,
+            prices: None,
         };
         Ok(record.with(stored.newer))
     }
@@ -211,6 +224,8 @@ impl ChannelRecord {
             policy: self.policy.sealed(),
             origin_headers: self.origin_headers.clone(),
             labels: self.labels.clone(),
+            experiment: self.experiment,
+            prices: self.prices.clone(),
         }
     }
 
@@ -220,18 +235,32 @@ impl ChannelRecord {
         self.policy = self.policy.with_sealed(newer.policy);
         self.origin_headers = newer.origin_headers;
         self.labels = newer.labels;
+        self.experiment = newer.experiment;
+        self.prices = newer.prices;
         self
     }
 
     /// Returns the oldest format that has all fields that the record uses.
     pub(super) fn needed_format(&self) -> u32 {
-        if !self.labels.is_empty() {
+        if !self.labels.is_empty() || self.experiment.is_some() || self.prices.is_some() {
             EVENTS_FORMAT
         } else if !is_default(&self.newer_settings()) {
             PROGRAMS_FORMAT
         } else {
             FIRST_FORMAT
         }
+    }
+
+    /// Whether a viewer in a browser belongs into the trees now. An experiment keeps it out only if
+    /// it `is_measured` there too.
+    pub(crate) fn has_browser(&self, peer: PeerId, is_measured: bool, now: i64) -> bool {
+        let is_control = is_measured && self.experiment.is_some_and(|it| it.excludes(peer.0, now));
+        self.policy.rolls_out_to(peer) && !is_control
+    }
+
+    /// Whether browsers may join that are not in the trees yet.
+    pub(crate) fn takes_new_browsers(&self) -> bool {
+        !self.experiment.is_some_and(|it| it.trees_off)
     }
 
     /// Returns the origin's address and the headers to send to it.
@@ -304,6 +333,15 @@ mod tests {
                     value: "a=b".to_owned(),
                 }],
                 labels: BTreeMap::from([("team".to_owned(), "sport".to_owned())]),
+                experiment: Some(Experiment {
+                    start_ms: 1,
+                    end_ms: None,
+                    share_percent: 50,
+                    period_ms: Some(300_000),
+                    stop_if_worse: true,
+                    trees_off: false,
+                }),
+                prices: toml::from_str("currency = 'EUR'\ncdn = [{ per_gb = 0.25 }]").unwrap(),
             };
             let settings = record.settings(&sealer).unwrap();
             let open =

@@ -1,0 +1,77 @@
+//! `espalier forecast`: what the trees would save with a recorded audience.
+
+use espalier_process::{BitRate, Failure};
+use espalier_proto::v1;
+use espalier_records::text::{bytes, money, percent};
+use serde_json::json;
+
+use super::formats::{money_json, usage_json};
+use super::span::SpanArgs;
+use super::waiting;
+use crate::args::{RecordArgs, RecordFormat};
+use crate::channel::resource;
+use crate::connection::Answer as _;
+use crate::output;
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  espalier channel update news --rollout 0    # pages only measure, and play from the CDN
+  espalier forecast news --from 7d
+  espalier forecast news --upload 10mbit
+
+The planner arranges the viewers of eight typical moments, with the channel's policy.")]
+pub(crate) struct ForecastArgs {
+    #[command(flatten)]
+    record: RecordArgs,
+    #[command(flatten)]
+    span: SpanArgs,
+    /// The upload of viewers who never were in a tree (default: a fifth of their download rate)
+    #[arg(long, value_name = "RATE")]
+    upload: Option<BitRate>,
+}
+
+pub(crate) async fn run(args: ForecastArgs) -> Result<(), Failure> {
+    let channel = &args.record.channel;
+    let request = v1::GetForecastRequest {
+        channel: resource(&channel.name),
+        start_time: args.span.from,
+        end_time: args.span.to,
+        upload_bps: args.upload.map_or(0, BitRate::bits_per_second),
+    };
+    let mut reports = channel.connection.connect().await?.reports();
+    let forecast = waiting(reports.get_forecast(request)).await;
+    let forecast = forecast.or_refused(format!("there is no forecast for {}", channel.name))?;
+    match args.record.format {
+        RecordFormat::Text => output::print(text(&forecast)),
+        RecordFormat::Json => output::print_json(&json!({
+            "total": forecast.total.as_ref().map(usage_json),
+            "offload": forecast.offload,
+            "offload_low": forecast.offload_low,
+            "offload_high": forecast.offload_high,
+            "money": forecast.money.as_ref().map(money_json),
+            "warnings": forecast.warnings,
+        })),
+    }
+}
+
+fn text(forecast: &v1::Forecast) -> String {
+    let received = forecast.total.as_ref().map_or(0, |it| it.bytes_received) as f64;
+    let [offload, low, high] = [
+        forecast.offload,
+        forecast.offload_low,
+        forecast.offload_high,
+    ]
+    .map(|it| percent(Some(it)));
+    let mut lines = vec![format!(
+        "With the trees, the CDN would send {} instead of {}: an offload of {offload}.",
+        bytes(received * (1.0 - forecast.offload)),
+        bytes(received),
+    )];
+    lines.extend((low != high).then(|| {
+        format!("With half the assumed upload it is {low}, and with twice as much {high}.")
+    }));
+    lines.extend(forecast.money.as_ref().map(money));
+    lines.extend(forecast.warnings.iter().cloned());
+    lines.join("\n")
+}

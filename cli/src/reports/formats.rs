@@ -1,0 +1,214 @@
+//! Reports as text, JSON and CSV. Scripts depend on the last two.
+
+use std::collections::BTreeMap;
+
+use espalier_process::one_line;
+use espalier_proto::v1;
+use espalier_records::text as words;
+use serde_json::{Value, json};
+
+use super::table;
+use crate::channel::rfc3339;
+
+pub(super) fn text(report: &v1::ChannelReport) -> String {
+    let mut blocks = vec![words::title(report), words::summary(report).join("\n")];
+    if let Some(result) = &report.experiment {
+        blocks.push(words::experiment_summary(result).join("\n"));
+        blocks.extend((!result.comparisons.is_empty()).then(|| table(words::comparisons(result))));
+    }
+    let breakdowns = report.breakdowns.iter().filter(|it| !it.groups.is_empty());
+    blocks.extend(breakdowns.map(|it| table(words::breakdown(it))));
+    blocks.join("\n\n")
+}
+
+/// The names of a usage's numbers.
+const FIGURES: [&str; 7] = [
+    "sessions",
+    "sessions_with_stall",
+    "watched_ms",
+    "stalls",
+    "stall_ms",
+    "bytes_from_cdn",
+    "bytes_received",
+];
+
+fn figures(it: &v1::Usage) -> [u64; 7] {
+    [
+        it.sessions,
+        it.sessions_with_stall,
+        it.watched_ms,
+        it.stalls,
+        it.stall_ms,
+        it.bytes_from_cdn,
+        it.bytes_received,
+    ]
+}
+
+pub(super) fn usage_json(usage: &v1::Usage) -> Value {
+    let numbers = FIGURES.into_iter().zip(figures(usage).map(Value::from));
+    let others = [
+        ("key", json!(usage.key)),
+        ("offload", json!(words::offload(usage))),
+    ];
+    Value::from_iter(numbers.chain(others))
+}
+
+pub(super) fn money_json(money: &v1::Money) -> Value {
+    let v1::Money {
+        currency,
+        cdn_alone,
+        cdn,
+        relays,
+        nodes,
+        saved,
+    } = money;
+    json!({ "currency": currency, "cdn_alone": cdn_alone, "cdn": cdn, "relays": relays, "nodes": nodes, "saved": saved })
+}
+
+fn experiment_json(result: &v1::ExperimentResult) -> Value {
+    let compared = |it: &v1::Comparison| json!({ "figure": it.figure, "tree": it.tree, "cdn": it.cdn, "low": it.low, "high": it.high });
+    json!({
+        "summary": result.summary,
+        "start_time": result.start_time.and_then(rfc3339),
+        "share_percent": result.share_percent,
+        "by_periods": result.by_periods,
+        "tree_size": result.tree_size,
+        "cdn_size": result.cdn_size,
+        "unbalanced": result.unbalanced,
+        "comparisons": Value::from_iter(result.comparisons.iter().map(compared)),
+    })
+}
+
+pub(super) fn json(report: &v1::ChannelReport) -> Value {
+    let list = |all: &[v1::Usage]| Value::from_iter(all.iter().map(usage_json));
+    let breakdowns = report
+        .breakdowns
+        .iter()
+        .map(|it| (&it.dimension, list(&it.groups)));
+    json!({
+        "channel": report.channel.trim_start_matches("channels/"),
+        "start_time": report.start_time.and_then(rfc3339),
+        "end_time": report.end_time.and_then(rfc3339),
+        "total": report.total.as_ref().map(usage_json),
+        "step_s": report.step.map(|it| it.seconds),
+        "steps": list(&report.steps),
+        "by": Value::from_iter(breakdowns),
+        "money": report.money.as_ref().map(money_json),
+        "experiment": report.experiment.as_ref().map(experiment_json),
+        "warnings": report.warnings,
+    })
+}
+
+pub(super) fn csv(report: &v1::ChannelReport) -> String {
+    let fixed = [("total", report.total.as_slice()), ("time", &report.steps)];
+    let breakdowns = report
+        .breakdowns
+        .iter()
+        .map(|it| (it.dimension.as_str(), it.groups.as_slice()));
+    let mut lines = vec![format!("part,key,{}", FIGURES.join(","))];
+    for (part, all) in fixed.into_iter().chain(breakdowns) {
+        let line = |it: &v1::Usage| {
+            format!(
+                "{part},{},{}",
+                cell(&it.key),
+                figures(it).map(|it| it.to_string()).join(",")
+            )
+        };
+        lines.extend(all.iter().map(line));
+    }
+    lines.join("\n")
+}
+
+/// Writes a text as a cell. Viewers choose some texts, and a spreadsheet must not take them for
+/// formulas.
+fn cell(text: &str) -> String {
+    let mark = if text.trim_start().starts_with(['=', '+', '-', '@']) {
+        "'"
+    } else {
+        ""
+    };
+    format!("\"{mark}{}\"", one_line(text).replace('"', "\"\""))
+}
+
+pub(super) fn tree_json(tree: &v1::PastTree) -> Value {
+    let edge = |it: &v1::PastEdge| json!({ "track": it.track, "stripe": it.stripe, "session": it.session, "parent": it.parent });
+    json!({ "edges": Value::from_iter(tree.edges.iter().map(edge)), "total_edges": tree.total_edges, "warnings": tree.warnings })
+}
+
+/// Indents each session below its parent.
+pub(super) fn tree_text(tree: &v1::PastTree) -> String {
+    let mut lines = Vec::new();
+    for edges in tree
+        .edges
+        .chunk_by(|one, next| (&one.track, one.stripe) == (&next.track, next.stripe))
+    {
+        lines.push(format!(
+            "{}, stripe {}: CDN",
+            one_line(&edges[0].track),
+            edges[0].stripe
+        ));
+        let mut children = BTreeMap::<_, Vec<_>>::new();
+        for edge in edges {
+            children.entry(edge.parent).or_default().push(edge.session);
+        }
+        // After the roots come the sessions whose parent has no record.
+        while let Some((parent, first)) = children.pop_first() {
+            lines.extend(parent.map(|it| format!("  {it} (no record of its source)")));
+            let depth = 1 + usize::from(parent.is_some());
+            let mut stack: Vec<_> = first.into_iter().rev().map(|it| (it, depth)).collect();
+            while let Some((session, depth)) = stack.pop() {
+                lines.push(format!("{}{session}", "  ".repeat(depth)));
+                let below = children.remove(&Some(session)).unwrap_or_default();
+                stack.extend(below.into_iter().rev().map(|it| (it, depth + 1)));
+            }
+        }
+    }
+    match tree.total_edges.saturating_sub(tree.edges.len() as u64) {
+        0 if lines.is_empty() => lines.push("Nobody was in a tree at this time.".to_owned()),
+        0 => {}
+        more => lines.push(format!("and {more} more edges")),
+    }
+    lines.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_viewers_text_stays_text_in_a_cell() {
+        for (text, expected) in [
+            ("DE", "\"DE\""),
+            ("a,\"b\"", "\"a,\"\"b\"\"\""),
+            (" =1+1", "\"' =1+1\""),
+        ] {
+            assert_eq!(cell(text), expected);
+        }
+        assert!(!cell("a\nb").contains('\n'));
+    }
+
+    #[test]
+    fn a_past_tree_is_indented() {
+        let edge = |(session, parent)| v1::PastEdge {
+            track: "hd".to_owned(),
+            stripe: 0,
+            session,
+            parent,
+        };
+        let edges = [
+            (1, None),
+            (2, Some(1)),
+            (3, Some(1)),
+            (4, Some(2)),
+            (5, Some(9)),
+        ]
+        .map(edge);
+        let tree = v1::PastTree {
+            edges: edges.to_vec(),
+            total_edges: 7,
+            warnings: Vec::new(),
+        };
+        let expected = "hd, stripe 0: CDN\n  1\n    2\n      4\n    3\n  9 (no record of its source)\n    5\nand 2 more edges";
+        assert_eq!(tree_text(&tree), expected);
+    }
+}

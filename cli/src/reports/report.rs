@@ -1,0 +1,110 @@
+//! `espalier report`: the audience, the traffic and the money of a span of time, or a past tree.
+
+use clap::ValueEnum;
+use clap::builder::PossibleValuesParser;
+use espalier_process::Failure;
+use espalier_proto::v1;
+use espalier_records::PARTS;
+use prost_types::Timestamp;
+
+use super::span::{SpanArgs, moment};
+use super::{formats, waiting, warn};
+use crate::args::ChannelArgs;
+use crate::channel::resource;
+use crate::connection::Answer as _;
+use crate::output;
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  espalier report news                                  # the last 24 hours
+  espalier report news --from 2026-03-01 --to 2026-03-31 --format html > march.html
+  espalier report news --from 2h --only country --format csv
+  espalier report news --tree-at '2026-03-01 20:15:30'")]
+pub(crate) struct ReportArgs {
+    #[command(flatten)]
+    channel: ChannelArgs,
+    #[command(flatten)]
+    span: SpanArgs,
+    /// Compute only these parts, separated by commas, which is faster
+    #[arg(long, value_name = "PARTS", value_delimiter = ',', value_parser = PossibleValuesParser::new(PARTS))]
+    only: Vec<String>,
+    /// Show the trees as they were at this time instead
+    #[arg(long, value_name = "TIME", value_parser = moment, conflicts_with_all = ["from", "to", "only"])]
+    tree_at: Option<Timestamp>,
+    #[arg(long, value_enum, default_value_t)]
+    format: ReportFormat,
+}
+
+/// How a report is shown.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
+pub(super) enum ReportFormat {
+    /// Sentences and tables
+    #[default]
+    Text,
+    /// One object with all figures
+    Json,
+    /// One table with the audience and its traffic
+    Csv,
+    /// A web page with plots, in one file
+    Html,
+}
+
+pub(crate) async fn run(args: ReportArgs) -> Result<(), Failure> {
+    if args.tree_at.is_some() {
+        return past_tree(args).await;
+    }
+    let request = v1::GetReportRequest {
+        start_time: args.span.from,
+        end_time: args.span.to,
+        parts: args.only,
+        ..v1::GetReportRequest::default()
+    };
+    show(&args.channel, request, args.format).await
+}
+
+/// Requests a report of a channel, and prints it.
+pub(super) async fn show(
+    channel: &ChannelArgs,
+    request: v1::GetReportRequest,
+    format: ReportFormat,
+) -> Result<(), Failure> {
+    let request = v1::GetReportRequest {
+        channel: resource(&channel.name),
+        html: format == ReportFormat::Html,
+        ..request
+    };
+    let mut reports = channel.connection.connect().await?.reports();
+    let report = waiting(reports.get_report(request)).await;
+    let report = report.or_refused(format!("there is no report of {}", channel.name))?;
+    match format {
+        ReportFormat::Text => output::print(formats::text(&report)),
+        ReportFormat::Json => output::print_json(&formats::json(&report)),
+        ReportFormat::Csv => output::print(formats::csv(&report)),
+        ReportFormat::Html => output::print(&report.html),
+    }?;
+    warn(&report.warnings);
+    Ok(())
+}
+
+async fn past_tree(args: ReportArgs) -> Result<(), Failure> {
+    if ![ReportFormat::Text, ReportFormat::Json].contains(&args.format) {
+        return Err(Failure::usage(
+            "a past tree can only be shown as text or as JSON",
+        ));
+    }
+    let request = v1::GetPastTreeRequest {
+        channel: resource(&args.channel.name),
+        time: args.tree_at,
+    };
+    let mut reports = args.channel.connection.connect().await?.reports();
+    let tree = waiting(reports.get_past_tree(request)).await;
+    let tree = tree.or_refused(format!("there is no past tree of {}", args.channel.name))?;
+    if args.format == ReportFormat::Json {
+        output::print_json(&formats::tree_json(&tree))?;
+    } else {
+        output::print(formats::tree_text(&tree))?;
+    }
+    warn(&tree.warnings);
+    Ok(())
+}

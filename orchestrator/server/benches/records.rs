@@ -1,0 +1,120 @@
+//! Measures what the measurements of 10,000 viewers in browsers cost a node, beside the same node
+//! without them, and how long a forecast of this audience takes.
+//!
+//! ```sh
+//! cargo xtask bench records
+//! ```
+//!
+//! Each viewer has a connection of its own, without TLS, and makes its two calls once a minute.
+
+#![expect(clippy::print_stdout, reason = "a benchmark prints its figures")]
+
+#[path = "support/dev_node.rs"]
+mod dev_node;
+#[expect(dead_code, reason = "the other benchmarks use the rest")]
+mod support;
+
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use espalier_proto::v1;
+use espalier_proto::v1::measurement_service_client::MeasurementServiceClient;
+use espalier_proto::v1::report_service_client::ReportServiceClient;
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use tokio::task::JoinSet;
+use tonic::Request;
+use tonic::transport::Endpoint;
+
+use dev_node::Node;
+
+const VIEWERS: u32 = 10_000;
+const MINUTE: Duration = Duration::from_secs(60);
+
+fn authorized<T>(message: T, token: &str) -> Result<Request<T>> {
+    let mut request = Request::new(message);
+    request
+        .metadata_mut()
+        .insert("authorization", format!("Bearer {token}").parse()?);
+    Ok(request)
+}
+
+fn measurement(viewer: u32, minute: u64) -> v1::MeasureRequest {
+    let totals = |minutes: u64| v1::PlaybackTotals {
+        age_ms: minutes * 60_000,
+        watched_ms: minutes * 60_000,
+        bytes_from_cdn: minutes * (45_000_000 + u64::from(viewer)),
+        ..v1::PlaybackTotals::default()
+    };
+    v1::MeasureRequest {
+        channel: support::CHANNEL.to_owned(),
+        peer: format!("{viewer:016x}"),
+        player: "hls.js".to_owned(),
+        measurements: vec![v1::Measurement {
+            before: Some(totals(minute)),
+            after: Some(totals(minute + 1)),
+            rendition: "1080p".to_owned(),
+            download_bps: 10_000_000 * u64::from(1 + viewer % 8),
+            ..v1::Measurement::default()
+        }],
+        ..v1::MeasureRequest::default()
+    }
+}
+
+async fn watch(endpoint: Endpoint, token: String, viewer: u32, start: Instant) -> Result<()> {
+    let mut client = MeasurementServiceClient::new(endpoint.connect_lazy());
+    for minute in 0..3 {
+        tokio::time::sleep_until((start + MINUTE * minute + MINUTE * viewer / VIEWERS).into())
+            .await;
+        client.measure(v1::MeasureRequest::default()).await?;
+        client
+            .measure(authorized(measurement(viewer, minute.into()), &token)?)
+            .await?;
+    }
+    Ok(())
+}
+
+/// Returns the node's share of a core over the next minute, in percent.
+async fn load(node: &Node) -> Result<f64> {
+    let before = node.time()?;
+    tokio::time::sleep(MINUTE).await;
+    Ok((node.time()? - before) as f64 / MINUTE.as_secs_f64())
+}
+
+#[tokio::main]
+async fn main() -> Result<()> {
+    let (_, files) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    setrlimit(Resource::RLIMIT_NOFILE, files, files)?;
+    let (node, endpoint, admin) = Node::start()?;
+    let endpoint = Endpoint::from_shared(endpoint)?;
+    let token = support::viewer_token(std::slice::from_ref(&endpoint), &admin).await?;
+    let (idle, memory) = (load(&node).await?, node.memory()?);
+    let start = Instant::now();
+    let viewers: JoinSet<_> = (0..VIEWERS)
+        .map(|it| watch(endpoint.clone(), token.clone(), it, start))
+        .collect();
+    let (connecting, steady) = (load(&node).await?, load(&node).await?);
+    let memory = node.memory()?.saturating_sub(memory) / u64::from(VIEWERS);
+    viewers
+        .join_all()
+        .await
+        .into_iter()
+        .collect::<Result<()>>()?;
+    println!(
+        "share of a core: {steady:.1} % with {VIEWERS} viewers, {connecting:.1} % while they connect, {idle:.1} % without"
+    );
+    println!("memory: {memory} kB for each viewer");
+    let request = v1::GetForecastRequest {
+        channel: format!("channels/{}", support::CHANNEL),
+        ..Default::default()
+    };
+    let began = Instant::now();
+    let forecast = ReportServiceClient::new(endpoint.connect().await?)
+        .get_forecast(authorized(request, &admin)?)
+        .await?;
+    println!(
+        "forecast: an offload of {:.3} after {:.1?}",
+        forecast.get_ref().offload,
+        began.elapsed()
+    );
+    Ok(())
+}

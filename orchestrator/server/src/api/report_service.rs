@@ -1,0 +1,254 @@
+//! The service `espalier.v1.ReportService`.
+
+use core::ops::Range;
+use std::sync::Arc;
+
+use espalier_orchestrator_core::{ChannelId, PolicyDraft};
+use espalier_proto::v1;
+use espalier_proto::v1::report_service_client::ReportServiceClient as Client;
+use espalier_proto::v1::report_service_server::ReportService;
+use espalier_records::{
+    DAY, Experiment, PARTS, Prices, ReportReading, TreeReading, html, milliseconds,
+};
+use prost_types::Timestamp;
+use tonic::{Request, Response, Status};
+
+use super::access_service::reaching;
+use super::channel_requests::invalid;
+use super::forward::{answer, elsewhere, retry_without_owner};
+use super::policies::check_policy;
+use super::resource::{channel_id, short};
+use crate::access::Caller;
+use crate::api::status::{ChannelError, ReportError};
+use crate::channels::directory::Directory;
+use crate::channels::registry::ChannelRecord;
+use crate::records::{Records, now};
+
+/// The longest span of a report.
+const MAX_DAYS: i64 = 800;
+/// The end of the year 9999.
+const LAST_TIME: i64 = 253_402_300_799_000;
+
+type Answer<T> = Result<Response<T>, Status>;
+
+/// Implements the service.
+pub(crate) struct ReportApi {
+    pub(crate) directory: Arc<Directory>,
+    /// `None`: this node keeps no records.
+    pub(crate) records: Option<Arc<Records>>,
+}
+
+impl ReportApi {
+    /// Returns the records, and the channel if the caller may read it.
+    fn readable<T>(
+        &self,
+        request: &Request<T>,
+        name: &str,
+    ) -> Result<(&Records, ChannelId), Status> {
+        let id = channel_id("channel", name)?;
+        reaching(request, &id)?;
+        Ok((self.records.as_ref().ok_or(ReportError::Off)?, id))
+    }
+
+    /// Fails if neither a channel nor its records exist, which is mostly a mistyped name.
+    async fn expect_known(&self, id: &ChannelId, has_records: bool) -> Result<(), Status> {
+        if has_records || self.directory.find_anywhere(id).await?.is_some() {
+            return Ok(());
+        }
+        Err(ChannelError::NotFound(id.to_string()).into())
+    }
+
+    /// Changes a channel that this node owns, and returns its new record.
+    async fn change(
+        &self,
+        caller: &Caller,
+        id: &ChannelId,
+        what: &str,
+        change: impl FnOnce(&mut ChannelRecord) -> Result<(), ChannelError> + Send + 'static,
+    ) -> Result<ChannelRecord, Status> {
+        let channel = Box::pin(self.directory.update(id, "", change)).await?;
+        let event = caller.event_in("channel.updated", what, id);
+        Box::pin(self.directory.registry().record(event)).await?;
+        Ok(channel.record.borrow().clone())
+    }
+}
+
+#[tonic::async_trait]
+impl ReportService for ReportApi {
+    async fn get_report(
+        &self,
+        request: Request<v1::GetReportRequest>,
+    ) -> Answer<v1::ChannelReport> {
+        let wanted = request.get_ref();
+        let (records, id) = self.readable(&request, &wanted.channel)?;
+        let span = check_span(wanted.start_time, wanted.end_time)?;
+        if let Some(wrong) = wanted.parts.iter().find(|it| !PARTS.contains(&it.as_str())) {
+            let problem = format!("`{}` is not one of {}", short(wrong), PARTS.join(", "));
+            return Err(invalid("parts", &problem).into());
+        }
+        let begin = || ReportReading::new(span.clone(), &wanted.parts, records.prices(id.as_str()));
+        let (reading, warnings) = records.read(&id, &span, begin).await?;
+        let mut report = reading.report(&wanted.channel, records.nodes());
+        self.expect_known(&id, !report.steps.is_empty()).await?;
+        report.warnings.extend(warnings);
+        if wanted.html {
+            report.html = html::page(&report);
+        }
+        Ok(Response::new(report))
+    }
+
+    async fn get_past_tree(
+        &self,
+        request: Request<v1::GetPastTreeRequest>,
+    ) -> Answer<v1::PastTree> {
+        let (records, id) = self.readable(&request, &request.get_ref().channel)?;
+        let time = check_time("time", request.get_ref().time, now())?;
+        let begin = || TreeReading::new(time);
+        let (reading, warnings) = records.read(&id, &begin().span(), begin).await?;
+        let tree = v1::PastTree {
+            warnings,
+            ..reading.tree()
+        };
+        self.expect_known(&id, !tree.edges.is_empty()).await?;
+        Ok(Response::new(tree))
+    }
+
+    async fn get_forecast(&self, request: Request<v1::GetForecastRequest>) -> Answer<v1::Forecast> {
+        let wanted = request.get_ref();
+        let (records, id) = self.readable(&request, &wanted.channel)?;
+        let span = check_span(wanted.start_time, wanted.end_time)?;
+        let channel = self.directory.find_anywhere(&id).await?;
+        let channel = channel.ok_or_else(|| ChannelError::NotFound(id.to_string()))?;
+        // Simulated viewers send nothing from which the planner could learn their uploads.
+        let policy = check_policy(&PolicyDraft {
+            learn_upload: Some(false),
+            ..channel.record.borrow().policy.clone()
+        })?;
+        let upload = Some(wanted.upload_bps).filter(|it| *it > 0);
+        Ok(Response::new(
+            records.forecast(&id, span, policy, upload).await?,
+        ))
+    }
+
+    async fn start_experiment(
+        &self,
+        request: Request<v1::StartExperimentRequest>,
+    ) -> Answer<v1::Experiment> {
+        retry_without_owner(request, |request| async move {
+            let (_, id) = self.readable(&request, &request.get_ref().channel)?;
+            let started =
+                Experiment::start(&request.get_ref().experiment.unwrap_or_default(), now());
+            let experiment = started.map_err(|(field, problem)| invalid(field, problem))?;
+            if let Some((owner, request)) = elsewhere(&self.directory, &id, &request).await? {
+                return answer(Client::new(owner).start_experiment(request).await);
+            }
+            let start =
+                move |record: &mut ChannelRecord| match record.experiment.replace(experiment) {
+                    Some(running) if running.end_ms.is_none() => Err(ChannelError::ExperimentRuns),
+                    Some(_) | None => Ok(()),
+                };
+            self.change(
+                Caller::of(&request)?,
+                &id,
+                "started an experiment in channel",
+                start,
+            )
+            .await?;
+            Ok(Response::new((&experiment).into()))
+        })
+        .await
+    }
+
+    async fn stop_experiment(
+        &self,
+        request: Request<v1::StopExperimentRequest>,
+    ) -> Answer<v1::Experiment> {
+        retry_without_owner(request, |request| async move {
+            let id = channel_id("channel", &request.get_ref().channel)?;
+            if let Some((owner, request)) = elsewhere(&self.directory, &id, &request).await? {
+                return answer(Client::new(owner).stop_experiment(request).await);
+            }
+            let stop = |record: &mut ChannelRecord| {
+                let experiment = record
+                    .experiment
+                    .as_mut()
+                    .ok_or(ChannelError::NoExperiment)?;
+                experiment.end_ms.get_or_insert_with(now);
+                experiment.trees_off = false;
+                Ok(())
+            };
+            let record = self
+                .change(
+                    Caller::of(&request)?,
+                    &id,
+                    "stopped the experiment in channel",
+                    stop,
+                )
+                .await?;
+            Ok(Response::new(
+                record
+                    .experiment
+                    .as_ref()
+                    .map(Into::into)
+                    .unwrap_or_default(),
+            ))
+        })
+        .await
+    }
+
+    async fn set_prices(&self, request: Request<v1::SetPricesRequest>) -> Answer<v1::Prices> {
+        retry_without_owner(request, |request| async move {
+            let id = channel_id("channel", &request.get_ref().channel)?;
+            let checked = request
+                .get_ref()
+                .prices
+                .clone()
+                .map(|it| Prices::from(it).checked());
+            let prices = checked
+                .transpose()
+                .map_err(|problem| invalid("prices", &problem))?;
+            if let Some((owner, request)) = elsewhere(&self.directory, &id, &request).await? {
+                return answer(Client::new(owner).set_prices(request).await);
+            }
+            let set = |record: &mut ChannelRecord| {
+                record.prices = prices;
+                Ok(())
+            };
+            let record = self
+                .change(
+                    Caller::of(&request)?,
+                    &id,
+                    "changed the prices of channel",
+                    set,
+                )
+                .await?;
+            Ok(Response::new(
+                record.prices.map(Into::into).unwrap_or_default(),
+            ))
+        })
+        .await
+    }
+}
+
+fn check_time(field: &str, given: Option<Timestamp>, default: i64) -> Result<i64, ChannelError> {
+    let time = Some(given.map_or(default, milliseconds)).filter(|it| (0..=LAST_TIME).contains(it));
+    time.ok_or_else(|| invalid(field, "is not between the years 1970 and 9999"))
+}
+
+fn check_span(
+    start: Option<Timestamp>,
+    end: Option<Timestamp>,
+) -> Result<Range<i64>, ChannelError> {
+    let end = check_time("end_time", end, now())?;
+    let start = check_time("start_time", start, end - DAY)?;
+    if start >= end {
+        Err(invalid("start_time", "is not before the end"))
+    } else if end - start > MAX_DAYS * DAY {
+        Err(invalid(
+            "start_time",
+            &format!("is more than {MAX_DAYS} days before the end"),
+        ))
+    } else {
+        Ok(start..end)
+    }
+}

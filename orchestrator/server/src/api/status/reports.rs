@@ -1,0 +1,52 @@
+//! The errors of reports.
+
+use core::time::Duration;
+
+use espalier_records::StoreError;
+use tonic::{Code, Status};
+
+use super::{later, plain};
+
+/// Why there is no report.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReportError {
+    /// The node's configuration has turned the records off.
+    #[error("this node keeps no records: remove `off` from `[records]` in its configuration")]
+    Off,
+    /// A forecast has nothing to plan.
+    #[error(
+        "no viewer was recorded in this time: let your pages measure first, or choose another time"
+    )]
+    NoAudience,
+    /// This node's store fails.
+    #[error("the records cannot be read: the node's log has the cause")]
+    Store(#[from] StoreError),
+    /// Another node failed while its files were being read.
+    #[error("a node failed while its records were being read")]
+    NodeLost,
+    /// The evaluation panicked.
+    #[error("the records could not be evaluated")]
+    Failed,
+}
+
+impl From<ReportError> for Status {
+    fn from(error: ReportError) -> Self {
+        let (message, soon) = (error.to_string(), Duration::from_secs(1));
+        match error {
+            ReportError::Off => plain(Code::FailedPrecondition, message, "RECORDS_OFF"),
+            ReportError::NoAudience => plain(Code::FailedPrecondition, message, "NO_AUDIENCE"),
+            ReportError::Store(error @ StoreError::Missing) => {
+                plain(Code::NotFound, error.to_string(), "NO_FILE")
+            }
+            ReportError::Store(error) => {
+                tracing::error!(
+                    error = crate::error_chain(&error),
+                    "the records cannot be read"
+                );
+                plain(Code::Internal, message, "STORAGE")
+            }
+            ReportError::NodeLost => later(Code::Unavailable, message, "NODE_LOST", soon),
+            ReportError::Failed => plain(Code::Internal, message, "REPORT_FAILED"),
+        }
+    }
+}

@@ -1,0 +1,195 @@
+//! Simulated events. The experiment is looked at after each minute, while sessions still run.
+
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
+
+use super::*;
+use crate::experiment::Experiment;
+use crate::rows::{Row as _, Table, Viewing};
+use crate::times::MINUTE;
+
+const EVENTS: u64 = 1000;
+
+/// An audience. Its sessions last three minutes on average.
+#[derive(Debug, Clone, Copy)]
+struct Event {
+    share_percent: u32,
+    period_minutes: Option<i64>,
+    minutes: i64,
+    arrivals_per_minute: u64,
+    /// The share of sessions that stall, in the tree and with the CDN alone.
+    stalls: [f64; 2],
+    /// Whether they stall at any time. Otherwise they do at once, so that the true share is the
+    /// same at every look.
+    stalls_late: bool,
+}
+
+const EQUAL: Event = Event {
+    share_percent: 50,
+    period_minutes: None,
+    minutes: 25,
+    arrivals_per_minute: 120,
+    stalls: [0.02; 2],
+    stalls_late: true,
+};
+/// One viewer in ten is a root, and the others read nothing from the CDN.
+const TRUE_BYTES_PER_HOUR: f64 = -0.9 * 60e6;
+
+/// Plays an event, and passes each result to `look`.
+fn play(event: Event, seed: u64, mut look: impl FnMut(&Experiment, &v1::ExperimentResult)) {
+    let mut random = StdRng::seed_from_u64(seed);
+    let experiment = Experiment {
+        start_ms: seed as i64 * HOUR,
+        end_ms: None,
+        share_percent: event.share_percent,
+        period_ms: event.period_minutes.map(|it| it * MINUTE),
+        stop_if_worse: true,
+        trees_off: false,
+    };
+    let (mut groups, mut watching) = (Groups::default(), Vec::new());
+    // The CDN has good and bad times, which all viewers share.
+    let mut weather = 1.0;
+    for minute in 0..event.minutes {
+        let time = experiment.start_ms + minute * MINUTE;
+        if event.period_minutes.is_some_and(|it| minute % it == 0) {
+            weather = random.random_range(0.2..1.8);
+        }
+        watching.retain(|_| random.random_bool(2.0 / 3.0));
+        watching.extend(
+            (0..event.arrivals_per_minute)
+                .map(|_| (random.random::<u32>(), minute, random.random_bool(0.1))),
+        );
+        let mut batch = Batch::new(Table::Minutes);
+        for &(viewer, began, is_root) in &watching {
+            let draw = experiment
+                .draw_between(viewer.into(), time, time + 1)
+                .unwrap();
+            let share = weather * event.stalls[usize::from(!draw.tree)];
+            let chance = if event.stalls_late {
+                share / 3.0
+            } else {
+                share * f64::from(began == minute)
+            };
+            // A few viewers wait very long.
+            let wait = 300 + 200_000 / random.random_range(10..1000);
+            Viewing {
+                session: viewer.into(),
+                watched_ms: MINUTE,
+                first_frame_ms: (began == minute).then_some(wait),
+                stalls: random.random_bool(chance).into(),
+                bytes_from_cdn: if draw.tree && !is_root { 0 } else { 1_000_000 },
+                experiment: Some(experiment.start_ms),
+                share_percent: Some(event.share_percent.into()),
+                period: draw.period,
+                drawn: if draw.tree { "tree" } else { "cdn" },
+                ..Viewing::default()
+            }
+            .append_to(&mut batch);
+        }
+        groups.add(&batch, 0..batch.rows());
+        look(&experiment, &groups.result(None).unwrap());
+    }
+}
+
+/// In how many events something has happened at any look.
+#[derive(Debug, Default)]
+struct Counts {
+    /// The interval has missed the truth.
+    wrong_stalls: u64,
+    wrong_first_frame: u64,
+    wrong_bytes: u64,
+    unbalanced: u64,
+    alarms: u64,
+    bounded: u64,
+}
+
+fn count(event: Event) -> Counts {
+    let mut counts = Counts::default();
+    for seed in 0..EVENTS {
+        let mut seen = [false; 6];
+        play(event, seed, |experiment, result| {
+            let interval = |figure| {
+                let found = result.comparisons.iter().find(|it| it.figure == figure)?;
+                Some(found.low?..=found.high?)
+            };
+            let misses = |figure, truth| interval(figure).is_some_and(|it| !it.contains(&truth));
+            let now = [
+                misses("stall_share", event.stalls[0] - event.stalls[1]),
+                misses("first_frame_ms", 0.0),
+                misses("cdn_bytes_per_hour", TRUE_BYTES_PER_HOUR),
+                result.unbalanced,
+                experiment.is_worse(result),
+                interval("stall_share").is_some(),
+            ];
+            seen = std::array::from_fn(|index| seen[index] || now[index]);
+        });
+        let Counts {
+            wrong_stalls,
+            wrong_first_frame,
+            wrong_bytes,
+            unbalanced,
+            alarms,
+            bounded,
+        } = &mut counts;
+        for (count, seen) in [
+            wrong_stalls,
+            wrong_first_frame,
+            wrong_bytes,
+            unbalanced,
+            alarms,
+            bounded,
+        ]
+        .into_iter()
+        .zip(seen)
+        {
+            *count += u64::from(seen);
+        }
+    }
+    println!("{event:?}\n{counts:?}");
+    let worst = counts
+        .wrong_stalls
+        .max(counts.wrong_first_frame)
+        .max(counts.wrong_bytes);
+    assert!(worst <= EVENTS / 20 && counts.unbalanced <= 2, "{counts:?}");
+    assert_eq!(counts.bounded, EVENTS, "every event has an interval");
+    counts
+}
+
+#[test]
+fn without_a_difference_alarms_are_rare() {
+    assert!(count(EQUAL).alarms <= EVENTS / 20);
+}
+
+#[test]
+fn a_small_group_with_few_stalls_raises_few_alarms() {
+    assert!(
+        count(Event {
+            share_percent: 90,
+            ..EQUAL
+        })
+        .alarms
+            <= EVENTS / 20
+    );
+}
+
+#[test]
+fn a_known_difference_is_in_the_interval_and_raises_the_alarm() {
+    let event = Event {
+        stalls: [0.06, 0.02],
+        stalls_late: false,
+        ..EQUAL
+    };
+    assert!(count(event).alarms >= EVENTS * 9 / 10);
+}
+
+#[test]
+fn periods_in_which_all_viewers_fare_alike_raise_few_alarms() {
+    let event = Event {
+        period_minutes: Some(5),
+        minutes: 150,
+        arrivals_per_minute: 6,
+        stalls: [0.3; 2],
+        ..EQUAL
+    };
+    assert!(count(event).alarms <= EVENTS / 20);
+}

@@ -1,0 +1,175 @@
+//! Writes a report as one web page with plots. It has no script and loads nothing.
+//!
+//! The dashboard shows the page's `<main>` with its own styles, so the elements have only classes.
+
+use espalier_proto::v1;
+
+use crate::text::{self, TextTable};
+use crate::times::{self, milliseconds};
+
+const STYLE: &str = "\
+body{font:15px/1.5 system-ui,sans-serif;color:#16181d;max-width:900px;margin:32px auto;padding:0 16px}\
+h1{font-size:22px}h2{font-size:16px;margin:28px 0 6px}p{margin:4px 0}\
+table{border-collapse:collapse;width:100%;margin-top:8px;font-variant-numeric:tabular-nums}\
+th,td{padding:4px 8px;border-bottom:1px solid #dde2ea;text-align:right}\
+th:first-child,td:first-child{text-align:left;overflow-wrap:anywhere;width:30%}\
+svg{width:100%}text{font-size:12px;fill:#5b6473}line{stroke:#dde2ea}\
+.peers{fill:#0072b2}.cdn{fill:#d55e00}.problem{color:#b3261e}section{break-inside:avoid}";
+
+/// The size of a plot's area, and the room at its left for the labels.
+const WIDTH: f64 = 820.0;
+const HEIGHT: f64 = 160.0;
+const LEFT: f64 = 60.0;
+
+/// The class of some bars, and how to compute their heights.
+type Series<'a> = (&'a str, &'a dyn Fn(&v1::Usage) -> f64);
+
+/// Returns the page.
+pub fn page(report: &v1::ChannelReport) -> String {
+    let title = escaped(&text::title(report));
+    let warnings = report
+        .warnings
+        .iter()
+        .map(|it| format!("<p class=\"problem\">{}</p>", escaped(it)));
+    let head = format!(
+        "<h1>{title}</h1>{}{}",
+        paragraphs(&text::summary(report)),
+        warnings.collect::<String>()
+    );
+    let mut sections = vec![head];
+    if let Some(result) = &report.experiment {
+        let summary = paragraphs(&text::experiment_summary(result));
+        sections.push(format!(
+            "<h2>Experiment</h2>{summary}{}",
+            table(&text::comparisons(result))
+        ));
+    }
+    if !report.steps.is_empty() {
+        sections.extend(plots(report));
+        let by = |it: &v1::Breakdown| {
+            format!(
+                "<h2>By {}</h2>{}",
+                escaped(&it.dimension),
+                table(&text::breakdown(it))
+            )
+        };
+        sections.extend(report.breakdowns.iter().map(by));
+    }
+    let main: String = sections
+        .iter()
+        .map(|it| format!("<section class=\"card\">{it}</section>\n"))
+        .collect();
+    format!(
+        "<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\
+         <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\
+         <title>{title}</title><style>{STYLE}</style></head>\n<body><main>\n{main}</main></body></html>"
+    )
+}
+
+fn plots(report: &v1::ChannelReport) -> [String; 3] {
+    let step = report.step.unwrap_or_default().seconds.max(1) as f64;
+    let megabits = move |bytes: u64| bytes as f64 * 8e-6 / step;
+    let received: Series<'_> = ("peers", &|it| megabits(it.bytes_received));
+    let from_cdn: Series<'_> = ("cdn", &|it| megabits(it.bytes_from_cdn));
+    [
+        plot(
+            report,
+            "Viewers",
+            &[("peers", &|it| it.watched_ms as f64 / 1000.0 / step)],
+        ),
+        plot(
+            report,
+            "Traffic in Mbit/s: from the CDN (orange), and saved (blue)",
+            &[received, from_cdn],
+        ),
+        plot(
+            report,
+            "Stalls per hour watched",
+            &[("cdn", &|it| {
+                it.stalls as f64 * 3.6e6 / it.watched_ms.max(1) as f64
+            })],
+        ),
+    ]
+}
+
+/// Draws a bar for each step. Later series are in front of earlier ones.
+fn plot(report: &v1::ChannelReport, title: &str, series: &[Series<'_>]) -> String {
+    let step = report.step.unwrap_or_default().seconds.max(1) * 1000;
+    let start = times::floor(report.start_time.map_or(0, milliseconds), step);
+    let end = times::floor(report.end_time.map_or(0, milliseconds) - 1, step) + step;
+    let x = |time: i64| LEFT + WIDTH * (time - start) as f64 / (end - start) as f64;
+    let values = series
+        .iter()
+        .flat_map(|(_, value)| report.steps.iter().map(value));
+    let top = round_up(values.fold(0.0, f64::max));
+    let mut shapes = Vec::new();
+    for value in [0.0, top / 2.0, top] {
+        let y = HEIGHT * (1.0 - value / top);
+        shapes.push(format!(
+            "<line x1=\"{LEFT}\" x2=\"{}\" y1=\"{y}\" y2=\"{y}\"/><text x=\"{}\" y=\"{}\" text-anchor=\"end\">{value}</text>",
+            x(end), LEFT - 6.0, y + 4.0,
+        ));
+    }
+    for (class, value) in series {
+        for usage in &report.steps {
+            let (left, height) = (
+                x(times::parse(&usage.key).unwrap_or(start)),
+                HEIGHT * value(usage) / top,
+            );
+            shapes.push(format!(
+                "<rect class=\"{class}\" x=\"{left:.1}\" y=\"{:.1}\" width=\"{:.1}\" height=\"{height:.1}\"><title>{}: {:.1}</title></rect>",
+                HEIGHT - height, x(start + step) - LEFT, escaped(&text::clock(&usage.key)), value(usage),
+            ));
+        }
+    }
+    for (time, anchor) in [
+        (start, "start"),
+        (start.midpoint(end), "middle"),
+        (end, "end"),
+    ] {
+        let label = text::clock(&times::rfc3339(time));
+        shapes.push(format!(
+            "<text x=\"{:.1}\" y=\"{}\" text-anchor=\"{anchor}\">{label}</text>",
+            x(time),
+            HEIGHT + 18.0
+        ));
+    }
+    format!(
+        "<h2>{title}</h2><svg role=\"img\" aria-label=\"{title}\" shape-rendering=\"crispEdges\" viewBox=\"0 -10 {} {}\">{}</svg>",
+        LEFT + WIDTH,
+        HEIGHT + 34.0,
+        shapes.concat(),
+    )
+}
+
+/// Returns the top of an axis: a round number of at least 1.
+fn round_up(value: f64) -> f64 {
+    let unit = 10_f64.powf(value.max(1.0).log10().floor());
+    (value.max(1.0) / unit).ceil() * unit
+}
+
+fn paragraphs(sentences: &[String]) -> String {
+    sentences
+        .iter()
+        .map(|it| format!("<p>{}</p>", escaped(it)))
+        .collect()
+}
+
+fn table<const N: usize>(table: &TextTable<N>) -> String {
+    let line = |tag: &str, cells: &[String; N]| {
+        let cells: String = cells
+            .iter()
+            .map(|it| format!("<{tag}>{}</{tag}>", escaped(it)))
+            .collect();
+        format!("<tr>{cells}</tr>")
+    };
+    let rows: String = table.rows.iter().map(|row| line("td", row)).collect();
+    format!("<table>{}{rows}</table>", line("th", &table.heading))
+}
+
+/// Escapes a text for the content of an element.
+fn escaped(text: &str) -> String {
+    text.replace('&', "&amp;")
+        .replace('<', "&lt;")
+        .replace('>', "&gt;")
+}

@@ -1,0 +1,178 @@
+//! The tables and their columns. `docs/records.md` repeats the descriptions, which a test checks.
+//!
+//! Users' queries depend on the columns: add new ones, and never change the meaning of one.
+
+use crate::batch::{Batch, NULL};
+
+/// A table of the records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Table {
+    /// One row for each session and minute.
+    Minutes,
+    /// One row for each session at its end.
+    Sessions,
+    /// One row for each change of a parent.
+    Edges,
+}
+
+impl Table {
+    /// All tables.
+    pub const ALL: [Self; 3] = [Self::Minutes, Self::Sessions, Self::Edges];
+
+    /// Returns the name of the table's folder.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Minutes => "minutes",
+            Self::Sessions => "sessions",
+            Self::Edges => "edges",
+        }
+    }
+
+    /// Returns the table of this name.
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|table| table.name() == name)
+    }
+
+    /// Returns the table's columns.
+    pub fn columns(self) -> &'static [Column] {
+        match self {
+            Self::Minutes | Self::Sessions => Viewing::COLUMNS,
+            Self::Edges => Edge::COLUMNS,
+        }
+    }
+}
+
+/// A column of a table.
+#[derive(Debug, Clone, Copy)]
+pub struct Column {
+    /// Its name in the files.
+    pub name: &'static str,
+    /// What it means.
+    pub description: &'static str,
+    pub(crate) kind: Kind,
+}
+
+/// How a column is stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Time,
+    MaybeTime,
+    /// A number whose values often repeat.
+    Number,
+    MaybeNumber,
+    /// A number whose values rarely repeat.
+    Amount,
+    /// 0 or 1, so that a sum counts the rows.
+    Flag,
+    Text,
+}
+
+/// A row of a table.
+pub(crate) trait Row {
+    const COLUMNS: &'static [Column];
+
+    fn append_to(&self, batch: &mut Batch);
+}
+
+macro_rules! field_type {
+    (MaybeTime) => { Option<i64> };
+    (MaybeNumber) => { Option<i64> };
+    (Flag) => { bool };
+    (Text) => { &'a str };
+    ($other:ident) => { i64 };
+}
+
+macro_rules! cell {
+    (MaybeTime, $value:expr, $batch:expr) => {
+        $value.unwrap_or(NULL)
+    };
+    (MaybeNumber, $value:expr, $batch:expr) => {
+        $value.unwrap_or(NULL)
+    };
+    (Flag, $value:expr, $batch:expr) => {
+        i64::from($value)
+    };
+    (Text, $value:expr, $batch:expr) => {
+        $batch.number_of($value)
+    };
+    ($other:ident, $value:expr, $batch:expr) => {
+        $value
+    };
+}
+
+macro_rules! row {
+    ($(#[$meta:meta])* $row:ident { $($name:ident: $kind:ident $description:literal,)* }) => {
+        $(#[$meta])*
+        #[derive(Debug, Clone, Copy, Default)]
+        pub(crate) struct $row<'a> {
+            $(pub(crate) $name: field_type!($kind),)*
+        }
+
+        impl Row for $row<'_> {
+            const COLUMNS: &'static [Column] = &[$(Column {
+                name: stringify!($name),
+                description: $description,
+                kind: Kind::$kind,
+            },)*];
+
+            fn append_to(&self, batch: &mut Batch) {
+                let cells = [$(cell!($kind, self.$name, batch),)*];
+                batch.push(&cells);
+            }
+        }
+    };
+}
+
+row! {
+    /// A minute of a session, or a whole session.
+    Viewing {
+        channel: Text "the channel's name",
+        time: Time "when the row begins, to the second, in UTC",
+        session: Number "the session's id on the day of `time`",
+        duration_ms: Number "the length of the row",
+        began: Flag "1 if the session began in this row",
+        relay: Flag "1 for a relay, which does not watch",
+        country: Text "two letters; empty without `locality.country_database`",
+        network: MaybeNumber "the provider's autonomous system; null without `locality.asn_database`",
+        device: Text "`desktop`, `mobile`, `tv`, `server`, or empty",
+        player: Text "`hls.js`, `script` (any player), `native`, `cmcd`, or `browser` (a client that does not measure)",
+        browser: Text "`chrome`, `edge`, `firefox`, `safari`, `other`, or empty",
+        metered: Flag "1 on a metered connection",
+        on_battery: Flag "1 on battery",
+        consent: Text "`off`, `receive`, `share`, or empty",
+        in_tree: Flag "1 if the viewer was in a tree at the end of the row",
+        rendition: Text "what played at the end of the row, such as `1080p`",
+        bitrate_bps: MaybeNumber "the rate of that rendition",
+        latency_ms: MaybeNumber "the distance from live at the end of the row, to 10 ms",
+        download_bps: MaybeNumber "the estimated download rate of the line, to two digits",
+        upload_bps: MaybeNumber "the upload that the line can spare, to two digits; null if the viewer serves nobody",
+        watched_ms: Number "the time in which the picture moved",
+        first_frame_ms: MaybeNumber "how long the viewer waited for the first frame, in the row in which it came",
+        stalls: Number "how often playback waited for data after the first frame",
+        stall_ms: Number "how long it waited",
+        first_stall: Flag "1 if the session's first stall is in this row",
+        bytes_from_cdn: Amount "media bytes from the CDN, without playlists and headers",
+        bytes_from_peers: Amount "media bytes from other viewers and relays",
+        bytes_to_peers: Amount "media bytes that were sent to others",
+        estimated: Flag "1 if `bytes_from_cdn` is an estimate",
+        experiment: MaybeTime "when the experiment started; null unless the whole row is in one group of it",
+        share_percent: MaybeNumber "the experiment's share",
+        period: MaybeTime "when the period began, if periods are drawn",
+        drawn: Text "the group that was drawn: `tree`, `cdn`, or empty",
+    }
+}
+
+row! {
+    /// The source of one stripe at a peer, from some time on.
+    Edge {
+        channel: Text "the channel's name",
+        time: Time "from when the source applies, in UTC",
+        session: Number "as in `minutes`",
+        connected: Time "when the peer connected to the node; of two connections, the later one counts",
+        track: Text "the track's name",
+        stripe: Number "the stripe's number, from 0",
+        source: Text "`peer`, `cdn`, or `none` if the peer no longer receives the stripe",
+        parent: MaybeNumber "the session of that peer",
+        changed: Flag "0 if the row repeats an edge: at each full hour, and when the peer connects again",
+    }
+}

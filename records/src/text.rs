@@ -1,0 +1,276 @@
+//! Puts reports into sentences and tables, for the terminal and for web pages alike.
+
+use espalier_proto::v1;
+
+use crate::times::{HOUR, milliseconds, rfc3339};
+
+/// A table for people.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TextTable<const N: usize> {
+    /// The names of the columns.
+    pub heading: [String; N],
+    /// The rows.
+    pub rows: Vec<[String; N]>,
+}
+
+/// Returns the channel and the span of a report.
+pub fn title(report: &v1::ChannelReport) -> String {
+    let [start, end] =
+        [report.start_time, report.end_time].map(|it| rfc3339(it.map_or(0, milliseconds)));
+    format!(
+        "{}, {} to {} UTC",
+        channel(report),
+        clock(&start),
+        clock(&end)
+    )
+}
+
+fn channel(report: &v1::ChannelReport) -> &str {
+    report.channel.trim_start_matches("channels/")
+}
+
+/// Shortens a time in RFC 3339 to its day and minute.
+pub(crate) fn clock(time: &str) -> String {
+    time.get(..16).unwrap_or(time).replace('T', " ")
+}
+
+/// Returns the main findings of a report.
+pub fn summary(report: &v1::ChannelReport) -> Vec<String> {
+    let total = report.total.clone().unwrap_or_default();
+    if report.steps.is_empty() {
+        return vec![
+            "There are no records of this time. A viewer's first row is written after a minute."
+                .to_owned(),
+        ];
+    }
+    let audience = format!(
+        "Sessions: {}, of which {} had a stall. They watched for {} hours.",
+        total.sessions,
+        percent(stall_share(&total)),
+        hours(total.watched_ms),
+    );
+    let traffic = format!(
+        "The CDN sent {} instead of {}: an offload of {}.",
+        bytes(total.bytes_from_cdn as f64),
+        bytes(total.bytes_received as f64),
+        percent(offload(&total)),
+    );
+    [audience, traffic]
+        .into_iter()
+        .chain(report.money.as_ref().map(money))
+        .collect()
+}
+
+/// Says what was saved, or would be.
+pub fn money(money: &v1::Money) -> String {
+    let v1::Money {
+        currency,
+        cdn_alone,
+        cdn,
+        relays,
+        nodes,
+        saved,
+    } = money;
+    format!(
+        "Saved: {saved:.2} {currency}. The CDN costs {cdn:.2} instead of {cdn_alone:.2}, relays {relays:.2}, nodes {nodes:.2}."
+    )
+}
+
+/// Returns the share of the bytes that the CDN did not send.
+pub fn offload(usage: &v1::Usage) -> Option<f64> {
+    (usage.bytes_received > 0)
+        .then(|| 1.0 - usage.bytes_from_cdn as f64 / usage.bytes_received as f64)
+}
+
+fn stall_share(usage: &v1::Usage) -> Option<f64> {
+    (usage.sessions > 0)
+        .then(|| (usage.sessions_with_stall as f64 / usage.sessions as f64).min(1.0))
+}
+
+/// Returns the table of a breakdown.
+pub fn breakdown(breakdown: &v1::Breakdown) -> TextTable<7> {
+    let row = |usage: &v1::Usage| {
+        [
+            if usage.key.is_empty() {
+                "unknown".to_owned()
+            } else {
+                usage.key.clone()
+            },
+            usage.sessions.to_string(),
+            percent(stall_share(usage)),
+            hours(usage.watched_ms),
+            bytes(usage.bytes_received as f64),
+            bytes(usage.bytes_from_cdn as f64),
+            percent(offload(usage)),
+        ]
+    };
+    let name = breakdown.dimension.as_str();
+    TextTable {
+        heading: [
+            name,
+            "sessions",
+            "with a stall",
+            "hours",
+            "received",
+            "from the CDN",
+            "offload",
+        ]
+        .map(str::to_owned),
+        rows: breakdown.groups.iter().map(row).collect(),
+    }
+}
+
+/// Returns what is known about an experiment, and how large its groups are.
+pub fn experiment_summary(result: &v1::ExperimentResult) -> Vec<String> {
+    let units = if result.by_periods {
+        "Periods"
+    } else {
+        "Sessions"
+    };
+    let sizes = format!(
+        "{units} since {} UTC: {} drawn for the tree, {} for the CDN alone.",
+        clock(&rfc3339(result.start_time.map_or(0, milliseconds))),
+        result.tree_size,
+        result.cdn_size,
+    );
+    let warning = format!(
+        "Warning: the tree should have {} % of them. Measurements of one group are missing, so the comparison may be wrong.",
+        result.share_percent
+    );
+    [result.summary.clone(), sizes]
+        .into_iter()
+        .chain(result.unbalanced.then_some(warning))
+        .collect()
+}
+
+/// Returns the table of an experiment's figures.
+pub fn comparisons(result: &v1::ExperimentResult) -> TextTable<4> {
+    let row = |it: &v1::Comparison| {
+        let (name, scale, digits) = match it.figure.as_str() {
+            "stall_share" => ("sessions with a stall, %", 100.0, 2),
+            "first_frame_ms" => ("first frame, s", 1e-3, 2),
+            "latency_ms" => ("behind live, s", 1e-3, 2),
+            "bitrate_bps" => ("rendition, Mbit/s", 1e-6, 2),
+            "cdn_bytes_per_hour" => ("from the CDN, GB per hour watched", 1e-9, 3),
+            "cost_per_hour" => ("CDN cost per 1,000 hours watched", 1e3, 2),
+            other => (other, 1.0, 2),
+        };
+        let interval = it
+            .low
+            .zip(it.high)
+            .map_or("too few to tell".to_owned(), |(low, high)| {
+                format!("{:+.digits$} to {:+.digits$}", low * scale, high * scale)
+            });
+        let [tree, cdn] = [it.tree, it.cdn].map(|value| format!("{:.digits$}", value * scale));
+        [name.to_owned(), tree, cdn, interval]
+    };
+    TextTable {
+        heading: ["figure", "tree", "CDN alone", "difference (95 %)"].map(str::to_owned),
+        rows: result.comparisons.iter().map(row).collect(),
+    }
+}
+
+/// Says in one sentence what is known about stalls and traffic.
+pub(crate) fn conclusion(comparisons: &[v1::Comparison]) -> String {
+    let find = |figure: &str| {
+        let found = comparisons.iter().find(|it| it.figure == figure)?;
+        Some((found, found.low?, found.high?))
+    };
+    let points = |share: f64| format!("{:.1}", (share.abs() * 1000.0).ceil().min(1000.0) / 10.0);
+    let stalls = match find("stall_share") {
+        None => "Too few viewers so far to compare stalls".to_owned(),
+        Some((_, low, high)) if low > 0.0 => {
+            format!(
+                "More viewers stall in the tree, by {} to {} points",
+                points(low),
+                points(high)
+            )
+        }
+        Some((_, low, high)) if high < 0.0 => {
+            format!(
+                "Fewer viewers stall in the tree, by {} to {} points",
+                points(high),
+                points(low)
+            )
+        }
+        Some((_, low, high)) => format!(
+            "No difference in stalls larger than {} points",
+            points(high.max(-low))
+        ),
+    };
+    let traffic = match find("cdn_bytes_per_hour") {
+        Some((it, low, high)) if (high < 0.0 || low > 0.0) && it.cdn > 0.0 => {
+            let direction = if high < 0.0 { "less" } else { "more" };
+            format!(
+                "{:.0} % {direction} CDN traffic",
+                100.0 * (it.tree / it.cdn - 1.0).abs()
+            )
+        }
+        Some(_) | None => "no clear difference in CDN traffic yet".to_owned(),
+    };
+    format!("{stalls}; {traffic}.")
+}
+
+/// Formats a share.
+pub fn percent(share: Option<f64>) -> String {
+    share.map_or("-".to_owned(), |it| format!("{:.1} %", it * 100.0))
+}
+
+fn hours(ms: u64) -> String {
+    let hours = ms as f64 / HOUR as f64;
+    format!("{hours:.*}", if hours < 100.0 { 2 } else { 0 })
+}
+
+/// Formats bytes in the decimal units by which CDNs charge.
+pub fn bytes(count: f64) -> String {
+    let units = [("PB", 1e15), ("TB", 1e12), ("GB", 1e9), ("MB", 1e6)];
+    let (unit, size) = units
+        .into_iter()
+        .find(|(_, size)| count >= *size)
+        .unwrap_or(("kB", 1e3));
+    format!("{:.1} {unit}", count / size)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_conclusion_claims_only_what_the_intervals_show() {
+        let compared = |figure: &str, interval: Option<(f64, f64)>| v1::Comparison {
+            figure: figure.to_owned(),
+            tree: 29.0,
+            cdn: 100.0,
+            low: interval.map(|it| it.0),
+            high: interval.map(|it| it.1),
+        };
+        for (stalls, traffic, expected) in [
+            (
+                None,
+                None,
+                "Too few viewers so far to compare stalls; no clear difference in CDN traffic yet.",
+            ),
+            (
+                Some((-0.0029, 0.001)),
+                Some((-80.0, -60.0)),
+                "No difference in stalls larger than 0.3 points; 71 % less CDN traffic.",
+            ),
+            (
+                Some((0.01, 0.02)),
+                Some((-150.0, 8.0)),
+                "More viewers stall in the tree, by 1.0 to 2.0 points; no clear difference in CDN traffic yet.",
+            ),
+            (
+                Some((-0.02, -0.01)),
+                Some((-80.0, -60.0)),
+                "Fewer viewers stall in the tree, by 1.0 to 2.0 points; 71 % less CDN traffic.",
+            ),
+        ] {
+            let both = [
+                compared("stall_share", stalls),
+                compared("cdn_bytes_per_hour", traffic),
+            ];
+            assert_eq!(conclusion(&both), expected);
+        }
+    }
+}
