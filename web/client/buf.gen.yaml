@@ -5,6 +5,7 @@ inputs:
   - directory: ../../proto/proto
     paths:
       - ../../proto/proto/espalier/v1/common.proto
+      - ../../proto/proto/espalier/v1/measurement.proto
       - ../../proto/proto/espalier/v1/peer.proto
       - ../../proto/proto/espalier/v1/signer.proto
       - ../../proto/proto/espalier/wire

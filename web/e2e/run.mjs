@@ -43,6 +43,7 @@ const ALONE = [
   "flash-crowd",
   "late-links",
   "node-killed",
+  "records",
   "released-low-latency",
 ];
 const playsAlone = (name) =>

@@ -101,6 +101,7 @@ export class Espalier {
 
   private readonly leave = (reason: string): void => {
     clearTimeout(this.returning);
+    this.returning = undefined;
     for (const [name, count] of Object.entries(this.running?.counters ?? {}))
       this.past[name as keyof Counters] += count;
     this.running?.close();
@@ -116,10 +117,18 @@ export class Espalier {
     // Spread the attempts, so that not all viewers return at once.
     const again = ASK_AGAIN_MS * (0.5 + Math.random());
     this.returning = setTimeout(() => {
-      this.start();
+      this.askAgain();
     }, again);
     this.options.onTurnedAway?.();
   };
+
+  /** Tries to join at once, if the viewer was turned away and waits for its next attempt. */
+  askAgain(): void {
+    if (this.returning === undefined) return;
+    clearTimeout(this.returning);
+    this.returning = undefined;
+    this.start();
+  }
 
   private readonly comeBack = (event: PageTransitionEvent): void => {
     // A page that is restored from the browser's back/forward cache has lost its connections.

@@ -5,6 +5,7 @@
 export * from "./players/addresses.js";
 export * from "./players/demand.js";
 export * from "./players/figures.js";
+export * from "./players/meter.js";
 export * from "./players/objects.js";
 export * from "./players/rate.js";
 export * from "./players/worth.js";

@@ -5,8 +5,8 @@ import type { ObjectKey } from "./media/object.js";
 import type { Token } from "./shell/tokens.js";
 
 /**
- * What the viewer has agreed to. With `off` there is no session, and the viewer's address is not
- * disclosed. With `receive` the viewer serves no others.
+ * What the viewer has agreed to. With `off` there is no session, and no other viewer learns the
+ * viewer's address. With `receive` the viewer serves no others.
  */
 export type Consent = "off" | "receive" | "share";
 
@@ -55,6 +55,11 @@ export interface EspalierOptions {
   readonly resolve?: (uri: string, object?: ObjectKey) => string | Promise<string>;
   /** Sends requests for media to the CDN. By default `fetch`. */
   readonly request?: (uri: string, init: RequestInit) => Promise<Response>;
+  /**
+   * Whether the nodes get a measurement of the playback each minute, also with the consent `off`.
+   * By default true for a player. A bare `Espalier` measures nothing, so it must not set this.
+   */
+  readonly measure?: boolean;
   /** STUN and TURN servers in addition to those that the node names. */
   readonly iceServers?: readonly RTCIceServer[];
   /**

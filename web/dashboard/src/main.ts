@@ -8,12 +8,14 @@ import { showCluster } from "./cluster.js";
 import { count } from "./format.js";
 import { OriginState, type Channel } from "./gen/espalier/v1/channel_pb.js";
 import { LOOKS, type Look } from "./looks.js";
+import { showReports } from "./reports.js";
 import { TreeView } from "./tree-view.js";
 import type { Asked, Pointed, WorkerMessage } from "./worker.js";
 
 const KEPT = "espalier-api-token";
 const get = <T extends HTMLElement>(id: string) => document.getElementById(id) as T;
 const selector = get<HTMLSelectElement>("channel");
+const reported = get<HTMLSelectElement>("reported");
 const parts = get<HTMLSelectElement>("part");
 const search = get<HTMLInputElement>("search");
 const facts = get("facts");
@@ -109,17 +111,22 @@ function showChannel(now: Channel): void {
 
 const asked = () => new URLSearchParams(location.search);
 
-function show(page: "channel" | "cluster", name = selector.value): void {
+const PAGES = ["channel", "reports", "cluster"] as const;
+
+function show(page: (typeof PAGES)[number], name = selector.value): void {
   watching.abort();
   watching = new AbortController();
   const { signal } = watching;
-  get("channel-page").hidden = page !== "channel";
-  get("cluster-page").hidden = page !== "cluster";
-  get("to-channel").ariaCurrent = page === "channel" ? "page" : null;
-  get("to-cluster").ariaCurrent = page === "cluster" ? "page" : null;
-  history.replaceState(null, "", page === "cluster" ? "?page=cluster" : name ? `?channel=${idOf(name)}` : "/");
+  for (const one of PAGES) {
+    get(`${one}-page`).hidden = page !== one;
+    get(`to-${one}`).ariaCurrent = page === one ? "page" : null;
+  }
+  const query = [page !== "channel" && `page=${page}`, page !== "cluster" && name && `channel=${idOf(name)}`].filter(Boolean);
+  history.replaceState(null, "", query.length ? `?${query.join("&")}` : "/");
+  selector.value = reported.value = name;
   if (page === "channel") return watchChannel(name, signal);
   tell({ kind: "watch", endpoint: "", token: "", channel: "" });
+  if (page === "reports") return showReports(api, name, signal);
   const take = (cluster: Parameters<typeof showCluster>[2]) => showCluster(get("cluster-page"), api, cluster);
   const lost = (problem: string) => get("cluster-page").replaceChildren(element("p", problem));
   void follow((ending) => api.cluster.watchCluster({}, { signal: ending }), signal, take, lost);
@@ -129,8 +136,8 @@ function show(page: "channel" | "cluster", name = selector.value): void {
 function list(names: string[], wanted: string): void {
   const next = [selector.value, wanted].find((name) => names.includes(name)) ?? names[0] ?? "";
   const changed = next !== selector.value || names.length === 0;
-  options(selector, names.map((name) => [name, idOf(name)]), next);
-  if (changed && !get("channel-page").hidden) show("channel", next);
+  for (const select of [selector, reported]) options(select, names.map((name) => [name, idOf(name)]), next);
+  for (const page of ["channel", "reports"] as const) if (changed && !get(`${page}-page`).hidden) show(page, next);
 }
 
 async function logIn(shown: string): Promise<void> {
@@ -149,7 +156,7 @@ async function logIn(shown: string): Promise<void> {
   get("app").hidden = false;
   audience ??= new AudienceView(get("figures"), get("losses"), get("beside"), get("below"), get("counts"));
   const wanted = `channels/${asked().get("channel") ?? ""}`;
-  if (asked().get("page") === "cluster") show("cluster");
+  for (const page of ["reports", "cluster"] as const) if (asked().get("page") === page) show(page);
   const whole = new AbortController().signal;
   void follow((signal) => api.channels.watchChannels({}, { signal }), whole, ({ names }) => list(names, wanted), () => undefined);
 }
@@ -170,8 +177,8 @@ get("logout").onclick = () => {
   sessionStorage.removeItem(KEPT);
   location.assign("/");
 };
-get("to-channel").onclick = () => show("channel");
-get("to-cluster").onclick = () => show("cluster");
+for (const page of PAGES) get(`to-${page}`).onclick = () => show(page);
+reported.onchange = () => show("reports", reported.value);
 get("fit").onclick = () => view.fit();
 get("in").onclick = () => view.zoom(1.5);
 get("out").onclick = () => view.zoom(1 / 1.5);

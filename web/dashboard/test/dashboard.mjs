@@ -11,7 +11,7 @@
 // The peers are simulated: they open sessions and send reports, but relay no media.
 // Everything else is the product.
 import assert from "node:assert/strict";
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { createServer } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -218,6 +218,26 @@ try {
     await peers.join(news, viewer, crowd - peers.ids().length);
     await until("all are shown", () => shown("Audience", count(crowd)), 2 * DEADLINE);
     await page.waitForFunction((all) => document.querySelector("#count").textContent === all, `${count(crowd)} peers`);
+  });
+
+  await scene("the report of the day, and the trees of a past second", async () => {
+    peers.leave(1);
+    await page.click("#to-reports");
+    await until("a row is in the report", async () => {
+      await page.reload();
+      await page.waitForSelector("#report h1");
+      return (await page.locator("#report svg").count()) === 3;
+    });
+    assert.match(await page.locator("#report").innerText(), /an offload of \d[^]*By provider[^]*AS\d+/);
+    const [saved] = await Promise.all([page.waitForEvent("download"), page.click("#download")]);
+    assert.match(await readFile(await saved.path(), "utf8"), /^<!doctype html>[^]*By rendition/);
+    await picture("report");
+    await page.fill("#moment", new Date(Date.now() + 1000).toISOString().slice(0, 19).replace(/:00$/, ""));
+    await until("the past tree", async () => (await page.locator("#past-tree details[open] li").count()) === crowd - 1);
+    await page.fill("#first-day", "2020-01-01");
+    await page.waitForSelector("#report .problem:has-text('800 days')");
+    await page.click("#to-channel");
+    await peers.join(news, viewer, 1);
   });
 
   if (smooth)

@@ -14,9 +14,11 @@ import {
   type Publication,
 } from "@espalier/client";
 import {
+  Meter,
   Rate,
   placeOf,
   totalsOf,
+  type PlayerState,
   type PlayerStatistics,
   type Totals,
 } from "@espalier/client/internal";
@@ -31,7 +33,7 @@ import { Matcher } from "./matcher.js";
 import { numbersByKind } from "./numbers.js";
 import { watchOutsiders } from "./outsiders.js";
 import { OwnPlaylists, type Answer } from "./own_playlists.js";
-import { Presence } from "./presence.js";
+import { Presence, classOf } from "./presence.js";
 import { Recognition } from "./recognition.js";
 
 export type { Consent, EspalierOptions, LinkChange, SourceChange } from "@espalier/client";
@@ -58,6 +60,11 @@ export class EspalierPlayer {
   private readonly rate = new Rate();
   private request: Request;
   private plainBytes = 0;
+  /** Those of them that belong to the channel. */
+  private channelBytes = 0;
+  private readonly meter: Meter | undefined;
+  /** What the player knew when it last showed the channel. */
+  private played = { height: 0, bitrate: 0, download: 0, latencyMs: 0 };
   private consent: Consent;
   /** What the viewer was told last. It is `off` while no player needs the tree. */
   private current: Consent = "off";
@@ -86,12 +93,14 @@ export class EspalierPlayer {
       this.decide("the tree has nothing that this player reads");
     });
     // A rollout that is not a number includes nobody.
-    if (!(Math.random() < (options.rollout === undefined ? 1 : options.rollout))) return;
-    this.viewer = new Espalier({
+    const isMember = Math.random() < (options.rollout === undefined ? 1 : options.rollout);
+    if (!isMember && options.measure === false) return;
+    const viewer = new Espalier({
       latencyMs: () => ([...this.players.keys()].at(-1)?.latency ?? 0) * 1_000,
       ...options,
       // Join the tree later: the first picture needs the network and the processor.
       consent: "off",
+      measure: options.measure !== false,
       request: (uri, init) => this.request(uri, init),
       resolve: async (uri, object) =>
         this.resolve(object ? await this.playlists.addressOf(uri, object) : uri),
@@ -109,9 +118,36 @@ export class EspalierPlayer {
         options.onOrigin?.(uri);
       },
     });
+    if (options.measure !== false) this.meter = new Meter(options, viewer, "hls.js", this.state);
+    if (!isMember) {
+      // The viewer only lends its id to the measurements.
+      viewer.close();
+      return;
+    }
+    this.viewer = viewer;
     if (options.onOrigin) this.ask(true, ASKING_MS.before);
     this.unwatch = watchOutsiders(() => this.players.size === 0 && this.consent !== "off");
   }
+
+  /** The newest player that shows the channel, and its element. */
+  private get showing(): [Hls, Presence] | undefined {
+    const shows = ({ source, isOurs, media }: Presence) => source && isOurs && media;
+    return [...this.players].filter(([, presence]) => shows(presence)).at(-1);
+  }
+
+  private readonly state = (): PlayerState => {
+    const [hls] = this.showing ?? [];
+    const level = hls?.levels[hls.currentLevel];
+    if (hls && level)
+      this.played = {
+        height: level.height || ((hls.media as HTMLVideoElement | null)?.videoHeight ?? 0),
+        bitrate: level.averageBitrate,
+        download: hls.bandwidthEstimate,
+        latencyMs: hls.latency * 1_000,
+      };
+    const totals = totalsOf(this.viewer, this.channelBytes);
+    return { ...totals, ...this.played, consent: this.consent, estimated: false };
+  };
 
   private explainMismatch(): void {
     const { channel } = this.options;
@@ -173,7 +209,7 @@ export class EspalierPlayer {
       console.warn(
         "This EspalierPlayer was destroyed, so the stream comes from the CDN. Create a new one.",
       );
-    if (!this.viewer && !this.options.resolve) return config;
+    if (!this.viewer && !this.options.resolve && !this.meter) return config;
     const enters = (hls: Hls, plain: Plain) => this.enters(hls, config, plain);
     return { ...config, cmcdController: entrance(enters, config.cmcdController) };
   }
@@ -185,11 +221,16 @@ export class EspalierPlayer {
     library.begin(hls.config.lowLatencyMode);
     stayNear(hls, own, () => library.flows);
     const serves = () => (viewer?.statistics()?.children.length ?? 0) > 0;
-    const presence = new Presence(hls, serves, () => {
+    const changed = () => {
       if (presence.isDestroyed) this.players.delete(hls);
       this.decide(presence.absence ?? "");
+    };
+    const presence: Presence = new Presence(hls, serves, changed, () => {
+      this.meter?.follow(this.showing?.[1].media);
     });
     this.players.set(hls, presence);
+    // The last measurement may be made when the player no longer exists.
+    if (this.meter) hls.on(classOf(hls).Events.FRAG_BUFFERED, this.state);
     const tree = {
       ...{ hls, library, playlists, recognition, rate },
       numbers: numbersByKind(),
@@ -200,7 +241,9 @@ export class EspalierPlayer {
         viewer?.askCdn(uri, signal, isPart) ?? (() => undefined),
       plain: (bytes: number) => {
         this.plainBytes += bytes;
-        if (presence.isOurs) viewer?.countPlain(bytes);
+        if (!presence.isOurs) return;
+        this.channelBytes += bytes;
+        viewer?.countPlain(bytes);
       },
     };
     return loaders(tree, plain);
@@ -232,6 +275,7 @@ export class EspalierPlayer {
     this.isDestroyed = true;
     clearTimeout(this.asking);
     this.unwatch?.();
+    this.meter?.close();
     this.viewer?.close();
   }
 }

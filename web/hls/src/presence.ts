@@ -31,7 +31,7 @@ export class Presence {
   isDestroyed = false;
   /** The URL of the channel, once hls.js has loaded it. */
   source: string | undefined;
-  private media: HTMLMediaElement | undefined;
+  media: HTMLMediaElement | undefined;
   /** Whether the newest segment was in the buffer. */
   private wasFull = false;
   /** Whether hls.js could not load the master playlist. */
@@ -47,6 +47,8 @@ export class Presence {
     private readonly serves: () => boolean,
     /** Called when the {@link absence} has changed. */
     private readonly changed: () => void,
+    /** Called when the player may show something else, or on another element. */
+    private readonly shows: () => void = () => undefined,
   ) {
     const { Events } = classOf(hls);
     hls.on(Events.MANIFEST_LOADING, (_, { url }) => {
@@ -61,6 +63,7 @@ export class Presence {
       this.media = media;
       knows(media);
       media.addEventListener("play", this.look);
+      this.shows();
     });
     hls.on(Events.MEDIA_DETACHING, (_, data: { transferMedia?: unknown } | undefined) => {
       // An advertisement borrows the element.
@@ -80,6 +83,7 @@ export class Presence {
     if (!this.isOurs) this.wasFull = false;
     this.hasFailed = false;
     this.timer ??= setInterval(this.look, LOOK_MS);
+    this.shows();
     this.look();
   }
 
@@ -98,6 +102,7 @@ export class Presence {
   private detached(): void {
     this.media?.removeEventListener("play", this.look);
     this.media = undefined;
+    this.shows();
   }
 
   /** Why nobody watches now, or undefined if somebody does. */

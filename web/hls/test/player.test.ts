@@ -177,9 +177,9 @@ test("if a stream plays without our settings, the console says so once", async (
   vi.stubGlobal("location", { href: "https://www.example/" });
 });
 
-test("a viewer outside the rollout uses `resolve` and nothing else", () => {
+test("a viewer outside the rollout that does not measure uses `resolve` and nothing else", () => {
   const own = { maxBufferLength: 20 };
-  expect(new EspalierPlayer({ ...OPTIONS, rollout: 0 }).config(own)).toEqual(own);
+  expect(new EspalierPlayer({ ...OPTIONS, rollout: 0, measure: false }).config(own)).toEqual(own);
   const resolve = (uri: string) => `${uri}?signed`;
   const player = new EspalierPlayer({ ...OPTIONS, rollout: 0, resolve });
   const hls = watch(player.config());

@@ -7,6 +7,7 @@ import { Espalier } from "../espalier.js";
 import { agreed, type Consent, type EspalierOptions } from "../options.js";
 import { cutsOf } from "../players/addresses.js";
 import { placeOf, totalsOf, type PlayerStatistics, type Totals } from "../players/figures.js";
+import { Meter, type PlayerState } from "../players/meter.js";
 import { Worth } from "../players/worth.js";
 import { Installation } from "./installation.js";
 import { Screen, streamAddress } from "./screen.js";
@@ -34,10 +35,13 @@ export class AnyPlayer extends EventTarget {
   private readonly worth = new Worth();
   private readonly supply: Supply;
   private readonly installation: Installation;
+  private readonly meter: Meter | undefined;
   private readonly timer: ReturnType<typeof setInterval>;
   private readonly explained = new Set<Obstacle>();
   private consent: Consent;
   private origin: string | undefined;
+  /** The bytes from the CDN in the last measurement. */
+  private estimate = 0;
   private hasPlayed = false;
   private isInTree = false;
   /** Whether the tree has what the player reads, as far as is known. */
@@ -60,6 +64,7 @@ export class AnyPlayer extends EventTarget {
     this.viewer = new Espalier({
       ...options,
       consent: "off",
+      measure: options.measure !== false,
       parts: true,
       request: (url, init) => supply.request(url, init),
       onPublication: (publication) => {
@@ -81,11 +86,28 @@ export class AnyPlayer extends EventTarget {
         options.onTurnedAway?.();
       },
     });
+    if (options.measure !== false)
+      this.meter = new Meter(options, this.viewer, "script", this.state);
     this.timer = setInterval(this.look, LOOK_MS);
   }
 
+  /**
+   * Outside the tree, no worker sees the player's requests. What was decoded and did not come from
+   * other viewers has come from the CDN.
+   */
+  private readonly state = (): PlayerState => {
+    const { totals, consent, screen } = this;
+    const decoded = screen.decodedBytes - totals.fromPeers;
+    this.estimate = Math.max(this.estimate, decoded, totals.fromCdn);
+    const height = screen.live instanceof HTMLVideoElement ? screen.live.videoHeight : 0;
+    // Figures that only viewers in the tree have would make the groups of an experiment differ.
+    const unknown = { bitrate: 0, download: 0, latencyMs: 0 };
+    return { ...totals, ...unknown, fromCdn: this.estimate, estimated: true, consent, height };
+  };
+
   private readonly look = (): void => {
     const idleness = this.screen.look((this.viewer.statistics()?.children.length ?? 0) > 0);
+    this.meter?.follow(this.screen.live);
     if (this.screen.isNative)
       this.explain(
         "native_player",
@@ -184,6 +206,7 @@ export class AnyPlayer extends EventTarget {
   /** Leaves the tree for good, and unregisters the worker. The player continues from the CDN. */
   async remove(): Promise<void> {
     clearInterval(this.timer);
+    this.meter?.close();
     this.viewer.close();
     await this.uninstall();
   }

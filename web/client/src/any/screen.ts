@@ -8,6 +8,12 @@ const PAUSED_MS = 60_000;
 const START_MS = 3_000;
 const MANIFEST = /\.(m3u8|mpd)($|[?#])/i;
 
+/** Counters that Chromium's media elements have. */
+interface Decoding {
+  readonly webkitVideoDecodedByteCount?: number;
+  readonly webkitAudioDecodedByteCount?: number;
+}
+
 export class Screen {
   /** Whether the browser's own player plays a stream. Its requests cannot be answered. */
   isNative = false;
@@ -18,6 +24,8 @@ export class Screen {
   /** Since when the stream plays, and when it last did. */
   private since = 0;
   private played = 0;
+  private decoded = 0;
+  private lastDecoded = 0;
 
   /**
    * Returns why the tree is not needed, or undefined if it is. Called regularly. A viewer that
@@ -47,6 +55,22 @@ export class Screen {
     const duration = element?.duration ?? 0;
     this.isLive = duration > ENDLESS || duration > this.duration + 0.5;
     [this.element, this.source, this.duration] = [element, element?.currentSrc ?? "", duration];
+  }
+
+  /** The element on which a live stream plays. */
+  get live(): HTMLMediaElement | undefined {
+    return this.isLive ? this.element : undefined;
+  }
+
+  /** The media bytes that the page's live streams have decoded; 0 if the browser does not tell. */
+  get decodedBytes(): number {
+    const counted: (HTMLMediaElement & Decoding) | undefined = this.live;
+    const now =
+      (counted?.webkitVideoDecodedByteCount ?? 0) + (counted?.webkitAudioDecodedByteCount ?? 0);
+    // The counters begin again with each stream.
+    if (counted) this.decoded += now - (now < this.lastDecoded ? 0 : this.lastDecoded);
+    if (counted) this.lastDecoded = now;
+    return this.decoded;
   }
 
   /** How long the buffer lasts, in ms. */

@@ -42,7 +42,7 @@ function tokenFrom(given: string): Token {
 }
 
 function start({ src, dataset }: HTMLScriptElement): AnyPlayer | undefined {
-  const { channel, token, consent = "ask", endpoints, worker, uploadBps } = dataset;
+  const { channel, token, consent = "ask", endpoints, worker, uploadBps, measure } = dataset;
   if (!channel || !token) {
     console.warn("Espalier takes no part: its script element needs data-channel and data-token.");
     return undefined;
@@ -53,6 +53,7 @@ function start({ src, dataset }: HTMLScriptElement): AnyPlayer | undefined {
     token: tokenFrom(token),
     consent: consent as Consent,
     worker,
+    measure: measure !== "false",
     uploadBps: Number(uploadBps) > 0 ? Number(uploadBps) : undefined,
   };
   const { question = ENGLISH.question, yes = ENGLISH.yes, no = ENGLISH.no } = dataset;

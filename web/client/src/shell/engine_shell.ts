@@ -76,7 +76,7 @@ export class EngineShell {
     const shares = consent === "share" && !isIos(navigator);
     const role: Role = shares ? "contributor" : "consumer";
     this.uploadBps = shares ? (options.uploadBps ?? FIRST_UPLOAD) : 0;
-    const { endpoints, channel, token } = options;
+    const { endpoints, channel, token, measure: measured } = options;
     const { profile } = this.device;
     const uploadIsLimited = options.uploadBps !== undefined;
     const config = browserConfig(peer, channel, profile.mobile);
@@ -100,7 +100,17 @@ export class EngineShell {
       options.request ?? ((uri, init) => fetch(uri, init)),
     );
     this.session = new Session(
-      { endpoints, token, peer, channel, role, uploadBps: this.uploadBps, wanted, profile },
+      {
+        endpoints,
+        token,
+        peer,
+        channel,
+        role,
+        uploadBps: this.uploadBps,
+        wanted,
+        profile,
+        measured,
+      },
       {
         held: () => ({ generation: this.engine.generation, edges: this.engine.held() }),
         message: (message) => {

@@ -16,7 +16,12 @@ const TRAILERS = 128;
 const MAX_MESSAGE = 4 << 20;
 
 /** The status codes of gRPC that change what a viewer does. */
-export const Status = { notFound: 5, failedPrecondition: 9, outOfRange: 11 } as const;
+export const Status = {
+  notFound: 5,
+  failedPrecondition: 9,
+  outOfRange: 11,
+  unauthenticated: 16,
+} as const;
 
 /** A node's answer that a call has failed. Errors of the network have no status. */
 export class CallError extends Error {

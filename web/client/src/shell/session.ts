@@ -57,6 +57,8 @@ export interface SessionOptions {
   readonly uploadBps: number;
   readonly wanted: Wanted;
   readonly profile: Profile;
+  /** Whether the viewer sends measurements apart from the session. */
+  readonly measured?: boolean | undefined;
 }
 
 export interface SessionEvents {
@@ -170,7 +172,7 @@ export class Session {
 
   private open(): MessageInitShape<typeof OpenSchema> {
     this.attempt = Math.max(this.attempt + 1, Date.now());
-    const { peer, channel, role, uploadBps } = this.options;
+    const { peer, channel, role, uploadBps, measured = false } = this.options;
     const held = this.events.held();
     this.told = { wanted: this.wanted, profile: this.profile };
     const { tracks, parts } = this.wanted;
@@ -182,6 +184,7 @@ export class Session {
       ticket: this.ticket,
       tracks: [...tracks],
       parts,
+      measured,
       held: heldToWire(held.edges),
       // A peer without a generation is new, and all of its bytes are counted. For a returning peer,
       // the node counts from the first report on.
