@@ -44,6 +44,7 @@ service:
   annotations: {}
 
 storage:
+  # The records of viewers are kept here too, unless [records] in extraConfig names a bucket: docs/records.md.
   size: 2Gi
   # Default: the storage class of the Kubernetes cluster.
   className: ""
