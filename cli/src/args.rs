@@ -503,24 +503,18 @@ fn node_count(text: &str) -> Result<u8, String> {
 
 fn channel_id(text: &str) -> Result<String, String> {
     let head = text.chars().next().is_some_and(|c| c.is_ascii_lowercase());
-    let rest = text
-        .chars()
-        .all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-');
+    let rest = text.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-');
     if head && rest && text.len() <= 63 {
         Ok(text.to_owned())
     } else {
-        Err(
-            "a channel's name has 1 to 63 lower-case letters, digits and '-', and starts with a \
+        Err("a channel's name has 1 to 63 lower-case letters, digits and '-', and starts with a \
              letter"
-                .to_owned(),
-        )
+            .to_owned())
     }
 }
 
 pub(crate) fn label(text: &str) -> Result<(String, String), String> {
-    let (key, value) = text
-        .split_once('=')
-        .ok_or("a label has the form KEY=VALUE")?;
+    let (key, value) = text.split_once('=').ok_or("a label has the form KEY=VALUE")?;
     Ok((key.to_owned(), value.to_owned()))
 }
 
@@ -541,11 +535,7 @@ fn token_lifetime(text: &str) -> Result<Duration, String> {
 
 fn positive_duration(text: &str) -> Result<Duration, String> {
     let span = parse_duration(text).map_err(|error| error.to_string())?;
-    if span.is_zero() {
-        Err("the duration must not be 0".to_owned())
-    } else {
-        Ok(span)
-    }
+    if span.is_zero() { Err("the duration must not be 0".to_owned()) } else { Ok(span) }
 }
 
 #[cfg(test)]

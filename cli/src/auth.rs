@@ -171,12 +171,7 @@ fn table(records: &[TokenRecord]) -> String {
             output::of_customer(record.customer.as_deref().unwrap_or_default(), &record.name);
         // Scripts may rely on the widths of these two columns.
         let expires = format!("{:<20}", record.expire_time.as_deref().unwrap_or("never"));
-        [
-            name,
-            expires,
-            format!("{:<16}", output::all_or(&record.channels)),
-            can,
-        ]
+        [name, expires, format!("{:<16}", output::all_or(&record.channels)), can]
     });
     output::table(["NAME", "EXPIRES", "CHANNELS", "CAN"], rows)
 }

@@ -54,12 +54,7 @@ pub(crate) struct ConnectionArgs {
     )]
     pub(crate) token: Option<String>,
     /// Trust this certificate authority (PEM) instead of the public ones, for https addresses
-    #[arg(
-        long,
-        env = "ESPALIER_CA",
-        value_name = "FILE",
-        help_heading = "Connection"
-    )]
+    #[arg(long, env = "ESPALIER_CA", value_name = "FILE", help_heading = "Connection")]
     pub(crate) ca: Option<PathBuf>,
 }
 
@@ -79,9 +74,7 @@ pub(crate) struct BearerToken(Option<MetadataValue<Ascii>>);
 impl Interceptor for BearerToken {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         if let Some(value) = &self.0 {
-            request
-                .metadata_mut()
-                .insert("authorization", value.clone());
+            request.metadata_mut().insert("authorization", value.clone());
         }
         Ok(request)
     }
@@ -248,9 +241,9 @@ fn start_command(endpoint: &str) -> String {
 
 fn endpoint(text: &str, ca: Option<&Path>) -> Result<Endpoint, Failure> {
     let bad = |why: String| {
-        Failure::usage(format!("`{text}` is not the address of an orchestrator"))
-            .because(why)
-            .next("write an address such as http://127.0.0.1:7300 or https://orchestrator.example:7300")
+        Failure::usage(format!("`{text}` is not the address of an orchestrator")).because(why).next(
+            "write an address such as http://127.0.0.1:7300 or https://orchestrator.example:7300",
+        )
     };
     // An address without a scheme is a relative URL, or its host is taken for a scheme.
     let url = url::Url::parse(text).ok();
@@ -266,9 +259,7 @@ fn endpoint(text: &str, ca: Option<&Path>) -> Result<Endpoint, Failure> {
         .user_agent(concat!("espalier-cli/", env!("CARGO_PKG_VERSION")))
         .map_err(|error| bad(error.to_string()))?;
     if url.scheme() == "https" {
-        return endpoint
-            .tls_config(tls(ca)?)
-            .map_err(|error| bad(error.to_string()));
+        return endpoint.tls_config(tls(ca)?).map_err(|error| bad(error.to_string()));
     }
     Ok(endpoint)
 }
@@ -277,10 +268,8 @@ fn tls(ca: Option<&Path>) -> Result<ClientTlsConfig, Failure> {
     let Some(path) = ca else {
         return Ok(ClientTlsConfig::new().with_enabled_roots());
     };
-    let pem = std::fs::read(path).or_usage(format!(
-        "cannot read the certificate authority {}",
-        path.display()
-    ))?;
+    let pem = std::fs::read(path)
+        .or_usage(format!("cannot read the certificate authority {}", path.display()))?;
     if !pem.windows(PEM_BEGIN.len()).any(|text| text == PEM_BEGIN) {
         let what = format!("{} contains no certificate", path.display());
         return Err(Failure::usage(what)
@@ -304,14 +293,7 @@ mod tests {
 
     #[tokio::test]
     async fn invalid_endpoints_are_usage_errors() {
-        for text in [
-            "127.0.0.1:7300",
-            "ftp://x",
-            "http://",
-            "nonsense",
-            "",
-            "unix:///tmp/x",
-        ] {
+        for text in ["127.0.0.1:7300", "ftp://x", "http://", "nonsense", "", "unix:///tmp/x"] {
             let outcome = endpoint(text, None);
             assert_eq!(
                 outcome.err().map(|failure| failure.code()),
@@ -329,17 +311,11 @@ mod tests {
             let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
             listener.local_addr().unwrap().port()
         };
-        let args = ConnectionArgs {
-            endpoint: format!("http://127.0.0.1:{port}"),
-            token: None,
-            ca: None,
-        };
+        let args =
+            ConnectionArgs { endpoint: format!("http://127.0.0.1:{port}"), token: None, ca: None };
         let failure = args.connect().await.err().unwrap();
         assert_eq!(failure.code(), ExitCode::Unreachable);
-        assert!(
-            failure.to_string().contains("espalier-orchestrator"),
-            "{failure}"
-        );
+        assert!(failure.to_string().contains("espalier-orchestrator"), "{failure}");
     }
 
     #[test]

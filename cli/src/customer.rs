@@ -108,18 +108,14 @@ pub(crate) async fn run(command: CustomerCommand) -> Result<(), Failure> {
         CustomerCommand::List(args) => {
             let mut access = args.connection.connect().await?.access();
             let listed = access.list_customers(v1::ListCustomersRequest {}).await;
-            let listed = listed
-                .or_refused("the customers cannot be listed")?
-                .customers;
+            let listed = listed.or_refused("the customers cannot be listed")?.customers;
             let records: Vec<_> = listed.into_iter().map(CustomerRecord::from).collect();
             output::show(args.format, &records[..], table)
         }
         CustomerCommand::Update(args) => {
             let mut access = args.connection.connect().await?.access();
             let customer = Some(args.message());
-            let changed = access
-                .update_customer(v1::UpdateCustomerRequest { customer })
-                .await;
+            let changed = access.update_customer(v1::UpdateCustomerRequest { customer }).await;
             let record =
                 CustomerRecord::from(changed.or_refused(format!("{} was not changed", args.name))?);
             output::show(args.format, &record, |it| table(std::slice::from_ref(it)))
@@ -127,10 +123,7 @@ pub(crate) async fn run(command: CustomerCommand) -> Result<(), Failure> {
         CustomerCommand::Delete { connection, name } => {
             let what = format!("{name} was not deleted");
             let mut access = connection.connect().await?.access();
-            access
-                .delete_customer(v1::DeleteCustomerRequest { name })
-                .await
-                .or_refused(what)
+            access.delete_customer(v1::DeleteCustomerRequest { name }).await.or_refused(what)
         }
     }
 }
@@ -138,13 +131,9 @@ pub(crate) async fn run(command: CustomerCommand) -> Result<(), Failure> {
 async fn create(args: CustomerArgs, prefix: Option<String>) -> Result<(), Failure> {
     let name = &args.name;
     let mut access = args.connection.connect().await?.access();
-    let customer = Some(v1::Customer {
-        channel_prefix: prefix.unwrap_or_default(),
-        ..args.message()
-    });
-    let created = access
-        .create_customer(v1::CreateCustomerRequest { customer })
-        .await;
+    let customer =
+        Some(v1::Customer { channel_prefix: prefix.unwrap_or_default(), ..args.message() });
+    let created = access.create_customer(v1::CreateCustomerRequest { customer }).await;
     let created = created.or_refused(format!("{name} was not created"))?;
     let request = v1::CreateApiTokenRequest {
         name: "admin".to_owned(),
@@ -156,14 +145,8 @@ async fn create(args: CustomerArgs, prefix: Option<String>) -> Result<(), Failur
     let made = made.or_refused(format!("{name} was created, but has no API token"));
     let next = format!("`espalier auth create admin --can all --customer {name}`");
     let token = made.map_err(|failure| failure.next(next))?.token;
-    output::say(format!(
-        "{name} owns the channels {}*",
-        created.channel_prefix
-    ));
-    let record = CustomerRecord {
-        token: Some(token.clone()),
-        ..created.into()
-    };
+    output::say(format!("{name} owns the channels {}*", created.channel_prefix));
+    let record = CustomerRecord { token: Some(token.clone()), ..created.into() };
     output::show(args.format, &record, |_| token)
 }
 
@@ -177,14 +160,5 @@ fn table(records: &[CustomerRecord]) -> String {
             it.max_requests.to_string(),
         ]
     });
-    output::table(
-        [
-            "NAME",
-            "PREFIX",
-            "CHANNELS",
-            "VIEWERS",
-            "REQUESTS PER SECOND",
-        ],
-        rows,
-    )
+    output::table(["NAME", "PREFIX", "CHANNELS", "VIEWERS", "REQUESTS PER SECOND"], rows)
 }

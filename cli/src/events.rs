@@ -59,10 +59,7 @@ pub(crate) async fn run(mut args: EventsArgs) -> Result<(), Failure> {
 
 /// Prints events, and moves `args.after` on.
 async fn read(events: &mut Events, args: &mut EventsArgs) -> Result<std::io::Result<()>, Status> {
-    let request = v1::WatchEventsRequest {
-        after: Some(args.after),
-        types: args.types.clone(),
-    };
+    let request = v1::WatchEventsRequest { after: Some(args.after), types: args.types.clone() };
     let mut messages = events.watch_events(request).await?.into_inner();
     while let Some(message) = messages.message().await? {
         let print = |event| writeln!(std::io::stdout(), "{}", line(event, args.format));
@@ -76,15 +73,7 @@ async fn read(events: &mut Events, args: &mut EventsArgs) -> Result<std::io::Res
 }
 
 fn line(event: &v1::Event, format: RecordFormat) -> String {
-    let v1::Event {
-        number,
-        r#type: kind,
-        channel,
-        text,
-        api_token,
-        address,
-        ..
-    } = event;
+    let v1::Event { number, r#type: kind, channel, text, api_token, address, .. } = event;
     let time = event.time.and_then(rfc3339).unwrap_or_default();
     if format == RecordFormat::Json {
         let record = json!({

@@ -42,10 +42,7 @@ pub(crate) async fn run(command: IssuerCommand) -> Result<(), Failure> {
             let what = format!("{} was not deleted", args.name);
             let mut access = args.connection.connect().await?.access();
             let (name, customer) = (args.name, args.customer.unwrap_or_default());
-            access
-                .delete_issuer(v1::DeleteIssuerRequest { name, customer })
-                .await
-                .or_refused(what)
+            access.delete_issuer(v1::DeleteIssuerRequest { name, customer }).await.or_refused(what)
         }
     }
 }
@@ -53,10 +50,8 @@ pub(crate) async fn run(command: IssuerCommand) -> Result<(), Failure> {
 async fn create(args: AccountArgs, key: PathBuf) -> Result<(), Failure> {
     let pem = std::fs::read_to_string(&key).or_usage(format!("cannot read {}", key.display()))?;
     if pem.contains("PRIVATE KEY") {
-        let failure = Failure::usage(format!(
-            "{} is a private key, which must stay with you",
-            key.display()
-        ));
+        let failure =
+            Failure::usage(format!("{} is a private key, which must stay with you", key.display()));
         return Err(failure.next("`openssl pkey -in FILE -pubout` prints its public key"));
     }
     let what = format!("{} was not created", args.name);
@@ -67,9 +62,7 @@ async fn create(args: AccountArgs, key: PathBuf) -> Result<(), Failure> {
         channels: Vec::new(),
     });
     let mut access = args.connection.connect().await?.access();
-    let created = access
-        .create_issuer(v1::CreateIssuerRequest { issuer })
-        .await;
+    let created = access.create_issuer(v1::CreateIssuerRequest { issuer }).await;
     created.or_refused(what).map(drop)
 }
 
@@ -79,10 +72,7 @@ async fn list(args: ListArgs) -> Result<(), Failure> {
     let issuers = listed.or_refused("the issuers cannot be listed")?.issuers;
     let record = |it: &v1::Issuer| json!({"name": it.name, "customer": it.customer, "channels": it.channels, "public_key": it.public_key_pem});
     let row = |it: &v1::Issuer| {
-        [
-            output::of_customer(&it.customer, &it.name),
-            output::all_or(&it.channels),
-        ]
+        [output::of_customer(&it.customer, &it.name), output::all_or(&it.channels)]
     };
     let records: Vec<_> = issuers.iter().map(record).collect();
     output::show(args.format, &records, |_| {

@@ -41,10 +41,7 @@ enum Next {
 
 impl Nodes {
     pub(crate) fn new(lines: Vec<Channel>, current: usize) -> Self {
-        Self {
-            lines: lines.into(),
-            current: Arc::new(current.into()),
-        }
+        Self { lines: lines.into(), current: Arc::new(current.into()) }
     }
 
     async fn send(self, request: Request<Body>) -> Result<Response<Body>, StdError> {
@@ -59,14 +56,11 @@ impl Nodes {
                 Ok(()) => line.call(Request::from_parts(head.clone(), again)).await,
                 Err(error) => Err(error),
             };
-            let status = answer
-                .as_ref()
-                .map(|it| Status::from_header_map(it.headers()));
+            let status = answer.as_ref().map(|it| Status::from_header_map(it.headers()));
             match status.map_or(Next::Elsewhere, |status| next(status.as_ref())) {
                 Next::Elsewhere if failed + 1 < self.lines.len() => {
                     failed += 1;
-                    self.current
-                        .store((index + 1) % self.lines.len(), Ordering::Relaxed);
+                    self.current.store((index + 1) % self.lines.len(), Ordering::Relaxed);
                 }
                 Next::After(pause) if Instant::now() + pause < until => sleep(pause).await,
                 Next::Return | Next::Elsewhere | Next::After(_) => return Ok(answer?),
@@ -80,9 +74,7 @@ fn next(status: Option<&Status>) -> Next {
         return Next::Return;
     };
     let reason = status.get_details_error_info().map(|info| info.reason);
-    let pause = status
-        .get_details_retry_info()
-        .and_then(|info| info.retry_delay);
+    let pause = status.get_details_retry_info().and_then(|info| info.retry_delay);
     match (reason.as_deref(), pause) {
         (Some("NO_OWNER" | "OUTCOME_UNKNOWN" | "RATE_LIMIT"), Some(pause)) => Next::After(pause),
         (Some("NO_MAJORITY" | "STOPPING" | "CLOCK" | "OVERLOADED"), _) => Next::Elsewhere,
@@ -127,10 +119,7 @@ mod tests {
             let status = Status::with_error_details(Code::Unavailable, "", details);
             assert_eq!(next(Some(&status)), expect, "{reason}");
         }
-        assert_eq!(
-            next(Some(&Status::unavailable("starting"))),
-            Next::Elsewhere
-        );
+        assert_eq!(next(Some(&Status::unavailable("starting"))), Next::Elsewhere);
         assert_eq!(next(Some(&Status::not_found("no channel"))), Next::Return);
         assert_eq!(next(None), Next::Return);
     }

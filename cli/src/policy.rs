@@ -96,19 +96,14 @@ impl IntoMessage<i32> for Neighbours {
 impl IntoMessage<Vec<v1::RegionBudget>> for Budgets {
     fn into_message(self) -> Result<Vec<v1::RegionBudget>, String> {
         let budgets = self.into_iter();
-        Ok(budgets
-            .map(|(region, roots)| v1::RegionBudget { region, roots })
-            .collect())
+        Ok(budgets.map(|(region, roots)| v1::RegionBudget { region, roots }).collect())
     }
 }
 
 impl IntoMessage<Vec<v1::SiteRule>> for Sites {
     fn into_message(self) -> Result<Vec<v1::SiteRule>, String> {
-        let rule = |site: Site| v1::SiteRule {
-            subnet: site.subnet,
-            site: site.site,
-            region: site.region,
-        };
+        let rule =
+            |site: Site| v1::SiteRule { subnet: site.subnet, site: site.site, region: site.region };
         Ok(self.into_iter().map(rule).collect())
     }
 }
@@ -165,11 +160,7 @@ mod tests {
 
     fn site(subnet: &str, site: u32, region: &str) -> v1::SiteRule {
         let (subnet, region) = (subnet.to_owned(), region.to_owned());
-        v1::SiteRule {
-            subnet,
-            site,
-            region,
-        }
+        v1::SiteRule { subnet, site, region }
     }
 
     #[test]
@@ -202,10 +193,7 @@ mod tests {
                 max_planned_moves_per_viewer_hour: Some(2),
                 learn_upload: Some(true),
                 cdn_budget_by_region: vec![budget("1000", 20), budget("DE", 10)],
-                sites: vec![
-                    site("203.0.113.0/24", 7, "DE"),
-                    site("2001:db8::/32", 8, "")
-                ],
+                sites: vec![site("203.0.113.0/24", 7, "DE"), site("2001:db8::/32", 8, "")],
                 rollout_percent: Some(10),
                 end_sessions_with_token: Some(true),
                 viewer_address_parts: vec!["/t/[^/]+".to_owned()],

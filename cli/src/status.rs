@@ -91,41 +91,26 @@ fn reasons(status: &Status) -> Vec<String> {
     let details = status.get_error_details();
     let message = status.message();
     let mut lines = Vec::new();
-    let fields = details
-        .bad_request()
-        .map(|it| it.field_violations.as_slice());
+    let fields = details.bad_request().map(|it| it.field_violations.as_slice());
     let fields = fields.unwrap_or_default();
     // The message of a node consists of the mistakes in the fields, which are easier to read one by
     // one.
-    let sentences = fields
-        .iter()
-        .map(|v| format!("{} {}", v.field, v.description));
+    let sentences = fields.iter().map(|v| format!("{} {}", v.field, v.description));
     if !message.is_empty() && message != sentences.collect::<Vec<_>>().join("; ") {
         lines.push(message.to_owned());
     }
-    lines.extend(
-        fields
-            .iter()
-            .map(|v| format!("{}: {}", v.field, v.description)),
-    );
+    lines.extend(fields.iter().map(|v| format!("{}: {}", v.field, v.description)));
     let failed = details.precondition_failure().into_iter();
-    let failed = failed
-        .flat_map(|it| &it.violations)
-        .map(|v| (&v.subject, &v.description));
+    let failed = failed.flat_map(|it| &it.violations).map(|v| (&v.subject, &v.description));
     let quotas = details.quota_failure().into_iter();
-    let quotas = quotas
-        .flat_map(|it| &it.violations)
-        .map(|v| (&v.subject, &v.description));
+    let quotas = quotas.flat_map(|it| &it.violations).map(|v| (&v.subject, &v.description));
     let resource = details.resource_info().into_iter();
     let resource = resource.map(|it| (&it.resource_name, &it.description));
     let others = failed.chain(quotas).chain(resource);
     let new = others.filter(|(_, text)| !text.is_empty() && !message.contains(text.as_str()));
     lines.extend(new.map(|(subject, text)| format!("{subject}: {text}")));
     if let Some(retry) = details.retry_info().and_then(|retry| retry.retry_delay) {
-        lines.push(format!(
-            "try again in {}",
-            espalier_process::format_duration(retry)
-        ));
+        lines.push(format!("try again in {}", espalier_process::format_duration(retry)));
     }
     lines
 }
@@ -215,11 +200,7 @@ mod tests {
             (Code::Internal, ExitCode::Failed),
         ];
         for (code, exit) in table {
-            assert_eq!(
-                failure("x", &Status::new(code, "y")).code(),
-                exit,
-                "{code:?}"
-            );
+            assert_eq!(failure("x", &Status::new(code, "y")).code(), exit, "{code:?}");
         }
     }
 
@@ -229,10 +210,7 @@ mod tests {
             let mut lost = Status::new(code, "operation was canceled");
             lost.set_source(std::sync::Arc::new(std::io::Error::other("reset")));
             assert_eq!(failure("x", &lost).code(), ExitCode::Unreachable);
-            assert_eq!(
-                failure("x", &Status::new(code, "y")).code(),
-                ExitCode::Failed
-            );
+            assert_eq!(failure("x", &Status::new(code, "y")).code(), ExitCode::Failed);
         }
     }
 
@@ -243,10 +221,7 @@ mod tests {
         let status = Status::with_error_details(Code::InvalidArgument, "bad channel", details);
         let text = failure("the channel was not created", &status).to_string();
         assert!(text.contains("bad channel"), "{text}");
-        assert!(
-            text.contains("channel.policy.max_depth: must be 1 to 64"),
-            "{text}"
-        );
+        assert!(text.contains("channel.policy.max_depth: must be 1 to 64"), "{text}");
     }
 
     #[test]

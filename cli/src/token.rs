@@ -68,10 +68,7 @@ async fn revoke(args: RevokeArgs) -> Result<(), Failure> {
                 .next("give the token as it was issued, or its id and --channel"));
         }
     };
-    let request = RevokeViewerTokenRequest {
-        channel: format!("channels/{channel}"),
-        token_id,
-    };
+    let request = RevokeViewerTokenRequest { channel: format!("channels/{channel}"), token_id };
     let mut channels = args.connection.connect().await?.channels();
     let revoked = channels.revoke_viewer_token(request).await;
     revoked.or_refused("the token was not revoked")?;

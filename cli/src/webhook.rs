@@ -40,11 +40,7 @@ the playlists of all your channels, also while nobody watches. The secret is sho
 
 pub(crate) async fn run(command: WebhookCommand) -> Result<(), Failure> {
     match command {
-        WebhookCommand::Create {
-            webhook: args,
-            url,
-            types,
-        } => {
+        WebhookCommand::Create { webhook: args, url, types } => {
             let what = format!("{} was not created", args.name);
             let webhook = Some(v1::Webhook {
                 name: args.name,
@@ -54,9 +50,7 @@ pub(crate) async fn run(command: WebhookCommand) -> Result<(), Failure> {
                 ..v1::Webhook::default()
             });
             let mut events = args.connection.connect().await?.events();
-            let created = events
-                .create_webhook(v1::CreateWebhookRequest { webhook })
-                .await;
+            let created = events.create_webhook(v1::CreateWebhookRequest { webhook }).await;
             output::print(created.or_refused(what)?.secret)
         }
         WebhookCommand::List(args) => list(args).await,
@@ -95,7 +89,5 @@ async fn list(args: ListArgs) -> Result<(), Failure> {
     };
     let records: Vec<_> = webhooks.iter().map(record).collect();
     let heading = ["NAME", "URL", "TYPES", "POSITION", "PROBLEM"];
-    output::show(args.format, &records, |_| {
-        output::table(heading, webhooks.iter().map(row))
-    })
+    output::show(args.format, &records, |_| output::table(heading, webhooks.iter().map(row)))
 }

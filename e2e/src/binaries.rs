@@ -18,10 +18,7 @@ pub fn directory() -> Result<PathBuf> {
     let test = env::current_exe().context("the test's own path")?;
     let parent = test.parent().context("the test's own directory")?;
     Ok(if parent.ends_with("deps") {
-        parent
-            .parent()
-            .context("the target directory")?
-            .to_path_buf()
+        parent.parent().context("the target directory")?.to_path_buf()
     } else {
         parent.to_path_buf()
     })
@@ -34,10 +31,7 @@ pub fn directory() -> Result<PathBuf> {
 pub fn binary(name: &str) -> Result<PathBuf> {
     let path = directory()?.join(name);
     if !path.is_file() {
-        bail!(
-            "{} is missing: build the programs first, with: {BUILD}",
-            path.display()
-        );
+        bail!("{} is missing: build the programs first, with: {BUILD}", path.display());
     }
     Ok(path)
 }
@@ -53,10 +47,7 @@ pub fn tool(name: &str) -> Result<PathBuf> {
         .map(|directory| directory.join(name))
         .find(|candidate| candidate.is_file());
     found.with_context(|| {
-        format!(
-            "{name} is missing: apt-get install {} (cargo xtask test does it)",
-            package(name)
-        )
+        format!("{name} is missing: apt-get install {} (cargo xtask test does it)", package(name))
     })
 }
 

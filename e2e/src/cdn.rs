@@ -97,11 +97,7 @@ impl Cdn {
             Ok(Some(std::net::TcpStream::connect(address)?))
         });
         reached.with_context(|| process.log())?;
-        Ok(Self {
-            address: address.to_owned(),
-            access_log,
-            process,
-        })
+        Ok(Self { address: address.to_owned(), access_log, process })
     }
 
     /// Returns the URL of a served file.
@@ -162,11 +158,7 @@ fn configure(directory: &Path, served: &Path, address: &str, rate: Option<u64>) 
     let rate = rate.unwrap_or(0);
     // As root, nginx gives its directories to its worker user. That user may not exist in a user
     // namespace.
-    let user = if geteuid().is_root() {
-        "user root root;"
-    } else {
-        ""
-    };
+    let user = if geteuid().is_root() { "user root root;" } else { "" };
     format!(
         r#"daemon off;
 {user}

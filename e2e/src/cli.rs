@@ -70,8 +70,7 @@ impl Cli {
         let nobody = format!("http://{}", free_address("127.0.0.1")?);
         let cli = Self::of_many(&[&nobody], "none")?;
         let directory = directory.display().to_string();
-        cli.text(&["cluster", "init", "--dir", &directory])
-            .map(drop)
+        cli.text(&["cluster", "init", "--dir", &directory]).map(drop)
     }
 
     /// Runs the command. Any exit code counts as a result.
@@ -92,13 +91,8 @@ impl Cli {
 
     fn run_at<A: AsRef<OsStr>>(&self, endpoint: &str, arguments: &[A]) -> Result<Outcome> {
         let mut command = Command::new(tool("setpriv")?);
-        command
-            .args(["--pdeathsig", "KILL", "--"])
-            .arg(&self.program)
-            .args(arguments);
-        command
-            .env("ESPALIER_ENDPOINT", endpoint)
-            .env("ESPALIER_TOKEN", &self.token);
+        command.args(["--pdeathsig", "KILL", "--"]).arg(&self.program).args(arguments);
+        command.env("ESPALIER_ENDPOINT", endpoint).env("ESPALIER_TOKEN", &self.token);
         let output = command.output().context("run espalier")?;
         Ok(Outcome {
             code: output.status.code(),

@@ -74,10 +74,7 @@ impl Status {
     /// Returns the terms of all groups. An election increases a group's term.
     #[must_use]
     pub fn terms(&self) -> Vec<(&str, u64)> {
-        self.shards
-            .iter()
-            .map(|shard| (shard.shard.as_str(), shard.term))
-            .collect()
+        self.shards.iter().map(|shard| (shard.shard.as_str(), shard.term)).collect()
     }
 }
 

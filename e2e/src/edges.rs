@@ -97,11 +97,7 @@ impl Edges {
         });
         let serving = Arc::clone(&shared);
         let work = move |stop: Stop| serve(&listener, &serving, &stop);
-        Ok(Self {
-            address,
-            shared,
-            _worker: Worker::start("edges".to_owned(), work)?,
-        })
+        Ok(Self { address, shared, _worker: Worker::start("edges".to_owned(), work)? })
     }
 
     /// Returns the address of an origin's playlist at an edge. Any name is an edge.
@@ -215,10 +211,7 @@ impl Shared {
             Some((its_run, n))
                 if its_run < run || n < complete(age.saturating_sub(habits.late)) =>
             {
-                (
-                    200,
-                    format!("segment {its_run}-{n};").repeat(4_000).into_bytes(),
-                )
+                (200, format!("segment {its_run}-{n};").repeat(4_000).into_bytes())
             }
             _ => (404, Vec::new()),
         }

@@ -20,10 +20,7 @@ impl Figures {
     /// Creates an empty collection.
     #[must_use]
     pub fn new(scenario: &str) -> Self {
-        Self {
-            scenario: scenario.to_owned(),
-            values: Map::new(),
-        }
+        Self { scenario: scenario.to_owned(), values: Map::new() }
     }
 
     /// Records a figure. Its name ends with the unit.

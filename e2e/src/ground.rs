@@ -52,10 +52,7 @@ impl Ground {
     /// When the record of the syncs cannot be read.
     pub fn slow_syncs(directory: &Path) -> Result<usize> {
         let text = std::fs::read_to_string(directory.join(SYNCS))?;
-        Ok(text
-            .lines()
-            .filter(|line| line.contains("(DELAYED)"))
-            .count())
+        Ok(text.lines().filter(|line| line.contains("(DELAYED)")).count())
     }
 
     /// Starts a node in this environment.

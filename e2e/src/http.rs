@@ -31,15 +31,9 @@ impl Http {
     /// # Errors
     /// When the runtime cannot be started.
     pub fn new() -> Result<Self> {
-        let runtime = Builder::new_multi_thread()
-            .worker_threads(1)
-            .enable_all()
-            .build()?;
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let client = reqwest::Client::builder().no_proxy().build()?;
-        Ok(Self {
-            runtime: Arc::new(runtime),
-            client,
-        })
+        Ok(Self { runtime: Arc::new(runtime), client })
     }
 
     /// Sends a GET request and returns the response, whatever its status.
@@ -50,21 +44,14 @@ impl Http {
         let request = async {
             let response = self.client.get(url).timeout(within).send().await?;
             let content_type = response.headers().get(reqwest::header::CONTENT_TYPE);
-            let content_type = content_type
-                .and_then(|value| value.to_str().ok())
-                .unwrap_or_default();
+            let content_type =
+                content_type.and_then(|value| value.to_str().ok()).unwrap_or_default();
             let content_type = content_type.to_owned();
             let status = response.status().as_u16();
             let body = response.bytes().await?.to_vec();
-            Ok::<_, reqwest::Error>(Answer {
-                status,
-                content_type,
-                body,
-            })
+            Ok::<_, reqwest::Error>(Answer { status, content_type, body })
         };
-        self.runtime
-            .block_on(request)
-            .with_context(|| format!("GET {url}"))
+        self.runtime.block_on(request).with_context(|| format!("GET {url}"))
     }
 
     /// Sends a GET request and returns the body of the response.

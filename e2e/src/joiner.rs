@@ -84,10 +84,7 @@ impl Joiner {
     /// When the runtime's thread cannot be started.
     pub fn new() -> Result<Self> {
         Ok(Self {
-            runtime: Builder::new_multi_thread()
-                .worker_threads(1)
-                .enable_all()
-                .build()?,
+            runtime: Builder::new_multi_thread().worker_threads(1).enable_all().build()?,
             lines: Mutex::default(),
             next: AtomicU64::new(1),
         })
@@ -115,14 +112,9 @@ impl Joiner {
     /// # Errors
     /// When an endpoint is not a valid URI.
     pub fn load(&self, door: &Door, endpoints: &[String], stay: Duration) -> Result<Load> {
-        let mut lines: Vec<Channel> = endpoints
-            .iter()
-            .map(|endpoint| self.line(endpoint))
-            .collect::<Result<_>>()?;
-        let (door, first) = (
-            door.clone(),
-            self.next.fetch_add(1 << 32, Ordering::Relaxed),
-        );
+        let mut lines: Vec<Channel> =
+            endpoints.iter().map(|endpoint| self.line(endpoint)).collect::<Result<_>>()?;
+        let (door, first) = (door.clone(), self.next.fetch_add(1 << 32, Ordering::Relaxed));
         let joins = Arc::new(AtomicU64::new(0));
         let count = Arc::clone(&joins);
         let task = self.runtime.spawn(async move {
@@ -232,12 +224,7 @@ async fn persist(lines: &[Channel], door: &Door, open: v1::Open) -> Joined {
     for (retries, line) in lines.iter().cycle().enumerate() {
         let attempt = attempt(line, &door.token, open.clone());
         if let Ok(Ok(session)) = tokio::time::timeout(ATTEMPT_TIMEOUT, attempt).await {
-            return Joined {
-                peer: open.peer,
-                at: Instant::now(),
-                retries,
-                session: Some(session),
-            };
+            return Joined { peer: open.peer, at: Instant::now(), retries, session: Some(session) };
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
@@ -249,9 +236,7 @@ async fn attempt(line: &Channel, token: &MetadataValue<Ascii>, open: v1::Open) -
     let kind = Some(FromPeer::Open(open));
     say.send(v1::PeerMessage { kind }).await?;
     let mut request = Request::new(ReceiverStream::new(messages));
-    request
-        .metadata_mut()
-        .insert("authorization", token.clone());
+    request.metadata_mut().insert("authorization", token.clone());
     let mut client = PeerServiceClient::new(line.clone());
     let mut hear = client.session(request).await?.into_inner();
     while let Some(message) = hear.message().await? {

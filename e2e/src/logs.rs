@@ -15,9 +15,7 @@ pub(crate) fn all(directory: &Path) -> Vec<(PathBuf, String)> {
     while let Some(directory) = pending.pop() {
         for entry in fs::read_dir(&directory).into_iter().flatten().flatten() {
             let path = entry.path();
-            let is_log = path
-                .extension()
-                .is_some_and(|ext| ext == "log" || ext == "out");
+            let is_log = path.extension().is_some_and(|ext| ext == "log" || ext == "out");
             if path.is_dir() {
                 pending.push(path);
             } else if is_log && let Ok(bytes) = fs::read(&path) {
@@ -47,12 +45,8 @@ pub(crate) fn keep(name: &str, directory: &Path) {
         return eprintln!("logs are lost: {error}");
     }
     for (path, text) in all(directory) {
-        let file = path
-            .strip_prefix(directory)
-            .unwrap_or(&path)
-            .display()
-            .to_string()
-            .replace('/', "-");
+        let file =
+            path.strip_prefix(directory).unwrap_or(&path).display().to_string().replace('/', "-");
         eprintln!("---- the end of {file}\n{}", end_of(&text));
         if let Err(error) = fs::write(target.join(&file), text) {
             eprintln!("{file} is lost: {error}");
@@ -67,9 +61,7 @@ pub(crate) fn keep(name: &str, directory: &Path) {
 /// Returns when the log first had a line that contains all `words`, in milliseconds since the Unix
 /// epoch.
 pub(crate) fn first_logged_ms(log: &str, words: &[&str]) -> Option<i64> {
-    let line = log
-        .lines()
-        .find(|line| words.iter().all(|word| line.contains(word)))?;
+    let line = log.lines().find(|line| words.iter().all(|word| line.contains(word)))?;
     let at = OffsetDateTime::parse(line.split_whitespace().next()?, &Rfc3339).ok()?;
     i64::try_from(at.unix_timestamp_nanos() / 1_000_000).ok()
 }

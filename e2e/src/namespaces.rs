@@ -42,20 +42,14 @@ pub fn enter(name: &str, directory: &Path) -> Result<bool> {
     }
     let mut command = Command::new(tool("setpriv")?);
     command.args(["--pdeathsig", "KILL", "--"]).args(unshare()?);
-    command
-        .arg(env::current_exe()?)
-        .args(["--exact", name, "--nocapture"])
-        .env(INSIDE, "1");
+    command.arg(env::current_exe()?).args(["--exact", name, "--nocapture"]).env(INSIDE, "1");
     let mut inside = Process::spawn("inside", command, directory, Stdio::piped())?;
     // The pipe stays open while this process lives. The inner process ends when the pipe closes.
     let lifeline = inside.take_stdin().context("the inside's standard input")?;
     let status = inside.wait_for_end(Duration::from_secs(900));
     drop(lifeline);
     eprintln!("{}{}", inside.output(), inside.log());
-    ensure!(
-        status?.success(),
-        "the scenario failed inside its network namespace: see above"
-    );
+    ensure!(status?.success(), "the scenario failed inside its network namespace: see above");
     Ok(false)
 }
 
@@ -70,12 +64,7 @@ fn unshare() -> Result<Vec<String>> {
             "--map-root-user".to_owned(),
             "--net".to_owned(),
         ],
-        vec![
-            "sudo".to_owned(),
-            "-n".to_owned(),
-            unshare,
-            "--net".to_owned(),
-        ],
+        vec!["sudo".to_owned(), "-n".to_owned(), unshare, "--net".to_owned()],
     ];
     for candidate in candidates {
         let probe = Command::new(&candidate[0])
@@ -152,10 +141,9 @@ impl TwoLines {
     ) -> Result<Process> {
         let (public, between) = self.addresses();
         gated(name, program, arguments, directory, |process| {
-            for (side, hub, address) in [
-                (Side::Public, "hub", public),
-                (Side::Between, "hub2", between),
-            ] {
+            for (side, hub, address) in
+                [(Side::Public, "hub", public), (Side::Between, "hub2", between)]
+            {
                 let outer = self.outer(side);
                 // A link of the node's previous process may still exist.
                 let _gone: Result<()> = ip(&format!("link delete {outer}"));
@@ -208,10 +196,7 @@ fn gated(
 ) -> Result<Process> {
     let mut command = Command::new(tool("unshare")?);
     command.args(["--net", "setpriv", "--pdeathsig", "KILL", "--", "sh", "-c"]);
-    command
-        .arg("read -r line && exec \"$0\" \"$@\"")
-        .arg(program)
-        .args(arguments);
+    command.arg("read -r line && exec \"$0\" \"$@\"").arg(program).args(arguments);
     command.env("TMPDIR", directory);
     let mut process = Process::spawn(name, command, directory, Stdio::piped())?;
     let mut gate = process.take_stdin().context("the gate")?;
@@ -224,9 +209,7 @@ fn gated(
 
 /// Connects a process to a bridge. Each end of the link has a name, and the inner one an address.
 fn plug((outer, hub): (&str, &str), (inner, address): (&str, &str), process: u32) -> Result<()> {
-    ip(&format!(
-        "link add {outer} type veth peer name {inner} netns {process}"
-    ))?;
+    ip(&format!("link add {outer} type veth peer name {inner} netns {process}"))?;
     ip(&format!("link set {outer} master {hub} up"))?;
     inside(process, &format!("ip address add {address}/16 dev {inner}"))?;
     inside(process, &format!("ip link set {inner} up"))
@@ -291,9 +274,7 @@ fn ip(arguments: &str) -> Result<()> {
 }
 
 fn run(name: &str, arguments: &str) -> Result<()> {
-    let output = Command::new(tool(name)?)
-        .args(arguments.split_whitespace())
-        .output()?;
+    let output = Command::new(tool(name)?).args(arguments.split_whitespace()).output()?;
     let stderr = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{name} {arguments}: {stderr}");
     Ok(())

@@ -80,10 +80,8 @@ impl Orchestrator {
         programs: Option<&Path>,
     ) -> Result<Vec<Self>> {
         let token = fs::read_to_string(key_directory.join("admin.token"))?;
-        let places: Vec<Place> = grounds
-            .iter()
-            .map(|ground| Place::of(ground, host))
-            .collect::<Result<_>>()?;
+        let places: Vec<Place> =
+            grounds.iter().map(|ground| Place::of(ground, host)).collect::<Result<_>>()?;
         let between: Vec<&str> = places.iter().map(|place| place.between.as_str()).collect();
         let key = key_directory.join("cluster.key");
         let mut nodes = Vec::new();
@@ -231,15 +229,9 @@ impl Orchestrator {
     /// # Errors
     /// When the node does not become ready, or announces a different endpoint.
     pub fn wait_until_ready(&mut self) -> Result<()> {
-        let endpoint = self
-            .process
-            .wait_for_announced("ESPALIER_ENDPOINT", START)?;
+        let endpoint = self.process.wait_for_announced("ESPALIER_ENDPOINT", START)?;
         let before = std::mem::replace(&mut self.endpoint, endpoint);
-        ensure!(
-            before.is_empty() || before == self.endpoint,
-            "{before} became {}",
-            self.endpoint
-        );
+        ensure!(before.is_empty() || before == self.endpoint, "{before} became {}", self.endpoint);
         Ok(())
     }
 }
@@ -306,11 +298,7 @@ impl Place {
     }
 
     fn configuration(&self, directory: &Path, key: &Path, founders: &[&str]) -> String {
-        let Self {
-            public,
-            between,
-            admin,
-        } = self;
+        let Self { public, between, admin } = self;
         let founders: Vec<String> = founders.iter().map(|it| format!("\"{it}\"")).collect();
         format!(
             "data_dir = \"{}\"\nlisten = \"{public}\"\nadmin_listen = \"{admin}\"\n\

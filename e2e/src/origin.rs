@@ -73,13 +73,7 @@ impl Origin {
         fs::create_dir_all(served)?;
         let publisher = Publisher::start(&work, served)?;
         let packager = start_packager(form, &work, 0)?;
-        Ok(Self {
-            form,
-            work,
-            run: 0,
-            packager,
-            publisher,
-        })
+        Ok(Self { form, work, run: 0, packager, publisher })
     }
 
     /// Returns the format of the stream.
@@ -98,8 +92,7 @@ impl Origin {
     /// was published.
     #[must_use]
     pub fn segment(&self, rendition: &str, sequence: u64) -> Option<Published> {
-        self.publisher
-            .published(&self.segment_name(rendition, sequence))
+        self.publisher.published(&self.segment_name(rendition, sequence))
     }
 
     /// Returns the hash, the length and the publication time of any published file.
@@ -140,8 +133,7 @@ impl Origin {
     #[must_use]
     pub fn name_of(&self, sha256: &str) -> Option<String> {
         let mut all = self.publisher.all().into_iter();
-        all.find(|(_, published)| published.sha256 == sha256)
-            .map(|(name, _)| name)
+        all.find(|(_, published)| published.sha256 == sha256).map(|(name, _)| name)
     }
 
     /// Waits until the current run has published `count` segments in each rendition.
@@ -151,10 +143,8 @@ impl Origin {
     pub fn wait_for_segments(&mut self, count: usize, within: Duration) -> Result<()> {
         let what = format!("ffmpeg publishes {count} segments");
         let log = |origin: &Self| origin.packager.log();
-        wait_until(&what, within, || {
-            Ok((self.published_count() >= count).then_some(()))
-        })
-        .map_err(|error| error.context(log(self)))
+        wait_until(&what, within, || Ok((self.published_count() >= count).then_some(())))
+            .map_err(|error| error.context(log(self)))
     }
 
     /// Simulates a fault of the origin.
@@ -187,9 +177,7 @@ fn start_packager(form: Form, work: &Path, run: u32) -> Result<Process> {
     // Each run has a different tone. Otherwise a new packager could produce the same bytes as the
     // old one, and tests could not tell them apart.
     let pitch = 440 + 110 * run;
-    arguments.extend(words(&format!(
-        "-re -f lavfi -i sine=frequency={pitch}:sample_rate=48000"
-    )));
+    arguments.extend(words(&format!("-re -f lavfi -i sine=frequency={pitch}:sample_rate=48000")));
     arguments.extend(match form {
         Form::TransportStream => transport_stream(run),
         Form::TwoRenditions => two_renditions(run),
@@ -199,13 +187,10 @@ fn start_packager(form: Form, work: &Path, run: u32) -> Result<Process> {
 
 fn transport_stream(run: u32) -> Vec<String> {
     let mut arguments = words(ENCODER);
-    arguments.extend(words(
-        "-b:v 1400k -minrate 1400k -maxrate 1400k -bufsize 1400k -c:a aac -b:a 64k",
-    ));
+    arguments
+        .extend(words("-b:v 1400k -minrate 1400k -maxrate 1400k -bufsize 1400k -c:a aac -b:a 64k"));
     arguments.extend(words(HLS));
-    arguments.extend(words(&format!(
-        "-hls_segment_filename seg-{run}-%d.ts live.m3u8"
-    )));
+    arguments.extend(words(&format!("-hls_segment_filename seg-{run}-%d.ts live.m3u8")));
     arguments
 }
 

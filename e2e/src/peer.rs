@@ -69,12 +69,7 @@ impl PeerOptions {
     #[must_use]
     pub fn arguments(&self, invitation: &Invitation) -> Vec<String> {
         let mut arguments = vec![
-            if self.role == Role::Relay {
-                "relay"
-            } else {
-                "play"
-            }
-            .to_owned(),
+            if self.role == Role::Relay { "relay" } else { "play" }.to_owned(),
             "--orchestrator".to_owned(),
             invitation.endpoints.join(","),
             "--channel".to_owned(),
@@ -104,12 +99,7 @@ impl Peer {
     pub fn attach(mut process: Process, http: &Http) -> Result<Self> {
         let id = process.wait_for_announced("ESPALIER_PEER", START)?;
         let master_url = process.wait_for_announced("ESPALIER_URL", START)?;
-        Ok(Self {
-            id,
-            process,
-            master_url,
-            http: http.clone(),
-        })
+        Ok(Self { id, process, master_url, http: http.clone() })
     }
 
     /// Returns the URL of the master playlist, which players open.
@@ -121,10 +111,7 @@ impl Peer {
     /// Returns the URL of a track's media playlist.
     #[must_use]
     pub fn track_url(&self, track: &str) -> String {
-        let base = self
-            .master_url
-            .rsplit_once('/')
-            .map_or("", |(base, _)| base);
+        let base = self.master_url.rsplit_once('/').map_or("", |(base, _)| base);
         format!("{base}/{track}/index.m3u8")
     }
 
@@ -140,13 +127,9 @@ impl Peer {
     /// # Errors
     /// When the peer does not respond, or the response does not have the documented form.
     pub fn stats(&self) -> Result<Stats> {
-        let (_, rest) = self
-            .master_url
-            .split_once("://")
-            .context("the peer's URL")?;
+        let (_, rest) = self.master_url.split_once("://").context("the peer's URL")?;
         let authority = rest.split('/').next().unwrap_or_default();
-        self.http
-            .get_json(&format!("http://{authority}/stats"), ANSWER)
+        self.http.get_json(&format!("http://{authority}/stats"), ANSWER)
     }
 }
 

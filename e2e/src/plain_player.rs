@@ -54,17 +54,10 @@ impl PlainPlayer {
     /// # Errors
     /// When the thread cannot be started.
     pub fn start(http: &Http, url: String) -> Result<Self> {
-        let shared = Arc::new(Shared {
-            http: http.clone(),
-            url,
-            outcomes: Mutex::default(),
-        });
+        let shared = Arc::new(Shared { http: http.clone(), url, outcomes: Mutex::default() });
         let playing = Arc::clone(&shared);
         let work = move |stop: Stop| playing.play(&stop);
-        Ok(Self {
-            shared,
-            _worker: Worker::start("plain-player".to_owned(), work)?,
-        })
+        Ok(Self { shared, _worker: Worker::start("plain-player".to_owned(), work)? })
     }
 
     /// Returns what the player got so far.

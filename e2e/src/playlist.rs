@@ -115,23 +115,14 @@ mod tests {
             segment(41, "1-41.m4s", 2000, true, false),
             segment(42, "1-42.m4s", 1960, false, true),
         ];
-        assert_eq!(
-            parse(text),
-            Some(Playlist {
-                segments,
-                ended: true
-            })
-        );
+        assert_eq!(parse(text), Some(Playlist { segments, ended: true }));
     }
 
     #[test]
     fn refuses_what_is_no_playlist() {
-        for text in [
-            "",
-            "<html>",
-            "#EXTM3U\n#EXTINF:abc,\na.ts",
-            "#EXTM3U\n#EXT-X-MEDIA-SEQUENCE:-1",
-        ] {
+        for text in
+            ["", "<html>", "#EXTM3U\n#EXTINF:abc,\na.ts", "#EXTM3U\n#EXT-X-MEDIA-SEQUENCE:-1"]
+        {
             assert_eq!(parse(text), None, "{text}");
         }
     }

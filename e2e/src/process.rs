@@ -65,12 +65,7 @@ impl Process {
             .process_group(0)
             .spawn()
             .with_context(|| format!("start {name}"))?;
-        Ok(Self {
-            name: name.to_owned(),
-            child,
-            stdout,
-            stderr,
-        })
+        Ok(Self { name: name.to_owned(), child, stdout, stderr })
     }
 
     /// Returns the name under which the process was started.
@@ -107,9 +102,8 @@ impl Process {
     pub fn announced(&self, key: &str) -> Option<String> {
         let output = self.output();
         let complete = &output[..output.rfind('\n')? + 1];
-        let mut values = complete
-            .lines()
-            .filter_map(|line| line.strip_prefix(key)?.strip_prefix('='));
+        let mut values =
+            complete.lines().filter_map(|line| line.strip_prefix(key)?.strip_prefix('='));
         values.next_back().map(str::to_owned)
     }
 
@@ -126,11 +120,7 @@ impl Process {
             Ok(self.child.try_wait()?.map(Err))
         })?
         .or_else(|status| {
-            bail!(
-                "{} ended ({status}) before it printed {key}=…:\n{}",
-                self.name,
-                self.log()
-            )
+            bail!("{} ended ({status}) before it printed {key}=…:\n{}", self.name, self.log())
         })
     }
 
@@ -156,9 +146,7 @@ impl Process {
     /// When waiting for the process fails.
     pub fn kill(&mut self) -> Result<()> {
         self.signal(Signal::SIGKILL);
-        self.child
-            .wait()
-            .with_context(|| format!("wait for {}", self.name))?;
+        self.child.wait().with_context(|| format!("wait for {}", self.name))?;
         Ok(())
     }
 
@@ -177,20 +165,12 @@ impl Process {
     /// When the process has ended before, does not end in time, or has an exit code other than 0.
     pub fn terminate(&mut self, within: Duration) -> Result<()> {
         if !self.is_running()? {
-            bail!(
-                "{} ended before it was asked to:\n{}",
-                self.name,
-                self.log()
-            );
+            bail!("{} ended before it was asked to:\n{}", self.name, self.log());
         }
         self.signal(Signal::SIGTERM);
         let status = self.wait_for_end(within)?;
         if !status.success() {
-            bail!(
-                "{} ended with {status} when asked to stop:\n{}",
-                self.name,
-                self.log()
-            );
+            bail!("{} ended with {status} when asked to stop:\n{}", self.name, self.log());
         }
         Ok(())
     }
@@ -205,7 +185,5 @@ impl Drop for Process {
 }
 
 fn read_lossy(path: &Path) -> String {
-    fs::read(path)
-        .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
-        .unwrap_or_default()
+    fs::read(path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
 }

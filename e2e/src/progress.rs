@@ -37,9 +37,7 @@ impl Scene {
             let Some(wanted) = appeared.get(..segments) else {
                 return Ok(None);
             };
-            until_ms = wanted
-                .last()
-                .map_or(from_ms, |(_, appeared_ms)| appeared_ms + 1);
+            until_ms = wanted.last().map_or(from_ms, |(_, appeared_ms)| appeared_ms + 1);
             let wanted: BTreeSet<u64> = wanted.iter().map(|(sequence, _)| *sequence).collect();
             for stats in self.all_stats()? {
                 expect_all(&stats.peer, &wanted, &sequences(&stats))?;

@@ -78,9 +78,7 @@ impl Publisher {
         let inotify = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?;
         let events =
             AddWatchFlags::IN_MOVED_TO | AddWatchFlags::IN_CLOSE_WRITE | AddWatchFlags::IN_DELETE;
-        inotify
-            .add_watch(work, events)
-            .context("watch the packager's directory")?;
+        inotify.add_watch(work, events).context("watch the packager's directory")?;
         let state = State {
             fault: Fault::None,
             files: BTreeMap::new(),
@@ -94,10 +92,7 @@ impl Publisher {
         });
         let publishing = Arc::clone(&shared);
         let work = move |stop| publishing.run(&inotify, &stop);
-        Ok(Self {
-            shared,
-            _worker: Worker::start("publisher".to_owned(), work)?,
-        })
+        Ok(Self { shared, _worker: Worker::start("publisher".to_owned(), work)? })
     }
 
     /// Changes the simulated fault immediately.
@@ -166,10 +161,7 @@ impl Shared {
         if name.ends_with(".m3u8") {
             let text = fs::read(self.work.join(name))?;
             let mut state = self.state();
-            state
-                .first_playlists
-                .entry(name.to_owned())
-                .or_insert_with(|| text.clone());
+            state.first_playlists.entry(name.to_owned()).or_insert_with(|| text.clone());
             state.playlists.insert(name.to_owned(), text);
             return self.serve_playlist(&state, name);
         }
@@ -187,17 +179,8 @@ impl Shared {
         let appeared_ms = unix_ms();
         let bytes = fs::read(&source)?;
         let length = u64::try_from(bytes.len())?;
-        let published = Published {
-            sha256: sha256_hex(&bytes),
-            length,
-            appeared_ms,
-        };
-        if self
-            .state()
-            .files
-            .insert(name.to_owned(), published)
-            .is_some()
-        {
+        let published = Published { sha256: sha256_hex(&bytes), length, appeared_ms };
+        if self.state().files.insert(name.to_owned(), published).is_some() {
             bail!("published twice");
         }
         Ok(())
@@ -231,10 +214,7 @@ impl Shared {
 /// Returns the SHA-256 as lower-case hexadecimal digits.
 #[must_use]
 pub fn sha256_hex(bytes: &[u8]) -> String {
-    Sha256::digest(bytes)
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]
@@ -246,32 +226,21 @@ mod tests {
     use crate::wait::wait_until;
 
     fn within(what: &str, mut condition: impl FnMut() -> bool) {
-        wait_until(what, Duration::from_secs(10), || {
-            Ok(condition().then_some(()))
-        })
-        .unwrap();
+        wait_until(what, Duration::from_secs(10), || Ok(condition().then_some(()))).unwrap();
     }
 
     #[test]
     fn publishes_files_and_makes_faults() {
         let directory = tempfile::tempdir().unwrap();
-        let (work, served) = (
-            directory.path().join("work"),
-            directory.path().join("served"),
-        );
+        let (work, served) = (directory.path().join("work"), directory.path().join("served"));
         fs::create_dir(&work).unwrap();
         fs::create_dir(&served).unwrap();
         let publisher = Publisher::start(&work, &served).unwrap();
 
         fs::write(work.join("a-0.ts.tmp"), b"segment").unwrap();
         fs::rename(work.join("a-0.ts.tmp"), work.join("a-0.ts")).unwrap();
-        within("the segment is known", || {
-            publisher.published("a-0.ts").is_some()
-        });
-        assert_eq!(
-            publisher.published("a-0.ts").unwrap().sha256,
-            sha256_hex(b"segment")
-        );
+        within("the segment is known", || publisher.published("a-0.ts").is_some());
+        assert_eq!(publisher.published("a-0.ts").unwrap().sha256, sha256_hex(b"segment"));
         assert_eq!(fs::read(served.join("a-0.ts")).unwrap(), b"segment");
         assert!(!served.join("a-0.ts.tmp").exists());
 
@@ -292,12 +261,7 @@ mod tests {
         assert!(serves("two"));
 
         fs::remove_file(work.join("a-0.ts")).unwrap();
-        within("the segment is withdrawn", || {
-            !served.join("a-0.ts").exists()
-        });
-        assert!(
-            publisher.published("a-0.ts").is_some(),
-            "what was published stays known"
-        );
+        within("the segment is withdrawn", || !served.join("a-0.ts").exists());
+        assert!(publisher.published("a-0.ts").is_some(), "what was published stays known");
     }
 }

@@ -47,10 +47,8 @@ pub fn arrivals(
     origin: &Origin,
     rendition: &str,
 ) -> BTreeMap<u64, Arrival> {
-    let segments = stats
-        .objects
-        .iter()
-        .filter(|object| object.track == track && object.is_segment());
+    let segments =
+        stats.objects.iter().filter(|object| object.track == track && object.is_segment());
     let arrival = |object: &ObjectRecord| {
         let published = origin.segment(rendition, object.sequence)?;
         let arrival = Arrival {
@@ -80,19 +78,14 @@ pub fn worst_lateness_ms(
     before_ms: i64,
 ) -> Result<f64> {
     let latencies = |from, to| -> Vec<f64> {
-        let within = arrivals
-            .values()
-            .filter(|arrival| (from..to).contains(&arrival.appeared_ms));
+        let within = arrivals.values().filter(|arrival| (from..to).contains(&arrival.appeared_ms));
         within.map(Arrival::latency_ms).collect()
     };
     let usual =
         median(&latencies(from_ms - before_ms, from_ms)).context("no arrivals before the fault")?;
     let during = latencies(from_ms, to_ms);
-    let worst = during
-        .iter()
-        .copied()
-        .max_by(f64::total_cmp)
-        .context("no arrivals after the fault")?;
+    let worst =
+        during.iter().copied().max_by(f64::total_cmp).context("no arrivals after the fault")?;
     Ok(worst - usual)
 }
 
@@ -102,9 +95,7 @@ pub fn gaps(arrivals: &BTreeMap<u64, Arrival>) -> Vec<u64> {
     let (Some(first), Some(last)) = (arrivals.keys().next(), arrivals.keys().next_back()) else {
         return Vec::new();
     };
-    (*first..=*last)
-        .filter(|sequence| !arrivals.contains_key(sequence))
-        .collect()
+    (*first..=*last).filter(|sequence| !arrivals.contains_key(sequence)).collect()
 }
 
 #[cfg(test)]

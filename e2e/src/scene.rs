@@ -140,12 +140,7 @@ impl Scene {
     fn build(name: &str, setup: Setup, path: &Path) -> Result<Self> {
         let served = path.join("served");
         let mut origin = Origin::start(setup.form, path, &served)?;
-        let cdn = Cdn::start(
-            path,
-            &served,
-            &free_address(&setup.address)?,
-            setup.cdn_rate,
-        )?;
+        let cdn = Cdn::start(path, &served, &free_address(&setup.address)?, setup.cdn_rate)?;
         let nodes = start_nodes(&setup, path)?;
         let endpoints: Vec<&str> = nodes.iter().map(|node| node.endpoint.as_str()).collect();
         let cli = Cli::of_many(&endpoints, &nodes[0].token)?;
@@ -155,13 +150,7 @@ impl Scene {
             .own_signer
             .then(|| start_signer("signer", path, &origin_url, &setup.address))
             .transpose()?;
-        create_channel(
-            &cli,
-            &origin_url,
-            signer.as_ref(),
-            setup.policy.as_deref(),
-            path,
-        )?;
+        create_channel(&cli, &origin_url, signer.as_ref(), setup.policy.as_deref(), path)?;
         let token = cli.issue_token(CHANNEL)?;
         let invitation = Invitation {
             endpoints: endpoints.iter().map(|&it| it.to_owned()).collect(),
@@ -219,9 +208,7 @@ impl Scene {
     pub fn create_channel(&self, channel: &str, signer: &Process) -> Result<Door> {
         let origin = self.cdn.url(self.setup.form.entry());
         let signer = signer.announced("ESPALIER_SIGNER").context("the signer")?;
-        let words = [
-            "channel", "create", channel, "--origin", &origin, "--signer", &signer,
-        ];
+        let words = ["channel", "create", channel, "--origin", &origin, "--signer", &signer];
         self.cli.change(&words)?;
         Door::new(channel, &self.cli.issue_token(channel)?)
     }
@@ -287,9 +274,7 @@ impl Scene {
     /// When the node does not respond.
     pub fn tree(&self) -> Result<Tree> {
         let tree = self.cli.tree(CHANNEL)?;
-        self.roots_seen
-            .borrow_mut()
-            .extend(tree.roots().into_iter().map(str::to_owned));
+        self.roots_seen.borrow_mut().extend(tree.roots().into_iter().map(str::to_owned));
         Ok(tree)
     }
 
@@ -337,10 +322,7 @@ impl Scene {
     /// # Errors
     /// When there is no such peer.
     pub fn peer(&self, id: &str) -> Result<&Peer> {
-        self.peers
-            .iter()
-            .find(|peer| peer.id == id)
-            .with_context(|| format!("no peer {id}"))
+        self.peers.iter().find(|peer| peer.id == id).with_context(|| format!("no peer {id}"))
     }
 
     /// Returns the track name of a rendition, which is given by its position in the master
@@ -349,17 +331,14 @@ impl Scene {
     /// # Errors
     /// When the peer's master playlist has no such rendition.
     pub fn track_name(&self, peer: &Peer, rendition: usize) -> Result<String> {
-        let text = self
-            .http
-            .get_whole(peer.master_url(), Duration::from_secs(20))?;
+        let text = self.http.get_whole(peer.master_url(), Duration::from_secs(20))?;
         let text = String::from_utf8(text)?;
         let variants = crate::playlist::variants(&text);
         let uri = variants
             .get(rendition)
             .with_context(|| format!("no rendition {rendition} in {text}"))?;
-        let name = uri
-            .strip_suffix("/index.m3u8")
-            .with_context(|| format!("a track's URI: {uri}"))?;
+        let name =
+            uri.strip_suffix("/index.m3u8").with_context(|| format!("a track's URI: {uri}"))?;
         Ok(name.to_owned())
     }
 
@@ -428,9 +407,7 @@ impl Scene {
 
     /// Checks the planner's invariants, stops all processes, and searches the logs for panics.
     fn finish(&mut self) -> Result<()> {
-        self.cli
-            .check(CHANNEL)
-            .context("at the end of the scenario")?;
+        self.cli.check(CHANNEL).context("at the end of the scenario")?;
         self.viewers.clear();
         for peer in &mut self.peers {
             peer.process.terminate(STOP)?;
@@ -441,12 +418,7 @@ impl Scene {
         }
         for (path, text) in logs::all(&self.directory) {
             let panicked = text.contains("panicked at");
-            ensure!(
-                !panicked,
-                "a panic in {}:\n{}",
-                path.display(),
-                logs::end_of(&text)
-            );
+            ensure!(!panicked, "a panic in {}:\n{}", path.display(), logs::end_of(&text));
         }
         Ok(())
     }
@@ -504,9 +476,8 @@ fn create_channel(
     policy: Option<&str>,
     directory: &Path,
 ) -> Result<()> {
-    let mut arguments = ["channel", "create", CHANNEL, "--origin", origin]
-        .map(str::to_owned)
-        .to_vec();
+    let mut arguments =
+        ["channel", "create", CHANNEL, "--origin", origin].map(str::to_owned).to_vec();
     if let Some(signer) = signer.and_then(|signer| signer.announced("ESPALIER_SIGNER")) {
         arguments.extend(["--signer".to_owned(), signer]);
     }

@@ -17,20 +17,14 @@ pub fn median(values: &[f64]) -> Option<f64> {
 
 /// Converts milliseconds to a float, for figures.
 #[must_use]
-#[expect(
-    clippy::cast_precision_loss,
-    reason = "milliseconds since 1970 fit into 52 bits"
-)]
+#[expect(clippy::cast_precision_loss, reason = "milliseconds since 1970 fit into 52 bits")]
 pub fn float_ms(milliseconds: i64) -> f64 {
     milliseconds as f64
 }
 
 /// Converts a count to a float, for ratios.
 #[must_use]
-#[expect(
-    clippy::cast_precision_loss,
-    reason = "bytes and counts of a test fit into 52 bits"
-)]
+#[expect(clippy::cast_precision_loss, reason = "bytes and counts of a test fit into 52 bits")]
 pub fn float(count: u64) -> f64 {
     count as f64
 }

@@ -54,10 +54,7 @@ impl Tree {
     /// Returns the ids of all peers in the trees.
     #[must_use]
     pub fn peers(&self) -> BTreeSet<&str> {
-        self.places
-            .iter()
-            .map(|place| place.peer.as_str())
-            .collect()
+        self.places.iter().map(|place| place.peer.as_str()).collect()
     }
 
     /// Returns the position of a peer in the first track that has the peer.
@@ -69,10 +66,7 @@ impl Tree {
     /// Returns the peers that take any track from the CDN.
     #[must_use]
     pub fn roots(&self) -> BTreeSet<&str> {
-        let roots = self
-            .places
-            .iter()
-            .filter(|place| place.source.as_deref() == Some(CDN));
+        let roots = self.places.iter().filter(|place| place.source.as_deref() == Some(CDN));
         roots.map(|place| place.peer.as_str()).collect()
     }
 
@@ -80,21 +74,13 @@ impl Tree {
     #[must_use]
     pub fn roots_of(&self, track: &str) -> BTreeSet<&str> {
         let fed = |place: &&Place| place.track == track && place.source.as_deref() == Some(CDN);
-        self.places
-            .iter()
-            .filter(fed)
-            .map(|place| place.peer.as_str())
-            .collect()
+        self.places.iter().filter(fed).map(|place| place.peer.as_str()).collect()
     }
 
     /// Returns the greatest depth.
     #[must_use]
     pub fn depth(&self) -> u32 {
-        self.places
-            .iter()
-            .map(|place| place.depth)
-            .max()
-            .unwrap_or(0)
+        self.places.iter().map(|place| place.depth).max().unwrap_or(0)
     }
 
     /// Returns whether the trees have exactly this number of peers, and all positions are active.

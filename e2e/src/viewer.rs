@@ -104,17 +104,8 @@ impl Viewer {
     /// When the player had problems, or has received nothing.
     pub fn expect_flawless(&self) -> Result<()> {
         let problems = self.problems();
-        ensure!(
-            problems.is_empty(),
-            "the player at {}: {}",
-            self.name,
-            problems.join("; ")
-        );
-        ensure!(
-            !self.received().is_empty(),
-            "the player at {} received nothing",
-            self.name
-        );
+        ensure!(problems.is_empty(), "the player at {}: {}", self.name, problems.join("; "));
+        ensure!(!self.received().is_empty(), "the player at {} received nothing", self.name);
         Ok(())
     }
 
@@ -128,23 +119,14 @@ impl Viewer {
         for segment in &received {
             let name = origin.segment_name(rendition, segment.sequence);
             let truth = origin.published(&name).with_context(|| {
-                format!(
-                    "{} served {name}, which the origin never published",
-                    self.name
-                )
+                format!("{} served {name}, which the origin never published", self.name)
             })?;
             if truth.sha256 != segment.sha256 || truth.length != segment.length {
-                bail!(
-                    "{} served other bytes as {name}: {segment:?}, not {truth:?}",
-                    self.name
-                );
+                bail!("{} served other bytes as {name}: {segment:?}, not {truth:?}", self.name);
             }
             if let Some(init) = &segment.init_sha256 {
                 let name = origin.name_of(init).with_context(|| {
-                    format!(
-                        "{} served an init section that is not the origin's",
-                        self.name
-                    )
+                    format!("{} served an init section that is not the origin's", self.name)
                 })?;
                 ensure!(
                     name.starts_with("init-"),
@@ -168,9 +150,7 @@ impl Shared {
                 if stop.is_set() {
                     break;
                 }
-                self.book()
-                    .problems
-                    .push(format!("at {}: {error:#}", unix_ms()));
+                self.book().problems.push(format!("at {}: {error:#}", unix_ms()));
             }
             thread::sleep(POLL);
         }
@@ -194,11 +174,7 @@ impl Shared {
     /// Returns the segments after the last received one. The first call returns only the newest
     /// segment.
     fn new_segments(&self, listed: Vec<Listed>) -> Result<Vec<Listed>> {
-        let last = self
-            .book()
-            .received
-            .last()
-            .map(|last| (last.epoch, last.sequence));
+        let last = self.book().received.last().map(|last| (last.epoch, last.sequence));
         let Some((epoch, sequence)) = last else {
             return Ok(listed.into_iter().next_back().into_iter().collect());
         };
@@ -210,10 +186,8 @@ impl Shared {
                 continue;
             }
             if its_epoch == expected.0 && its_sequence > expected.1 {
-                let missed = format!(
-                    "missed {}-{} to {its_epoch}-{its_sequence}",
-                    expected.0, expected.1
-                );
+                let missed =
+                    format!("missed {}-{} to {its_epoch}-{its_sequence}", expected.0, expected.1);
                 self.book().problems.push(missed);
             }
             expected = (its_epoch, its_sequence + 1);
@@ -224,14 +198,8 @@ impl Shared {
 
     fn fetch(&self, segment: &Listed, listed_ms: i64) -> Result<()> {
         let (epoch, sequence) = identify(&segment.uri)?;
-        let init_sha256 = segment
-            .init
-            .as_deref()
-            .map(|uri| self.init(uri))
-            .transpose()?;
-        let body = self
-            .http
-            .get_whole(&self.resolve(&segment.uri), RESPONSE_TIMEOUT)?;
+        let init_sha256 = segment.init.as_deref().map(|uri| self.init(uri)).transpose()?;
+        let body = self.http.get_whole(&self.resolve(&segment.uri), RESPONSE_TIMEOUT)?;
         let received = Received {
             epoch,
             sequence,
@@ -268,10 +236,7 @@ impl Shared {
     }
 
     fn resolve(&self, uri: &str) -> String {
-        let base = self
-            .playlist_url
-            .rsplit_once('/')
-            .map_or("", |(base, _)| base);
+        let base = self.playlist_url.rsplit_once('/').map_or("", |(base, _)| base);
         format!("{base}/{uri}")
     }
 }
@@ -279,8 +244,6 @@ impl Shared {
 /// Parses the epoch and the sequence number in a URI of the form `<epoch>-<sequence>.<ext>`.
 fn identify(uri: &str) -> Result<(u32, u64)> {
     let stem = uri.split('.').next().unwrap_or_default();
-    let parts = stem
-        .split_once('-')
-        .with_context(|| format!("a segment's URI: {uri}"))?;
+    let parts = stem.split_once('-').with_context(|| format!("a segment's URI: {uri}"))?;
     Ok((parts.0.parse()?, parts.1.parse()?))
 }

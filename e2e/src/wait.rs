@@ -49,8 +49,6 @@ pub fn observe_for(span: Duration) {
 /// Returns the current time in milliseconds since the Unix epoch.
 #[must_use]
 pub fn unix_ms() -> i64 {
-    let since = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }

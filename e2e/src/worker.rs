@@ -31,10 +31,7 @@ impl Worker {
         let stop = Stop::default();
         let told = stop.clone();
         let thread = thread::Builder::new().name(name).spawn(|| work(told))?;
-        Ok(Self {
-            stop,
-            thread: Some(thread),
-        })
+        Ok(Self { stop, thread: Some(thread) })
     }
 }
 

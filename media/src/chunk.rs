@@ -47,10 +47,7 @@ impl ChunkHashes {
     #[must_use]
     pub fn get(&self, index: ChunkIndex) -> Option<&[u8; HASH_LEN]> {
         let start = usize::try_from(index.0).ok()?.checked_mul(HASH_LEN)?;
-        self.0
-            .get(start..start.checked_add(HASH_LEN)?)?
-            .try_into()
-            .ok()
+        self.0.get(start..start.checked_add(HASH_LEN)?)?.try_into().ok()
     }
 }
 
@@ -167,15 +164,11 @@ impl ObjectHasher {
         if self.in_chunk > 0 {
             self.close_chunk();
         }
-        HashedObject {
-            length: self.length,
-            chunk_hashes: ChunkHashes(Bytes::from(self.hashes)),
-        }
+        HashedObject { length: self.length, chunk_hashes: ChunkHashes(Bytes::from(self.hashes)) }
     }
 
     fn close_chunk(&mut self) {
-        self.hashes
-            .extend_from_slice(&self.current.finalize_reset());
+        self.hashes.extend_from_slice(&self.current.finalize_reset());
         self.in_chunk = 0;
     }
 }
@@ -187,18 +180,11 @@ pub(crate) fn verify(
     index: ChunkIndex,
     bytes: &[u8],
 ) -> Result<(), ChunkError> {
-    let no_such = ChunkError::NoSuchChunk {
-        index: index.0,
-        count: hashes.count(),
-    };
+    let no_such = ChunkError::NoSuchChunk { index: index.0, count: hashes.count() };
     let expected = chunk_len(kind, length, index).ok_or(no_such)?;
     let hash = hashes.get(index).ok_or(no_such)?;
     if bytes.len() != expected {
-        return Err(ChunkError::WrongLength {
-            index: index.0,
-            expected,
-            actual: bytes.len(),
-        });
+        return Err(ChunkError::WrongLength { index: index.0, expected, actual: bytes.len() });
     }
     if Sha256::digest(bytes).as_slice() != hash {
         return Err(ChunkError::WrongHash { index: index.0 });
@@ -247,12 +233,9 @@ mod tests {
     fn parts_have_shorter_chunks() {
         let size = crate::limits::PART_CHUNK_SIZE as u64;
         let most = u64::from(MAX_CHUNKS) * size;
-        for (length, count) in [
-            (0, Some(0)),
-            (size + 1, Some(2)),
-            (most, Some(MAX_CHUNKS)),
-            (most + 1, None),
-        ] {
+        for (length, count) in
+            [(0, Some(0)), (size + 1, Some(2)), (most, Some(MAX_CHUNKS)), (most + 1, None)]
+        {
             assert_eq!(chunk_count(ObjectKind::Part, length), count, "{length}");
         }
         let mut hasher = ObjectHasher::of(ObjectKind::Part);
@@ -281,31 +264,18 @@ mod tests {
         };
         assert_eq!(check(0, &bytes[..CHUNK_SIZE]), Ok(()));
         assert_eq!(check(1, &bytes[CHUNK_SIZE..]), Ok(()));
-        assert_eq!(
-            check(2, &[]),
-            Err(ChunkError::NoSuchChunk { index: 2, count: 2 })
-        );
+        assert_eq!(check(2, &[]), Err(ChunkError::NoSuchChunk { index: 2, count: 2 }));
         assert_eq!(
             check(1, &bytes[..11]),
-            Err(ChunkError::WrongLength {
-                index: 1,
-                expected: 10,
-                actual: 11
-            })
+            Err(ChunkError::WrongLength { index: 1, expected: 10, actual: 11 })
         );
-        assert_eq!(
-            check(1, &[8u8; 10]),
-            Err(ChunkError::WrongHash { index: 1 })
-        );
+        assert_eq!(check(1, &[8u8; 10]), Err(ChunkError::WrongHash { index: 1 }));
         assert!(check(u32::MAX, &[]).is_err());
     }
 
     #[test]
     fn an_object_that_is_too_long_is_refused_before_it_is_hashed() {
-        let mut hasher = ObjectHasher {
-            length: MAX_OBJECT_LEN,
-            ..ObjectHasher::default()
-        };
+        let mut hasher = ObjectHasher { length: MAX_OBJECT_LEN, ..ObjectHasher::default() };
         assert_eq!(hasher.push(&[0]), Err(ObjectTooLong));
         assert_eq!(hasher.length(), MAX_OBJECT_LEN);
     }

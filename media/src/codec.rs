@@ -83,11 +83,8 @@ fn master_from_wire(master: wire::MasterHeader) -> Result<MasterHeader, InvalidS
     if master.tracks.is_empty() {
         return Err(Missing("the track list"));
     }
-    let tracks = master
-        .tracks
-        .into_iter()
-        .map(track_from_wire)
-        .collect::<Result<Vec<Track>, _>>()?;
+    let tracks =
+        master.tracks.into_iter().map(track_from_wire).collect::<Result<Vec<Track>, _>>()?;
     let mut names: Vec<&str> = tracks.iter().map(|track| track.name.as_str()).collect();
     let mut indices: Vec<TrackIndex> = tracks.iter().map(|track| track.index).collect();
     names.sort_unstable();
@@ -97,11 +94,7 @@ fn master_from_wire(master: wire::MasterHeader) -> Result<MasterHeader, InvalidS
     {
         return Err(Malformed("the track list (it has duplicates)"));
     }
-    Ok(MasterHeader {
-        revision: master.revision,
-        tracks,
-        playlist: master.playlist,
-    })
+    Ok(MasterHeader { revision: master.revision, tracks, playlist: master.playlist })
 }
 
 fn track_to_wire(track: &Track) -> wire::Track {
@@ -196,10 +189,9 @@ fn descriptor_to_wire(descriptor: &Descriptor) -> wire::Descriptor {
         init_sequence: descriptor.init_sequence,
         discontinuity_sequence: descriptor.discontinuity_sequence,
         uri: descriptor.uri.clone(),
-        byte_range: descriptor.byte_range.map(|range| wire::ByteRange {
-            offset: range.offset,
-            length: range.length,
-        }),
+        byte_range: descriptor
+            .byte_range
+            .map(|range| wire::ByteRange { offset: range.offset, length: range.length }),
     }
 }
 
@@ -223,10 +215,7 @@ fn descriptor_from_wire(object: wire::Descriptor) -> Result<Descriptor, InvalidS
         init_sequence: object.init_sequence,
         discontinuity_sequence: object.discontinuity_sequence,
         uri: uri(object.uri)?,
-        byte_range: object
-            .byte_range
-            .map(|r| byte_range(&r, object.length))
-            .transpose()?,
+        byte_range: object.byte_range.map(|r| byte_range(&r, object.length)).transpose()?,
     })
 }
 
@@ -269,10 +258,7 @@ impl TryFrom<wire::ObjectKey> for ObjectKey {
 }
 
 fn byte_range(range: &wire::ByteRange, length: u64) -> Result<ByteRange, InvalidStatement> {
-    let range = ByteRange {
-        offset: range.offset,
-        length: range.length,
-    };
+    let range = ByteRange { offset: range.offset, length: range.length };
     if range.length != length || range.end().is_none() {
         return Err(Malformed("byte range"));
     }
@@ -280,20 +266,12 @@ fn byte_range(range: &wire::ByteRange, length: u64) -> Result<ByteRange, Invalid
 }
 
 fn track_index(index: u32) -> Result<TrackIndex, InvalidStatement> {
-    if index > MAX_TRACK_INDEX {
-        Err(Exceeds("track index"))
-    } else {
-        Ok(TrackIndex(index))
-    }
+    if index > MAX_TRACK_INDEX { Err(Exceeds("track index")) } else { Ok(TrackIndex(index)) }
 }
 
 fn uri(uri: String) -> Result<String, InvalidStatement> {
     within(uri.len(), MAX_URI_LEN, "URI")?;
-    if uri.is_empty() {
-        Err(Missing("URI"))
-    } else {
-        Ok(uri)
-    }
+    if uri.is_empty() { Err(Missing("URI")) } else { Ok(uri) }
 }
 
 /// Checks tag lines. A line that is not a tag could inject a URI into a rendered playlist.
@@ -309,9 +287,5 @@ fn lines(lines: Vec<String>, name: &'static str) -> Result<Vec<String>, InvalidS
 }
 
 fn within(length: usize, limit: usize, name: &'static str) -> Result<(), InvalidStatement> {
-    if length > limit {
-        Err(Exceeds(name))
-    } else {
-        Ok(())
-    }
+    if length > limit { Err(Exceeds(name)) } else { Ok(()) }
 }

@@ -12,9 +12,8 @@ use crate::ObjectKind;
 const PACKET: u64 = 188;
 const SYNC: u8 = 0x47;
 /// The boxes with which an init section or a segment begins.
-const FIRST_BOXES: [&[u8; 4]; 8] = [
-    b"ftyp", b"styp", b"moov", b"moof", b"sidx", b"emsg", b"prft", b"free",
-];
+const FIRST_BOXES: [&[u8; 4]; 8] =
+    [b"ftyp", b"styp", b"moov", b"moof", b"sidx", b"emsg", b"prft", b"free"];
 /// The number of bytes from which the format is recognised: three sync bytes of MPEG-TS.
 const HEAD: usize = 2 * 188 + 1;
 
@@ -101,11 +100,7 @@ impl CompletenessCheck {
                 self.has_media && self.next_box == self.length
             }
         };
-        if is_complete {
-            Completeness::Complete
-        } else {
-            Completeness::CutOff
-        }
+        if is_complete { Completeness::Complete } else { Completeness::CutOff }
     }
 }
 
@@ -130,13 +125,7 @@ mod tests {
     #[test]
     fn every_beginning_of_an_mp4_file_is_cut_off() {
         let init = [boxed("ftyp", 16), boxed("moov", 600)].concat();
-        let long = [
-            &[0, 0, 0, 1][..],
-            b"mdat",
-            &516_u64.to_be_bytes(),
-            &[7; 500],
-        ]
-        .concat();
+        let long = [&[0, 0, 0, 1][..], b"mdat", &516_u64.to_be_bytes(), &[7; 500]].concat();
         let segment = |media| [boxed("styp", 16), boxed("moof", 90), media].concat();
         for (kind, whole) in [
             (ObjectKind::Init, init),

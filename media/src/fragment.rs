@@ -108,10 +108,7 @@ impl Timescale {
             let own = boxes(extends, b"trex").find(|it| id.is_none() || number(it, 4) == id)?;
             Some((number(own, 12)?, number(own, 20)?))
         });
-        Some(Self {
-            ticks,
-            defaults: defaults.unwrap_or_default(),
-        })
+        Some(Self { ticks, defaults: defaults.unwrap_or_default() })
     }
 
     /// Reads the timing of a fragment. Returns `None` if the fragment is invalid.
@@ -130,11 +127,7 @@ impl Timescale {
             total = total.checked_add(duration)?;
             first.get_or_insert(flags);
         }
-        Some(Timing {
-            begin,
-            duration: total,
-            independent: first? & NON_SYNC_SAMPLE == 0,
-        })
+        Some(Timing { begin, duration: total, independent: first? & NON_SYNC_SAMPLE == 0 })
     }
 }
 
@@ -194,10 +187,7 @@ pub mod samples {
     }
 
     fn numbers(numbers: &[u32]) -> Vec<u8> {
-        numbers
-            .iter()
-            .flat_map(|number| number.to_be_bytes())
-            .collect()
+        numbers.iter().flat_map(|number| number.to_be_bytes()).collect()
     }
 
     /// Returns an init section with 1,000 ticks per second.
@@ -269,21 +259,13 @@ mod tests {
     fn the_timing_of_a_fragment_is_read() {
         let timescale = Timescale::read(&init()).unwrap();
         assert_eq!(timescale.ticks, 1_000);
-        let timing = |begin, duration, independent| Timing {
-            begin,
-            duration,
-            independent,
-        };
+        let timing = |begin, duration, independent| Timing { begin, duration, independent };
         for independent in [true, false] {
             let found = timescale.timing(&fragment(1_500, independent));
             assert_eq!(found, Some(timing(1_500, 500, independent)));
         }
         let found = timescale.timing(&short_fragment(80));
-        assert_eq!(
-            found,
-            Some(timing(80, 80, true)),
-            "the duration comes from the init section"
-        );
+        assert_eq!(found, Some(timing(80, 80, true)), "the duration comes from the init section");
         let whole = fragment(0, true);
         let header = whole.len() - 1_008;
         for length in 0..header {

@@ -47,11 +47,7 @@ impl PublicKey {
     /// [`KeyError::Public`] if the bytes are not a public key, or if the key is weak.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, KeyError> {
         let key = VerifyingKey::try_from(bytes).map_err(|_| KeyError::Public)?;
-        if key.is_weak() {
-            Err(KeyError::Public)
-        } else {
-            Ok(Self(key))
-        }
+        if key.is_weak() { Err(KeyError::Public) } else { Ok(Self(key)) }
     }
 
     /// Returns the key's 32 bytes as defined by RFC 8032.
@@ -73,9 +69,7 @@ impl PublicKey {
     /// accepts only one form of each signature.
     #[must_use]
     pub(crate) fn verifies(&self, message: &[u8], signature: &[u8; 64]) -> bool {
-        self.0
-            .verify_strict(message, &Signature::from_bytes(signature))
-            .is_ok()
+        self.0.verify_strict(message, &Signature::from_bytes(signature)).is_ok()
     }
 }
 
@@ -98,9 +92,7 @@ impl StatementKey {
     /// [`KeyError::Private`] if the text is not a private key or if the key belongs to another
     /// algorithm.
     pub fn from_pkcs8_pem(pem: &str) -> Result<Self, KeyError> {
-        SigningKey::from_pkcs8_pem(pem)
-            .map(Self)
-            .map_err(|_| KeyError::Private)
+        SigningKey::from_pkcs8_pem(pem).map(Self).map_err(|_| KeyError::Private)
     }
 
     /// Returns the private key as PKCS#8 PEM. The text is secret: store it only in files with mode
@@ -110,10 +102,7 @@ impl StatementKey {
     /// [`KeyError::Private`] if the key cannot be encoded, which does not happen with an Ed25519
     /// key.
     pub fn to_pkcs8_pem(&self) -> Result<String, KeyError> {
-        let pem = self
-            .0
-            .to_pkcs8_pem(LineEnding::LF)
-            .map_err(|_| KeyError::Private)?;
+        let pem = self.0.to_pkcs8_pem(LineEnding::LF).map_err(|_| KeyError::Private)?;
         Ok(pem.to_string())
     }
 
@@ -150,10 +139,7 @@ impl TrustedKeys {
     /// # Errors
     /// [`KeyError::Public`] if one of them is invalid.
     pub fn from_encoded<'a>(keys: impl IntoIterator<Item = &'a [u8]>) -> Result<Self, KeyError> {
-        keys.into_iter()
-            .map(PublicKey::from_bytes)
-            .collect::<Result<Vec<_>, _>>()
-            .map(Self::new)
+        keys.into_iter().map(PublicKey::from_bytes).collect::<Result<Vec<_>, _>>().map(Self::new)
     }
 
     /// Returns the key with this id.

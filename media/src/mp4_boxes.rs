@@ -35,6 +35,5 @@ pub(crate) fn boxes<'a>(
 /// Returns the payload of the box at a path of names. If several boxes have the same name, the
 /// first one is used.
 pub(crate) fn find_box<'a>(bytes: &'a [u8], path: &[&'static [u8; 4]]) -> Option<&'a [u8]> {
-    path.iter()
-        .try_fold(bytes, |bytes, name| boxes(bytes, name).next())
+    path.iter().try_fold(bytes, |bytes, name| boxes(bytes, name).next())
 }

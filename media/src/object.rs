@@ -73,48 +73,26 @@ impl ObjectKey {
     /// Returns the key of a media segment.
     #[must_use]
     pub const fn segment(track: TrackIndex, epoch: u32, sequence: u64) -> Self {
-        Self {
-            track,
-            epoch,
-            kind: ObjectKind::Segment,
-            sequence,
-            part: 0,
-        }
+        Self { track, epoch, kind: ObjectKind::Segment, sequence, part: 0 }
     }
 
     /// Returns the key of an init section. `sequence` is that of the first segment that needs it.
     #[must_use]
     pub const fn init(track: TrackIndex, epoch: u32, sequence: u64) -> Self {
-        Self {
-            track,
-            epoch,
-            kind: ObjectKind::Init,
-            sequence,
-            part: 0,
-        }
+        Self { track, epoch, kind: ObjectKind::Init, sequence, part: 0 }
     }
 
     /// Returns the key of a part of a segment. `track` must be a track of parts.
     #[must_use]
     pub const fn part(track: TrackIndex, epoch: u32, sequence: u64, part: u32) -> Self {
-        Self {
-            track,
-            epoch,
-            kind: ObjectKind::Part,
-            sequence,
-            part,
-        }
+        Self { track, epoch, kind: ObjectKind::Part, sequence, part }
     }
 
     /// Returns whether the track plays objects of this type in sequence: parts on a track of parts,
     /// segments on other tracks.
     #[must_use]
     pub fn is_played(&self) -> bool {
-        let played = if self.track.is_parts() {
-            ObjectKind::Part
-        } else {
-            ObjectKind::Segment
-        };
+        let played = if self.track.is_parts() { ObjectKind::Part } else { ObjectKind::Segment };
         self.kind == played
     }
 
@@ -157,13 +135,7 @@ impl ObjectKey {
             Some("init") => (ObjectKind::Init, 0),
             Some(part) => (ObjectKind::Part, decimal(part.strip_prefix('p')?)?),
         };
-        let key = Self {
-            track,
-            epoch,
-            kind,
-            sequence,
-            part,
-        };
+        let key = Self { track, epoch, kind, sequence, part };
         (fields.next().is_none() && !ext.is_empty()).then_some((key, ext))
     }
 
@@ -237,11 +209,8 @@ mod tests {
     #[test]
     fn keys_are_ordered_as_they_are_pushed() {
         let track = TrackIndex(3);
-        let part = |part| ObjectKey {
-            part,
-            kind: ObjectKind::Part,
-            ..ObjectKey::segment(track, 1, 8)
-        };
+        let part =
+            |part| ObjectKey { part, kind: ObjectKind::Part, ..ObjectKey::segment(track, 1, 8) };
         let pushed = [
             ObjectKey::segment(track, 0, 900),
             ObjectKey::init(track, 1, 7),
@@ -257,20 +226,9 @@ mod tests {
     #[test]
     fn file_names_can_be_parsed() {
         let track = TrackIndex(0);
-        let part = ObjectKey {
-            part: 4,
-            kind: ObjectKind::Part,
-            ..ObjectKey::segment(track, 2, 9)
-        };
-        for key in [
-            ObjectKey::segment(track, 0, u64::MAX),
-            ObjectKey::init(track, 7, 0),
-            part,
-        ] {
-            assert_eq!(
-                ObjectKey::from_file_name(track, &key.file_name("m4s")),
-                Some((key, "m4s"))
-            );
+        let part = ObjectKey { part: 4, kind: ObjectKind::Part, ..ObjectKey::segment(track, 2, 9) };
+        for key in [ObjectKey::segment(track, 0, u64::MAX), ObjectKey::init(track, 7, 0), part] {
+            assert_eq!(ObjectKey::from_file_name(track, &key.file_name("m4s")), Some((key, "m4s")));
         }
     }
 
@@ -290,11 +248,7 @@ mod tests {
             "a-b.ts",
             "-1-2.ts",
         ] {
-            assert_eq!(
-                ObjectKey::from_file_name(TrackIndex(0), name),
-                None,
-                "{name}"
-            );
+            assert_eq!(ObjectKey::from_file_name(TrackIndex(0), name), None, "{name}");
         }
     }
 }

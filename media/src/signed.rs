@@ -74,13 +74,7 @@ impl SignedStatement {
         let signature = key.sign(&signed_bytes(&payload));
         let key_id = key.public_key().id();
         let encoded = codec::encode_signed(&payload, &signature, key_id);
-        Ok(Self {
-            encoded,
-            payload,
-            signature,
-            key_id,
-            statement: Arc::new(statement),
-        })
+        Ok(Self { encoded, payload, signature, key_id, statement: Arc::new(statement) })
     }
 
     /// Decodes and verifies an encoded `espalier.wire.v1.Signed`.
@@ -109,13 +103,9 @@ impl SignedStatement {
         if payload.len() > MAX_STATEMENT_LEN {
             return Err(StatementError::TooLong(payload.len()));
         }
-        let signature: [u8; 64] = signature
-            .try_into()
-            .map_err(|_| StatementError::Signature)?;
+        let signature: [u8; 64] = signature.try_into().map_err(|_| StatementError::Signature)?;
         let key_id = KeyId(key_id.try_into().map_err(|_| StatementError::Encoding)?);
-        let key = trusted
-            .get(key_id)
-            .ok_or(StatementError::UntrustedKey(key_id))?;
+        let key = trusted.get(key_id).ok_or(StatementError::UntrustedKey(key_id))?;
         if !key.verifies(&signed_bytes(&payload), &signature) {
             return Err(StatementError::Signature);
         }
@@ -124,13 +114,7 @@ impl SignedStatement {
             DecodeError::Invalid(invalid) => StatementError::Invalid(invalid),
         })?;
         let encoded = codec::encode_signed(&payload, &signature, key_id);
-        Ok(Self {
-            encoded,
-            payload,
-            signature,
-            key_id,
-            statement: Arc::new(statement),
-        })
+        Ok(Self { encoded, payload, signature, key_id, statement: Arc::new(statement) })
     }
 
     /// Returns the statement.

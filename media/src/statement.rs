@@ -72,26 +72,15 @@ impl MasterHeader {
     /// the first one if none is marked as default.
     #[must_use]
     pub fn default_tracks(&self) -> Vec<&Track> {
-        let Some(variant) = self
-            .tracks
-            .iter()
-            .find(|track| track.kind == TrackKind::Variant)
+        let Some(variant) = self.tracks.iter().find(|track| track.kind == TrackKind::Variant)
         else {
             return Vec::new();
         };
         let rendition = |group: &String| {
-            let members = || {
-                self.tracks
-                    .iter()
-                    .filter(move |track| track.group == *group)
-            };
-            members()
-                .find(|track| track.default_rendition)
-                .or_else(|| members().next())
+            let members = || self.tracks.iter().filter(move |track| track.group == *group);
+            members().find(|track| track.default_rendition).or_else(|| members().next())
         };
-        std::iter::once(variant)
-            .chain(variant.plays_with.iter().filter_map(rendition))
-            .collect()
+        std::iter::once(variant).chain(variant.plays_with.iter().filter_map(rendition)).collect()
     }
 }
 
@@ -219,10 +208,7 @@ impl Descriptor {
         let last = ChunkIndex(first.0.checked_add(count.checked_sub(1)?)?);
         let (start, end) = (self.chunk_range(first)?.start, self.chunk_range(last)?.end);
         let base = self.byte_range.map_or(0, |range| range.offset);
-        Some(ByteRange {
-            offset: base.checked_add(start)?,
-            length: end - start,
-        })
+        Some(ByteRange { offset: base.checked_add(start)?, length: end - start })
     }
 
     /// Verifies bytes against the length and the hash of a chunk.
@@ -230,12 +216,7 @@ impl Descriptor {
     /// # Errors
     /// [`ChunkError`] if the bytes do not match.
     pub fn verify_chunk(&self, index: ChunkIndex, bytes: &[u8]) -> Result<(), ChunkError> {
-        chunk::verify(
-            (self.key.kind, self.length),
-            &self.chunk_hashes,
-            index,
-            bytes,
-        )
+        chunk::verify((self.key.kind, self.length), &self.chunk_hashes, index, bytes)
     }
 
     /// Returns the key of the init section that this segment needs.
@@ -264,9 +245,7 @@ fn extension(uri: &str) -> Option<&str> {
     let path = uri.split(['?', '#']).next()?;
     let (_, ext) = path.rsplit('/').next()?.rsplit_once('.')?;
     let plausible = (1..=5).contains(&ext.len())
-        && ext
-            .bytes()
-            .all(|b| b.is_ascii_lowercase() || b.is_ascii_digit());
+        && ext.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit());
     plausible.then_some(ext)
 }
 

@@ -25,9 +25,7 @@ impl TrackFormat {
     pub fn read(init: &[u8]) -> Option<Vec<Self>> {
         let tracks = boxes(find_box(init, &[b"moov"])?, b"trak");
         let shown = tracks.filter_map(|track| Some((track, is_video(track)?)));
-        shown
-            .map(|(track, is_video)| Self::of(track, is_video))
-            .collect()
+        shown.map(|(track, is_video)| Self::of(track, is_video)).collect()
     }
 
     fn of(track: &[u8], is_video: bool) -> Option<Self> {
@@ -95,9 +93,7 @@ fn hevc(configuration: &[u8]) -> Option<String> {
     let constraints = &constraints[..last.map_or(0, |last| last + 1)];
     let constraints: String = constraints.iter().map(|it| format!(".{it:X}")).collect();
     let profile = profile & 0x1f;
-    Some(format!(
-        ".{space}{profile}.{compatible:X}.{tier}{level}{constraints}"
-    ))
+    Some(format!(".{space}{profile}.{compatible:X}.{tier}{level}{constraints}"))
 }
 
 /// Formats the profile, the level and the bits per colour of VP8 and VP9.
@@ -191,12 +187,7 @@ mod tests {
             (b"avc1", b"avcC", &[1, 0x64, 0, 0x28][..], "avc1.640028"),
             (b"hvc1", b"hvcC", &hevc, "hvc1.2.4.L153.B0"),
             (b"hev1", b"hvcC", &high_tier, "hev1.A1.6.H93.0.0.0.0.0.1"),
-            (
-                b"vp09",
-                b"vpcC",
-                &[1, 0, 0, 0, 2, 41, 0xa2],
-                "vp09.02.41.10",
-            ),
+            (b"vp09", b"vpcC", &[1, 0, 0, 0, 2, 41, 0xa2], "vp09.02.41.10"),
             (b"av01", b"av1C", &[0x81, 0x08, 0x0c], "av01.0.08M.08"),
             (b"av01", b"av1C", &[0x81, 0x4d, 0xe0], "av01.2.13H.12"),
             (b"mp4a", b"esds", &aac, "mp4a.40.42"),
@@ -212,9 +203,7 @@ mod tests {
     #[test]
     fn all_tracks_with_pictures_or_sound_are_read() {
         let formats = TrackFormat::read(&init()).unwrap();
-        let [picture, sound] = &formats[..] else {
-            panic!("{formats:?}")
-        };
+        let [picture, sound] = &formats[..] else { panic!("{formats:?}") };
         assert_eq!(picture.codec, "avc1.4d401e");
         assert_eq!(picture.size, Some((640, 360)));
         assert_eq!((&*sound.codec, sound.size), ("mp4a.40.2", None));

@@ -62,12 +62,7 @@ fn a_playlist_with_parts_is_the_same_at_a_peer() {
         let parts = playlist.parts.iter();
         let essence = parts.map(|part| {
             let place = (part.sequence, part.number, part.discontinuity_sequence);
-            (
-                place,
-                part.duration,
-                part.program_date_time_ms,
-                part.lines.clone(),
-            )
+            (place, part.duration, part.program_date_time_ms, part.lines.clone())
         });
         essence.collect::<Vec<_>>()
     };
@@ -134,10 +129,7 @@ fn the_hold_back_is_always_set() {
         render(&header, &descriptors)
     };
     for (given, expected) in [
-        (
-            "HOLD-BACK=3,PART-HOLD-BACK=1.0",
-            "HOLD-BACK=3,PART-HOLD-BACK=1.0\n",
-        ),
+        ("HOLD-BACK=3,PART-HOLD-BACK=1.0", "HOLD-BACK=3,PART-HOLD-BACK=1.0\n"),
         ("HOLD-BACK=3", "PART-HOLD-BACK=1.500,HOLD-BACK=3\n"),
         ("PART-HOLD-BACK=0.5", "YES,PART-HOLD-BACK=1.500\n"),
     ] {

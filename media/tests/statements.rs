@@ -50,10 +50,7 @@ fn header() -> TrackHeader {
         epoch: 1,
         from_sequence: 40,
         target_duration: Duration::from_secs(2),
-        lines: vec![
-            "#EXT-X-VERSION:7".to_owned(),
-            "#EXT-X-TARGETDURATION:2".to_owned(),
-        ],
+        lines: vec!["#EXT-X-VERSION:7".to_owned(), "#EXT-X-TARGETDURATION:2".to_owned()],
         window_segments: 10,
         end_sequence: None,
     }
@@ -74,18 +71,12 @@ fn descriptor(length: usize) -> Descriptor {
         chunk_hashes: hashed.chunk_hashes,
         duration: Duration::from_micros(2_002_000),
         program_date_time_ms: Some(1_795_417_200_250),
-        lines: vec![
-            "#EXT-X-DISCONTINUITY".to_owned(),
-            "#EXTINF:2.002,".to_owned(),
-        ],
+        lines: vec!["#EXT-X-DISCONTINUITY".to_owned(), "#EXTINF:2.002,".to_owned()],
         key_lines: vec!["#EXT-X-KEY:METHOD=AES-128,URI=\"https://keys.example/1\"".to_owned()],
         init_sequence: Some(40),
         discontinuity_sequence: 3,
         uri: "https://origin.example/live/42.m4s".to_owned(),
-        byte_range: Some(ByteRange {
-            offset: 1000,
-            length: hashed.length,
-        }),
+        byte_range: Some(ByteRange { offset: 1000, length: hashed.length }),
     }
 }
 
@@ -99,10 +90,7 @@ fn signed_statements_can_be_read() {
         Statement::Master(master()),
         Statement::Track(header()),
         Statement::Object(descriptor(CHUNK_SIZE * 2 + 5)),
-        Statement::Object(Descriptor {
-            byte_range: None,
-            ..descriptor(0)
-        }),
+        Statement::Object(Descriptor { byte_range: None, ..descriptor(0) }),
     ];
     for statement in statements {
         let signed = sign(statement.clone());
@@ -115,10 +103,7 @@ fn signed_statements_can_be_read() {
 
 #[test]
 fn equal_statements_have_equal_bytes() {
-    let twice = [
-        sign(Statement::Track(header())),
-        sign(Statement::Track(header())),
-    ];
+    let twice = [sign(Statement::Track(header())), sign(Statement::Track(header()))];
     assert_eq!(twice[0].encoded(), twice[1].encoded());
 }
 
@@ -133,10 +118,7 @@ fn every_changed_bit_is_detected() {
         assert!(read.is_err(), "byte {at}");
     }
     for length in 0..encoded.len() {
-        assert!(
-            SignedStatement::decode(encoded.slice(..length), &trusted()).is_err(),
-            "{length}"
-        );
+        assert!(SignedStatement::decode(encoded.slice(..length), &trusted()).is_err(), "{length}");
     }
 }
 
@@ -145,10 +127,7 @@ fn other_keys_are_not_trusted() {
     let signed = sign(Statement::Track(header()));
     let other = TrustedKeys::new([StatementKey::from_seed(&[8; 32]).public_key()]);
     let refused = SignedStatement::decode(signed.encoded().clone(), &other);
-    assert_eq!(
-        refused,
-        Err(StatementError::UntrustedKey(key().public_key().id()))
-    );
+    assert_eq!(refused, Err(StatementError::UntrustedKey(key().public_key().id())));
     let none = SignedStatement::decode(signed.encoded().clone(), &TrustedKeys::default());
     assert!(none.is_err());
 }
@@ -175,14 +154,8 @@ fn statements_beyond_their_limits_are_neither_signed_nor_read() {
     };
     use InvalidStatement::{Exceeds, Malformed, Missing};
     let invalid = |error| Err(SignError::Invalid(error));
-    assert_eq!(
-        object(&|d| d.lines = long(2_049, 2)),
-        invalid(Exceeds("the list of tag lines"))
-    );
-    assert_eq!(
-        object(&|d| d.lines = long(1, 16_385)),
-        invalid(Exceeds("the list of tag lines"))
-    );
+    assert_eq!(object(&|d| d.lines = long(2_049, 2)), invalid(Exceeds("the list of tag lines")));
+    assert_eq!(object(&|d| d.lines = long(1, 16_385)), invalid(Exceeds("the list of tag lines")));
     assert_eq!(
         object(&|d| d.key_lines = vec!["URI".to_owned()]),
         invalid(Malformed("the list of key lines"))
@@ -192,35 +165,20 @@ fn statements_beyond_their_limits_are_neither_signed_nor_read() {
         invalid(Malformed("the list of tag lines"))
     );
     assert_eq!(object(&|d| d.uri.clear()), invalid(Missing("URI")));
-    assert_eq!(
-        object(&|d| d.uri = "x".repeat(8_193)),
-        invalid(Exceeds("URI"))
-    );
-    assert_eq!(
-        object(&|d| d.key.track = TrackIndex(65_536)),
-        invalid(Exceeds("track index"))
-    );
+    assert_eq!(object(&|d| d.uri = "x".repeat(8_193)), invalid(Exceeds("URI")));
+    assert_eq!(object(&|d| d.key.track = TrackIndex(65_536)), invalid(Exceeds("track index")));
     assert_eq!(object(&|d| d.key.part = 1), invalid(Malformed("part")));
-    assert_eq!(
-        object(&|d| d.length = 64 << 20 | 1),
-        invalid(Exceeds("length"))
-    );
+    assert_eq!(object(&|d| d.length = 64 << 20 | 1), invalid(Exceeds("length")));
     assert_eq!(object(&|d| d.length = u64::MAX), invalid(Exceeds("length")));
     assert_eq!(
         object(&|d| d.chunk_hashes = ChunkHashes::default()),
         invalid(Malformed("the list of chunk hashes"))
     );
     assert_eq!(
-        object(&|d| d.byte_range = Some(ByteRange {
-            offset: 0,
-            length: 9
-        })),
+        object(&|d| d.byte_range = Some(ByteRange { offset: 0, length: 9 })),
         invalid(Malformed("byte range"))
     );
-    assert_eq!(
-        object(&|d| d.duration = Duration::from_secs(901)),
-        invalid(Exceeds("duration"))
-    );
+    assert_eq!(object(&|d| d.duration = Duration::from_secs(901)), invalid(Exceeds("duration")));
     let too_long = object(&|d| d.lines = long(9, 16_000));
     assert!(matches!(too_long, Err(SignError::TooLong(length)) if length > MAX_STATEMENT_LEN));
 
@@ -229,26 +187,14 @@ fn statements_beyond_their_limits_are_neither_signed_nor_read() {
         change(&mut master);
         SignedStatement::sign(Statement::Master(master), &key()).map(|_| ())
     };
-    assert_eq!(
-        track(&|m| m.tracks.clear()),
-        invalid(Missing("the track list"))
-    );
-    assert_eq!(
-        track(&|m| m.tracks[0].name = "V0".to_owned()),
-        invalid(Malformed("track name"))
-    );
-    assert_eq!(
-        track(&|m| m.tracks[0].name = "v".repeat(33)),
-        invalid(Exceeds("track name"))
-    );
+    assert_eq!(track(&|m| m.tracks.clear()), invalid(Missing("the track list")));
+    assert_eq!(track(&|m| m.tracks[0].name = "V0".to_owned()), invalid(Malformed("track name")));
+    assert_eq!(track(&|m| m.tracks[0].name = "v".repeat(33)), invalid(Exceeds("track name")));
     assert_eq!(
         track(&|m| m.tracks[0].name = "a0".to_owned()),
         invalid(Malformed("the track list (it has duplicates)"))
     );
-    let zero = TrackHeader {
-        target_duration: Duration::ZERO,
-        ..header()
-    };
+    let zero = TrackHeader { target_duration: Duration::ZERO, ..header() };
     let zero = SignedStatement::sign(Statement::Track(zero), &key());
     assert_eq!(zero, Err(SignError::Invalid(Missing("target duration"))));
 
@@ -280,46 +226,20 @@ fn chunks_have_the_right_positions() {
     assert_eq!(object.chunk_len(ChunkIndex(3)), None);
     assert_eq!(object.chunk_range(ChunkIndex(1)), Some(61_440..122_880));
     let range = object.resource_range(ChunkIndex(1), 2).expect("chunks");
-    assert_eq!(
-        range,
-        ByteRange {
-            offset: 1000 + 61_440,
-            length: 61_445
-        }
-    );
+    assert_eq!(range, ByteRange { offset: 1000 + 61_440, length: 61_445 });
     assert_eq!(object.resource_range(ChunkIndex(1), 3), None);
     assert_eq!(object.resource_range(ChunkIndex(1), 0), None);
-    assert_eq!(
-        object.init_key(),
-        Some(ObjectKey::init(TrackIndex(0), 1, 40))
-    );
+    assert_eq!(object.init_key(), Some(ObjectKey::init(TrackIndex(0), 1, 40)));
     assert_eq!(object.ext(), "m4s");
-    assert_eq!(
-        Descriptor {
-            uri: "http://x/y.z/seg?a=b.c".to_owned(),
-            ..object
-        }
-        .ext(),
-        "mp4"
-    );
+    assert_eq!(Descriptor { uri: "http://x/y.z/seg?a=b.c".to_owned(), ..object }.ext(), "mp4");
 }
 
 #[test]
 fn a_later_header_replaces_an_earlier_one() {
     let base = header();
-    let later = TrackHeader {
-        from_sequence: 41,
-        ..base.clone()
-    };
-    let ended = TrackHeader {
-        end_sequence: Some(50),
-        ..base.clone()
-    };
-    let epoch = TrackHeader {
-        epoch: 2,
-        from_sequence: 0,
-        ..base.clone()
-    };
+    let later = TrackHeader { from_sequence: 41, ..base.clone() };
+    let ended = TrackHeader { end_sequence: Some(50), ..base.clone() };
+    let epoch = TrackHeader { epoch: 2, from_sequence: 0, ..base.clone() };
     assert!(later.supersedes(&base) && ended.supersedes(&base) && epoch.supersedes(&later));
     assert!(!base.supersedes(&base) && !base.supersedes(&later) && !ended.supersedes(&later));
 }
@@ -330,27 +250,18 @@ fn keys_can_be_written_and_read() {
     assert!(pem.starts_with("-----BEGIN PRIVATE KEY-----"));
     let read = StatementKey::from_pkcs8_pem(&pem).expect("a key");
     assert_eq!(read.public_key(), key().public_key());
-    assert_eq!(
-        StatementKey::from_pkcs8_pem("no").err(),
-        Some(KeyError::Private)
-    );
+    assert_eq!(StatementKey::from_pkcs8_pem("no").err(), Some(KeyError::Private));
     assert_eq!(PublicKey::from_bytes(&[1; 31]), Err(KeyError::Public));
     // A point of small order: with it, any message can be made to verify.
     let mut weak = [0; 32];
     weak[0] = 1;
     assert_eq!(PublicKey::from_bytes(&weak), Err(KeyError::Public));
-    assert!(
-        !format!("{:?}", key()).contains("07"),
-        "a secret is printed"
-    );
+    assert!(!format!("{:?}", key()).contains("07"), "a secret is printed");
 }
 
 // ---- vectors ------------------------------------------------------------------------------------
 
-const VECTORS: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/../proto/vectors/statements.json"
-);
+const VECTORS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../proto/vectors/statements.json");
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
@@ -364,12 +275,8 @@ fn unhex(value: &Value) -> Vec<u8> {
 }
 
 fn vector(name: &str, payload: &[u8], signature: &[u8], key_id: &[u8]) -> Value {
-    let read = SignedStatement::from_parts(
-        Bytes::copy_from_slice(payload),
-        signature,
-        key_id,
-        &trusted(),
-    );
+    let read =
+        SignedStatement::from_parts(Bytes::copy_from_slice(payload), signature, key_id, &trusted());
     let result = match read {
         Ok(_) => "accepted",
         Err(StatementError::TooLong(_)) => "too_long",
@@ -408,22 +315,9 @@ fn make_vectors() -> Value {
         bytes
     };
     let raw = |name: &str, payload: &[u8]| vector(name, payload, &sign_raw(payload), &key_id);
-    let chunks = [
-        0,
-        1,
-        CHUNK_SIZE - 1,
-        CHUNK_SIZE,
-        CHUNK_SIZE + 1,
-        3 * CHUNK_SIZE,
-    ]
-    .map(|length| {
+    let chunks = [0, 1, CHUNK_SIZE - 1, CHUNK_SIZE, CHUNK_SIZE + 1, 3 * CHUNK_SIZE].map(|length| {
         let object = descriptor(length);
-        let hashes: Vec<String> = object
-            .chunk_hashes
-            .concatenated()
-            .chunks(32)
-            .map(hex)
-            .collect();
+        let hashes: Vec<String> = object.chunk_hashes.concatenated().chunks(32).map(hex).collect();
         json!({ "length": length, "hashes": hashes })
     });
     json!({
@@ -471,10 +365,7 @@ fn the_vectors_are_up_to_date() {
     }
     let text = std::fs::read_to_string(VECTORS).expect("proto/vectors/statements.json");
     let stored: Value = serde_json::from_str(&text).expect("JSON");
-    assert_eq!(
-        stored, made,
-        "run with ESPALIER_WRITE_VECTORS=1 if the format changed on purpose"
-    );
+    assert_eq!(stored, made, "run with ESPALIER_WRITE_VECTORS=1 if the format changed on purpose");
 }
 
 /// Checks the vectors as another implementation would: with nothing but the file.
@@ -485,17 +376,8 @@ fn the_vectors_can_be_verified() {
     let trusted =
         TrustedKeys::from_encoded([unhex(&vectors["public_key"]).as_slice()]).expect("a key");
     let statements = vectors["statements"].as_array().expect("statements");
-    let results: Vec<&str> = statements
-        .iter()
-        .filter_map(|s| s["result"].as_str())
-        .collect();
-    for expected in [
-        "accepted",
-        "signature",
-        "untrusted_key",
-        "encoding",
-        "invalid",
-    ] {
+    let results: Vec<&str> = statements.iter().filter_map(|s| s["result"].as_str()).collect();
+    for expected in ["accepted", "signature", "untrusted_key", "encoding", "invalid"] {
         assert!(results.contains(&expected), "no vector is {expected}");
     }
     for vector in statements {
@@ -505,12 +387,7 @@ fn the_vectors_can_be_verified() {
             &unhex(&vector["key_id"]),
             &trusted,
         );
-        assert_eq!(
-            read.is_ok(),
-            vector["result"] == "accepted",
-            "{}",
-            vector["name"]
-        );
+        assert_eq!(read.is_ok(), vector["result"] == "accepted", "{}", vector["name"]);
     }
 }
 

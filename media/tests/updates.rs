@@ -33,10 +33,7 @@ fn a_delta_update_is_completed_from_the_last_playlist() {
     let known = whole(&playlist(3..12, head, "a"));
     let next = playlist(5..14, head, "a");
     let update = delta_update(&next, 12.0);
-    assert!(
-        update.contains("#EXT-X-SKIP:SKIPPED-SEGMENTS=3\n"),
-        "{update}"
-    );
+    assert!(update.contains("#EXT-X-SKIP:SKIPPED-SEGMENTS=3\n"), "{update}");
     assert!(!update.contains("EXT-X-MAP"), "{update}");
     let merged = read(&update, Some(&known)).expect("it can be completed");
     assert_eq!(merged.playlist, whole(&next));
@@ -61,15 +58,9 @@ fn an_update_that_does_not_continue_the_known_playlist_is_refused() {
     for (why, known) in [
         ("a skipped segment is not known", playlist(6..12, "", "a")),
         ("nothing is listed in both", playlist(3..8, "", "a")),
-        (
-            "other segments have these numbers",
-            playlist(3..12, "", "b"),
-        ),
+        ("other segments have these numbers", playlist(3..12, "", "b")),
         ("the date may be repeated", playlist(3..12, date, "a")),
-        (
-            "so may the bit rate",
-            playlist(3..12, "#EXT-X-BITRATE:9\n", "a"),
-        ),
+        ("so may the bit rate", playlist(3..12, "#EXT-X-BITRATE:9\n", "a")),
     ] {
         let known = whole(&known);
         let refused = read(&update, Some(&known)).expect_err(why);
@@ -109,11 +100,7 @@ fn the_server_control_of_a_playlist_is_read() {
 ";
     let delivery = read(&text, None).expect("a playlist").delivery;
     let hint = |path: &str, offset, length| {
-        Some(PreloadHint {
-            uri: format!("http://origin.example{path}"),
-            offset,
-            length,
-        })
+        Some(PreloadHint { uri: format!("http://origin.example{path}"), offset, length })
     };
     let report = |name: &str, sequence, part| RenditionReport {
         uri: format!("http://origin.example/{name}/index.m3u8"),
@@ -152,10 +139,7 @@ mod properties {
                 0 => "METHOD=NONE".to_owned(),
                 key => format!("METHOD=AES-128,URI=\"key{key}\""),
             };
-            format!(
-                "#EXT-X-KEY:{key}\n#EXT-X-MAP:URI=\"init{}.mp4\"\n",
-                self.init
-            )
+            format!("#EXT-X-KEY:{key}\n#EXT-X-MAP:URI=\"init{}.mp4\"\n", self.init)
         }
 
         fn text(&self, before: Option<&Self>) -> String {

@@ -44,9 +44,8 @@ mod tests {
     #[test]
     fn addresses_differ_and_can_be_listened_on() {
         let host = Ipv4Addr::LOCALHOST.into();
-        let listeners: Vec<_> = (0..40)
-            .map(|_| TcpListener::bind(free_address(host).unwrap()).unwrap())
-            .collect();
+        let listeners: Vec<_> =
+            (0..40).map(|_| TcpListener::bind(free_address(host).unwrap()).unwrap()).collect();
         for listener in &listeners {
             let port = u32::from(listener.local_addr().unwrap().port());
             assert!(PORTS.contains(&port), "{port}");

@@ -36,11 +36,7 @@ pub enum ParseBitRateError {
 }
 
 /// Largest first, so that `Display` finds the shortest form.
-const UNITS: [(&str, u64); 3] = [
-    ("gbit", 1_000_000_000),
-    ("mbit", 1_000_000),
-    ("kbit", 1_000),
-];
+const UNITS: [(&str, u64); 3] = [("gbit", 1_000_000_000), ("mbit", 1_000_000), ("kbit", 1_000)];
 
 impl BitRate {
     /// Creates a rate from a number of bits per second.
@@ -111,11 +107,7 @@ mod tests {
             ("18446744073709551615", u64::MAX),
         ];
         for (text, bits) in table {
-            assert_eq!(
-                text.parse::<BitRate>().map(BitRate::bits_per_second),
-                Ok(bits),
-                "{text}"
-            );
+            assert_eq!(text.parse::<BitRate>().map(BitRate::bits_per_second), Ok(bits), "{text}");
         }
     }
 
@@ -133,14 +125,8 @@ mod tests {
             ("1.0001kbit", NotRepresentable("1.0001kbit".into())),
             ("1..5mbit", NotRepresentable("1..5mbit".into())),
             (".mbit", NotRepresentable(".mbit".into())),
-            (
-                "18446744073709551616",
-                NotRepresentable("18446744073709551616".into()),
-            ),
-            (
-                "18446744074gbit",
-                NotRepresentable("18446744074gbit".into()),
-            ),
+            ("18446744073709551616", NotRepresentable("18446744073709551616".into())),
+            ("18446744074gbit", NotRepresentable("18446744074gbit".into())),
         ];
         for (text, error) in table {
             assert_eq!(text.parse::<BitRate>(), Err(error), "{text}");

@@ -24,10 +24,7 @@ pub fn requested_range(header: Option<&str>, length: u64) -> RequestedRange {
         return RequestedRange::Whole;
     };
     let number = |text: &str| -> Option<u64> {
-        text.bytes()
-            .all(|b| b.is_ascii_digit())
-            .then(|| text.parse().ok())
-            .flatten()
+        text.bytes().all(|b| b.is_ascii_digit()).then(|| text.parse().ok()).flatten()
     };
     let range = match (first, last) {
         ("", suffix) => match number(suffix) {
@@ -75,18 +72,12 @@ mod tests {
             (Some("bytes=-0"), RequestedRange::Unsatisfiable),
             (Some("bytes=x-"), RequestedRange::Whole),
             (Some("bytes="), RequestedRange::Whole),
-            (
-                Some("bytes=0-18446744073709551615"),
-                RequestedRange::Part(0..10),
-            ),
+            (Some("bytes=0-18446744073709551615"), RequestedRange::Part(0..10)),
         ];
         for (header, expected) in table {
             assert_eq!(requested_range(header, 10), expected, "{header:?}");
         }
-        assert_eq!(
-            requested_range(Some("bytes=-1"), 0),
-            RequestedRange::Unsatisfiable
-        );
+        assert_eq!(requested_range(Some("bytes=-1"), 0), RequestedRange::Unsatisfiable);
     }
 
     proptest! {

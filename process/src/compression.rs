@@ -17,9 +17,7 @@ pub fn accepts_gzip(header: Option<&str>) -> bool {
             wanted.contains(&name.as_str()).then_some(weight > 0.0)
         })
     };
-    named(&["gzip", "x-gzip"])
-        .or_else(|| named(&["*"]))
-        .unwrap_or(false)
+    named(&["gzip", "x-gzip"]).or_else(|| named(&["*"])).unwrap_or(false)
 }
 
 /// Compresses a text with gzip, quickly rather than well.

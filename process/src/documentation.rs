@@ -48,10 +48,7 @@ pub(crate) fn write_to(share: &Path, command: &Command) -> io::Result<()> {
     for (shell, file) in [
         (Shell::Bash, format!("bash-completion/completions/{name}")),
         (Shell::Zsh, format!("zsh/vendor-completions/_{name}")),
-        (
-            Shell::Fish,
-            format!("fish/vendor_completions.d/{name}.fish"),
-        ),
+        (Shell::Fish, format!("fish/vendor_completions.d/{name}.fish")),
     ] {
         let file = share.join(file);
         file.parent().map_or(Ok(()), create_dir_all)?;

@@ -50,9 +50,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, ParseDurationError> {
         if number.is_empty() {
             return Err(ParseDurationError::NoNumber(text.to_owned()));
         }
-        let unit_end = after
-            .find(|c: char| !c.is_ascii_alphabetic())
-            .unwrap_or(after.len());
+        let unit_end = after.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(after.len());
         let (unit, after) = after.split_at(unit_end);
         let term = scale_decimal(number, unit_scale(number, unit)?)
             .ok_or_else(|| ParseDurationError::NotRepresentable(text.to_owned()))?;
@@ -92,18 +90,12 @@ pub fn format_duration(span: Duration) -> String {
             break;
         }
     }
-    if shown.is_empty() {
-        "0s".to_owned()
-    } else {
-        shown.concat()
-    }
+    if shown.is_empty() { "0s".to_owned() } else { shown.concat() }
 }
 
 /// Splits a text after its leading decimal number.
 pub(crate) fn split_number(text: &str) -> (&str, &str) {
-    let end = text
-        .find(|c: char| !c.is_ascii_digit() && c != '.')
-        .unwrap_or(text.len());
+    let end = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
     text.split_at(end)
 }
 
@@ -115,11 +107,7 @@ pub(crate) fn scale_decimal(number: &str, scale: u64) -> Option<u64> {
     if whole.is_empty() && fraction.is_empty() {
         return None;
     }
-    let whole: u64 = if whole.is_empty() {
-        0
-    } else {
-        whole.parse().ok()?
-    };
+    let whole: u64 = if whole.is_empty() { 0 } else { whole.parse().ok()? };
     let mut sum = whole.checked_mul(scale)?;
     let mut place = scale;
     for digit in fraction.chars() {
@@ -153,11 +141,7 @@ mod tests {
             ("0s", 0),
         ];
         for (text, milliseconds) in table {
-            assert_eq!(
-                parse_duration(text).unwrap().as_millis(),
-                milliseconds,
-                "{text}"
-            );
+            assert_eq!(parse_duration(text).unwrap().as_millis(), milliseconds, "{text}");
         }
     }
 

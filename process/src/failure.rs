@@ -46,12 +46,7 @@ impl Failure {
 
     /// Creates a failure with the given exit code.
     pub fn new(code: ExitCode, what: impl fmt::Display) -> Self {
-        Self {
-            code,
-            what: what.to_string(),
-            why: Vec::new(),
-            next: None,
-        }
+        Self { code, what: what.to_string(), why: Vec::new(), next: None }
     }
 
     /// Adds a reason. Reasons are printed in the order in which they were added.
@@ -168,9 +163,8 @@ mod tests {
     #[test]
     fn the_message_has_problem_reasons_and_advice_in_this_order() {
         let error = Outer(std::io::Error::other("disk is gone"));
-        let failure = Failure::failed("the node did not start")
-            .caused_by(&error)
-            .next("see the log");
+        let failure =
+            Failure::failed("the node did not start").caused_by(&error).next("see the log");
         assert_eq!(
             failure.to_string(),
             "the node did not start\n  why:  cannot open the store\n  why:  disk is gone\n  next: see the log"
@@ -184,10 +178,7 @@ mod tests {
         struct Repeats(#[source] std::io::Error);
         let failure =
             Failure::failed("no").caused_by(&Repeats(std::io::Error::other("disk is gone")));
-        assert_eq!(
-            failure.to_string(),
-            "no\n  why:  reading failed: disk is gone"
-        );
+        assert_eq!(failure.to_string(), "no\n  why:  reading failed: disk is gone");
     }
 
     #[test]
@@ -217,12 +208,7 @@ mod tests {
             (Failure::unreachable(""), 69),
             (Err::<(), _>(std::fmt::Error).or_fail("").unwrap_err(), 1),
             (Err::<(), _>(std::fmt::Error).or_usage("").unwrap_err(), 64),
-            (
-                Err::<(), _>(std::fmt::Error)
-                    .or_unreachable("")
-                    .unwrap_err(),
-                69,
-            ),
+            (Err::<(), _>(std::fmt::Error).or_unreachable("").unwrap_err(), 69),
         ];
         for (failure, code) in table {
             assert_eq!(failure.code().number(), code);

@@ -57,29 +57,14 @@ mod tests {
     fn headers_are_read_from_arguments_and_files() {
         let path = std::env::temp_dir().join(format!("headers-{}", std::process::id()));
         std::fs::write(&path, "Cookie: a=b; c=d\r\n\nX-Key:e:f\n").unwrap();
-        let words = [
-            format!("@{}", path.display()),
-            "Authorization: Bearer x".to_owned(),
-        ];
+        let words = [format!("@{}", path.display()), "Authorization: Bearer x".to_owned()];
         let read = header_lines(&words).unwrap();
         std::fs::remove_file(&path).unwrap();
-        let read: Vec<_> = read
-            .iter()
-            .map(|(name, value)| (name.as_str(), value.as_str()))
-            .collect();
-        let expected = [
-            ("Cookie", "a=b; c=d"),
-            ("X-Key", "e:f"),
-            ("Authorization", "Bearer x"),
-        ];
+        let read: Vec<_> =
+            read.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
+        let expected = [("Cookie", "a=b; c=d"), ("X-Key", "e:f"), ("Authorization", "Bearer x")];
         assert_eq!(read, expected);
-        assert!(matches!(
-            header_lines(&["secret".to_owned()]),
-            Err(HeaderError::Form)
-        ));
-        assert!(matches!(
-            header_lines(&words[..1]),
-            Err(HeaderError::File { .. })
-        ));
+        assert!(matches!(header_lines(&["secret".to_owned()]), Err(HeaderError::Form)));
+        assert!(matches!(header_lines(&words[..1]), Err(HeaderError::File { .. })));
     }
 }

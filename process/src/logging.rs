@@ -30,13 +30,7 @@ pub enum LogFormat {
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct LogArgs {
     /// How log lines on stderr look
-    #[arg(
-        long,
-        value_enum,
-        default_value_t,
-        global = true,
-        help_heading = "Logging"
-    )]
+    #[arg(long, value_enum, default_value_t, global = true, help_heading = "Logging")]
     pub log_format: LogFormat,
 
     /// What is logged: off, error, warn, info, debug or trace for Espalier's own parts [default:
@@ -73,13 +67,11 @@ impl LogArgs {
 
     fn filter(&self) -> Result<EnvFilter, Failure> {
         let text = self.log_level.as_deref().unwrap_or(OURS).trim();
-        EnvFilter::builder()
-            .parse(whole_filter(text))
-            .map_err(|error| {
-                Failure::usage(format!("`{text}` is not a log filter"))
-                    .caused_by(&error)
-                    .next("use --log-level info, or a filter such as warn,espalier_peer=debug")
-            })
+        EnvFilter::builder().parse(whole_filter(text)).map_err(|error| {
+            Failure::usage(format!("`{text}` is not a log filter"))
+                .caused_by(&error)
+                .next("use --log-level info, or a filter such as warn,espalier_peer=debug")
+        })
     }
 }
 
@@ -152,10 +144,7 @@ mod tests {
             (Some("a=b=c"), false),
         ];
         for (level, fine) in table {
-            let args = LogArgs {
-                log_level: level.map(str::to_owned),
-                ..LogArgs::default()
-            };
+            let args = LogArgs { log_level: level.map(str::to_owned), ..LogArgs::default() };
             let outcome = args.filter();
             assert_eq!(outcome.is_ok(), fine, "{level:?}");
             if let Err(failure) = outcome {

@@ -44,18 +44,10 @@ mod tests {
     #[test]
     fn control_characters_are_escaped_in_tables() {
         for (text, line, kept) in [
-            (
-                "http://é.example/x",
-                "http://é.example/x",
-                "http://é.example/x",
-            ),
+            ("http://é.example/x", "http://é.example/x", "http://é.example/x"),
             ("a\nb", "a\\nb", "a\nb"),
             ("a\u{1b}[2Jb\r", "a\\u{1b}[2Jb\\r", "a\\u{1b}[2Jb\\r"),
-            (
-                "a\u{202e}b\u{9b}",
-                "a\\u{202e}b\\u{9b}",
-                "a\\u{202e}b\\u{9b}",
-            ),
+            ("a\u{202e}b\u{9b}", "a\\u{202e}b\\u{9b}", "a\\u{202e}b\\u{9b}"),
         ] {
             assert_eq!(one_line(text), line);
             assert_eq!(lines(text), kept);

@@ -66,10 +66,7 @@ pub fn run_quietly<A: Parser>(
         Ok(args) => program(args),
         Err(error) => return answer_instead_of_running(&error).into(),
     };
-    let code = outcome.map_or_else(
-        |failure| report(&failure, LogFormat::Text),
-        |()| ExitCode::Ok,
-    );
+    let code = outcome.map_or_else(|failure| report(&failure, LogFormat::Text), |()| ExitCode::Ok);
     code.into()
 }
 
@@ -81,14 +78,9 @@ fn parse<A: Parser>() -> Result<A, clap::Error> {
 }
 
 fn write_documentation<A: Parser>(share: &Path) -> ExitCode {
-    let written = documentation::write_to(share, &A::command()).or_fail(format!(
-        "the documentation cannot be written to {}",
-        share.display()
-    ));
-    written.map_or_else(
-        |failure| report(&failure, LogFormat::Text),
-        |()| ExitCode::Ok,
-    )
+    let written = documentation::write_to(share, &A::command())
+        .or_fail(format!("the documentation cannot be written to {}", share.display()));
+    written.map_or_else(|failure| report(&failure, LogFormat::Text), |()| ExitCode::Ok)
 }
 
 /// Prints clap's message and returns the exit code. By default clap exits with 2, but scripts rely
@@ -96,10 +88,7 @@ fn write_documentation<A: Parser>(share: &Path) -> ExitCode {
 fn answer_instead_of_running(error: &clap::Error) -> ExitCode {
     // If the output is closed, the exit code is the only report.
     let _nobody_reads = error.print();
-    if matches!(
-        error.kind(),
-        ErrorKind::DisplayHelp | ErrorKind::DisplayVersion
-    ) {
+    if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) {
         ExitCode::Ok
     } else {
         ExitCode::Usage

@@ -13,15 +13,8 @@ pub mod codec;
 pub mod convert;
 
 /// Signed statements and the messages between linked peers.
-#[allow(
-    missing_docs,
-    reason = "generated; the .proto file carries the documentation"
-)]
-#[allow(
-    clippy::all,
-    clippy::allow_attributes_without_reason,
-    reason = "generated"
-)]
+#[allow(missing_docs, reason = "generated; the .proto file carries the documentation")]
+#[allow(clippy::all, clippy::allow_attributes_without_reason, reason = "generated")]
 pub mod wire {
     /// The only version so far.
     pub mod v1 {

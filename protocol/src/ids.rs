@@ -32,9 +32,7 @@ impl FromStr for PeerId {
         if text.len() != 16 || !text.bytes().all(digits) {
             return Err(IdError::Peer);
         }
-        u64::from_str_radix(text, 16)
-            .map(Self)
-            .map_err(|_| IdError::Peer)
+        u64::from_str_radix(text, 16).map(Self).map_err(|_| IdError::Peer)
     }
 }
 
@@ -85,10 +83,7 @@ impl FromStr for ChannelId {
 
     fn from_str(text: &str) -> Result<Self, IdError> {
         let allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-        let starts = text
-            .bytes()
-            .next()
-            .is_some_and(|byte| byte.is_ascii_lowercase());
+        let starts = text.bytes().next().is_some_and(|byte| byte.is_ascii_lowercase());
         if !starts || text.len() > 63 || !text.bytes().all(allowed) {
             return Err(IdError::Channel);
         }
@@ -288,24 +283,16 @@ mod tests {
 
     #[test]
     fn track_names_stay_one_path_segment() {
-        for (text, legal) in [
-            ("v0", true),
-            ("720p_5.1", true),
-            ("", false),
-            ("a/b", false),
-            ("a b", false),
-        ] {
+        for (text, legal) in
+            [("v0", true), ("720p_5.1", true), ("", false), ("a/b", false), ("a b", false)]
+        {
             assert_eq!(text.parse::<TrackName>().is_ok(), legal, "{text}");
         }
     }
 
     #[test]
     fn generations_order_by_incarnation_then_term_then_index() {
-        let of = |incarnation, term, index| Generation {
-            incarnation,
-            term,
-            index,
-        };
+        let of = |incarnation, term, index| Generation { incarnation, term, index };
         assert!(of(1, 9, 9) < of(2, 0, 0));
         assert!(of(1, 1, 9) < of(1, 2, 0));
         assert!(of(1, 1, 1) < of(1, 1, 2));

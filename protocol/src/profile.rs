@@ -105,9 +105,7 @@ pub fn region_name(region: u16) -> String {
     let letter = |index: u16| char::from(b'A' + u8::try_from(index % 26).unwrap_or(0));
     match region {
         0 => String::new(),
-        1..=676 => [letter((region - 1) / 26), letter(region - 1)]
-            .iter()
-            .collect(),
+        1..=676 => [letter((region - 1) / 26), letter(region - 1)].iter().collect(),
         677.. => region.to_string(),
     }
 }
@@ -145,13 +143,7 @@ mod tests {
         assert_eq!(unknown.nat, NatClass::Unknown);
         assert_eq!(unknown.device, DeviceClass::Unknown);
         assert!(!unknown.metered && !unknown.on_battery);
-        let Locality {
-            lan,
-            site,
-            asn,
-            region,
-            measured,
-        } = unknown.locality;
+        let Locality { lan, site, asn, region, measured } = unknown.locality;
         assert_eq!((lan, site, asn, region, measured), (0, 0, 0, 0, false));
     }
 

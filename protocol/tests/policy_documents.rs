@@ -46,15 +46,8 @@ fn form() -> String {
     let row = |setting: &PolicySetting| {
         let [label, help, _] = documentation(setting);
         let label = label.trim_end_matches('.');
-        let PolicySetting {
-            name,
-            kind,
-            default,
-            ..
-        } = setting;
-        let limits = setting
-            .limits
-            .map_or(Vec::new(), |(low, high)| vec![low, high]);
+        let PolicySetting { name, kind, default, .. } = setting;
+        let limits = setting.limits.map_or(Vec::new(), |(low, high)| vec![low, high]);
         format!(
             "  {{\n    name: {name:?}, kind: {kind:?}, default: {default:?}, limits: {limits:?},\n    \
              label: {label:?},\n    help: {help:?},\n  }},\n"
@@ -80,11 +73,7 @@ fn manual() -> String {
     let row = |setting: &PolicySetting| {
         let values = match (setting.kind, setting.limits) {
             ("Rate", Some((low, high))) => {
-                format!(
-                    "`\"{}kbit\"` to `\"{}gbit\"`",
-                    low / 1000,
-                    high / 1_000_000_000
-                )
+                format!("`\"{}kbit\"` to `\"{}gbit\"`", low / 1000, high / 1_000_000_000)
             }
             ("Number", Some((low, high))) => format!("{} to {}", number(low), number(high)),
             ("Switch", None) => "`true`, `false`".to_owned(),
@@ -144,9 +133,7 @@ fn api(proto: &str) -> Option<String> {
         commented += field;
     }
     let message = commented.trim_start_matches('\n');
-    Some(format!(
-        "{before}\nmessage Policy {{\n{message}\n}}\n{after}"
-    ))
+    Some(format!("{before}\nmessage Policy {{\n{message}\n}}\n{after}"))
 }
 
 #[test]

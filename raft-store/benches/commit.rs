@@ -50,10 +50,7 @@ const SLICE: Duration = Duration::from_millis(250);
 const BODY_BYTES: usize = 100;
 
 fn log_id(index: u64) -> LogIdOf<Config> {
-    LogIdOf::<Config>::new(
-        <Config as RaftTypeConfig>::LeaderId::new_committed(1, 1),
-        index,
-    )
+    LogIdOf::<Config>::new(<Config as RaftTypeConfig>::LeaderId::new_committed(1, 1), index)
 }
 
 fn entry(index: u64, bytes: usize) -> EntryOf<Config> {
@@ -61,36 +58,24 @@ fn entry(index: u64, bytes: usize) -> EntryOf<Config> {
 }
 
 fn options() -> StoreOptions {
-    StoreOptions {
-        snapshots_required: false,
-        ..StoreOptions::default()
-    }
+    StoreOptions { snapshots_required: false, ..StoreOptions::default() }
 }
 
 fn main() -> anyhow::Result<()> {
     // cargo adds `--bench` to the arguments.
-    let mut arguments: Vec<String> = std::env::args()
-        .skip(1)
-        .filter(|a| a != "--bench")
-        .collect();
+    let mut arguments: Vec<String> = std::env::args().skip(1).filter(|a| a != "--bench").collect();
     let only_growth = arguments.first().is_some_and(|first| first == "growth");
     if only_growth {
         arguments.remove(0);
     }
-    let seconds: f64 = arguments
-        .first()
-        .map_or(Ok(3.0), |seconds| seconds.parse())?;
+    let seconds: f64 = arguments.first().map_or(Ok(3.0), |seconds| seconds.parse())?;
     let time = Duration::from_secs_f64(seconds);
     let parent = arguments.get(1).map_or_else(std::env::temp_dir, Into::into);
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .enable_all()
-        .build()?;
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     runtime.block_on(async {
         if only_growth {
-            let keep = arguments
-                .get(2)
-                .map_or(Ok(2560), |entries| entries.parse())?;
+            let keep = arguments.get(2).map_or(Ok(2560), |entries| entries.parse())?;
             return growth(&parent, time, keep).await;
         }
         rates(&parent, time).await?;
@@ -137,9 +122,7 @@ impl Writer {
 }
 
 async fn append(log: &mut Log, first: u64, count: u64, bytes: usize) -> anyhow::Result<()> {
-    let entries: Vec<_> = (first..first + count)
-        .map(|index| entry(index, bytes))
-        .collect();
+    let entries: Vec<_> = (first..first + count).map(|index| entry(index, bytes)).collect();
     let (sender, receiver) = Config::oneshot();
     log.append(entries, IOFlushed::signal(sender)).await?;
     receiver.await??;
@@ -169,16 +152,9 @@ async fn row(parent: &Path, groups: u64, batch: u64, time: Duration) -> anyhow::
     let store = Store::open(&dir.path().join("store"), &options())?;
     let mut writers = Vec::new();
     for group in 1..=groups {
-        writers.push(Writer {
-            log: store.group(group).await?,
-            next: 0,
-            took: Vec::new(),
-        });
+        writers.push(Writer { log: store.group(group).await?, next: 0, took: Vec::new() });
     }
-    let mut plain = Plain {
-        file: File::create(dir.path().join("plain"))?,
-        took: Vec::new(),
-    };
+    let mut plain = Plain { file: File::create(dir.path().join("plain"))?, took: Vec::new() };
     let bytes = vec![7; BODY_BYTES * usize::try_from(batch)?];
     let before = store.figures();
     let (mut busy, mut plain_busy) = (Duration::ZERO, Duration::ZERO);
@@ -286,10 +262,7 @@ async fn growth(parent: &Path, time: Duration, keep: u64) -> anyhow::Result<()> 
 
 fn resident_bytes() -> anyhow::Result<u64> {
     let status = std::fs::read_to_string("/proc/self/status")?;
-    let line = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmRSS:"))
-        .unwrap_or("0 kB");
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap_or("0 kB");
     Ok(line.trim().trim_end_matches(" kB").parse::<u64>()? * 1024)
 }
 
@@ -305,10 +278,7 @@ async fn opening(parent: &Path) -> anyhow::Result<()> {
     let begun = Instant::now();
     let store = Store::open(dir.path(), &options())?;
     let took = begun.elapsed();
-    println!(
-        "\nopened and checked: 100000 entries of 1 KiB in {:.2} s",
-        took.as_secs_f64()
-    );
+    println!("\nopened and checked: 100000 entries of 1 KiB in {:.2} s", took.as_secs_f64());
     drop(store);
     Ok(())
 }

@@ -62,7 +62,6 @@ impl Batch {
 
     pub(crate) fn delete(&mut self, key: Key, parts: u16) {
         self.deletes += usize::from(parts);
-        self.writes
-            .extend((0..parts).map(|part| (key.with_part(part), None)));
+        self.writes.extend((0..parts).map(|part| (key.with_part(part), None)));
     }
 }

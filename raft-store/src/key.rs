@@ -59,31 +59,19 @@ impl Key {
     pub const HEADER: Self = Self::single(Kind::Header, 0);
 
     /// The last possible key.
-    pub(crate) const LAST: Self = Self {
-        kind: Kind::Entry,
-        group: u64::MAX,
-        index: u64::MAX,
-        part: u16::MAX,
-    };
+    pub(crate) const LAST: Self =
+        Self { kind: Kind::Entry, group: u64::MAX, index: u64::MAX, part: u16::MAX };
 
     /// Returns the key of a group's only record of this kind.
     #[must_use]
     pub const fn single(kind: Kind, group: GroupId) -> Self {
-        Self {
-            kind,
-            group,
-            index: 0,
-            part: 0,
-        }
+        Self { kind, group, index: 0, part: 0 }
     }
 
     /// Returns the key of a log entry's first part.
     #[must_use]
     pub fn entry(group: GroupId, index: u64) -> Self {
-        Self {
-            index,
-            ..Self::single(Kind::Entry, group)
-        }
+        Self { index, ..Self::single(Kind::Entry, group) }
     }
 
     /// Returns the key of another part of the same record.
@@ -144,12 +132,7 @@ mod tests {
             Key::entry(2, 0),
         ];
         for pair in keys.windows(2) {
-            assert!(
-                pair[0].to_bytes() < pair[1].to_bytes(),
-                "{} before {}",
-                pair[0],
-                pair[1]
-            );
+            assert!(pair[0].to_bytes() < pair[1].to_bytes(), "{} before {}", pair[0], pair[1]);
         }
         for key in keys {
             assert_eq!(Key::from_bytes(&key.to_bytes()), Some(key));

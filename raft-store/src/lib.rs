@@ -44,7 +44,5 @@ pub use store::{Figures, Store, StoreOptions};
 
 /// Locks a mutex and ignores poisoning. Only for data that is never left inconsistent by a panic.
 fn lock<T: ?Sized>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex
-        .lock()
-        .unwrap_or_else(std::sync::PoisonError::into_inner)
+    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }

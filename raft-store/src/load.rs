@@ -62,9 +62,7 @@ pub(crate) fn visit_records<E: From<ReadError>>(
 
 impl Loaded {
     fn add(&mut self, record: &Decoded) -> Result<(), Damage> {
-        let Key {
-            kind, group, index, ..
-        } = record.key;
+        let Key { kind, group, index, .. } = record.key;
         if kind == Kind::Purged {
             // The mark begins with the index, so the store can read it without Raft's types.
             let upto = record.body.first_chunk().copied();
@@ -81,10 +79,7 @@ impl Loaded {
     fn check(&mut self, seal: Seal) -> Result<(), Damage> {
         let found = self.records.seal().sum;
         if found != seal.sum {
-            return Err(Damage::Altered {
-                sealed: seal.sum,
-                found,
-            });
+            return Err(Damage::Altered { sealed: seal.sum, found });
         }
         self.records.found_seal(seal.sequence);
         for (group, upto) in &self.purged {
@@ -92,12 +87,7 @@ impl Loaded {
             let expected = upto + 1;
             if let Some(found) = first.filter(|first| *first != expected) {
                 let group = *group;
-                return Err(RecordIndexError::NotContiguous {
-                    group,
-                    expected,
-                    found,
-                }
-                .into());
+                return Err(RecordIndexError::NotContiguous { group, expected, found }.into());
             }
         }
         Ok(())

@@ -42,10 +42,7 @@ pub struct QueueLimits {
 
 impl Default for QueueLimits {
     fn default() -> Self {
-        Self {
-            waiting_bytes: 64 << 20,
-            batch_bytes: 2 << 20,
-        }
+        Self { waiting_bytes: 64 << 20, batch_bytes: 2 << 20 }
     }
 }
 
@@ -83,12 +80,7 @@ pub(crate) type Taken = Vec<(GroupId, Queued)>;
 
 impl Queue {
     pub(crate) fn new(limits: QueueLimits) -> Self {
-        Self {
-            limits,
-            inner: Mutex::default(),
-            entered: Notify::new(),
-            released: Notify::new(),
-        }
+        Self { limits, inner: Mutex::default(), entered: Notify::new(), released: Notify::new() }
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -218,11 +210,7 @@ impl Queue {
         let mut inner = self.lock();
         inner.ops = 0;
         inner.bytes = 0;
-        inner
-            .lanes
-            .values_mut()
-            .flat_map(|lane| lane.ops.drain(..).collect::<Vec<_>>())
-            .collect()
+        inner.lanes.values_mut().flat_map(|lane| lane.ops.drain(..).collect::<Vec<_>>()).collect()
     }
 
     /// Returns the size of the operations that wait for the disk, in bytes.
@@ -241,11 +229,7 @@ impl Inner {
         let mut bytes = 0;
         for id in order {
             let full = bytes >= batch_bytes;
-            let Some(lane) = self
-                .lanes
-                .get_mut(&id)
-                .filter(|lane| lane.votes > 0 || !full)
-            else {
+            let Some(lane) = self.lanes.get_mut(&id).filter(|lane| lane.votes > 0 || !full) else {
                 continue;
             };
             // A vote is always taken, even if the operations before it exceed the limit.
@@ -270,9 +254,7 @@ impl Inner {
 
     fn take_committed(&mut self) -> Taken {
         let lanes = self.lanes.iter_mut();
-        lanes
-            .filter_map(|(id, lane)| Some((*id, lane.committed.take()?)))
-            .collect()
+        lanes.filter_map(|(id, lane)| Some((*id, lane.committed.take()?))).collect()
     }
 }
 
@@ -283,29 +265,16 @@ mod tests {
     use super::*;
 
     fn queue() -> Queue {
-        Queue::new(QueueLimits {
-            waiting_bytes: 10_000,
-            batch_bytes: 500,
-        })
+        Queue::new(QueueLimits { waiting_bytes: 10_000, batch_bytes: 500 })
     }
 
     fn append(first: u64) -> Op {
-        Op::Append {
-            first,
-            bodies: vec![vec![0; 200]],
-        }
+        Op::Append { first, bodies: vec![vec![0; 200]] }
     }
 
     fn take(queue: &Queue) -> Vec<(GroupId, Op)> {
-        let taken = queue
-            .take(true)
-            .now_or_never()
-            .expect("ready")
-            .expect("open");
-        taken
-            .into_iter()
-            .map(|(group, queued)| (group, queued.op))
-            .collect()
+        let taken = queue.take(true).now_or_never().expect("ready").expect("open");
+        taken.into_iter().map(|(group, queued)| (group, queued.op)).collect()
     }
 
     #[test]
@@ -324,18 +293,13 @@ mod tests {
                     .expect("entered");
             }
         }
-        queue
-            .enter(3, epochs[3], Op::Vote(vec![1]), None)
-            .expect("entered");
+        queue.enter(3, epochs[3], Op::Vote(vec![1]), None).expect("entered");
         queue.enter(3, epochs[3], append(4), None).expect("entered");
         let first = take(&queue);
         // Everything in group 3 up to its vote is taken, although it exceeds the limit. Then there
         // is no room for other groups.
         let appends = (0..4).map(|first| (3, append(first)));
-        assert_eq!(
-            first,
-            appends.chain([(3, Op::Vote(vec![1]))]).collect::<Vec<_>>()
-        );
+        assert_eq!(first, appends.chain([(3, Op::Vote(vec![1]))]).collect::<Vec<_>>());
     }
 
     #[test]
@@ -379,10 +343,7 @@ mod tests {
         let committed = Op::Committed(vec![1]);
         queue.enter(1, epoch, committed, None).expect("entered");
         queue.end(StoreError::Closed);
-        assert!(matches!(
-            queue.enter(1, epoch, append(1), None),
-            Err(StoreError::Closed)
-        ));
+        assert!(matches!(queue.enter(1, epoch, append(1), None), Err(StoreError::Closed)));
         assert_eq!(take(&queue), [(1, append(0)), (1, Op::Committed(vec![1]))]);
         assert!(queue.take(false).now_or_never().expect("ready").is_none());
     }
@@ -392,10 +353,7 @@ mod tests {
         let queue = queue();
         let old = queue.open_lane(1);
         let new = queue.open_lane(1);
-        assert!(matches!(
-            queue.enter(1, old, append(0), None),
-            Err(StoreError::Superseded(1))
-        ));
+        assert!(matches!(queue.enter(1, old, append(0), None), Err(StoreError::Superseded(1))));
         queue.enter(1, new, append(0), None).expect("entered");
     }
 }

@@ -98,9 +98,7 @@ struct Assembly {
 impl Assembly {
     /// Starts a record with its first part.
     fn start(key: Key, first: &[u8]) -> Result<Self, RecordError> {
-        let (head, body) = first
-            .split_at_checked(HEAD_BYTES)
-            .ok_or(RecordError::Short)?;
+        let (head, body) = first.split_at_checked(HEAD_BYTES).ok_or(RecordError::Short)?;
         if head[0] != VERSION {
             return Err(RecordError::Version(head[0]));
         }
@@ -109,16 +107,8 @@ impl Assembly {
         if body.len() > length as usize {
             return Err(RecordError::Long);
         }
-        let record = Decoded {
-            key: key.with_part(0),
-            checksum,
-            body: body.to_vec(),
-            parts: 1,
-        };
-        Ok(Self {
-            record,
-            length: length as usize,
-        })
+        let record = Decoded { key: key.with_part(0), checksum, body: body.to_vec(), parts: 1 };
+        Ok(Self { record, length: length as usize })
     }
 
     /// Adds the next part. It must belong to this record, be in order, and not be empty or too long.
@@ -222,9 +212,7 @@ mod tests {
 
     fn stored(key: Key, record: &Record) -> Vec<(Key, Vec<u8>)> {
         let numbered = (0_u16..).zip(&record.parts);
-        numbered
-            .map(|(part, value)| (key.with_part(part), value.clone()))
-            .collect()
+        numbered.map(|(part, value)| (key.with_part(part), value.clone())).collect()
     }
 
     fn read(parts: &[(Key, Vec<u8>)]) -> Result<Vec<Decoded>, RecordError> {
@@ -272,12 +260,9 @@ mod tests {
     #[test]
     fn a_record_under_another_key_is_detected() {
         let record = Record::encode(Key::entry(1, 5), b"five").expect("short enough");
-        for elsewhere in [
-            Key::entry(1, 6),
-            Key::entry(2, 5),
-            Key::single(Kind::Vote, 1),
-            Key::HEADER,
-        ] {
+        for elsewhere in
+            [Key::entry(1, 6), Key::entry(2, 5), Key::single(Kind::Vote, 1), Key::HEADER]
+        {
             let parts = [(elsewhere, record.parts[0].clone())];
             assert_eq!(read(&parts), Err(RecordError::Checksum), "at {elsewhere}");
         }

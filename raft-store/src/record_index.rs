@@ -109,11 +109,9 @@ impl Group {
     /// Checks that the log of this group continues at `found`.
     fn check_next(&self, group: GroupId, found: u64) -> Result<(), RecordIndexError> {
         match self.live.next() {
-            Some(expected) if expected != found => Err(RecordIndexError::NotContiguous {
-                group,
-                expected,
-                found,
-            }),
+            Some(expected) if expected != found => {
+                Err(RecordIndexError::NotContiguous { group, expected, found })
+            }
             Some(_) | None => Ok(()),
         }
     }
@@ -180,12 +178,7 @@ impl RecordIndex {
     ///
     /// When another entry does not follow the last entry of its group.
     pub(crate) fn found(&mut self, record: &Decoded, purged: bool) -> Result<(), RecordIndexError> {
-        let Key {
-            kind,
-            group: id,
-            index,
-            ..
-        } = record.key;
+        let Key { kind, group: id, index, .. } = record.key;
         let known = Known::new(record.checksum, record.stored_bytes(), record.parts);
         self.add(known);
         let group = self.groups.entry(id).or_default();
@@ -279,11 +272,7 @@ impl RecordIndex {
         for (key, record) in records {
             let known = Known::of(&record);
             self.add(known);
-            self.groups
-                .entry(id)
-                .or_default()
-                .live
-                .push(key.index, known);
+            self.groups.entry(id).or_default().live.push(key.index, known);
             batch.put(key, record);
         }
         Ok(())
@@ -358,9 +347,7 @@ mod tests {
     impl Database {
         fn commit(&mut self, records: &mut RecordIndex, ops: &[(GroupId, Op)]) -> Vec<Progress> {
             let mut batch = Batch::default();
-            let done = ops
-                .iter()
-                .map(|(group, op)| records.apply(*group, op, &mut batch));
+            let done = ops.iter().map(|(group, op)| records.apply(*group, op, &mut batch));
             let done = done.collect::<Result<_, _>>().expect("applied");
             records.seal_batch(&mut batch);
             for (key, value) in batch.writes {
@@ -373,21 +360,13 @@ mod tests {
         }
 
         fn entries(&self, group: GroupId) -> Vec<u64> {
-            let keys = self
-                .0
-                .keys()
-                .filter(|key| key.kind == Kind::Entry && key.group == group);
-            keys.filter(|key| key.part == 0)
-                .map(|key| key.index)
-                .collect()
+            let keys = self.0.keys().filter(|key| key.kind == Kind::Entry && key.group == group);
+            keys.filter(|key| key.part == 0).map(|key| key.index).collect()
         }
     }
 
     fn append(first: u64, count: usize) -> Op {
-        Op::Append {
-            first,
-            bodies: vec![vec![7; 10]; count],
-        }
+        Op::Append { first, bodies: vec![vec![7; 10]; count] }
     }
 
     #[test]
@@ -396,11 +375,7 @@ mod tests {
         database.commit(&mut records, &[(1, append(0, 1000)), (2, append(0, 300))]);
         let purge = |upto| Op::Purge { upto, mark: vec![] };
         database.commit(&mut records, &[(1, purge(899)), (2, purge(199))]);
-        assert_eq!(
-            records.range(1),
-            Some((900, 999)),
-            "purged entries are not live"
-        );
+        assert_eq!(records.range(1), Some((900, 999)), "purged entries are not live");
         let mut left = vec![database.entries(1).len() + database.entries(2).len()];
         while records.pending_deletes() > 0 {
             database.commit(&mut records, &[]);
@@ -416,10 +391,7 @@ mod tests {
         let (mut records, mut database) = (RecordIndex::default(), Database::default());
         let mut next = 0;
         for _ in 0..50 {
-            let purge = Op::Purge {
-                upto: next,
-                mark: vec![],
-            };
+            let purge = Op::Purge { upto: next, mark: vec![] };
             database.commit(&mut records, &[(1, append(next, 2000)), (1, purge)]);
             next += 2000;
             assert!(
@@ -437,22 +409,11 @@ mod tests {
         let cut = [(1, Op::Truncate { from: 10 })];
         for left in [344, 88, 5] {
             let progress = database.commit(&mut records, &cut);
-            let expected = if left == 5 {
-                Progress::Done
-            } else {
-                Progress::Partly
-            };
+            let expected = if left == 5 { Progress::Done } else { Progress::Partly };
             assert_eq!(progress, [expected]);
-            assert_eq!(
-                database.entries(1),
-                (5..5 + left).collect::<Vec<_>>(),
-                "no gap"
-            );
+            assert_eq!(database.entries(1), (5..5 + left).collect::<Vec<_>>(), "no gap");
         }
-        assert_eq!(
-            database.commit(&mut records, &[(1, append(10, 1))]),
-            [Progress::Done]
-        );
+        assert_eq!(database.commit(&mut records, &[(1, append(10, 1))]), [Progress::Done]);
     }
 
     #[test]
@@ -462,16 +423,10 @@ mod tests {
         let before = records.clone();
         for first in [0, 4, 6] {
             let mut batch = Batch::default();
-            let error = records
-                .apply(1, &append(first, 1), &mut batch)
-                .expect_err("refused");
+            let error = records.apply(1, &append(first, 1), &mut batch).expect_err("refused");
             assert_eq!(
                 error,
-                RecordIndexError::NotContiguous {
-                    group: 1,
-                    expected: 5,
-                    found: first
-                }
+                RecordIndexError::NotContiguous { group: 1, expected: 5, found: first }
             );
             assert_eq!((&records, batch), (&before, Batch::default()));
         }
@@ -480,14 +435,8 @@ mod tests {
     #[test]
     fn a_log_continues_after_a_purge_past_its_end() {
         let (mut records, mut database) = (RecordIndex::default(), Database::default());
-        let purge = Op::Purge {
-            upto: 99,
-            mark: vec![],
-        };
-        database.commit(
-            &mut records,
-            &[(1, append(0, 5)), (1, purge), (1, append(100, 2))],
-        );
+        let purge = Op::Purge { upto: 99, mark: vec![] };
+        database.commit(&mut records, &[(1, append(0, 5)), (1, purge), (1, append(100, 2))]);
         database.commit(&mut records, &[]);
         assert_eq!(database.entries(1), [100, 101]);
         assert_eq!(records.range(1), Some((100, 101)));
@@ -499,22 +448,10 @@ mod tests {
         let ops = [
             (1, append(0, 20)),
             (1, Op::Vote(vec![1])),
-            (
-                2,
-                Op::Append {
-                    first: 4,
-                    bodies: vec![vec![1; 20_000]; 3],
-                },
-            ),
+            (2, Op::Append { first: 4, bodies: vec![vec![1; 20_000]; 3] }),
             (1, Op::Vote(vec![2])),
             (1, Op::Truncate { from: 15 }),
-            (
-                1,
-                Op::Purge {
-                    upto: 4,
-                    mark: vec![9],
-                },
-            ),
+            (1, Op::Purge { upto: 4, mark: vec![9] }),
             (2, Op::Truncate { from: 6 }),
             (2, Op::Committed(vec![5])),
         ];

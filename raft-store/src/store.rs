@@ -151,11 +151,7 @@ impl Store {
         let reader = engine.reader();
         let records = match reader.last(Key::HEADER, Key::LAST) {
             Ok(None) => RecordIndex::default(),
-            _ => {
-                load(&*reader)
-                    .map_err(|damage| damaged(&path, damage))?
-                    .records
-            }
+            _ => load(&*reader).map_err(|damage| damaged(&path, damage))?.records,
         };
         let (store, writer) = Self::assemble(engine, records, limits, recent_bytes);
         Ok((store, writer.run()))
@@ -173,11 +169,7 @@ impl Store {
             figures: Mutex::default(),
         });
         let reader = engine.reader();
-        let writer = Writer {
-            engine,
-            records,
-            shared: Arc::clone(&shared),
-        };
+        let writer = Writer { engine, records, shared: Arc::clone(&shared) };
         let store = Self {
             shared,
             reader,
@@ -253,9 +245,7 @@ impl Drop for Store {
 
 impl std::fmt::Debug for Store {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Store")
-            .field("health", &self.health())
-            .finish_non_exhaustive()
+        f.debug_struct("Store").field("health", &self.health()).finish_non_exhaustive()
     }
 }
 
@@ -286,11 +276,7 @@ fn check_covered(
             .map_err(|source| io_error("read the snapshots in", dir, source))?
             .map(|snapshot| snapshot.covers);
         if found.is_none_or(|covers| covers < *upto) {
-            let damage = Damage::SnapshotMissing {
-                group: *group,
-                purged: *upto,
-                found,
-            };
+            let damage = Damage::SnapshotMissing { group: *group, purged: *upto, found };
             return Err(damaged(dir, damage));
         }
     }

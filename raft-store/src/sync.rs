@@ -47,10 +47,7 @@ pub fn count() -> SyncCount {
                 libc::c_uint,
             ) -> libc::c_int,
     );
-    SyncCount {
-        calls: SYNCS.load(Ordering::SeqCst),
-        failed: FAILED.load(Ordering::SeqCst),
-    }
+    SyncCount { calls: SYNCS.load(Ordering::SeqCst), failed: FAILED.load(Ordering::SeqCst) }
 }
 
 #[cfg(target_os = "linux")]

@@ -131,9 +131,7 @@ impl<E: Engine> Writer<E> {
         };
         // The committed index is not put back. A newer one may already be waiting, and openraft can
         // handle an old one after a restart.
-        let rest = rest
-            .into_iter()
-            .filter(|queued| !matches!(queued.op, Op::Committed(_)));
+        let rest = rest.into_iter().filter(|queued| !matches!(queued.op, Op::Committed(_)));
         self.shared.queue.put_back(group, rest.collect());
     }
 
@@ -181,13 +179,8 @@ impl<E: Engine> Writer<E> {
         let error = StoreError::Failed(Arc::clone(why));
         self.shared.set_health(Health::Failed(Arc::clone(why)));
         self.shared.queue.end(error.clone());
-        pending
-            .waiting
-            .into_iter()
-            .for_each(|done| done(Err(error.clone())));
+        pending.waiting.into_iter().for_each(|done| done(Err(error.clone())));
         let rest = self.shared.queue.drain();
-        rest.into_iter()
-            .filter_map(|queued| queued.done)
-            .for_each(|done| done(Err(error.clone())));
+        rest.into_iter().filter_map(|queued| queued.done).for_each(|done| done(Err(error.clone())));
     }
 }

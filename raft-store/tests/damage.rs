@@ -19,11 +19,7 @@ const ENTRIES: u64 = 2000;
 
 fn payload(group: u64, index: u64) -> Vec<u8> {
     let mut random = SmallRng::seed_from_u64(group << 32 | index);
-    let length = if index.is_multiple_of(200) {
-        40_000
-    } else {
-        700
-    };
+    let length = if index.is_multiple_of(200) { 40_000 } else { 700 };
     (0..length).map(|_| random.random()).collect()
 }
 
@@ -35,9 +31,7 @@ async fn build() -> tempfile::TempDir {
         group.save_vote(&vote(id)).await.expect("saved");
         for first in (0..ENTRIES).step_by(50) {
             let entries = (first..first + 50).map(|index| entry(1, index, payload(id, index)));
-            append(&mut group, entries.collect())
-                .await
-                .expect("appended");
+            append(&mut group, entries.collect()).await.expect("appended");
         }
         group.purge(log_id(1, 99 * id)).await.expect("purged");
     }
@@ -85,11 +79,7 @@ fn database(dir: &Path) -> PathBuf {
 }
 
 fn set_length(path: &Path, length: u64) {
-    fs::File::options()
-        .write(true)
-        .open(path)
-        .and_then(|file| file.set_len(length))
-        .expect("cut");
+    fs::File::options().write(true).open(path).and_then(|file| file.set_len(length)).expect("cut");
 }
 
 /// Damages a copy of a store and opens it.
@@ -112,21 +102,9 @@ async fn missing_and_invalid_files_are_reported() {
     check(good.path()).await.expect("undamaged");
     type Damaging = fn(&Path);
     let table: [(&str, Damaging, &str); 9] = [
-        (
-            "no database",
-            |d| fs::remove_dir_all(d.join("log")).expect("gone"),
-            "is missing",
-        ),
-        (
-            "no database file",
-            |d| fs::remove_file(database(d)).expect("gone"),
-            "is missing",
-        ),
-        (
-            "an empty database file",
-            |d| set_length(&database(d), 0),
-            "is missing",
-        ),
+        ("no database", |d| fs::remove_dir_all(d.join("log")).expect("gone"), "is missing"),
+        ("no database file", |d| fs::remove_file(database(d)).expect("gone"), "is missing"),
+        ("an empty database file", |d| set_length(&database(d), 0), "is missing"),
         (
             "no acknowledgement file",
             |d| fs::remove_file(d.join("acknowledged")).expect("gone"),
@@ -144,11 +122,7 @@ async fn missing_and_invalid_files_are_reported() {
         ),
         ("half a database file", |d| halve(&database(d)), ""),
         ("a database of zeros", |d| zero(&database(d)), ""),
-        (
-            "no header of a store",
-            |d| foreign_database(d),
-            "header is missing",
-        ),
+        ("no header of a store", |d| foreign_database(d), "header is missing"),
     ];
     for (name, damage, word) in table {
         let error = with_damage(good.path(), damage).await.expect_err(name);
@@ -194,10 +168,7 @@ async fn a_truncated_database_is_refused_or_complete() {
             }
         }
     }
-    assert!(
-        refused >= 20,
-        "only {refused} of 40 shortened databases were refused"
-    );
+    assert!(refused >= 20, "only {refused} of 40 shortened databases were refused");
 }
 
 #[tokio::test]
@@ -210,10 +181,7 @@ async fn an_altered_database_is_refused_or_complete() {
         let at = random.random_range(0..length);
         let span = [1, 16, 512, 70_000][round % 4];
         let outcome = with_damage(good.path(), |dir| {
-            let file = fs::File::options()
-                .write(true)
-                .open(database(dir))
-                .expect("there");
+            let file = fs::File::options().write(true).open(database(dir)).expect("there");
             let bytes: Vec<u8> = (0..span).map(|_| random.random()).collect();
             file.write_all_at(&bytes, at).expect("written");
         });
@@ -223,42 +191,25 @@ async fn an_altered_database_is_refused_or_complete() {
         }
     }
     println!("{refused} of 120 altered databases were refused, the others had lost nothing");
-    assert!(
-        refused >= 40,
-        "only {refused} of 120 altered databases were refused"
-    );
+    assert!(refused >= 40, "only {refused} of 120 altered databases were refused");
 }
 
 #[tokio::test]
 async fn a_database_older_than_its_acknowledgement_file_is_refused() {
     let mut scratch = Scratch::new();
     let mut group = scratch.store().group(1).await.expect("a group");
-    append(&mut group, vec![entry(1, 0, vec![1])])
-        .await
-        .expect("appended");
+    append(&mut group, vec![entry(1, 0, vec![1])]).await.expect("appended");
     scratch.reopen();
     scratch.store().close();
     let older = copy(scratch.dir.path());
     scratch.reopen();
     let mut group = scratch.store().group(1).await.expect("a group");
-    append(&mut group, vec![entry(1, 1, vec![2])])
-        .await
-        .expect("appended");
+    append(&mut group, vec![entry(1, 1, vec![2])]).await.expect("appended");
     scratch.store.take().expect("open").close();
-    fs::copy(
-        scratch.dir.path().join("acknowledged"),
-        older.path().join("acknowledged"),
-    )
-    .expect("copied");
+    fs::copy(scratch.dir.path().join("acknowledged"), older.path().join("acknowledged"))
+        .expect("copied");
     match Store::open(older.path(), &options()) {
-        Err(OpenError::Damaged {
-            damage:
-                Damage::Lost {
-                    acknowledged,
-                    found,
-                },
-            ..
-        }) => {
+        Err(OpenError::Damaged { damage: Damage::Lost { acknowledged, found }, .. }) => {
             assert!(found < acknowledged);
         }
         other => panic!("{other:?}"),
@@ -268,18 +219,10 @@ async fn a_database_older_than_its_acknowledgement_file_is_refused() {
 #[tokio::test]
 async fn a_purged_log_without_its_snapshot_is_refused() {
     let good = build().await;
-    let strict = StoreOptions {
-        snapshots_required: true,
-        ..options()
-    };
+    let strict = StoreOptions { snapshots_required: true, ..options() };
     match Store::open(good.path(), &strict) {
         Err(OpenError::Damaged {
-            damage:
-                Damage::SnapshotMissing {
-                    group: 1,
-                    purged: 99,
-                    found: None,
-                },
+            damage: Damage::SnapshotMissing { group: 1, purged: 99, found: None },
             ..
         }) => {}
         other => panic!("{other:?}"),
@@ -289,10 +232,7 @@ async fn a_purged_log_without_its_snapshot_is_refused() {
 #[test]
 fn a_missing_store_is_only_created_if_allowed() {
     let dir = tempfile::tempdir().expect("a directory");
-    let had_one = StoreOptions {
-        create: false,
-        ..options()
-    };
+    let had_one = StoreOptions { create: false, ..options() };
     for path in [dir.path().to_owned(), dir.path().join("gone")] {
         let error = Store::open(&path, &had_one).expect_err("there is none");
         assert!(matches!(error, OpenError::Absent { .. }), "{error}");
@@ -323,10 +263,7 @@ fn a_store_with_a_newer_format_is_refused_unchanged() {
     let database = scratch.dir.path().join("log/db");
     fs::write(&database, b"newer").expect("written");
     let error = Store::open(scratch.dir.path(), &options()).expect_err("newer");
-    assert!(
-        matches!(error, OpenError::NewerFormat { found: 9, .. }),
-        "{error}"
-    );
+    assert!(matches!(error, OpenError::NewerFormat { found: 9, .. }), "{error}");
     assert_eq!(fs::read(&database).expect("readable"), b"newer");
 }
 
@@ -339,22 +276,9 @@ fn a_raised_format_is_kept_and_refuses_older_programs() {
     store.raise_format(2);
     store.close();
     drop(store);
-    let reads = |format| StoreOptions {
-        format,
-        ..options()
-    };
+    let reads = |format| StoreOptions { format, ..options() };
     let older = Store::open(scratch.dir.path(), &reads(2)).expect_err("newer");
-    assert!(
-        matches!(
-            older,
-            OpenError::NewerFormat {
-                found: 3,
-                known: 2,
-                ..
-            }
-        ),
-        "{older}"
-    );
+    assert!(matches!(older, OpenError::NewerFormat { found: 3, known: 2, .. }), "{older}");
     let again = Store::open(scratch.dir.path(), &reads(3)).expect("opens");
     assert_eq!(again.format(), 3);
 }

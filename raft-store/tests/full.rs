@@ -32,19 +32,12 @@ fn main() {
         && child == CHILD
     {
         let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-        runtime.block_on(fill_and_free_disk(
-            Path::new(dir),
-            reserve.parse().expect("a number"),
-        ));
+        runtime.block_on(fill_and_free_disk(Path::new(dir), reserve.parse().expect("a number")));
         return;
     }
     let trials = vec![
-        Trial::test("free_space_is_checked_before_a_write", || {
-            on_a_small_disk(4 * MIB)
-        }),
-        Trial::test("no_data_are_lost_if_sled_runs_out_of_space", || {
-            on_a_small_disk(0)
-        }),
+        Trial::test("free_space_is_checked_before_a_write", || on_a_small_disk(4 * MIB)),
+        Trial::test("no_data_are_lost_if_sled_runs_out_of_space", || on_a_small_disk(0)),
     ];
     libtest_mimic::run(&Arguments::from_args(), trials).exit();
 }
@@ -85,8 +78,7 @@ fn fill_disk(dir: &Path, leave: u64) -> PathBuf {
     let mut file = fs::File::create(&path).expect("made");
     while free() > leave {
         let piece = (free() - leave).min(MIB);
-        file.write_all(&vec![1; usize::try_from(piece).expect("small")])
-            .expect("written");
+        file.write_all(&vec![1; usize::try_from(piece).expect("small")]).expect("written");
     }
     path
 }
@@ -103,23 +95,15 @@ async fn write_on(mut log: GroupStore, group: u64, expected: Arc<Mutex<Expected>
     let mut next = 0;
     loop {
         let entries = (next..next + 20).map(|index| entry(1, index, payload(group, 1, index)));
-        append(&mut log, entries.collect())
-            .await
-            .expect("acknowledged later");
-        expected
-            .lock()
-            .expect("unharmed")
-            .record(&format!("have {group} 1 {next} 20"));
+        append(&mut log, entries.collect()).await.expect("acknowledged later");
+        expected.lock().expect("unharmed").record(&format!("have {group} 1 {next} 20"));
         next += 20;
     }
 }
 
 async fn fill_and_free_disk(dir: &Path, reserve: u64) {
     let home = dir.join("store");
-    let options = StoreOptions {
-        reserve_bytes: reserve,
-        ..options()
-    };
+    let options = StoreOptions { reserve_bytes: reserve, ..options() };
     let store = Store::open(&home, &options).expect("opened");
     let filler = fill_disk(dir, 10 * MIB);
     let expected = Arc::new(Mutex::new(Expected::default()));
@@ -127,29 +111,19 @@ async fn fill_and_free_disk(dir: &Path, reserve: u64) {
     for group in 1..=3 {
         let mut log = store.group(group).await.expect("a group");
         log.save_vote(&vote(1)).await.expect("saved");
-        expected
-            .lock()
-            .expect("unharmed")
-            .record(&format!("vote {group} 1"));
+        expected.lock().expect("unharmed").record(&format!("vote {group} 1"));
         writers.push(tokio::spawn(write_on(log, group, Arc::clone(&expected))));
     }
 
     let health = in_time("a full disk", store.health_changed(Health::Normal)).await;
-    assert!(
-        matches!(&health, Health::Full(what) if !what.is_empty()),
-        "{health:?}"
-    );
+    assert!(matches!(&health, Health::Full(what) if !what.is_empty()), "{health:?}");
     let commits = store.figures().commits;
     // Opening a group waits until all earlier operations are on the disk. The timeout is long
     // enough for several attempts of the writer.
     let mut late = Box::pin(store.group(4));
     let waited = tokio::time::timeout(Duration::from_millis(500), &mut late).await;
     assert!(waited.is_err(), "nothing is acknowledged on a full disk");
-    assert_eq!(
-        store.figures().commits,
-        commits,
-        "nothing is committed on a full disk"
-    );
+    assert_eq!(store.figures().commits, commits, "nothing is committed on a full disk");
     assert!(matches!(store.health(), Health::Full(_)));
     if reserve > 0 {
         refuses_a_snapshot(&store);
@@ -159,9 +133,7 @@ async fn fill_and_free_disk(dir: &Path, reserve: u64) {
     in_time("room", well(&store)).await;
     let mut log = in_time("the late group", late).await.expect("a group");
     let acknowledged = append_later(&mut log, vec![entry(1, 0, payload(4, 1, 0))]).await;
-    in_time("an append", acknowledged.expect("entered"))
-        .await
-        .expect("acknowledged");
+    in_time("an append", acknowledged.expect("entered")).await.expect("acknowledged");
     expected.lock().expect("unharmed").record("have 4 1 0 1");
 
     for writer in writers {
@@ -172,11 +144,7 @@ async fn fill_and_free_disk(dir: &Path, reserve: u64) {
     store.close();
     drop(store);
     let expected = std::mem::take(&mut *expected.lock().expect("unharmed"));
-    assert!(
-        expected.acknowledged > 1000,
-        "only {} entries fitted",
-        expected.acknowledged
-    );
+    assert!(expected.acknowledged > 1000, "only {} entries fitted", expected.acknowledged);
     expected.check(&home).await.expect("nothing is lost");
     opening_says_that_it_is_full(dir, &home);
 }
@@ -193,30 +161,16 @@ async fn well(store: &Store) {
 
 fn refuses_a_snapshot(store: &Store) {
     let files = store.snapshots().expect("files");
-    let description = Description {
-        group: 1,
-        covers: 1,
-        meta: Vec::new(),
-    };
-    let written = files
-        .begin(description)
-        .and_then(|mut writer| writer.write_all(&[1]));
-    assert_eq!(
-        written.expect_err("no room").kind(),
-        std::io::ErrorKind::StorageFull
-    );
+    let description = Description { group: 1, covers: 1, meta: Vec::new() };
+    let written = files.begin(description).and_then(|mut writer| writer.write_all(&[1]));
+    assert_eq!(written.expect_err("no room").kind(), std::io::ErrorKind::StorageFull);
 }
 
 fn opening_says_that_it_is_full(dir: &Path, home: &Path) {
     let filler = fill_disk(dir, MIB);
-    let options = StoreOptions {
-        reserve_bytes: 4 * MIB,
-        ..options()
-    };
+    let options = StoreOptions { reserve_bytes: 4 * MIB, ..options() };
     let error = Store::open(home, &options).expect_err("no room");
     assert!(matches!(error, OpenError::Full { .. }), "{error}");
     fs::remove_file(filler).expect("removed");
-    Store::open(home, &options)
-        .expect("opened when there is room")
-        .close();
+    Store::open(home, &options).expect("opened when there is room").close();
 }

@@ -31,37 +31,25 @@ fn main() {
         return;
     }
     let name = "killed_writers_lose_no_acknowledged_data";
-    let trials = vec![Trial::test(name, || {
-        a_hundred_kills().map_err(Failed::from)
-    })];
+    let trials = vec![Trial::test(name, || a_hundred_kills().map_err(Failed::from))];
     libtest_mimic::run(&Arguments::from_args(), trials).exit();
 }
 
 fn report(line: &str) {
     let mut out = std::io::stdout().lock();
-    writeln!(out, "{line}")
-        .and_then(|()| out.flush())
-        .expect("the parent reads the output");
+    writeln!(out, "{line}").and_then(|()| out.flush()).expect("the parent reads the output");
 }
 
 fn write_until_killed(dir: &Path, term: u64) {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .build()
-        .expect("a runtime");
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(2).build().expect("a runtime");
     runtime.block_on(async {
         let store = Store::open(dir, &options()).expect("opened after a kill");
         report("open");
         let mut tasks = Vec::new();
         for group in 1..=GROUPS {
             let handle = store.group(group).await.expect("a group");
-            tasks.push(tokio::spawn(write_group(
-                handle,
-                group,
-                term,
-                u64::MAX,
-                report,
-            )));
+            tasks.push(tokio::spawn(write_group(handle, group, term, u64::MAX, report)));
         }
         for task in tasks {
             task.await.expect("writes until killed");
@@ -83,15 +71,9 @@ fn a_hundred_kills() -> Result<(), String> {
     }
     // With fewer entries, the children were killed before they wrote anything useful.
     if expected.acknowledged < 10_000 {
-        return Err(format!(
-            "only {} entries were acknowledged",
-            expected.acknowledged
-        ));
+        return Err(format!("only {} entries were acknowledged", expected.acknowledged));
     }
-    eprintln!(
-        "{} entries acknowledged, {ROUNDS} kills, none missing",
-        expected.acknowledged
-    );
+    eprintln!("{} entries acknowledged, {ROUNDS} kills, none missing", expected.acknowledged);
     Ok(())
 }
 
@@ -109,11 +91,7 @@ fn run_and_kill(dir: &Path, round: u64, after_ms: u64) -> Result<Vec<String>, St
     let mut lines = Vec::new();
     let mut deadline: Option<Instant> = None;
     let mut line = String::new();
-    while out
-        .read_line(&mut line)
-        .map_err(|error| error.to_string())?
-        > 0
-    {
+    while out.read_line(&mut line).map_err(|error| error.to_string())? > 0 {
         let whole = line.ends_with('\n');
         lines.extend(whole.then(|| line.trim_end().to_owned()));
         line.clear();
@@ -127,8 +105,6 @@ fn run_and_kill(dir: &Path, round: u64, after_ms: u64) -> Result<Vec<String>, St
     let status = child.wait().map_err(|error| error.to_string())?;
     match std::os::unix::process::ExitStatusExt::signal(&status) {
         Some(9) => Ok(lines),
-        _ => Err(format!(
-            "the child of round {round} ended by itself: {status}"
-        )),
+        _ => Err(format!("the child of round {round} ended by itself: {status}")),
     }
 }

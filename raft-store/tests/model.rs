@@ -20,39 +20,15 @@ const GROUPS: u64 = 2;
 
 #[derive(Clone, Debug)]
 enum Op {
-    Append {
-        group: u64,
-        count: u64,
-        bytes: usize,
-        wait: bool,
-    },
-    Cut {
-        group: u64,
-        back: u64,
-    },
-    Purge {
-        group: u64,
-        keep: u64,
-    },
-    Vote {
-        group: u64,
-    },
-    Committed {
-        group: u64,
-    },
-    Read {
-        group: u64,
-        from: u64,
-        count: u64,
-        limited: bool,
-    },
-    Handle {
-        group: u64,
-    },
+    Append { group: u64, count: u64, bytes: usize, wait: bool },
+    Cut { group: u64, back: u64 },
+    Purge { group: u64, keep: u64 },
+    Vote { group: u64 },
+    Committed { group: u64 },
+    Read { group: u64, from: u64, count: u64, limited: bool },
+    Handle { group: u64 },
     Close,
-    Crash {
-        keep: usize,
-    },
+    Crash { keep: usize },
 }
 
 fn ops() -> impl Strategy<Value = Vec<Op>> {
@@ -130,16 +106,9 @@ async fn state_of(log: &mut GroupStore) -> State {
     let mut reader = log.get_log_reader().await;
     let entries = reader.try_get_log_entries(..).await.expect("readable");
     State {
-        entries: entries
-            .into_iter()
-            .map(|entry| (entry.log_id.index, entry))
-            .collect(),
+        entries: entries.into_iter().map(|entry| (entry.log_id.index, entry)).collect(),
         purged: found.last_purged_log_id.map(|id| id.index),
-        vote: reader
-            .read_vote()
-            .await
-            .expect("readable")
-            .map_or(0, |vote| vote.leader_id.term),
+        vote: reader.read_vote().await.expect("readable").map_or(0, |vote| vote.leader_id.term),
         next: found.last_log_id.map_or(0, |id| id.index + 1),
     }
 }
@@ -148,17 +117,8 @@ impl Run {
     async fn new() -> Self {
         let disk = MemoryDisk::new();
         let (store, logs) = open(&disk).await;
-        let history = || History {
-            states: vec![State::default()],
-            committed: None,
-            term: 1,
-        };
-        Self {
-            disk,
-            store,
-            logs,
-            model: (0..GROUPS).map(|_| history()).collect(),
-        }
+        let history = || History { states: vec![State::default()], committed: None, term: 1 };
+        Self { disk, store, logs, model: (0..GROUPS).map(|_| history()).collect() }
     }
 
     fn at(&mut self, group: u64) -> (&mut GroupStore, &mut History) {
@@ -168,12 +128,7 @@ impl Run {
 
     async fn step(&mut self, op: &Op) {
         match *op {
-            Op::Append {
-                group,
-                count,
-                bytes,
-                wait,
-            } => {
+            Op::Append { group, count, bytes, wait } => {
                 let (log, model) = self.at(group);
                 append(log, model, count, bytes, wait).await;
             }
@@ -199,17 +154,10 @@ impl Run {
                 let (log, model) = self.at(group);
                 if let Some(entry) = model.now().entries.values().last().cloned() {
                     model.committed = Some(entry.log_id.index);
-                    log.save_committed(Some(entry.log_id))
-                        .await
-                        .expect("entered");
+                    log.save_committed(Some(entry.log_id)).await.expect("entered");
                 }
             }
-            Op::Read {
-                group,
-                from,
-                count,
-                limited,
-            } => {
+            Op::Read { group, from, count, limited } => {
                 let (log, model) = self.at(group);
                 compare_read(log, model.now(), from, count, limited).await;
             }
@@ -220,10 +168,7 @@ impl Run {
                 model.settle();
                 compare_after_opening(log, model).await;
                 let mut stale = stale;
-                assert!(
-                    stale.save_vote(&vote(99)).await.is_err(),
-                    "an old handle still works"
-                );
+                assert!(stale.save_vote(&vote(99)).await.is_err(), "an old handle still works");
             }
             Op::Close => {
                 self.store.close();
@@ -254,19 +199,13 @@ async fn append(log: &mut GroupStore, model: &mut History, count: u64, bytes: us
     let next = model.now().next;
     let entries: Vec<Entry> = (next..next + count)
         .map(|index| {
-            entry(
-                model.term,
-                index,
-                vec![u8::try_from(index % 251).expect("small"); bytes],
-            )
+            entry(model.term, index, vec![u8::try_from(index % 251).expect("small"); bytes])
         })
         .collect();
     let acknowledged = append_later(log, entries.clone()).await.expect("entered");
     model.change(|state| {
         state.next += count;
-        state
-            .entries
-            .extend(entries.into_iter().map(|entry| (entry.log_id.index, entry)));
+        state.entries.extend(entries.into_iter().map(|entry| (entry.log_id.index, entry)));
     });
     if wait {
         acknowledged.await.expect("acknowledged");
@@ -280,10 +219,7 @@ async fn cut(log: &mut GroupStore, model: &mut History, back: u64) {
     // Raft never truncates committed entries.
     let first = first.max(model.committed.map_or(0, |committed| committed + 1));
     let from = state.next.saturating_sub(back).max(first);
-    let after = match from
-        .checked_sub(1)
-        .and_then(|last| state.entries.get(&last))
-    {
+    let after = match from.checked_sub(1).and_then(|last| state.entries.get(&last)) {
         Some(entry) => Some(entry.log_id),
         None => from
             .checked_sub(1)
@@ -314,17 +250,10 @@ async fn purge(log: &mut GroupStore, model: &mut History, keep: u64) {
 }
 
 async fn compare_read(log: &mut GroupStore, state: &State, from: u64, count: u64, limited: bool) {
-    let wanted: Vec<&Entry> = state
-        .entries
-        .range(from..from + count)
-        .map(|(_, e)| e)
-        .collect();
+    let wanted: Vec<&Entry> = state.entries.range(from..from + count).map(|(_, e)| e).collect();
     if limited {
         let mut reader = log.get_log_reader().await;
-        let found = reader
-            .limited_get_log_entries(from, from + count)
-            .await
-            .expect("readable");
+        let found = reader.limited_get_log_entries(from, from + count).await.expect("readable");
         assert!(!found.is_empty() || wanted.is_empty());
         assert_eq!(found.iter().collect::<Vec<_>>(), wanted[..found.len()]);
     } else {
@@ -339,16 +268,8 @@ async fn compare_after_opening(log: &mut GroupStore, model: &mut History) {
         panic!("found {found:?}, which is none of {:?}", model.states);
     };
     model.states = vec![model.states.swap_remove(at)];
-    let committed = log
-        .read_committed()
-        .await
-        .expect("readable")
-        .map(|id| id.index);
-    assert!(
-        committed <= model.committed,
-        "committed {committed:?} of {:?}",
-        model.committed
-    );
+    let committed = log.read_committed().await.expect("readable").map(|id| id.index);
+    assert!(committed <= model.committed, "committed {committed:?} of {:?}", model.committed);
     model.committed = committed;
 }
 
@@ -376,22 +297,8 @@ proptest! {
 #[test]
 fn injected_faults_lose_acknowledged_data() {
     let table = [
-        (
-            Faults {
-                acknowledge_before_sync: true,
-                ..Faults::default()
-            },
-            0,
-            2,
-        ),
-        (
-            Faults {
-                votes_without_sync: true,
-                ..Faults::default()
-            },
-            1,
-            0,
-        ),
+        (Faults { acknowledge_before_sync: true, ..Faults::default() }, 0, 2),
+        (Faults { votes_without_sync: true, ..Faults::default() }, 1, 0),
         (Faults::default(), 1, 2),
     ];
     for (faults, entries, voted) in table {
@@ -408,11 +315,7 @@ fn injected_faults_lose_acknowledged_data() {
             let (_store, mut logs) = open(&disk).await;
             let found = state_of(&mut logs[0]).await;
             assert_eq!(found.vote, voted, "{faults:?}");
-            let expected = if faults.votes_without_sync {
-                0
-            } else {
-                entries
-            };
+            let expected = if faults.votes_without_sync { 0 } else { entries };
             assert_eq!(found.entries.len(), expected, "{faults:?}");
         });
     }
@@ -425,12 +328,8 @@ fn a_full_simulated_disk_only_delays_appends() {
         let disk = MemoryDisk::new();
         let (store, mut logs) = open(&disk).await;
         disk.set_full(true);
-        let late = append_later(&mut logs[0], vec![entry(1, 0, vec![])])
-            .await
-            .expect("entered");
-        let health = store
-            .health_changed(espalier_raft_store::Health::Normal)
-            .await;
+        let late = append_later(&mut logs[0], vec![entry(1, 0, vec![])]).await.expect("entered");
+        let health = store.health_changed(espalier_raft_store::Health::Normal).await;
         assert!(matches!(health, espalier_raft_store::Health::Full(_)));
         disk.set_full(false);
         late.await.expect("acknowledged");
@@ -442,10 +341,7 @@ fn a_full_simulated_disk_only_delays_appends() {
 fn waiting_operations_are_limited() {
     simulated(async {
         let disk = MemoryDisk::new();
-        let limits = QueueLimits {
-            waiting_bytes: 10_000,
-            batch_bytes: 4_000,
-        };
+        let limits = QueueLimits { waiting_bytes: 10_000, batch_bytes: 4_000 };
         let engine = disk.engine::<SimRuntime>(|_| Duration::from_millis(3));
         let (store, writer) = Store::with_engine(engine, limits, 700).expect("undamaged");
         SimRuntime::spawn(writer);
@@ -464,11 +360,6 @@ fn waiting_operations_are_limited() {
         // The ten entries, each with 999 bytes and more than 64 bytes of overhead, exceed the
         // limit.
         let room = append_later(&mut log, vec![entry(1, 10, vec![0; 999])]);
-        assert!(
-            SimRuntime::timeout(Duration::from_secs(1), room)
-                .await
-                .is_err(),
-            "unbounded"
-        );
+        assert!(SimRuntime::timeout(Duration::from_secs(1), room).await.is_err(), "unbounded");
     });
 }

@@ -9,11 +9,7 @@ use std::path::{Path, PathBuf};
 use espalier_raft_store::snapshot::{Description, SnapshotFiles};
 
 fn description(group: u64, covers: u64) -> Description {
-    Description {
-        group,
-        covers,
-        meta: format!("meta of {group} at {covers}").into_bytes(),
-    }
+    Description { group, covers, meta: format!("meta of {group} at {covers}").into_bytes() }
 }
 
 fn body(length: usize) -> Vec<u8> {
@@ -43,10 +39,7 @@ fn read(snapshots: &SnapshotFiles, group: u64) -> io::Result<Option<Found>> {
 }
 
 fn files(dir: &Path) -> Vec<PathBuf> {
-    fs::read_dir(dir)
-        .expect("readable")
-        .map(|entry| entry.expect("readable").path())
-        .collect()
+    fs::read_dir(dir).expect("readable").map(|entry| entry.expect("readable").path()).collect()
 }
 
 fn open(dir: &Path) -> SnapshotFiles {
@@ -65,10 +58,7 @@ fn finished_snapshots_are_readable_and_unfinished_ones_are_not() {
         assert_eq!(found, Some((covers, meta, body(length))), "{length} bytes");
     }
     write(snapshots, 2, 5, b"another group's");
-    assert_eq!(
-        read(snapshots, 2).expect("readable").expect("there").2,
-        b"another group's"
-    );
+    assert_eq!(read(snapshots, 2).expect("readable").expect("there").2, b"another group's");
 
     let mut unfinished = snapshots.begin(description(1, 99)).expect("begun");
     unfinished.write_all(b"never finished").expect("written");
@@ -79,16 +69,9 @@ fn finished_snapshots_are_readable_and_unfinished_ones_are_not() {
         snapshot.body.seek(SeekFrom::Start(at)).expect("sought");
         let mut byte = [0];
         snapshot.body.read_exact(&mut byte).expect("read");
-        assert_eq!(
-            byte[0],
-            body(300_000)[usize::try_from(at).expect("small")],
-            "at {at}"
-        );
+        assert_eq!(byte[0], body(300_000)[usize::try_from(at).expect("small")], "at {at}");
     }
-    assert_eq!(
-        snapshot.body.seek(SeekFrom::End(-5)).expect("sought"),
-        299_995
-    );
+    assert_eq!(snapshot.body.seek(SeekFrom::End(-5)).expect("sought"), 299_995);
 }
 
 #[test]
@@ -101,31 +84,18 @@ fn only_the_latest_snapshot_remains_after_a_restart() {
     assert_eq!(files(dir.path()).len(), 1, "the older one is gone");
     let mut bytes = Vec::new();
     let mut reader = old.body;
-    reader
-        .read_to_end(&mut bytes)
-        .expect("an open reader can continue");
+    reader.read_to_end(&mut bytes).expect("an open reader can continue");
     assert_eq!(bytes, body(100_000));
 
     let kept = files(dir.path()).remove(0);
-    fs::copy(
-        &kept,
-        dir.path()
-            .join("0000000000000001-0000000000000001.snapshot"),
-    )
-    .expect("copied");
+    fs::copy(&kept, dir.path().join("0000000000000001-0000000000000001.snapshot")).expect("copied");
     let left = "0000000000000001-00000000000000ff.unfinished";
     fs::write(dir.path().join(left), b"half").expect("written");
     let again = open(dir.path());
     assert_eq!(files(dir.path()), [kept]);
     assert_eq!(read(&again, 1).expect("readable").expect("there").0, 20);
     write(&again, 1, 30, b"the next number");
-    assert_eq!(
-        read(&open(dir.path()), 1)
-            .expect("readable")
-            .expect("there")
-            .0,
-        30
-    );
+    assert_eq!(read(&open(dir.path()), 1).expect("readable").expect("there").0, 30);
 }
 
 #[test]
@@ -142,11 +112,7 @@ fn damage_is_detected() {
             bad[at] ^= 1;
             fs::write(&path, bad).expect("written");
             let error = read(&snapshots, 1).expect_err("a flipped bit");
-            assert_eq!(
-                error.kind(),
-                io::ErrorKind::InvalidData,
-                "bit at {at} of {length}"
-            );
+            assert_eq!(error.kind(), io::ErrorKind::InvalidData, "bit at {at} of {length}");
             fs::write(&path, &good[..at]).expect("written");
             assert!(read(&snapshots, 1).is_err(), "cut to {at} of {length}");
         }
@@ -165,12 +131,7 @@ fn a_snapshot_of_another_group_is_refused() {
     let snapshots = open(dir.path());
     write(&snapshots, 1, 10, b"one");
     let path = snapshots.latest_path(1).expect("there");
-    fs::rename(
-        path,
-        dir.path()
-            .join("0000000000000002-0000000000000005.snapshot"),
-    )
-    .expect("moved");
+    fs::rename(path, dir.path().join("0000000000000002-0000000000000005.snapshot")).expect("moved");
     assert!(read(&open(dir.path()), 2).is_err());
 }
 
@@ -182,8 +143,5 @@ fn a_snapshot_leaves_free_space_for_the_log() {
     let error = writer.write_all(b"x").expect_err("no room");
     assert_eq!(error.kind(), io::ErrorKind::StorageFull);
     drop(writer);
-    assert!(
-        files(dir.path()).is_empty(),
-        "the unfinished file is removed"
-    );
+    assert!(files(dir.path()).is_empty(), "the unfinished file is removed");
 }

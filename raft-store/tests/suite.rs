@@ -64,10 +64,7 @@ async fn openrafts_suite_passes_on_sled() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn openrafts_suite_passes_with_all_groups_in_one_store() {
-    let builder = OnOneSled {
-        scratch: Scratch::new(),
-        next: AtomicU64::new(1),
-    };
+    let builder = OnOneSled { scratch: Scratch::new(), next: AtomicU64::new(1) };
     Suite::test_all(builder).await.expect("the suite");
 }
 

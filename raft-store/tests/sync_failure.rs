@@ -13,10 +13,7 @@ use openraft::storage::RaftLogStorage;
 
 static REFUSE: AtomicBool = AtomicBool::new(false);
 
-#[allow(
-    unsafe_code,
-    reason = "stands in for the C library's function of this name"
-)]
+#[allow(unsafe_code, reason = "stands in for the C library's function of this name")]
 #[unsafe(no_mangle)]
 extern "C" fn fdatasync(file: libc::c_int) -> libc::c_int {
     // SAFETY: `errno` belongs to the current thread, and the system call accepts any integer.
@@ -25,11 +22,7 @@ extern "C" fn fdatasync(file: libc::c_int) -> libc::c_int {
             *libc::__errno_location() = libc::EIO;
             return -1;
         }
-        if libc::syscall(libc::SYS_fdatasync, file) < 0 {
-            -1
-        } else {
-            0
-        }
+        if libc::syscall(libc::SYS_fdatasync, file) < 0 { -1 } else { 0 }
     }
 }
 
@@ -39,58 +32,32 @@ async fn a_failed_sync_ends_the_store_and_acknowledges_nothing() {
     let dir = tempfile::tempdir().expect("a directory");
     let store = Store::open(dir.path(), &options()).expect("opened");
     let mut log = store.group(1).await.expect("a group");
-    append(&mut log, vec![entry(1, 0, vec![1])])
-        .await
-        .expect("acknowledged");
+    append(&mut log, vec![entry(1, 0, vec![1])]).await.expect("acknowledged");
 
     REFUSE.store(true, Ordering::SeqCst);
     let refused = append(&mut log, vec![entry(1, 1, vec![2])]).await;
-    assert!(
-        refused.is_err(),
-        "an append was acknowledged without a sync"
-    );
-    assert!(
-        matches!(store.health(), Health::Failed(_)),
-        "{:?}",
-        store.health()
-    );
+    assert!(refused.is_err(), "an append was acknowledged without a sync");
+    assert!(matches!(store.health(), Health::Failed(_)), "{:?}", store.health());
 
     // The store must stay failed. A later successful sync does not show whether the data of the
     // failed one were written.
     REFUSE.store(false, Ordering::SeqCst);
-    let later = log
-        .save_vote(&vote(2))
-        .await
-        .expect_err("the store has failed");
+    let later = log.save_vote(&vote(2)).await.expect_err("the store has failed");
     let source = io::Error::into_inner(later).expect("has a source");
-    assert!(
-        matches!(source.downcast_ref(), Some(StoreError::Failed(_))),
-        "{source}"
-    );
-    assert!(
-        append_later(&mut log, vec![entry(1, 2, vec![3])])
-            .await
-            .is_err()
-    );
+    assert!(matches!(source.downcast_ref(), Some(StoreError::Failed(_))), "{source}");
+    assert!(append_later(&mut log, vec![entry(1, 2, vec![3])]).await.is_err());
     drop(store);
 
     REFUSE.store(true, Ordering::SeqCst);
     let elsewhere = tempfile::tempdir().expect("a directory");
     for path in [dir.path(), elsewhere.path()] {
         let error = Store::open(path, &options()).expect_err("syncs are refused");
-        assert!(
-            matches!(error, OpenError::SyncIneffective { .. }),
-            "{error}"
-        );
+        assert!(matches!(error, OpenError::SyncIneffective { .. }), "{error}");
     }
     REFUSE.store(false, Ordering::SeqCst);
 
     let store = Store::open(dir.path(), &options()).expect("opened");
     let mut log = store.group(1).await.expect("a group");
     let found = common::read(&mut log, 0..10).await;
-    assert_eq!(
-        found.first(),
-        Some(&entry(1, 0, vec![1])),
-        "acknowledged data are kept"
-    );
+    assert_eq!(found.first(), Some(&entry(1, 0, vec![1])), "acknowledged data are kept");
 }

@@ -25,11 +25,8 @@ use rand::{Rng as _, SeedableRng as _};
 
 /// 2026-03-01, 00:00 UTC.
 const START: i64 = 20_513 * DAY;
-const RENDITIONS: [(&str, u64); 3] = [
-    ("1080p", 6_000_000),
-    ("720p", 3_000_000),
-    ("480p", 1_200_000),
-];
+const RENDITIONS: [(&str, u64); 3] =
+    [("1080p", 6_000_000), ("720p", 3_000_000), ("480p", 1_200_000)];
 const COUNTRIES: [&str; 8] = ["DE", "DE", "DE", "FR", "FR", "US", "BR", "IN"];
 
 struct Watching {
@@ -50,10 +47,7 @@ impl Watching {
             network: 3000 / random.random_range(1..300),
             player: "hls.js".to_owned(),
             client: [v1::ClientKind::Chrome, v1::ClientKind::Firefox][random.random_range(0..2)],
-            profile: v1::Profile {
-                device: random.random_range(1..4),
-                ..v1::Profile::default()
-            },
+            profile: v1::Profile { device: random.random_range(1..4), ..v1::Profile::default() },
             ..Viewer::default()
         };
         let measured = Measurement {
@@ -65,11 +59,7 @@ impl Watching {
             upload_bps: u64::from(shares) * random.random_range(5_000_000..40_000_000),
             ..Measurement::default()
         };
-        Self {
-            viewer,
-            measured,
-            is_root: random.random_bool(0.1),
-        }
+        Self { viewer, measured, is_root: random.random_bool(0.1) }
     }
 
     fn watch_a_minute(&mut self, random: &mut StdRng) {
@@ -104,20 +94,9 @@ impl Watching {
 
 /// Records an audience as a node does, and prints the size of its rows.
 async fn record(folder: &Path, viewers: usize, minutes: i64) -> Result<()> {
-    let recorder = Recorder::new(
-        Store::open(&Target::Folder(folder.to_owned()))?,
-        1,
-        1,
-        &[0; 32],
-    );
-    let experiment = Experiment::start(
-        &v1::Experiment {
-            share_percent: 50,
-            ..Default::default()
-        },
-        START,
-    )
-    .ok();
+    let recorder = Recorder::new(Store::open(&Target::Folder(folder.to_owned()))?, 1, 1, &[0; 32]);
+    let experiment =
+        Experiment::start(&v1::Experiment { share_percent: 50, ..Default::default() }, START).ok();
     let mut random = StdRng::seed_from_u64(1);
     let mut audience: Vec<_> = (0..viewers).map(|_| Watching::new(&mut random)).collect();
     let (first, mut recent) = (audience[0].viewer.id, 0.0);
@@ -127,19 +106,10 @@ async fn record(folder: &Path, viewers: usize, minutes: i64) -> Result<()> {
             for watching in part {
                 watching.watch_a_minute(&mut random);
                 let time = now + random.random_range(0..15_000);
-                recorder.measured(
-                    &watching.viewer,
-                    &watching.measured,
-                    time,
-                    experiment.as_ref(),
-                );
+                recorder.measured(&watching.viewer, &watching.measured, time, experiment.as_ref());
                 if watching.measured.last {
                     *watching = Watching::new(&mut random);
-                    let source = if watching.is_root {
-                        Source::Cdn
-                    } else {
-                        Source::Peer(first)
-                    };
+                    let source = if watching.is_root { Source::Cdn } else { Source::Peer(first) };
                     let change = ParentChange {
                         connected: time,
                         track: "main",
@@ -156,9 +126,7 @@ async fn record(folder: &Path, viewers: usize, minutes: i64) -> Result<()> {
             recent = size(&recorder).await? / (50 * viewers) as f64;
         }
     }
-    recorder
-        .tidy(START + minutes * MINUTE + 2 * HOUR, 30 * DAY)
-        .await?;
+    recorder.tidy(START + minutes * MINUTE + 2 * HOUR, 30 * DAY).await?;
     let merged = size(&recorder).await? / (minutes as f64 * viewers as f64);
     println!("bytes of a row: {merged:.1} in merged hours, {recent:.1} before");
     Ok(())
@@ -166,11 +134,7 @@ async fn record(folder: &Path, viewers: usize, minutes: i64) -> Result<()> {
 
 async fn size(recorder: &Recorder) -> Result<f64> {
     let mut bytes = 0;
-    for name in recorder
-        .store()
-        .list(Table::Minutes, "news", START, START + DAY)
-        .await?
-    {
+    for name in recorder.store().list(Table::Minutes, "news", START, START + DAY).await? {
         bytes += recorder.store().get(&name).await?.len();
     }
     Ok(bytes as f64)
@@ -178,15 +142,9 @@ async fn size(recorder: &Recorder) -> Result<f64> {
 
 /// Returns the seconds of a report, and the bytes from the CDN in it.
 async fn ours(folder: &Path, parts: &[String]) -> Result<(f64, u64)> {
-    let (store, began) = (
-        Store::open(&Target::Folder(folder.to_owned()))?,
-        Instant::now(),
-    );
+    let (store, began) = (Store::open(&Target::Folder(folder.to_owned()))?, Instant::now());
     let mut reading = ReportReading::new(START - MINUTE..START + DAY, parts, None);
-    for name in store
-        .list(Table::Minutes, "news", START, START + DAY)
-        .await?
-    {
+    for name in store.list(Table::Minutes, "news", START, START + DAY).await? {
         read(store.get(&name).await?, &mut reading)?;
     }
     let total = reading.report("news", 1).total.unwrap_or_default();
@@ -229,29 +187,20 @@ async fn main() -> Result<()> {
     }
     let folder = tempfile::tempdir()?;
     record(folder.path(), 10_000, 1000).await?;
-    for (part, group) in [
-        ("time", "epoch_ms(time) // 60000"),
-        ("country", "epoch_ms(time) // 60000, country"),
-    ] {
+    for (part, group) in
+        [("time", "epoch_ms(time) // 60000"), ("country", "epoch_ms(time) // 60000, country")]
+    {
         let mut runs = Vec::new();
         for _ in 0..3 {
-            let (own, other) = (
-                ours(folder.path(), &[part.to_owned()]).await?,
-                theirs(folder.path(), group)?,
-            );
+            let (own, other) =
+                (ours(folder.path(), &[part.to_owned()]).await?, theirs(folder.path(), group)?);
             ensure!(own.1 == other.1, "the sums differ: {own:?} and {other:?}");
             runs.push((own.0, other.0));
         }
         runs.sort_by(|one, other| one.0.total_cmp(&other.0));
         let (own, other) = runs[1];
-        println!(
-            "by {part}: {own:.2} s, DuckDB {other:.2} s, ratio {:.2}",
-            own / other
-        );
+        println!("by {part}: {own:.2} s, DuckDB {other:.2} s, ratio {:.2}", own / other);
     }
-    println!(
-        "all parts, with an experiment: {:.2} s",
-        ours(folder.path(), &[]).await?.0
-    );
+    println!("all parts, with an experiment: {:.2} s", ours(folder.path(), &[]).await?.0);
     Ok(())
 }

@@ -73,21 +73,15 @@ impl CmcdSessions {
         recorder: &Recorder,
         now: i64,
     ) -> Result<(), CmcdError> {
-        let lines = (1..)
-            .zip(body.lines())
-            .filter(|(_, line)| !line.trim().is_empty());
-        let events: Vec<Event> = lines
-            .map(|(number, line)| parse(number, line))
-            .collect::<Result<_, _>>()?;
+        let lines = (1..).zip(body.lines()).filter(|(_, line)| !line.trim().is_empty());
+        let events: Vec<Event> =
+            lines.map(|(number, line)| parse(number, line)).collect::<Result<_, _>>()?;
         for event in &events {
             let key = (viewer.channel.clone(), event.session);
             if self.0.len() >= MAX_SESSIONS && !self.0.contains_key(&key) {
                 return Err(CmcdError::Full);
             }
-            let session = self
-                .0
-                .entry(key)
-                .or_insert_with(|| Session::new(viewer, event));
+            let session = self.0.entry(key).or_insert_with(|| Session::new(viewer, event));
             session.add(event, now);
             let before = session.measured.before.unwrap_or_default();
             // Timers are not exact, and a row should not take another interval for that.
@@ -117,15 +111,8 @@ impl Session {
         let resumed =
             first.first_frame_ms.is_none() && matches!(first.state, Some('p' | 'r' | 'k' | 'a'));
         Self {
-            viewer: Viewer {
-                id: first.session,
-                resumed,
-                ..viewer.clone()
-            },
-            measured: Measurement {
-                estimated: true,
-                ..Measurement::default()
-            },
+            viewer: Viewer { id: first.session, resumed, ..viewer.clone() },
+            measured: Measurement { estimated: true, ..Measurement::default() },
             totals: PlaybackTotals::default(),
             time: first.time,
             heard: 0,
@@ -163,13 +150,9 @@ impl Session {
         if let Some(kbps) = event.bitrate_kbps {
             (measured.bitrate_bps, measured.rendition) = (kbps * 1000, format!("{kbps} kbit/s"));
         }
-        measured.download_bps = event
-            .download_kbps
-            .map_or(measured.download_bps, |it| it * 1000);
-        measured.latency_ms = event
-            .latency_ms
-            .and_then(|it| it.try_into().ok())
-            .unwrap_or(measured.latency_ms);
+        measured.download_bps = event.download_kbps.map_or(measured.download_bps, |it| it * 1000);
+        measured.latency_ms =
+            event.latency_ms.and_then(|it| it.try_into().ok()).unwrap_or(measured.latency_ms);
     }
 
     fn record(&mut self, recorder: &Recorder, now: i64, last: bool) {
@@ -182,31 +165,19 @@ impl Session {
 }
 
 fn parse(number: usize, line: &str) -> Result<Event, CmcdError> {
-    let keys: Dictionary = Parser::new(line.trim())
-        .parse()
-        .map_err(|it| CmcdError::Syntax(number, it))?;
+    let keys: Dictionary =
+        Parser::new(line.trim()).parse().map_err(|it| CmcdError::Syntax(number, it))?;
     let first = |key: &str| items(&keys, key).first().copied();
     let integer = |item: &BareItem| u64::try_from(i64::from(item.as_integer()?)).ok();
-    let rates = |key: &str| {
-        items(&keys, key)
-            .into_iter()
-            .filter_map(integer)
-            .map(|it| it.min(10_000_000))
-    };
-    let session = first("sid")
-        .and_then(BareItem::as_string)
-        .ok_or(CmcdError::Missing(number, "sid"))?;
-    let is_audio = first("ot")
-        .and_then(BareItem::as_token)
-        .is_some_and(|it| it.as_str() == "a");
+    let rates =
+        |key: &str| items(&keys, key).into_iter().filter_map(integer).map(|it| it.min(10_000_000));
+    let session =
+        first("sid").and_then(BareItem::as_string).ok_or(CmcdError::Missing(number, "sid"))?;
+    let is_audio = first("ot").and_then(BareItem::as_token).is_some_and(|it| it.as_str() == "a");
     Ok(Event {
         session: XxHash3_64::oneshot(session.as_str().as_bytes()),
-        time: first("ts")
-            .and_then(integer)
-            .ok_or(CmcdError::Missing(number, "ts"))?,
-        state: first("sta")
-            .and_then(BareItem::as_token)
-            .and_then(|it| it.as_str().chars().next()),
+        time: first("ts").and_then(integer).ok_or(CmcdError::Missing(number, "ts"))?,
+        state: first("sta").and_then(BareItem::as_token).and_then(|it| it.as_str().chars().next()),
         // A list has a value for the video and one for the audio.
         bitrate_kbps: Some(rates("br").take(8).sum()).filter(|it| *it > 0 && !is_audio),
         download_kbps: rates("mtp").max(),

@@ -98,10 +98,7 @@ mod tests {
 
     #[test]
     fn the_width_is_where_the_mixture_reaches_its_threshold() {
-        let tuning = Tuning {
-            g: 50.0,
-            least: 2.0,
-        };
+        let tuning = Tuning { g: 50.0, least: 2.0 };
         let mut group = Ratio::default();
         for index in 0..100 {
             group.add([f64::from(index % 2), 1.0]);

@@ -62,10 +62,7 @@ impl Experiment {
     /// Returns whether a result is this experiment's, and shows beyond doubt that more viewers stall
     /// in the trees.
     pub fn is_worse(&self, result: &v1::ExperimentResult) -> bool {
-        let stalls = result
-            .comparisons
-            .iter()
-            .find(|it| it.figure == "stall_share");
+        let stalls = result.comparisons.iter().find(|it| it.figure == "stall_share");
         result.start_time == Some(timestamp(self.start_ms))
             && stalls.is_some_and(|it| it.low > Some(0.0))
     }
@@ -78,17 +75,14 @@ impl Experiment {
 
     /// Returns the viewer's group, unless it is not the same one for the whole time.
     pub(crate) fn draw_between(&self, viewer: u64, start: i64, end: i64) -> Option<Draw> {
-        self.draw(viewer, start)
-            .filter(|it| Some(*it) == self.draw(viewer, end))
+        self.draw(viewer, start).filter(|it| Some(*it) == self.draw(viewer, end))
     }
 
     fn draw(&self, viewer: u64, time: i64) -> Option<Draw> {
         if time < self.start_ms || self.end_ms.is_some_and(|end| time > end) {
             return None;
         }
-        let period = self
-            .period_ms
-            .map(|length| time - (time - self.start_ms) % length);
+        let period = self.period_ms.map(|length| time - (time - self.start_ms) % length);
         let unit = period.map_or(viewer, |it| it as u64);
         let hash = XxHash3_64::oneshot_with_seed(self.start_ms as u64, &unit.to_be_bytes());
         let tree = hash % 100 < u64::from(self.share_percent);
@@ -98,10 +92,7 @@ impl Experiment {
 
 impl From<&Experiment> for v1::Experiment {
     fn from(experiment: &Experiment) -> Self {
-        let duration = |ms: i64| prost_types::Duration {
-            seconds: ms / 1000,
-            nanos: 0,
-        };
+        let duration = |ms: i64| prost_types::Duration { seconds: ms / 1000, nanos: 0 };
         Self {
             share_percent: experiment.share_percent,
             period: experiment.period_ms.map(duration),
@@ -119,11 +110,7 @@ mod tests {
 
     fn started(share_percent: u32, period_seconds: Option<i64>, now: i64) -> Option<Experiment> {
         let period = period_seconds.map(|seconds| prost_types::Duration { seconds, nanos: 0 });
-        let wanted = v1::Experiment {
-            share_percent,
-            period,
-            ..Default::default()
-        };
+        let wanted = v1::Experiment { share_percent, period, ..Default::default() };
         Experiment::start(&wanted, now).ok()
     }
 
@@ -136,11 +123,7 @@ mod tests {
             (50, Some(i64::MAX), false),
             (1, Some(300), true),
         ] {
-            assert_eq!(
-                started(share, period, 0).is_some(),
-                is_valid,
-                "{share} {period:?}"
-            );
+            assert_eq!(started(share, period, 0).is_some(), is_valid, "{share} {period:?}");
         }
     }
 
@@ -149,21 +132,13 @@ mod tests {
         let [first, second] = [1000, 2000].map(|now| started(30, None, now).unwrap());
         let count = |has: &dyn Fn(u64) -> bool| (0..10_000).filter(|it| has(*it)).count();
         assert!((6850..7150).contains(&count(&|it| first.excludes(it, 5000))));
-        assert_eq!(
-            count(&|it| first.excludes(it, 5000) != first.excludes(it, DAY)),
-            0
+        assert_eq!(count(&|it| first.excludes(it, 5000) != first.excludes(it, DAY)), 0);
+        assert!(
+            (4700..5100)
+                .contains(&count(&|it| first.excludes(it, DAY) && second.excludes(it, DAY)))
         );
-        assert!((4700..5100).contains(&count(
-            &|it| first.excludes(it, DAY) && second.excludes(it, DAY)
-        )));
-        let ended = Experiment {
-            end_ms: Some(4000),
-            ..first
-        };
-        assert_eq!(
-            count(&|it| ended.excludes(it, 5000) || ended.excludes(it, 999)),
-            0
-        );
+        let ended = Experiment { end_ms: Some(4000), ..first };
+        assert_eq!(count(&|it| ended.excludes(it, 5000) || ended.excludes(it, 999)), 0);
     }
 
     #[test]
@@ -171,9 +146,7 @@ mod tests {
         let experiment = started(50, Some(600), 1000).unwrap();
         let periods = (0..1000).map(|index| 1000 + index * 10 * MINUTE);
         assert!(
-            periods
-                .clone()
-                .all(|at| experiment.draw(1, at) == experiment.draw(2, at + MINUTE))
+            periods.clone().all(|at| experiment.draw(1, at) == experiment.draw(2, at + MINUTE))
         );
         assert!((450..550).contains(&periods.filter(|at| experiment.excludes(1, *at)).count()));
         assert_eq!(experiment.next_period(2000), Some(601_000));

@@ -62,11 +62,7 @@ fn read_group(group: &dyn RowGroupReader, reading: &mut impl Reading) -> Result<
     for (index, column) in batch.table.columns().iter().enumerate() {
         if reading.needs(column.name) {
             let found = stored.iter().position(|it| it.name() == column.name);
-            readers.push((
-                index,
-                column,
-                found.map(|it| group.get_column_reader(it)).transpose()?,
-            ));
+            readers.push((index, column, found.map(|it| group.get_column_reader(it)).transpose()?));
         }
     }
     let all = usize::try_from(group.metadata().num_rows()).unwrap_or(0);
@@ -151,11 +147,7 @@ impl FileWriter {
                 .set_column_encoding(column.name.into(), Encoding::DELTA_BINARY_PACKED)
         });
         let properties = Arc::new(properties.build());
-        Ok(Self(SerializedFileWriter::new(
-            Vec::new(),
-            Arc::new(schema),
-            properties,
-        )?))
+        Ok(Self(SerializedFileWriter::new(Vec::new(), Arc::new(schema), properties)?))
     }
 
     /// Writes a batch as one row group.
@@ -170,16 +162,12 @@ impl FileWriter {
             let sorted = order.iter().map(|row| cells[*row]);
             if column.kind == Kind::Text {
                 let values: Vec<_> = sorted.map(|cell| texts[place(cell)].clone()).collect();
-                writer
-                    .typed::<ByteArrayType>()
-                    .write_batch(&values, None, None)?;
+                writer.typed::<ByteArrayType>().write_batch(&values, None, None)?;
             } else {
                 let levels: Vec<_> = sorted.clone().map(|cell| i16::from(cell != NULL)).collect();
                 let values: Vec<_> = sorted.filter(|cell| *cell != NULL).collect();
                 let levels = is_optional(column).then_some(levels.as_slice());
-                writer
-                    .typed::<Int64Type>()
-                    .write_batch(&values, levels, None)?;
+                writer.typed::<Int64Type>().write_batch(&values, levels, None)?;
             }
             writer.close()?;
         }
@@ -194,11 +182,7 @@ impl FileWriter {
 
 fn declaration(column: &Column) -> String {
     let name = column.name;
-    let presence = if is_optional(column) {
-        "optional"
-    } else {
-        "required"
-    };
+    let presence = if is_optional(column) { "optional" } else { "required" };
     match column.kind {
         Kind::Time | Kind::MaybeTime => {
             format!("{presence} int64 {name} (TIMESTAMP(MILLIS,true));")

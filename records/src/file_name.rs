@@ -43,32 +43,24 @@ impl FileName {
             run: u32::from_str_radix(parts.next()?, 16).ok()?,
             number: parts.next().and_then(|it| it.parse().ok()),
         };
-        let is_plain = channel
-            .bytes()
-            .all(|it| it.is_ascii_alphanumeric() || it == b'-');
+        let is_plain = channel.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'-');
         (is_plain && name.to_string() == text).then_some(name)
     }
 
     /// Returns the name of the hour into which this file is merged.
     pub(crate) fn merged(&self) -> Self {
-        Self {
-            number: None,
-            ..self.clone()
-        }
+        Self { number: None, ..self.clone() }
     }
 }
 
 impl fmt::Display for FileName {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            channel, node, run, ..
-        } = self;
+        let Self { channel, node, run, .. } = self;
         let (table, hour) = (self.table.name(), hour_path(self.hour));
         match self.number {
-            Some(number) => write!(
-                formatter,
-                "{table}/recent/{channel}/{hour}-{node}-{run:08x}-{number}"
-            ),
+            Some(number) => {
+                write!(formatter, "{table}/recent/{channel}/{hour}-{node}-{run:08x}-{number}")
+            }
             None => write!(formatter, "{table}/hours/{channel}/{hour}-{node}-{run:08x}"),
         }?;
         formatter.write_str(".parquet")
@@ -94,10 +86,7 @@ mod tests {
     #[test]
     fn only_our_own_names_are_parsed() {
         for (text, is_ours) in [
-            (
-                "minutes/recent/news/2026-03-01/14-2-000000ff-7.parquet",
-                true,
-            ),
+            ("minutes/recent/news/2026-03-01/14-2-000000ff-7.parquet", true),
             ("edges/hours/sport-1/2026-03-01/00-2-000000ff.parquet", true),
             ("edges/recent/news/2026-03-01/14-2-000000ff.parquet", false),
             ("edges/hours/../2026-03-01/14-2-000000ff.parquet", false),

@@ -38,11 +38,7 @@ pub struct Traffic {
 impl Traffic {
     /// Begins to read a span of time.
     pub fn new(span: Range<i64>) -> Self {
-        Self {
-            span,
-            seconds: BTreeMap::new(),
-            joining: 0.0,
-        }
+        Self { span, seconds: BTreeMap::new(), joining: 0.0 }
     }
 
     /// Returns the second reading.
@@ -55,10 +51,7 @@ impl Traffic {
                 moments.push((*second, BTreeMap::new()));
             }
         }
-        Audiences {
-            moments,
-            joining: self.joining / total.max(1.0),
-        }
+        Audiences { moments, joining: self.joining / total.max(1.0) }
     }
 }
 
@@ -68,27 +61,14 @@ impl Reading for Traffic {
     }
 
     fn needs(&self, column: &str) -> bool {
-        [
-            "time",
-            "duration_ms",
-            "began",
-            "relay",
-            "bytes_from_cdn",
-            "bytes_from_peers",
-        ]
-        .contains(&column)
+        ["time", "duration_ms", "began", "relay", "bytes_from_cdn", "bytes_from_peers"]
+            .contains(&column)
     }
 
     fn add(&mut self, batch: &Batch) {
-        let [time, duration, began, relay, cdn, peers] = [
-            "time",
-            "duration_ms",
-            "began",
-            "relay",
-            "bytes_from_cdn",
-            "bytes_from_peers",
-        ]
-        .map(|name| batch.column(name));
+        let [time, duration, began, relay, cdn, peers] =
+            ["time", "duration_ms", "began", "relay", "bytes_from_cdn", "bytes_from_peers"]
+                .map(|name| batch.column(name));
         for row in (0..time.len()).filter(|row| self.span.contains(&time[*row]) && relay[*row] == 0)
         {
             let bytes = cdn[row] as f64 + peers[row] as f64;
@@ -138,11 +118,7 @@ impl SampledViewer {
     /// Returns its upload in bit/s.
     pub fn upload_bps(&self, assumed: Uploads) -> u64 {
         let usual = (self.download_bps.unwrap_or(USUAL_DOWNLOAD) / ASYMMETRY).min(MAX_ASSUMED);
-        let unmeasured = assumed
-            .given_bps
-            .unwrap_or(usual)
-            .saturating_mul(assumed.percent)
-            / 100;
+        let unmeasured = assumed.given_bps.unwrap_or(usual).saturating_mul(assumed.percent) / 100;
         self.upload_bps.unwrap_or(unmeasured)
     }
 }
@@ -157,55 +133,41 @@ pub struct Audiences {
 
 impl Audiences {
     fn all(&self) -> impl Iterator<Item = &SampledViewer> + Clone {
-        self.moments
-            .iter()
-            .flat_map(|(_, viewers)| viewers.values())
+        self.moments.iter().flat_map(|(_, viewers)| viewers.values())
     }
 
     /// Whether any viewer has agreed to the trees. If not, the pages do not ask yet.
     fn are_asked(&self) -> bool {
-        self.all()
-            .any(|it| ["receive", "share"].contains(&it.consent.as_str()))
+        self.all().any(|it| ["receive", "share"].contains(&it.consent.as_str()))
     }
 
     /// Returns the viewers of each moment, without relays.
     pub fn each(&self) -> Vec<Vec<SampledViewer>> {
         let are_asked = self.are_asked();
         let assumed = |viewer: &SampledViewer| SampledViewer {
-            consent: if are_asked {
-                viewer.consent.clone()
-            } else {
-                String::new()
-            },
+            consent: if are_asked { viewer.consent.clone() } else { String::new() },
             ..viewer.clone()
         };
-        self.moments
-            .iter()
-            .map(|(_, viewers)| viewers.values().map(assumed).collect())
-            .collect()
+        self.moments.iter().map(|(_, viewers)| viewers.values().map(assumed).collect()).collect()
     }
 
     /// Says what the forecast assumes.
     pub fn assumptions(&self, given_bps: Option<u64>) -> Vec<String> {
         let unmeasured = self.all().filter(|it| it.upload_bps.is_none()).count();
-        let upload = given_bps.map_or(
-            "a fifth of their download rate, at most 20 Mbit/s".to_owned(),
-            |it| format!("{:.1} Mbit/s", it as f64 / 1e6),
-        );
+        let upload = given_bps
+            .map_or("a fifth of their download rate, at most 20 Mbit/s".to_owned(), |it| {
+                format!("{:.1} Mbit/s", it as f64 / 1e6)
+            });
         let share = 100 * unmeasured / self.all().count().max(1);
         let uploads = format!(
             "The upload of {share} % of the viewers was never measured. It is assumed to be {upload}."
         );
         let consent = "No viewer has agreed to the trees yet. All are assumed to share.".to_owned();
         let links = "Viewers are assumed to reach each other, and no relay to help.".to_owned();
-        [
-            (share > 0).then_some(uploads),
-            (!self.are_asked()).then_some(consent),
-            Some(links),
-        ]
-        .into_iter()
-        .flatten()
-        .collect()
+        [(share > 0).then_some(uploads), (!self.are_asked()).then_some(consent), Some(links)]
+            .into_iter()
+            .flatten()
+            .collect()
     }
 
     /// Returns the share of the traffic that new viewers read before they are in a tree.
@@ -230,17 +192,12 @@ impl Reading for Audiences {
             // The time of a row is rounded down to a second.
             let is_there = |row: &usize| {
                 relay[*row] == 0
-                    && (time[*row]
-                        ..time[*row]
-                            .saturating_add(duration[*row])
-                            .saturating_add(1000))
+                    && (time[*row]..time[*row].saturating_add(duration[*row]).saturating_add(1000))
                         .contains(moment)
             };
             for row in (0..time.len()).filter(is_there) {
                 if viewers.len() < MAX_VIEWERS
-                    || viewers
-                        .last_key_value()
-                        .is_some_and(|(last, _)| session[row] < *last)
+                    || viewers.last_key_value().is_some_and(|(last, _)| session[row] < *last)
                 {
                     viewers.insert(session[row], sampled(batch, row));
                 }
@@ -255,11 +212,7 @@ impl Reading for Audiences {
 fn sampled(batch: &Batch, row: usize) -> SampledViewer {
     let cell = |name| batch.column(name)[row];
     let text = |name| batch.text(cell(name)).to_owned();
-    let known = |name| {
-        Some(cell(name))
-            .filter(|it| *it != NULL)
-            .map(|it| it as u64)
-    };
+    let known = |name| Some(cell(name)).filter(|it| *it != NULL).map(|it| it as u64);
     let device =
         DeviceClass::from_str_name(&format!("DEVICE_CLASS_{}", text("device").to_uppercase()));
     let bytes = cell("bytes_from_cdn").saturating_add(cell("bytes_from_peers")) as u64;

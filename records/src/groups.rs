@@ -23,18 +23,10 @@ pub(crate) const COLUMNS: [&str; 8] = [
     "latency_ms",
     "bitrate_bps",
 ];
-const FIGURES: [&str; 5] = [
-    "stall_share",
-    "first_frame_ms",
-    "latency_ms",
-    "bitrate_bps",
-    "cdn_bytes_per_hour",
-];
+const FIGURES: [&str; 5] =
+    ["stall_share", "first_frame_ms", "latency_ms", "bitrate_bps", "cdn_bytes_per_hour"];
 /// The tuning of the intervals. Experiments have thousands of sessions, or dozens of periods.
-const SESSIONS_TUNING: Tuning = Tuning {
-    g: 200.0,
-    least: 100.0,
-};
+const SESSIONS_TUNING: Tuning = Tuning { g: 200.0, least: 100.0 };
 const PERIODS_TUNING: Tuning = Tuning { g: 5.0, least: 5.0 };
 /// Keeps the interval of the stalls wide while few have been seen.
 const UNSEEN_STALLS: f64 = 2.0;
@@ -54,16 +46,8 @@ pub(crate) struct Groups {
 impl Groups {
     /// Adds the rows at these places.
     pub(crate) fn add(&mut self, batch: &Batch, rows: impl Iterator<Item = usize>) {
-        let [
-            session,
-            experiment,
-            share,
-            period,
-            drawn,
-            first_frame,
-            latency,
-            bitrate,
-        ] = COLUMNS.map(|name| batch.column(name));
+        let [session, experiment, share, period, drawn, first_frame, latency, bitrate] =
+            COLUMNS.map(|name| batch.column(name));
         let [watched, stalls, from_cdn] =
             ["watched_ms", "stalls", "bytes_from_cdn"].map(|name| batch.column(name));
         for row in rows.filter(|row| experiment[*row] != NULL) {
@@ -115,11 +99,7 @@ impl Groups {
         for ((_, is_tree), sums) in &periods {
             count(*is_tree, sums);
         }
-        let tuning = if periods.is_empty() {
-            SESSIONS_TUNING
-        } else {
-            PERIODS_TUNING
-        };
+        let tuning = if periods.is_empty() { SESSIONS_TUNING } else { PERIODS_TUNING };
         let compared = (0..FIGURES.len()).filter_map(|index| {
             let both = [&groups[0][index], &groups[1][index]];
             let interval = difference(both, tuning, if index == 0 { UNSEEN_STALLS } else { 0.0 });
@@ -132,9 +112,7 @@ impl Groups {
             })
         });
         let mut comparisons: Vec<_> = compared.collect();
-        let bytes = comparisons
-            .iter()
-            .find(|it| it.figure == "cdn_bytes_per_hour");
+        let bytes = comparisons.iter().find(|it| it.figure == "cdn_bytes_per_hour");
         comparisons.extend(bytes.zip(price).map(|(bytes, price)| cost(bytes, price)));
         Some(v1::ExperimentResult {
             start_time: Some(timestamp(start)),

@@ -27,10 +27,8 @@ type Series<'a> = (&'a str, &'a dyn Fn(&v1::Usage) -> f64);
 /// Returns the page.
 pub fn page(report: &v1::ChannelReport) -> String {
     let title = escaped(&text::title(report));
-    let warnings = report
-        .warnings
-        .iter()
-        .map(|it| format!("<p class=\"problem\">{}</p>", escaped(it)));
+    let warnings =
+        report.warnings.iter().map(|it| format!("<p class=\"problem\">{}</p>", escaped(it)));
     let head = format!(
         "<h1>{title}</h1>{}{}",
         paragraphs(&text::summary(report)),
@@ -39,26 +37,17 @@ pub fn page(report: &v1::ChannelReport) -> String {
     let mut sections = vec![head];
     if let Some(result) = &report.experiment {
         let summary = paragraphs(&text::experiment_summary(result));
-        sections.push(format!(
-            "<h2>Experiment</h2>{summary}{}",
-            table(&text::comparisons(result))
-        ));
+        sections.push(format!("<h2>Experiment</h2>{summary}{}", table(&text::comparisons(result))));
     }
     if !report.steps.is_empty() {
         sections.extend(plots(report));
         let by = |it: &v1::Breakdown| {
-            format!(
-                "<h2>By {}</h2>{}",
-                escaped(&it.dimension),
-                table(&text::breakdown(it))
-            )
+            format!("<h2>By {}</h2>{}", escaped(&it.dimension), table(&text::breakdown(it)))
         };
         sections.extend(report.breakdowns.iter().map(by));
     }
-    let main: String = sections
-        .iter()
-        .map(|it| format!("<section class=\"card\">{it}</section>\n"))
-        .collect();
+    let main: String =
+        sections.iter().map(|it| format!("<section class=\"card\">{it}</section>\n")).collect();
     format!(
         "<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\
          <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\
@@ -72,11 +61,7 @@ fn plots(report: &v1::ChannelReport) -> [String; 3] {
     let received: Series<'_> = ("peers", &|it| megabits(it.bytes_received));
     let from_cdn: Series<'_> = ("cdn", &|it| megabits(it.bytes_from_cdn));
     [
-        plot(
-            report,
-            "Viewers",
-            &[("peers", &|it| it.watched_ms as f64 / 1000.0 / step)],
-        ),
+        plot(report, "Viewers", &[("peers", &|it| it.watched_ms as f64 / 1000.0 / step)]),
         plot(
             report,
             "Traffic in Mbit/s: from the CDN (orange), and saved (blue)",
@@ -85,9 +70,7 @@ fn plots(report: &v1::ChannelReport) -> [String; 3] {
         plot(
             report,
             "Stalls per hour watched",
-            &[("cdn", &|it| {
-                it.stalls as f64 * 3.6e6 / it.watched_ms.max(1) as f64
-            })],
+            &[("cdn", &|it| it.stalls as f64 * 3.6e6 / it.watched_ms.max(1) as f64)],
         ),
     ]
 }
@@ -98,9 +81,7 @@ fn plot(report: &v1::ChannelReport, title: &str, series: &[Series<'_>]) -> Strin
     let start = times::floor(report.start_time.map_or(0, milliseconds), step);
     let end = times::floor(report.end_time.map_or(0, milliseconds) - 1, step) + step;
     let x = |time: i64| LEFT + WIDTH * (time - start) as f64 / (end - start) as f64;
-    let values = series
-        .iter()
-        .flat_map(|(_, value)| report.steps.iter().map(value));
+    let values = series.iter().flat_map(|(_, value)| report.steps.iter().map(value));
     let top = round_up(values.fold(0.0, f64::max));
     let mut shapes = Vec::new();
     for value in [0.0, top / 2.0, top] {
@@ -112,21 +93,15 @@ fn plot(report: &v1::ChannelReport, title: &str, series: &[Series<'_>]) -> Strin
     }
     for (class, value) in series {
         for usage in &report.steps {
-            let (left, height) = (
-                x(times::parse(&usage.key).unwrap_or(start)),
-                HEIGHT * value(usage) / top,
-            );
+            let (left, height) =
+                (x(times::parse(&usage.key).unwrap_or(start)), HEIGHT * value(usage) / top);
             shapes.push(format!(
                 "<rect class=\"{class}\" x=\"{left:.1}\" y=\"{:.1}\" width=\"{:.1}\" height=\"{height:.1}\"><title>{}: {:.1}</title></rect>",
                 HEIGHT - height, x(start + step) - LEFT, escaped(&text::clock(&usage.key)), value(usage),
             ));
         }
     }
-    for (time, anchor) in [
-        (start, "start"),
-        (start.midpoint(end), "middle"),
-        (end, "end"),
-    ] {
+    for (time, anchor) in [(start, "start"), (start.midpoint(end), "middle"), (end, "end")] {
         let label = text::clock(&times::rfc3339(time));
         shapes.push(format!(
             "<text x=\"{:.1}\" y=\"{}\" text-anchor=\"{anchor}\">{label}</text>",
@@ -149,18 +124,13 @@ fn round_up(value: f64) -> f64 {
 }
 
 fn paragraphs(sentences: &[String]) -> String {
-    sentences
-        .iter()
-        .map(|it| format!("<p>{}</p>", escaped(it)))
-        .collect()
+    sentences.iter().map(|it| format!("<p>{}</p>", escaped(it))).collect()
 }
 
 fn table<const N: usize>(table: &TextTable<N>) -> String {
     let line = |tag: &str, cells: &[String; N]| {
-        let cells: String = cells
-            .iter()
-            .map(|it| format!("<{tag}>{}</{tag}>", escaped(it)))
-            .collect();
+        let cells: String =
+            cells.iter().map(|it| format!("<{tag}>{}</{tag}>", escaped(it))).collect();
         format!("<tr>{cells}</tr>")
     };
     let rows: String = table.rows.iter().map(|row| line("td", row)).collect();
@@ -169,7 +139,5 @@ fn table<const N: usize>(table: &TextTable<N>) -> String {
 
 /// Escapes a text for the content of an element.
 fn escaped(text: &str) -> String {
-    text.replace('&', "&amp;")
-        .replace('<', "&lt;")
-        .replace('>', "&gt;")
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }

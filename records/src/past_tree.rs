@@ -38,11 +38,7 @@ pub struct TreeReading {
 impl TreeReading {
     /// Begins to read the trees of this time.
     pub fn new(time: i64) -> Self {
-        Self {
-            time,
-            rows: 0,
-            trees: BTreeMap::new(),
-        }
+        Self { time, rows: 0, trees: BTreeMap::new() }
     }
 
     /// Returns the times of the rows that are needed.
@@ -55,15 +51,11 @@ impl TreeReading {
         let mut edges = Vec::new();
         for ((track, stripe), peers) in &self.trees {
             let parent_of = |session: &i64| peers.get(session).filter(|it| it.receives)?.parent;
-            let mut present: Vec<i64> = peers
-                .iter()
-                .filter(|(_, it)| it.receives)
-                .map(|(session, _)| *session)
-                .collect();
+            let mut present: Vec<i64> =
+                peers.iter().filter(|(_, it)| it.receives).map(|(session, _)| *session).collect();
             present.sort_by_cached_key(|session| {
-                let depth = std::iter::successors(Some(*session), parent_of)
-                    .take(MAX_DEPTH)
-                    .count();
+                let depth =
+                    std::iter::successors(Some(*session), parent_of).take(MAX_DEPTH).count();
                 (depth, *session)
             });
             edges.extend(present.into_iter().map(|session| v1::PastEdge {
@@ -75,11 +67,7 @@ impl TreeReading {
         }
         let total_edges = edges.len() as u64;
         edges.truncate(MAX_EDGES);
-        v1::PastTree {
-            edges,
-            total_edges,
-            warnings: Vec::new(),
-        }
+        v1::PastTree { edges, total_edges, warnings: Vec::new() }
     }
 }
 
@@ -93,16 +81,9 @@ impl Reading for TreeReading {
     }
 
     fn add(&mut self, batch: &Batch) {
-        let [time, session, connected, track, stripe, source, parent] = [
-            "time",
-            "session",
-            "connected",
-            "track",
-            "stripe",
-            "source",
-            "parent",
-        ]
-        .map(|name| batch.column(name));
+        let [time, session, connected, track, stripe, source, parent] =
+            ["time", "session", "connected", "track", "stripe", "source", "parent"]
+                .map(|name| batch.column(name));
         let span = self.span();
         for row in (0..time.len()).filter(|row| span.contains(&time[*row])) {
             self.rows += 1;
@@ -113,10 +94,8 @@ impl Reading for TreeReading {
                 receives: batch.text(source[row]) != "none",
                 parent: Some(parent[row]).filter(|it| *it != NULL),
             };
-            let tree = self
-                .trees
-                .entry((batch.text(track[row]).to_owned(), stripe[row]))
-                .or_default();
+            let tree =
+                self.trees.entry((batch.text(track[row]).to_owned(), stripe[row])).or_default();
             let newest = tree.entry(session[row]).or_insert(found);
             *newest = found.max(*newest);
         }

@@ -77,12 +77,8 @@ impl Prices {
 
     fn check_regions(&self) -> Result<(), String> {
         let others = BTreeSet::new();
-        let regions: BTreeSet<_> = self
-            .cdn
-            .iter()
-            .map(|it| &it.countries)
-            .chain([&others])
-            .collect();
+        let regions: BTreeSet<_> =
+            self.cdn.iter().map(|it| &it.countries).chain([&others]).collect();
         let mut seen = BTreeSet::new();
         for region in regions {
             let steps = self.steps(region);
@@ -90,19 +86,12 @@ impl Prices {
             if steps.first().is_none_or(|it| it.from_gb > 0.0) {
                 return Err(format!("`cdn` has no price from 0 GB on for {name}"));
             }
-            if steps
-                .windows(2)
-                .any(|pair| pair[0].from_gb == pair[1].from_gb)
-            {
-                return Err(format!(
-                    "`cdn` has two prices with the same `from_gb` for {name}"
-                ));
+            if steps.windows(2).any(|pair| pair[0].from_gb == pair[1].from_gb) {
+                return Err(format!("`cdn` has two prices with the same `from_gb` for {name}"));
             }
             for country in region {
                 if country.len() != 2 || !country.bytes().all(|it| it.is_ascii_alphabetic()) {
-                    return Err(format!(
-                        "`{country}` is not the code of a country, such as DE"
-                    ));
+                    return Err(format!("`{country}` is not the code of a country, such as DE"));
                 }
                 if !seen.insert(country) {
                     return Err(format!(
@@ -115,11 +104,7 @@ impl Prices {
     }
 
     fn steps(&self, region: &BTreeSet<String>) -> Vec<&CdnPrice> {
-        let mut steps: Vec<_> = self
-            .cdn
-            .iter()
-            .filter(|it| it.countries == *region)
-            .collect();
+        let mut steps: Vec<_> = self.cdn.iter().filter(|it| it.countries == *region).collect();
         steps.sort_by(|one, other| one.from_gb.total_cmp(&other.from_gb));
         steps
     }
@@ -130,9 +115,8 @@ impl Prices {
         let mut regions = BTreeMap::<_, f64>::new();
         for (country, bytes) in bytes {
             let own = self.cdn.iter().find(|it| it.countries.contains(*country));
-            *regions
-                .entry(own.map_or(&others, |it| &it.countries))
-                .or_default() += bytes / GIGABYTE;
+            *regions.entry(own.map_or(&others, |it| &it.countries)).or_default() +=
+                bytes / GIGABYTE;
         }
         let mut cost = 0.0;
         for (region, mut volume) in regions {
@@ -214,10 +198,7 @@ mod tests {
                 "cdn = [{ per_gb = 1 }, { per_gb = 1, countries = ['DE'], from_gb = 5 }]",
                 "0 GB on for DE",
             ),
-            (
-                "cdn = [{ per_gb = 1 }, { per_gb = 1, countries = ['Germany'] }]",
-                "GERMANY",
-            ),
+            ("cdn = [{ per_gb = 1 }, { per_gb = 1, countries = ['Germany'] }]", "GERMANY"),
             (
                 "cdn = [{ per_gb = 1 }, { per_gb = 1, countries = ['DE'] }, { per_gb = 1, countries = ['de', 'FR'] }]",
                 "two regions",
@@ -242,13 +223,7 @@ mod tests {
             relay_hours: 1.0,
             node_hours: 2.0,
         });
-        let figures = [
-            money.cdn_alone,
-            money.cdn,
-            money.relays,
-            money.nodes,
-            money.saved,
-        ];
+        let figures = [money.cdn_alone, money.cdn, money.relays, money.nodes, money.saved];
         assert_eq!(figures, [20.0 + 6.0 + 40.0, 12.0, 4.0, 6.0, 44.0]);
     }
 }

@@ -87,12 +87,7 @@ impl Recorder {
             let session = self.session_id(&viewer.channel, viewer.id, row.time);
             self.add(table, &viewer.channel, &Viewing { session, ..row });
         };
-        let minute = viewer.row(
-            measured.before.unwrap_or_default(),
-            measured,
-            end,
-            experiment,
-        );
+        let minute = viewer.row(measured.before.unwrap_or_default(), measured, end, experiment);
         if now - end > HOUR {
             return;
         }
@@ -102,10 +97,7 @@ impl Recorder {
             add(Table::Minutes, Viewing { time, ..minute });
         }
         if measured.last {
-            add(
-                Table::Sessions,
-                viewer.row(Default::default(), measured, end, experiment),
-            );
+            add(Table::Sessions, viewer.row(Default::default(), measured, end, experiment));
         }
     }
 
@@ -167,10 +159,7 @@ impl Recorder {
         files.hour = files.hour.max(floor(now, HOUR));
         let pending = std::mem::take(&mut *self.pending());
         if pending.dropped > 0 {
-            tracing::warn!(
-                rows = pending.dropped,
-                "records were dropped, because too many waited"
-            );
+            tracing::warn!(rows = pending.dropped, "records were dropped, because too many waited");
         }
         for (channel, tables) in pending.channels {
             for batch in tables.values() {
@@ -218,9 +207,8 @@ impl Recorder {
         self.flush(now).await?;
         for table in Table::ALL {
             let listed = self.store.list_after(table.name(), "").await?;
-            let (expired, kept): (BTreeSet<_>, BTreeSet<_>) = listed
-                .into_iter()
-                .partition(|name| name.hour + HOUR <= now - retention);
+            let (expired, kept): (BTreeSet<_>, BTreeSet<_>) =
+                listed.into_iter().partition(|name| name.hour + HOUR <= now - retention);
             for name in &expired {
                 self.store.delete(name).await?;
             }

@@ -13,16 +13,8 @@ use crate::rows::Table;
 use crate::times::{DAY, HOUR, MINUTE, floor, rfc3339, timestamp};
 
 /// The parts that a report can have.
-pub const PARTS: [&str; 8] = [
-    "time",
-    "country",
-    "provider",
-    "device",
-    "player",
-    "rendition",
-    "money",
-    "experiment",
-];
+pub const PARTS: [&str; 8] =
+    ["time", "country", "provider", "device", "player", "rendition", "money", "experiment"];
 /// The parts that divide the audience, and their columns.
 const DIMENSIONS: [(&str, &str); 5] = [
     ("country", "country"),
@@ -110,11 +102,8 @@ impl ReportReading {
     /// Begins a report with some of the [`PARTS`], or all if none is given. It needs 80 KB of memory
     /// for each day of the span.
     pub fn new(span: Range<i64>, parts: &[String], prices: Option<Prices>) -> Self {
-        let parts = if parts.is_empty() {
-            PARTS.map(str::to_owned).to_vec()
-        } else {
-            parts.to_vec()
-        };
+        let parts =
+            if parts.is_empty() { PARTS.map(str::to_owned).to_vec() } else { parts.to_vec() };
         Self {
             minutes: vec![
                 Sums::default();
@@ -139,10 +128,7 @@ impl ReportReading {
     pub fn report(&self, channel: &str, nodes: usize) -> v1::ChannelReport {
         let total = self.minutes.iter().collect::<Sums>().usage("");
         let fits = |step: &i64| (self.span.end - self.span.start) / step <= MAX_STEPS;
-        let step = [MINUTE, 10 * MINUTE, HOUR]
-            .into_iter()
-            .find(fits)
-            .unwrap_or(DAY);
+        let step = [MINUTE, 10 * MINUTE, HOUR].into_iter().find(fits).unwrap_or(DAY);
         let times = (0..).map(|index| floor(self.span.start, DAY) + index * step);
         let steps = (self.minutes.chunks(place(step / MINUTE)).zip(times))
             .map(|(minutes, time)| (minutes.iter().collect::<Sums>(), time))
@@ -152,9 +138,7 @@ impl ReportReading {
             .filter(|((part, _), _)| self.has(part))
             .map(|((part, _), groups)| breakdown(part, groups));
         let money = self.money(None, nodes);
-        let price = money
-            .as_ref()
-            .map(|it| it.cdn_alone / total.bytes_received.max(1) as f64);
+        let price = money.as_ref().map(|it| it.cdn_alone / total.bytes_received.max(1) as f64);
         let estimated = 100.0 * self.estimated_bytes / total.bytes_from_cdn as f64;
         let warning = format!(
             "{estimated:.1} % of the CDN's bytes are estimates, because their players do not count them."
@@ -164,10 +148,7 @@ impl ReportReading {
             start_time: Some(timestamp(self.span.start)),
             end_time: Some(timestamp(self.span.end)),
             total: Some(total),
-            step: Some(prost_types::Duration {
-                seconds: step / 1000,
-                nanos: 0,
-            }),
+            step: Some(prost_types::Duration { seconds: step / 1000, nanos: 0 }),
             steps: steps.collect(),
             breakdowns: breakdowns.collect(),
             money,
@@ -179,37 +160,24 @@ impl ReportReading {
 
     /// Returns the money as it was, or as it would be with this offload in every country.
     pub fn money(&self, offload: Option<f64>, nodes: usize) -> Option<v1::Money> {
-        let countries = || {
-            self.groups[0]
-                .iter()
-                .map(|(country, sums)| (country.as_str(), sums.usage("")))
-        };
+        let countries =
+            || self.groups[0].iter().map(|(country, sums)| (country.as_str(), sums.usage("")));
         let from_cdn = |it: v1::Usage| {
             offload.map_or(it.bytes_from_cdn as f64, |offload| {
                 it.bytes_received as f64 * (1.0 - offload)
             })
         };
-        let watched = self
-            .minutes
-            .iter()
-            .filter(|it| **it != Sums::default())
-            .count();
+        let watched = self.minutes.iter().filter(|it| **it != Sums::default()).count();
         // A forecast plans without relays.
         let [relay_bytes, relay_ms] =
             offload.map_or([self.relay_bytes, self.relay_ms], |_| [0.0; 2]);
-        Some(
-            self.prices.as_ref()?.money(&Volumes {
-                alone: countries()
-                    .map(|(country, it)| (country, it.bytes_received as f64))
-                    .collect(),
-                cdn: countries()
-                    .map(|(country, it)| (country, from_cdn(it)))
-                    .collect(),
-                relay_bytes,
-                relay_hours: relay_ms / HOUR as f64,
-                node_hours: (watched * nodes) as f64 / 60.0,
-            }),
-        )
+        Some(self.prices.as_ref()?.money(&Volumes {
+            alone: countries().map(|(country, it)| (country, it.bytes_received as f64)).collect(),
+            cdn: countries().map(|(country, it)| (country, from_cdn(it))).collect(),
+            relay_bytes,
+            relay_hours: relay_ms / HOUR as f64,
+            node_hours: (watched * nodes) as f64 / 60.0,
+        }))
     }
 
     /// Adds some rows that have the same value in each dimension.
@@ -239,42 +207,23 @@ impl Reading for ReportReading {
 
     fn needs(&self, column: &str) -> bool {
         COLUMNS.contains(&column)
-            || DIMENSIONS
-                .iter()
-                .any(|(part, name)| *name == column && self.has(part))
+            || DIMENSIONS.iter().any(|(part, name)| *name == column && self.has(part))
             || (self.prices.is_some() && MONEY_COLUMNS.contains(&column))
             || (self.has("experiment") && groups::COLUMNS.contains(&column))
     }
 
     fn add(&mut self, batch: &Batch) {
-        let [
-            time,
-            began,
-            first_stall,
-            watched,
-            stalls,
-            stall_ms,
-            cdn,
-            peers,
-            relay,
-            estimated,
-        ] = COLUMNS.map(|name| batch.column(name));
+        let [time, began, first_stall, watched, stalls, stall_ms, cdn, peers, relay, estimated] =
+            COLUMNS.map(|name| batch.column(name));
         let [_, duration, sent] = MONEY_COLUMNS.map(|name| batch.column(name));
-        let columns = DIMENSIONS
-            .iter()
-            .map(|(_, name)| batch.column(name))
-            .enumerate();
+        let columns = DIMENSIONS.iter().map(|(_, name)| batch.column(name)).enumerate();
         let keys: Vec<_> = columns.filter(|(_, cells)| !cells.is_empty()).collect();
         let (span, first_day) = (self.span.clone(), floor(self.span.start, DAY));
         let rows = (0..time.len()).filter(|row| span.contains(&time[*row]));
         // The rows of a session follow each other, so the groups are looked up once for all of them.
         let mut run: Option<(usize, Sums)> = None;
         for row in rows.clone() {
-            let received = if relay[row] == 0 {
-                cdn[row].wrapping_add(peers[row])
-            } else {
-                0
-            };
+            let received = if relay[row] == 0 { cdn[row].wrapping_add(peers[row]) } else { 0 };
             let cells = [
                 began[row],
                 first_stall[row],
@@ -313,11 +262,7 @@ fn breakdown(dimension: &str, groups: &HashMap<String, Sums>) -> v1::Breakdown {
     let mut sorted: Vec<_> = groups.iter().collect();
     sorted.sort_by_key(|(key, sums)| (std::cmp::Reverse(sums.usage("").watched_ms), *key));
     let rest = sorted.split_off(sorted.len().min(MAX_GROUPS));
-    let others = rest
-        .iter()
-        .map(|(_, sums)| *sums)
-        .collect::<Sums>()
-        .usage("others");
+    let others = rest.iter().map(|(_, sums)| *sums).collect::<Sums>().usage("others");
     let first = sorted.into_iter().map(|(key, sums)| sums.usage(key));
     v1::Breakdown {
         dimension: dimension.to_owned(),

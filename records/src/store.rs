@@ -93,25 +93,17 @@ impl Store {
             Target::Folder(path) => {
                 fs::create_dir_all(path).map_err(|it| StoreError::Folder(path.clone(), it))?;
                 let files = LocalFileSystem::new_with_prefix(path)?.with_automatic_cleanup(true);
-                Ok(Self {
-                    objects: Arc::new(files),
-                    folder: Some(path.clone()),
-                })
+                Ok(Self { objects: Arc::new(files), folder: Some(path.clone()) })
             }
-            Target::Bucket {
-                name,
-                prefix,
-                options,
-            } => {
+            Target::Bucket { name, prefix, options } => {
                 // The recorder tries again by itself, and a report cannot wait for long.
                 let retry = RetryConfig {
                     max_retries: 2,
                     retry_timeout: Duration::from_secs(10),
                     ..RetryConfig::default()
                 };
-                let mut bucket = AmazonS3Builder::from_env()
-                    .with_bucket_name(name)
-                    .with_retry(retry);
+                let mut bucket =
+                    AmazonS3Builder::from_env().with_bucket_name(name).with_retry(retry);
                 for (key, value) in options {
                     bucket = bucket.with_config(key.parse()?, value);
                 }
@@ -168,16 +160,12 @@ impl Store {
     /// Writes a file. It does no harm to repeat this. A node writes one file at a time.
     pub(crate) async fn put(&self, name: &FileName, content: Bytes) -> Result<(), StoreError> {
         let Some(folder) = self.folder.clone() else {
-            self.objects
-                .put(&name.to_string().into(), content.into())
-                .await?;
+            self.objects.put(&name.to_string().into(), content.into()).await?;
             return Ok(());
         };
         let (root, name) = (folder.clone(), name.clone());
         let written = tokio::task::spawn_blocking(move || write_durably(&root, &name, &content));
-        let written = written
-            .await
-            .unwrap_or_else(|error| Err(io::Error::other(error)));
+        let written = written.await.unwrap_or_else(|error| Err(io::Error::other(error)));
         written.map_err(|error| StoreError::Folder(folder, error))
     }
 

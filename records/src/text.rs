@@ -17,12 +17,7 @@ pub struct TextTable<const N: usize> {
 pub fn title(report: &v1::ChannelReport) -> String {
     let [start, end] =
         [report.start_time, report.end_time].map(|it| rfc3339(it.map_or(0, milliseconds)));
-    format!(
-        "{}, {} to {} UTC",
-        channel(report),
-        clock(&start),
-        clock(&end)
-    )
+    format!("{}, {} to {} UTC", channel(report), clock(&start), clock(&end))
 }
 
 fn channel(report: &v1::ChannelReport) -> &str {
@@ -55,22 +50,12 @@ pub fn summary(report: &v1::ChannelReport) -> Vec<String> {
         bytes(total.bytes_received as f64),
         percent(offload(&total)),
     );
-    [audience, traffic]
-        .into_iter()
-        .chain(report.money.as_ref().map(money))
-        .collect()
+    [audience, traffic].into_iter().chain(report.money.as_ref().map(money)).collect()
 }
 
 /// Says what was saved, or would be.
 pub fn money(money: &v1::Money) -> String {
-    let v1::Money {
-        currency,
-        cdn_alone,
-        cdn,
-        relays,
-        nodes,
-        saved,
-    } = money;
+    let v1::Money { currency, cdn_alone, cdn, relays, nodes, saved } = money;
     format!(
         "Saved: {saved:.2} {currency}. The CDN costs {cdn:.2} instead of {cdn_alone:.2}, relays {relays:.2}, nodes {nodes:.2}."
     )
@@ -91,11 +76,7 @@ fn stall_share(usage: &v1::Usage) -> Option<f64> {
 pub fn breakdown(breakdown: &v1::Breakdown) -> TextTable<7> {
     let row = |usage: &v1::Usage| {
         [
-            if usage.key.is_empty() {
-                "unknown".to_owned()
-            } else {
-                usage.key.clone()
-            },
+            if usage.key.is_empty() { "unknown".to_owned() } else { usage.key.clone() },
             usage.sessions.to_string(),
             percent(stall_share(usage)),
             hours(usage.watched_ms),
@@ -106,27 +87,15 @@ pub fn breakdown(breakdown: &v1::Breakdown) -> TextTable<7> {
     };
     let name = breakdown.dimension.as_str();
     TextTable {
-        heading: [
-            name,
-            "sessions",
-            "with a stall",
-            "hours",
-            "received",
-            "from the CDN",
-            "offload",
-        ]
-        .map(str::to_owned),
+        heading: [name, "sessions", "with a stall", "hours", "received", "from the CDN", "offload"]
+            .map(str::to_owned),
         rows: breakdown.groups.iter().map(row).collect(),
     }
 }
 
 /// Returns what is known about an experiment, and how large its groups are.
 pub fn experiment_summary(result: &v1::ExperimentResult) -> Vec<String> {
-    let units = if result.by_periods {
-        "Periods"
-    } else {
-        "Sessions"
-    };
+    let units = if result.by_periods { "Periods" } else { "Sessions" };
     let sizes = format!(
         "{units} since {} UTC: {} drawn for the tree, {} for the CDN alone.",
         clock(&rfc3339(result.start_time.map_or(0, milliseconds))),
@@ -155,12 +124,9 @@ pub fn comparisons(result: &v1::ExperimentResult) -> TextTable<4> {
             "cost_per_hour" => ("CDN cost per 1,000 hours watched", 1e3, 2),
             other => (other, 1.0, 2),
         };
-        let interval = it
-            .low
-            .zip(it.high)
-            .map_or("too few to tell".to_owned(), |(low, high)| {
-                format!("{:+.digits$} to {:+.digits$}", low * scale, high * scale)
-            });
+        let interval = it.low.zip(it.high).map_or("too few to tell".to_owned(), |(low, high)| {
+            format!("{:+.digits$} to {:+.digits$}", low * scale, high * scale)
+        });
         let [tree, cdn] = [it.tree, it.cdn].map(|value| format!("{:.digits$}", value * scale));
         [name.to_owned(), tree, cdn, interval]
     };
@@ -180,11 +146,7 @@ pub(crate) fn conclusion(comparisons: &[v1::Comparison]) -> String {
     let stalls = match find("stall_share") {
         None => "Too few viewers so far to compare stalls".to_owned(),
         Some((_, low, high)) if low > 0.0 => {
-            format!(
-                "More viewers stall in the tree, by {} to {} points",
-                points(low),
-                points(high)
-            )
+            format!("More viewers stall in the tree, by {} to {} points", points(low), points(high))
         }
         Some((_, low, high)) if high < 0.0 => {
             format!(
@@ -193,18 +155,14 @@ pub(crate) fn conclusion(comparisons: &[v1::Comparison]) -> String {
                 points(low)
             )
         }
-        Some((_, low, high)) => format!(
-            "No difference in stalls larger than {} points",
-            points(high.max(-low))
-        ),
+        Some((_, low, high)) => {
+            format!("No difference in stalls larger than {} points", points(high.max(-low)))
+        }
     };
     let traffic = match find("cdn_bytes_per_hour") {
         Some((it, low, high)) if (high < 0.0 || low > 0.0) && it.cdn > 0.0 => {
             let direction = if high < 0.0 { "less" } else { "more" };
-            format!(
-                "{:.0} % {direction} CDN traffic",
-                100.0 * (it.tree / it.cdn - 1.0).abs()
-            )
+            format!("{:.0} % {direction} CDN traffic", 100.0 * (it.tree / it.cdn - 1.0).abs())
         }
         Some(_) | None => "no clear difference in CDN traffic yet".to_owned(),
     };
@@ -224,10 +182,7 @@ fn hours(ms: u64) -> String {
 /// Formats bytes in the decimal units by which CDNs charge.
 pub fn bytes(count: f64) -> String {
     let units = [("PB", 1e15), ("TB", 1e12), ("GB", 1e9), ("MB", 1e6)];
-    let (unit, size) = units
-        .into_iter()
-        .find(|(_, size)| count >= *size)
-        .unwrap_or(("kB", 1e3));
+    let (unit, size) = units.into_iter().find(|(_, size)| count >= *size).unwrap_or(("kB", 1e3));
     format!("{:.1} {unit}", count / size)
 }
 
@@ -266,10 +221,7 @@ mod tests {
                 "Fewer viewers stall in the tree, by 1.0 to 2.0 points; 71 % less CDN traffic.",
             ),
         ] {
-            let both = [
-                compared("stall_share", stalls),
-                compared("cdn_bytes_per_hour", traffic),
-            ];
+            let both = [compared("stall_share", stalls), compared("cdn_bytes_per_hour", traffic)];
             assert_eq!(conclusion(&both), expected);
         }
     }

@@ -33,9 +33,7 @@ pub fn milliseconds(time: Timestamp) -> i64 {
 /// Formats a time to the second, in UTC. It is empty outside the years 0 to 9999.
 pub fn rfc3339(time: i64) -> String {
     let known = OffsetDateTime::from_unix_timestamp(time.div_euclid(1000)).ok();
-    known
-        .and_then(|it| it.format(&Rfc3339).ok())
-        .unwrap_or_default()
+    known.and_then(|it| it.format(&Rfc3339).ok()).unwrap_or_default()
 }
 
 /// Parses a time in RFC 3339.

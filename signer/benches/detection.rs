@@ -68,36 +68,13 @@ struct Figures {
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn main() {
-    let seconds = std::env::args()
-        .skip(1)
-        .find_map(|arg| arg.parse().ok())
-        .unwrap_or(30);
+    let seconds = std::env::args().skip(1).find_map(|arg| arg.parse().ok()).unwrap_or(30);
     let ms = Duration::from_millis;
     let cases = [
-        Case {
-            name: "2 s, regular",
-            period: ms(2000),
-            target_s: 2,
-            jitter: ms(0),
-        },
-        Case {
-            name: "2 s, 50 ms jitter",
-            period: ms(2000),
-            target_s: 2,
-            jitter: ms(50),
-        },
-        Case {
-            name: "1 s, regular",
-            period: ms(1000),
-            target_s: 1,
-            jitter: ms(0),
-        },
-        Case {
-            name: "6.006 s, 20 ms jitter",
-            period: ms(6006),
-            target_s: 7,
-            jitter: ms(20),
-        },
+        Case { name: "2 s, regular", period: ms(2000), target_s: 2, jitter: ms(0) },
+        Case { name: "2 s, 50 ms jitter", period: ms(2000), target_s: 2, jitter: ms(50) },
+        Case { name: "1 s, regular", period: ms(1000), target_s: 1, jitter: ms(0) },
+        Case { name: "6.006 s, 20 ms jitter", period: ms(6006), target_s: 7, jitter: ms(20) },
     ];
     println!(
         "{:<24}{:>5}  {:>27}  {:>27}  {:>20}",
@@ -109,11 +86,7 @@ async fn main() {
             (case.name, figures)
         })
     });
-    let hinted = |hints, ranges| Style {
-        hints,
-        ranges,
-        ..Style::default()
-    };
+    let hinted = |hints, ranges| Style { hints, ranges, ..Style::default() };
     let parts = [
         ("parts of 0.25 s", hinted(None, false)),
         ("the same, hinted", hinted(Some(Hinted::Part), false)),
@@ -155,10 +128,7 @@ async fn read_feed(signer: &SignerHandle) -> JoinHandle<Arrivals> {
     tokio::spawn(server.serve_with_incoming(incoming));
     let client = SignerServiceClient::connect(format!("http://{address}")).await;
     let mut client = client.expect("a connection");
-    let request = WatchStatementsRequest {
-        channel: "bench".to_owned(),
-        parts: true,
-    };
+    let request = WatchStatementsRequest { channel: "bench".to_owned(), parts: true };
     let feed = client.watch_statements(request).await;
     let mut feed = feed.expect("a feed").into_inner();
     let trusted = TrustedKeys::new(signer.public_keys().iter().copied());
@@ -228,10 +198,7 @@ fn config(origin: String) -> SignerConfig {
 async fn measure(case: &Case, duration: Duration) -> Figures {
     let origin = Origin::start().await;
     let mut live = Live::new(&origin, "/live/");
-    live.head = format!(
-        "#EXT-X-VERSION:3\n#EXT-X-TARGETDURATION:{}\n",
-        case.target_s
-    );
+    live.head = format!("#EXT-X-VERSION:3\n#EXT-X-TARGETDURATION:{}\n", case.target_s);
     live.period = case.period;
     live.publish(0..6);
     let signer = Signer::start(config(live.url())).expect("a signer");
@@ -272,11 +239,7 @@ async fn list(case: &Case, live: &mut Live, duration: Duration) -> Vec<(ObjectKe
 fn polls(case: &Case, origin: &Origin, path: &str) -> (f64, usize) {
     let target = Duration::from_secs(case.target_s.into());
     let log = origin.log();
-    let polls: Vec<Instant> = log
-        .iter()
-        .filter(|hit| hit.path == path)
-        .map(|hit| hit.at)
-        .collect();
+    let polls: Vec<Instant> = log.iter().filter(|hit| hit.path == path).map(|hit| hit.at).collect();
     let (Some(first), Some(last)) = (polls.first(), polls.last()) else {
         return (0.0, 0);
     };
@@ -285,19 +248,13 @@ fn polls(case: &Case, origin: &Origin, path: &str) -> (f64, usize) {
     // if their timing on loopback varies slightly.
     let stretch = target - Duration::from_millis(20);
     let most = polls.iter().map(|start| {
-        polls
-            .iter()
-            .filter(|poll| *poll >= start && **poll < *start + stretch)
-            .count()
+        polls.iter().filter(|poll| *poll >= start && **poll < *start + stretch).count()
     });
     (mean, most.max().unwrap_or(0))
 }
 
 fn quantiles(late: &[Duration]) -> String {
-    let mut late: Vec<f64> = late
-        .iter()
-        .map(|late| late.as_secs_f64() * 1000.0)
-        .collect();
+    let mut late: Vec<f64> = late.iter().map(|late| late.as_secs_f64() * 1000.0).collect();
     late.sort_by(f64::total_cmp);
     let quantile =
         |per_cent: usize| late.get((late.len() * per_cent / 100).min(late.len().saturating_sub(1)));

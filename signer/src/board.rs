@@ -138,11 +138,7 @@ impl Shared {
 /// source has not read anything yet.
 fn best<'a>(origins: impl Iterator<Item = &'a OriginStatus>) -> Option<&'a OriginStatus> {
     origins.min_by_key(|origin| {
-        if origin.state == OriginState::Starting {
-            u8::MAX
-        } else {
-            origin.state.severity()
-        }
+        if origin.state == OriginState::Starting { u8::MAX } else { origin.state.severity() }
     })
 }
 
@@ -151,10 +147,7 @@ mod tests {
     use super::*;
 
     fn says(state: OriginState) -> OriginStatus {
-        OriginStatus {
-            state,
-            problem: String::new(),
-        }
+        OriginStatus { state, problem: String::new() }
     }
 
     #[test]

@@ -15,10 +15,9 @@ pub(crate) fn to_message(event: &FeedEvent) -> v1::FeedMessage {
         FeedEvent::Announce(announcement) => Kind::Announce(v1::Announce {
             object: Some(key_to_wire(&announcement.key)),
             uri: announcement.uri.clone(),
-            byte_range: announcement.byte_range.map(|range| wire::ByteRange {
-                offset: range.offset,
-                length: range.length,
-            }),
+            byte_range: announcement
+                .byte_range
+                .map(|range| wire::ByteRange { offset: range.offset, length: range.length }),
         }),
         FeedEvent::Statement(statement) => Kind::Statement(wire::Signed {
             payload: statement.payload().clone(),
@@ -80,10 +79,8 @@ fn announcement(announce: v1::Announce) -> Result<Announcement, FeedMessageError
         wire::ObjectKind::Init => ObjectKind::Init,
         wire::ObjectKind::Part => ObjectKind::Part,
     };
-    let byte_range = announce.byte_range.map(|range| ByteRange {
-        offset: range.offset,
-        length: range.length,
-    });
+    let byte_range =
+        announce.byte_range.map(|range| ByteRange { offset: range.offset, length: range.length });
     if byte_range.is_some_and(|range| range.length == 0 || range.end().is_none()) {
         return Err(FeedMessageError::Announcement);
     }
@@ -94,11 +91,7 @@ fn announcement(announce: v1::Announce) -> Result<Announcement, FeedMessageError
         sequence: key.sequence,
         part: key.part,
     };
-    Ok(Announcement {
-        key,
-        uri: announce.uri,
-        byte_range,
-    })
+    Ok(Announcement { key, uri: announce.uri, byte_range })
 }
 
 fn key_to_wire(key: &ObjectKey) -> wire::ObjectKey {

@@ -44,10 +44,7 @@ impl Origin {
     /// Creates an origin that requires no headers.
     #[must_use]
     pub fn open(uri: impl Into<String>) -> Self {
-        Self {
-            uri: uri.into(),
-            headers: OriginHeaders::default(),
-        }
+        Self { uri: uri.into(), headers: OriginHeaders::default() }
     }
 }
 
@@ -200,9 +197,7 @@ mod tests {
     #[test]
     fn credentials_in_the_address_apply_to_the_whole_origin() {
         let shown = shown("https://me:pass%20word@a.example/live.m3u8", &[]).unwrap();
-        let headers = shown
-            .at(&"https://a.example/1.ts".parse().unwrap())
-            .unwrap();
+        let headers = shown.at(&"https://a.example/1.ts".parse().unwrap()).unwrap();
         assert_eq!(headers[AUTHORIZATION], "Basic bWU6cGFzcyB3b3Jk");
         assert!(Shown::new(&Origin::open("https://a.example/live.m3u8")).is_none());
     }
@@ -211,15 +206,9 @@ mod tests {
     fn unsendable_headers_are_refused_without_showing_their_values() {
         let refused = |name, value| OriginHeaders::new([(name, value)]).unwrap_err();
         assert_eq!(refused("a b", "1"), BadHeaders::Name("a b".to_owned()));
-        assert_eq!(
-            refused("Host", "x"),
-            BadHeaders::Reserved("Host".to_owned())
-        );
+        assert_eq!(refused("Host", "x"), BadHeaders::Reserved("Host".to_owned()));
         for value in ["", "a\nb", "a\u{0}"] {
-            assert_eq!(
-                refused("X-Key", value),
-                BadHeaders::Value("X-Key".to_owned())
-            );
+            assert_eq!(refused("X-Key", value), BadHeaders::Value("X-Key".to_owned()));
         }
         let long = "x".repeat(MOST_BYTES);
         assert_eq!(refused("Cookie", &long), BadHeaders::TooMany);

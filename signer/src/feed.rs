@@ -77,9 +77,7 @@ impl StatementFeed {
             live: None,
             closed: false,
         };
-        Self {
-            inner: Mutex::new(inner),
-        }
+        Self { inner: Mutex::new(inner) }
     }
 
     /// Publishes a statement, unless it is a duplicate or too old.
@@ -127,18 +125,12 @@ impl StatementFeed {
     #[must_use]
     pub fn subscribe(&self, parts: bool) -> Subscription {
         let mut inner = self.lock();
-        let statements = inner
-            .window
-            .snapshot()
-            .into_iter()
-            .map(FeedEvent::Statement);
+        let statements = inner.window.snapshot().into_iter().map(FeedEvent::Statement);
         let first =
             statements.chain([FeedEvent::CaughtUp, FeedEvent::Origin(inner.origin.clone())]);
         let first = first.collect();
         let live = (!inner.closed).then(|| {
-            let live = inner
-                .live
-                .get_or_insert_with(|| broadcast::channel(CAPACITY).0);
+            let live = inner.live.get_or_insert_with(|| broadcast::channel(CAPACITY).0);
             live.subscribe()
         });
         Subscription { first, live, parts }
@@ -174,10 +166,7 @@ impl StatementFeed {
 
 impl Inner {
     fn send(&mut self, event: FeedEvent) {
-        let unread = self
-            .live
-            .as_ref()
-            .is_some_and(|live| live.send(event).is_err());
+        let unread = self.live.as_ref().is_some_and(|live| live.send(event).is_err());
         if unread {
             self.live = None;
         }

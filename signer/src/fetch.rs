@@ -60,11 +60,7 @@ pub(crate) struct Fetched {
 
 impl From<HashedObject> for Fetched {
     fn from(hashed: HashedObject) -> Self {
-        Self {
-            hashed,
-            completeness: Completeness::Complete,
-            is_limited: false,
-        }
+        Self { hashed, completeness: Completeness::Complete, is_limited: false }
     }
 }
 
@@ -140,10 +136,7 @@ impl OriginClient {
     /// Sets whether signers with this client cut segments into parts while they are being written.
     #[must_use]
     pub fn cutting_segments(self, cuts_segments: bool) -> Self {
-        Self {
-            cuts_segments,
-            ..self
-        }
+        Self { cuts_segments, ..self }
     }
 
     pub(crate) fn cuts_segments(&self) -> bool {
@@ -191,14 +184,9 @@ impl OriginClient {
         let checked = self.guard.check_literal(&url);
         checked.map_err(|forbidden| forbidden.to_string())?;
         let request = self.client.post(url).timeout(PLAYLIST_TIMEOUT).body(body);
-        let request = headers
-            .into_iter()
-            .fold(request, |it, (name, value)| it.header(name, value));
+        let request = headers.into_iter().fold(request, |it, (name, value)| it.header(name, value));
         let response = request.send().await;
-        match response
-            .map_err(|error| describe(&error).to_string())?
-            .status()
-        {
+        match response.map_err(|error| describe(&error).to_string())?.status() {
             status if status.is_success() => Ok(()),
             status => Err(FetchError::Status(status.as_u16()).to_string()),
         }
@@ -275,18 +263,12 @@ impl OriginClient {
         }
         let response = expect(response, StatusCode::OK)?;
         let base = response.url().clone();
-        let etag = response
-            .headers()
-            .get(ETAG)
-            .and_then(|etag| etag.to_str().ok());
+        let etag = response.headers().get(ETAG).and_then(|etag| etag.to_str().ok());
         let etag = etag.map(str::to_owned);
         let text = body(response, MAX_PLAYLIST_LEN).await?;
         let (text, etag) = match dash::is_mpd(&text) {
             // The same MPD may describe more segments later, so it has no entity tag.
-            true => (
-                dash::playlist(&text, (uri, &base), SystemTime::now())?.into(),
-                None,
-            ),
+            true => (dash::playlist(&text, (uri, &base), SystemTime::now())?.into(), None),
             false => (text, etag),
         };
         let uri = base.into();

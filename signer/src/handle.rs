@@ -40,18 +40,8 @@ impl SignerHandle {
         cancel: CancellationToken,
         tasks: TaskTracker,
     ) -> Self {
-        let shared = Shared {
-            feed,
-            status,
-            state,
-            keys,
-            origin,
-            cancel,
-            tasks,
-        };
-        Self {
-            shared: Arc::new(shared),
-        }
+        let shared = Shared { feed, status, state, keys, origin, cancel, tasks };
+        Self { shared: Arc::new(shared) }
     }
 
     /// Subscribes to the signer's statements: first the current ones, then each new one. With

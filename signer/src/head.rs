@@ -50,10 +50,7 @@ impl LastingLines {
 fn said_before(first: &Segment, second: &Segment) -> Vec<String> {
     let of_segment = |line: &str| OF_SEGMENTS.iter().any(|tag| line.starts_with(tag));
     let lines = first.lines.iter();
-    lines
-        .filter(|line| !of_segment(line) && !second.lines.contains(line))
-        .cloned()
-        .collect()
+    lines.filter(|line| !of_segment(line) && !second.lines.contains(line)).cloned().collect()
 }
 
 #[cfg(test)]

@@ -99,10 +99,7 @@ impl Hints {
         let followed = self.followed.as_mut();
         let followed = followed.filter(|followed| followed.has(uri, byte_range))?;
         followed.taken = Some(byte_range.and_then(|range| range.end()).unwrap_or(u64::MAX));
-        Some(Hinted {
-            request: followed.request,
-            is_proven: self.proofs >= PROOFS,
-        })
+        Some(Hinted { request: followed.request, is_proven: self.proofs >= PROOFS })
     }
 
     /// Records whether a hinted part had the right bytes in time.
@@ -169,18 +166,11 @@ mod tests {
     const NOW: Duration = Duration::ZERO;
 
     fn file(name: &str) -> PreloadHint {
-        PreloadHint {
-            uri: name.to_owned(),
-            offset: 0,
-            length: None,
-        }
+        PreloadHint { uri: name.to_owned(), offset: 0, length: None }
     }
 
     fn from(offset: u64) -> PreloadHint {
-        PreloadHint {
-            offset,
-            ..file("segment")
-        }
+        PreloadHint { offset, ..file("segment") }
     }
 
     /// Follows a hint that turns out to be right.
@@ -204,10 +194,7 @@ mod tests {
         assert_eq!(hints.end(NOW), None);
         assert_eq!(hints.start(RequestId(2), NOW), None, "one at a time");
         assert_eq!(hints.take("other", None), None);
-        let range = ByteRange {
-            offset: 5,
-            length: 5,
-        };
+        let range = ByteRange { offset: 5, length: 5 };
         assert_eq!(hints.take("1", Some(range)), None);
         let hinted = |is_proven| {
             let request = RequestId(1);
@@ -248,21 +235,14 @@ mod tests {
         hints.read(Some(file("3")), None);
         assert_eq!(hints.end(NOW), Some(RequestId(2)));
         assert_eq!(hints.start(RequestId(3), NOW), None);
-        assert!(
-            hints
-                .start(RequestId(3), Duration::from_secs(300))
-                .is_some()
-        );
+        assert!(hints.start(RequestId(3), Duration::from_secs(300)).is_some());
     }
 
     #[test]
     fn an_init_section_comes_first_once_hints_have_proven_right() {
         let mut hints = Hints::default();
         hints.read(Some(file("0")), Some(file("init")));
-        assert!(matches!(
-            hints.start(RequestId(0), NOW),
-            Some(Follow::Part(_))
-        ));
+        assert!(matches!(hints.start(RequestId(0), NOW), Some(Follow::Part(_))));
         assert!(hints.take("0", None).is_some());
         hints.judge(true, NOW);
         prove(&mut hints, 1);

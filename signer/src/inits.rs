@@ -61,10 +61,7 @@ pub(crate) struct Need {
 impl InitRuns {
     /// Continues with the runs that an earlier run of the signer remembered.
     pub(crate) fn resume(runs: Vec<InitState>) -> Self {
-        Self {
-            runs,
-            ..Self::default()
-        }
+        Self { runs, ..Self::default() }
     }
 
     /// Returns the known runs for a restart.
@@ -81,11 +78,7 @@ impl InitRuns {
             self.listed.pop_first();
         }
         let read = new.then(|| self.find_read(init)).flatten();
-        Need {
-            sequence: run,
-            new,
-            read,
-        }
+        Need { sequence: run, new, read }
     }
 
     /// Returns the sequence number that identifies a segment's init section: that of the run to
@@ -267,22 +260,8 @@ mod tests {
         before.need(5, 0, &init("a"));
         before.need(9, 0, &init("b"));
         let mut after = InitRuns::resume(before.remembered());
-        assert_eq!(
-            after.need(8, 0, &init("a")),
-            Need {
-                sequence: 5,
-                new: true,
-                read: None
-            }
-        );
-        assert_eq!(
-            after.need(9, 0, &init("b")),
-            Need {
-                sequence: 9,
-                new: true,
-                read: None
-            }
-        );
+        assert_eq!(after.need(8, 0, &init("a")), Need { sequence: 5, new: true, read: None });
+        assert_eq!(after.need(9, 0, &init("b")), Need { sequence: 9, new: true, read: None });
         assert_eq!(after.need(10, 0, &init("b")).sequence, 9);
     }
 
@@ -307,14 +286,7 @@ mod tests {
         runs.need(6, 0, &init("b"));
         runs.give_up(6);
         runs.learn(&playlist, Some(6));
-        assert_eq!(
-            runs.need(7, 0, &init("b")),
-            Need {
-                sequence: 6,
-                new: true,
-                read: None
-            }
-        );
+        assert_eq!(runs.need(7, 0, &init("b")), Need { sequence: 6, new: true, read: None });
     }
 
     #[test]

@@ -19,10 +19,7 @@ const BYPASS_AFTER: Duration = Duration::from_secs(2);
 #[test]
 fn the_parts_go_on_after_a_mistake_of_the_origin() {
     let statuses = [400, 404, 500, 502].map(Mistake::Status);
-    for mistake in statuses
-        .into_iter()
-        .chain([Mistake::Early, Mistake::Outdated])
-    {
+    for mistake in statuses.into_iter().chain([Mistake::Early, Mistake::Outdated]) {
         let mut world = World::new();
         world.pass(SECOND * 5);
         for _ in 0..5 {
@@ -67,10 +64,7 @@ fn an_origin_that_never_holds_requests_is_asked_three_times_in_five_minutes() {
         let before = world.blocking.len();
         world.pass(SECOND * 290);
         assert!(world.has_given_up(), "{mistake:?}");
-        assert!(
-            world.problem.contains("does not hold requests"),
-            "{mistake:?}"
-        );
+        assert!(world.problem.contains("does not hold requests"), "{mistake:?}");
         // The first one was sent before.
         assert_eq!(world.blocking.len(), before + 2, "{mistake:?}");
         let told = world.signed().count();
@@ -105,11 +99,7 @@ fn later_parts_are_signed_although_one_is_never_delivered() {
             world.pass(SECOND * 5);
             let segment = world.listed / PARTS + 2;
             let file = format!("{segment}.{lost}.m4s");
-            let files = if answers {
-                &mut world.absent
-            } else {
-                &mut world.silent
-            };
+            let files = if answers { &mut world.absent } else { &mut world.silent };
             files.insert(file);
             world.pass(SECOND * 15);
             let gap = world.longest_gap();
@@ -162,11 +152,7 @@ fn two_different_segments_end_the_parts_for_a_while() {
     assert_eq!(world.comparisons, 1);
     world.different = 1;
     world.pass(SECOND * 140);
-    assert_eq!(
-        (world.different, world.comparisons),
-        (0, 3),
-        "it was compared again"
-    );
+    assert_eq!((world.different, world.comparisons), (0, 3), "it was compared again");
     assert!(!world.has_given_up());
     world.different = 3;
     world.pass(SECOND * 140);
@@ -183,14 +169,8 @@ fn two_different_segments_end_the_parts_for_a_while() {
 fn encryption_is_named_as_the_reason_for_whole_segments() {
     for (keys, reason) in [
         ("", "differ from their parts"),
-        (
-            "#EXT-X-KEY:METHOD=SAMPLE-AES,URI=\"key\"\n",
-            "differ from their parts",
-        ),
-        (
-            "#EXT-X-KEY:METHOD=AES-128,URI=\"key\"\n",
-            "encrypted one by one",
-        ),
+        ("#EXT-X-KEY:METHOD=SAMPLE-AES,URI=\"key\"\n", "differ from their parts"),
+        ("#EXT-X-KEY:METHOD=AES-128,URI=\"key\"\n", "encrypted one by one"),
     ] {
         let mut world = World::new();
         (world.keys, world.different) = (keys, usize::MAX);

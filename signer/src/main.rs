@@ -67,14 +67,9 @@ async fn sign(args: Args) -> Result<(), Failure> {
     let listener = TcpListener::bind(args.listen)
         .await
         .or_fail(format!("cannot listen on {}", args.listen))?;
-    let address = listener
-        .local_addr()
-        .or_fail("cannot determine the listening address")?;
+    let address = listener.local_addr().or_fail("cannot determine the listening address")?;
     let config = SignerConfig {
-        origin: Origin {
-            uri: args.origin,
-            headers: headers(&args.origin_headers)?,
-        },
+        origin: Origin { uri: args.origin, headers: headers(&args.origin_headers)? },
         key,
         state,
         client: OriginClient::new(Some(OriginRules::everywhere()))
@@ -101,14 +96,9 @@ async fn serve(
 ) -> Result<(), Failure> {
     let service = StatementService::new(signer.clone(), ServiceLimits::default()).into_server();
     let (health, health_service) = tonic_health::server::health_reporter();
+    health.set_service_status("", tonic_health::ServingStatus::Serving).await;
     health
-        .set_service_status("", tonic_health::ServingStatus::Serving)
-        .await;
-    health
-        .set_service_status(
-            "espalier.v1.SignerService",
-            tonic_health::ServingStatus::Serving,
-        )
+        .set_service_status("espalier.v1.SignerService", tonic_health::ServingStatus::Serving)
         .await;
     let stopping = async {
         let signal = stop.await;
@@ -131,9 +121,7 @@ async fn serve(
 
 fn headers(given: &[String]) -> Result<OriginHeaders, Failure> {
     let lines = espalier_process::header_lines(given).or_usage("--origin-header cannot be used")?;
-    let pairs = lines
-        .iter()
-        .map(|(name, value)| (name.as_str(), value.as_str()));
+    let pairs = lines.iter().map(|(name, value)| (name.as_str(), value.as_str()));
     OriginHeaders::new(pairs).or_usage("--origin-header cannot be used")
 }
 

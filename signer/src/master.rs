@@ -27,13 +27,7 @@ pub(crate) struct MasterPoll {
 impl MasterPoll {
     /// Creates a schedule whose first poll is due immediately.
     pub(crate) fn new(now: Duration) -> Self {
-        Self {
-            next: now,
-            last: None,
-            in_flight: false,
-            trouble: None,
-            problem: None,
-        }
+        Self { next: now, last: None, in_flight: false, trouble: None, problem: None }
     }
 
     /// Returns the time of the next poll, or `None` while a poll is in flight.
@@ -93,14 +87,7 @@ pub(crate) fn header(
         Some(held) => held.revision.saturating_add(1),
         None => 1,
     };
-    (
-        MasterHeader {
-            revision,
-            tracks,
-            playlist,
-        },
-        MasterState { revision, digest },
-    )
+    (MasterHeader { revision, tracks, playlist }, MasterState { revision, digest })
 }
 
 fn digest(tracks: &[Track], playlist: &str) -> String {

@@ -72,9 +72,7 @@ impl Places {
     /// Its viewers know no other track.
     fn by_succession(&mut self, declared: &[DeclaredTrack], known: &[TrackState]) {
         let only = known.iter().position(|state| state.traits == ONLY_TRAITS);
-        let first = declared
-            .iter()
-            .position(|track| track.kind == TrackKind::Variant);
+        let first = declared.iter().position(|track| track.kind == TrackKind::Variant);
         if let (Some(only), Some(first)) = (only, first) {
             self.0[first] = Some(only);
         }
@@ -179,9 +177,7 @@ pub(crate) fn only_track(uri: &str, known: &mut Vec<TrackState>) -> Option<Track
     let only = known.iter().position(|state| state.traits == ONLY_TRAITS);
     let named = || known.iter().position(|state| state.name == ONLY_TRACK);
     let variant = |state: &TrackState| is_named_for(&state.name, TrackKind::Variant);
-    let at = only
-        .or_else(named)
-        .or_else(|| known.iter().position(variant));
+    let at = only.or_else(named).or_else(|| known.iter().position(variant));
     let at = at.unwrap_or_else(|| {
         let index = known.iter().map(|state| state.index + 1).max().unwrap_or(0);
         known.push(new_state(index, ONLY_TRACK.to_owned(), uri));
@@ -256,10 +252,7 @@ mod tests {
     }
 
     fn names(tracks: &[Track]) -> Vec<(u32, &str)> {
-        tracks
-            .iter()
-            .map(|track| (track.index.0, track.name.as_str()))
-            .collect()
+        tracks.iter().map(|track| (track.index.0, track.name.as_str())).collect()
     }
 
     #[test]
@@ -272,19 +265,13 @@ mod tests {
         ];
         let tracks = assign(&first, &[], &mut known).expect("indices");
         assert_eq!(names(&tracks), [(0, "v0"), (1, "v1"), (2, "a0")]);
-        let second = [
-            first[1].clone(),
-            declared("hi.m3u8?t=2", TrackKind::Variant, 2),
-        ];
+        let second = [first[1].clone(), declared("hi.m3u8?t=2", TrackKind::Variant, 2)];
         assert_eq!(
             names(&assign(&second, &tracks, &mut known).expect("indices")),
             [(1, "v1"), (0, "v0")]
         );
         let third = [declared("new.m3u8", TrackKind::Variant, 9)];
-        assert_eq!(
-            names(&assign(&third, &[], &mut known).expect("indices")),
-            [(3, "v2")]
-        );
+        assert_eq!(names(&assign(&third, &[], &mut known).expect("indices")), [(3, "v2")]);
     }
 
     #[test]
@@ -306,10 +293,9 @@ mod tests {
         }
         assert_eq!(only(&mut known), ("main".to_owned(), 2));
         let mut known = Vec::new();
-        let spoken = variants.clone().map(|variant| DeclaredTrack {
-            traits: variant.uri.clone(),
-            ..variant
-        });
+        let spoken = variants
+            .clone()
+            .map(|variant| DeclaredTrack { traits: variant.uri.clone(), ..variant });
         let tracks = assign(&spoken, &[], &mut known).expect("indices");
         assert_eq!(names(&tracks), [(0, "v0"), (1, "v1")]);
         assert_eq!(only(&mut known), ("v0".to_owned(), 1));
@@ -322,17 +308,10 @@ mod tests {
     #[test]
     fn a_token_in_the_path_makes_no_new_track() {
         let mut known = Vec::new();
-        let tracks = assign(
-            &[declared("t1/hi.m3u8", TrackKind::Variant, 2)],
-            &[],
-            &mut known,
-        )
-        .expect("indices");
+        let tracks = assign(&[declared("t1/hi.m3u8", TrackKind::Variant, 2)], &[], &mut known)
+            .expect("indices");
         let moved = [declared("t2/hi.m3u8", TrackKind::Variant, 2)];
-        assert_eq!(
-            names(&assign(&moved, &tracks, &mut known).expect("indices")),
-            [(0, "v0")]
-        );
+        assert_eq!(names(&assign(&moved, &tracks, &mut known).expect("indices")), [(0, "v0")]);
         assert_eq!(known.len(), 1);
     }
 
@@ -376,9 +355,6 @@ mod tests {
             assign(&[track], &[], &mut known).expect("indices");
         }
         assert!(known.len() <= REMEMBERED);
-        assert_eq!(
-            known.last().map(|state| state.index as usize),
-            Some(2 * REMEMBERED - 1)
-        );
+        assert_eq!(known.last().map(|state| state.index as usize), Some(2 * REMEMBERED - 1));
     }
 }

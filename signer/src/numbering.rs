@@ -69,10 +69,7 @@ pub(crate) struct Numbering {
 impl Numbering {
     /// Continues with the segments that an earlier run of the signer remembered.
     pub(crate) fn resume(segments: Vec<SegmentState>) -> Self {
-        Self {
-            segments: segments.into(),
-            ..Self::default()
-        }
+        Self { segments: segments.into(), ..Self::default() }
     }
 
     /// Returns the known segments, oldest first.
@@ -119,22 +116,14 @@ impl Numbering {
         if reused || far_below {
             self.doubts += 1;
             let confirmed = self.doubts >= CONFIRMATIONS;
-            return if confirmed {
-                Continuation::Renumbered
-            } else {
-                doubtful
-            };
+            return if confirmed { Continuation::Renumbered } else { doubtful };
         }
         self.doubts = 0;
         if is_behind {
             let since = *self.behind_since.get_or_insert(now);
             let restarted =
                 now.saturating_sub(since) > playlist.target_duration * RESTART_DURATIONS;
-            return if restarted {
-                Continuation::Renumbered
-            } else {
-                doubtful
-            };
+            return if restarted { Continuation::Renumbered } else { doubtful };
         }
         (self.behind_since, self.is_cached) = (None, false);
         self.remember(playlist);
@@ -151,40 +140,23 @@ impl Numbering {
 
     /// Records the result of a comparison: the digest of the segment's bytes under its new name.
     pub(crate) fn compared(&mut self, sequence: u64, bytes: u64) {
-        let known = self
-            .segments
-            .iter()
-            .find(|known| known.sequence == sequence);
+        let known = self.segments.iter().find(|known| known.sequence == sequence);
         self.same_bytes = known.map(|known| known.bytes == Some(bytes));
     }
 
     /// Returns the newest segment that the playlist lists and whose bytes are known.
     fn comparable(&self, playlist: &MediaPlaylist) -> Option<u64> {
-        let listed = |sequence| {
-            playlist
-                .segments
-                .iter()
-                .any(|it| it.sequence == sequence && !it.gap)
-        };
-        let known = self
-            .segments
-            .iter()
-            .rev()
-            .filter(|known| known.bytes.is_some());
-        known
-            .map(|known| known.sequence)
-            .find(|sequence| listed(*sequence))
+        let listed =
+            |sequence| playlist.segments.iter().any(|it| it.sequence == sequence && !it.gap);
+        let known = self.segments.iter().rev().filter(|known| known.bytes.is_some());
+        known.map(|known| known.sequence).find(|sequence| listed(*sequence))
     }
 
     /// Updates the known segments with their new names.
     fn rename(&mut self, playlist: &MediaPlaylist) {
         for segment in &playlist.segments {
             let seen = recognise(segment);
-            if let Some(known) = self
-                .segments
-                .iter_mut()
-                .find(|it| it.sequence == seen.sequence)
-            {
+            if let Some(known) = self.segments.iter_mut().find(|it| it.sequence == seen.sequence) {
                 known.digest = seen.digest;
             }
         }
@@ -216,11 +188,8 @@ impl Numbering {
     /// Returns how many known segments the playlist lists unchanged, and how many it lists with
     /// other properties.
     fn compare(&self, playlist: &MediaPlaylist) -> (usize, usize) {
-        let known: BTreeMap<u64, &SegmentState> = self
-            .segments
-            .iter()
-            .map(|segment| (segment.sequence, segment))
-            .collect();
+        let known: BTreeMap<u64, &SegmentState> =
+            self.segments.iter().map(|segment| (segment.sequence, segment)).collect();
         let pairs = playlist
             .segments
             .iter()
@@ -319,20 +288,12 @@ mod tests {
     fn judge(playlists: &[MediaPlaylist]) -> Vec<Continuation> {
         let mut numbering = Numbering::default();
         let times = (0..).map(Duration::from_secs);
-        playlists
-            .iter()
-            .zip(times)
-            .map(|(playlist, now)| numbering.judge(playlist, now))
-            .collect()
+        playlists.iter().zip(times).map(|(playlist, now)| numbering.judge(playlist, now)).collect()
     }
 
     #[test]
     fn a_sliding_window_goes_on() {
-        let verdicts = judge(&[
-            playlist(0, 5, "a"),
-            playlist(2, 5, "a"),
-            playlist(90, 5, "a"),
-        ]);
+        let verdicts = judge(&[playlist(0, 5, "a"), playlist(2, 5, "a"), playlist(90, 5, "a")]);
         assert_eq!(verdicts, [Continuation::Same; 3]);
     }
 
@@ -341,15 +302,7 @@ mod tests {
         let old = playlist(1, 5, "a");
         let verdicts = judge(&[playlist(3, 5, "a"), old.clone(), playlist(4, 5, "a"), old]);
         let doubtful = |newest| Continuation::Doubtful { last: 5, newest };
-        assert_eq!(
-            verdicts,
-            [
-                Continuation::Same,
-                doubtful(7),
-                Continuation::Same,
-                doubtful(8)
-            ]
-        );
+        assert_eq!(verdicts, [Continuation::Same, doubtful(7), Continuation::Same, doubtful(8)]);
     }
 
     #[test]
@@ -385,28 +338,16 @@ mod tests {
 
     #[test]
     fn other_segments_under_used_numbers_are_a_restart_once_confirmed() {
-        let verdicts = judge(&[
-            playlist(3, 5, "a"),
-            playlist(3, 6, "b"),
-            playlist(3, 6, "b"),
-        ]);
+        let verdicts = judge(&[playlist(3, 5, "a"), playlist(3, 6, "b"), playlist(3, 6, "b")]);
         assert_eq!(verdicts[1], Continuation::Doubtful { last: 8, newest: 7 });
         assert_eq!(verdicts[2], Continuation::Renumbered);
     }
 
     #[test]
     fn numbers_far_below_are_a_restart_once_confirmed() {
-        let verdicts = judge(&[
-            playlist(900, 5, "a"),
-            playlist(0, 1, "a"),
-            playlist(900, 5, "a"),
-        ]);
+        let verdicts = judge(&[playlist(900, 5, "a"), playlist(0, 1, "a"), playlist(900, 5, "a")]);
         assert_eq!(verdicts[2], Continuation::Same);
-        let verdicts = judge(&[
-            playlist(900, 5, "a"),
-            playlist(0, 1, "a"),
-            playlist(0, 1, "a"),
-        ]);
+        let verdicts = judge(&[playlist(900, 5, "a"), playlist(0, 1, "a"), playlist(0, 1, "a")]);
         assert_eq!(verdicts[2], Continuation::Renumbered);
     }
 
@@ -454,14 +395,8 @@ mod tests {
         let mut before = Numbering::default();
         before.judge(&playlist(3, 5, "a"), Duration::ZERO);
         let mut after = Numbering::resume(before.remembered());
-        assert_eq!(
-            after.judge(&playlist(4, 5, "a"), Duration::ZERO),
-            Continuation::Same
-        );
-        assert_ne!(
-            after.judge(&playlist(4, 6, "b"), Duration::ZERO),
-            Continuation::Same
-        );
+        assert_eq!(after.judge(&playlist(4, 5, "a"), Duration::ZERO), Continuation::Same);
+        assert_ne!(after.judge(&playlist(4, 6, "b"), Duration::ZERO), Continuation::Same);
     }
 
     #[test]
@@ -479,10 +414,7 @@ mod tests {
             let expected = if same {
                 [Continuation::Same; 2]
             } else {
-                [
-                    Continuation::Doubtful { last: 8, newest: 7 },
-                    Continuation::Renumbered,
-                ]
+                [Continuation::Doubtful { last: 8, newest: 7 }, Continuation::Renumbered]
             };
             assert_eq!(verdicts, expected);
         }

@@ -97,10 +97,7 @@ impl OriginRules {
     /// Returns rules that permit every origin.
     #[must_use]
     pub fn everywhere() -> Self {
-        Self {
-            allow: vec![OriginPlace::Everywhere],
-            deny: Vec::new(),
-        }
+        Self { allow: vec![OriginPlace::Everywhere], deny: Vec::new() }
     }
 
     /// Checks whether a host may be read at this address.
@@ -113,10 +110,7 @@ impl OriginRules {
         if named(&self.allow) || (!named(&self.deny) && !is_private(address)) {
             return Ok(());
         }
-        Err(Forbidden {
-            host: host.to_owned(),
-            address,
-        })
+        Err(Forbidden { host: host.to_owned(), address })
     }
 }
 
@@ -164,10 +158,7 @@ pub(crate) struct Guard {
 
 impl Guard {
     pub(crate) fn new(rules: Option<OriginRules>) -> Self {
-        Self {
-            rules: rules.map(Arc::new),
-            warned: Arc::default(),
-        }
+        Self { rules: rules.map(Arc::new), warned: Arc::default() }
     }
 
     fn check(&self, host: &str, address: IpAddr) -> Result<(), Forbidden> {
@@ -253,10 +244,7 @@ mod tests {
 
     fn rules(allow: &[&str], deny: &[&str]) -> OriginRules {
         let places = |texts: &[&str]| texts.iter().map(|it| it.parse().unwrap()).collect();
-        OriginRules {
-            allow: places(allow),
-            deny: places(deny),
-        }
+        OriginRules { allow: places(allow), deny: places(deny) }
     }
 
     #[test]
@@ -279,59 +267,24 @@ mod tests {
             (&["10.0.0.0/24"], &[], "packager", "10.0.0.5", true),
             (&["10.0.0.0/24"], &[], "packager", "10.0.1.5", false),
             (&["10.0.0.5"], &[], "packager", "10.0.0.5", true),
-            (
-                &["packager.local"],
-                &[],
-                "PACKAGER.local.",
-                "10.0.0.5",
-                true,
-            ),
+            (&["packager.local"], &[], "PACKAGER.local.", "10.0.0.5", true),
             (&["*.local"], &[], "a.b.local", "10.0.0.5", true),
             (&["*.local"], &[], "local", "10.0.0.5", false),
             (&["*.local"], &[], "evil-local", "10.0.0.5", false),
-            (
-                &[],
-                &["203.0.113.0/24"],
-                "cdn.example",
-                "203.0.113.9",
-                false,
-            ),
+            (&[], &["203.0.113.0/24"], "cdn.example", "203.0.113.9", false),
             (&[], &["*.example"], "cdn.example", "93.184.216.34", false),
-            (
-                &["cdn.example"],
-                &["*"],
-                "cdn.example",
-                "93.184.216.34",
-                true,
-            ),
-            (
-                &["cdn.example"],
-                &["*"],
-                "other.example",
-                "93.184.216.34",
-                false,
-            ),
+            (&["cdn.example"], &["*"], "cdn.example", "93.184.216.34", true),
+            (&["cdn.example"], &["*"], "other.example", "93.184.216.34", false),
         ];
         for (allow, deny, host, address, expect) in table {
             let checked = rules(allow, deny).check(host, address.parse().unwrap());
-            assert_eq!(
-                checked.is_ok(),
-                *expect,
-                "{allow:?} {deny:?} {host} {address}"
-            );
+            assert_eq!(checked.is_ok(), *expect, "{allow:?} {deny:?} {host} {address}");
         }
     }
 
     #[test]
     fn places_are_networks_and_hosts() {
-        for good in [
-            "*",
-            "10.0.0.0/8",
-            "::1",
-            "fd00::/8",
-            "cdn.example.org",
-            "*.example.org",
-        ] {
+        for good in ["*", "10.0.0.0/8", "::1", "fd00::/8", "cdn.example.org", "*.example.org"] {
             assert!(good.parse::<OriginPlace>().is_ok(), "{good}");
         }
         for bad in ["", "10.0.0.0/33", "http://a", "a b", "*.", "a/b"] {
@@ -353,10 +306,6 @@ mod tests {
             let checked = guard.check_literal(&Url::parse(url).unwrap());
             assert_eq!(checked.is_ok(), good, "{url}");
         }
-        assert!(
-            Guard::default()
-                .check_literal(&Url::parse("http://10.0.0.5/").unwrap())
-                .is_ok()
-        );
+        assert!(Guard::default().check_literal(&Url::parse("http://10.0.0.5/").unwrap()).is_ok());
     }
 }

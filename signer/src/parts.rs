@@ -177,9 +177,7 @@ impl Parts {
         // New viewers need the beginning of a segment, so the first part is that of the newest
         // complete segment.
         let begin = playlist.segments.iter().rev().map(|it| it.sequence);
-        let begin = begin
-            .clone()
-            .find(|it| playlist.parts.iter().any(|part| part.sequence == *it));
+        let begin = begin.clone().find(|it| playlist.parts.iter().any(|part| part.sequence == *it));
         let is_new = |part: &&Part| match self.newest {
             Some(newest) => (part.sequence, part.number) > newest,
             None => Some(part.sequence) >= begin,
@@ -314,8 +312,5 @@ impl Parts {
 
 /// Returns whether the header ends a track of parts although the stream continues.
 pub(crate) fn is_given_up(header: &TrackHeader) -> bool {
-    header.track.is_parts()
-        && header
-            .end_sequence
-            .is_some_and(|end| end < header.from_sequence)
+    header.track.is_parts() && header.end_sequence.is_some_and(|end| end < header.from_sequence)
 }

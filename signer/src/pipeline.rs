@@ -194,16 +194,10 @@ impl Pipeline {
     pub(crate) fn object(&mut self, key: ObjectKey, listed: Listed, known: Option<HashedObject>) {
         if self.items.len() >= MAX_WAITING {
             let oldest = self.items.pop_front();
-            self.abandoned
-                .extend(oldest.as_ref().and_then(Item::download));
+            self.abandoned.extend(oldest.as_ref().and_then(Item::download));
         }
         let known = known.or_else(|| listed.is_empty().then(|| ObjectHasher::new().finish()));
-        let progress = known.map_or(
-            Progress::Waiting {
-                until: Duration::ZERO,
-            },
-            Progress::Done,
-        );
+        let progress = known.map_or(Progress::Waiting { until: Duration::ZERO }, Progress::Done);
         let pending = Pending {
             key,
             listed,
@@ -232,11 +226,7 @@ impl Pipeline {
     pub(crate) fn relocate(&mut self, listed: &[Segment]) {
         let mut inits = BTreeMap::new();
         for pending in self.pending_mut() {
-            let Listed::Segment {
-                segment,
-                init_sequence,
-            } = &mut pending.listed
-            else {
+            let Listed::Segment { segment, init_sequence } = &mut pending.listed else {
                 continue;
             };
             let Some(now) = listed.iter().find(|it| it.sequence == segment.sequence) else {
@@ -254,11 +244,7 @@ impl Pipeline {
     pub(crate) fn relocate_parts(&mut self, listed: &[Part]) {
         let mut inits = BTreeMap::new();
         for pending in self.pending_mut() {
-            let Listed::Part {
-                part,
-                init_sequence,
-            } = &mut pending.listed
-            else {
+            let Listed::Part { part, init_sequence } = &mut pending.listed else {
                 continue;
             };
             let place = (part.sequence, part.number);
@@ -311,17 +297,10 @@ impl Pipeline {
         let is_first = ready.first_try.is_none();
         ready.first_try.get_or_insert(now);
         let (uri, byte_range) = (ready.listed.uri().to_owned(), ready.listed.byte_range());
-        let announcement = is_first.then(|| Announcement {
-            key: ready.key,
-            uri: uri.clone(),
-            byte_range,
-        });
+        let announcement =
+            is_first.then(|| Announcement { key: ready.key, uri: uri.clone(), byte_range });
         let kind = ready.key.kind;
-        let download = Download {
-            uri,
-            byte_range,
-            kind,
-        };
+        let download = Download { uri, byte_range, kind };
         Some((download, announcement))
     }
 
@@ -359,10 +338,7 @@ impl Pipeline {
         let key = pending.key;
         let error = match result {
             Ok(fetched) => {
-                match self
-                    .timing
-                    .judge(&mut pending.reads, key.kind, fetched, now)
-                {
+                match self.timing.judge(&mut pending.reads, key.kind, fetched, now) {
                     Verdict::Sign => pending.progress = Progress::Done(fetched.hashed.clone()),
                     Verdict::ReadAgain { at } => pending.progress = Progress::Waiting { until: at },
                     Verdict::GiveUp => {
@@ -384,9 +360,7 @@ impl Pipeline {
         let is_init = key.kind == ObjectKind::Init;
         let longest = if is_init { LONGEST_INIT_RETRY } else { target };
         let wait = FIRST_RETRY.saturating_mul(1 << tries.min(8)) / 2;
-        pending.progress = Progress::Waiting {
-            until: now + wait.min(longest).min(target),
-        };
+        pending.progress = Progress::Waiting { until: now + wait.min(longest).min(target) };
         let waited = now.saturating_sub(pending.first_try.unwrap_or(now));
         let enough = if is_init {
             tries >= MOST_INIT_TRIES
@@ -450,8 +424,7 @@ impl Pipeline {
 
     /// Removes all items, because the origin has restarted its numbering.
     pub(crate) fn clear(&mut self) {
-        self.abandoned
-            .extend(self.items.iter().filter_map(Item::download));
+        self.abandoned.extend(self.items.iter().filter_map(Item::download));
         self.items.clear();
         self.timing = Timing::default();
     }
@@ -544,26 +517,18 @@ impl Pending {
         let Progress::Done(hashed) = self.progress else {
             return None;
         };
-        let ObjectKey {
-            track,
-            epoch,
-            sequence,
-            ..
-        } = self.key;
+        let ObjectKey { track, epoch, sequence, .. } = self.key;
         Some(Statement::Object(match self.listed {
-            Listed::Segment {
-                segment,
-                init_sequence,
-            } => segment.descriptor(track, epoch, init_sequence, hashed),
+            Listed::Segment { segment, init_sequence } => {
+                segment.descriptor(track, epoch, init_sequence, hashed)
+            }
             Listed::Init(init) => init.descriptor(track, epoch, sequence, hashed),
-            Listed::Part {
-                part,
-                init_sequence,
-            } => part.descriptor(track, epoch, init_sequence, hashed),
-            Listed::Closing {
-                segment,
-                init_sequence,
-            } => segment.closing(track, epoch, init_sequence),
+            Listed::Part { part, init_sequence } => {
+                part.descriptor(track, epoch, init_sequence, hashed)
+            }
+            Listed::Closing { segment, init_sequence } => {
+                segment.closing(track, epoch, init_sequence)
+            }
         }))
     }
 }

@@ -55,11 +55,7 @@ impl Preload {
             let is_complete = client.hinted(&hint, take).await.is_ok();
             sender.send_modify(|received| received.ended = Some(is_complete));
         });
-        Self {
-            offset,
-            received,
-            _reading: Arc::new(AbortOnDropHandle::new(reading)),
-        }
+        Self { offset, received, _reading: Arc::new(AbortOnDropHandle::new(reading)) }
     }
 
     /// Reads a part that is now listed. Also returns whether the hinted bytes were correct. If
@@ -90,10 +86,7 @@ impl Preload {
             if let Part::Whole(object) = self.look(byte_range) {
                 return object;
             }
-            timeout(READ_TIMEOUT, self.received.changed())
-                .await
-                .ok()?
-                .ok()?;
+            timeout(READ_TIMEOUT, self.received.changed()).await.ok()?.ok()?;
         }
     }
 

@@ -72,10 +72,7 @@ impl Place {
 
 impl From<&RenditionReport> for Place {
     fn from(report: &RenditionReport) -> Self {
-        Self {
-            sequence: report.sequence,
-            part: report.part,
-        }
+        Self { sequence: report.sequence, part: report.part }
     }
 }
 
@@ -159,11 +156,7 @@ impl Reload {
         skip_until: Option<Duration>,
         now: Duration,
     ) {
-        self.known = skip_until.map(|skip_until| Known {
-            playlist,
-            skip_until,
-            read: now,
-        });
+        self.known = skip_until.map(|skip_until| Known { playlist, skip_until, read: now });
     }
 
     /// Records that the last playlist is still the newest.
@@ -280,10 +273,7 @@ mod tests {
             reload.request(URI, None, Duration::ZERO);
             let first = read(&mut reload, &playlist(segments), Duration::ZERO).expect("a playlist");
             reload.accepted(&first, Duration::ZERO, Duration::ZERO);
-            let next = Place {
-                sequence: segments,
-                part: Some(0),
-            };
+            let next = Place { sequence: segments, part: Some(0) };
             let expected = format!("{URI}&_HLS_msn={segments}&_HLS_part=0");
             let expected = expected + if skips { "&_HLS_skip=YES" } else { "" };
             let asked = reload.request(URI, Some(next), second * age);
@@ -297,10 +287,7 @@ mod tests {
         let first = read(&mut reload, &playlist(9), Duration::ZERO).expect("a playlist");
         for (seconds, is_doubted) in [(0, true), (1, true), (2, false), (4, false)] {
             reload.accepted(&first, Duration::ZERO, Duration::ZERO);
-            let next = Place {
-                sequence: 9,
-                part: None,
-            };
+            let next = Place { sequence: 9, part: None };
             assert_ne!(reload.request(URI, Some(next), Duration::ZERO), URI);
             reload.accepted(&first, Duration::ZERO, Duration::from_secs(seconds));
             assert_eq!(reload.is_doubted(), is_doubted, "after {seconds} s");

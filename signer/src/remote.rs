@@ -95,22 +95,12 @@ impl RemoteSigner {
             .connect_with_connector(client.connector(endpoint)?)
             .await;
         let mut client = SignerServiceClient::new(transport.map_err(RemoteError::Unreachable)?);
-        let request = GetSignerRequest {
-            channel: channel.to_owned(),
-        };
-        let signer = client
-            .get_signer(request)
-            .await
-            .map_err(|s| RemoteError::Refused(Box::new(s)))?;
+        let request = GetSignerRequest { channel: channel.to_owned() };
+        let signer =
+            client.get_signer(request).await.map_err(|s| RemoteError::Refused(Box::new(s)))?;
         let signer = signer.into_inner();
-        let keys = signer
-            .public_keys
-            .iter()
-            .map(|key| PublicKey::from_bytes(key));
-        Ok(RemoteInfo {
-            keys: keys.collect::<Result<_, _>>()?,
-            origin_uri: signer.origin_uri,
-        })
+        let keys = signer.public_keys.iter().map(|key| PublicKey::from_bytes(key));
+        Ok(RemoteInfo { keys: keys.collect::<Result<_, _>>()?, origin_uri: signer.origin_uri })
     }
 
     /// Returns a connection to a signer. It is established on first use, if the client's rules
@@ -146,19 +136,9 @@ impl RemoteSigner {
             // simply waits, although a mirror never changes it.
             drop(state);
         });
-        let (_, origin) = watch::channel(Origin {
-            uri: config.origin_uri,
-            headers: OriginHeaders::default(),
-        });
-        Ok(SignerHandle::new(
-            feed,
-            status_reader,
-            state_reader,
-            config.keys,
-            origin,
-            cancel,
-            tasks,
-        ))
+        let (_, origin) =
+            watch::channel(Origin { uri: config.origin_uri, headers: OriginHeaders::default() });
+        Ok(SignerHandle::new(feed, status_reader, state_reader, config.keys, origin, cancel, tasks))
     }
 }
 
@@ -183,11 +163,7 @@ struct Ended {
 
 impl Ended {
     fn because(problem: impl Into<String>, caught_up: bool) -> Self {
-        Self {
-            caught_up,
-            is_unknown: false,
-            problem: problem.into(),
-        }
+        Self { caught_up, is_unknown: false, problem: problem.into() }
     }
 
     fn refused(status: &Status, caught_up: bool) -> Self {
@@ -208,12 +184,7 @@ pub(crate) struct Mirror {
 
 impl Mirror {
     pub(crate) fn new(line: Channel, channel: String, trusted: TrustedKeys, board: Source) -> Self {
-        Self {
-            client: SignerServiceClient::new(line),
-            channel,
-            trusted,
-            board,
-        }
+        Self { client: SignerServiceClient::new(line), channel, trusted, board }
     }
 
     pub(crate) async fn run(mut self) {
@@ -227,10 +198,7 @@ impl Mirror {
             if !ended.is_unknown || begun.elapsed() > ANNOUNCED_WITHIN {
                 let problem = ended.problem;
                 tracing::warn!(channel = self.channel, %problem, "the signer's feed ended");
-                self.board.origin(OriginStatus {
-                    state: OriginState::Unreachable,
-                    problem,
-                });
+                self.board.origin(OriginStatus { state: OriginState::Unreachable, problem });
             }
             tokio::time::sleep(back_off.mul_f64(rand::random_range(0.5..1.0))).await;
             back_off = (back_off * 2).min(LONGEST_BACK_OFF);
@@ -239,10 +207,7 @@ impl Mirror {
 
     /// Reads one stream to its end.
     async fn read(&mut self) -> Ended {
-        let request = WatchStatementsRequest {
-            channel: self.channel.clone(),
-            parts: true,
-        };
+        let request = WatchStatementsRequest { channel: self.channel.clone(), parts: true };
         let opening = tokio::time::timeout(CALL_TIMEOUT, self.client.watch_statements(request));
         let mut stream = match opening.await {
             Ok(Ok(response)) => response.into_inner(),

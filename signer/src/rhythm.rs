@@ -232,9 +232,9 @@ impl PollSchedule {
         // If the cycle's first poll found the segment, no earlier poll limits the interval. It then
         // begins at the earliest time that was considered possible.
         let unseen = sent.as_secs_f64() - UNSEEN;
-        let possible = self.rhythm.map_or(unseen, |known| {
-            unseen.min(known.offset + self.media - known.uncertainty)
-        });
+        let possible = self
+            .rhythm
+            .map_or(unseen, |known| unseen.min(known.offset + self.media - known.uncertainty));
         let miss = self.absent.map_or(possible, |absent| absent.as_secs_f64());
         let (middle, half) = (f64::midpoint(miss, hit), (hit - miss).max(0.0) / 2.0);
         let measured = middle - self.media;
@@ -256,16 +256,10 @@ impl PollSchedule {
                     jitter,
                 }
             }
-            _ => Rhythm {
-                offset: measured,
-                uncertainty: half.max(LEAST_UNCERTAINTY),
-                jitter: 0.0,
-            },
+            _ => Rhythm { offset: measured, uncertainty: half.max(LEAST_UNCERTAINTY), jitter: 0.0 },
         };
-        self.rhythm = Some(Rhythm {
-            uncertainty: rhythm.uncertainty.min(self.usual / 2.0),
-            ..rhythm
-        });
+        self.rhythm =
+            Some(Rhythm { uncertainty: rhythm.uncertainty.min(self.usual / 2.0), ..rhythm });
     }
 
     /// Returns the local time at which the next segment should appear, in seconds.
@@ -303,10 +297,7 @@ impl PollSchedule {
             // Four close polls cover the whole range of uncertainty.
             let widest = (self.target / 5).as_secs_f64().max(CLOSEST);
             let early = if self.holds { EARLY } else { 0.0 };
-            (
-                due - rhythm.uncertainty - early,
-                (rhythm.uncertainty / 2.0).clamp(CLOSEST, widest),
-            )
+            (due - rhythm.uncertainty - early, (rhythm.uncertainty / 2.0).clamp(CLOSEST, widest))
         }
     }
 
@@ -335,16 +326,12 @@ pub(crate) fn back_off(trouble: Duration) -> Duration {
 
 /// Updates the running mean of the segment durations, in seconds.
 fn usual(new: &[Duration], before: f64) -> f64 {
-    new.iter()
-        .map(Duration::as_secs_f64)
-        .filter(|seconds| *seconds > 0.0)
-        .fold(before, |mean, seconds| {
-            if mean == 0.0 {
-                seconds
-            } else {
-                mean + GAIN * (seconds - mean)
-            }
-        })
+    new.iter().map(Duration::as_secs_f64).filter(|seconds| *seconds > 0.0).fold(
+        before,
+        |mean, seconds| {
+            if mean == 0.0 { seconds } else { mean + GAIN * (seconds - mean) }
+        },
+    )
 }
 
 #[cfg(test)]
@@ -385,10 +372,7 @@ mod tests {
             }
         }
         let most = polls.iter().map(|start| {
-            polls
-                .iter()
-                .filter(|poll| (*start..*start + target).contains(poll))
-                .count()
+            polls.iter().filter(|poll| (*start..*start + target).contains(poll)).count()
         });
         (late, most.max().unwrap_or(0))
     }
@@ -414,10 +398,7 @@ mod tests {
             let p95 = p95(late);
             println!("{period} {target} {jitter}: p95 {p95:.3} polls {most}");
             assert!(p95 <= 0.1, "p95 {p95:.3} s at {period} {target} {jitter}");
-            assert!(
-                most <= POLLS_PER_TARGET,
-                "{most} polls at {period} {target} {jitter}"
-            );
+            assert!(most <= POLLS_PER_TARGET, "{most} polls at {period} {target} {jitter}");
         }
     }
 

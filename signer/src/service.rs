@@ -63,10 +63,7 @@ pub struct StatementService<L> {
 impl<L: SignerLookup> StatementService<L> {
     /// Creates the service.
     pub fn new(lookup: L, limits: ServiceLimits) -> Self {
-        Self {
-            lookup,
-            streams: Arc::new(Semaphore::new(limits.max_streams)),
-        }
+        Self { lookup, streams: Arc::new(Semaphore::new(limits.max_streams)) }
     }
 
     /// Wraps the service for a tonic router.
@@ -89,11 +86,7 @@ impl<L: SignerLookup> SignerService for StatementService<L> {
     ) -> Result<Response<Signer>, Status> {
         let signer = self.find(&request.get_ref().channel)?;
         Ok(Response::new(Signer {
-            public_keys: signer
-                .public_keys()
-                .iter()
-                .map(|key| key.to_bytes().to_vec())
-                .collect(),
+            public_keys: signer.public_keys().iter().map(|key| key.to_bytes().to_vec()).collect(),
             origin_uri: without_secrets(&signer.origin_uri()),
         }))
     }
@@ -108,15 +101,10 @@ impl<L: SignerLookup> SignerService for StatementService<L> {
         let permit = Arc::clone(&self.streams)
             .try_acquire_owned()
             .map_err(|_| Status::resource_exhausted("too many open feeds: try again later"))?;
-        let open = OpenFeed {
-            subscription: signer.subscribe(request.get_ref().parts),
-            _permit: permit,
-        };
+        let open =
+            OpenFeed { subscription: signer.subscribe(request.get_ref().parts), _permit: permit };
         // The stream does not hold the handle, so the signer stops when its host drops it.
-        Ok(Response::new(Box::pin(stream::try_unfold(
-            Some(open),
-            next_message,
-        ))))
+        Ok(Response::new(Box::pin(stream::try_unfold(Some(open), next_message))))
     }
 }
 
@@ -153,9 +141,9 @@ async fn next_message(
     };
     match next {
         Ok(event) => Ok(Some((convert::to_message(&event), Some(open)))),
-        Err(lagged @ FeedError::Lagged(_)) => Err(Status::resource_exhausted(format!(
-            "{lagged}: subscribe again"
-        ))),
+        Err(lagged @ FeedError::Lagged(_)) => {
+            Err(Status::resource_exhausted(format!("{lagged}: subscribe again")))
+        }
         Err(FeedError::Closed) => Err(Status::unavailable("the signer stopped")),
     }
 }

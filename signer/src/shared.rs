@@ -75,28 +75,14 @@ impl SharedSigner {
         let (state, state_reader) = watch::channel(SignerState::default());
         let (feed, status) = (Arc::clone(&board.feed), board.status());
         let keys = config.keys.clone();
-        let follower = Follower {
-            config,
-            board,
-            state,
-            signing: None,
-            mirrors: BTreeMap::new(),
-        };
+        let follower = Follower { config, board, state, signing: None, mirrors: BTreeMap::new() };
         let (cancel, tasks) = (CancellationToken::new(), TaskTracker::new());
         let cancelled = cancel.clone();
         // Boxing keeps this large future from being copied into each of the futures that contain
         // it.
         let follows = Box::pin(follower.run(sources));
         tasks.spawn(async move { cancelled.run_until_cancelled(follows).await });
-        Ok(SignerHandle::new(
-            feed,
-            status,
-            state_reader,
-            keys,
-            origin,
-            cancel,
-            tasks,
-        ))
+        Ok(SignerHandle::new(feed, status, state_reader, keys, origin, cancel, tasks))
     }
 }
 
@@ -133,8 +119,7 @@ impl Follower {
             let signing = tokio::spawn(Box::pin(shell.run()));
             self.signing = Some((work, AbortOnDropHandle::new(signing)));
         }
-        self.mirrors
-            .retain(|source, _| now.mirrors.contains_key(source));
+        self.mirrors.retain(|source, _| now.mirrors.contains_key(source));
         for (source, line) in now.mirrors {
             self.mirrors.entry(source).or_insert_with(|| {
                 let mirror = Mirror::new(

@@ -80,15 +80,7 @@ impl Signer {
                 () = shell.run() => {}
             }
         });
-        Ok(SignerHandle::new(
-            feed,
-            status_reader,
-            state_reader,
-            keys,
-            origin,
-            cancel,
-            tasks,
-        ))
+        Ok(SignerHandle::new(feed, status_reader, state_reader, keys, origin, cancel, tasks))
     }
 }
 
@@ -97,10 +89,7 @@ pub(crate) fn checked_origin(origin: &Origin) -> Result<Origin, StartError> {
     let usable = |url: &Url| matches!(url.scheme(), "http" | "https") && url.has_host();
     let url = url.filter(usable);
     let url = url.ok_or_else(|| StartError::Origin(origin.uri.clone()))?;
-    Ok(Origin {
-        uri: url.to_string(),
-        headers: origin.headers.clone(),
-    })
+    Ok(Origin { uri: url.to_string(), headers: origin.headers.clone() })
 }
 
 /// Watches one origin and signs its objects for as long as it is polled.
@@ -212,13 +201,7 @@ impl Shell {
                     Answer::Playlist(request, playlist.await)
                 });
             }
-            Command::FetchObject {
-                request,
-                uri,
-                byte_range,
-                kind,
-                hinted,
-            } => {
+            Command::FetchObject { request, uri, byte_range, kind, hinted } => {
                 let client = self.client.clone();
                 let preload = hinted.and_then(|hinted| {
                     let preload = self.preloads.get(&hinted.request)?.clone();
@@ -239,17 +222,10 @@ impl Shell {
                 let preload = Preload::start(self.client.clone(), hint);
                 self.preloads.insert(request, preload);
             }
-            Command::Compare {
-                request,
-                comparison,
-            } => {
+            Command::Compare { request, comparison } => {
                 let client = self.client.clone();
                 self.requests.spawn(async move {
-                    let Comparison {
-                        uri,
-                        byte_range,
-                        parts,
-                    } = comparison;
+                    let Comparison { uri, byte_range, parts } = comparison;
                     let same = client.is_made_of(&uri, byte_range, &parts).await;
                     Answer::Comparison(request, same.ok())
                 });

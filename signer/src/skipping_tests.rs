@@ -104,19 +104,14 @@ impl Side {
                 text = delta_update(&text, 12.0);
                 self.updates += usize::from(text.contains("EXT-X-SKIP"));
             }
-            let answer = PlaylistAnswer::Body {
-                text: Bytes::from(text),
-                uri,
-                etag: None,
-            };
+            let answer = PlaylistAnswer::Body { text: Bytes::from(text), uri, etag: None };
             self.watcher.handle_playlist(request, Ok(answer), now);
             self.drain();
         }
         while let Some((request, uri)) = self.objects.pop() {
             let mut object = ObjectHasher::new();
             object.push(uri.as_bytes()).expect("short");
-            self.watcher
-                .handle_object(request, Ok(object.finish().into()), now);
+            self.watcher.handle_object(request, Ok(object.finish().into()), now);
             self.drain();
         }
         was_polled
@@ -186,10 +181,7 @@ impl World {
             }
             Step::Restart(first) => {
                 self.generation += 1;
-                self.listed = vec![Listed {
-                    number: first,
-                    ..Listed::default()
-                }];
+                self.listed = vec![Listed { number: first, ..Listed::default() }];
                 // Both sides need a few requests to be certain of it.
                 duration = Duration::from_secs(10);
             }

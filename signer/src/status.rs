@@ -115,14 +115,12 @@ impl TrackBook {
     /// Records the newest segment of a track that is not signed. Returns whether its status changed.
     pub(crate) fn position(&mut self, newest: ObjectKey, target_duration: Duration) -> bool {
         let mut tracks = self.tracks.iter_mut();
-        tracks
-            .find(|it| it.index == newest.track)
-            .is_some_and(|status| {
-                let before = status.clone();
-                (status.epoch, status.newest_sequence) = (newest.epoch, Some(newest.sequence));
-                status.target_duration = target_duration;
-                *status != before
-            })
+        tracks.find(|it| it.index == newest.track).is_some_and(|status| {
+            let before = status.clone();
+            (status.epoch, status.newest_sequence) = (newest.epoch, Some(newest.sequence));
+            status.target_duration = target_duration;
+            *status != before
+        })
     }
 
     /// Returns the statuses in the order of the master header.
@@ -133,10 +131,7 @@ impl TrackBook {
     fn master(&mut self, master: &MasterHeader) -> bool {
         let old = std::mem::take(&mut self.tracks);
         let status = |track: &espalier_media::Track| {
-            let known = old
-                .iter()
-                .find(|status| status.index == track.index)
-                .cloned();
+            let known = old.iter().find(|status| status.index == track.index).cloned();
             let status = known.unwrap_or_else(|| TrackStatus {
                 index: track.index,
                 name: String::new(),
@@ -145,10 +140,7 @@ impl TrackBook {
                 rate_bps: 0,
                 target_duration: Duration::ZERO,
             });
-            TrackStatus {
-                name: track.name.clone(),
-                ..status
-            }
+            TrackStatus { name: track.name.clone(), ..status }
         };
         self.tracks = master.tracks.iter().map(status).collect();
         let in_parts =
@@ -165,10 +157,7 @@ impl TrackBook {
             return self.tracks.len() < before;
         }
         self.add_parts(header.track);
-        let Some(status) = self
-            .tracks
-            .iter_mut()
-            .find(|status| status.index == header.track)
+        let Some(status) = self.tracks.iter_mut().find(|status| status.index == header.track)
         else {
             return false;
         };
@@ -202,11 +191,7 @@ impl TrackBook {
 
     fn object(&mut self, descriptor: &Descriptor) -> bool {
         let key = descriptor.key;
-        let Some(status) = self
-            .tracks
-            .iter_mut()
-            .find(|status| status.index == key.track)
-        else {
+        let Some(status) = self.tracks.iter_mut().find(|status| status.index == key.track) else {
             return false;
         };
         if key.kind != ObjectKind::Segment || key.epoch < status.epoch {
@@ -224,10 +209,7 @@ impl TrackBook {
         }
         let rate = rates.iter().copied().max().unwrap_or(0);
         // The track of parts carries the same bytes, so it has the same rate.
-        let same = self
-            .tracks
-            .iter_mut()
-            .filter(|it| it.index.whole() == key.track);
+        let same = self.tracks.iter_mut().filter(|it| it.index.whole() == key.track);
         same.for_each(|status| status.rate_bps = rate);
         true
     }

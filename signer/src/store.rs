@@ -80,29 +80,17 @@ pub fn load_or_create_key(path: &Path) -> Result<LoadedKey, StoreError> {
         Ok(pem) => {
             check_mode(path)?;
             let key = StatementKey::from_pkcs8_pem(&pem);
-            let key = key.map_err(|source| StoreError::Key {
-                path: path.to_owned(),
-                source,
-            })?;
-            Ok(LoadedKey {
-                key,
-                created: false,
-            })
+            let key = key.map_err(|source| StoreError::Key { path: path.to_owned(), source })?;
+            Ok(LoadedKey { key, created: false })
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             let key = StatementKey::from_seed(&rand::random());
             let pem = key.to_pkcs8_pem();
-            let pem = pem.map_err(|source| StoreError::Key {
-                path: path.to_owned(),
-                source,
-            })?;
+            let pem = pem.map_err(|source| StoreError::Key { path: path.to_owned(), source })?;
             replace(path, pem.as_bytes())?;
             Ok(LoadedKey { key, created: true })
         }
-        Err(source) => Err(StoreError::Read {
-            path: path.to_owned(),
-            source,
-        }),
+        Err(source) => Err(StoreError::Read { path: path.to_owned(), source }),
     }
 }
 
@@ -112,15 +100,10 @@ pub fn load_or_create_key(path: &Path) -> Result<LoadedKey, StoreError> {
 /// [`StoreError`] if the file cannot be read or is damaged.
 pub fn load_state(path: &Path) -> Result<SignerState, StoreError> {
     match fs::read(path) {
-        Ok(json) => serde_json::from_slice(&json).map_err(|source| StoreError::State {
-            path: path.to_owned(),
-            source,
-        }),
+        Ok(json) => serde_json::from_slice(&json)
+            .map_err(|source| StoreError::State { path: path.to_owned(), source }),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(SignerState::default()),
-        Err(source) => Err(StoreError::Read {
-            path: path.to_owned(),
-            source,
-        }),
+        Err(source) => Err(StoreError::Read { path: path.to_owned(), source }),
     }
 }
 
@@ -129,10 +112,8 @@ pub fn load_state(path: &Path) -> Result<SignerState, StoreError> {
 /// # Errors
 /// [`StoreError`] if the file cannot be written.
 pub fn store_state(path: &Path, state: &SignerState) -> Result<(), StoreError> {
-    let json = serde_json::to_vec_pretty(state).map_err(|source| StoreError::State {
-        path: path.to_owned(),
-        source,
-    })?;
+    let json = serde_json::to_vec_pretty(state)
+        .map_err(|source| StoreError::State { path: path.to_owned(), source })?;
     replace(path, &json)
 }
 
@@ -145,45 +126,28 @@ pub fn state_path(key: &Path) -> PathBuf {
 }
 
 fn check_mode(path: &Path) -> Result<(), StoreError> {
-    let metadata = fs::metadata(path).map_err(|source| StoreError::Read {
-        path: path.to_owned(),
-        source,
-    })?;
+    let metadata =
+        fs::metadata(path).map_err(|source| StoreError::Read { path: path.to_owned(), source })?;
     let mode = metadata.permissions().mode() & 0o777;
-    if mode & 0o077 == 0 {
-        Ok(())
-    } else {
-        Err(StoreError::Mode {
-            path: path.to_owned(),
-            mode,
-        })
-    }
+    if mode & 0o077 == 0 { Ok(()) } else { Err(StoreError::Mode { path: path.to_owned(), mode }) }
 }
 
 /// Replaces a file atomically: writes a new file, syncs it to disk, and renames it to `path`.
 fn replace(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
-    write_and_rename(path, bytes).map_err(|source| StoreError::Write {
-        path: path.to_owned(),
-        source,
-    })
+    write_and_rename(path, bytes)
+        .map_err(|source| StoreError::Write { path: path.to_owned(), source })
 }
 
 fn write_and_rename(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut draft = path.as_os_str().to_owned();
     draft.push(".new");
     let draft = PathBuf::from(draft);
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(&draft)?;
+    let mut file =
+        OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&draft)?;
     file.write_all(bytes)?;
     file.sync_all()?;
     fs::rename(&draft, path)?;
-    let folder = path
-        .parent()
-        .filter(|folder| !folder.as_os_str().is_empty());
+    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
     File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
 }
 
@@ -210,10 +174,7 @@ mod tests {
         let path = folder.path().join("key.pem");
         load_or_create_key(&path).expect("a key");
         fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).expect("its owner");
-        assert!(matches!(
-            load_or_create_key(&path),
-            Err(StoreError::Mode { mode: 0o644, .. })
-        ));
+        assert!(matches!(load_or_create_key(&path), Err(StoreError::Mode { mode: 0o644, .. })));
     }
 
     #[test]
@@ -222,10 +183,7 @@ mod tests {
         let (key, state) = (folder.path().join("key"), folder.path().join("key.state"));
         replace(&key, b"no key").expect("written");
         replace(&state, b"{\"tracks\":").expect("written");
-        assert!(matches!(
-            load_or_create_key(&key),
-            Err(StoreError::Key { .. })
-        ));
+        assert!(matches!(load_or_create_key(&key), Err(StoreError::Key { .. })));
         assert!(matches!(load_state(&state), Err(StoreError::State { .. })));
         assert_eq!(fs::read(&key).expect("a file"), b"no key");
         assert_eq!(state_path(&key), state);
@@ -237,10 +195,7 @@ mod tests {
         let path = folder.path().join("state");
         assert_eq!(load_state(&path).expect("none yet"), SignerState::default());
         let state = SignerState {
-            master: Some(crate::MasterState {
-                revision: 3,
-                digest: "d".to_owned(),
-            }),
+            master: Some(crate::MasterState { revision: 3, digest: "d".to_owned() }),
             tracks: Vec::new(),
         };
         store_state(&path, &state).expect("written");

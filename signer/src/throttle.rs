@@ -51,11 +51,7 @@ struct Allowance {
 
 impl Default for Throttle {
     fn default() -> Self {
-        Self {
-            started: Instant::now(),
-            queue: Semaphore::new(1),
-            allowance: Mutex::default(),
-        }
+        Self { started: Instant::now(), queue: Semaphore::new(1), allowance: Mutex::default() }
     }
 }
 
@@ -89,9 +85,7 @@ impl Throttle {
 
     /// No code panics while it holds the lock, so the data behind a poisoned lock is consistent.
     fn lock(&self) -> MutexGuard<'_, Allowance> {
-        self.allowance
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.allowance.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -168,10 +162,7 @@ mod tests {
     fn requests_stay_a_little_below_the_limit() {
         for limit in [2, 5, 10] {
             let (accepted, refused) = send(limit);
-            assert!(
-                accepted >= limit * 300 * 85 / 100,
-                "{accepted} at {limit}/s"
-            );
+            assert!(accepted >= limit * 300 * 85 / 100, "{accepted} at {limit}/s");
             assert!(refused <= 2 + limit, "{refused} refused at {limit}/s");
         }
     }
@@ -191,15 +182,7 @@ mod tests {
     #[test]
     fn the_pause_is_as_long_as_the_origin_asks_or_doubles() {
         let (mut allowance, mut now) = (Allowance::default(), Duration::ZERO);
-        for (asked, pause) in [
-            (0, 1),
-            (0, 2),
-            (0, 4),
-            (0, 8),
-            (0, 8),
-            (40, 40),
-            (9_999, 300),
-        ] {
+        for (asked, pause) in [(0, 1), (0, 2), (0, 4), (0, 8), (0, 8), (40, 40), (9_999, 300)] {
             allowance.refused((asked > 0).then(|| asked * SECOND), now);
             assert_eq!(allowance.take(now), pause * SECOND);
             now += pause * SECOND;

@@ -85,10 +85,7 @@ impl Timing {
         }
         self.target = target;
         let left = self.wait().checked_sub(age);
-        let reads = Reads {
-            listed_at: left.map(|_| now.saturating_sub(age)),
-            ..Reads::default()
-        };
+        let reads = Reads { listed_at: left.map(|_| now.saturating_sub(age)), ..Reads::default() };
         (reads, now + left.unwrap_or_default())
     }
 

@@ -57,11 +57,7 @@ impl Habits {
         let first = newest - 7;
         let mut text = format!("#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:{first}\n");
         text.extend((first..=newest).map(|number| format!("#EXTINF:2,\n{number}.ts\n")));
-        PlaylistAnswer::Body {
-            text: Bytes::from(text),
-            uri: ORIGIN.to_owned(),
-            etag: None,
-        }
+        PlaylistAnswer::Body { text: Bytes::from(text), uri: ORIGIN.to_owned(), etag: None }
     }
 
     fn segment(&self, number: u64, now: Duration) -> Result<Fetched, FetchError> {
@@ -79,11 +75,7 @@ impl Habits {
             (true, true) => Completeness::CutOff,
             (true, false) => Completeness::Complete,
         };
-        Ok(Fetched {
-            hashed: hashed(number, length),
-            completeness,
-            is_limited: false,
-        })
+        Ok(Fetched { hashed: hashed(number, length), completeness, is_limited: false })
     }
 
     fn watch(&self, work: Work) -> Record {
@@ -166,11 +158,7 @@ fn an_origin_that_is_on_time_is_soon_read_at_once_and_once() {
 #[test]
 fn no_cache_gets_an_error_from_an_origin_that_is_a_little_late() {
     for (late, refuses_trials) in [(400, false), (900, false), (400, true), (0, true)] {
-        let habits = Habits {
-            late: (late * MS, 0),
-            refuses_trials,
-            ..Habits::default()
-        };
+        let habits = Habits { late: (late * MS, 0), refuses_trials, ..Habits::default() };
         let record = habits.watch(Work::Sign);
         assert_eq!(record.spoiled, [0; 0], "{habits:?}");
         assert!(record.delay() < 1_150 * MS, "{record:?}");
@@ -180,10 +168,7 @@ fn no_cache_gets_an_error_from_an_origin_that_is_a_little_late() {
 #[test]
 fn a_single_failure_slows_the_signer_down() {
     for late in [(1_500 * MS, 0), (400 * MS, 30)] {
-        let habits = Habits {
-            late,
-            ..Habits::default()
-        };
+        let habits = Habits { late, ..Habits::default() };
         let record = habits.watch(Work::Sign);
         assert_eq!(record.spoiled.len(), 1, "{habits:?}");
         assert!(record.delay() < 2_150 * MS, "{record:?}");
@@ -192,16 +177,10 @@ fn a_single_failure_slows_the_signer_down() {
 
 #[test]
 fn segments_that_are_listed_while_they_grow_are_signed_whole() {
-    for (grows, has_lengths) in [
-        ((600 * MS, 0), false),
-        ((2_000 * MS, 0), false),
-        ((2_000 * MS, 30), true),
-    ] {
-        let habits = Habits {
-            grows,
-            has_lengths,
-            ..Habits::default()
-        };
+    for (grows, has_lengths) in
+        [((600 * MS, 0), false), ((2_000 * MS, 0), false), ((2_000 * MS, 30), true)]
+    {
+        let habits = Habits { grows, has_lengths, ..Habits::default() };
         let record = habits.watch(Work::Sign);
         assert!(record.delay() < grows.0 + 1_100 * MS, "{record:?}");
     }
@@ -209,10 +188,7 @@ fn segments_that_are_listed_while_they_grow_are_signed_whole() {
 
 #[test]
 fn an_origin_whose_playlists_are_cached_is_not_called_frozen_for_long() {
-    let habits = Habits {
-        cached: 5 * SEGMENT,
-        ..Habits::default()
-    };
+    let habits = Habits { cached: 5 * SEGMENT, ..Habits::default() };
     let record = habits.watch(Work::Sign);
     assert!(record.frozen_at < Some(START + 6 * SEGMENT), "{record:?}");
     assert!(record.delay() < 5 * SEGMENT, "{record:?}");

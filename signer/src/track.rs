@@ -339,8 +339,7 @@ impl TrackWatcher {
             if was_held {
                 self.schedule.was_held(now);
             }
-            self.schedule
-                .found(playlist.target_duration, &durations, sent, now);
+            self.schedule.found(playlist.target_duration, &durations, sent, now);
         }
         let in_parts = if playlist.ended {
             self.parts.are_told()
@@ -348,8 +347,7 @@ impl TrackWatcher {
             playlist.blocks_reload && !self.reload.refuses()
         };
         let lists_parts = !playlist.parts.is_empty();
-        self.parts
-            .refused(lists_parts && !playlist.ended && !in_parts);
+        self.parts.refused(lists_parts && !playlist.ended && !in_parts);
         if in_parts && self.work == Work::Sign {
             let mut whole = Whole {
                 track: self.track.index,
@@ -377,11 +375,7 @@ impl TrackWatcher {
     fn new_segments<'a>(&self, playlist: &'a MediaPlaylist) -> &'a [Segment] {
         let segments = &playlist.segments;
         let Some(newest) = self.newest else {
-            let window = if playlist.ended {
-                MAX_WINDOW
-            } else {
-                START_WINDOW
-            };
+            let window = if playlist.ended { MAX_WINDOW } else { START_WINDOW };
             return &segments[segments.len().saturating_sub(window)..];
         };
         &segments[segments.partition_point(|segment| segment.sequence <= newest)..]
@@ -393,11 +387,8 @@ impl TrackWatcher {
     fn update_header(&mut self, playlist: &MediaPlaylist, first_new: Option<u64>) {
         let listed = u32::try_from(playlist.segments.len()).unwrap_or(u32::MAX);
         self.window = self.window.max(listed);
-        let ended_now = playlist.ended
-            && self
-                .header
-                .as_ref()
-                .is_some_and(|held| held.end_sequence.is_none());
+        let ended_now =
+            playlist.ended && self.header.as_ref().is_some_and(|held| held.end_sequence.is_none());
         let from = match (first_new, &self.header) {
             (Some(first), _) => first,
             (None, Some(held)) if ended_now => held.from_sequence.max(self.newest.unwrap_or(0)),
@@ -405,10 +396,7 @@ impl TrackWatcher {
         };
         let mut header = playlist.header(self.track.index, self.epoch, from, self.window);
         header.lines.extend(self.lasting.lines());
-        let covered = |held: &TrackHeader| TrackHeader {
-            from_sequence: from,
-            ..held.clone()
-        };
+        let covered = |held: &TrackHeader| TrackHeader { from_sequence: from, ..held.clone() };
         if self.header.as_ref().map(covered).as_ref() != Some(&header) {
             self.pipeline.header(header.clone());
             self.header_problem = None;
@@ -451,19 +439,11 @@ impl TrackWatcher {
             && need.new
         {
             let key = ObjectKey::init(index, epoch, need.sequence);
-            self.pipeline
-                .object(key, Listed::Init(init.clone()), need.read);
+            self.pipeline.object(key, Listed::Init(init.clone()), need.read);
             self.pipeline.time_newest(age, target, now);
         }
         let key = ObjectKey::segment(index, epoch, sequence);
-        self.pipeline.object(
-            key,
-            Listed::Segment {
-                segment,
-                init_sequence,
-            },
-            None,
-        );
+        self.pipeline.object(key, Listed::Segment { segment, init_sequence }, None);
         self.pipeline.time_newest(age, target, now);
     }
 }

@@ -42,13 +42,7 @@ struct Trial {
 
 impl Trial {
     fn new(sequence: u64, download: Download, signed: Option<u64>) -> Self {
-        Self {
-            sequence,
-            download: Some(download),
-            request: None,
-            read: None,
-            signed,
-        }
+        Self { sequence, download: Some(download), request: None, read: None, signed }
     }
 }
 

@@ -55,22 +55,14 @@ impl Unnumbered {
         }
         let number = playlist.numbered.then_some(playlist.media_sequence);
         if number != self.number {
-            *self = Self {
-                number,
-                since: now,
-                ..Self::default()
-            };
+            *self = Self { number, since: now, ..Self::default() };
         }
         match self.listed.iter().position(|known| known == first) {
             Some(0) => {}
             Some(_) => self.removes = true,
             // All segments are others, so the origin has restarted.
             None => {
-                *self = Self {
-                    number,
-                    since: now,
-                    ..Self::default()
-                };
+                *self = Self { number, since: now, ..Self::default() };
             }
         }
         self.listed = listed;

@@ -44,11 +44,7 @@ const STATE_INTERVAL: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub(crate) enum Command {
     /// Fetch a playlist. With an entity tag, fetch it only if it has changed.
-    FetchPlaylist {
-        request: RequestId,
-        uri: String,
-        etag: Option<String>,
-    },
+    FetchPlaylist { request: RequestId, uri: String, etag: Option<String> },
     /// Fetch an object and hash it.
     FetchObject {
         request: RequestId,
@@ -61,20 +57,11 @@ pub(crate) enum Command {
     /// Start to read a part that the origin hints at. The shell does not answer this request. It
     /// must keep the bytes until the request is cancelled and the objects that are read from it are
     /// complete.
-    Preload {
-        request: RequestId,
-        hint: PreloadHint,
-    },
+    Preload { request: RequestId, hint: PreloadHint },
     /// Fetch a segment, and check whether it consists of the bytes of its parts.
-    Compare {
-        request: RequestId,
-        comparison: Comparison,
-    },
+    Compare { request: RequestId, comparison: Comparison },
     /// Fetch a segment at an address that nobody else uses, and hash it.
-    Trial {
-        request: RequestId,
-        download: Download,
-    },
+    Trial { request: RequestId, download: Download },
     /// Stop fetching this object or this hinted part. The shell must not answer the request.
     CancelObject(RequestId),
     /// Publish the announcement of an object.
@@ -185,8 +172,7 @@ impl OriginWatcher {
             self.has_moved = true;
         }
         // The headers may have changed too, so that a request that was refused may succeed now.
-        self.requests
-            .retain(|_, purpose| !matches!(purpose, Purpose::Master));
+        self.requests.retain(|_, purpose| !matches!(purpose, Purpose::Master));
         self.master = MasterPoll::new(now);
         self.advance(now);
     }
@@ -336,9 +322,7 @@ impl OriginWatcher {
     }
 
     fn track_mut(&mut self, index: TrackIndex) -> Option<&mut TrackWatcher> {
-        self.tracks
-            .iter_mut()
-            .find(|track| track.track.index == index.whole())
+        self.tracks.iter_mut().find(|track| track.track.index == index.whole())
     }
 
     fn start_poll(&mut self, at: usize, now: Duration) {
@@ -348,8 +332,7 @@ impl OriginWatcher {
         let request = self.request(Purpose::Poll(self.tracks[at].track.index));
         let track = &mut self.tracks[at];
         let Poll { uri, etag } = track.start_poll(request, now);
-        self.commands
-            .push_back(Command::FetchPlaylist { request, uri, etag });
+        self.commands.push_back(Command::FetchPlaylist { request, uri, etag });
     }
 
     fn cancel_downloads(&mut self, at: usize) {
@@ -378,10 +361,7 @@ impl OriginWatcher {
         let request = RequestId(self.next_request);
         if let Some(comparison) = self.tracks[at].parts.start_comparison(request) {
             self.request(Purpose::Comparison(index));
-            self.commands.push_back(Command::Compare {
-                request,
-                comparison,
-            });
+            self.commands.push_back(Command::Compare { request, comparison });
         }
         let request = RequestId(self.next_request);
         if let Some(download) = self.tracks[at].start_comparison(request) {
@@ -390,8 +370,7 @@ impl OriginWatcher {
         let request = RequestId(self.next_request);
         if let Some(download) = self.tracks[at].pipeline.timing.trials.start(request) {
             self.request(Purpose::Trial(index));
-            self.commands
-                .push_back(Command::Trial { request, download });
+            self.commands.push_back(Command::Trial { request, download });
         }
         while !self.tracks[at].compares() {
             let request = RequestId(self.next_request);
@@ -434,18 +413,8 @@ impl OriginWatcher {
     /// id.
     fn download(&mut self, track: TrackIndex, download: Download, hinted: Option<Hinted>) {
         let request = self.request(Purpose::Object(track));
-        let Download {
-            uri,
-            byte_range,
-            kind,
-        } = download;
-        self.commands.push_back(Command::FetchObject {
-            request,
-            uri,
-            byte_range,
-            kind,
-            hinted,
-        });
+        let Download { uri, byte_range, kind } = download;
+        self.commands.push_back(Command::FetchObject { request, uri, byte_range, kind, hinted });
     }
 
     /// Signs and publishes the statements that are ready.
@@ -486,10 +455,7 @@ impl OriginWatcher {
         if self.tracks.is_empty() || (self.has_moved && problem.is_some()) {
             return problem.unwrap_or_default();
         }
-        let conditions = self
-            .tracks
-            .iter()
-            .map(|track| (track, track.condition(now)));
+        let conditions = self.tracks.iter().map(|track| (track, track.condition(now)));
         let worst = conditions.max_by_key(|(_, status)| status.state.severity());
         let Some((track, mut status)) = worst else {
             return OriginStatus::default();
@@ -509,12 +475,7 @@ impl OriginWatcher {
         }
         for track in &self.tracks {
             let state = track.state();
-            match self
-                .state
-                .tracks
-                .iter_mut()
-                .find(|held| held.index == state.index)
-            {
+            match self.state.tracks.iter_mut().find(|held| held.index == state.index) {
                 Some(held) => *held = state,
                 None => self.state.tracks.push(state),
             }

@@ -75,13 +75,8 @@ impl World {
     fn new() -> Self {
         let key = StatementKey::from_seed(&[3; 32]);
         let now = Duration::ZERO;
-        let watcher = OriginWatcher::new(
-            ORIGIN.to_owned(),
-            key,
-            SignerState::default(),
-            Work::Sign,
-            now,
-        );
+        let watcher =
+            OriginWatcher::new(ORIGIN.to_owned(), key, SignerState::default(), Work::Sign, now);
         let mut world = Self {
             watcher,
             now,
@@ -102,10 +97,8 @@ impl World {
     fn write(&mut self) {
         let surplus = self.listed.len().saturating_sub(5);
         self.listed.drain(..surplus);
-        let mut text = format!(
-            "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:{}\n",
-            self.listed[0]
-        );
+        let mut text =
+            format!("#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:{}\n", self.listed[0]);
         for number in &self.listed {
             let map = number / 10;
             text += &format!("#EXT-X-MAP:URI=\"{}-init{map}.mp4\"\n", self.generation);
@@ -168,11 +161,7 @@ impl World {
         };
         let body = |text: &str| {
             let text = Bytes::copy_from_slice(text.as_bytes());
-            Ok(PlaylistAnswer::Body {
-                text,
-                uri: ORIGIN.to_owned(),
-                etag: Some("e".to_owned()),
-            })
+            Ok(PlaylistAnswer::Body { text, uri: ORIGIN.to_owned(), etag: Some("e".to_owned()) })
         };
         let newest = self.texts.len() - 1;
         let answer = match answer {
@@ -190,11 +179,8 @@ impl World {
             return;
         };
         self.objects.remove(&request);
-        let result = if well {
-            Ok(ObjectHasher::new().finish().into())
-        } else {
-            Err(FetchError::Timeout)
-        };
+        let result =
+            if well { Ok(ObjectHasher::new().finish().into()) } else { Err(FetchError::Timeout) };
         self.watcher.handle_object(request, result, self.now);
     }
 
@@ -206,10 +192,7 @@ impl World {
             self.watcher.handle_timeout(self.now);
             self.drain();
             let next = self.watcher.poll_timeout();
-            assert!(
-                next.is_none_or(|next| next > self.now),
-                "a timeout that changes nothing"
-            );
+            assert!(next.is_none_or(|next| next > self.now), "a timeout that changes nothing");
         }
         self.now = end;
     }

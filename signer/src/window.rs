@@ -53,11 +53,9 @@ impl StatementWindow {
         let shared = statement.shared_statement();
         match shared.as_ref() {
             Statement::Master(_) => self.insert_master(statement),
-            Statement::Track(header) => self
-                .tracks
-                .entry(header.track)
-                .or_default()
-                .insert_header(order, statement, header),
+            Statement::Track(header) => {
+                self.tracks.entry(header.track).or_default().insert_header(order, statement, header)
+            }
             Statement::Object(descriptor) => {
                 let track = self.tracks.entry(descriptor.key.track).or_default();
                 track.insert_object(order, statement, descriptor)
@@ -69,15 +67,9 @@ impl StatementWindow {
     /// descriptors in the order of their arrival.
     #[must_use]
     pub fn snapshot(&self) -> Vec<SignedStatement> {
-        let headers = self
-            .tracks
-            .values()
-            .filter_map(|track| track.header.as_ref());
-        let mut objects: Vec<_> = self
-            .tracks
-            .values()
-            .flat_map(|track| track.objects.values())
-            .collect();
+        let headers = self.tracks.values().filter_map(|track| track.header.as_ref());
+        let mut objects: Vec<_> =
+            self.tracks.values().flat_map(|track| track.objects.values()).collect();
         objects.sort_by_key(|(order, _)| *order);
         let tracks = headers.chain(objects).map(|(_, statement)| statement);
         self.master.iter().chain(tracks).cloned().collect()
@@ -111,8 +103,7 @@ impl StatementWindow {
         if let Statement::Master(master) = statement.statement() {
             // The master header does not list tracks of parts. They are kept as long as it lists
             // the tracks to which they belong.
-            self.tracks
-                .retain(|index, _| master.track(index.whole()).is_some());
+            self.tracks.retain(|index, _| master.track(index.whole()).is_some());
         }
         self.master = Some(statement);
         Inserted::New
@@ -157,39 +148,25 @@ impl TrackWindow {
         if let Some((_, held)) = self.objects.get(&key) {
             return same(held, &statement);
         }
-        if self
-            .held_header()
-            .is_some_and(|header| key.epoch < header.epoch)
-        {
+        if self.held_header().is_some_and(|header| key.epoch < header.epoch) {
             return Inserted::Stale;
         }
         self.objects.insert(key, (order, statement));
         self.trim();
-        if self.objects.contains_key(&key) {
-            Inserted::New
-        } else {
-            Inserted::Stale
-        }
+        if self.objects.contains_key(&key) { Inserted::New } else { Inserted::Stale }
     }
 
     /// Removes the segments that are no longer in the window, and the init sections that only they
     /// needed.
     fn trim(&mut self) {
         let window = self.held_header().map_or(MAX_WINDOW, |header| {
-            let most = if header.track.is_parts() {
-                PARTS_WINDOW
-            } else {
-                MAX_WINDOW
-            };
+            let most = if header.track.is_parts() { PARTS_WINDOW } else { MAX_WINDOW };
             match usize::try_from(header.window_segments) {
                 Ok(0) | Err(_) => most,
                 Ok(window) => window.min(most),
             }
         });
-        let segments = self
-            .objects
-            .keys()
-            .filter(|key| key.kind == ObjectKind::Segment);
+        let segments = self.objects.keys().filter(|key| key.kind == ObjectKind::Segment);
         let Some(listed) = segments.rev().take(window).last().copied() else {
             return;
         };
@@ -199,11 +176,8 @@ impl TrackWindow {
         } else {
             listed
         };
-        let oldest_init = self.objects[&listed]
-            .1
-            .statement()
-            .as_object()
-            .and_then(Descriptor::init_key);
+        let oldest_init =
+            self.objects[&listed].1.statement().as_object().and_then(Descriptor::init_key);
         self.objects.retain(|key, _| {
             let kept_init = key.kind == ObjectKind::Init
                 && oldest_init.is_some_and(|init| *key >= init.min(oldest));
@@ -213,9 +187,5 @@ impl TrackWindow {
 }
 
 fn same(held: &SignedStatement, other: &SignedStatement) -> Inserted {
-    if held.payload() == other.payload() {
-        Inserted::Duplicate
-    } else {
-        Inserted::Conflict
-    }
+    if held.payload() == other.payload() { Inserted::Duplicate } else { Inserted::Conflict }
 }

@@ -29,11 +29,7 @@ pub struct Claims {
     #[serde(rename = "jti")]
     pub id: String,
     /// Whether the holder of the token may join as a relay.
-    #[serde(
-        rename = "role",
-        serialize_with = "role",
-        skip_serializing_if = "is_not"
-    )]
+    #[serde(rename = "role", serialize_with = "role", skip_serializing_if = "is_not")]
     pub relay: bool,
     /// When the channel was created, in milliseconds since the Unix epoch, if the issuer knows it.
     /// It distinguishes the channel from a later one with the same name.
@@ -64,14 +60,10 @@ impl Claims {
     /// When the operating system cannot provide random bytes.
     #[must_use]
     pub fn new(channel: impl Into<String>, now: SystemTime, ttl: Duration) -> Self {
-        let issued_at = now
-            .duration_since(SystemTime::UNIX_EPOCH)
-            .unwrap_or(Duration::ZERO)
-            .as_secs();
+        let issued_at =
+            now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or(Duration::ZERO).as_secs();
         let mut id = [0; 16];
-        OsRng
-            .try_fill_bytes(&mut id)
-            .expect("invariant: the operating system gives random bytes");
+        OsRng.try_fill_bytes(&mut id).expect("invariant: the operating system gives random bytes");
         Self {
             channel: channel.into(),
             expires_at: issued_at.saturating_add(ttl.as_secs()),
@@ -93,10 +85,7 @@ impl Claims {
         };
         let created = match claims.get("channel_created") {
             None => None,
-            Some(time) => Some(
-                time.as_i64()
-                    .ok_or(wrong("channel_created", "is not a time"))?,
-            ),
+            Some(time) => Some(time.as_i64().ok_or(wrong("channel_created", "is not a time"))?),
         };
         Ok(Self {
             channel: channel.to_owned(),
@@ -136,10 +125,9 @@ fn keys(claim: Option<&Value>) -> Result<Vec<String>, VerifyError> {
     let prints = claim.as_array().ok_or(wrong("keys", "is not a list"))?;
     let prints = prints.iter().map(|print| {
         let print = print.as_str().filter(|print| thumbprint_is_valid(print));
-        print.map(str::to_owned).ok_or(wrong(
-            "keys",
-            "has an entry that is not the thumbprint of a key",
-        ))
+        print
+            .map(str::to_owned)
+            .ok_or(wrong("keys", "has an entry that is not the thumbprint of a key"))
     });
     prints.collect()
 }
@@ -159,8 +147,5 @@ pub(crate) fn hexadecimal(bytes: &[u8]) -> String {
 /// Returns whether `text` has the form of a key's thumbprint: 64 lower-case hexadecimal digits.
 #[must_use]
 pub fn thumbprint_is_valid(text: &str) -> bool {
-    text.len() == 64
-        && text
-            .bytes()
-            .all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+    text.len() == 64 && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }

@@ -104,26 +104,19 @@ impl ClusterKey {
 /// Shows the cluster's id, but no secrets.
 impl fmt::Debug for ClusterKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ClusterKey")
-            .field("cluster", &self.cluster)
-            .finish_non_exhaustive()
+        f.debug_struct("ClusterKey").field("cluster", &self.cluster).finish_non_exhaustive()
     }
 }
 
 fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
-    OsRng
-        .try_fill_bytes(&mut bytes)
-        .expect("invariant: the operating system gives random bytes");
+    OsRng.try_fill_bytes(&mut bytes).expect("invariant: the operating system gives random bytes");
     bytes
 }
 
 fn bytes(field: &'static str, text: &str) -> Result<[u8; 32], ClusterKeyError> {
     let decoded = URL_SAFE_NO_PAD.decode(text);
-    decoded
-        .ok()
-        .and_then(|bytes| bytes.try_into().ok())
-        .ok_or(ClusterKeyError::Bytes(field))
+    decoded.ok().and_then(|bytes| bytes.try_into().ok()).ok_or(ClusterKeyError::Bytes(field))
 }
 
 #[cfg(test)]
@@ -148,10 +141,7 @@ mod tests {
             (String::new(), "is not the key"),
             ("cluster = 3".to_owned(), "is not the key"),
             (format!("{good}more = 1\n"), "is not the key"),
-            (
-                good.replace("cluster = \"", "cluster = \"x"),
-                "32 hexadecimal",
-            ),
+            (good.replace("cluster = \"", "cluster = \"x"), "32 hexadecimal"),
             (good.replace(seal, "seal = \"c2hvcnQ\""), "`seal`"),
         ];
         for (text, expect) in table {

@@ -51,12 +51,7 @@ impl IssuerKey {
         ];
         candidates
             .into_iter()
-            .filter_map(|(algorithm, key)| {
-                Some(Self {
-                    algorithm,
-                    key: key.ok()?,
-                })
-            })
+            .filter_map(|(algorithm, key)| Some(Self { algorithm, key: key.ok()? }))
             // The PEM parser only checks the type of the key. A P-384 key or a damaged key is only
             // detected when it signs.
             .find(|issuer| {
@@ -72,10 +67,7 @@ impl IssuerKey {
     /// When the secret is shorter.
     pub fn from_secret(secret: &[u8]) -> Result<Self, KeyError> {
         check_secret(secret)?;
-        Ok(Self {
-            algorithm: Algorithm::HS256,
-            key: EncodingKey::from_secret(secret),
-        })
+        Ok(Self { algorithm: Algorithm::HS256, key: EncodingKey::from_secret(secret) })
     }
 }
 
@@ -86,10 +78,7 @@ impl IssuerKey {
 /// When the key cannot sign. This does not happen with the keys that the constructors of
 /// [`IssuerKey`] accept.
 pub fn issue(key: &IssuerKey, claims: &Claims) -> Result<String, IssueError> {
-    let body = Body {
-        aud: AUDIENCE,
-        claims,
-    };
+    let body = Body { aud: AUDIENCE, claims };
     jsonwebtoken::encode(&Header::new(key.algorithm), &body, &key.key).map_err(IssueError)
 }
 
@@ -133,18 +122,13 @@ pub struct IssueError(#[source] jsonwebtoken::errors::Error);
 
 pub(crate) fn check_secret(secret: &[u8]) -> Result<(), KeyError> {
     if secret.len() < 32 {
-        return Err(KeyError::SecretTooShort {
-            length: secret.len(),
-        });
+        return Err(KeyError::SecretTooShort { length: secret.len() });
     }
     Ok(())
 }
 
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, KeyError> {
-    fs::read(path).map_err(|source| KeyError::Read {
-        path: path.to_owned(),
-        source,
-    })
+    fs::read(path).map_err(|source| KeyError::Read { path: path.to_owned(), source })
 }
 
 pub(crate) fn trim_line_break(bytes: &[u8]) -> &[u8] {

@@ -66,10 +66,7 @@ impl VerifierKey {
     /// Creates a key from the bytes of an Ed25519 public key.
     #[must_use]
     pub fn from_ed25519(public_key: &[u8; 32]) -> Self {
-        Self {
-            algorithm: Algorithm::EdDSA,
-            key: DecodingKey::from_ed_der(public_key),
-        }
+        Self { algorithm: Algorithm::EdDSA, key: DecodingKey::from_ed_der(public_key) }
     }
 
     /// Creates a key from a shared secret (HS256) of at least 32 bytes.
@@ -79,10 +76,7 @@ impl VerifierKey {
     /// When the secret is shorter.
     pub fn from_secret(secret: &[u8]) -> Result<Self, KeyError> {
         check_secret(secret)?;
-        Ok(Self {
-            algorithm: Algorithm::HS256,
-            key: DecodingKey::from_secret(secret),
-        })
+        Ok(Self { algorithm: Algorithm::HS256, key: DecodingKey::from_secret(secret) })
     }
 }
 
@@ -260,10 +254,7 @@ pub enum VerifyError {
     WrongAudience,
 }
 
-#[expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "the enum is jsonwebtoken's and grows"
-)]
+#[expect(clippy::wildcard_enum_match_arm, reason = "the enum is jsonwebtoken's and grows")]
 fn error_of(error: &jsonwebtoken::errors::Error) -> VerifyError {
     match error.kind() {
         ErrorKind::InvalidSignature | ErrorKind::InvalidAlgorithm => VerifyError::UnknownSigner,

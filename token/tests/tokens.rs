@@ -68,16 +68,8 @@ fn a_token_is_refused_without_its_key() {
             .filter(|(other, ..)| *other != name)
             .map(|(_, _, key)| key)
             .collect();
-        assert_eq!(
-            verify(&others, &token),
-            Err(VerifyError::UnknownSigner),
-            "{name}"
-        );
-        assert_eq!(
-            verify(&[], &token),
-            Err(VerifyError::UnknownSigner),
-            "{name}"
-        );
+        assert_eq!(verify(&others, &token), Err(VerifyError::UnknownSigner), "{name}");
+        assert_eq!(verify(&[], &token), Err(VerifyError::UnknownSigner), "{name}");
         let mut changed = token.clone();
         let last = changed.pop().unwrap();
         // The last character of an encoded 64-byte signature has unused bits, so the test changes
@@ -86,11 +78,7 @@ fn a_token_is_refused_without_its_key() {
         let at = changed.rfind('.').unwrap() + 1;
         let replacement = if &changed[at..=at] == "A" { "B" } else { "A" };
         changed.replace_range(at..=at, replacement);
-        assert_eq!(
-            verify(&[own], &changed),
-            Err(VerifyError::UnknownSigner),
-            "{name}"
-        );
+        assert_eq!(verify(&[own], &changed), Err(VerifyError::UnknownSigner), "{name}");
     }
 }
 
@@ -108,62 +96,33 @@ fn time_audience_and_form_are_checked() {
     let (_, issuer, key) = pairs().remove(2);
     let keys = [key];
     let hour_ago = SystemTime::now() - Duration::from_secs(3600);
-    let expired = issue(
-        &issuer,
-        &Claims::new("news", hour_ago, Duration::from_secs(60)),
-    )
-    .unwrap();
+    let expired = issue(&issuer, &Claims::new("news", hour_ago, Duration::from_secs(60))).unwrap();
     assert_eq!(verify(&keys, &expired), Err(VerifyError::Expired));
     assert_eq!(
         verify_late(&keys, &expired, SystemTime::now(), Duration::from_secs(60)),
         Err(VerifyError::Expired)
     );
-    assert!(
-        verify_late(
-            &keys,
-            &expired,
-            SystemTime::now(),
-            Duration::from_secs(3600)
-        )
-        .is_ok()
-    );
+    assert!(verify_late(&keys, &expired, SystemTime::now(), Duration::from_secs(3600)).is_ok());
 
     let sign = |body: &str| {
         use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
         let body: serde_json::Value = serde_json::from_str(body).unwrap();
-        encode(
-            &Header::new(Algorithm::HS256),
-            &body,
-            &EncodingKey::from_secret(SECRET),
-        )
-        .unwrap()
+        encode(&Header::new(Algorithm::HS256), &body, &EncodingKey::from_secret(SECRET)).unwrap()
     };
     let exp = claims(Duration::from_secs(60)).expires_at;
     let table = [
-        (
-            format!(r#"{{"aud":"other","channel":"news","exp":{exp}}}"#),
-            VerifyError::WrongAudience,
-        ),
+        (format!(r#"{{"aud":"other","channel":"news","exp":{exp}}}"#), VerifyError::WrongAudience),
         (
             format!(r#"{{"channel":"news","exp":{exp}}}"#),
-            VerifyError::Claim {
-                claim: "aud",
-                problem: "is missing or cannot be read",
-            },
+            VerifyError::Claim { claim: "aud", problem: "is missing or cannot be read" },
         ),
         (
             r#"{"aud":"espalier","channel":"news"}"#.to_owned(),
-            VerifyError::Claim {
-                claim: "exp",
-                problem: "is missing or cannot be read",
-            },
+            VerifyError::Claim { claim: "exp", problem: "is missing or cannot be read" },
         ),
         (
             format!(r#"{{"aud":"espalier","exp":{exp}}}"#),
-            VerifyError::Claim {
-                claim: "channel",
-                problem: "is missing",
-            },
+            VerifyError::Claim { claim: "channel", problem: "is missing" },
         ),
         (
             format!(r#"{{"aud":"espalier","channel":"news","exp":{exp},"nbf":{exp}}}"#),
@@ -178,18 +137,13 @@ fn time_audience_and_form_are_checked() {
         ),
         (
             r#"{"aud":"espalier","channel":"news","exp":"soon"}"#.to_owned(),
-            VerifyError::Claim {
-                claim: "exp",
-                problem: "is missing or cannot be read",
-            },
+            VerifyError::Claim { claim: "exp", problem: "is missing or cannot be read" },
         ),
     ];
     for (body, expect) in table {
         assert_eq!(verify(&keys, &sign(&body)), Err(expect), "{body}");
     }
-    let with_list = sign(&format!(
-        r#"{{"aud":["x","espalier"],"channel":"news","exp":{exp}}}"#
-    ));
+    let with_list = sign(&format!(r#"{{"aud":["x","espalier"],"channel":"news","exp":{exp}}}"#));
     assert!(verify(&keys, &with_list).is_ok());
     // Other issuers write times with a fraction, a `jti`, a role, and claims that Espalier does not
     // know.
@@ -199,17 +153,11 @@ fn time_audience_and_form_are_checked() {
     let read = verify(&keys, &foreign).unwrap();
     assert_eq!((read.expires_at, read.issued_at), (exp, 7));
     assert!(read.id == "a" && read.relay);
-    let nameless = sign(&format!(
-        r#"{{"aud":"espalier","channel":"news","exp":{exp}}}"#
-    ));
+    let nameless = sign(&format!(r#"{{"aud":"espalier","channel":"news","exp":{exp}}}"#));
     let read = verify(&keys, &nameless).unwrap();
     assert_eq!((read.id.len(), read.relay, read.issued_at), (32, false, 0));
     for garbage in ["", "a", "a.b.c", "....", &"x".repeat(10_000)] {
-        assert_eq!(
-            verify(&keys, garbage),
-            Err(VerifyError::Malformed),
-            "{garbage}"
-        );
+        assert_eq!(verify(&keys, garbage), Err(VerifyError::Malformed), "{garbage}");
     }
 }
 
@@ -280,19 +228,13 @@ fn keys_of_the_wrong_kind_are_refused() {
         "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n",
     ] {
         assert!(
-            matches!(
-                IssuerKey::from_pem(pem.as_bytes()),
-                Err(KeyError::NotAPrivateKey)
-            ),
+            matches!(IssuerKey::from_pem(pem.as_bytes()), Err(KeyError::NotAPrivateKey)),
             "{pem}"
         );
     }
     for pem in [ED_PRIVATE, EC_PRIVATE, P384_PUBLIC, "rubbish"] {
         assert!(
-            matches!(
-                VerifierKey::from_pem(pem.as_bytes()),
-                Err(KeyError::NotAPublicKey)
-            ),
+            matches!(VerifierKey::from_pem(pem.as_bytes()), Err(KeyError::NotAPublicKey)),
             "{pem}"
         );
     }
@@ -311,21 +253,16 @@ fn the_final_line_break_of_a_secret_file_is_ignored() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("secret");
     std::fs::write(&path, [SECRET, b"\n"].concat()).unwrap();
-    let token = issue(
-        &IssuerKey::from_secret_file(&path).unwrap(),
-        &claims(Duration::from_secs(60)),
-    )
-    .unwrap();
+    let token =
+        issue(&IssuerKey::from_secret_file(&path).unwrap(), &claims(Duration::from_secs(60)))
+            .unwrap();
     assert!(verify(&[VerifierKey::from_secret(SECRET).unwrap()], &token).is_ok());
     let pem = dir.path().join("key.pem");
     std::fs::write(&pem, ED_PRIVATE).unwrap();
     let public = dir.path().join("key.pub.pem");
     std::fs::write(&public, ED_PUBLIC).unwrap();
-    let token = issue(
-        &IssuerKey::from_pem_file(&pem).unwrap(),
-        &claims(Duration::from_secs(60)),
-    )
-    .unwrap();
+    let token =
+        issue(&IssuerKey::from_pem_file(&pem).unwrap(), &claims(Duration::from_secs(60))).unwrap();
     assert!(verify(&[VerifierKey::from_pem_file(&public).unwrap()], &token).is_ok());
     assert!(matches!(
         IssuerKey::from_pem_file(dir.path().join("none")),
@@ -338,9 +275,6 @@ fn debug_output_has_no_secrets() {
     let issuer = format!("{:?}", IssuerKey::from_secret(SECRET).unwrap());
     let verifier = format!("{:?}", VerifierKey::from_secret(SECRET).unwrap());
     for text in [issuer, verifier] {
-        assert!(
-            !text.contains("0123456789") && !text.contains("48, 49, 50"),
-            "{text}"
-        );
+        assert!(!text.contains("0123456789") && !text.contains("48, 49, 50"), "{text}");
     }
 }

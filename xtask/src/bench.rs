@@ -73,16 +73,11 @@ pub(crate) fn list() -> Result<()> {
 ///
 /// When there is no benchmark with this name, a tool cannot be installed, or a benchmark fails.
 pub(crate) fn run(name: Option<&str>) -> Result<()> {
-    let chosen: Vec<&Bench> = BENCHES
-        .iter()
-        .filter(|bench| name.is_none_or(|name| name == bench.name))
-        .collect();
+    let chosen: Vec<&Bench> =
+        BENCHES.iter().filter(|bench| name.is_none_or(|name| name == bench.name)).collect();
     if chosen.is_empty() {
         let names: Vec<&str> = BENCHES.iter().map(|bench| bench.name).collect();
-        bail!(
-            "there is no such benchmark. The benchmarks are: {}",
-            names.join(", ")
-        );
+        bail!("there is no such benchmark. The benchmarks are: {}", names.join(", "));
     }
     tools::set_up(Needed::All)?;
     for bench in chosen {
@@ -100,9 +95,7 @@ pub(crate) fn run(name: Option<&str>) -> Result<()> {
                 continue;
             }
             let mut command = action.command().context("there is no command")?;
-            let status = command
-                .status()
-                .with_context(|| format!("{shown} did not run"))?;
+            let status = command.status().with_context(|| format!("{shown} did not run"))?;
             ensure!(status.success(), "{} failed: {shown}", bench.name);
         }
     }

@@ -10,12 +10,8 @@ use anyhow::{Context, Result, ensure};
 use crate::tools;
 
 /// The packages whose programs users run.
-pub(crate) const PROGRAMS: [&str; 4] = [
-    "espalier-orchestrator",
-    "espalier-signer",
-    "espalier-peer",
-    "espalier-cli",
-];
+pub(crate) const PROGRAMS: [&str; 4] =
+    ["espalier-orchestrator", "espalier-signer", "espalier-peer", "espalier-cli"];
 
 /// Returns a cargo command that runs in the workspace's directory.
 pub(crate) fn cargo<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Command {
@@ -50,13 +46,8 @@ pub(crate) fn cargo<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Command
 /// rebuilt.
 fn is_of_this_run(name: &OsStr) -> bool {
     let name = name.to_string_lossy();
-    let prefixes = [
-        "CARGO_PKG_",
-        "CARGO_MANIFEST_",
-        "CARGO_BIN_",
-        "CARGO_CRATE_",
-        "CARGO_PRIMARY_",
-    ];
+    let prefixes =
+        ["CARGO_PKG_", "CARGO_MANIFEST_", "CARGO_BIN_", "CARGO_CRATE_", "CARGO_PRIMARY_"];
     name == "OUT_DIR" || prefixes.iter().any(|prefix| name.starts_with(prefix))
 }
 
@@ -72,16 +63,10 @@ pub(crate) fn release_directory() -> Result<PathBuf> {
     let output = cargo(["metadata", "--no-deps", "--format-version=1"])
         .output()
         .context("cargo metadata did not run")?;
-    ensure!(
-        output.status.success(),
-        "cargo metadata: {}",
-        String::from_utf8_lossy(&output.stderr)
-    );
+    ensure!(output.status.success(), "cargo metadata: {}", String::from_utf8_lossy(&output.stderr));
     let metadata: serde_json::Value = serde_json::from_slice(&output.stdout)
         .context("the output of cargo metadata is not JSON")?;
-    let target = metadata["target_directory"]
-        .as_str()
-        .context("there is no target directory")?;
+    let target = metadata["target_directory"].as_str().context("there is no target directory")?;
     Ok(Path::new(target).join("release"))
 }
 

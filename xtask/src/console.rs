@@ -26,13 +26,8 @@ mod tests {
 
     #[test]
     fn times_are_formatted_briefly() {
-        let table = [
-            (0, "0.0s"),
-            (480, "0.4s"),
-            (59_999, "59.9s"),
-            (60_000, "1m00s"),
-            (184_000, "3m04s"),
-        ];
+        let table =
+            [(0, "0.0s"), (480, "0.4s"), (59_999, "59.9s"), (60_000, "1m00s"), (184_000, "3m04s")];
         for (milliseconds, text) in table {
             assert_eq!(time(Duration::from_millis(milliseconds)), text);
         }

@@ -40,15 +40,10 @@ pub(crate) fn check() -> Result<()> {
     };
     compare("the demo", &programs.collect::<Vec<_>>())?;
     for package in packages()? {
-        compare(
-            &package,
-            &["--package", &package, "--bins", "--tests", "--all-features"],
-        )?;
+        compare(&package, &["--package", &package, "--bins", "--tests", "--all-features"])?;
     }
-    let shown: Vec<String> = offences
-        .iter()
-        .map(|(unit, package)| format!("{package} alone builds {unit}"))
-        .collect();
+    let shown: Vec<String> =
+        offences.iter().map(|(unit, package)| format!("{package} alone builds {unit}")).collect();
     ensure!(
         shown.is_empty(),
         "dependencies would be compiled again:\n{}\nto fix it: {MEND}",
@@ -68,9 +63,7 @@ fn packages() -> Result<Vec<String>> {
     let metadata: Value = serde_json::from_slice(&output.stdout)
         .context("the output of cargo metadata is not JSON")?;
     let packages = metadata["packages"].as_array().context("no packages")?;
-    let names = packages
-        .iter()
-        .filter_map(|package| package["name"].as_str());
+    let names = packages.iter().filter_map(|package| package["name"].as_str());
     Ok(names.map(str::to_owned).collect())
 }
 
@@ -91,9 +84,8 @@ fn units(selection: &[&str]) -> Result<BTreeSet<Unit>> {
     let graph: Value = serde_json::from_slice(&output.stdout)
         .context("the output of cargo build --unit-graph is not JSON")?;
     let units = graph["units"].as_array().context("no units")?;
-    let libraries = units
-        .iter()
-        .filter(|unit| unit["mode"] == "build" && unit["target"]["kind"][0] != "bin");
+    let libraries =
+        units.iter().filter(|unit| unit["mode"] == "build" && unit["target"]["kind"][0] != "bin");
     libraries.map(unit).collect()
 }
 
@@ -107,8 +99,5 @@ fn unit(unit: &Value) -> Result<Unit> {
     let level = text(&unit["profile"]["opt_level"]).context("a level")?;
     let features = unit["features"].as_array().context("features")?;
     let features: Vec<&str> = features.iter().filter_map(Value::as_str).collect();
-    Ok((
-        format!("{package} ({kind}, level {level})"),
-        features.join(", "),
-    ))
+    Ok((format!("{package} ({kind}, level {level})"), features.join(", ")))
 }

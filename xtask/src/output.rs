@@ -133,9 +133,7 @@ fn counts_in(line: &str) -> Counts {
     } else {
         // The output of a failed test is indented. Only the runner's own summary starts at the
         // margin.
-        line.strip_prefix("test result: ")
-            .and_then(|rest| rest.split_once(". "))
-            .map(|(_, r)| r)
+        line.strip_prefix("test result: ").and_then(|rest| rest.split_once(". ")).map(|(_, r)| r)
     };
     let number = |word: &str| {
         result
@@ -196,10 +194,7 @@ mod tests {
     #[test]
     fn closing_lines_of_all_runners_are_counted() {
         let table = [
-            (
-                "     Summary [   0.049s] 18 tests run: 18 passed, 0 skipped",
-                (18, 0, 0),
-            ),
+            ("     Summary [   0.049s] 18 tests run: 18 passed, 0 skipped", (18, 0, 0)),
             (
                 "Summary [1.2s] 20 tests run: 17 passed (1 slow), 2 failed, 1 timed out, 90 skipped",
                 (17, 3, 0),
@@ -208,25 +203,15 @@ mod tests {
                 "test result: ok. 3 passed; 0 failed; 1 ignored; 0 measured; 2 filtered out; finished in 0.01s",
                 (3, 0, 1),
             ),
-            (
-                "test result: FAILED. 3 passed; 2 failed; 0 ignored",
-                (3, 2, 0),
-            ),
-            (
-                "    test result: FAILED. 0 passed; 1 failed; 0 ignored",
-                (0, 0, 0),
-            ),
+            ("test result: FAILED. 3 passed; 2 failed; 0 ignored", (3, 2, 0)),
+            ("    test result: FAILED. 0 passed; 1 failed; 0 ignored", (0, 0, 0)),
             ("      Tests  86 passed (86)", (86, 0, 0)),
             ("      Tests  1 failed | 85 passed (86)", (85, 1, 0)),
             ("18 tests run: 18 passed", (0, 0, 0)),
             ("Summary [ 12 passed", (0, 0, 0)),
         ];
         for (line, (passed, failed, skipped)) in table {
-            let counts = Counts {
-                passed,
-                failed,
-                skipped,
-            };
+            let counts = Counts { passed, failed, skipped };
             assert_eq!(counts_in(line), counts, "{line}");
         }
     }
@@ -238,23 +223,11 @@ mod tests {
                 "        PASS [   0.009s] (  1/1070) espalier-media chunk::tests::a",
                 Some(("espalier-media chunk::tests::a", 9, false)),
             ),
-            (
-                "  TRY 2 PASS [  12.500s] (2/4) nx flaky",
-                Some(("nx flaky", 12_500, true)),
-            ),
-            (
-                "  TRY 1 FAIL [   0.450s] (───) nx flaky",
-                Some(("nx flaky", 450, false)),
-            ),
-            (
-                "  TRY 2 FAIL [   0.450s] (3/4) nx broken",
-                Some(("nx broken", 450, false)),
-            ),
+            ("  TRY 2 PASS [  12.500s] (2/4) nx flaky", Some(("nx flaky", 12_500, true))),
+            ("  TRY 1 FAIL [   0.450s] (───) nx flaky", Some(("nx flaky", 450, false))),
+            ("  TRY 2 FAIL [   0.450s] (3/4) nx broken", Some(("nx broken", 450, false))),
             ("ok mixed (12.3 s)", Some(("mixed", 12_300, false))),
-            (
-                "FLAKY parent-killed (1.0 s)",
-                Some(("parent-killed", 1000, true)),
-            ),
+            ("FLAKY parent-killed (1.0 s)", Some(("parent-killed", 1000, true))),
             ("        SLOW [> 60.000s] nx slow", None),
             ("     Summary [   0.049s] 18 tests run", None),
             ("ok", None),
@@ -271,10 +244,7 @@ mod tests {
 
     #[test]
     fn colours_are_removed() {
-        assert_eq!(
-            plain("\u{1b}[32;1m     Summary\u{1b}[0m [x] 1"),
-            "     Summary [x] 1"
-        );
+        assert_eq!(plain("\u{1b}[32;1m     Summary\u{1b}[0m [x] 1"), "     Summary [x] 1");
         assert_eq!(plain("no colours"), "no colours");
         assert_eq!(plain("cut \u{1b}[3"), "cut ");
     }
@@ -286,15 +256,8 @@ mod tests {
                       echo 'ok scene (2.0 s)'; echo 'FLAKY scene (1.0 s)'; exit 3";
         let (succeeded, heard) = show(Command::new("/bin/sh").args(["-c", script])).unwrap();
         assert!(!succeeded);
-        let counts = Counts {
-            passed: 5,
-            failed: 1,
-            skipped: 0,
-        };
-        let scene = Played {
-            took: Duration::from_secs(2),
-            repeated: true,
-        };
+        let counts = Counts { passed: 5, failed: 1, skipped: 0 };
+        let scene = Played { took: Duration::from_secs(2), repeated: true };
         let tests = BTreeMap::from([("scene".to_owned(), scene)]);
         assert_eq!(heard, Heard { counts, tests });
     }

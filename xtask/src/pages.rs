@@ -125,10 +125,6 @@ fn npm(package: &str, arguments: &[&str]) -> Result<()> {
         .env("PATH", tools::path())
         .status()
         .context("npm did not run")?;
-    ensure!(
-        status.success(),
-        "npm {} failed in {package}: see above",
-        arguments.join(" ")
-    );
+    ensure!(status.success(), "npm {} failed in {package}: see above", arguments.join(" "));
     Ok(())
 }

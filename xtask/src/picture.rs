@@ -34,33 +34,17 @@ const MARGIN: usize = 12;
 /// When tmux is missing, or the demo shows no tree.
 pub(crate) fn take(after: Duration) -> Result<()> {
     let program = release_directory()?.join("espalier");
-    ensure!(
-        program.is_file(),
-        "build the programs first: cargo xtask demo"
-    );
+    ensure!(program.is_file(), "build the programs first: cargo xtask demo");
     let size = [COLUMNS.to_string(), ROWS.to_string()];
     let demo = format!("exec '{}' demo", program.display());
-    tmux(&[
-        "new-session",
-        "-d",
-        "-s",
-        SESSION,
-        "-x",
-        &size[0],
-        "-y",
-        &size[1],
-        &demo,
-    ])?;
+    tmux(&["new-session", "-d", "-s", SESSION, "-x", &size[0], "-y", &size[1], &demo])?;
     let session = Session;
     let screen = session.screen_after(after)?;
     drop(session);
     let path = workspace().join(PLACE);
     std::fs::create_dir_all(path.parent().unwrap_or(Path::new(".")))?;
     std::fs::write(&path, svg(&screen)).with_context(|| format!("{}", path.display()))?;
-    say(format!(
-        "{PLACE} now shows the demo after {} s",
-        after.as_secs()
-    ));
+    say(format!("{PLACE} now shows the demo after {} s", after.as_secs()));
     Ok(())
 }
 
@@ -92,11 +76,7 @@ fn tmux(arguments: &[&str]) -> Result<String> {
         .args(arguments)
         .output()
         .context("tmux did not run: apt-get install tmux")?;
-    ensure!(
-        output.status.success(),
-        "tmux: {}",
-        String::from_utf8_lossy(&output.stderr)
-    );
+    ensure!(output.status.success(), "tmux: {}", String::from_utf8_lossy(&output.stderr));
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
@@ -134,8 +114,7 @@ impl Look {
     }
 
     fn ink(self) -> &'static str {
-        self.foreground
-            .map_or(if self.dim { "#8b949e" } else { "#d7dde4" }, colour)
+        self.foreground.map_or(if self.dim { "#8b949e" } else { "#d7dde4" }, colour)
     }
 }
 
@@ -156,10 +135,7 @@ fn colour(index: u8) -> &'static str {
         "#10151b", "#e5534b", "#57ab5a", "#d9a441", "#539bf5", "#b083f0", "#39c5cf", "#d7dde4",
         "#6b7682", "#ff938a", "#6bc46d", "#eac55f", "#6cb6ff", "#dcbdfb", "#56d4dd", "#ffffff",
     ];
-    COLOURS
-        .get(usize::from(index))
-        .copied()
-        .unwrap_or("#d7dde4")
+    COLOURS.get(usize::from(index)).copied().unwrap_or("#d7dde4")
 }
 
 /// Converts a screen with escape sequences to an SVG.
@@ -213,11 +189,7 @@ fn draw(out: &mut String, look: Look, text: &str, (column, row): (usize, usize),
         )
         .expect(infallible);
     }
-    let weight = if look.bold {
-        " font-weight=\"bold\""
-    } else {
-        ""
-    };
+    let weight = if look.bold { " font-weight=\"bold\"" } else { "" };
     let (ink, baseline) = (look.ink(), y + 13);
     for (offset, word) in words(text) {
         let x = x + offset * CELL.0;
@@ -250,9 +222,7 @@ fn words(text: &str) -> Vec<(usize, &str)> {
 }
 
 fn escaped(text: &str) -> String {
-    text.replace('&', "&amp;")
-        .replace('<', "&lt;")
-        .replace('>', "&gt;")
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
 #[cfg(test)]
@@ -263,11 +233,7 @@ mod tests {
     fn styles_continue_on_the_next_line() {
         let mut look = Look::default();
         let first = runs("a\u{1b}[1;32mb\u{1b}[0mc\u{1b}[33m", &mut look);
-        let green = Look {
-            foreground: Some(2),
-            bold: true,
-            ..Look::default()
-        };
+        let green = Look { foreground: Some(2), bold: true, ..Look::default() };
         assert_eq!(
             first,
             [
@@ -285,35 +251,16 @@ mod tests {
     fn the_256_colours_do_not_spill_into_other_attributes() {
         let mut look = Look::default();
         look.follow("38;5;2;48;5;8;1");
-        assert_eq!(
-            look,
-            Look {
-                foreground: Some(2),
-                background: Some(8),
-                bold: true,
-                dim: false
-            }
-        );
+        assert_eq!(look, Look { foreground: Some(2), background: Some(8), bold: true, dim: false });
         look.follow("38;2;1;2;3");
-        assert_eq!(
-            look,
-            Look {
-                foreground: None,
-                background: Some(8),
-                bold: true,
-                dim: false
-            }
-        );
+        assert_eq!(look, Look { foreground: None, background: Some(8), bold: true, dim: false });
     }
 
     #[test]
     fn words_have_their_columns() {
         assert_eq!(words("  a bc  │"), [(2, "a"), (4, "bc"), (8, "│")]);
         assert_eq!(words("   "), []);
-        assert_eq!(
-            words("http://a/b#token=c d"),
-            [(0, "http://a/b"), (19, "d")]
-        );
+        assert_eq!(words("http://a/b#token=c d"), [(0, "http://a/b"), (19, "d")]);
     }
 
     #[test]

@@ -7,11 +7,7 @@ use crate::cargo::cargo;
 use crate::console::say;
 
 /// Crates that make decisions and do no IO.
-const PURE: [&str; 3] = [
-    "espalier-media",
-    "espalier-orchestrator-core",
-    "espalier-peer-core",
-];
+const PURE: [&str; 3] = ["espalier-media", "espalier-orchestrator-core", "espalier-peer-core"];
 
 /// Crates that none of them may depend on, directly or indirectly.
 const IMPURE: &[&str] = &[
@@ -31,15 +27,9 @@ const MORE: [(&str, &str); 1] = [("espalier-orchestrator-core", "espalier-proto"
 pub(crate) fn check() -> Result<()> {
     let mut offences = Vec::new();
     for package in PURE {
-        let output = cargo([
-            "tree",
-            "--package",
-            package,
-            "--edges=normal",
-            "--prefix=none",
-        ])
-        .output()
-        .context("cargo tree did not run")?;
+        let output = cargo(["tree", "--package", package, "--edges=normal", "--prefix=none"])
+            .output()
+            .context("cargo tree did not run")?;
         ensure!(
             output.status.success(),
             "cargo tree for {package}: {}",
@@ -73,10 +63,8 @@ fn impure<'a>(package: &str, tree: &'a str) -> Vec<&'a str> {
 
 /// Returns the names of the crates in the output of `cargo tree --prefix=none`, without duplicates.
 fn names(tree: &str) -> Vec<&str> {
-    let mut names: Vec<&str> = tree
-        .lines()
-        .filter_map(|line| line.split_whitespace().next())
-        .collect();
+    let mut names: Vec<&str> =
+        tree.lines().filter_map(|line| line.split_whitespace().next()).collect();
     names.sort_unstable();
     names.dedup();
     names
@@ -92,10 +80,7 @@ mod tests {
                     tokio-stream v0.1.0\n\nespalier-proto v0.1.0";
         assert_eq!(impure("espalier-media", tree), ["tokio"]);
         assert_eq!(
-            impure(
-                "espalier-orchestrator-core",
-                "espalier-proto v0.1.0\nsha2 v0.10.9"
-            ),
+            impure("espalier-orchestrator-core", "espalier-proto v0.1.0\nsha2 v0.10.9"),
             ["espalier-proto"]
         );
     }

@@ -57,10 +57,7 @@ pub(crate) fn run(args: &TestArgs) -> Result<()> {
         for step in select(&args.only, true)? {
             let when = if step.always { "" } else { "--all" };
             let shown = step.action.shown(step.name);
-            say(format!(
-                "{:<16} {when:<5}  {:<74} {shown}",
-                step.name, step.what
-            ));
+            say(format!("{:<16} {when:<5}  {:<74} {shown}", step.name, step.what));
         }
         return Ok(());
     }
@@ -98,11 +95,7 @@ fn select(only: &[String], all: bool) -> Result<Vec<&'static Step>> {
         );
     }
     let wanted = |step: &&Step| {
-        if only.is_empty() {
-            all || step.always
-        } else {
-            only.iter().any(|name| name == step.name)
-        }
+        if only.is_empty() { all || step.always } else { only.iter().any(|name| name == step.name) }
     };
     Ok(STEPS.iter().filter(wanted).collect())
 }
@@ -130,13 +123,7 @@ fn run_step(step: &'static Step, all: bool) -> Outcome {
     } else {
         say(format!("==> {} took {}", step.name, time(took)));
     }
-    Outcome {
-        step,
-        result: Some(result),
-        left_out: None,
-        heard,
-        took,
-    }
+    Outcome { step, result: Some(result), left_out: None, heard, took }
 }
 
 fn run_command(step: &Step, heard: &mut Heard) -> Result<()> {
@@ -172,20 +159,14 @@ fn conclude(outcomes: &[Outcome], took: Duration) -> Result<()> {
             Some(Ok(())) => {
                 let own = outcome.heard.counts;
                 counts = counts.plus(own);
-                let tests = if own.passed > 0 {
-                    format!("   {} tests", own.passed)
-                } else {
-                    String::new()
-                };
+                let tests =
+                    if own.passed > 0 { format!("   {} tests", own.passed) } else { String::new() };
                 format!("ok       {spent:>7}{tests}")
             }
         };
         say(format!("{:<16} {verdict}", outcome.step.name));
     }
-    let unrun = outcomes
-        .iter()
-        .filter(|outcome| outcome.result.is_none())
-        .count();
+    let unrun = outcomes.iter().filter(|outcome| outcome.result.is_none()).count();
     let passed = outcomes.len() - failed - unrun;
     say(format!(
         "test result: {}. {} tests passed; {} ignored; {passed} of {} checks passed, {failed} failed, \

@@ -175,11 +175,7 @@ impl Action {
 
 fn words(arguments: &[&str]) -> String {
     let quoted = |word: &&str| {
-        if word.contains([' ', '(']) {
-            format!("'{word}'")
-        } else {
-            (*word).to_owned()
-        }
+        if word.contains([' ', '(']) { format!("'{word}'") } else { (*word).to_owned() }
     };
     arguments.iter().map(quoted).collect::<Vec<_>>().join(" ")
 }
@@ -201,14 +197,8 @@ mod tests {
 
     #[test]
     fn a_command_can_be_typed_again() {
-        let shown = |name: &str| {
-            STEPS
-                .iter()
-                .find(|step| step.name == name)
-                .unwrap()
-                .action
-                .shown(name)
-        };
+        let shown =
+            |name: &str| STEPS.iter().find(|step| step.name == name).unwrap().action.shown(name);
         assert_eq!(shown("format"), "cargo fmt --all --check");
         assert_eq!(
             shown("docs"),

@@ -101,10 +101,7 @@ impl Arriving {
                 // The drawn lifetime starts at `begin`. The time from joining until then is added.
                 let waits = f64::from(self.begin - early.joins_at) / 1000.0;
                 let life = early.drawn.life + waits;
-                Drawn {
-                    life,
-                    ..early.drawn
-                }
+                Drawn { life, ..early.drawn }
             });
         }
         if self.next > now {
@@ -146,9 +143,7 @@ impl Premiere {
     fn next_joins(self, peers: u32, begin: u32) -> BinaryHeap<Reverse<u32>> {
         let span = u64::from(self.over_seconds) * 1000;
         let before = |number: u32| u64::from(number) * span / u64::from(peers);
-        let first = (0..peers)
-            .map(before)
-            .filter_map(|ms| u32::try_from(ms).ok());
+        let first = (0..peers).map(before).filter_map(|ms| u32::try_from(ms).ok());
         first.map(|ms| Reverse(begin.saturating_sub(ms))).collect()
     }
 }
@@ -159,11 +154,7 @@ impl Flash {
     fn rate(&self, measured: f64) -> f64 {
         let from = f64::from(self.at_seconds);
         let during = measured >= from && measured < from + f64::from(self.over_seconds);
-        if during {
-            f64::from(self.peers) / f64::from(self.over_seconds.max(1))
-        } else {
-            0.0
-        }
+        if during { f64::from(self.peers) / f64::from(self.over_seconds.max(1)) } else { 0.0 }
     }
 }
 
@@ -184,18 +175,10 @@ fn early(scenario: &Scenario, audience: &mut Audience, begin: u32) -> Vec<Early>
     let up_to = sums(groups.iter().map(|group| group.share));
     for (index, group) in (0_u8..).zip(&groups) {
         let relays = u64::from(group.relays_per_million) * u64::from(scenario.peers);
-        let first = if group.relays_per_million > 0 {
-            relays.div_ceil(1_000_000)
-        } else {
-            0
-        };
+        let first = if group.relays_per_million > 0 { relays.div_ceil(1_000_000) } else { 0 };
         all.extend((0..first).map(|_| Early {
             joins_at: 0,
-            drawn: Drawn {
-                group: index,
-                relay: true,
-                life: f64::INFINITY,
-            },
+            drawn: Drawn { group: index, relay: true, life: f64::INFINITY },
         }));
     }
     for _ in 0..scenario.peers {
@@ -205,18 +188,10 @@ fn early(scenario: &Scenario, audience: &mut Audience, begin: u32) -> Vec<Early>
         let life = groups[group].session.shape.draw_ongoing(rng, past);
         // A few viewers would have joined before the simulated past. They join during its first
         // tenth.
-        let age = if life.age < past {
-            life.age
-        } else {
-            past * (1.0 - 0.1 * unit(rng))
-        };
+        let age = if life.age < past { life.age } else { past * (1.0 - 0.1 * unit(rng)) };
         all.push(Early {
             joins_at: milliseconds(past - age),
-            drawn: Drawn {
-                group: u8::try_from(group).unwrap_or(0),
-                relay: false,
-                life: life.left,
-            },
+            drawn: Drawn { group: u8::try_from(group).unwrap_or(0), relay: false, life: life.left },
         });
     }
     all.sort_by_key(|early| core::cmp::Reverse(early.joins_at));
@@ -262,10 +237,7 @@ mod tests {
         let mut joined = 0;
         while arriving.next_at() <= 86_400_000 + 600_000 {
             let now = arriving.next_at();
-            while present
-                .peek()
-                .is_some_and(|Reverse(leaves_at)| *leaves_at <= now)
-            {
+            while present.peek().is_some_and(|Reverse(leaves_at)| *leaves_at <= now) {
                 present.pop();
             }
             let drawn = arriving.pop(now, &mut audience).unwrap();

@@ -36,11 +36,7 @@ pub(crate) const CDN: u32 = u32::MAX - 1;
 
 impl Default for TreePosition {
     fn default() -> Self {
-        Self {
-            source: NO_SOURCE,
-            token: 0,
-            fed: false,
-        }
+        Self { source: NO_SOURCE, token: 0, fed: false }
     }
 }
 
@@ -139,10 +135,7 @@ impl Audience {
         });
         let costs_kbps: Vec<u32> = costs.collect();
         let relay_children = channel.max_relay_children.unwrap_or(channel.max_children);
-        let tracks = channel
-            .tracks
-            .iter()
-            .filter_map(|track| track.name.parse().ok());
+        let tracks = channel.tracks.iter().filter_map(|track| track.name.parse().ok());
         Self {
             arrivals,
             tracks: tracks.collect(),
@@ -266,18 +259,11 @@ impl Audience {
         let rng = &mut self.rng;
         let location = self.network_model.draw(rng);
         let consumes = unit(rng) < group.consumers;
-        let uplink = if consumes {
-            0.0
-        } else {
-            group.upload.shape.draw(rng) * group.usable / 1000.0
-        };
+        let uplink =
+            if consumes { 0.0 } else { group.upload.shape.draw(rng) * group.usable / 1000.0 };
         // If relays may have more children than viewers, the policy contains the relays' limit. The
         // viewers' limit is therefore applied to their uplinks.
-        let limit = if self.most.0 < self.most.1 {
-            most * self.costs_kbps[0]
-        } else {
-            u32::MAX
-        };
+        let limit = if self.most.0 < self.most.1 { most * self.costs_kbps[0] } else { u32::MAX };
         let uplink_kbps = truncate(uplink).min(limit);
         let claimed_kbps = if self.error > 0.0 {
             let error = 1.0 + self.error * (2.0 * unit(rng) - 1.0);
@@ -298,11 +284,7 @@ impl Audience {
                 region: location.region + 1,
             },
         };
-        let track = if self.tracks.len() > 1 {
-            self.draw_track()
-        } else {
-            0
-        };
+        let track = if self.tracks.len() > 1 { self.draw_track() } else { 0 };
         let many = self.tracks.len() > 1;
         let wanted = many.then(|| self.track_name(track));
         let role = match (drawn.relay, consumes) {
@@ -361,11 +343,7 @@ impl Audience {
     pub(crate) fn count_child(&mut self, source: u32, more: bool) {
         if source < CDN {
             let children = &mut self.viewer_mut(PeerSlot(source)).children;
-            *children = if more {
-                children.saturating_add(1)
-            } else {
-                children.saturating_sub(1)
-            };
+            *children = if more { children.saturating_add(1) } else { children.saturating_sub(1) };
             if self.error > 0.0 {
                 let report_seconds_left =
                     &mut self.viewer_mut(PeerSlot(source)).report_seconds_left;
@@ -410,11 +388,7 @@ impl Audience {
         counts[at] = step(counts[at]);
         let nat = &mut self.by_nat[nat_index(viewer.location.nat)];
         nat.0 = step(nat.0);
-        nat.1 = if comes {
-            nat.1 + u64::from(capacity)
-        } else {
-            nat.1 - u64::from(capacity)
-        };
+        nat.1 = if comes { nat.1 + u64::from(capacity) } else { nat.1 - u64::from(capacity) };
         self.viewers_here = step(self.viewers_here);
     }
 }
@@ -436,11 +410,7 @@ pub(crate) fn tick_at(due: Option<Duration>, now: u32) -> u32 {
 
 /// Returns when a viewer leaves that stays for this many seconds from `now`.
 pub(crate) fn ends(now: u32, seconds: f64) -> u32 {
-    if seconds < 3e6 {
-        now.saturating_add(milliseconds(seconds).max(1))
-    } else {
-        NEVER
-    }
+    if seconds < 3e6 { now.saturating_add(milliseconds(seconds).max(1)) } else { NEVER }
 }
 
 pub(crate) fn milliseconds(seconds: f64) -> u32 {

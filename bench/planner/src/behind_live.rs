@@ -57,19 +57,10 @@ mod tests {
 
     #[test]
     fn latency_is_the_sum_of_the_tree_and_the_hold_back() {
-        let parts = Parts {
-            duration_ms: 500,
-            signed_after_ms: 100,
-            hold_back_ms: 1_500,
-        };
+        let parts = Parts { duration_ms: 500, signed_after_ms: 100, hold_back_ms: 1_500 };
         let least = [(50.0, 0.4), (150.0, 0.9), (250.0, 1.0)];
         let behind = BehindLive::new(&parts, &[100.0, 200.0, 400.0], &least);
-        let expected = BehindLive {
-            p50: 1.8,
-            p99: 2.0,
-            formula_p50: 1.75,
-            formula_p99: 1.85,
-        };
+        let expected = BehindLive { p50: 1.8, p99: 2.0, formula_p50: 1.75, formula_p99: 1.85 };
         assert_eq!(behind, expected);
     }
 }

@@ -68,16 +68,13 @@ fn strongest(mut many: f64, capacities: &[u32]) -> f64 {
 /// Returns the total number of upload slots.
 pub(crate) fn slots(capacities: &[u32]) -> u64 {
     let each = (0_u64..).zip(capacities);
-    each.map(|(capacity, count)| capacity * u64::from(*count))
-        .sum()
+    each.map(|(capacity, count)| capacity * u64::from(*count)).sum()
 }
 
 /// Returns the least possible number of roots for `n` viewers with this number of upload slots.
 pub(crate) fn roots(n: u32, slots: u64, target: u32) -> u32 {
     let missing = u64::from(n).saturating_sub(slots);
-    u32::try_from(missing)
-        .unwrap_or(u32::MAX)
-        .max(target.min(n))
+    u32::try_from(missing).unwrap_or(u32::MAX).max(target.min(n))
 }
 
 /// Returns the least possible number of roots if NAT classes restrict who can connect. `classes`
@@ -108,11 +105,7 @@ const BANDS: usize = 1024;
 
 impl Hazards {
     pub(crate) fn new() -> Self {
-        Self {
-            slots: vec![0; BANDS],
-            sums: vec![0.0; BANDS],
-            least: f64::INFINITY,
-        }
+        Self { slots: vec![0; BANDS], sums: vec![0.0; BANDS], least: f64::INFINITY }
     }
 
     /// Adds a viewer with its upload slots. `hazard` is the probability per second that it leaves.
@@ -150,11 +143,7 @@ impl Hazards {
         if !self.least.is_finite() {
             return 0.0;
         }
-        let deeper = depths
-            .reach
-            .iter()
-            .skip(2)
-            .map(|reach| f64::from(n) - reach);
+        let deeper = depths.reach.iter().skip(2).map(|reach| f64::from(n) - reach);
         self.least * deeper.sum::<f64>() / f64::from(n.max(1))
     }
 }
@@ -209,10 +198,7 @@ mod tests {
         parents[at] = None;
         search(at + 1, parents, capacities, roots, cost, best);
         for parent in 0..capacities.len() {
-            let children = parents[..at]
-                .iter()
-                .filter(|of| **of == Some(parent))
-                .count();
+            let children = parents[..at].iter().filter(|of| **of == Some(parent)).count();
             if parent != at && children < capacities[parent] as usize {
                 parents[at] = Some(parent);
                 search(at + 1, parents, capacities, roots, cost, best);

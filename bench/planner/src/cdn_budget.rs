@@ -25,9 +25,7 @@ pub(super) fn streams(overlay: &impl Trees, audience: &Audience, trees: &[TreeId
     let cost = |tree: &TreeId| f64::from(audience.costs_kbps[tree.track.0 as usize]);
     let stripes = trees.iter().map(|tree| tree.stripe).max().unwrap_or(0) + 1;
     let whole = trees.iter().map(cost).fold(1.0, f64::max) * f64::from(stripes);
-    let fed = trees
-        .iter()
-        .map(|tree| f64::from(overlay.root_count(*tree)) * cost(tree));
+    let fed = trees.iter().map(|tree| f64::from(overlay.root_count(*tree)) * cost(tree));
     fed.sum::<f64>() / whole
 }
 

@@ -33,11 +33,7 @@ pub(crate) struct Counts {
 impl Counts {
     /// Resets the counters when the measurement begins.
     pub(crate) fn restart(&mut self) {
-        *self = Self {
-            places: self.places,
-            fed: self.fed,
-            ..Self::default()
-        };
+        *self = Self { places: self.places, fed: self.fed, ..Self::default() };
     }
 
     /// Counts an edge that carried no data for some time.

@@ -49,12 +49,7 @@ const FARTHEST: usize = 128;
 
 impl Delivery {
     pub(crate) fn new(network: &Network, trees: Vec<TreeId>) -> Self {
-        Self {
-            buffer_ms: network.buffer_ms,
-            trees,
-            breaks: Vec::new(),
-            pending: VecDeque::new(),
-        }
+        Self { buffer_ms: network.buffer_ms, trees, breaks: Vec::new(), pending: VecDeque::new() }
     }
 
     /// Clears the breaks of a slot that a new peer has taken.
@@ -77,8 +72,7 @@ impl Delivery {
         self.breaks[at] = Break { over, lasted };
         // At twice the stream's rate, a viewer catches up in the time for which it received
         // nothing. That is at most the length of the buffer, unless it stalls.
-        self.pending
-            .push_back((over + self.buffer_ms, slot, tree, over));
+        self.pending.push_back((over + self.buffer_ms, slot, tree, over));
     }
 
     /// Evaluates the next break that is due. Returns `None` if none is due.
@@ -153,10 +147,7 @@ mod tests {
     use espalier_orchestrator_core::{PeerId, PeerProfile, PeerRole, TrackIndex};
     use std::time::Duration;
 
-    const TREE: TreeId = TreeId {
-        track: TrackIndex(0),
-        stripe: 0,
-    };
+    const TREE: TreeId = TreeId { track: TrackIndex(0), stripe: 0 };
 
     /// Builds a chain of three peers below the CDN.
     fn chain() -> (Baseline, Vec<PeerSlot>) {

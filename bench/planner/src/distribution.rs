@@ -59,10 +59,9 @@ struct Segment {
 
 impl Segment {
     fn all(points: &[(f64, f64)]) -> impl Iterator<Item = Self> {
-        points.windows(2).map(|ends| Self {
-            shares: (ends[0].0, ends[1].0),
-            values: (ends[0].1, ends[1].1),
-        })
+        points
+            .windows(2)
+            .map(|ends| Self { shares: (ends[0].0, ends[1].0), values: (ends[0].1, ends[1].1) })
     }
 
     fn share(&self) -> f64 {
@@ -183,10 +182,7 @@ impl Distribution {
                 return Ongoing { age, left };
             }
         };
-        Ongoing {
-            age: part * life,
-            left: (1.0 - part) * life,
-        }
+        Ongoing { age: part * life, left: (1.0 - part) * life }
     }
 
     /// Returns the hazard rate at this age: the probability per second that a session ends, if it
@@ -203,12 +199,11 @@ impl Distribution {
             Self::Exponential { mean } => 1.0 / mean,
             Self::Quantiles { ref points } => {
                 let part = Segment::all(points).find(|part| age < part.values.1);
-                part.filter(|part| age >= part.values.0)
-                    .map_or(0.0, |part| {
-                        let per_log = part.share() / part.width();
-                        let passed = per_log * (age / part.values.0).ln();
-                        per_log / age / (1.0 - part.shares.0 - passed)
-                    })
+                part.filter(|part| age >= part.values.0).map_or(0.0, |part| {
+                    let per_log = part.share() / part.width();
+                    let passed = per_log * (age / part.values.0).ln();
+                    per_log / age / (1.0 - part.shares.0 - passed)
+                })
             }
             Self::Constant { .. } | Self::Forever => 0.0,
         }
@@ -264,16 +259,11 @@ impl RngCore for Draws<'_> {
 mod tests {
     use super::*;
 
-    const VELOSO: Distribution = Distribution::Lognormal {
-        mu: 5.2355,
-        sigma: 1.5443,
-    };
+    const VELOSO: Distribution = Distribution::Lognormal { mu: 5.2355, sigma: 1.5443 };
 
     fn quantiles() -> Distribution {
         let points = [(0.0, 10.0), (0.3, 100.0), (0.5, 100.0), (1.0, 2000.0)];
-        Distribution::Quantiles {
-            points: points.to_vec(),
-        }
+        Distribution::Quantiles { points: points.to_vec() }
     }
 
     #[test]
@@ -305,11 +295,7 @@ mod tests {
     #[test]
     fn the_mean_of_many_draws_is_the_mean() {
         let mut rng = SimRng::new(1);
-        for shape in [
-            VELOSO,
-            Distribution::Exponential { mean: 30.0 },
-            quantiles(),
-        ] {
+        for shape in [VELOSO, Distribution::Exponential { mean: 30.0 }, quantiles()] {
             let draws = 400_000;
             let sum: f64 = (0..draws).map(|_| shape.draw(&mut rng)).sum();
             let ratio = sum / f64::from(draws) / shape.mean();

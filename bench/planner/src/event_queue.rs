@@ -15,10 +15,7 @@ pub(crate) struct EventQueue<T> {
 
 impl<T> EventQueue<T> {
     pub(crate) fn new() -> Self {
-        Self {
-            now: 0,
-            events: BTreeMap::new(),
-        }
+        Self { now: 0, events: BTreeMap::new() }
     }
 
     /// Schedules an event. An event in the past is due at once.

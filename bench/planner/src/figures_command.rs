@@ -105,10 +105,7 @@ fn compare(arguments: &FiguresArguments, pictures: &Path) -> Result<Vec<Report>,
     let rules = [Rule::Random, Rule::MinimumDepth, Rule::Rost].map(Subject::Baseline);
     let subjects = [Subject::Planner].into_iter().chain(rules);
     let runs = subjects.map(|subject| {
-        with_progress(&PlannerRun {
-            subject,
-            ..PlannerRun::new(scenario.clone(), arguments.seed)
-        })
+        with_progress(&PlannerRun { subject, ..PlannerRun::new(scenario.clone(), arguments.seed) })
     });
     let reports = runs.collect::<Result<Vec<_>, _>>()?;
     draw(&reports, pictures).or_fail("the pictures cannot be drawn")?;
@@ -168,15 +165,9 @@ impl<'a> Page<'a> {
         let parts = split(&text).map(|(before, after)| (before.to_owned(), after.to_owned()));
         let (before, after) = parts.ok_or_else(|| {
             let file = file.display();
-            Failure::failed(format!(
-                "{file} has no marks between which the figures belong"
-            ))
+            Failure::failed(format!("{file} has no marks between which the figures belong"))
         })?;
-        Ok(Self {
-            file,
-            before,
-            after,
-        })
+        Ok(Self { file, before, after })
     }
 
     /// The directory of the page's pictures.

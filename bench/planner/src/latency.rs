@@ -65,10 +65,7 @@ fn one<O: Trees>(
                 let each = chunk_kbit / uplink * 1000.0;
                 sum += count(turn) * each;
                 pace = pace.max(count(siblings.len()) * each);
-                let (one, other) = (
-                    audience.viewer(at).location,
-                    audience.viewer(parent).location,
-                );
+                let (one, other) = (audience.viewer(at).location, audience.viewer(parent).location);
                 sum += audience.network_model().latency_ms(one, other);
                 at = parent;
             }
@@ -95,22 +92,14 @@ pub(crate) fn formula(
     let chunk_bits = f64::from(network.chunk_bytes) * 8.0;
     let fastest_kbps = (scenario.highest_rate_bps() / 1000).max(1);
     let chunk_ms = chunk_bits / float(fastest_kbps);
-    let used_share: f64 = scenario
-        .groups
-        .iter()
-        .map(|group| group.share * group.usable)
-        .sum();
+    let used_share: f64 = scenario.groups.iter().map(|group| group.share * group.usable).sum();
     let first = network.near_ms + network.processing_ms;
     let hop = first + used_share / 2.0 * chunk_ms;
     let all = f64::from(viewers.max(1));
     let levels = (0_u32..).zip(depths.reach.iter().skip(1));
     levels
         .map(|(depth, reach)| {
-            let rest = if depth > 0 {
-                more * used_share * chunk_ms
-            } else {
-                0.0
-            };
+            let rest = if depth > 0 { more * used_share * chunk_ms } else { 0.0 };
             (first + f64::from(depth) * hop + rest, reach / all)
         })
         .collect()

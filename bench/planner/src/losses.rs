@@ -78,9 +78,7 @@ impl MassEvents {
 
     /// Makes the viewers disappear, and returns them, each with its slot and its `serial`.
     pub(crate) fn trigger(&mut self, audience: &mut Audience, now: u32) -> &[(PeerSlot, u32)] {
-        let lost = audience
-            .living(now)
-            .filter(|(_, viewer)| self.takes(viewer));
+        let lost = audience.living(now).filter(|(_, viewer)| self.takes(viewer));
         self.lost = lost.map(|(slot, viewer)| (slot, viewer.serial)).collect();
         self.lost_at = Some(now);
         for (slot, _) in &self.lost {

@@ -84,9 +84,7 @@ impl NetworkModel {
 
     /// Returns the one-way latency between two regions, in milliseconds.
     fn between_ms(&self, one: u16, other: u16) -> f64 {
-        let Network {
-            near_ms, far_ms, ..
-        } = self.network;
+        let Network { near_ms, far_ms, .. } = self.network;
         let apart = one.abs_diff(other);
         let apart = apart.min(self.network.regions - apart);
         let half = f64::from((self.network.regions / 2).max(1));
@@ -130,8 +128,7 @@ impl NetworkModel {
     pub(crate) fn providers_of_share(&self, share: f64) -> Vec<u16> {
         let rank = closest(&self.providers, share);
         let all = 0..self.network.regions;
-        all.map(|region| region * self.network.providers + rank)
-            .collect()
+        all.map(|region| region * self.network.providers + rank).collect()
     }
 }
 
@@ -164,13 +161,8 @@ pub(crate) fn sums(parts: impl Iterator<Item = f64>) -> Vec<f64> {
 /// Returns the index of the part that is closest to `share`. `sums` are the cumulative shares.
 fn closest(sums: &[f64], share: f64) -> u16 {
     let before = core::iter::once(&0.0).chain(sums);
-    let apart = sums
-        .iter()
-        .zip(before)
-        .map(|(sum, before)| (sum - before - share).abs());
-    let best = (0..)
-        .zip(apart)
-        .min_by(|one, other| one.1.total_cmp(&other.1));
+    let apart = sums.iter().zip(before).map(|(sum, before)| (sum - before - share).abs());
+    let best = (0..).zip(apart).min_by(|one, other| one.1.total_cmp(&other.1));
     best.map_or(0, |(index, _)| index)
 }
 
@@ -198,10 +190,7 @@ mod tests {
         let first = spots.iter().filter(|location| location.region == 0).count();
         assert_eq!(network_model.region_of_share(1.0), 0);
         assert!((first as f64 / f64::from(draws) - network_model.regions[0]).abs() < 0.01);
-        let at = |region| Location {
-            region,
-            ..Location::default()
-        };
+        let at = |region| Location { region, ..Location::default() };
         assert!((network_model.latency_ms(at(0), at(0)) - 12.0).abs() < 1e-9);
         assert!((network_model.latency_ms(at(0), at(8)) - 120.0).abs() < 1e-9);
         assert!(

@@ -145,10 +145,7 @@ impl Overlay for Planner {
 
     fn findings(&self) -> Vec<String> {
         let findings = self.check();
-        findings
-            .iter()
-            .map(|finding| format!("{finding:?}"))
-            .collect()
+        findings.iter().map(|finding| format!("{finding:?}")).collect()
     }
 
     fn replay(&self, now: Duration) -> Option<Replay> {
@@ -160,10 +157,7 @@ fn replay(live: &Planner, now: Duration) -> Replay {
     let records = match ShardState::read_snapshot(&live.snapshot()[..]) {
         Ok(records) => records,
         Err(error) => {
-            return Replay {
-                rebuilt: Duration::ZERO,
-                findings: vec![format!("replay: {error}")],
-            };
+            return Replay { rebuilt: Duration::ZERO, findings: vec![format!("replay: {error}")] };
         }
     };
     let started = Instant::now();
@@ -171,9 +165,7 @@ fn replay(live: &Planner, now: Duration) -> Replay {
     let rebuilt = started.elapsed();
     let other = Planner::from_records(&records, now);
     let findings = one.check();
-    let findings = findings
-        .iter()
-        .map(|finding| format!("replay: {finding:?}"));
+    let findings = findings.iter().map(|finding| format!("replay: {finding:?}"));
     let mut findings: Vec<_> = findings.collect();
     let hashes = [live, &one, &other].map(Planner::state_hash);
     if hashes.iter().any(|hash| *hash != hashes[0]) {

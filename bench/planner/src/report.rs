@@ -104,9 +104,7 @@ impl Latency {
     /// Returns the quantile `part` of sorted values.
     pub(crate) fn at(sorted: &[f64], part: f64) -> f64 {
         let most = part * float(sorted.len() as u64);
-        let index = (0..sorted.len())
-            .rev()
-            .find(|index| float(*index as u64) <= most);
+        let index = (0..sorted.len()).rev().find(|index| float(*index as u64) <= most);
         index.map_or(0.0, |index| sorted[index])
     }
 }
@@ -207,11 +205,8 @@ impl Report {
         let hours = run.samples.viewer_hours();
         let (counts, stopwatch) = (run.counts, run.stopwatch);
         let crowd = run.samples.crowd.clone();
-        let places: u32 = run
-            .trees
-            .iter()
-            .map(|tree| run.overlay.levels(*tree).iter().sum::<u32>())
-            .sum();
+        let places: u32 =
+            run.trees.iter().map(|tree| run.overlay.levels(*tree).iter().sum::<u32>()).sum();
         let bytes = run.overlay.bytes();
         let (latency, behind_live) = latency_of(run, seed);
         Self {
@@ -233,10 +228,7 @@ impl Report {
                     None => divided(averages.roots, averages.least_roots),
                 },
                 flash_peak: crowd.as_ref().and_then(|crowd| {
-                    divided(
-                        f64::from(crowd.peak_roots),
-                        f64::from(crowd.least_peak_roots),
-                    )
+                    divided(f64::from(crowd.peak_roots), f64::from(crowd.least_peak_roots))
                 }),
             },
             events_per_second: float(counts.events) / run.spent.clock.as_secs_f64(),
@@ -278,8 +270,7 @@ impl Report {
         }
         if again.state_hash != self.state_hash {
             let (one, other) = (&self.state_hash, &again.state_hash);
-            self.findings
-                .push(format!("two runs: {one} and {other} in the end"));
+            self.findings.push(format!("two runs: {one} and {other} in the end"));
         }
     }
 }

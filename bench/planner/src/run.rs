@@ -118,10 +118,7 @@ impl PlannerRun {
             return self.play_once(progress);
         }
         let mut report = self.play_once(|part| progress(part / 2.0))?;
-        let once = Self {
-            replay_from_snapshot: false,
-            ..self.clone()
-        };
+        let once = Self { replay_from_snapshot: false, ..self.clone() };
         let again = once.play_once(|part| progress(0.5 + part / 2.0))?;
         report.compare_states(&again);
         Ok(report)

@@ -202,9 +202,7 @@ impl Samples {
             }
         }
         if audience.capacities.len() == 1 {
-            let nats = audience
-                .by_nat
-                .map(|(viewers, slots)| (viewers * self.stripes, slots));
+            let nats = audience.by_nat.map(|(viewers, slots)| (viewers * self.stripes, slots));
             let target = self.target * self.stripes;
             let strict = audience.network_model().classes_hold();
             let least = bounds::roots_behind_nats(&nats, strict, target);

@@ -119,10 +119,7 @@ pub(crate) struct Moment {
 
 impl Moment {
     pub(crate) fn now() -> Self {
-        Self {
-            clock: Instant::now(),
-            processor: processor_time(),
-        }
+        Self { clock: Instant::now(), processor: processor_time() }
     }
 
     /// Returns the time since then.

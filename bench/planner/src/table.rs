@@ -73,16 +73,11 @@ impl Target {
 pub fn targets(reports: &[Report]) -> String {
     let targets: Targets =
         toml::from_str(include_str!("../targets.toml")).expect("invariant: a test reads this file");
-    let reports: Vec<_> = reports
-        .iter()
-        .filter_map(|report| serde_json::to_value(report).ok())
-        .collect();
+    let reports: Vec<_> =
+        reports.iter().filter_map(|report| serde_json::to_value(report).ok()).collect();
     let head =
         "| figure | scenario | target | measured | holds |\n|---|---|---|---|---|".to_owned();
-    let rows = targets
-        .target
-        .iter()
-        .filter_map(|target| target.row(&reports));
+    let rows = targets.target.iter().filter_map(|target| target.row(&reports));
     let lines: Vec<_> = core::iter::once(head).chain(rows).collect();
     lines.join("\n")
 }
@@ -151,10 +146,7 @@ mod tests {
         Report {
             scenario: "steady".into(),
             seed,
-            ratios: Ratios {
-                mean_depth: Some(depth),
-                ..Ratios::default()
-            },
+            ratios: Ratios { mean_depth: Some(depth), ..Ratios::default() },
             ..Report::default()
         }
     }

@@ -23,26 +23,20 @@ pub(super) async fn import(args: ImportArgs) -> Result<(), Failure> {
     let channels = args.connection.connect().await?.channels();
     let names: Vec<_> = wanted.iter().map(|it| it.channel_id.clone()).collect();
     let create = |requests| {
-        let (mut channels, request) = (
-            channels.clone(),
-            v1::BatchCreateChannelsRequest { requests },
-        );
+        let (mut channels, request) =
+            (channels.clone(), v1::BatchCreateChannelsRequest { requests });
         async move { channels.batch_create_channels(request).await }
     };
     in_batches("created", &names, &wanted, create).await
 }
 
 pub(super) async fn delete(channels: Channels, names: &[String]) -> Result<(), Failure> {
-    let request = |name: &String| v1::DeleteChannelRequest {
-        name: resource(name),
-        etag: String::new(),
-    };
+    let request =
+        |name: &String| v1::DeleteChannelRequest { name: resource(name), etag: String::new() };
     let wanted: Vec<_> = names.iter().map(request).collect();
     let delete = |requests| {
-        let (mut channels, request) = (
-            channels.clone(),
-            v1::BatchDeleteChannelsRequest { requests },
-        );
+        let (mut channels, request) =
+            (channels.clone(), v1::BatchDeleteChannelsRequest { requests });
         async move { channels.batch_delete_channels(request).await }
     };
     in_batches("deleted", names, &wanted, delete).await
@@ -61,10 +55,8 @@ where
     let (bar, mut done) = (ProgressBar::new(names.len() as u64), 0);
     for (batch, requests) in names.chunks(BATCH).zip(requests.chunks(BATCH)) {
         let answer = send(requests.to_vec()).await;
-        let answer = answer.or_refused(format!(
-            "the channels from {} on may not have been {verb}",
-            batch[0]
-        ))?;
+        let answer = answer
+            .or_refused(format!("the channels from {} on may not have been {verb}", batch[0]))?;
         for (name, result) in batch.iter().zip(answer.results) {
             match result.code {
                 0 => done += 1,
@@ -76,10 +68,9 @@ where
     bar.finish_and_clear();
     match names.len() - done {
         0 => output::print(format!("{done} channels were {verb}")),
-        failed => Err(Failure::failed(format!(
-            "{failed} of {} channels were not {verb}",
-            names.len()
-        ))),
+        failed => {
+            Err(Failure::failed(format!("{failed} of {} channels were not {verb}", names.len())))
+        }
     }
 }
 
@@ -93,9 +84,7 @@ fn requests(
     let request = |(number, line): (usize, &str)| {
         let mut words = line.split_whitespace();
         let (Some(name), Some(origin)) = (words.next(), words.next()) else {
-            return Err(format!(
-                "line {number} needs a name and a URL, separated by a space"
-            ));
+            return Err(format!("line {number} needs a name and a URL, separated by a space"));
         };
         let labels: Result<BTreeMap<_, _>, _> = words.map(label).collect();
         Ok(v1::CreateChannelRequest {

@@ -18,12 +18,7 @@ pub(crate) fn changes(before: &Topology, after: &Topology) -> Vec<String> {
         match before.get(place) {
             None => lines.push(format!("{} joined: {}", name(node), place_text(node))),
             Some(was) if place_text(was) != place_text(node) => {
-                lines.push(format!(
-                    "{}: {} -> {}",
-                    name(node),
-                    place_text(was),
-                    place_text(node)
-                ));
+                lines.push(format!("{}: {} -> {}", name(node), place_text(was), place_text(node)));
             }
             Some(_) => {}
         }
@@ -46,9 +41,7 @@ fn by_place(topology: &Topology) -> BTreeMap<(&str, u32, &str), &PeerNode> {
 
 fn place_text(node: &PeerNode) -> String {
     let or_none = |source: &Option<Source>| {
-        source
-            .as_ref()
-            .map_or_else(|| "nothing".to_owned(), Source::to_string)
+        source.as_ref().map_or_else(|| "nothing".to_owned(), Source::to_string)
     };
     format!(
         "{} at depth {} from {} (standby {})",

@@ -69,18 +69,13 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
     };
     let mut channels = args.connection.connect().await?.channels();
     let created = channels.create_channel(request).await;
-    show(
-        created.or_refused(format!("{} was not created", args.name))?,
-        args.format,
-    )
+    show(created.or_refused(format!("{} was not created", args.name))?, args.format)
 }
 
 fn headers(args: &OriginHeaderArgs) -> Result<Vec<v1::OriginHeader>, Failure> {
     let lines = espalier_process::header_lines(&args.origin_headers);
     let lines = lines.or_usage("--origin-header cannot be used")?;
-    let headers = lines
-        .into_iter()
-        .map(|(name, value)| v1::OriginHeader { name, value });
+    let headers = lines.into_iter().map(|(name, value)| v1::OriginHeader { name, value });
     Ok(headers.collect())
 }
 
@@ -137,34 +132,16 @@ async fn list(wanted: ChannelListArgs) -> Result<(), Failure> {
 
 async fn get(args: RecordArgs) -> Result<(), Failure> {
     let ChannelArgs { connection, name } = args.channel;
-    let request = v1::GetChannelRequest {
-        name: resource(&name),
-    };
-    let channel = connection
-        .connect()
-        .await?
-        .channels()
-        .get_channel(request)
-        .await;
-    show(
-        channel.or_refused(format!("{name} cannot be shown"))?,
-        args.format,
-    )
+    let request = v1::GetChannelRequest { name: resource(&name) };
+    let channel = connection.connect().await?.channels().get_channel(request).await;
+    show(channel.or_refused(format!("{name} cannot be shown"))?, args.format)
 }
 
 async fn update(args: UpdateArgs) -> Result<(), Failure> {
     let request = changes_of(&args)?;
     let ChannelArgs { connection, name } = args.channel;
-    let changed = connection
-        .connect()
-        .await?
-        .channels()
-        .update_channel(request)
-        .await;
-    show(
-        changed.or_refused(format!("{name} was not changed"))?,
-        args.format,
-    )
+    let changed = connection.connect().await?.channels().update_channel(request).await;
+    show(changed.or_refused(format!("{name} was not changed"))?, args.format)
 }
 
 /// Returns the request for an update. A policy file replaces the whole policy. The other options
@@ -173,10 +150,7 @@ fn changes_of(args: &UpdateArgs) -> Result<v1::UpdateChannelRequest, Failure> {
     let with_headers = args.no_origin_headers || !args.headers.origin_headers.is_empty();
     let paths = [
         ("policy", args.policy.is_some()),
-        (
-            "policy.rollout_percent",
-            args.policy.is_none() && args.rollout.is_some(),
-        ),
+        ("policy.rollout_percent", args.policy.is_none() && args.rollout.is_some()),
         ("origin_uri", args.origin.is_some()),
         ("origin_headers", with_headers),
         ("labels", args.no_labels || !args.labels.is_empty()),
@@ -202,10 +176,7 @@ fn changes_of(args: &UpdateArgs) -> Result<v1::UpdateChannelRequest, Failure> {
 }
 
 async fn delete(args: ChannelArgs) -> Result<(), Failure> {
-    let request = v1::DeleteChannelRequest {
-        name: resource(&args.name),
-        etag: String::new(),
-    };
+    let request = v1::DeleteChannelRequest { name: resource(&args.name), etag: String::new() };
     let mut channels = args.connection.connect().await?.channels();
     let deleted = channels.delete_channel(request).await;
     deleted.or_refused(format!("{} was not deleted", args.name))?;
@@ -213,10 +184,8 @@ async fn delete(args: ChannelArgs) -> Result<(), Failure> {
 }
 
 async fn remove_viewer(args: RemoveViewerArgs) -> Result<(), Failure> {
-    let request = v1::RemoveViewerRequest {
-        channel: resource(&args.channel.name),
-        peer: args.peer.clone(),
-    };
+    let request =
+        v1::RemoveViewerRequest { channel: resource(&args.channel.name), peer: args.peer.clone() };
     let mut channels = args.channel.connection.connect().await?.channels();
     let removed = channels.remove_viewer(request).await;
     let unknown = matches!(&removed, Err(error) if error.code() == tonic::Code::NotFound);
@@ -229,15 +198,8 @@ async fn remove_viewer(args: RemoveViewerArgs) -> Result<(), Failure> {
 
 async fn tree(args: TreeArgs) -> Result<(), Failure> {
     let ChannelArgs { connection, name } = args.channel;
-    let request = v1::GetTopologyRequest {
-        channel: resource(&name),
-    };
-    let wire = connection
-        .connect()
-        .await?
-        .topologies()
-        .get_topology(request)
-        .await;
+    let request = v1::GetTopologyRequest { channel: resource(&name) };
+    let wire = connection.connect().await?.topologies().get_topology(request).await;
     let topology = Topology::from(wire.or_refused(format!("{name}'s trees cannot be shown"))?);
     match args.format {
         TreeFormat::Text => output::print(topology::text(&name, &topology)),
@@ -248,24 +210,15 @@ async fn tree(args: TreeArgs) -> Result<(), Failure> {
 
 async fn check(args: RecordArgs) -> Result<(), Failure> {
     let ChannelArgs { connection, name } = args.channel;
-    let request = v1::CheckTopologyRequest {
-        channel: resource(&name),
-    };
-    let answer = connection
-        .connect()
-        .await?
-        .topologies()
-        .check_topology(request)
-        .await;
+    let request = v1::CheckTopologyRequest { channel: resource(&name) };
+    let answer = connection.connect().await?.topologies().check_topology(request).await;
     let answer = answer.or_refused(format!("{name} was not checked"))?;
     let record = record::CheckRecord::from(&answer);
     output::show(args.format, &record, |_| record::check_text(&name, &answer))?;
     match answer.findings.len() {
         0 => Ok(()),
         1 => Err(Failure::failed(format!("{name} breaks an invariant"))),
-        many => Err(Failure::failed(format!(
-            "{name} breaks invariants in {many} places"
-        ))),
+        many => Err(Failure::failed(format!("{name} breaks invariants in {many} places"))),
     }
 }
 
@@ -276,12 +229,7 @@ async fn plan(args: PlanArgs) -> Result<(), Failure> {
         policy: Some(policy::read(&args.policy)?),
         update_mask: None,
     };
-    let answer = connection
-        .connect()
-        .await?
-        .channels()
-        .plan_channel(request)
-        .await;
+    let answer = connection.connect().await?.channels().plan_channel(request).await;
     let plan =
         plan::PlanRecord::from(answer.or_refused(format!("the policy was not tried on {name}"))?);
     output::show(args.format, &plan, |plan| plan::text(&name, plan))

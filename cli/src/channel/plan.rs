@@ -51,11 +51,7 @@ pub(super) fn text(name: &str, plan: &PlanRecord) -> String {
     let mut out = format!("{name}, {} peers\n", now.peers);
     out += &row("", "now".to_owned(), "then".to_owned());
     out += &row("roots", now.roots.to_string(), then.roots.to_string());
-    out += &row(
-        "max depth",
-        now.max_depth.to_string(),
-        then.max_depth.to_string(),
-    );
+    out += &row("max depth", now.max_depth.to_string(), then.max_depth.to_string());
     let depth = |figures: &v1::PlanFigures| format!("{:.2}", figures.mean_depth);
     out += &row("mean depth", depth(now), depth(then));
     out += &row("offload", percent(now.offload), percent(then.offload));
@@ -92,10 +88,7 @@ mod tests {
             then: Some(figures(4, 3, 2.5, 0.8)),
             moves: 12,
             peers_moved: 9,
-            takes: Some(prost_types::Duration {
-                seconds: 90,
-                nanos: 500_000_000,
-            }),
+            takes: Some(prost_types::Duration { seconds: 90, nanos: 500_000_000 }),
             settled: true,
         })
     }
@@ -105,29 +98,16 @@ mod tests {
         let text = text("news", &plan());
         let words: Vec<_> = text.split_whitespace().collect();
         let words = words.join(" ");
-        assert!(
-            words.starts_with("news, 20 peers now then roots 1 4 max depth 2 3"),
-            "{text}"
-        );
-        assert!(
-            words.contains("offload 95.0 % 80.0 % 12 moves of 9 peers within"),
-            "{text}"
-        );
+        assert!(words.starts_with("news, 20 peers now then roots 1 4 max depth 2 3"), "{text}");
+        assert!(words.contains("offload 95.0 % 80.0 % 12 moves of 9 peers within"), "{text}");
     }
 
     #[test]
     fn a_plan_without_effect_or_end_is_explained() {
-        let still = PlanRecord {
-            moves: 0,
-            settled: false,
-            ..plan()
-        };
+        let still = PlanRecord { moves: 0, settled: false, ..plan() };
         let text = text("news", &still);
         assert!(text.contains("nobody would move"), "{text}");
-        assert!(
-            text.ends_with("not come to rest within four hours"),
-            "{text}"
-        );
+        assert!(text.ends_with("not come to rest within four hours"), "{text}");
     }
 
     #[test]
@@ -135,10 +115,7 @@ mod tests {
         let json = serde_json::to_value(plan()).unwrap();
         assert_eq!(json["then"]["roots"], 4);
         assert_eq!(json["now"]["offload"], 0.95);
-        assert_eq!(
-            (&json["moves"], &json["peers_moved"]),
-            (&12.into(), &9.into())
-        );
+        assert_eq!((&json["moves"], &json["peers_moved"]), (&12.into(), &9.into()));
         assert_eq!(json["takes_ms"], 90_500);
         assert_eq!(json["settled"], true);
     }

@@ -133,9 +133,7 @@ impl FromMessage<i32> for Neighbours {
 impl FromMessage<Vec<v1::RegionBudget>> for Budgets {
     fn from_message(value: Vec<v1::RegionBudget>) -> Self {
         let budgets = value.into_iter();
-        budgets
-            .map(|budget| (budget.region, budget.roots))
-            .collect()
+        budgets.map(|budget| (budget.region, budget.roots)).collect()
     }
 }
 
@@ -217,11 +215,7 @@ impl From<v1::Channel> for ChannelRecord {
                 .map(ExceededBudgetRecord::from)
                 .collect(),
             suspects: wire.suspects.into_iter().map(SuspectRecord::from).collect(),
-            public_keys: wire
-                .public_keys
-                .iter()
-                .map(|key| hexadecimal(key))
-                .collect(),
+            public_keys: wire.public_keys.iter().map(|key| hexadecimal(key)).collect(),
             create_time: wire.create_time.and_then(rfc3339),
             etag: wire.etag,
         }
@@ -254,10 +248,7 @@ impl From<v1::PossibleOffload> for PossibleOffloadRecord {
             peers: Some(loss.peers).filter(|peers| *peers > 0),
             offload: Some(loss.offload).filter(|offload| *offload > 0.0),
         });
-        Self {
-            offload: wire.offload,
-            losses: losses.collect(),
-        }
+        Self { offload: wire.offload, losses: losses.collect() }
     }
 }
 
@@ -272,11 +263,7 @@ pub(crate) struct ExceededBudgetRecord {
 
 impl From<v1::ExceededBudget> for ExceededBudgetRecord {
     fn from(wire: v1::ExceededBudget) -> Self {
-        Self {
-            region: wire.regional.then_some(wire.region),
-            roots: wire.roots,
-            limit: wire.limit,
-        }
+        Self { region: wire.regional.then_some(wire.region), roots: wire.roots, limit: wire.limit }
     }
 }
 
@@ -331,20 +318,14 @@ impl<'a> From<&'a v1::CheckTopologyResponse> for CheckRecord<'a> {
                 detail: &found.detail,
             })
             .collect();
-        Self {
-            peers_checked: wire.peers_checked,
-            findings,
-        }
+        Self { peers_checked: wire.peers_checked, findings }
     }
 }
 
 /// Formats the findings of a check, one line each.
 pub(crate) fn check_text(name: &str, answer: &v1::CheckTopologyResponse) -> String {
     if answer.findings.is_empty() {
-        return format!(
-            "{name}: every invariant holds ({} peers checked)",
-            answer.peers_checked
-        );
+        return format!("{name}: every invariant holds ({} peers checked)", answer.peers_checked);
     }
     answer
         .findings
@@ -377,13 +358,7 @@ pub(crate) fn text(record: &ChannelRecord) -> String {
         row("label", format!("{key}={value}"));
     }
     row("state", state_text(record));
-    row(
-        "signer",
-        record
-            .signer
-            .clone()
-            .unwrap_or_else(|| "the orchestrator".to_owned()),
-    );
+    row("signer", record.signer.clone().unwrap_or_else(|| "the orchestrator".to_owned()));
     let settings = record.policy.settings();
     if !settings.is_empty() {
         row("policy", settings.join(", "));
@@ -412,10 +387,7 @@ pub(crate) fn text(record: &ChannelRecord) -> String {
     );
     if let Some(possible) = &record.possible_offload {
         let percent = possible.offload * 100.0;
-        row(
-            "possible",
-            format!("offload {percent:.1} % with these uplinks"),
-        );
+        row("possible", format!("offload {percent:.1} % with these uplinks"));
         for loss in &possible.losses {
             row("loss", loss_text(loss));
         }
@@ -425,17 +397,12 @@ pub(crate) fn text(record: &ChannelRecord) -> String {
         row("budget", lowered);
     }
     if audience.late > 0 {
-        let late = format!(
-            "{} peers are too deep for the latency target",
-            audience.late
-        );
+        let late = format!("{} peers are too deep for the latency target", audience.late);
         row("latency", late);
     }
     if audience.origin_mismatches > 0 {
-        let differ = format!(
-            "objects that differ from the signed ones: {}",
-            audience.origin_mismatches
-        );
+        let differ =
+            format!("objects that differ from the signed ones: {}", audience.origin_mismatches);
         row("cdn", differ);
     }
     for exceeded in &record.exceeded_budgets {
@@ -444,10 +411,7 @@ pub(crate) fn text(record: &ChannelRecord) -> String {
     for suspect in &record.suspects {
         row(
             "suspect",
-            format!(
-                "{}: {} reports by {} peers",
-                suspect.peer, suspect.reports, suspect.accusers
-            ),
+            format!("{}: {} reports by {} peers", suspect.peer, suspect.reports, suspect.accusers),
         );
     }
     for key in &record.public_keys {
@@ -461,16 +425,8 @@ pub(crate) fn text(record: &ChannelRecord) -> String {
 
 /// Formats a list of channels for users, one line each.
 pub(crate) fn table(records: &[ChannelRecord]) -> String {
-    let width = records
-        .iter()
-        .map(|record| record.name.len())
-        .max()
-        .unwrap_or(0)
-        .max(4);
-    let mut lines = vec![format!(
-        "{:<width$}  {:<12} {:>6}  ORIGIN",
-        "NAME", "STATE", "PEERS"
-    )];
+    let width = records.iter().map(|record| record.name.len()).max().unwrap_or(0).max(4);
+    let mut lines = vec![format!("{:<width$}  {:<12} {:>6}  ORIGIN", "NAME", "STATE", "PEERS")];
     lines.extend(records.iter().map(|record| {
         let (state, peers) = (record.origin_state, record.audience.peers);
         format!(
@@ -483,12 +439,8 @@ pub(crate) fn table(records: &[ChannelRecord]) -> String {
 }
 
 fn loss_text(loss: &OffloadLossRecord) -> String {
-    let offload = loss
-        .offload
-        .map(|offload| format!("{:.1} %: ", offload * 100.0));
-    let peers = loss
-        .peers
-        .map(|peers| format!(" ({})", count(peers as usize, "peer")));
+    let offload = loss.offload.map(|offload| format!("{:.1} %: ", offload * 100.0));
+    let peers = loss.peers.map(|peers| format!(" ({})", count(peers as usize, "peer")));
     let [offload, peers] = [offload, peers].map(Option::unwrap_or_default);
     format!("{offload}{}{peers}", loss.detail)
 }
@@ -526,10 +478,7 @@ fn track_text(track: &TrackRecord) -> String {
         })
         .unwrap_or_default();
     let rate = BitRate::from_bits_per_second(track.rate_bps / 1_000 * 1_000);
-    format!(
-        "{}: {rate}, newest {}/{}{target}",
-        track.track, track.epoch, track.newest_sequence
-    )
+    format!("{}: {rate}, newest {}/{}{target}", track.track, track.epoch, track.newest_sequence)
 }
 
 /// Returns the name of an origin's state, as scripts see it.
@@ -556,10 +505,7 @@ fn milliseconds(span: prost_types::Duration) -> Option<u64> {
 
 pub(crate) fn rfc3339(timestamp: prost_types::Timestamp) -> Option<String> {
     let nanoseconds = i128::from(timestamp.seconds) * 1_000_000_000 + i128::from(timestamp.nanos);
-    OffsetDateTime::from_unix_timestamp_nanos(nanoseconds)
-        .ok()?
-        .format(&Rfc3339)
-        .ok()
+    OffsetDateTime::from_unix_timestamp_nanos(nanoseconds).ok()?.format(&Rfc3339).ok()
 }
 
 #[cfg(test)]
@@ -573,19 +519,13 @@ mod tests {
             origin_state: OriginState::Frozen.into(),
             origin_problem: "the playlist has not changed for 9 s".into(),
             public_keys: vec![vec![0, 0xab]],
-            create_time: Some(prost_types::Timestamp {
-                seconds: 0,
-                nanos: 0,
-            }),
+            create_time: Some(prost_types::Timestamp { seconds: 0, nanos: 0 }),
             tracks: vec![v1::TrackStatus {
                 track: "video".into(),
                 rate_bps: 1_500_321,
                 newest_sequence: 7,
                 epoch: 1,
-                target_duration: Some(prost_types::Duration {
-                    seconds: 2,
-                    nanos: 0,
-                }),
+                target_duration: Some(prost_types::Duration { seconds: 2, nanos: 0 }),
                 ..v1::TrackStatus::default()
             }],
             suspects: vec![v1::Suspect {
@@ -628,18 +568,9 @@ mod tests {
     #[test]
     fn text_says_what_is_wrong() {
         let text = text(&ChannelRecord::from(channel()));
-        assert!(
-            text.contains("frozen: the playlist has not changed for 9 s"),
-            "{text}"
-        );
-        assert!(
-            text.contains("video: 1500kbit, newest 1/7, target duration 2s"),
-            "{text}"
-        );
-        assert!(
-            text.contains("00000000000000aa: 3 reports by 2 peers"),
-            "{text}"
-        );
+        assert!(text.contains("frozen: the playlist has not changed for 9 s"), "{text}");
+        assert!(text.contains("video: 1500kbit, newest 1/7, target duration 2s"), "{text}");
+        assert!(text.contains("00000000000000aa: 3 reports by 2 peers"), "{text}");
         assert!(text.contains("offload 91.0 %"), "{text}");
         for budget in [
             "5 peers get the lowest rendition",
@@ -696,11 +627,7 @@ mod tests {
     #[test]
     fn the_policy_and_the_planners_number_of_stripes_are_shown() {
         let check = |policy: v1::Policy, stripes, expect: &[&str], absent: &str| {
-            let wire = v1::Channel {
-                policy: Some(policy),
-                stripes,
-                ..channel()
-            };
+            let wire = v1::Channel { policy: Some(policy), stripes, ..channel() };
             let record = ChannelRecord::from(wire);
             let json = serde_json::to_value(&record).unwrap();
             assert_eq!(json["stripes"].as_u64().unwrap_or(0), u64::from(stripes));
@@ -740,34 +667,19 @@ mod tests {
             detail: "x".into(),
             ..v1::Finding::default()
         };
-        let answer = v1::CheckTopologyResponse {
-            findings: vec![finding, whole],
-            peers_checked: 3,
-        };
+        let answer = v1::CheckTopologyResponse { findings: vec![finding, whole], peers_checked: 3 };
         assert_eq!(
             check_text("news", &answer),
             "budget: video/aa: 3 children, 2 fit\nacyclic: : x"
         );
         assert_eq!(
-            check_text(
-                "news",
-                &v1::CheckTopologyResponse {
-                    findings: vec![],
-                    peers_checked: 3
-                }
-            ),
+            check_text("news", &v1::CheckTopologyResponse { findings: vec![], peers_checked: 3 }),
             "news: every invariant holds (3 peers checked)"
         );
     }
 
     #[test]
     fn times_outside_of_the_calendar_are_left_out() {
-        assert_eq!(
-            rfc3339(prost_types::Timestamp {
-                seconds: i64::MAX,
-                nanos: 0
-            }),
-            None
-        );
+        assert_eq!(rfc3339(prost_types::Timestamp { seconds: i64::MAX, nanos: 0 }), None);
     }
 }

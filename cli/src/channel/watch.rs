@@ -25,9 +25,7 @@ const RETRY: Duration = Duration::from_secs(1);
 pub(crate) async fn run(args: ChannelArgs) -> Result<(), Failure> {
     let connection = args.connection.connect().await?;
     // Check that the channel exists before the live view hides any error message.
-    let request = v1::GetChannelRequest {
-        name: resource(&args.name),
-    };
+    let request = v1::GetChannelRequest { name: resource(&args.name) };
     let channel = connection.channels().get_channel(request).await;
     let channel = channel.or_refused(format!("{} cannot be watched", args.name))?;
     if std::io::stdout().is_terminal() {
@@ -45,10 +43,8 @@ pub(crate) async fn run(args: ChannelArgs) -> Result<(), Failure> {
 
 async fn as_lines(connection: &Connection, name: &str) -> Result<(), Failure> {
     let mut end = std::pin::pin!(shutdown());
-    let request = v1::WatchTopologyRequest {
-        channel: resource(name),
-        ..v1::WatchTopologyRequest::default()
-    };
+    let request =
+        v1::WatchTopologyRequest { channel: resource(name), ..v1::WatchTopologyRequest::default() };
     let stream = connection.topologies().watch_topology(request).await;
     let mut stream = stream.or_refused(format!("{name} cannot be watched"))?;
     let mut seen = Topology::default();
@@ -60,10 +56,7 @@ async fn as_lines(connection: &Connection, name: &str) -> Result<(), Failure> {
         let topology = match next {
             Some(Ok(topology)) => Topology::from(topology),
             Some(Err(error)) => {
-                return Err(status::failure(
-                    &format!("{name} is no longer watched"),
-                    &error,
-                ));
+                return Err(status::failure(&format!("{name} is no longer watched"), &error));
             }
             None => return Ok(()),
         };

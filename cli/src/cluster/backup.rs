@@ -64,13 +64,7 @@ pub(super) async fn backup(args: BackupArgs) -> Result<(), Failure> {
     if let Some(bar) = progress {
         bar.finish_and_clear();
     }
-    show(
-        &args.file,
-        channels,
-        bytes,
-        args.format,
-        ["is in", "are in"],
-    )
+    show(&args.file, channels, bytes, args.format, ["is in", "are in"])
 }
 
 pub(super) async fn restore(args: RestoreArgs) -> Result<(), Failure> {
@@ -99,22 +93,14 @@ pub(super) async fn restore(args: RestoreArgs) -> Result<(), Failure> {
         .try_fold(0, |sum, restored| async move { Ok(sum + restored) })
         .await?;
     bar.finish_and_clear();
-    show(
-        &args.file,
-        channels,
-        bytes,
-        args.format,
-        ["is back from", "are back from"],
-    )
+    show(&args.file, channels, bytes, args.format, ["is back from", "are back from"])
 }
 
 /// Restores one part. Retries while leaders change.
 async fn put(mut clusters: Clusters, sealed: Vec<u8>) -> Result<u32, Failure> {
     let until = Instant::now() + RETRY_FOR;
     loop {
-        let request = v1::RestoreRequest {
-            sealed: sealed.clone(),
-        };
+        let request = v1::RestoreRequest { sealed: sealed.clone() };
         match clusters.restore(request).await {
             Ok(answer) => return Ok(answer.into_inner().channels),
             Err(status) if is_unreachable(&status) && Instant::now() < until => sleep(PAUSE).await,
@@ -137,11 +123,7 @@ fn show(
     format: RecordFormat,
     [is, are]: [&str; 2],
 ) -> Result<(), Failure> {
-    let done = Done {
-        file: file.display().to_string(),
-        channels,
-        bytes,
-    };
+    let done = Done { file: file.display().to_string(), channels, bytes };
     output::show(format, &done, |done| match channels {
         1 => format!("1 channel {is} {}", done.file),
         _ => format!("{channels} channels {are} {}", done.file),

@@ -31,10 +31,7 @@ impl Writer {
     /// Returns an error if the path already exists or cannot be written.
     pub(super) fn new(path: &Path) -> io::Result<Self> {
         if path.exists() {
-            return Err(io::Error::new(
-                ErrorKind::AlreadyExists,
-                "it already exists",
-            ));
+            return Err(io::Error::new(ErrorKind::AlreadyExists, "it already exists"));
         }
         let mut name = path.as_os_str().to_owned();
         name.push(".unfinished");

@@ -32,17 +32,13 @@ impl FromStr for NodeNames {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (id, hosts) = text
-            .split_once('=')
-            .ok_or("write it as 1=10.0.0.1 or 1=node1.example,10.0.0.1")?;
-        let id = id
-            .parse()
-            .map_err(|_| format!("`{id}` is not the id of a node: ids are numbers"))?;
+        let (id, hosts) =
+            text.split_once('=').ok_or("write it as 1=10.0.0.1 or 1=node1.example,10.0.0.1")?;
+        let id =
+            id.parse().map_err(|_| format!("`{id}` is not the id of a node: ids are numbers"))?;
         // In a certificate, an IPv6 address has no brackets.
         let bare = |host: &str| {
-            let inner = host
-                .strip_prefix('[')
-                .and_then(|host| host.strip_suffix(']'));
+            let inner = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
             inner.unwrap_or(host).to_owned()
         };
         let hosts: Vec<String> = hosts.split(',').map(bare).collect();
@@ -65,12 +61,8 @@ pub(crate) fn make(
 ) -> Result<Vec<String>, Failure> {
     let mut ids = BTreeSet::new();
     if let Some(twice) = nodes.iter().find(|node| !ids.insert(node.id)) {
-        return Err(
-            Failure::usage(format!("--node names node {} twice", twice.id)).next(format!(
-                "write all its hosts in one option: --node {}=HOST,HOST",
-                twice.id
-            )),
-        );
+        return Err(Failure::usage(format!("--node names node {} twice", twice.id))
+            .next(format!("write all its hosts in one option: --node {}=HOST,HOST", twice.id)));
     }
     let files: Vec<String> = nodes
         .iter()
@@ -126,19 +118,15 @@ fn make_authority(
     params.distinguished_name.push(DnType::CommonName, name);
     (params.not_before, params.not_after) = validity(AUTHORITY_DAYS);
     let key = new_key()?;
-    let certificate = params
-        .self_signed(&key)
-        .or_fail("the authority's certificate cannot be signed")?;
+    let certificate =
+        params.self_signed(&key).or_fail("the authority's certificate cannot be signed")?;
     written.push(write_secret(directory, "ca.key", &key.serialize_pem())?);
     written.push(write_public(directory, "ca.pem", &certificate.pem())?);
     Ok(Issuer::new(params, key))
 }
 
 fn node_params(cluster: &str, node: &NodeNames, days: u32) -> Result<CertificateParams, Failure> {
-    let bad = format!(
-        "node {} has a name that is not allowed in a certificate",
-        node.id
-    );
+    let bad = format!("node {} has a name that is not allowed in a certificate", node.id);
     let mut params = CertificateParams::new(node.hosts.clone()).or_usage(&bad)?;
     let own = format!("espalier://{cluster}/nodes/{}", node.id);
     let own = own.try_into().or_usage(&bad)?;
@@ -146,10 +134,8 @@ fn node_params(cluster: &str, node: &NodeNames, days: u32) -> Result<Certificate
     let name = format!("Espalier node {}", node.id);
     params.distinguished_name.push(DnType::CommonName, name);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    params.extended_key_usages = vec![
-        ExtendedKeyUsagePurpose::ServerAuth,
-        ExtendedKeyUsagePurpose::ClientAuth,
-    ];
+    params.extended_key_usages =
+        vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     (params.not_before, params.not_after) = validity(days.into());
     Ok(params)
 }
@@ -175,11 +161,7 @@ mod tests {
             let hosts: Vec<_> = names.hosts.iter().map(String::as_str).collect();
             (names.id, hosts)
         });
-        assert_eq!(
-            names,
-            expect.map(|(id, hosts)| (id, hosts.to_vec())),
-            "{text}"
-        );
+        assert_eq!(names, expect.map(|(id, hosts)| (id, hosts.to_vec())), "{text}");
     }
 
     #[test]
@@ -187,21 +169,8 @@ mod tests {
         check("1=10.0.0.1", Some((1, &["10.0.0.1"])));
         check("12=node.example,::1", Some((12, &["node.example", "::1"])));
         check("3=[fd00::3]", Some((3, &["fd00::3"])));
-        check(
-            "2=node.example,10.0.0.2",
-            Some((2, &["node.example", "10.0.0.2"])),
-        );
-        for bad in [
-            "",
-            "1",
-            "=a",
-            "x=a",
-            "1=",
-            "1=a,",
-            "1=a b",
-            "1=a:7301",
-            "1=[::1]:7301",
-        ] {
+        check("2=node.example,10.0.0.2", Some((2, &["node.example", "10.0.0.2"])));
+        for bad in ["", "1", "=a", "x=a", "1=", "1=a,", "1=a b", "1=a:7301", "1=[::1]:7301"] {
             check(bad, None);
         }
     }
@@ -209,19 +178,13 @@ mod tests {
     #[test]
     fn no_certificate_is_overwritten() {
         let directory = tempfile::tempdir().unwrap();
-        let node = |id| NodeNames {
-            id,
-            hosts: vec!["localhost".to_owned()],
-        };
+        let node = |id| NodeNames { id, hosts: vec!["localhost".to_owned()] };
         let first = make(directory.path(), "c0ffee", &[node(1), node(2)], 30).unwrap();
         assert_eq!(first.len(), 6);
         let authority = std::fs::read(directory.path().join("ca.pem")).unwrap();
         let later = make(directory.path(), "c0ffee", &[node(3)], 30).unwrap();
         assert_eq!(later.len(), 2);
-        assert_eq!(
-            authority,
-            std::fs::read(directory.path().join("ca.pem")).unwrap()
-        );
+        assert_eq!(authority, std::fs::read(directory.path().join("ca.pem")).unwrap());
         // Either all files are written or none.
         for nodes in [&[node(4), node(1)], &[node(4), node(4)]] {
             assert!(make(directory.path(), "c0ffee", nodes, 30).is_err());

@@ -25,11 +25,7 @@ pub(crate) fn write_public(directory: &Path, name: &str, text: &str) -> Result<S
 
 fn write(directory: &Path, name: &str, text: &str, mode: u32) -> Result<String, Failure> {
     let path = directory.join(name);
-    let file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(mode)
-        .open(&path);
+    let file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&path);
     let mut file = file.map_err(|error| {
         if error.kind() == ErrorKind::AlreadyExists {
             exists(&path)

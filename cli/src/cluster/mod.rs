@@ -84,10 +84,8 @@ fn certs(args: &CertsArgs) -> Result<(), Failure> {
         if error.kind() != ErrorKind::NotFound {
             return failure;
         }
-        failure.next(format!(
-            "create one with `espalier cluster init --dir {}`",
-            args.dir.display()
-        ))
+        failure
+            .next(format!("create one with `espalier cluster init --dir {}`", args.dir.display()))
     })?;
     let cluster = ClusterKey::from_text(&text)
         .or_usage(format!("{} is not a valid cluster key", key.display()))?;
@@ -107,9 +105,7 @@ async fn cluster_status(args: StatusArgs) -> Result<(), Failure> {
 
 async fn add(args: AddArgs) -> Result<(), Failure> {
     let mut clusters = args.connection.connect().await?.clusters();
-    let request = v1::AddNodeRequest {
-        cluster_address: args.address.clone(),
-    };
+    let request = v1::AddNodeRequest { cluster_address: args.address.clone() };
     let node = clusters
         .add_node(request)
         .await
@@ -120,9 +116,7 @@ async fn add(args: AddArgs) -> Result<(), Failure> {
 
 async fn remove(args: RemoveArgs) -> Result<(), Failure> {
     let mut clusters = args.connection.connect().await?.clusters();
-    let request = v1::RemoveNodeRequest {
-        name: node_name(args.node),
-    };
+    let request = v1::RemoveNodeRequest { name: node_name(args.node) };
     let node = clusters
         .remove_node(request)
         .await
@@ -147,10 +141,7 @@ async fn transfer(args: TransferArgs) -> Result<(), Failure> {
 
 async fn drain(args: DrainArgs) -> Result<(), Failure> {
     let mut clusters = args.connection.connect().await?.clusters();
-    let request = v1::DrainNodeRequest {
-        name: node_name(args.node),
-        undo: args.undo,
-    };
+    let request = v1::DrainNodeRequest { name: node_name(args.node), undo: args.undo };
     let node = clusters
         .drain_node(request)
         .await

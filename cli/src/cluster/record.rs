@@ -144,9 +144,7 @@ const SHARD_HEADING: &str = "SHARD  LEADER  TERM  APPLIED     CHANNELS  VOTERS  
 
 fn node_row(node: &NodeRecord) -> String {
     let reached = if node.reachable { "yes" } else { "no" };
-    let format = node
-        .format
-        .map_or_else(|| "?".to_owned(), |format| format.to_string());
+    let format = node.format.map_or_else(|| "?".to_owned(), |format| format.to_string());
     let certificate = match node.certificate_days {
         None => "-".to_owned(),
         Some(days) if days < 0 => "expired".to_owned(),
@@ -172,9 +170,7 @@ fn days_until(then: prost_types::Timestamp) -> i64 {
 }
 
 fn shard_row(shard: &ShardRecord) -> String {
-    let leader = shard
-        .leader
-        .map_or_else(|| "none".to_owned(), |id| id.to_string());
+    let leader = shard.leader.map_or_else(|| "none".to_owned(), |id| id.to_string());
     let row = format!(
         "{:<5}  {leader:<6}  {:>4}  {:>10}  {:>8}  {:<7}  {}",
         shard.shard,
@@ -221,10 +217,7 @@ mod tests {
         ClusterRecord::from(v1::Cluster {
             id: "c0ffee".to_owned(),
             version: 1,
-            nodes: vec![
-                node(1, ClusterNodeState::Active),
-                node(2, ClusterNodeState::Draining),
-            ],
+            nodes: vec![node(1, ClusterNodeState::Active), node(2, ClusterNodeState::Draining)],
             shards: vec![shard("meta", "nodes/1"), shard("1", "")],
             answered_by: "nodes/1".to_owned(),
             script_integrity: String::new(),

@@ -111,11 +111,7 @@ impl Progress {
             bar.enable_steady_tick(Duration::from_millis(100));
             bar
         });
-        Self {
-            node,
-            bar,
-            said: String::new(),
-        }
+        Self { node, bar, said: String::new() }
     }
 
     fn show(&mut self, missing: &str) {
@@ -160,11 +156,7 @@ mod tests {
         let drained = Some(node(State::Draining, 0, 0));
         check(Wanted::Drained, drained, None);
         let busy = Some(node(State::Draining, 3, 17));
-        check(
-            Wanted::Drained,
-            busy,
-            Some("it leads 3 and has 17 sessions"),
-        );
+        check(Wanted::Drained, busy, Some("it leads 3 and has 17 sessions"));
         check(Wanted::Drained, None, Some("it is not in the cluster"));
         let joining = Some(node(State::Joining, 0, 0));
         check(Wanted::Active, joining, Some("it is joining"));

@@ -30,18 +30,9 @@ pub(crate) fn audience(size: u16, uplinks: Uplinks) -> Vec<Viewer> {
         .cycle()
         .take(usize::from(size))
         .map(|children| match children {
-            0 => Viewer {
-                upload: BitRate::default(),
-                consumer: true,
-            },
-            1 => Viewer {
-                upload: uplinks.for_one,
-                consumer: false,
-            },
-            _ => Viewer {
-                upload: uplinks.for_two,
-                consumer: false,
-            },
+            0 => Viewer { upload: BitRate::default(), consumer: true },
+            1 => Viewer { upload: uplinks.for_one, consumer: false },
+            _ => Viewer { upload: uplinks.for_two, consumer: false },
         })
         .collect()
 }
@@ -58,26 +49,18 @@ mod tests {
     /// Returns the minimum depth of a tree, which is reached if the viewers with the highest upload
     /// rates are closest to the root.
     fn least_depth(viewers: &[Viewer], per_child: u64) -> usize {
-        let mut capacities: Vec<u64> = viewers
-            .iter()
-            .map(|viewer| viewer.upload.bits_per_second() / per_child)
-            .collect();
+        let mut capacities: Vec<u64> =
+            viewers.iter().map(|viewer| viewer.upload.bits_per_second() / per_child).collect();
         capacities.sort_unstable_by(|a, b| b.cmp(a));
         let (mut depth, mut width, mut waiting) = (0, 1, &capacities[..]);
         while !waiting.is_empty() && width > 0 {
             let level = waiting.len().min(width);
-            width = waiting[..level]
-                .iter()
-                .map(|capacity| usize::try_from(*capacity).unwrap())
-                .sum();
+            width =
+                waiting[..level].iter().map(|capacity| usize::try_from(*capacity).unwrap()).sum();
             waiting = &waiting[level..];
             depth += 1;
         }
-        assert!(
-            waiting.is_empty(),
-            "{} find no place under one root",
-            waiting.len()
-        );
+        assert!(waiting.is_empty(), "{} find no place under one root", waiting.len());
         depth
     }
 
@@ -95,10 +78,6 @@ mod tests {
     fn consumers_offer_nothing() {
         let viewers = audience(12, UPLINKS);
         assert_eq!(viewers.iter().filter(|viewer| viewer.consumer).count(), 3);
-        assert!(
-            viewers
-                .iter()
-                .all(|v| v.consumer == (v.upload.bits_per_second() == 0))
-        );
+        assert!(viewers.iter().all(|v| v.consumer == (v.upload.bits_per_second() == 0)));
     }
 }

@@ -20,10 +20,7 @@ pub(crate) struct Leads {
 
 impl From<v1::Cluster> for Leads {
     fn from(cluster: v1::Cluster) -> Self {
-        let mut leads = Self {
-            groups: cluster.shards.len(),
-            ..Self::default()
-        };
+        let mut leads = Self { groups: cluster.shards.len(), ..Self::default() };
         for shard in cluster.shards {
             let Some(leader) = node_id(&shard.leader) else {
                 continue;

@@ -69,9 +69,9 @@ pub(crate) async fn run(mut args: DemoArgs) -> Result<(), Failure> {
     let picture = stage.last_picture();
     stage.stop().await;
     match outcome? {
-        Ending::Interrupted if picture.is_none() => Err(Failure::failed(
-            "the demo was stopped before it had started",
-        )),
+        Ending::Interrupted if picture.is_none() => {
+            Err(Failure::failed("the demo was stopped before it had started"))
+        }
         Ending::Interrupted | Ending::Over => conclude(&args, picture),
     }
 }

@@ -88,12 +88,7 @@ impl NodeProcesses {
             };
             let process = setup.start(number, 1)?;
             outputs.push(process.output());
-            self.members().push(Member {
-                number,
-                setup,
-                process,
-                starts: 1,
-            });
+            self.members().push(Member { number, setup, process, starts: 1 });
         }
         Ok(Founded { token, outputs })
     }
@@ -102,9 +97,7 @@ impl NodeProcesses {
     pub(crate) fn look(&self) -> Vec<NodeProcess> {
         let look = |member: &mut Member| NodeProcess {
             number: member.number,
-            pid: (!member.process.has_ended())
-                .then(|| member.process.id())
-                .flatten(),
+            pid: (!member.process.has_ended()).then(|| member.process.id()).flatten(),
             endpoint: member.setup.endpoint.clone(),
         };
         self.members().iter_mut().map(look).collect()

@@ -42,11 +42,7 @@ impl Observer {
         let (publish, picture) = watch::channel(first);
         let tasks = [
             tokio::spawn(follow_trees(nodes.clone(), publish.clone())),
-            tokio::spawn(follow_nodes(
-                stage.node_processes.clone(),
-                nodes,
-                publish.clone(),
-            )),
+            tokio::spawn(follow_nodes(stage.node_processes.clone(), nodes, publish.clone())),
             tokio::spawn(measure(stage.addresses.clone(), stage.traffic(), publish)),
         ];
         (Self { tasks }, picture)
@@ -67,19 +63,14 @@ async fn measure(
     picture: watch::Sender<Picture>,
 ) {
     // The peers are on this machine, so the proxy of the environment must not be used.
-    let client = reqwest::Client::builder()
-        .no_proxy()
-        .build()
-        .unwrap_or_default();
+    let client = reqwest::Client::builder().no_proxy().build().unwrap_or_default();
     let started = Instant::now();
     let mut ticks = interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
         let asked = peers.iter().map(async |address| {
-            PeerStats::ask(&client, &address.url)
-                .await
-                .map(|stats| (address.peer.clone(), stats))
+            PeerStats::ask(&client, &address.url).await.map(|stats| (address.peer.clone(), stats))
         });
         let stats: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
         picture.send_modify(|picture| {
@@ -96,14 +87,8 @@ async fn measure(
 /// Returns the URL of the peer that is farthest from the CDN, because it shows best what the tree
 /// does.
 fn deepest(topology: &Topology, peers: &[PeerAddress]) -> Option<String> {
-    let node = topology
-        .nodes
-        .iter()
-        .max_by_key(|node| (node.depth, &node.peer))?;
-    peers
-        .iter()
-        .find(|address| address.peer == node.peer)
-        .map(|address| address.url.clone())
+    let node = topology.nodes.iter().max_by_key(|node| (node.depth, &node.peer))?;
+    peers.iter().find(|address| address.peer == node.peer).map(|address| address.url.clone())
 }
 
 /// Follows the trees through any node that responds. All nodes report the same trees, so it does
@@ -133,11 +118,7 @@ async fn follow_nodes(
         ticks.tick().await;
         let processes = node_processes.look();
         let mut leads = None;
-        for (_, node) in processes
-            .iter()
-            .zip(&nodes)
-            .filter(|(it, _)| it.pid.is_some())
-        {
+        for (_, node) in processes.iter().zip(&nodes).filter(|(it, _)| it.pid.is_some()) {
             leads = ask_who_leads(node).await;
             if leads.is_some() {
                 break;
@@ -185,10 +166,8 @@ mod tests {
         for (node, depth) in tree.nodes.iter_mut().zip([1, 2, 2]) {
             node.depth = depth;
         }
-        let address = |peer: &str| PeerAddress {
-            peer: peer.into(),
-            url: format!("http://{peer}/"),
-        };
+        let address =
+            |peer: &str| PeerAddress { peer: peer.into(), url: format!("http://{peer}/") };
         let peers = [address("a"), address("b"), address("c")];
         assert_eq!(deepest(&tree, &peers), Some("http://c/".to_owned()));
         assert_eq!(deepest(&Topology::default(), &peers), None);

@@ -24,9 +24,7 @@ const PROBLEM: Duration = Duration::from_secs(5);
 pub(super) async fn wait_until_live(connection: &Connection) -> Result<Duration, Failure> {
     let began = Instant::now();
     loop {
-        let request = v1::GetChannelRequest {
-            name: resource(CHANNEL),
-        };
+        let request = v1::GetChannelRequest { name: resource(CHANNEL) };
         let channel = connection.channels().get_channel(request).await;
         let channel = channel.or_refused("the demo's channel cannot be read")?;
         let segment = channel

@@ -66,10 +66,7 @@ impl PeerStats {
     /// Returns the times at which the peer completed its segments, in milliseconds since the Unix
     /// epoch.
     pub(crate) fn segments_completed_ms(&self) -> Vec<i64> {
-        let segments = self
-            .objects
-            .iter()
-            .filter(|object| object.kind == "segment");
+        let segments = self.objects.iter().filter(|object| object.kind == "segment");
         segments.map(|object| object.completed_unix_ms).collect()
     }
 

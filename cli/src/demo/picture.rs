@@ -78,11 +78,7 @@ pub(crate) struct Picture {
 impl Picture {
     /// Creates the picture of a demo that has just started.
     pub(crate) fn new(peers: usize, stream: impl Into<String>) -> Self {
-        Self {
-            peers,
-            stream: stream.into(),
-            ..Self::default()
-        }
+        Self { peers, stream: stream.into(), ..Self::default() }
     }
 
     /// Updates the picture with the latest measurements.
@@ -126,27 +122,15 @@ impl Picture {
             let completed = stats.segments_completed_ms();
             self.rhythm.update(peer, &completed, segment);
         }
-        self.longest_gap = self
-            .rhythm
-            .longest(now_unix_ms, segment)
-            .max(self.longest_gap);
+        self.longest_gap = self.rhythm.longest(now_unix_ms, segment).max(self.longest_gap);
     }
 
     /// Returns the bytes received so far, as counted by the origin and the peers.
     pub(crate) fn received(&self) -> ReceivedBytes {
-        let counted = self
-            .stats
-            .values()
-            .map(|stats| stats.counters.bytes_from_cdn);
+        let counted = self.stats.values().map(|stats| stats.counters.bytes_from_cdn);
         ReceivedBytes {
-            from_cdn: self
-                .own_segment
-                .map_or(self.traffic.peers, |_| counted.sum()),
-            from_peers: self
-                .stats
-                .values()
-                .map(|stats| stats.counters.bytes_from_peers)
-                .sum(),
+            from_cdn: self.own_segment.map_or(self.traffic.peers, |_| counted.sum()),
+            from_peers: self.stats.values().map(|stats| stats.counters.bytes_from_peers).sum(),
         }
     }
 
@@ -171,10 +155,7 @@ impl Picture {
         let mut placed: BTreeMap<&str, bool> = BTreeMap::new();
         for node in &self.topology.nodes {
             let active = node.state == NodeState::Active && node.depth > 0;
-            placed
-                .entry(&node.peer)
-                .and_modify(|all| *all &= active)
-                .or_insert(active);
+            placed.entry(&node.peer).and_modify(|all| *all &= active).or_insert(active);
         }
         placed.values().filter(|placed| **placed).count()
     }
@@ -187,11 +168,7 @@ impl Picture {
         if self.placed() < self.peers {
             return format!("{} of {} peers have a place", self.placed(), self.peers);
         }
-        let most = if self.topology.max_depth() >= 2 {
-            "most peers are"
-        } else {
-            "every peer is"
-        };
+        let most = if self.topology.max_depth() >= 2 { "most peers are" } else { "every peer is" };
         format!("{most} fed by the CDN")
     }
 }

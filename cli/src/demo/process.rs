@@ -43,10 +43,7 @@ impl CommandLine {
         Self {
             name: name.into(),
             program: program.to_owned(),
-            arguments: arguments
-                .into_iter()
-                .map(|word| word.as_ref().to_owned())
-                .collect(),
+            arguments: arguments.into_iter().map(|word| word.as_ref().to_owned()).collect(),
             environment: Vec::new(),
         }
     }
@@ -98,12 +95,7 @@ impl Process {
             .env("TMPDIR", directory)
             // All addresses that the demo's programs use are on this machine.
             .env("NO_PROXY", "127.0.0.1")
-            .envs(
-                command_line
-                    .environment
-                    .iter()
-                    .map(|(name, value)| (name, value)),
-            )
+            .envs(command_line.environment.iter().map(|(name, value)| (name, value)))
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(stderr)
@@ -116,14 +108,7 @@ impl Process {
             tokio::spawn(listen(stdout, publish));
         }
         let name = command_line.name.clone();
-        Ok(Self {
-            child,
-            output: Output {
-                name,
-                log,
-                announced,
-            },
-        })
+        Ok(Self { child, output: Output { name, log, announced } })
     }
 
     /// Returns the output of the child.
@@ -176,11 +161,7 @@ impl Output {
         let lines: Vec<&str> = log.lines().collect();
         let last = lines[lines.len().saturating_sub(LAST_LINES)..].join("\n");
         let failure = Failure::failed(format!("{} {what}", self.name));
-        if last.is_empty() {
-            failure
-        } else {
-            failure.because(last)
-        }
+        if last.is_empty() { failure } else { failure.because(last) }
     }
 }
 
@@ -244,11 +225,7 @@ mod tests {
         let script =
             "echo starting; echo ESPALIER_A=$GREETING; echo x=y; echo ESPALIER_B=2=3; sleep 60";
         let mut child = shell(directory.path(), script);
-        let heard = child
-            .output()
-            .announced(["ESPALIER_B", "ESPALIER_A"], SOON)
-            .await
-            .unwrap();
+        let heard = child.output().announced(["ESPALIER_B", "ESPALIER_A"], SOON).await.unwrap();
         assert_eq!(heard, ["2=3", "hi"]);
         assert!(!child.has_ended());
         stop(vec![child]).await;
@@ -258,12 +235,7 @@ mod tests {
     async fn the_output_of_a_program_that_ends_early_is_shown() {
         let directory = tempfile::tempdir().unwrap();
         let child = shell(directory.path(), "echo no port is free >&2; exit 1");
-        let text = child
-            .output()
-            .announced(["ESPALIER_A"], SOON)
-            .await
-            .unwrap_err()
-            .to_string();
+        let text = child.output().announced(["ESPALIER_A"], SOON).await.unwrap_err().to_string();
         assert!(text.contains("child ended before it was ready"), "{text}");
         assert!(text.contains("no port is free"), "{text}");
     }
@@ -273,11 +245,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let script = "trap '' TERM; echo ESPALIER_A=1; while :; do sleep 1; done";
         let child = shell(directory.path(), script);
-        child
-            .output()
-            .announced(["ESPALIER_A"], SOON)
-            .await
-            .unwrap();
+        child.output().announced(["ESPALIER_A"], SOON).await.unwrap();
         let id = i32::try_from(child.child.id().unwrap()).unwrap();
         stop(vec![child]).await;
         assert!(kill(Pid::from_raw(id), None).is_err(), "it is still there");

@@ -25,20 +25,14 @@ impl Programs {
             std::env::current_exe().or_fail("cannot determine the path of this program")?;
         let directory = espalier.parent().map(Path::to_owned).unwrap_or_default();
         let [orchestrator, peer] = find(&directory, ["espalier-orchestrator", "espalier-peer"])?;
-        Ok(Self {
-            espalier,
-            orchestrator,
-            peer,
-        })
+        Ok(Self { espalier, orchestrator, peer })
     }
 }
 
 fn find<const N: usize>(directory: &Path, names: [&str; N]) -> Result<[PathBuf; N], Failure> {
     let found = names.map(|name| {
         let beside = directory.join(name);
-        is_program(&beside)
-            .then_some(beside)
-            .or_else(|| in_path(name))
+        is_program(&beside).then_some(beside).or_else(|| in_path(name))
     });
     let missing: Vec<&str> = std::iter::zip(names, &found)
         .filter_map(|(name, found)| found.is_none().then_some(name))
@@ -69,8 +63,7 @@ pub(crate) fn in_path(name: &str) -> Option<PathBuf> {
 
 fn is_program(path: &Path) -> bool {
     use std::os::unix::fs::PermissionsExt;
-    path.metadata()
-        .is_ok_and(|data| data.is_file() && data.permissions().mode() & 0o111 != 0)
+    path.metadata().is_ok_and(|data| data.is_file() && data.permissions().mode() & 0o111 != 0)
 }
 
 #[cfg(test)]
@@ -97,9 +90,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         // It cannot be run.
         std::fs::write(directory.path().join("plain-file"), "").unwrap();
-        let text = find(directory.path(), ["absent", "sh", "plain-file"])
-            .unwrap_err()
-            .to_string();
+        let text = find(directory.path(), ["absent", "sh", "plain-file"]).unwrap_err().to_string();
         assert!(text.contains("needs absent and plain-file"), "{text}");
         assert!(text.contains("--git ADDRESS absent plain-file`"), "{text}");
     }

@@ -21,10 +21,7 @@ impl Progress {
             bar.set_style(style());
             bar.enable_steady_tick(Duration::from_millis(100));
         }
-        Self {
-            bar: moving.then_some(bar),
-            started: Instant::now(),
-        }
+        Self { bar: moving.then_some(bar), started: Instant::now() }
     }
 
     /// Prints a completed step or other news.

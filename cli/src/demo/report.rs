@@ -93,9 +93,7 @@ impl Report {
             playlist_bytes: picture.traffic.playlists,
             corrupt_chunks: all().map(|stats| stats.counters.corrupt_chunks).sum(),
             latency_ms: Percentiles::of(
-                all()
-                    .map(|stats| stats.playout.latency_ms)
-                    .filter(|latency| *latency > 0),
+                all().map(|stats| stats.playout.latency_ms).filter(|latency| *latency > 0),
             ),
             session_ms: Percentiles::of(all().filter_map(|stats| stats.first_ms.session_open)),
             first_tree_byte_ms: Percentiles::of(all().filter_map(|stats| stats.first_ms.tree_byte)),
@@ -121,10 +119,7 @@ impl Report {
             self.stalls,
             self.duration_s,
             count(self.nodes, "node"),
-            count(
-                usize::try_from(self.failovers).unwrap_or(usize::MAX),
-                "failover"
-            ),
+            count(usize::try_from(self.failovers).unwrap_or(usize::MAX), "failover"),
             self.longest_gap_ms,
             bytes(self.cdn_bytes),
             bytes(self.cdn_alone_bytes),
@@ -141,10 +136,7 @@ impl Percentiles {
             let index = (values.len() * percent).div_ceil(100).saturating_sub(1);
             values.get(index).copied()
         };
-        Self {
-            p50: rank(50),
-            p95: rank(95),
-        }
+        Self { p50: rank(50), p95: rank(95) }
     }
 }
 
@@ -186,10 +178,8 @@ mod tests {
             assert_eq!(value[key], expected, "{key}");
         }
         let summary = Report::of(&picture).summary();
-        for words in [
-            "1 root, depth 2, offload 50.0 %",
-            "3 nodes, 1 failover, longest gap 250 ms",
-        ] {
+        for words in ["1 root, depth 2, offload 50.0 %", "3 nodes, 1 failover, longest gap 250 ms"]
+        {
             assert!(summary.contains(words), "{summary}");
         }
     }
@@ -212,10 +202,7 @@ mod tests {
             ((1..=20).collect(), Some(10), Some(19)),
         ];
         for (values, p50, p95) in table {
-            assert_eq!(
-                Percentiles::of(values.into_iter()),
-                Percentiles { p50, p95 }
-            );
+            assert_eq!(Percentiles::of(values.into_iter()), Percentiles { p50, p95 });
         }
     }
 }

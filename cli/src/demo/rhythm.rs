@@ -35,10 +35,7 @@ impl Rhythm {
 
     /// Returns the longest gap so far, including gaps that have not ended yet.
     pub(crate) fn longest(&self, now_ms: i64, segment: Duration) -> Duration {
-        let standing = self
-            .edges
-            .values()
-            .map(|edge| now_ms - edge - millis(segment));
+        let standing = self.edges.values().map(|edge| now_ms - edge - millis(segment));
         let longest = standing.fold(self.longest_ms, i64::max);
         Duration::from_millis(u64::try_from(longest).unwrap_or(0))
     }
@@ -63,15 +60,9 @@ mod tests {
         rhythm.update("b", &[14_000], SEGMENT);
         assert_eq!(rhythm.longest(14_200, SEGMENT), Duration::from_millis(100));
         // A gap that has not ended counts too.
-        assert_eq!(
-            rhythm.longest(17_000, SEGMENT),
-            Duration::from_millis(1_000)
-        );
+        assert_eq!(rhythm.longest(17_000, SEGMENT), Duration::from_millis(1_000));
         rhythm.update("a", &[19_000], SEGMENT);
         rhythm.update("b", &[15_900, 17_000, 19_000], SEGMENT);
-        assert_eq!(
-            rhythm.longest(19_000, SEGMENT),
-            Duration::from_millis(2_900)
-        );
+        assert_eq!(rhythm.longest(19_000, SEGMENT), Duration::from_millis(2_900));
     }
 }

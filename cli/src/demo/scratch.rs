@@ -42,10 +42,7 @@ impl Scratch {
         let file = File::create(directory.path().join(LOCK))?;
         let in_use = Flock::lock(file, FlockArg::LockExclusiveNonblock)
             .map_err(|(_, error)| io::Error::from(error))?;
-        Ok(Self {
-            directory,
-            _in_use: in_use,
-        })
+        Ok(Self { directory, _in_use: in_use })
     }
 
     pub(crate) fn path(&self) -> &Path {

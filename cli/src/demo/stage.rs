@@ -28,10 +28,7 @@ pub(crate) const CHANNEL: &str = "demo";
 const READY: Duration = Duration::from_secs(60);
 
 /// The lifetime of the viewers' token: longer than any run of the demo.
-const TOKEN_LIFETIME: prost_types::Duration = prost_types::Duration {
-    seconds: 86_400,
-    nanos: 0,
-};
+const TOKEN_LIFETIME: prost_types::Duration = prost_types::Duration { seconds: 86_400, nanos: 0 };
 
 /// Everything that the demo has started. All temporary data is below `directory`.
 pub(crate) struct Stage {
@@ -102,9 +99,7 @@ impl Stage {
         progress.doing("starting the orchestrator");
         let connections = self.start_nodes(args.nodes, &programs).await?;
         for node in self.node_processes.look() {
-            let pid = node
-                .pid
-                .map_or_else(|| "ended".to_owned(), |pid| pid.to_string());
+            let pid = node.pid.map_or_else(|| "ended".to_owned(), |pid| pid.to_string());
             let (number, endpoint) = (node.number, node.endpoint);
             progress.step(format!("node {number}: pid {pid} at {endpoint}"));
         }
@@ -125,8 +120,7 @@ impl Stage {
         progress.step(format!("channel: {CHANNEL}"));
 
         let viewers = audience(args.peers, uplinks);
-        self.start_peers(&programs, &viewer_token, &viewers, progress)
-            .await?;
+        self.start_peers(&programs, &viewer_token, &viewers, progress).await?;
         progress.step(format!("{} peers are attached", viewers.len()));
         Ok(connections)
     }
@@ -149,9 +143,7 @@ impl Stage {
         };
         self.encoder = stream.encoder;
         self.stream = stream.description;
-        let origin = self
-            .origin
-            .insert(OriginServer::start(stream.content).await?);
+        let origin = self.origin.insert(OriginServer::start(stream.content).await?);
         Ok((origin.url("master.m3u8"), stream.uplinks))
     }
 
@@ -161,9 +153,7 @@ impl Stage {
         programs: &Programs,
     ) -> Result<Vec<Connection>, Failure> {
         let directory = self.directory.path();
-        let founded = self
-            .node_processes
-            .found(usize::from(count), programs, directory)?;
+        let founded = self.node_processes.found(usize::from(count), programs, directory)?;
         let mut connections = Vec::new();
         for output in founded.outputs {
             let [endpoint] = output.announced(["ESPALIER_ENDPOINT"], READY).await?;
@@ -172,11 +162,7 @@ impl Stage {
             self.dashboard.get_or_insert_with(login);
             let watch = || format!("{endpoint}/watch/{CHANNEL}#token={}", founded.token);
             self.player.get_or_insert_with(watch);
-            let access = ConnectionArgs {
-                endpoint,
-                token: Some(founded.token.clone()),
-                ca: None,
-            };
+            let access = ConnectionArgs { endpoint, token: Some(founded.token.clone()), ca: None };
             connections.push(access.connect().await?);
         }
         Ok(connections)
@@ -217,9 +203,7 @@ impl Stage {
 
     /// Returns the last picture, or `None` if the demo did not get that far.
     pub(crate) fn last_picture(&self) -> Option<Picture> {
-        self.observer
-            .as_ref()
-            .map(|(_, picture)| picture.borrow().clone())
+        self.observer.as_ref().map(|(_, picture)| picture.borrow().clone())
     }
 
     /// Returns the origin's counters; `None` if the stream is the user's own.
@@ -250,15 +234,8 @@ fn peer_command_line(
 ) -> CommandLine {
     let endpoints = endpoints.join(",");
     let upload = viewer.upload.to_string();
-    let mut arguments = vec![
-        "play",
-        "--orchestrator",
-        &endpoints,
-        "--channel",
-        CHANNEL,
-        "--listen",
-        "127.0.0.1:0",
-    ];
+    let mut arguments =
+        vec!["play", "--orchestrator", &endpoints, "--channel", CHANNEL, "--listen", "127.0.0.1:0"];
     if viewer.consumer {
         arguments.push("--consumer");
     } else {
@@ -271,20 +248,12 @@ async fn create_channel(connection: &Connection, origin_uri: String) -> Result<S
     let mut channels = connection.channels();
     let request = v1::CreateChannelRequest {
         channel_id: CHANNEL.to_owned(),
-        channel: Some(v1::Channel {
-            origin_uri,
-            ..v1::Channel::default()
-        }),
+        channel: Some(v1::Channel { origin_uri, ..v1::Channel::default() }),
     };
     let channel = channels.create_channel(request).await;
     let channel = channel.or_refused("the demo's channel was not created")?;
-    let request = v1::IssueViewerTokenRequest {
-        channel: channel.name,
-        ttl: Some(TOKEN_LIFETIME),
-        role: 0,
-    };
+    let request =
+        v1::IssueViewerTokenRequest { channel: channel.name, ttl: Some(TOKEN_LIFETIME), role: 0 };
     let issued = channels.issue_viewer_token(request).await;
-    Ok(issued
-        .or_refused("no token was issued for the demo's viewers")?
-        .token)
+    Ok(issued.or_refused("no token was issued for the demo's viewers")?.token)
 }

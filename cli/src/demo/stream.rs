@@ -178,11 +178,8 @@ mod tests {
         std::fs::write(media.path().join("index.m3u8"), "#EXTINF:2,\na.ts\n").unwrap();
         std::fs::write(media.path().join("master.m3u8"), "").unwrap();
         assert!(!is_live(media.path()));
-        std::fs::write(
-            media.path().join("index.m3u8"),
-            "#EXTINF:2,\na.ts\n#EXTINF:2,\nb.ts\n",
-        )
-        .unwrap();
+        std::fs::write(media.path().join("index.m3u8"), "#EXTINF:2,\na.ts\n#EXTINF:2,\nb.ts\n")
+            .unwrap();
         assert!(is_live(media.path()));
     }
 }

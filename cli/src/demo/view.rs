@@ -35,10 +35,7 @@ pub(crate) fn draw(frame: &mut Frame<'_>, picture: &Picture, scroll: &mut u16) {
         let lines: Vec<Line<'_>> = node_lines(&picture.leadership);
         let title = format!(
             " the nodes, {}, longest gap {} ms ",
-            count(
-                usize::try_from(picture.leadership.failovers).unwrap_or(usize::MAX),
-                "failover"
-            ),
+            count(usize::try_from(picture.leadership.failovers).unwrap_or(usize::MAX), "failover"),
             picture.longest_gap.as_millis(),
         );
         frame.render_widget(Paragraph::new(lines).block(framed(&title)), nodes);
@@ -68,10 +65,7 @@ fn node_lines(leadership: &Leadership) -> Vec<Line<'static>> {
         let mut spans = vec![
             name,
             Span::from(format!("pid {pid:<8}")).green(),
-            Span::from(format!(
-                "leads {led:>2} of {groups} groups  {}",
-                node.endpoint
-            )),
+            Span::from(format!("leads {led:>2} of {groups} groups  {}", node.endpoint)),
         ];
         if leadership.owner == Some(node.number) {
             spans.push(Span::from("  owns the channel").yellow().bold());
@@ -90,10 +84,7 @@ pub(crate) fn invitation(leadership: &Leadership) -> String {
         (Some(_), None) => "another node takes the channel over".to_owned(),
         (None, _) => {
             let pids = nodes().filter_map(|node| node.pid.map(|pid| pid.to_string()));
-            format!(
-                "kill a node: kill -9 one of {}",
-                pids.collect::<Vec<_>>().join(", ")
-            )
+            format!("kill a node: kill -9 one of {}", pids.collect::<Vec<_>>().join(", "))
         }
     }
 }
@@ -102,12 +93,9 @@ fn headline(picture: &Picture) -> Line<'static> {
     let state = match (&picture.problem, picture.formed_after) {
         (Some(problem), _) => format!("not current: {problem}").red(),
         (None, Some(_)) => "live".green(),
-        (None, None) => format!(
-            "forming: {} of {} peers have a place",
-            picture.placed(),
-            picture.peers
-        )
-        .cyan(),
+        (None, None) => {
+            format!("forming: {} of {} peers have a place", picture.placed(), picture.peers).cyan()
+        }
     };
     Line::from(vec![
         Span::from(" Espalier ").bold().black().on_green(),
@@ -133,26 +121,13 @@ fn draw_figures(frame: &mut Frame<'_>, area: Rect, picture: &Picture) {
     draw_offload(frame, offload, picture);
     let received = picture.received();
     let title = |name: &str, rate: u64, total: u64| {
-        format!(
-            " {name}: {}.{} Mbit/s, {} ",
-            rate / 10,
-            rate % 10,
-            bytes(total)
-        )
+        format!(" {name}: {}.{} Mbit/s, {} ", rate / 10, rate % 10, bytes(total))
     };
     let rates = |of: fn(&ReceivedBytes) -> u64| smooth(picture, of);
-    let (from_cdn, from_peers) = (
-        rates(|received| received.from_cdn),
-        rates(|received| received.from_peers),
-    );
+    let (from_cdn, from_peers) =
+        (rates(|received| received.from_cdn), rates(|received| received.from_peers));
     // Both charts use the same scale, so that their heights can be compared.
-    let most = from_cdn
-        .iter()
-        .chain(&from_peers)
-        .copied()
-        .max()
-        .unwrap_or(1)
-        .max(1);
+    let most = from_cdn.iter().chain(&from_peers).copied().max().unwrap_or(1).max(1);
     let shown = |values: &[u64]| tenths_of_megabits(values.last().copied().unwrap_or(0));
     draw_rates(
         frame,
@@ -173,21 +148,12 @@ fn draw_figures(frame: &mut Frame<'_>, area: Rect, picture: &Picture) {
 }
 
 fn draw_offload(frame: &mut Frame<'_>, area: Rect, picture: &Picture) {
-    let share = picture
-        .received_steady()
-        .offload()
-        .or_else(|| picture.received().offload());
-    let stalls: u64 = picture
-        .stats
-        .values()
-        .map(|stats| stats.playout.stalls)
-        .sum();
+    let share = picture.received_steady().offload().or_else(|| picture.received().offload());
+    let stalls: u64 = picture.stats.values().map(|stats| stats.playout.stalls).sum();
     let received = picture.received();
     let alone = bytes(received.from_cdn.saturating_add(received.from_peers));
     let gauge = Gauge::default()
-        .block(framed(&format!(
-            " offload, {stalls} stalls; CDN alone: {alone} "
-        )))
+        .block(framed(&format!(" offload, {stalls} stalls; CDN alone: {alone} ")))
         .gauge_style(Style::new().fg(Color::Green).bg(Color::Black))
         .ratio(share.unwrap_or(0.0).clamp(0.0, 1.0))
         .label(share.map_or_else(|| "-".to_owned(), |share| format!("{:.1} %", share * 100.0)));
@@ -334,10 +300,7 @@ mod tests {
     #[test]
     fn an_empty_picture_and_a_tiny_terminal_are_drawn_too() {
         let text = screen(&Picture::new(12, ""), 120, 20);
-        assert!(
-            text.contains("forming: 0 of 12 peers have a place"),
-            "{text}"
-        );
+        assert!(text.contains("forming: 0 of 12 peers have a place"), "{text}");
         for (width, height) in [(1, 1), (10, 3), (40, 8)] {
             screen(&picture(), width, height);
         }
@@ -346,14 +309,8 @@ mod tests {
     #[test]
     fn rates_are_averaged() {
         let picture = picture();
-        assert_eq!(
-            smooth(&picture, |received| received.from_cdn),
-            [1_000, 1_000, 1_000]
-        );
-        assert_eq!(
-            smooth(&picture, |received| received.from_peers),
-            [0, 250, 500]
-        );
+        assert_eq!(smooth(&picture, |received| received.from_cdn), [1_000, 1_000, 1_000]);
+        assert_eq!(smooth(&picture, |received| received.from_peers), [0, 250, 500]);
         assert_eq!(tenths_of_megabits(187_500), 15);
     }
 }

@@ -39,11 +39,7 @@ impl Content {
             Self::Parts(parts) => parts.find(name, query).await?,
             Self::Sample(sample) => from_sample(sample, name)?,
         };
-        Some(File {
-            body,
-            content_type,
-            playlist,
-        })
+        Some(File { body, content_type, playlist })
     }
 }
 
@@ -59,9 +55,7 @@ fn from_sample(sample: &LoopedSample, name: &str) -> Option<Bytes> {
 /// Returns the content type of a file name, and whether the file is a playlist. Returns `None` if a
 /// file with this name must not be served.
 fn kind(name: &str) -> Option<(&'static str, bool)> {
-    let plain = name
-        .chars()
-        .all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.'));
+    let plain = name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.'));
     if !plain || name.starts_with('.') {
         return None;
     }
@@ -80,22 +74,12 @@ mod tests {
 
     #[test]
     fn only_plain_names_of_media_are_served() {
-        for name in [
-            "../secret.ts",
-            "/etc/passwd",
-            ".hidden.ts",
-            "a/b.ts",
-            "x.tmp",
-            "ts",
-            "",
-            "a b.ts",
-        ] {
+        for name in
+            ["../secret.ts", "/etc/passwd", ".hidden.ts", "a/b.ts", "x.tmp", "ts", "", "a b.ts"]
+        {
             assert_eq!(kind(name), None, "{name}");
         }
-        assert_eq!(
-            kind("master.m3u8"),
-            Some(("application/vnd.apple.mpegurl", true))
-        );
+        assert_eq!(kind("master.m3u8"), Some(("application/vnd.apple.mpegurl", true)));
         assert_eq!(kind("segment-17.ts"), Some(("video/mp2t", false)));
     }
 

@@ -43,11 +43,7 @@ impl LiveParts {
         let live = Self::new();
         let reader = live.clone();
         tokio::spawn(async move {
-            let read = async {
-                reader
-                    .read(listener.accept().await.or_fail(no_port)?.0)
-                    .await
-            };
+            let read = async { reader.read(listener.accept().await.or_fail(no_port)?.0).await };
             if let Err(error) = read.await {
                 tracing::error!(%error, "the encoder's stream ended");
             }
@@ -57,9 +53,7 @@ impl LiveParts {
 
     /// Creates an empty stream.
     pub(crate) fn new() -> Self {
-        Self {
-            packager: Arc::new(watch::Sender::new(Packager::default())),
-        }
+        Self { packager: Arc::new(watch::Sender::new(Packager::default())) }
     }
 
     /// Reads what an encoder writes, until it ends.
@@ -80,8 +74,7 @@ impl LiveParts {
             while let Some(piece) = pieces.next_piece().map_err(unreadable)? {
                 let now = OffsetDateTime::now_utc();
                 let mut pushed = Ok(());
-                self.packager
-                    .send_modify(|packager| pushed = packager.push(piece, now));
+                self.packager.send_modify(|packager| pushed = packager.push(piece, now));
                 pushed.map_err(unreadable)?;
             }
         }
@@ -141,8 +134,7 @@ impl LiveParts {
         }
         // A complete segment gets no further parts.
         let is_ready = |it: &Packager| it.lists(sequence, part) || it.lists(sequence, None);
-        self.when(is_ready, |packager| packager.media(sequence, part))
-            .await
+        self.when(is_ready, |packager| packager.media(sequence, part)).await
     }
 
     /// Returns whether a segment cannot be written in time.
@@ -179,9 +171,7 @@ mod tests {
 
     async fn encoder() -> (LiveParts, TcpStream) {
         let (live, encoder) = written().await;
-        live.find("index.m3u8", "_HLS_msn=2&_HLS_part=0")
-            .await
-            .unwrap();
+        live.find("index.m3u8", "_HLS_msn=2&_HLS_part=0").await.unwrap();
         (live, encoder)
     }
 
@@ -232,11 +222,9 @@ mod tests {
         );
         assert!(master.contains(&expected), "{expected} in {master}");
         let text = read("index.m3u8").await;
-        for line in [
-            "#EXT-X-VERSION:6\n",
-            "#EXT-X-PART-INF:PART-TARGET=0.50\n",
-            "PART-HOLD-BACK=1.50,",
-        ] {
+        for line in
+            ["#EXT-X-VERSION:6\n", "#EXT-X-PART-INF:PART-TARGET=0.50\n", "PART-HOLD-BACK=1.50,"]
+        {
             assert!(text.contains(line), "{line} in {text}");
         }
     }

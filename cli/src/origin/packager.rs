@@ -112,12 +112,7 @@ impl Packager {
             last => {
                 let sequence = last.as_ref().map_or(0, |last| last.sequence + 1);
                 self.segments.extend(last);
-                Segment {
-                    sequence,
-                    begin,
-                    parts: Vec::new(),
-                    complete: false,
-                }
+                Segment { sequence, begin, parts: Vec::new(), complete: false }
             }
         };
         segment.parts.push(part);
@@ -213,11 +208,7 @@ impl Packager {
         let parts = segment.parts.iter().enumerate();
         for (number, part) in parts.filter(|_| in_parts) {
             let seconds = part.seconds;
-            let end = if part.independent {
-                ",INDEPENDENT=YES"
-            } else {
-                ""
-            };
+            let end = if part.independent { ",INDEPENDENT=YES" } else { "" };
             writeln!(
                 text,
                 "#EXT-X-PART:DURATION={seconds:.5},URI=\"{sequence}.{number}.m4s\"{end}"
@@ -235,7 +226,6 @@ impl Packager {
         );
         let began = self.began.unwrap_or(OffsetDateTime::UNIX_EPOCH);
         let date = began + time::Duration::seconds_f64(segment.begin);
-        date.format(&format)
-            .expect("invariant: a date-time has every component of the format")
+        date.format(&format).expect("invariant: a date-time has every component of the format")
     }
 }

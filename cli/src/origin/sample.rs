@@ -50,9 +50,7 @@ pub(crate) struct LoopedSample {
 impl LoopedSample {
     /// Starts the stream in such a way that a few segments already exist.
     pub(crate) fn beginning_at(now: OffsetDateTime) -> Self {
-        Self {
-            epoch: now - SEGMENT * u32::try_from(HEAD_START).unwrap_or(0),
-        }
+        Self { epoch: now - SEGMENT * u32::try_from(HEAD_START).unwrap_or(0) }
     }
 
     /// Returns the master playlist.
@@ -90,11 +88,7 @@ impl LoopedSample {
     /// Returns the bytes of the segment with this file name, or `None` if it is not available at
     /// the time `now`.
     pub(crate) fn segment(&self, file: &str, now: OffsetDateTime) -> Option<Bytes> {
-        let sequence: u64 = file
-            .strip_prefix("loop-")?
-            .strip_suffix(".ts")?
-            .parse()
-            .ok()?;
+        let sequence: u64 = file.strip_prefix("loop-")?.strip_suffix(".ts")?.parse().ok()?;
         let end = self.available(now);
         // Only the exact names that were listed are valid, not `loop-07.ts`.
         if name(sequence) != file
@@ -160,25 +154,15 @@ mod tests {
         let just_before = after(2) - time::Duration::milliseconds(1);
         assert!(!sample.playlist(just_before).contains("loop-3.ts"));
         assert!(sample.segment("loop-3.ts", just_before).is_none());
-        assert!(
-            sample
-                .playlist(after(2))
-                .contains("#EXT-X-DISCONTINUITY\n#EXTINF:2.000000,")
-        );
-        assert_eq!(
-            sample.segment("loop-3.ts", after(2)).as_deref(),
-            Some(SEGMENTS[0])
-        );
+        assert!(sample.playlist(after(2)).contains("#EXT-X-DISCONTINUITY\n#EXTINF:2.000000,"));
+        assert_eq!(sample.segment("loop-3.ts", after(2)).as_deref(), Some(SEGMENTS[0]));
     }
 
     #[test]
     fn the_window_slides_and_old_segments_go() {
         let sample = LoopedSample::beginning_at(START);
         let playlist = sample.playlist(after(60));
-        assert!(
-            playlist.contains("#EXT-X-MEDIA-SEQUENCE:25\n"),
-            "{playlist}"
-        );
+        assert!(playlist.contains("#EXT-X-MEDIA-SEQUENCE:25\n"), "{playlist}");
         assert_eq!(playlist.matches("#EXTINF").count(), 8);
         assert!(sample.segment("loop-17.ts", after(60)).is_some());
         assert!(sample.segment("loop-16.ts", after(60)).is_none());
@@ -192,24 +176,15 @@ mod tests {
         for second in 0..120 {
             let playlist = sample.playlist(after(second));
             let tag = "#EXT-X-DISCONTINUITY-SEQUENCE:";
-            let mut number: u64 = playlist
-                .lines()
-                .find_map(|line| line.strip_prefix(tag))
-                .unwrap()
-                .parse()
-                .unwrap();
+            let mut number: u64 =
+                playlist.lines().find_map(|line| line.strip_prefix(tag)).unwrap().parse().unwrap();
             for line in playlist.lines() {
                 if line == "#EXT-X-DISCONTINUITY" {
                     number += 1;
-                } else if let Some(sequence) = line
-                    .strip_prefix("loop-")
-                    .and_then(|rest| rest.strip_suffix(".ts"))
+                } else if let Some(sequence) =
+                    line.strip_prefix("loop-").and_then(|rest| rest.strip_suffix(".ts"))
                 {
-                    assert_eq!(
-                        number,
-                        sequence.parse::<u64>().unwrap() / COUNT,
-                        "{playlist}"
-                    );
+                    assert_eq!(number, sequence.parse::<u64>().unwrap() / COUNT, "{playlist}");
                 }
             }
         }
@@ -218,14 +193,7 @@ mod tests {
     #[test]
     fn names_that_were_never_listed_are_not_found() {
         let sample = LoopedSample::beginning_at(START);
-        for file in [
-            "loop-.ts",
-            "loop-01.ts",
-            "loop-+1.ts",
-            "loop-1.m4s",
-            "1.ts",
-            "",
-        ] {
+        for file in ["loop-.ts", "loop-01.ts", "loop-+1.ts", "loop-1.m4s", "1.ts", ""] {
             assert!(sample.segment(file, START).is_none(), "{file}");
         }
     }

@@ -60,20 +60,13 @@ impl OriginServer {
         let traffic = Traffic::default();
         let app = Router::new()
             .route("/{file}", get(serve))
-            .with_state(Shared {
-                content,
-                traffic: traffic.clone(),
-            });
+            .with_state(Shared { content, traffic: traffic.clone() });
         let task = tokio::spawn(async move {
             if let Err(error) = axum::serve(listener, app).await {
                 tracing::error!(%error, "the origin ended");
             }
         });
-        Ok(Self {
-            address,
-            traffic,
-            task,
-        })
+        Ok(Self { address, traffic, task })
     }
 
     /// Returns the URL of a file.
@@ -141,11 +134,7 @@ fn respond(file: File, range: Option<&str>, head: bool, counter: Counter) -> Res
         }
     };
     let length = body.len().to_string();
-    let caching = if file.playlist {
-        "no-cache"
-    } else {
-        "max-age=60"
-    };
+    let caching = if file.playlist { "no-cache" } else { "max-age=60" };
     let mut fields = vec![
         (CONTENT_TYPE.as_str(), file.content_type),
         (CONTENT_LENGTH.as_str(), length.as_str()),
@@ -155,15 +144,7 @@ fn respond(file: File, range: Option<&str>, head: bool, counter: Counter) -> Res
     if let Some(content_range) = &content_range {
         fields.push((CONTENT_RANGE.as_str(), content_range));
     }
-    answer(
-        status,
-        &fields,
-        if head {
-            Body::empty()
-        } else {
-            counted(body, counter)
-        },
-    )
+    answer(status, &fields, if head { Body::empty() } else { counted(body, counter) })
 }
 
 fn index(position: u64) -> usize {
@@ -178,25 +159,20 @@ fn answer(status: StatusCode, fields: &[(&str, &str)], body: Body) -> Response<B
     for (name, value) in fields {
         response = response.header(*name, *value);
     }
-    response
-        .body(body)
-        .expect("invariant: every header field is made of printable ASCII")
+    response.body(body).expect("invariant: every header field is made of printable ASCII")
 }
 
 /// Returns a body that counts the bytes as they are sent. If the client disconnects early, the rest
 /// is not counted.
 fn counted(body: Bytes, counter: Counter) -> Body {
-    Body::from_stream(stream::unfold(
-        (body, counter),
-        |(mut rest, counter)| async move {
-            if rest.is_empty() {
-                return None;
-            }
-            let piece = rest.split_to(rest.len().min(PIECE));
-            counter.count(piece.len());
-            Some((Ok::<_, std::convert::Infallible>(piece), (rest, counter)))
-        },
-    ))
+    Body::from_stream(stream::unfold((body, counter), |(mut rest, counter)| async move {
+        if rest.is_empty() {
+            return None;
+        }
+        let piece = rest.split_to(rest.len().min(PIECE));
+        counter.count(piece.len());
+        Some((Ok::<_, std::convert::Infallible>(piece), (rest, counter)))
+    }))
 }
 
 #[cfg(test)]
@@ -221,26 +197,12 @@ mod tests {
         let origin = origin().await;
         let client = client();
         let master = client.get(origin.url("master.m3u8")).send().await.unwrap();
-        assert_eq!(
-            master.headers()["content-type"],
-            "application/vnd.apple.mpegurl"
-        );
+        assert_eq!(master.headers()["content-type"], "application/vnd.apple.mpegurl");
         assert!(master.text().await.unwrap().contains("\nindex.m3u8\n"));
-        let playlist = client
-            .get(origin.url("index.m3u8"))
-            .send()
-            .await
-            .unwrap()
-            .text()
-            .await
-            .unwrap();
-        let segment = playlist
-            .lines()
-            .rfind(|line| line.ends_with(".ts"))
-            .unwrap();
-        let request = client
-            .get(origin.url(segment))
-            .header("X-Peer-Id", "00000000000000aa");
+        let playlist =
+            client.get(origin.url("index.m3u8")).send().await.unwrap().text().await.unwrap();
+        let segment = playlist.lines().rfind(|line| line.ends_with(".ts")).unwrap();
+        let request = client.get(origin.url(segment)).header("X-Peer-Id", "00000000000000aa");
         let body = request.send().await.unwrap().bytes().await.unwrap();
         assert_eq!(body[0], 0x47);
         let totals = origin.traffic().totals();
@@ -259,18 +221,13 @@ mod tests {
             ("master.m3u8", Some("bytes=0-6"), None),
             ("loop-0.ts", None, None),
         ] {
-            let mut request = client
-                .get(origin.url(file))
-                .header("accept-encoding", "gzip");
+            let mut request = client.get(origin.url(file)).header("accept-encoding", "gzip");
             if let Some(range) = range {
                 request = request.header("range", range);
             }
             let response = request.send().await.unwrap();
             let found = response.headers().get("content-encoding").cloned();
-            assert_eq!(
-                found.as_ref().map(HeaderValue::as_bytes),
-                encoding.map(str::as_bytes)
-            );
+            assert_eq!(found.as_ref().map(HeaderValue::as_bytes), encoding.map(str::as_bytes));
             let body = response.bytes().await.unwrap();
             let first: &[u8] = match (encoding, range) {
                 (Some(_), _) => &[0x1f, 0x8b],
@@ -287,27 +244,9 @@ mod tests {
         let client = client();
         let table = [
             ("loop-0.ts", None, 200, Some("297980"), None),
-            (
-                "loop-0.ts",
-                Some("bytes=0-99"),
-                206,
-                Some("100"),
-                Some("bytes 0-99/297980"),
-            ),
-            (
-                "loop-0.ts",
-                Some("bytes=-80"),
-                206,
-                Some("80"),
-                Some("bytes 297900-297979/297980"),
-            ),
-            (
-                "loop-0.ts",
-                Some("bytes=297980-"),
-                416,
-                None,
-                Some("bytes */297980"),
-            ),
+            ("loop-0.ts", Some("bytes=0-99"), 206, Some("100"), Some("bytes 0-99/297980")),
+            ("loop-0.ts", Some("bytes=-80"), 206, Some("80"), Some("bytes 297900-297979/297980")),
+            ("loop-0.ts", Some("bytes=297980-"), 416, None, Some("bytes */297980")),
             ("loop-99.ts", None, 404, None, None),
             ("secret.txt", None, 404, None, None),
             ("..%2Fsecret.ts", None, 404, None, None),
@@ -319,18 +258,10 @@ mod tests {
                     request = request.header("Range", range);
                 }
                 let response = request.send().await.unwrap();
-                let field = |name| {
-                    response
-                        .headers()
-                        .get(name)
-                        .map(|value| value.to_str().unwrap())
-                };
+                let field =
+                    |name| response.headers().get(name).map(|value| value.to_str().unwrap());
                 assert_eq!(response.status(), status, "{method} {file} {range:?}");
-                assert_eq!(
-                    field("content-range"),
-                    content_range,
-                    "{method} {file} {range:?}"
-                );
+                assert_eq!(field("content-range"), content_range, "{method} {file} {range:?}");
                 if length.is_some() {
                     assert_eq!(field("content-length"), length, "{method} {file} {range:?}");
                 }

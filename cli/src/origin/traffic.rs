@@ -70,13 +70,6 @@ mod tests {
         traffic.counter(Some("aa"), false).count(10);
         traffic.counter(None, false).count(1);
         traffic.counter(Some("signer"), true).count(3);
-        assert_eq!(
-            traffic.totals(),
-            TrafficTotals {
-                peers: 21,
-                signer: 5,
-                playlists: 3,
-            }
-        );
+        assert_eq!(traffic.totals(), TrafficTotals { peers: 21, signer: 5, playlists: 3 });
     }
 }

@@ -22,10 +22,7 @@ pub(super) struct Variant {
 impl Variant {
     /// Creates a variant whose tracks have these formats.
     pub(super) fn new(formats: Vec<TrackFormat>) -> Self {
-        Self {
-            formats,
-            ..Self::default()
-        }
+        Self { formats, ..Self::default() }
     }
 
     /// Measures a complete segment. `frames` is the number of frames in its first track.

@@ -64,19 +64,13 @@ impl Access {
             ("auth:read", may(answers.tokens.err())),
         ];
         let fits = |token: &&ApiToken| {
-            seen.iter()
-                .all(|(scope, may)| may.is_none_or(|may| has(token, scope) == may))
+            seen.iter().all(|(scope, may)| may.is_none_or(|may| has(token, scope) == may))
         };
-        let possible: Vec<&ApiToken> = answers
-            .tokens
-            .unwrap_or_default()
-            .iter()
-            .filter(fits)
-            .collect();
+        let possible: Vec<&ApiToken> =
+            answers.tokens.unwrap_or_default().iter().filter(fits).collect();
         let known = |scope| {
             let seen = seen.iter().find(|(seen, _)| *seen == scope);
-            seen.and_then(|(_, may)| *may)
-                .or_else(|| in_common(&possible, scope))
+            seen.and_then(|(_, may)| *may).or_else(|| in_common(&possible, scope))
         };
         Self {
             refused: None,

@@ -49,9 +49,7 @@ impl From<v1::Channel> for ChannelStatus {
             signing: wire.tracks.iter().any(|track| track.rate_bps > 0),
             tracks: wire.tracks.into_iter().map(|track| track.track).collect(),
             viewers,
-            offload: audience
-                .filter(|_| viewers > Some(0))
-                .map(|audience| audience.offload),
+            offload: audience.filter(|_| viewers > Some(0)).map(|audience| audience.offload),
             late: audience.map_or(0, |audience| audience.late),
             origin_mismatches: audience.map_or(0, |audience| audience.origin_mismatches),
             degraded: wire.degraded,

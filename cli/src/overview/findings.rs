@@ -44,13 +44,7 @@ pub(super) struct Finding {
 
 impl Finding {
     fn new(severity: Severity, what: impl Into<String>, next: impl Into<String>) -> Self {
-        Self {
-            severity,
-            channel: None,
-            what: what.into(),
-            why: None,
-            next: next.into(),
-        }
+        Self { severity, channel: None, what: what.into(), why: None, next: next.into() }
     }
 
     fn problem(what: impl Into<String>, next: impl Into<String>) -> Self {
@@ -150,10 +144,7 @@ fn of_node(node: &NodeRecord, decides: bool) -> Vec<Finding> {
         findings.push(unconnected(node, problem));
     // A node that leaves ends by itself.
     } else if !node.reachable && node.state != "leaving" {
-        let what = format!(
-            "node {id} ({}) is down or cannot be reached",
-            node.cluster_address
-        );
+        let what = format!("node {id} ({}) is down or cannot be reached", node.cluster_address);
         let mut next =
             "start it on its machine: `systemctl start espalier-orchestrator`".to_owned();
         if decides {
@@ -177,10 +168,7 @@ fn of_node(node: &NodeRecord, decides: bool) -> Vec<Finding> {
 /// Returns a finding about a node that runs, but to which no connection can be opened.
 fn unconnected(node: &NodeRecord, problem: &str) -> Finding {
     let id = node.node;
-    let what = format!(
-        "node {id} ({}) runs, but cannot be reached",
-        node.cluster_address
-    );
+    let what = format!("node {id} ({}) runs, but cannot be reached", node.cluster_address);
     let says = |word| problem.to_lowercase().contains(word);
     let next = if says("alert") && says("certificate") {
         "it refuses the certificate of the node that answered: renew that one with `espalier cluster certs`".to_owned()
@@ -196,30 +184,22 @@ fn unconnected(node: &NodeRecord, problem: &str) -> Finding {
 
 fn wrong_clock(node: &NodeRecord) -> Option<Finding> {
     let seconds = Some(node.clock_error_seconds.unsigned_abs()).filter(|it| *it > CLOCK_SECONDS)?;
-    let direction = if node.clock_error_seconds > 0 {
-        "ahead of"
-    } else {
-        "behind"
-    };
-    let what = format!(
-        "the clock of node {} is {seconds} seconds {direction} the others",
-        node.node
-    );
-    let finding = Finding::problem(
-        what,
-        "synchronize it, for example with `timedatectl set-ntp true`",
-    );
-    Some(finding.because(Some(
-        "if another node fails, tokens expire at the wrong time there".to_owned(),
-    )))
+    let direction = if node.clock_error_seconds > 0 { "ahead of" } else { "behind" };
+    let what =
+        format!("the clock of node {} is {seconds} seconds {direction} the others", node.node);
+    let finding =
+        Finding::problem(what, "synchronize it, for example with `timedatectl set-ntp true`");
+    Some(
+        finding.because(Some(
+            "if another node fails, tokens expire at the wrong time there".to_owned(),
+        )),
+    )
 }
 
 /// Returns a finding about a node whose certificate has expired or will soon.
 fn old_certificate(node: &NodeRecord) -> Option<Finding> {
     let id = node.node;
-    let days = node
-        .certificate_days
-        .filter(|days| *days < CERTIFICATE_DAYS)?;
+    let days = node.certificate_days.filter(|days| *days < CERTIFICATE_DAYS)?;
     let what = match days {
         ..0 => format!("a certificate of node {id} has expired"),
         _ => format!("a certificate of node {id} expires in {days} days"),
@@ -309,10 +289,7 @@ fn of_origin(channel: &ChannelStatus) -> Option<Finding> {
 
 fn no_channel(access: &Access) -> Finding {
     let command = "`espalier channel create news --origin https://cdn.example/news/master.m3u8`";
-    Finding::step(
-        "there is no channel yet",
-        permitted(access, "channels:write", command),
-    )
+    Finding::step("there is no channel yet", permitted(access, "channels:write", command))
 }
 
 /// Returns a finding about the channels whose owner did not answer.
@@ -356,12 +333,7 @@ fn permitted(access: &Access, scope: &str, command: &str) -> String {
 fn names(channels: &[ChannelStatus], condition: impl Fn(&ChannelStatus) -> bool) -> Option<String> {
     let names = channels.iter().filter(|channel| condition(channel));
     let names: Vec<&str> = names.map(|channel| channel.name.as_str()).collect();
-    let shown = names
-        .iter()
-        .take(NAMES)
-        .copied()
-        .collect::<Vec<_>>()
-        .join(", ");
+    let shown = names.iter().take(NAMES).copied().collect::<Vec<_>>().join(", ");
     match names.len() {
         0 => None,
         1..=NAMES => Some(shown),
@@ -412,10 +384,8 @@ mod tests {
             "http://127.0.0.1:7300/watch/a#token=$(espalier token issue --channel a",
         ];
         check(&observation(idle.into()), &[(Step, words)]);
-        let stopped = v1::Channel {
-            origin_state: OriginState::Unreachable.into(),
-            ..channel("news", 0)
-        };
+        let stopped =
+            v1::Channel { origin_state: OriginState::Unreachable.into(), ..channel("news", 0) };
         check(&observation(vec![stopped]), &[(Problem, &["unreachable"])]);
     }
 
@@ -436,10 +406,7 @@ mod tests {
                 origin_uri: "http://cdn/x.m3u8".into(),
                 origin_state: state.into(),
                 origin_problem: "HTTP 403".into(),
-                audience: Some(v1::Audience {
-                    peers: 1,
-                    ..v1::Audience::default()
-                }),
+                audience: Some(v1::Audience { peers: 1, ..v1::Audience::default() }),
                 ..v1::Channel::default()
             };
             let found = findings(&observation(vec![wire]));
@@ -462,34 +429,16 @@ mod tests {
             }],
             ..channel("over", 40)
         };
-        let degraded = v1::Channel {
-            degraded: true,
-            ..channel("degraded", 3)
-        };
+        let degraded = v1::Channel { degraded: true, ..channel("degraded", 3) };
         let mut late = channel("late", 30);
         late.audience.get_or_insert_default().late = 4;
-        let silent = v1::Channel {
-            audience: None,
-            ..channel("silent", 0)
-        };
+        let silent = v1::Channel { audience: None, ..channel("silent", 0) };
         let mut seen = observation(vec![over, degraded, late, silent]);
-        let budget: &[&str] = &[
-            "over: ",
-            "12 whole streams, more than 10",
-            "channel plan over",
-        ];
+        let budget: &[&str] = &["over: ", "12 whole streams, more than 10", "channel plan over"];
         let dropped: &[&str] = &["degraded: ", "espalier channel check degraded"];
         let late: &[&str] = &["late: 4 viewers", "max_planned_roots"];
         let owner: &[&str] = &["no node answers for silent", "espalier cluster status"];
-        check(
-            &seen,
-            &[
-                (Problem, budget),
-                (Problem, dropped),
-                (Problem, late),
-                (Problem, owner),
-            ],
-        );
+        check(&seen, &[(Problem, budget), (Problem, dropped), (Problem, late), (Problem, owner)]);
         // Without a majority no channel has an owner, so this is reported only once.
         let nodes = vec![node(1, true), node(2, false)];
         let undecided = cluster(nodes, Some("no majority"));
@@ -542,18 +491,11 @@ mod tests {
                 problem: "its disk is full: 0 bytes are free".to_owned(),
                 ..node(6, true)
             },
-            v1::ClusterNode {
-                public_uri: String::new(),
-                ..node(7, true)
-            },
+            v1::ClusterNode { public_uri: String::new(), ..node(7, true) },
         ];
         let mut seen = observation(vec![channel("news", 1)]);
         seen.cluster = Some(cluster(nodes, None));
-        let down: &[&str] = &[
-            "node 2 (10.0.0.2:7301)",
-            "start it",
-            "espalier cluster remove 2",
-        ];
+        let down: &[&str] = &["node 2 (10.0.0.2:7301)", "start it", "espalier cluster remove 2"];
         let expired: &[&str] = &["node 3 has expired", "espalier cluster certs"];
         let drained: &[&str] = &["node 4 is drained", "espalier cluster drain 4 --undo"];
         let full: &[&str] = &["node 6", "its disk is full", "free some space"];

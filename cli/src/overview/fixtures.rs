@@ -37,11 +37,7 @@ pub(super) fn access(scopes: &[&str]) -> Access {
 }
 
 pub(super) fn cluster(nodes: Vec<v1::ClusterNode>, problem: Option<&str>) -> ClusterStatus {
-    let wire = v1::Cluster {
-        nodes,
-        answered_by: "nodes/1".to_owned(),
-        ..v1::Cluster::default()
-    };
+    let wire = v1::Cluster { nodes, answered_by: "nodes/1".to_owned(), ..v1::Cluster::default() };
     ClusterStatus::new(wire, problem.map(str::to_owned))
 }
 
@@ -68,11 +64,7 @@ pub(super) fn channel(name: &str, viewers: u32) -> v1::Channel {
             rate_bps: 1_500_000,
             ..v1::TrackStatus::default()
         }],
-        audience: Some(v1::Audience {
-            peers: viewers,
-            offload: 0.91,
-            ..v1::Audience::default()
-        }),
+        audience: Some(v1::Audience { peers: viewers, offload: 0.91, ..v1::Audience::default() }),
         ..v1::Channel::default()
     }
 }

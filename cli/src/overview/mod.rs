@@ -63,13 +63,8 @@ pub(crate) async fn run(args: StatusArgs) -> Result<(), Failure> {
     let connection = args.connection.connect().await?;
     let observation = observe(&connection, &connection.endpoint).await?;
     let findings = findings(&observation);
-    let record = StatusRecord {
-        observation: &observation,
-        findings: &findings,
-    };
-    output::show(args.format, &record, |_| {
-        text::text(&observation, &findings)
-    })?;
+    let record = StatusRecord { observation: &observation, findings: &findings };
+    output::show(args.format, &record, |_| text::text(&observation, &findings))?;
     let is_problem = |finding: &&Finding| finding.severity == Severity::Problem;
     match findings.iter().filter(is_problem).count() {
         0 => Ok(()),
@@ -113,10 +108,7 @@ fn allowed<T>(answer: Result<T, Status>, endpoint: &str) -> Result<Option<T>, Fa
         Ok(answer) => return Ok(Some(answer)),
         Err(refused) => refused,
     };
-    if matches!(
-        refused.code(),
-        Code::PermissionDenied | Code::Unauthenticated
-    ) {
+    if matches!(refused.code(), Code::PermissionDenied | Code::Unauthenticated) {
         return Ok(None);
     }
     let what = format!("the state of the node at {endpoint} cannot be read");
@@ -134,9 +126,7 @@ fn allowed<T>(answer: Result<T, Status>, endpoint: &str) -> Result<Option<T>, Fa
 /// Returns the state of the cluster. Without a majority, returns what the node that answers knows
 /// by itself.
 async fn cluster(mut clusters: Clusters) -> Result<ClusterStatus, Status> {
-    let asked = clusters
-        .get_cluster(v1::GetClusterRequest { local: false })
-        .await;
+    let asked = clusters.get_cluster(v1::GetClusterRequest { local: false }).await;
     match asked {
         Ok(cluster) => Ok(ClusterStatus::new(cluster.into_inner(), None)),
         Err(refused) if refused.code() == Code::Unavailable => {
@@ -151,10 +141,8 @@ async fn cluster(mut clusters: Clusters) -> Result<ClusterStatus, Status> {
 
 /// Returns all channels, with the present state of their origins.
 async fn channels(mut channels: Channels) -> Result<Vec<ChannelStatus>, Status> {
-    let request = v1::ListChannelsRequest {
-        read_origins: true,
-        ..v1::ListChannelsRequest::default()
-    };
+    let request =
+        v1::ListChannelsRequest { read_origins: true, ..v1::ListChannelsRequest::default() };
     let listed = crate::channel::all(&mut channels, request).await?;
     let seen = look_at(&channels, listed).await;
     Ok(seen.into_iter().map(ChannelStatus::from).collect())
@@ -178,9 +166,5 @@ async fn look_at(channels: &Channels, known: Vec<v1::Channel>) -> Vec<v1::Channe
             now.map_or(known, tonic::Response::into_inner)
         }
     };
-    stream::iter(known)
-        .map(ask)
-        .buffered(AT_ONCE)
-        .collect()
-        .await
+    stream::iter(known).map(ask).buffered(AT_ONCE).collect().await
 }

@@ -21,11 +21,7 @@ pub(super) fn text(seen: &Observation, findings: &[Finding]) -> String {
     if let Some(cluster) = &seen.cluster {
         add(&mut text, &format!("cluster   {}", cluster_text(cluster)));
     }
-    if let Some(hash) = seen
-        .cluster
-        .as_ref()
-        .and_then(|it| it.script_integrity.as_ref())
-    {
+    if let Some(hash) = seen.cluster.as_ref().and_then(|it| it.script_integrity.as_ref()) {
         add(&mut text, &format!("script    /espalier.js {hash}"));
     }
     add(&mut text, &format!("access    {}", access_text(seen)));
@@ -81,9 +77,7 @@ fn add_channels(text: &mut String, channels: &[ChannelStatus], findings: &[Findi
         return;
     }
     let has_problem = |channel: &&ChannelStatus| {
-        let mut problems = findings
-            .iter()
-            .filter(|it| it.severity == Severity::Problem);
+        let mut problems = findings.iter().filter(|it| it.severity == Severity::Problem);
         problems.any(|problem| problem.channel.as_ref() == Some(&channel.name))
     };
     let mut sorted: Vec<&ChannelStatus> = channels.iter().collect();
@@ -92,21 +86,12 @@ fn add_channels(text: &mut String, channels: &[ChannelStatus], findings: &[Findi
     let width = shown.iter().map(|channel| channel.name.len()).max();
     let width = width.unwrap_or(0).max("CHANNEL".len());
     text.push('\n');
-    add(
-        text,
-        &format!(
-            "{:<width$}  ORIGIN       SIGNED  TRACKS  VIEWERS  FROM PEERS",
-            "CHANNEL"
-        ),
-    );
+    add(text, &format!("{:<width$}  ORIGIN       SIGNED  TRACKS  VIEWERS  FROM PEERS", "CHANNEL"));
     for channel in shown {
         add(text, &row(channel, width));
     }
     if let hidden @ 1.. = sorted.len() - shown.len() {
-        add(
-            text,
-            &format!("… and {hidden} more: `espalier channel list`"),
-        );
+        add(text, &format!("… and {hidden} more: `espalier channel list`"));
     }
 }
 
@@ -117,12 +102,9 @@ fn row(channel: &ChannelStatus, width: usize) -> String {
         state => state,
     };
     let signed = if channel.signing { "yes" } else { "no" };
-    let viewers = channel
-        .viewers
-        .map_or_else(|| "?".to_owned(), |viewers| viewers.to_string());
-    let offload = channel
-        .offload
-        .map_or_else(|| "-".to_owned(), |part| format!("{:.1} %", part * 100.0));
+    let viewers = channel.viewers.map_or_else(|| "?".to_owned(), |viewers| viewers.to_string());
+    let offload =
+        channel.offload.map_or_else(|| "-".to_owned(), |part| format!("{:.1} %", part * 100.0));
     format!(
         "{:<width$}  {state:<11}  {signed:<6}  {:>6}  {viewers:>7}  {offload:>10}",
         channel.name,
@@ -147,10 +129,7 @@ fn add_findings(text: &mut String, title: &str, severity: Severity, findings: &[
     }
     if findings.len() > FINDINGS {
         let hidden = findings.len() - FINDINGS;
-        add(
-            text,
-            &format!("  … and {hidden} more: `espalier status --format json`"),
-        );
+        add(text, &format!("  … and {hidden} more: `espalier status --format json`"));
     }
 }
 
@@ -199,10 +178,7 @@ Needs attention
         let seen = observation(channels.collect());
         let text = text(&seen, &findings(&seen));
         assert!(text.lines().count() < 40, "{text}");
-        assert!(
-            text.contains("… and 488 more: `espalier channel list`"),
-            "{text}"
-        );
+        assert!(text.contains("… and 488 more: `espalier channel list`"), "{text}");
         assert!(text.contains("… and 395 more: `espalier status"), "{text}");
         assert!(text.contains("\nc100 "), "{text}");
     }

@@ -63,16 +63,8 @@ pub(crate) async fn run(command: ExperimentCommand) -> Result<(), Failure> {
 }
 
 async fn get(args: &ChannelArgs) -> Result<v1::Channel, Failure> {
-    let request = v1::GetChannelRequest {
-        name: resource(&args.name),
-    };
-    let found = args
-        .connection
-        .connect()
-        .await?
-        .channels()
-        .get_channel(request)
-        .await;
+    let request = v1::GetChannelRequest { name: resource(&args.name) };
+    let found = args.connection.connect().await?.channels().get_channel(request).await;
     found.or_refused(format!("{} cannot be read", args.name))
 }
 
@@ -92,20 +84,13 @@ async fn start(args: StartArgs) -> Result<(), Failure> {
         .start_experiment(request)
         .await
         .or_refused(format!("no experiment was started in {name}"))?;
-    let units = if args.periods.is_some() {
-        "periods"
-    } else {
-        "viewers in browsers"
-    };
+    let units = if args.periods.is_some() { "periods" } else { "viewers in browsers" };
     output::say(format!(
         "{} % of the {units} are drawn for the trees. See the result with `espalier experiment report {name}`.",
         args.share
     ));
     let policy = get(&args.channel).await.ok().and_then(|it| it.policy);
-    if let Some(rollout) = policy
-        .and_then(|it| it.rollout_percent)
-        .filter(|it| *it < 100)
-    {
+    if let Some(rollout) = policy.and_then(|it| it.rollout_percent).filter(|it| *it < 100) {
         output::say(format!(
             "The rollout of {rollout} % still applies to that group, which hides differences. Raise it with `espalier channel update {name} --rollout 100`."
         ));
@@ -121,9 +106,7 @@ async fn result(args: ResultArgs) -> Result<(), Failure> {
     })?;
     let request = v1::GetReportRequest {
         // The times of rows are rounded down to a second.
-        start_time: experiment
-            .start_time
-            .map(|it| timestamp(milliseconds(it) - 1000)),
+        start_time: experiment.start_time.map(|it| timestamp(milliseconds(it) - 1000)),
         end_time: experiment.end_time,
         parts: ["experiment", "money"].map(str::to_owned).to_vec(),
         ..v1::GetReportRequest::default()
@@ -138,16 +121,8 @@ async fn result(args: ResultArgs) -> Result<(), Failure> {
 }
 
 async fn stop(args: ChannelArgs) -> Result<(), Failure> {
-    let request = v1::StopExperimentRequest {
-        channel: resource(&args.name),
-    };
-    let stopped = args
-        .connection
-        .connect()
-        .await?
-        .reports()
-        .stop_experiment(request)
-        .await;
+    let request = v1::StopExperimentRequest { channel: resource(&args.name) };
+    let stopped = args.connection.connect().await?.reports().stop_experiment(request).await;
     stopped.or_refused(format!("no experiment was stopped in {}", args.name))?;
     Ok(())
 }

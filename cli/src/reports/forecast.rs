@@ -57,12 +57,8 @@ pub(crate) async fn run(args: ForecastArgs) -> Result<(), Failure> {
 
 fn text(forecast: &v1::Forecast) -> String {
     let received = forecast.total.as_ref().map_or(0, |it| it.bytes_received) as f64;
-    let [offload, low, high] = [
-        forecast.offload,
-        forecast.offload_low,
-        forecast.offload_high,
-    ]
-    .map(|it| percent(Some(it)));
+    let [offload, low, high] =
+        [forecast.offload, forecast.offload_low, forecast.offload_high].map(|it| percent(Some(it)));
     let mut lines = vec![format!(
         "With the trees, the CDN would send {} instead of {}: an offload of {offload}.",
         bytes(received * (1.0 - forecast.offload)),

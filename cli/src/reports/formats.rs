@@ -46,22 +46,12 @@ fn figures(it: &v1::Usage) -> [u64; 7] {
 
 pub(super) fn usage_json(usage: &v1::Usage) -> Value {
     let numbers = FIGURES.into_iter().zip(figures(usage).map(Value::from));
-    let others = [
-        ("key", json!(usage.key)),
-        ("offload", json!(words::offload(usage))),
-    ];
+    let others = [("key", json!(usage.key)), ("offload", json!(words::offload(usage)))];
     Value::from_iter(numbers.chain(others))
 }
 
 pub(super) fn money_json(money: &v1::Money) -> Value {
-    let v1::Money {
-        currency,
-        cdn_alone,
-        cdn,
-        relays,
-        nodes,
-        saved,
-    } = money;
+    let v1::Money { currency, cdn_alone, cdn, relays, nodes, saved } = money;
     json!({ "currency": currency, "cdn_alone": cdn_alone, "cdn": cdn, "relays": relays, "nodes": nodes, "saved": saved })
 }
 
@@ -81,10 +71,7 @@ fn experiment_json(result: &v1::ExperimentResult) -> Value {
 
 pub(super) fn json(report: &v1::ChannelReport) -> Value {
     let list = |all: &[v1::Usage]| Value::from_iter(all.iter().map(usage_json));
-    let breakdowns = report
-        .breakdowns
-        .iter()
-        .map(|it| (&it.dimension, list(&it.groups)));
+    let breakdowns = report.breakdowns.iter().map(|it| (&it.dimension, list(&it.groups)));
     json!({
         "channel": report.channel.trim_start_matches("channels/"),
         "start_time": report.start_time.and_then(rfc3339),
@@ -101,18 +88,12 @@ pub(super) fn json(report: &v1::ChannelReport) -> Value {
 
 pub(super) fn csv(report: &v1::ChannelReport) -> String {
     let fixed = [("total", report.total.as_slice()), ("time", &report.steps)];
-    let breakdowns = report
-        .breakdowns
-        .iter()
-        .map(|it| (it.dimension.as_str(), it.groups.as_slice()));
+    let breakdowns =
+        report.breakdowns.iter().map(|it| (it.dimension.as_str(), it.groups.as_slice()));
     let mut lines = vec![format!("part,key,{}", FIGURES.join(","))];
     for (part, all) in fixed.into_iter().chain(breakdowns) {
         let line = |it: &v1::Usage| {
-            format!(
-                "{part},{},{}",
-                cell(&it.key),
-                figures(it).map(|it| it.to_string()).join(",")
-            )
+            format!("{part},{},{}", cell(&it.key), figures(it).map(|it| it.to_string()).join(","))
         };
         lines.extend(all.iter().map(line));
     }
@@ -122,11 +103,7 @@ pub(super) fn csv(report: &v1::ChannelReport) -> String {
 /// Writes a text as a cell. Viewers choose some texts, and a spreadsheet must not take them for
 /// formulas.
 fn cell(text: &str) -> String {
-    let mark = if text.trim_start().starts_with(['=', '+', '-', '@']) {
-        "'"
-    } else {
-        ""
-    };
+    let mark = if text.trim_start().starts_with(['=', '+', '-', '@']) { "'" } else { "" };
     format!("\"{mark}{}\"", one_line(text).replace('"', "\"\""))
 }
 
@@ -138,15 +115,10 @@ pub(super) fn tree_json(tree: &v1::PastTree) -> Value {
 /// Indents each session below its parent.
 pub(super) fn tree_text(tree: &v1::PastTree) -> String {
     let mut lines = Vec::new();
-    for edges in tree
-        .edges
-        .chunk_by(|one, next| (&one.track, one.stripe) == (&next.track, next.stripe))
+    for edges in
+        tree.edges.chunk_by(|one, next| (&one.track, one.stripe) == (&next.track, next.stripe))
     {
-        lines.push(format!(
-            "{}, stripe {}: CDN",
-            one_line(&edges[0].track),
-            edges[0].stripe
-        ));
+        lines.push(format!("{}, stripe {}: CDN", one_line(&edges[0].track), edges[0].stripe));
         let mut children = BTreeMap::<_, Vec<_>>::new();
         for edge in edges {
             children.entry(edge.parent).or_default().push(edge.session);
@@ -177,11 +149,9 @@ mod tests {
 
     #[test]
     fn a_viewers_text_stays_text_in_a_cell() {
-        for (text, expected) in [
-            ("DE", "\"DE\""),
-            ("a,\"b\"", "\"a,\"\"b\"\"\""),
-            (" =1+1", "\"' =1+1\""),
-        ] {
+        for (text, expected) in
+            [("DE", "\"DE\""), ("a,\"b\"", "\"a,\"\"b\"\"\""), (" =1+1", "\"' =1+1\"")]
+        {
             assert_eq!(cell(text), expected);
         }
         assert!(!cell("a\nb").contains('\n'));
@@ -189,25 +159,10 @@ mod tests {
 
     #[test]
     fn a_past_tree_is_indented() {
-        let edge = |(session, parent)| v1::PastEdge {
-            track: "hd".to_owned(),
-            stripe: 0,
-            session,
-            parent,
-        };
-        let edges = [
-            (1, None),
-            (2, Some(1)),
-            (3, Some(1)),
-            (4, Some(2)),
-            (5, Some(9)),
-        ]
-        .map(edge);
-        let tree = v1::PastTree {
-            edges: edges.to_vec(),
-            total_edges: 7,
-            warnings: Vec::new(),
-        };
+        let edge =
+            |(session, parent)| v1::PastEdge { track: "hd".to_owned(), stripe: 0, session, parent };
+        let edges = [(1, None), (2, Some(1)), (3, Some(1)), (4, Some(2)), (5, Some(9))].map(edge);
+        let tree = v1::PastTree { edges: edges.to_vec(), total_edges: 7, warnings: Vec::new() };
         let expected = "hd, stripe 0: CDN\n  1\n    2\n      4\n    3\n  9 (no record of its source)\n    5\nand 2 more edges";
         assert_eq!(tree_text(&tree), expected);
     }

@@ -27,10 +27,7 @@ async fn waiting<T>(answer: impl Future<Output = T>) -> T {
 
 fn table<const N: usize>(table: TextTable<N>) -> String {
     let heading = table.heading.map(|it| it.to_uppercase());
-    output::table(
-        heading.each_ref().map(String::as_str),
-        table.rows.into_iter(),
-    )
+    output::table(heading.each_ref().map(String::as_str), table.rows.into_iter())
 }
 
 /// Prints why an answer may be incomplete to stderr.

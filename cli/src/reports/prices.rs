@@ -43,26 +43,16 @@ pub(crate) async fn run(args: PricesArgs) -> Result<(), Failure> {
     let prices = args.set.as_deref().map(read).transpose()?;
     let connection = args.channel.connection.connect().await?;
     if prices.is_some() || args.remove {
-        let request = v1::SetPricesRequest {
-            channel: resource(name),
-            prices: prices.map(Into::into),
-        };
+        let request =
+            v1::SetPricesRequest { channel: resource(name), prices: prices.map(Into::into) };
         let changed = connection.reports().set_prices(request).await;
-        return changed
-            .or_refused(format!("the prices of {name} were not changed"))
-            .map(drop);
+        return changed.or_refused(format!("the prices of {name} were not changed")).map(drop);
     }
-    let found = connection
-        .channels()
-        .get_channel(v1::GetChannelRequest {
-            name: resource(name),
-        })
-        .await;
+    let found =
+        connection.channels().get_channel(v1::GetChannelRequest { name: resource(name) }).await;
     match found.or_refused(format!("{name} cannot be read"))?.prices {
         Some(prices) => output::print(
-            toml::to_string(&Prices::from(prices))
-                .or_fail("cannot write the prices")?
-                .trim_end(),
+            toml::to_string(&Prices::from(prices)).or_fail("cannot write the prices")?.trim_end(),
         ),
         None => output::print(format!("# {name} has no prices of its own.")),
     }

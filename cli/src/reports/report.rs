@@ -89,14 +89,10 @@ pub(super) async fn show(
 
 async fn past_tree(args: ReportArgs) -> Result<(), Failure> {
     if ![ReportFormat::Text, ReportFormat::Json].contains(&args.format) {
-        return Err(Failure::usage(
-            "a past tree can only be shown as text or as JSON",
-        ));
+        return Err(Failure::usage("a past tree can only be shown as text or as JSON"));
     }
-    let request = v1::GetPastTreeRequest {
-        channel: resource(&args.channel.name),
-        time: args.tree_at,
-    };
+    let request =
+        v1::GetPastTreeRequest { channel: resource(&args.channel.name), time: args.tree_at };
     let mut reports = args.channel.connection.connect().await?.reports();
     let tree = waiting(reports.get_past_tree(request)).await;
     let tree = tree.or_refused(format!("there is no past tree of {}", args.channel.name))?;

@@ -38,9 +38,7 @@ fn parse(text: &str, now: OffsetDateTime) -> Option<i64> {
     }
     let text = text.replacen(' ', "T", 1);
     let completed = ["", "Z", ":00Z", "T00:00:00Z"].map(|rest| format!("{text}{rest}"));
-    let time = completed
-        .iter()
-        .find_map(|it| OffsetDateTime::parse(it, &Rfc3339).ok())?;
+    let time = completed.iter().find_map(|it| OffsetDateTime::parse(it, &Rfc3339).ok())?;
     Some(time.unix_timestamp())
 }
 

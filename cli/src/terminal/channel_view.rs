@@ -22,12 +22,9 @@ pub(crate) struct ChannelPicture {
 
 /// Draws the picture on the whole screen.
 pub(crate) fn draw(frame: &mut Frame<'_>, picture: &ChannelPicture, scroll: &mut u16) {
-    let [head, tree, foot] = Layout::vertical([
-        Constraint::Length(3),
-        Constraint::Min(1),
-        Constraint::Length(1),
-    ])
-    .areas(frame.area());
+    let [head, tree, foot] =
+        Layout::vertical([Constraint::Length(3), Constraint::Min(1), Constraint::Length(1)])
+            .areas(frame.area());
     frame.render_widget(Paragraph::new(headline(picture)), head);
     tree_table::draw(frame, tree, &picture.topology, scroll);
     let foot_text = match &picture.problem {
@@ -80,27 +77,18 @@ mod tests {
             name: "news".into(),
             channel: ChannelRecord::from(v1::Channel {
                 origin_state: v1::OriginState::Live.into(),
-                audience: Some(v1::Audience {
-                    offload: 0.5,
-                    ..v1::Audience::default()
-                }),
+                audience: Some(v1::Audience { offload: 0.5, ..v1::Audience::default() }),
                 ..v1::Channel::default()
             }),
             topology: topology(&[("a", "cdn"), ("b", "a")]),
             problem: Some("connection reset".into()),
         };
         let mut terminal = Terminal::new(TestBackend::new(120, 10)).unwrap();
-        terminal
-            .draw(|frame| draw(frame, &picture, &mut 0))
-            .unwrap();
+        terminal.draw(|frame| draw(frame, &picture, &mut 0)).unwrap();
         let text = terminal.backend().to_string();
-        for words in [
-            "news  live",
-            "2 peers, 1 root,",
-            "offload 50.0 %",
-            "└─ b",
-            "connection reset",
-        ] {
+        for words in
+            ["news  live", "2 peers, 1 root,", "offload 50.0 %", "└─ b", "connection reset"]
+        {
             assert!(text.contains(words), "{words} in\n{text}");
         }
     }

@@ -115,11 +115,7 @@ mod tests {
             (KeyCode::Enter, KeyModifiers::NONE, None),
         ];
         for (code, modifiers, expected) in table {
-            assert_eq!(
-                meaning(&Event::Key(KeyEvent::new(code, modifiers))),
-                expected,
-                "{code:?}"
-            );
+            assert_eq!(meaning(&Event::Key(KeyEvent::new(code, modifiers))), expected, "{code:?}");
         }
         assert_eq!(meaning(&Event::Resize(80, 24)), Some(Key::Redraw));
     }

@@ -48,12 +48,7 @@ fn rows(topology: &Topology) -> Vec<Row<'static>> {
         if forests.len() > 1 {
             rows.push(Row::new([Cell::from(forest.name.clone().bold())]));
         }
-        rows.extend(
-            forest
-                .placed
-                .iter()
-                .map(|line| row(&line.branch, line.node)),
-        );
+        rows.extend(forest.placed.iter().map(|line| row(&line.branch, line.node)));
         rows.extend(forest.unplaced.iter().map(|node| row("· ", node)));
     }
     rows
@@ -82,11 +77,7 @@ fn row(branch: &str, node: &PeerNode) -> Row<'static> {
         Cell::from(health(|h| seconds(h.buffer_ms))),
         Cell::from(Span::styled(
             health(|h| h.stalls.to_string()),
-            if stalls > 0 {
-                Style::new().fg(Color::Red)
-            } else {
-                Style::new()
-            },
+            if stalls > 0 { Style::new().fg(Color::Red) } else { Style::new() },
         )),
         Cell::from(health(|h| bytes(h.bytes_from_cdn))),
         Cell::from(health(|h| bytes(h.bytes_from_peers))),
@@ -154,16 +145,10 @@ mod tests {
 
     fn screen(topology: &Topology, height: u16, scroll: &mut u16) -> Vec<String> {
         let mut terminal = Terminal::new(TestBackend::new(110, height)).unwrap();
-        terminal
-            .draw(|frame| draw(frame, frame.area(), topology, scroll))
-            .unwrap();
+        terminal.draw(|frame| draw(frame, frame.area(), topology, scroll)).unwrap();
         let buffer = terminal.backend().buffer();
         (0..height)
-            .map(|y| {
-                (0..110)
-                    .map(|x| buffer[(x, y)].symbol())
-                    .collect::<String>()
-            })
+            .map(|y| (0..110).map(|x| buffer[(x, y)].symbol()).collect::<String>())
             .map(|line| line.trim_end().to_owned())
             .collect()
     }
@@ -181,9 +166,9 @@ mod tests {
         });
         let lines = screen(&topology, 4, &mut 0);
         assert!(lines[1].starts_with("aaaabbbb  "), "{lines:?}");
-        for word in [
-            "└─ b", "active", "aaaabbbb", "CDN", "20mbit", "2.14s", "5.90s", "375.0 kB", "12.3 MB",
-        ] {
+        for word in
+            ["└─ b", "active", "aaaabbbb", "CDN", "20mbit", "2.14s", "5.90s", "375.0 kB", "12.3 MB"]
+        {
             assert!(lines[2].contains(word), "{word}: {lines:?}");
         }
     }
@@ -194,10 +179,7 @@ mod tests {
         let mut scroll = 100;
         let lines = screen(&topology, 3, &mut scroll);
         assert_eq!(scroll, 2);
-        assert!(
-            lines[1].starts_with('c') && lines[2].starts_with('d'),
-            "{lines:?}"
-        );
+        assert!(lines[1].starts_with('c') && lines[2].starts_with('d'), "{lines:?}");
     }
 
     #[test]

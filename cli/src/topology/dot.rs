@@ -16,10 +16,7 @@ pub(crate) fn dot(channel: &str, topology: &Topology) -> String {
         let tree = tree_name(&node.track, node.stripe, &striped);
         let id = quoted(&format!("{tree}/{}", node.peer));
         let label = quoted(&format!("{}\n{tree} {}", node.peer, state_name(node.state)));
-        let edges = [
-            (&node.source, ""),
-            (&node.standby, " [style=dashed, color=gray]"),
-        ];
+        let edges = [(&node.source, ""), (&node.standby, " [style=dashed, color=gray]")];
         line(&mut out, &format!("{id} [label={label}];"));
         for (source, style) in edges {
             match source {
@@ -42,10 +39,7 @@ fn line(out: &mut String, text: &str) {
 
 /// Returns the text as a quoted string. Names come from origins and may contain any characters.
 fn quoted(text: &str) -> String {
-    let escaped = text
-        .replace('\\', "\\\\")
-        .replace('"', "\\\"")
-        .replace('\n', "\\n");
+    let escaped = text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
     format!("\"{escaped}\"")
 }
 

@@ -6,10 +6,7 @@ use super::model::{PeerNode, Source, Topology};
 
 /// Returns a tree of one track from pairs of a peer and its source. An empty source means none.
 pub(crate) fn topology(edges: &[(&str, &str)]) -> Topology {
-    let mut nodes: Vec<PeerNode> = edges
-        .iter()
-        .map(|(peer, source)| node(peer, source))
-        .collect();
+    let mut nodes: Vec<PeerNode> = edges.iter().map(|(peer, source)| node(peer, source)).collect();
     for (child, parent) in edges {
         if let Some(parent) = nodes.iter_mut().find(|node| node.peer == *parent) {
             parent.children.push((*child).to_owned());

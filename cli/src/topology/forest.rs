@@ -53,16 +53,9 @@ impl<'a> Forest<'a> {
         }
         let placed = walk(&children);
         let reached: HashSet<&str> = placed.iter().map(|line| line.node.peer.as_str()).collect();
-        let unplaced = nodes
-            .iter()
-            .copied()
-            .filter(|node| !reached.contains(node.peer.as_str()))
-            .collect();
-        Self {
-            name,
-            placed,
-            unplaced,
-        }
+        let unplaced =
+            nodes.iter().copied().filter(|node| !reached.contains(node.peer.as_str())).collect();
+        Self { name, placed, unplaced }
     }
 }
 
@@ -83,25 +76,14 @@ fn walk<'a>(children: &Children<'a>) -> Vec<TreeLine<'a>> {
         .into_iter()
         .flatten()
         .rev()
-        .map(|&node| Todo {
-            node,
-            branch: String::new(),
-            below: String::new(),
-        })
+        .map(|&node| Todo { node, branch: String::new(), below: String::new() })
         .collect();
-    while let Some(Todo {
-        node,
-        branch,
-        below,
-    }) = todo.pop()
-    {
+    while let Some(Todo { node, branch, below }) = todo.pop() {
         if !seen.insert(node.peer.as_str()) {
             continue;
         }
         lines.push(TreeLine { branch, node });
-        let own = children
-            .get(&Source::Peer(node.peer.clone()))
-            .map_or(&[][..], Vec::as_slice);
+        let own = children.get(&Source::Peer(node.peer.clone())).map_or(&[][..], Vec::as_slice);
         for (index, &child) in own.iter().enumerate().rev() {
             let last = index + 1 == own.len();
             todo.push(Todo {
@@ -139,28 +121,15 @@ mod tests {
             ("f", "c"),
             ("g", "cdn"),
         ]);
-        assert_eq!(
-            drawn(&topology),
-            ["a", "├─ b", "│  ├─ d", "│  └─ e", "└─ c", "   └─ f", "g"]
-        );
+        assert_eq!(drawn(&topology), ["a", "├─ b", "│  ├─ d", "│  └─ e", "└─ c", "   └─ f", "g"]);
     }
 
     #[test]
     fn a_circle_and_an_orphan_are_shown_apart() {
-        let topology = topology(&[
-            ("a", "cdn"),
-            ("b", "c"),
-            ("c", "b"),
-            ("d", "gone"),
-            ("e", ""),
-        ]);
+        let topology = topology(&[("a", "cdn"), ("b", "c"), ("c", "b"), ("d", "gone"), ("e", "")]);
         let forests = Forest::of(&topology);
         assert_eq!(drawn(&topology), ["a"]);
-        let apart: Vec<&str> = forests[0]
-            .unplaced
-            .iter()
-            .map(|n| n.peer.as_str())
-            .collect();
+        let apart: Vec<&str> = forests[0].unplaced.iter().map(|n| n.peer.as_str()).collect();
         assert_eq!(apart, ["b", "c", "d", "e"]);
     }
 
@@ -168,20 +137,12 @@ mod tests {
     fn a_chain_longer_than_any_stack_is_drawn() {
         let links: Vec<(String, String)> = (0..20_000)
             .map(|n| {
-                let source = if n == 0 {
-                    "cdn".to_owned()
-                } else {
-                    format!("{:05}", n - 1)
-                };
+                let source = if n == 0 { "cdn".to_owned() } else { format!("{:05}", n - 1) };
                 (format!("{n:05}"), source)
             })
             .collect();
-        let topology = Topology {
-            nodes: links
-                .iter()
-                .map(|(peer, source)| node(peer, source))
-                .collect(),
-        };
+        let topology =
+            Topology { nodes: links.iter().map(|(peer, source)| node(peer, source)).collect() };
         assert_eq!(Forest::of(&topology)[0].placed.len(), 20_000);
     }
 
@@ -190,10 +151,7 @@ mod tests {
         let mut topology = topology(&[("a", "cdn"), ("b", "a")]);
         topology.nodes[1].track = "audio".to_owned();
         let forests = Forest::of(&topology);
-        assert_eq!(
-            forests.iter().map(|f| f.name.as_str()).collect::<Vec<_>>(),
-            ["audio", "video"]
-        );
+        assert_eq!(forests.iter().map(|f| f.name.as_str()).collect::<Vec<_>>(), ["audio", "video"]);
         assert_eq!(forests[0].unplaced.len(), 1);
     }
 

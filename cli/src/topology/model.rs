@@ -89,11 +89,7 @@ impl Topology {
 
 /// Returns the name of a tree: its track, and its stripe if the track has more than one.
 pub(crate) fn tree_name(track: &str, stripe: u32, striped: &HashSet<&str>) -> String {
-    if striped.contains(track) {
-        format!("{track} stripe {stripe}")
-    } else {
-        track.to_owned()
-    }
+    if striped.contains(track) { format!("{track} stripe {stripe}") } else { track.to_owned() }
 }
 
 impl From<v1::Topology> for Topology {

@@ -14,20 +14,11 @@ pub(crate) fn text(channel: &str, topology: &Topology) -> String {
         return format!("{channel}: nobody is here yet");
     }
     let forests = Forest::of(topology);
-    forests
-        .iter()
-        .map(|forest| tree(channel, forest))
-        .collect::<Vec<_>>()
-        .join("\n\n")
+    forests.iter().map(|forest| tree(channel, forest)).collect::<Vec<_>>().join("\n\n")
 }
 
 fn tree(channel: &str, forest: &Forest<'_>) -> String {
-    let depth = forest
-        .placed
-        .iter()
-        .map(|line| line.node.depth)
-        .max()
-        .unwrap_or(0);
+    let depth = forest.placed.iter().map(|line| line.node.depth).max().unwrap_or(0);
     let mut out = format!(
         "{channel}/{}: {} in the tree, depth {depth}",
         forest.name,
@@ -37,12 +28,8 @@ fn tree(channel: &str, forest: &Forest<'_>) -> String {
         add(&mut out, &line.branch, line.node);
     }
     if !forest.unplaced.is_empty() {
-        write!(
-            out,
-            "\nwithout a place: {}",
-            count(forest.unplaced.len(), "peer")
-        )
-        .expect("invariant: a String takes every text");
+        write!(out, "\nwithout a place: {}", count(forest.unplaced.len(), "peer"))
+            .expect("invariant: a String takes every text");
         for node in &forest.unplaced {
             add(&mut out, "", node);
         }
@@ -63,10 +50,7 @@ fn describe(node: &PeerNode) -> String {
     }
     words.push(match node.role {
         PeerRole::Consumer => "consumer".to_owned(),
-        PeerRole::Relay => format!(
-            "relay, up {}",
-            BitRate::from_bits_per_second(node.upload_bps)
-        ),
+        PeerRole::Relay => format!("relay, up {}", BitRate::from_bits_per_second(node.upload_bps)),
         PeerRole::Unspecified | PeerRole::Contributor => {
             format!("up {}", BitRate::from_bits_per_second(node.upload_bps))
         }
@@ -96,11 +80,7 @@ fn seconds(milliseconds: u32) -> String {
 
 /// Returns a number with its noun, in the singular or the plural.
 pub(crate) fn count(number: usize, word: &str) -> String {
-    if number == 1 {
-        format!("1 {word}")
-    } else {
-        format!("{number} {word}s")
-    }
+    if number == 1 { format!("1 {word}") } else { format!("{number} {word}s") }
 }
 
 #[cfg(test)]
@@ -142,9 +122,6 @@ mod tests {
 
     #[test]
     fn an_empty_channel_is_reported() {
-        assert_eq!(
-            text("news", &Topology::default()),
-            "news: nobody is here yet"
-        );
+        assert_eq!(text("news", &Topology::default()), "news: nobody is here yet");
     }
 }

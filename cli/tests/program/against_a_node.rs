@@ -19,10 +19,7 @@ const TOKEN: &str = "secret";
 struct FakeNode;
 
 fn admit<T>(request: &Request<T>) -> Result<(), Status> {
-    let given = request
-        .metadata()
-        .get("authorization")
-        .and_then(|value| value.to_str().ok());
+    let given = request.metadata().get("authorization").and_then(|value| value.to_str().ok());
     if given == Some("Bearer secret") {
         Ok(())
     } else {
@@ -99,18 +96,12 @@ impl ChannelService for FakeNode {
         let request = request.into_inner();
         let wanted = request.channel.unwrap_or_default();
         if request.channel_id == "news" {
-            return Err(Status::already_exists(
-                "channels/news exists with another origin",
-            ));
+            return Err(Status::already_exists("channels/news exists with another origin"));
         }
         if wanted.policy.as_ref().and_then(|policy| policy.max_depth) == Some(0) {
             let mut details = ErrorDetails::new();
             details.add_bad_request_violation("channel.policy.max_depth", "must be 1 to 64");
-            return Err(Status::with_error_details(
-                Code::InvalidArgument,
-                "a mistake",
-                details,
-            ));
+            return Err(Status::with_error_details(Code::InvalidArgument, "a mistake", details));
         }
         if !wanted.signer_uri.is_empty() {
             return Err(Status::unavailable("the signer does not answer"));
@@ -195,11 +186,7 @@ impl ChannelService for FakeNode {
         admit(&request)?;
         known(&request.get_ref().name)?;
         let policy = request.into_inner().policy.unwrap_or_default();
-        let figures = |roots| v1::PlanFigures {
-            peers: 9,
-            roots,
-            ..v1::PlanFigures::default()
-        };
+        let figures = |roots| v1::PlanFigures { peers: 9, roots, ..v1::PlanFigures::default() };
         Ok(Response::new(v1::PlanChannelResponse {
             now: Some(figures(1)),
             then: Some(figures(policy.target_roots())),
@@ -264,25 +251,11 @@ fn node(peer: &str, source: v1::source::Kind, depth: u32, children: &[&str]) -> 
 /// Returns a root and, if `with_child` is set, its child.
 fn topology(with_child: bool) -> v1::Topology {
     let root = "00000000000000aa";
-    let mut nodes = vec![node(
-        root,
-        v1::source::Kind::Cdn(v1::Cdn {}),
-        1,
-        &["00000000000000bb"],
-    )];
+    let mut nodes = vec![node(root, v1::source::Kind::Cdn(v1::Cdn {}), 1, &["00000000000000bb"])];
     if with_child {
-        nodes.push(node(
-            "00000000000000bb",
-            v1::source::Kind::Peer(root.into()),
-            2,
-            &[],
-        ));
+        nodes.push(node("00000000000000bb", v1::source::Kind::Peer(root.into()), 2, &[]));
     }
-    v1::Topology {
-        generation: None,
-        nodes,
-        ..v1::Topology::default()
-    }
+    v1::Topology { generation: None, nodes, ..v1::Topology::default() }
 }
 
 #[tonic::async_trait]
@@ -364,49 +337,23 @@ async fn every_command_ends_with_its_exit_code_and_a_reason() {
     let origin = "http://cdn/";
     let table: [(&[&str], i32, &str); 12] = [
         (&["channel", "create", "sport", "--origin", origin], 0, ""),
+        (&["channel", "create", "news", "--origin", origin], 1, "another origin"),
         (
-            &["channel", "create", "news", "--origin", origin],
-            1,
-            "another origin",
-        ),
-        (
-            &[
-                "channel", "create", "sport", "--origin", origin, "--policy", policy,
-            ],
+            &["channel", "create", "sport", "--origin", origin, "--policy", policy],
             64,
             "channel.policy.max_depth: must be 1 to 64",
         ),
         (
-            &[
-                "channel",
-                "create",
-                "sport",
-                "--origin",
-                origin,
-                "--signer",
-                "http://signer:1/",
-            ],
+            &["channel", "create", "sport", "--origin", origin, "--signer", "http://signer:1/"],
             69,
             "the signer does not answer",
         ),
         (&["channel", "get", "news"], 0, ""),
         (&["channel", "get", "nobody"], 1, "espalier channel list"),
         (&["channel", "delete", "news"], 0, ""),
-        (
-            &["channel", "delete", "nobody"],
-            1,
-            "there is no channels/nobody",
-        ),
-        (
-            &["channel", "tree", "nobody"],
-            1,
-            "there is no channels/nobody",
-        ),
-        (
-            &["channel", "watch", "nobody"],
-            1,
-            "there is no channels/nobody",
-        ),
+        (&["channel", "delete", "nobody"], 1, "there is no channels/nobody"),
+        (&["channel", "tree", "nobody"], 1, "there is no channels/nobody"),
+        (&["channel", "watch", "nobody"], 1, "there is no channels/nobody"),
         (&["channel", "check", "news"], 0, ""),
         (&["channel", "check", "broken"], 1, "breaks an invariant"),
     ];
@@ -421,21 +368,14 @@ async fn every_command_ends_with_its_exit_code_and_a_reason() {
 async fn the_error_for_a_wrong_token_says_where_to_find_the_right_one() {
     let output = run("guess", &["channel", "list"]).await;
     assert_eq!(output.status.code(), Some(1));
-    assert!(
-        text(&output.stderr).contains("ESPALIER_TOKEN"),
-        "{output:?}"
-    );
+    assert!(text(&output.stderr).contains("ESPALIER_TOKEN"), "{output:?}");
 }
 
 #[tokio::test]
 async fn lists_have_every_page() {
     let output = run(TOKEN, &["channel", "list", "--format", "json"]).await;
-    let names: Vec<serde_json::Value> = json(&output)
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|record| record["name"].clone())
-        .collect();
+    let names: Vec<serde_json::Value> =
+        json(&output).as_array().unwrap().iter().map(|record| record["name"].clone()).collect();
     assert_eq!(names, ["one", "two", "three"]);
     let output = run(TOKEN, &["channel", "list"]).await;
     assert_eq!(text(&output.stdout).lines().count(), 4);
@@ -455,10 +395,7 @@ async fn records_and_trees_are_json_for_scripts() {
     assert_eq!(output.status.code(), Some(1));
     assert_eq!(json(&output)["findings"][0]["invariant"], "budget");
     let output = run(TOKEN, &["channel", "tree", "news"]).await;
-    assert!(
-        text(&output.stdout).contains("└─ 00000000000000bb"),
-        "{output:?}"
-    );
+    assert!(text(&output.stdout).contains("└─ 00000000000000bb"), "{output:?}");
 }
 
 #[tokio::test]
@@ -469,10 +406,7 @@ async fn a_channel_has_the_possible_offload_and_its_losses() {
     assert!(text(&output.stdout).contains(lines), "{output:?}");
     let output = run(TOKEN, &["channel", "get", "news", "--format", "json"]).await;
     let loss = &json(&output)["possible_offload"]["losses"][0];
-    assert_eq!(
-        (&loss["reason"], &loss["peers"]),
-        (&"metered".into(), &2.into())
-    );
+    assert_eq!((&loss["reason"], &loss["peers"]), (&"metered".into(), &2.into()));
 }
 
 #[tokio::test]
@@ -501,23 +435,13 @@ async fn without_a_terminal_watch_prints_one_line_for_each_change() {
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     let lines: Vec<&str> = text(&output.stdout).lines().collect();
     assert_eq!(lines.len(), 3, "{lines:?}");
-    assert!(
-        lines[0].starts_with("video/00000000000000aa joined"),
-        "{lines:?}"
-    );
-    assert!(
-        lines[1].starts_with("video/00000000000000bb joined"),
-        "{lines:?}"
-    );
+    assert!(lines[0].starts_with("video/00000000000000aa joined"), "{lines:?}");
+    assert!(lines[1].starts_with("video/00000000000000bb joined"), "{lines:?}");
     assert_eq!(lines[2], "video/00000000000000bb left");
 }
 
 #[tokio::test]
 async fn an_issued_token_is_printed_alone() {
-    let output = run(
-        TOKEN,
-        &["token", "issue", "--channel", "news", "--ttl", "1h"],
-    )
-    .await;
+    let output = run(TOKEN, &["token", "issue", "--channel", "news", "--ttl", "1h"]).await;
     assert_eq!(text(&output.stdout), "token-of-3600-seconds\n");
 }

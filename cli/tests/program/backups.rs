@@ -46,23 +46,11 @@ async fn a_new_cluster_continues_from_a_backup() {
     // Nothing listens at this port.
     let port = free_port();
     for number in 0..20 {
-        let name = if number == 0 {
-            "live".to_owned()
-        } else {
-            format!("other-{number}")
-        };
+        let name = if number == 0 { "live".to_owned() } else { format!("other-{number}") };
         let origin = format!("http://127.0.0.1:{port}/{name}.m3u8");
-        ok(
-            &cluster,
-            &nodes[0],
-            &["channel", "create", &name, "--origin", &origin],
-        );
+        ok(&cluster, &nodes[0], &["channel", "create", &name, "--origin", &origin]);
     }
-    let token = ok(
-        &cluster,
-        &nodes[1],
-        &["token", "issue", "--channel", "live", "--ttl", "1h"],
-    );
+    let token = ok(&cluster, &nodes[1], &["token", "issue", "--channel", "live", "--ttl", "1h"]);
     let before = channels(&cluster, &nodes[0]);
     let file = cluster.dir.path().join("a.backup");
     let file = file.to_str().unwrap();

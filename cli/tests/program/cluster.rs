@@ -77,13 +77,9 @@ impl Cluster {
         let certs = ["cluster", "certs", "--dir", secrets];
         let nodes = ["1=127.0.0.1", "2=127.0.0.1", "3=127.0.0.1", "4=127.0.0.1"];
         let nodes = nodes.iter().flat_map(|node| ["--node", node]);
-        ok(&mut espalier(
-            &certs.into_iter().chain(nodes).collect::<Vec<_>>(),
-        ));
+        ok(&mut espalier(&certs.into_iter().chain(nodes).collect::<Vec<_>>()));
         // This certificate is for another host.
-        ok(&mut espalier(
-            &[&certs[..], &["--node", "5=node-5.example"]].concat(),
-        ));
+        ok(&mut espalier(&[&certs[..], &["--node", "5=node-5.example"]].concat()));
         let founders = (0..3).map(|_| free_port()).collect();
         Self { dir, founders }
     }
@@ -107,11 +103,8 @@ impl Cluster {
         founds: bool,
     ) -> Node {
         let (public, admin) = (free_port(), free_port());
-        let list: Vec<String> = self
-            .founders
-            .iter()
-            .map(|port| format!("\"127.0.0.1:{port}\""))
-            .collect();
+        let list: Vec<String> =
+            self.founders.iter().map(|port| format!("\"127.0.0.1:{port}\"")).collect();
         let bootstrap = match founds {
             true => format!("bootstrap = [{}]\n", list.join(", ")),
             false => String::new(),
@@ -132,11 +125,7 @@ impl Cluster {
         fs::write(&config, text).unwrap();
         let mut command = Command::new(orchestrator());
         command.arg("--config").arg(&config).stdout(Stdio::null());
-        Node {
-            child: command.spawn().unwrap(),
-            public,
-            between,
-        }
+        Node { child: command.spawn().unwrap(), public, between }
     }
 
     /// Starts the three founders with empty data directories, and waits until all of them are in
@@ -155,10 +144,7 @@ impl Cluster {
     /// Runs the command with a node.
     fn run(&self, at: &Node, words: &[&str]) -> Output {
         let mut command = espalier(&[&["cluster"], words].concat());
-        command.env(
-            "ESPALIER_ENDPOINT",
-            format!("http://127.0.0.1:{}", at.public),
-        );
+        command.env("ESPALIER_ENDPOINT", format!("http://127.0.0.1:{}", at.public));
         command.env("ESPALIER_TOKEN", self.token());
         command.output().unwrap()
     }
@@ -194,10 +180,7 @@ impl Cluster {
             Some(tls) => endpoint.tls_config(tls).unwrap(),
             None => endpoint,
         };
-        let line = endpoint
-            .connect()
-            .await
-            .map_err(|error| error.to_string())?;
+        let line = endpoint.connect().await.map_err(|error| error.to_string())?;
         let mut client = RaftServiceClient::new(line);
         let presence = client.presence(wire::PresenceRequest::default());
         let status = presence.await.map(drop).unwrap_err();
@@ -218,18 +201,13 @@ impl Cluster {
             read(secrets, format!("node-{node}.pem")),
             read(secrets, format!("node-{node}.key")),
         );
-        ClientTlsConfig::new()
-            .ca_certificate(authority)
-            .identity(identity)
+        ClientTlsConfig::new().ca_certificate(authority).identity(identity)
     }
 }
 
 pub(crate) fn all(status: &Value, nodes: &[u64], wanted: impl Fn(&Value) -> bool) -> bool {
     let shown = status["nodes"].as_array().unwrap();
-    let ids: Vec<_> = shown
-        .iter()
-        .map(|node| node["node"].as_u64().unwrap())
-        .collect();
+    let ids: Vec<_> = shown.iter().map(|node| node["node"].as_u64().unwrap()).collect();
     ids == nodes && shown.iter().all(wanted)
 }
 
@@ -253,31 +231,18 @@ async fn a_cluster_can_be_created_inspected_and_changed_only_with_a_token() {
     assert_eq!(status["shards"].as_array().unwrap().len(), 17);
     let text = cluster.run(&nodes[1], &["status"]).stdout;
     let text = String::from_utf8(text).unwrap();
-    assert!(
-        text.contains("\nNODE  STATE ") && text.contains("\nmeta   "),
-        "{text}"
-    );
+    assert!(text.contains("\nNODE  STATE ") && text.contains("\nmeta   "), "{text}");
 
     // Transfer a shard, drain its leader, and undo the drain.
     let moved = cluster.json(&nodes[2], &["transfer", "3", "--to", "2"]);
-    assert_eq!(
-        (&moved["shard"], &moved["leader"]),
-        (&"3".into(), &2.into())
-    );
+    assert_eq!((&moved["shard"], &moved["leader"]), (&"3".into(), &2.into()));
     assert_fails(
         &cluster.run(&nodes[0], &["transfer", "3", "--to", "9"]),
         1,
-        &[
-            "shard 3 was not moved to node 9",
-            "no node 9",
-            "espalier cluster status",
-        ],
+        &["shard 3 was not moved to node 9", "no node 9", "espalier cluster status"],
     );
     let drained = cluster.json(&nodes[0], &["drain", "2", "--wait"]);
-    assert_eq!(
-        (&drained["state"], &drained["leads"]),
-        (&"draining".into(), &0.into())
-    );
+    assert_eq!((&drained["state"], &drained["leads"]), (&"draining".into(), &0.into()));
     assert_fails(
         &cluster.run(&nodes[0], &["transfer", "3", "--to", "2"]),
         1,
@@ -291,14 +256,7 @@ async fn a_cluster_can_be_created_inspected_and_changed_only_with_a_token() {
     let other = cluster.dir.path().join("other");
     fs::create_dir(&other).unwrap();
     fs::copy(cluster.secret("cluster.key"), other.join("cluster.key")).unwrap();
-    let made = [
-        "cluster",
-        "certs",
-        "--dir",
-        other.to_str().unwrap(),
-        "--node",
-        "4=127.0.0.1",
-    ];
+    let made = ["cluster", "certs", "--dir", other.to_str().unwrap(), "--node", "4=127.0.0.1"];
     ok(&mut espalier(&made));
     let between = free_port();
     let address = format!("127.0.0.1:{between}");
@@ -312,36 +270,20 @@ async fn a_cluster_can_be_created_inspected_and_changed_only_with_a_token() {
     let fourth = cluster.start(between, "secrets", 4, false);
     listens(between);
     let added = cluster.json(&nodes[0], &["add", &address, "--wait"]);
-    assert_eq!(
-        (&added["node"], &added["state"]),
-        (&4.into(), &"active".into())
-    );
+    assert_eq!((&added["node"], &added["state"]), (&4.into(), &"active".into()));
     cluster.until(&fourth, |it| all(it, &[1, 2, 3, 4], in_service));
     for (secrets, node) in [("secrets", 1), ("other", 4)] {
-        let called = cluster
-            .call(&fourth, Some(cluster.credentials(secrets, node)))
-            .await;
+        let called = cluster.call(&fourth, Some(cluster.credentials(secrets, node))).await;
         // The service responds only to clients with a certificate from the cluster's authority.
-        assert_eq!(
-            called == Ok(Code::InvalidArgument),
-            secrets == "secrets",
-            "{called:?}"
-        );
+        assert_eq!(called == Ok(Code::InvalidArgument), secrets == "secrets", "{called:?}");
     }
     assert!(cluster.call(&fourth, None).await.is_err());
     assert_fails(
         &cluster.run(&fourth, &["add", &address]),
         1,
-        &[
-            "is already the address of node 4",
-            "espalier cluster remove",
-        ],
+        &["is already the address of node 4", "espalier cluster remove"],
     );
-    assert_fails(
-        &cluster.run(&fourth, &["add", "nowhere"]),
-        64,
-        &["cluster_address"],
-    );
+    assert_fails(&cluster.run(&fourth, &["add", "nowhere"]), 64, &["cluster_address"]);
 
     // Remove a node permanently. Its process ends by itself.
     assert_fails(
@@ -362,10 +304,7 @@ async fn a_cluster_can_be_created_inspected_and_changed_only_with_a_token() {
     cluster.json(&fourth, &["add", &address]);
     cluster.until(&fourth, |it| all(it, &[1, 2, 4, 5], in_service));
     assert_fails(
-        &cluster.run(
-            &fourth,
-            &["drain", "5", "--undo", "--wait", "--timeout", "1s"],
-        ),
+        &cluster.run(&fourth, &["drain", "5", "--undo", "--wait", "--timeout", "1s"]),
         1,
         &["its certificate must be the one for node 5"],
     );
@@ -380,11 +319,7 @@ async fn a_cluster_can_be_created_inspected_and_changed_only_with_a_token() {
     }
     drop((nodes, first));
     let refused = cluster.run(&fourth, &["status"]);
-    assert_fails(
-        &refused,
-        69,
-        &["no majority", "try again in", "status --local"],
-    );
+    assert_fails(&refused, 69, &["no majority", "try again in", "status --local"]);
     let local = cluster.json(&fourth, &["status", "--local"]);
     assert_eq!(local["answered_by"], 4);
 }

@@ -114,10 +114,7 @@ fn a_missing_orchestrator_ends_a_command_with_69() {
 
 #[test]
 fn failures_are_json_when_logs_are() {
-    let output = run(&format!(
-        "--log-format json channel list --endpoint {}",
-        nowhere()
-    ));
+    let output = run(&format!("--log-format json channel list --endpoint {}", nowhere()));
     let text = String::from_utf8(output.stderr).unwrap();
     let failure: serde_json::Value = serde_json::from_str(text.trim()).unwrap();
     assert_eq!(failure["exit_code"], 69);
@@ -135,19 +132,13 @@ fn a_token_signed_here_is_printed_alone_and_admits_to_its_channel() {
     let directory = tempfile::tempdir().unwrap();
     let key = directory.path().join("issuer.pem");
     std::fs::write(&key, KEY).unwrap();
-    let output = run(&format!(
-        "token issue --channel news --ttl 1h --key {}",
-        key.display()
-    ));
+    let output = run(&format!("token issue --channel news --ttl 1h --key {}", key.display()));
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     let text = String::from_utf8(output.stdout).unwrap();
     let token = text.strip_suffix('\n').unwrap();
     assert!(!token.contains(char::is_whitespace), "{text:?}");
     let keys = [espalier_token::VerifierKey::from_pem(PUBLIC.as_bytes()).unwrap()];
-    assert_eq!(
-        espalier_token::verify(&keys, token).unwrap().channel,
-        "news"
-    );
+    assert_eq!(espalier_token::verify(&keys, token).unwrap().channel, "news");
 }
 
 #[test]
@@ -161,11 +152,8 @@ fn a_supervised_program_ends_with_its_parent() {
         env!("CARGO_BIN_EXE_espalier"),
         id_file.display()
     );
-    let mut parent = Command::new("/bin/sh")
-        .args(["-c", &script])
-        .stdin(Stdio::null())
-        .spawn()
-        .unwrap();
+    let mut parent =
+        Command::new("/bin/sh").args(["-c", &script]).stdin(Stdio::null()).spawn().unwrap();
     let child = Pid::from_raw(wait_for(|| read_id(&id_file)));
     parent.kill().unwrap();
     parent.wait().unwrap();
@@ -174,9 +162,7 @@ fn a_supervised_program_ends_with_its_parent() {
 
 #[test]
 fn a_supervised_program_whose_parent_is_gone_does_not_start() {
-    let output = espalier()
-        .args(["supervise", "--parent=1999999999", "--", "/bin/true"])
-        .output();
+    let output = espalier().args(["supervise", "--parent=1999999999", "--", "/bin/true"]).output();
     assert_eq!(output.unwrap().status.code(), Some(1));
 }
 
@@ -194,18 +180,11 @@ fn an_interrupted_demo_leaves_nothing_behind() {
     // already be gone. It must leave nothing behind in that case either.
     wait_for(|| {
         let ended = demo.try_wait().unwrap().is_some();
-        let begun = std::fs::read_dir(directory.path())
-            .unwrap()
-            .next()
-            .is_some();
+        let begun = std::fs::read_dir(directory.path()).unwrap().next().is_some();
         (ended || begun).then_some(())
     });
     if demo.try_wait().unwrap().is_none() {
-        kill(
-            Pid::from_raw(i32::try_from(demo.id()).unwrap()),
-            Signal::SIGTERM,
-        )
-        .unwrap();
+        kill(Pid::from_raw(i32::try_from(demo.id()).unwrap()), Signal::SIGTERM).unwrap();
     }
     let ended = wait_for(|| demo.try_wait().unwrap());
     assert_eq!(ended.code(), Some(1));
@@ -245,9 +224,7 @@ fn read_id(path: &Path) -> Option<i32> {
 /// parent may take a while to reap it.
 fn has_ended(id: Pid) -> bool {
     match std::fs::read_to_string(format!("/proc/{id}/stat")) {
-        Ok(stat) => stat
-            .rsplit_once(") ")
-            .is_some_and(|(_, rest)| rest.starts_with('Z')),
+        Ok(stat) => stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with('Z')),
         Err(_) => true,
     }
 }

@@ -30,26 +30,11 @@ fn a_wrong_scheme_port_or_certificate_is_named() {
     let table: [(&str, &str, i32, &[&str]); 5] = [
         (&secure, "", 69, &["UnknownIssuer", "next: ", "--ca"]),
         (&secure, &key, 64, &["contains no certificate"]),
-        (
-            &by_name,
-            &ca,
-            69,
-            &["next: ", "host name that the node's certificate contains"],
-        ),
+        (&by_name, &ca, 69, &["next: ", "host name that the node's certificate contains"]),
         // This port expects TLS.
-        (
-            &secure.replace("https", "http"),
-            "",
-            69,
-            &["next: ", "https://"],
-        ),
+        (&secure.replace("https", "http"), "", 69, &["next: ", "https://"]),
         // This one does not.
-        (
-            &format!("https://127.0.0.1:{public}"),
-            "",
-            69,
-            &["next: ", "write http://"],
-        ),
+        (&format!("https://127.0.0.1:{public}"), "", 69, &["next: ", "write http://"]),
     ];
     for (endpoint, ca, code, words) in table {
         assert_fails(&list(endpoint, ca), code, words);

@@ -45,15 +45,10 @@ impl Opened {
     /// Starts the nodes `n1` to `nN` of a data set. A node without a configuration file runs alone
     /// and gets free ports.
     fn new(set: &str) -> Self {
-        let set = Path::new(env!("CARGO_MANIFEST_DIR"))
-            .join("tests/formats")
-            .join(set);
+        let set = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/formats").join(set);
         let dir = tempfile::tempdir().unwrap();
-        let unpacked = Command::new("tar")
-            .arg("-xzf")
-            .arg(set.join("data.tar.gz"))
-            .current_dir(&dir)
-            .status();
+        let unpacked =
+            Command::new("tar").arg("-xzf").arg(set.join("data.tar.gz")).current_dir(&dir).status();
         assert!(unpacked.unwrap().success());
         let homes = (1..).map(|number| dir.path().join(format!("n{number}")));
         let homes: Vec<PathBuf> = homes.take_while(|home| home.is_dir()).collect();
@@ -73,12 +68,7 @@ impl Opened {
             command.stdout(Stdio::null()).spawn().unwrap()
         };
         let nodes = homes.iter().map(start).collect();
-        Self {
-            set,
-            dir,
-            nodes,
-            endpoint,
-        }
+        Self { set, dir, nodes, endpoint }
     }
 
     /// Runs a command until it succeeds and its JSON output is as expected. Returns the output.
@@ -89,10 +79,7 @@ impl Opened {
             let mut command = espalier(words);
             command.args(["--format", "json"]);
             command.env("ESPALIER_ENDPOINT", &self.endpoint);
-            let output = command
-                .env("ESPALIER_TOKEN", token.trim())
-                .output()
-                .unwrap();
+            let output = command.env("ESPALIER_TOKEN", token.trim()).output().unwrap();
             if let Ok(said) = serde_json::from_slice(&output.stdout)
                 && wanted(&said)
             {
@@ -142,11 +129,7 @@ fn with_the_names_of(found: &Value, kept: &Value) -> Value {
         return found.clone();
     };
     let named = found.iter().filter(|(name, _)| kept.contains_key(*name));
-    Value::Object(
-        named
-            .map(|(name, value)| (name.clone(), value.clone()))
-            .collect(),
-    )
+    Value::Object(named.map(|(name, value)| (name.clone(), value.clone())).collect())
 }
 
 /// Checks that `found` contains the same records as `kept`. It may have additional fields.
@@ -166,32 +149,22 @@ fn assert_same(found: &Value, kept: &[Map<String, Value>], key: &str) {
 async fn opens_whole(set: &str) {
     let opened = Opened::new(set);
     let (channels, tree) = (opened.kept("channels.json"), opened.kept("tree.json"));
-    let found = opened.json(&["channel", "list"], |it| {
-        it.as_array().is_some_and(|list| !list.is_empty())
-    });
+    let found =
+        opened.json(&["channel", "list"], |it| it.as_array().is_some_and(|list| !list.is_empty()));
     assert_same(&found, &channels, "name");
     let live = opened.json(&["channel", "get", "live"], |it| it.is_object());
-    assert_has_fields(
-        &live,
-        include_str!("../released/0.1.0/json/channel-get.json"),
-    );
+    assert_has_fields(&live, include_str!("../released/0.1.0/json/channel-get.json"));
     // A peer that does not reconnect within ten seconds leaves the tree.
     let whole = |it: &Value| it.as_array().is_some_and(|list| list.len() == tree.len());
     let found = opened.json(&["channel", "tree", "live"], whole);
     assert_same(&found, &tree, "peer");
-    assert_has_fields(
-        &found,
-        include_str!("../released/0.1.0/json/channel-tree.json"),
-    );
+    assert_has_fields(&found, include_str!("../released/0.1.0/json/channel-tree.json"));
     // The tokens expire 30 days after they were issued. The signature is checked first, so that
     // error also shows that the token belongs to the cluster.
     let token = fs::read_to_string(opened.set.join("viewer.token")).unwrap();
     let refused = refusal(&opened.endpoint, &token).await;
     let reason = refused.as_ref().map(|(_, reason)| reason.as_str());
-    assert!(
-        matches!(reason, None | Some("TOKEN_EXPIRED")),
-        "{refused:?}"
-    );
+    assert!(matches!(reason, None | Some("TOKEN_EXPIRED")), "{refused:?}");
     let (head, signature) = token.trim().rsplit_once('.').unwrap();
     let forged: String = signature.chars().rev().collect();
     let refused = refusal(&opened.endpoint, &format!("{head}.{forged}")).await;
@@ -199,10 +172,7 @@ async fn opens_whole(set: &str) {
     assert_eq!(refused, Some(invalid));
     // All nodes run this release, so the data is converted to its format.
     let status = opened.json(&["cluster", "status"], |it| it["version"] == 3);
-    assert_has_fields(
-        &status,
-        include_str!("../released/0.1.0/json/cluster-status.json"),
-    );
+    assert_has_fields(&status, include_str!("../released/0.1.0/json/cluster-status.json"));
 }
 
 #[tokio::test]

@@ -1,10 +1,7 @@
 //! Tests the `espalier` program: its command line, its requests to a fake node, and its use with a
 //! real cluster.
 
-#![allow(
-    clippy::unwrap_used,
-    reason = "a test fails by panicking, and so do its helpers"
-)]
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking, and so do its helpers")]
 
 mod against_a_node;
 mod backups;

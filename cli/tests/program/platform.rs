@@ -9,10 +9,8 @@ use crate::cluster::{Cluster, assert_fails, espalier, free_port};
 fn a_customer_imports_channels_right_after_a_node_was_killed() {
     let cluster = Cluster::new();
     let mut nodes = cluster.found();
-    let endpoints: Vec<_> = nodes
-        .iter()
-        .map(|it| format!("http://127.0.0.1:{}", it.public))
-        .collect();
+    let endpoints: Vec<_> =
+        nodes.iter().map(|it| format!("http://127.0.0.1:{}", it.public)).collect();
     let run = |token: &str, line: &str| {
         let mut command = espalier(&line.split(' ').collect::<Vec<_>>());
         command.env("ESPALIER_ENDPOINT", endpoints.join(","));
@@ -26,57 +24,27 @@ fn a_customer_imports_channels_right_after_a_node_was_killed() {
     let admin = cluster.token();
     let sport = ok(&admin, "customer create sport --max-channels 20");
     let nowhere = format!("http://127.0.0.1:{}", free_port());
-    let secret = ok(
-        &sport,
-        &format!("webhook create backend --url {nowhere} --types viewer.*"),
-    );
+    let secret = ok(&sport, &format!("webhook create backend --url {nowhere} --types viewer.*"));
     assert!(secret.starts_with("whsec_"), "{secret}");
 
     drop(nodes.remove(0));
-    ok(
-        &admin,
-        &format!("channel create news --origin {nowhere} --label hd=no"),
-    );
+    ok(&admin, &format!("channel create news --origin {nowhere} --label hd=no"));
     let line = |number| format!("sport-{number} {nowhere}/{number}.m3u8 hd={}\n", number < 3);
     let file = cluster.secret("channels.txt");
     std::fs::write(&file, (0..20).map(line).collect::<String>()).unwrap();
     let import = format!("channel import {}", file.display());
     assert_eq!(ok(&sport, &import), "20 channels were created");
-    let more = run(
-        &sport,
-        &format!("channel create sport-x --origin {nowhere}"),
-    );
-    assert_fails(
-        &more,
-        1,
-        &["customer sport has reached its limit of 20 channels"],
-    );
+    let more = run(&sport, &format!("channel create sport-x --origin {nowhere}"));
+    assert_fails(&more, 1, &["customer sport has reached its limit of 20 channels"]);
     let listed = ok(&sport, "channel list --label hd=true --format json");
-    assert_eq!(
-        serde_json::from_str::<Vec<Value>>(&listed).unwrap().len(),
-        3
-    );
+    assert_eq!(serde_json::from_str::<Vec<Value>>(&listed).unwrap().len(), 3);
     let deleted = run(&sport, "channel delete sport-0 sport-1 news");
-    assert_fails(
-        &deleted,
-        1,
-        &["news: the API token is not valid", "1 of 3 channels"],
-    );
+    assert_fails(&deleted, 1, &["news: the API token is not valid", "1 of 3 channels"]);
     assert!(ok(&admin, "customer list").contains("18 of 20"));
     assert!(ok(&admin, "webhook list").contains("sport/backend"));
 
-    let events = ok(
-        &sport,
-        "events --types channel.created,channel.deleted --format json",
-    );
-    let events: Vec<Value> = events
-        .lines()
-        .map(|it| serde_json::from_str(it).unwrap())
-        .collect();
+    let events = ok(&sport, "events --types channel.created,channel.deleted --format json");
+    let events: Vec<Value> = events.lines().map(|it| serde_json::from_str(it).unwrap()).collect();
     assert_eq!(events.len(), 22);
-    assert!(
-        events
-            .iter()
-            .all(|event| event["api_token"] == "sport/admin")
-    );
+    assert!(events.iter().all(|event| event["api_token"] == "sport/admin"));
 }

@@ -29,10 +29,7 @@ fn run(line: &str) -> Output {
     // Without this, commands without `--endpoint` would use the default port.
     command.env("ESPALIER_ENDPOINT", nobody());
     command.output().unwrap_or_else(|error| {
-        panic!(
-            "{}: {error}; cargo build --release --workspace makes it",
-            program.display()
-        )
+        panic!("{}: {error}; cargo build --release --workspace makes it", program.display())
     })
 }
 
@@ -81,11 +78,7 @@ fn every_exit_code_of_released_programs_is_the_same() {
             // The commands name port 1 for a node that does not answer. This test uses a port of
             // its own instead.
             let output = run(&command.replace("http://127.0.0.1:1 ", &(nobody() + " ")));
-            assert_eq!(
-                output.status.code(),
-                code.parse().ok(),
-                "{command}: {output:?}"
-            );
+            assert_eq!(output.status.code(), code.parse().ok(), "{command}: {output:?}");
         }
     }
 }

@@ -26,9 +26,7 @@ async fn measure(endpoint: String, token: &str, peer: usize) {
         }],
         ..Default::default()
     });
-    request
-        .metadata_mut()
-        .insert("authorization", format!("Bearer {token}").parse().unwrap());
+    request.metadata_mut().insert("authorization", format!("Bearer {token}").parse().unwrap());
     let mut node = MeasurementServiceClient::connect(endpoint).await.unwrap();
     node.measure(request).await.unwrap();
 }
@@ -37,42 +35,26 @@ async fn measure(endpoint: String, token: &str, peer: usize) {
 fn a_report_has_the_viewers_of_all_nodes_and_says_if_one_is_missing() {
     let cluster = Cluster::new();
     let mut nodes = cluster.found();
-    let endpoints: Vec<_> = nodes
-        .iter()
-        .map(|it| format!("http://127.0.0.1:{}", it.public))
-        .collect();
+    let endpoints: Vec<_> =
+        nodes.iter().map(|it| format!("http://127.0.0.1:{}", it.public)).collect();
     let run = |line: &str| {
         let mut command = espalier(&line.split(' ').collect::<Vec<_>>());
         command.env("ESPALIER_ENDPOINT", &endpoints[0]);
-        command
-            .env("ESPALIER_TOKEN", cluster.token())
-            .output()
-            .unwrap()
+        command.env("ESPALIER_TOKEN", cluster.token()).output().unwrap()
     };
     let ok = |line: &str| {
         let output = run(line);
         assert!(output.status.success(), "{line}: {output:?}");
         String::from_utf8(output.stdout).unwrap()
     };
-    ok(&format!(
-        "channel create news --origin http://127.0.0.1:{}",
-        free_port()
-    ));
+    ok(&format!("channel create news --origin http://127.0.0.1:{}", free_port()));
     assert!(ok("report news").contains("There are no records of this time"));
     assert_fails(&run("report nwes"), 1, &["there is no channel nwes"]);
-    assert_fails(
-        &run("experiment report news"),
-        1,
-        &["espalier experiment start news"],
-    );
+    assert_fails(&run("experiment report news"), 1, &["espalier experiment start news"]);
 
     let file = cluster.secret("prices.toml");
     let set = format!("prices news --set {}", file.display());
-    std::fs::write(
-        &file,
-        "currency = 'EUR'\ncdn = [{ per_gb = 0.5, from_gb = 1 }]",
-    )
-    .unwrap();
+    std::fs::write(&file, "currency = 'EUR'\ncdn = [{ per_gb = 0.5, from_gb = 1 }]").unwrap();
     assert_fails(&run(&set), 64, &["no price from 0 GB on"]);
     std::fs::write(&file, "currency = 'EUR'\ncdn = [{ per_gb = 0.5 }]").unwrap();
     ok(&set);
@@ -85,18 +67,13 @@ fn a_report_has_the_viewers_of_all_nodes_and_says_if_one_is_missing() {
         runtime.block_on(measure(endpoint.clone(), token.trim(), peer));
     }
     let text = ok("report news --from 1h");
-    for words in [
-        "Sessions: 3,",
-        "3.0 GB instead of 12.0 GB: an offload of 75.0 %",
-        "Saved: 4.50 EUR",
-    ] {
+    for words in
+        ["Sessions: 3,", "3.0 GB instead of 12.0 GB: an offload of 75.0 %", "Saved: 4.50 EUR"]
+    {
         assert!(text.contains(words), "{text}");
     }
     let csv = ok("report news --only player --format csv");
-    assert!(
-        csv.ends_with("player,\"'=cmd()\",3,0,180000,0,0,3000000000,12000000000\n"),
-        "{csv}"
-    );
+    assert!(csv.ends_with("player,\"'=cmd()\",3,0,180000,0,0,3000000000,12000000000\n"), "{csv}");
     assert!(ok("report news --format html").contains("<svg"));
     assert!(ok("report news --tree-at 1m").contains("Nobody was in a tree"));
     assert!(ok("forecast news").contains("an offload of 0.0 %"));
@@ -110,10 +87,7 @@ fn a_report_has_the_viewers_of_all_nodes_and_says_if_one_is_missing() {
     let report: Value = serde_json::from_str(&ok("report news --format json")).unwrap();
     assert_eq!(report["total"]["sessions"], 2, "{report}");
     assert!(
-        report["warnings"][0]
-            .as_str()
-            .unwrap()
-            .starts_with("Node 3 gave no records"),
+        report["warnings"][0].as_str().unwrap().starts_with("Node 3 gave no records"),
         "{report}"
     );
 }

@@ -12,10 +12,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn run(token: &str, at: &Node, words: &[&str]) -> Output {
     let mut command = espalier(words);
-    command.env(
-        "ESPALIER_ENDPOINT",
-        format!("http://127.0.0.1:{}", at.public),
-    );
+    command.env("ESPALIER_ENDPOINT", format!("http://127.0.0.1:{}", at.public));
     command.env("ESPALIER_TOKEN", token);
     command.output().unwrap()
 }

@@ -59,10 +59,7 @@ fn main() -> ExitCode {
 
 async fn program(cli: Cli) -> Result<(), Failure> {
     let Command::Play(arguments) = cli.command;
-    let settings = TransportConfig {
-        bind: arguments.bind,
-        ..TransportConfig::default()
-    };
+    let settings = TransportConfig { bind: arguments.bind, ..TransportConfig::default() };
     let honest = WebRtcTransport::new(settings)
         .map_err(|mistakes| Failure::usage(format!("link settings: {mistakes:?}")))?;
     let config = AgentConfig {
@@ -70,10 +67,7 @@ async fn program(cli: Cli) -> Result<(), Failure> {
         listen: Some(arguments.listen),
         ..AgentConfig::new(arguments.orchestrator, arguments.channel, arguments.token)
     };
-    let transport = Arc::new(AlteringTransport {
-        honest,
-        frames: Arc::default(),
-    });
+    let transport = Arc::new(AlteringTransport { honest, frames: Arc::default() });
     let mut agent = Agent::start(config, transport)
         .await
         .map_err(|error| Failure::failed("the hostile peer did not start").caused_by(&error))?;
@@ -102,10 +96,7 @@ struct AlteringLink {
 
 impl AlteringTransport {
     fn wrap(&self, honest: Arc<dyn Link>) -> Arc<dyn Link> {
-        Arc::new(AlteringLink {
-            honest,
-            frames: Arc::clone(&self.frames),
-        })
+        Arc::new(AlteringLink { honest, frames: Arc::clone(&self.frames) })
     }
 }
 
@@ -121,9 +112,7 @@ impl Transport for AlteringTransport {
         offer_sdp: String,
         events: EventSender,
     ) -> Result<Arc<dyn Link>, LinkError> {
-        self.honest
-            .accept(link, offer_sdp, events)
-            .map(|link| self.wrap(link))
+        self.honest.accept(link, offer_sdp, events).map(|link| self.wrap(link))
     }
 
     fn use_stun(&self, uris: &[String]) {

@@ -23,9 +23,7 @@ pub(crate) fn start_demo(name: &str, arguments: &[String], directory: &Path) -> 
         .arg(binary("espalier")?)
         .arg("demo")
         .args(arguments);
-    command
-        .env("TMPDIR", temporary(name, directory))
-        .env(MARK, mark(name));
+    command.env("TMPDIR", temporary(name, directory)).env(MARK, mark(name));
     Process::spawn(&format!("demo-{name}"), command, directory, Stdio::null())
 }
 
@@ -48,10 +46,7 @@ pub(crate) fn marked(name: &str) -> Result<Vec<String>> {
         let Ok(environment) = fs::read(entry.path().join("environ")) else {
             continue;
         };
-        if environment
-            .split(|byte| *byte == 0)
-            .any(|variable| variable == wanted)
-        {
+        if environment.split(|byte| *byte == 0).any(|variable| variable == wanted) {
             let command = fs::read(entry.path().join("cmdline")).unwrap_or_default();
             found.push(String::from_utf8_lossy(&command).replace('\0', " "));
         }
@@ -70,10 +65,8 @@ pub(crate) fn expect_no_process_left(name: &str) -> Result<()> {
 
 pub(crate) fn expect_nothing_left(name: &str, directory: &Path) -> Result<()> {
     expect_no_process_left(name)?;
-    let left: Vec<_> = fs::read_dir(temporary(name, directory))?
-        .flatten()
-        .map(|entry| entry.path())
-        .collect();
+    let left: Vec<_> =
+        fs::read_dir(temporary(name, directory))?.flatten().map(|entry| entry.path()).collect();
     ensure!(left.is_empty(), "files are left: {left:?}");
     Ok(())
 }

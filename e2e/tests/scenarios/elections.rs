@@ -10,13 +10,9 @@ use crate::stage::{TIMEOUT, wait_until_whole};
 
 /// Returns the name, the term and the leader of every group.
 pub(crate) fn terms(scene: &Scene) -> Result<Vec<(String, u64, Option<u64>)>> {
-    let status = wait_until("the cluster's status", TIMEOUT, || {
-        Ok(Some(scene.cli.status()?))
-    })?;
+    let status = wait_until("the cluster's status", TIMEOUT, || Ok(Some(scene.cli.status()?)))?;
     let shards = status.shards.into_iter();
-    Ok(shards
-        .map(|shard| (shard.shard, shard.term, shard.leader))
-        .collect())
+    Ok(shards.map(|shard| (shard.shard, shard.term, shard.leader)).collect())
 }
 
 /// Waits until the cluster has stopped moving leaders for balance. Returns the same as [`terms`].

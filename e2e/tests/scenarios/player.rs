@@ -18,12 +18,7 @@ pub(crate) struct Player {
 impl Player {
     /// Plays the first `span` of the peer's stream, starting from its master playlist.
     pub(crate) fn at(scene: &Scene, peer: &Peer, span: Duration) -> Result<Self> {
-        Self::start(
-            &format!("player-{}", peer.id),
-            peer.master_url(),
-            span,
-            scene.directory(),
-        )
+        Self::start(&format!("player-{}", peer.id), peer.master_url(), span, scene.directory())
     }
 
     /// Plays the first `span` of any playlist.
@@ -52,20 +47,8 @@ impl Player {
         let packets_file = packets.display().to_string();
         let arguments = ["-nostdin", "-v", "error", "-xerror", "-i", url]
             .into_iter()
-            .chain([
-                "-map",
-                "0:v:0",
-                "-t",
-                &span,
-                "-c",
-                "copy",
-                "-f",
-                "framecrc",
-                &packets_file,
-            ])
-            .chain([
-                "-map", "0:v:0", "-map", "0:a:0", "-t", &span, "-f", "null", "-",
-            ]);
+            .chain(["-map", "0:v:0", "-t", &span, "-c", "copy", "-f", "framecrc", &packets_file])
+            .chain(["-map", "0:v:0", "-map", "0:a:0", "-t", &span, "-f", "null", "-"]);
         let mut words = through.iter().copied().chain(["ffmpeg"]).chain(arguments);
         let program = tool(words.next().unwrap_or("ffmpeg"))?;
         let process = Process::start(name, &program, words, directory)?;
@@ -77,10 +60,7 @@ impl Player {
     pub(crate) fn expect_flawless(mut self, within: Duration) -> Result<usize> {
         let status = self.process.wait_for_end(within)?;
         let complaints = self.process.log();
-        ensure!(
-            status.success() && complaints.is_empty(),
-            "ffmpeg ({status}): {complaints}"
-        );
+        ensure!(status.success() && complaints.is_empty(), "ffmpeg ({status}): {complaints}");
         let text = fs::read_to_string(&self.packets)?;
         let times = presentation_times(&text)?;
         ensure!(times.len() > 100, "ffmpeg played {} pictures", times.len());
@@ -104,10 +84,7 @@ impl Player {
 fn presentation_times(text: &str) -> Result<Vec<i64>> {
     let packets = text.lines().filter(|line| !line.starts_with('#'));
     let time = |line: &str| -> Result<i64> {
-        let column = line
-            .split(',')
-            .nth(2)
-            .with_context(|| format!("framecrc: {line}"))?;
+        let column = line.split(',').nth(2).with_context(|| format!("framecrc: {line}"))?;
         Ok(column.trim().parse()?)
     };
     let mut times: Vec<i64> = packets.map(time).collect::<Result<_>>()?;

@@ -28,10 +28,7 @@ fn released() -> Result<PathBuf> {
 /// each.
 fn mixed_audience(scene: &mut Scene) -> Result<()> {
     let new = scene.contributor("5mbit")?;
-    let old = PeerOptions {
-        program: released()?.join("espalier-peer"),
-        ..new.clone()
-    };
+    let old = PeerOptions { program: released()?.join("espalier-peer"), ..new.clone() };
     for _ in 0..4 {
         scene.start_peers(&[old.clone(), new.clone()])?;
     }
@@ -78,22 +75,13 @@ fn peers_of_two_releases_are_in_one_tree() -> Result<()> {
 #[test]
 fn a_cluster_is_upgraded_with_a_step_back_while_a_stream_plays() -> Result<()> {
     let old = released()?;
-    let setup = Setup {
-        programs: Some(old.clone()),
-        ..three_nodes()
-    };
+    let setup = Setup { programs: Some(old.clone()), ..three_nodes() };
     Scene::play("upgrade", setup, |scene| {
         mixed_audience(scene)?;
         let before = scene.cli.status()?.version;
         // The third node is upgraded, downgraded and upgraded again, and then the others are
         // upgraded. So the cluster runs with one and with two upgraded nodes.
-        let steps = [
-            (2, None),
-            (2, Some(old.as_path())),
-            (2, None),
-            (1, None),
-            (0, None),
-        ];
+        let steps = [(2, None), (2, Some(old.as_path())), (2, None), (1, None), (0, None)];
         for (number, (node, programs)) in steps.into_iter().enumerate() {
             wait_until_whole(scene)?;
             let version = scene.cli.status()?.version;
@@ -123,9 +111,7 @@ fn the_older_program_refuses_the_data(scene: &mut Scene) -> Result<()> {
     ensure!(refused.is_err(), "the older program opened newer data");
     let log = scene.nodes[2].log();
     ensure!(log.contains("written by a newer version"), "it says {log}");
-    let ended = scene.nodes[2]
-        .process()
-        .wait_for_end(Duration::from_secs(10))?;
+    let ended = scene.nodes[2].process().wait_for_end(Duration::from_secs(10))?;
     ensure!(!ended.success(), "it ended with {ended}");
     scene.nodes[2].start_with(None)?;
     wait_until_whole(scene)

@@ -34,11 +34,7 @@ type Edge = (String, String, String);
 
 /// Returns the setup of a cluster with three nodes, which sign the stream themselves.
 pub(crate) fn three_nodes() -> Setup {
-    Setup {
-        keeping: Keeping::Everything,
-        cluster: vec![Ground::Plain; 3],
-        ..Setup::default()
-    }
+    Setup { keeping: Keeping::Everything, cluster: vec![Ground::Plain; 3], ..Setup::default() }
 }
 
 /// Returns the number in an environment variable, or `otherwise` if the variable is not set.
@@ -102,9 +98,7 @@ impl Stage {
 
     /// Checks that the tree that `cli` returns has the remembered edges.
     pub(crate) fn expect_same_edges(&self, cli: &Cli) -> Result<()> {
-        let tree = wait_until("the tree is shown", TIMEOUT, || {
-            Ok(Some(cli.tree(CHANNEL)?))
-        })?;
+        let tree = wait_until("the tree is shown", TIMEOUT, || Ok(Some(cli.tree(CHANNEL)?)))?;
         let now = edges(&tree);
         ensure!(
             now == self.edges,
@@ -118,9 +112,7 @@ impl Stage {
     /// Checks that no peer has gone back to an older assignment.
     pub(crate) fn obeyed_nothing_stale(&mut self, scene: &Scene) -> Result<()> {
         for stats in scene.all_stats()? {
-            let before = self
-                .generations
-                .insert(stats.peer.clone(), stats.generation);
+            let before = self.generations.insert(stats.peer.clone(), stats.generation);
             ensure!(
                 before.is_none_or(|before| before <= stats.generation),
                 "{} went from {before:?} back to {:?}",
@@ -154,9 +146,7 @@ impl Stage {
     pub(crate) fn load(&self, scene: &Scene) -> Result<Vec<Load>> {
         let endpoints = endpoints(scene);
         let doors = self.doors.values();
-        doors
-            .map(|door| self.joiner.load(door, &endpoints, STAY))
-            .collect()
+        doors.map(|door| self.joiner.load(door, &endpoints, STAY)).collect()
     }
 
     /// Opens a session in every group through every node. Each session has received its assignment,
@@ -168,18 +158,14 @@ impl Stage {
                 joins.push((door.clone(), self.joiner.begin(door, &endpoint)?));
             }
         }
-        joins
-            .into_iter()
-            .map(|(door, join)| Ok((door, join.wait(TIMEOUT)?)))
-            .collect()
+        joins.into_iter().map(|(door, join)| Ok((door, join.wait(TIMEOUT)?))).collect()
     }
 
     /// Checks that every acknowledged session still has its position in the tree.
     pub(crate) fn expect_kept(&self, cli: &Cli, acknowledged: &[(Door, Joined)]) -> Result<()> {
         for door in self.doors.values() {
-            let tree = wait_until("the tree is shown", TIMEOUT, || {
-                Ok(Some(cli.tree(&door.channel)?))
-            })?;
+            let tree =
+                wait_until("the tree is shown", TIMEOUT, || Ok(Some(cli.tree(&door.channel)?)))?;
             let peers = tree.peers();
             for (of, joined) in acknowledged {
                 ensure!(
@@ -223,16 +209,9 @@ impl Stage {
     /// missed or repeated a segment.
     pub(crate) fn expect_nobody_noticed(&mut self, scene: &mut Scene) -> Result<()> {
         let compared = scene.expect_flawless("seg")?;
-        scene
-            .figures
-            .record("segments_played_and_compared", compared)?;
+        scene.figures.record("segments_played_and_compared", compared)?;
         for stats in scene.all_stats()? {
-            ensure!(
-                stats.playout.stalls == 0,
-                "{} stalled: {:?}",
-                stats.peer,
-                stats.playout
-            );
+            ensure!(stats.playout.stalls == 0, "{} stalled: {:?}", stats.peer, stats.playout);
         }
         self.obeyed_nothing_stale(scene)?;
         for peer in &mut scene.peers {
@@ -245,11 +224,7 @@ impl Stage {
 }
 
 pub(crate) fn endpoints(scene: &Scene) -> Vec<String> {
-    scene
-        .nodes
-        .iter()
-        .map(|node| node.endpoint.clone())
-        .collect()
+    scene.nodes.iter().map(|node| node.endpoint.clone()).collect()
 }
 
 /// Returns the endpoints of all nodes except one.
@@ -267,13 +242,8 @@ pub(crate) fn owner_of(scene: &Scene, group: &str) -> Result<(usize, BTreeSet<St
         let Some(leader) = status.shard(group).and_then(|shard| shard.leader) else {
             return Ok(None);
         };
-        let led = status
-            .shards
-            .iter()
-            .filter(|shard| shard.leader == Some(leader));
-        let led = led
-            .map(|shard| shard.shard.clone())
-            .filter(|it| it != "meta");
+        let led = status.shards.iter().filter(|shard| shard.leader == Some(leader));
+        let led = led.map(|shard| shard.shard.clone()).filter(|it| it != "meta");
         let node = scene.nodes.iter().position(|node| node.number == leader);
         Ok(Some((node.context("a node of ours")?, led.collect())))
     })
@@ -281,9 +251,7 @@ pub(crate) fn owner_of(scene: &Scene, group: &str) -> Result<(usize, BTreeSet<St
 
 /// Waits until all nodes are reachable and active, and every group has a leader.
 pub(crate) fn wait_until_whole(scene: &Scene) -> Result<()> {
-    wait_until("the cluster is whole", TIMEOUT, || {
-        Ok(scene.cli.status()?.is_whole().then_some(()))
-    })
+    wait_until("the cluster is whole", TIMEOUT, || Ok(scene.cli.status()?.is_whole().then_some(())))
 }
 
 /// Returns the edges of a channel's trees, including those from the CDN to the roots.
@@ -308,9 +276,7 @@ fn one_channel_in_each_group(scene: &Scene, signer: &Process) -> Result<BTreeMap
         // A node reports the state that it has applied, which may lag behind.
         let (group, now) = wait_until("a group has one more channel", TIMEOUT, || {
             let now = channels_by_group(scene)?;
-            let mut more = now
-                .iter()
-                .filter(|(group, it)| before.get(*group) < Some(it));
+            let mut more = now.iter().filter(|(group, it)| before.get(*group) < Some(it));
             let group = more.next().map(|(group, _)| group.clone());
             Ok(group.map(|group| (group, now)))
         })?;
@@ -337,9 +303,7 @@ fn one_channel_in_each_group(scene: &Scene, signer: &Process) -> Result<BTreeMap
 }
 
 fn channels_by_group(scene: &Scene) -> Result<BTreeMap<String, u32>> {
-    let status = wait_until("the cluster's status", TIMEOUT, || {
-        Ok(Some(scene.cli.status()?))
-    })?;
+    let status = wait_until("the cluster's status", TIMEOUT, || Ok(Some(scene.cli.status()?)))?;
     let shards = status.shards.into_iter();
     let shards = shards.filter(|shard| shard.shard != "meta");
     Ok(shards.map(|shard| (shard.shard, shard.channels)).collect())

@@ -43,33 +43,17 @@ pub(crate) fn tree_of_twelve(scene: &mut Scene, coming: Coming) -> Result<Tree> 
         scene.wait_for_tree("one tree", FORMING, |tree| tree.roots().len() == 1)?;
     }
     let tree = scene.tree()?;
-    ensure!(
-        tree.depth() >= 4,
-        "twelve peers with two children each at depth {}",
-        tree.depth()
-    );
+    ensure!(tree.depth() >= 4, "twelve peers with two children each at depth {}", tree.depth());
     eprintln!("{}", tree.describe());
-    scene
-        .figures
-        .record("forming_s", started.elapsed().as_secs())?;
+    scene.figures.record("forming_s", started.elapsed().as_secs())?;
     scene.figures.record("depth", tree.depth())?;
     scene.figures.record("roots", tree.roots().len())?;
     newcomers_took_little(scene)?;
     // A player starts three segments behind the newest one. If its peer did not have these
     // segments, it would request them from the CDN.
     wait_until("every peer has had some segments", FORMING, || {
-        let had = |stats: &Stats| {
-            stats
-                .objects
-                .iter()
-                .filter(|object| object.is_segment())
-                .count()
-        };
-        Ok(scene
-            .all_stats()?
-            .iter()
-            .all(|stats| had(stats) > 4)
-            .then_some(()))
+        let had = |stats: &Stats| stats.objects.iter().filter(|object| object.is_segment()).count();
+        Ok(scene.all_stats()?.iter().all(|stats| had(stats) > 4).then_some(()))
     })?;
     scene.wait_for_tree("a settled tree", FORMING, |now| now.roots() == tree.roots())
 }
@@ -87,10 +71,7 @@ pub(crate) fn watch_everyone(scene: &mut Scene, tree: &Tree) -> Result<String> {
 fn newcomers_took_little(scene: &mut Scene) -> Result<()> {
     let mut most = 0;
     for (peer, names) in scene.cdn.media_by_peer(0)? {
-        ensure!(
-            scene.peer(&peer).is_ok(),
-            "nginx's log names a stranger: {peer:?}"
-        );
+        ensure!(scene.peer(&peer).is_ok(), "nginx's log names a stranger: {peer:?}");
         if !scene.was_root(&peer) {
             let first = scene.peer(&peer)?.stats()?.first;
             let [from_cdn, from_tree] =
@@ -134,16 +115,9 @@ pub(crate) fn expect_steady(
         let arrivals = arrivals(&stats, track, &scene.origin, rendition);
         let missing = gaps(&arrivals);
         ensure!(missing.is_empty(), "{} misses {missing:?}", stats.peer);
-        ensure!(
-            stats.playout.stalls == 0,
-            "{} stalled: {:?}",
-            stats.peer,
-            stats.playout
-        );
-        for object in stats
-            .objects
-            .iter()
-            .filter(|object| object.is_segment() && object.track == track)
+        ensure!(stats.playout.stalls == 0, "{} stalled: {:?}", stats.peer, stats.playout);
+        for object in
+            stats.objects.iter().filter(|object| object.is_segment() && object.track == track)
         {
             let arrival = arrivals.get(&object.sequence);
             let Some(arrival) = arrival.filter(|a| (from_ms..until_ms).contains(&a.appeared_ms))
@@ -151,14 +125,8 @@ pub(crate) fn expect_steady(
                 continue;
             };
             let truth = scene.origin.segment(rendition, arrival.sequence);
-            let identical = truth
-                .as_ref()
-                .is_some_and(|truth| truth.sha256 == object.sha256);
-            ensure!(
-                identical && object.verified,
-                "{} has {object:?}, not {truth:?}",
-                stats.peer
-            );
+            let identical = truth.as_ref().is_some_and(|truth| truth.sha256 == object.sha256);
+            ensure!(identical && object.verified, "{} has {object:?}, not {truth:?}", stats.peer);
             sequences.insert(object.sequence);
             received += object.length;
             objects += 1;
@@ -176,18 +144,12 @@ pub(crate) fn expect_steady(
     let names: BTreeSet<String> = sequences.iter().map(name).collect();
     let from_cdn = scene.cdn.peer_bytes_of(&names)?;
     let offload = 1.0 - float(from_cdn) / float(received);
-    let (peers, roots) = (
-        float(u64::try_from(peers)?),
-        float(u64::try_from(tree.roots().len())?),
-    );
+    let (peers, roots) = (float(u64::try_from(peers)?), float(u64::try_from(tree.roots().len())?));
     let promised = (peers - roots) / peers;
     scene.figures.record("objects_compared", objects)?;
     scene.figures.record("offload", offload)?;
     scene.figures.record("offload_promised", promised)?;
-    ensure!(
-        (offload - promised).abs() <= 0.02,
-        "offload {offload:.3}, not {promised:.3}"
-    );
+    ensure!((offload - promised).abs() <= 0.02, "offload {offload:.3}, not {promised:.3}");
     Ok(())
 }
 
@@ -204,19 +166,10 @@ pub(crate) fn expect_only_roots(scene: &Scene, tree: &Tree, since_ms: i64) -> Re
             continue;
         }
         let roots = tree.roots_of(&track);
-        for (peer, names) in taken
-            .iter()
-            .filter(|(peer, _)| !roots.contains(peer.as_str()))
-        {
+        for (peer, names) in taken.iter().filter(|(peer, _)| !roots.contains(peer.as_str())) {
             let prefix = format!("{rendition}-");
-            let names: Vec<_> = names
-                .iter()
-                .filter(|name| name.starts_with(&prefix))
-                .collect();
-            ensure!(
-                names.is_empty(),
-                "{peer} is no root of {track} and took {names:?}"
-            );
+            let names: Vec<_> = names.iter().filter(|name| name.starts_with(&prefix)).collect();
+            ensure!(names.is_empty(), "{peer} is no root of {track} and took {names:?}");
         }
     }
     Ok(())

@@ -10,11 +10,7 @@ const MS_PER_DAY: i64 = 86_400_000;
 pub(super) fn parse(text: &str) -> Option<i64> {
     let text = text.trim();
     let date = text.get(..10)?;
-    let (year, month, day) = (
-        number(date, 0..4)?,
-        number(date, 5..7)?,
-        number(date, 8..10)?,
-    );
+    let (year, month, day) = (number(date, 0..4)?, number(date, 5..7)?, number(date, 8..10)?);
     let separated = date.as_bytes()[4] == b'-' && date.as_bytes()[7] == b'-';
     if !separated || !(1..=12).contains(&month) || !(1..=31).contains(&day) {
         return None;
@@ -30,10 +26,7 @@ pub(super) fn format(ms: i64) -> String {
     let (days, ms) = (ms.div_euclid(MS_PER_DAY), ms.rem_euclid(MS_PER_DAY));
     let (year, month, day) = civil_from_days(days);
     let (hour, minute, second) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60);
-    format!(
-        "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z",
-        ms % 1000
-    )
+    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z", ms % 1000)
 }
 
 /// Splits `hh:mm:ss.fffZ` into the time and the UTC offset in minutes.
@@ -64,29 +57,18 @@ fn time_of_day_ms(time: &str) -> Option<i64> {
     if parts.next().is_some() || [hour, minute, second].iter().any(|part| part.len() != 2) {
         return None;
     }
-    let (hour, minute, second) = (
-        number(hour, 0..2)?,
-        number(minute, 0..2)?,
-        number(second, 0..2)?,
-    );
+    let (hour, minute, second) =
+        (number(hour, 0..2)?, number(minute, 0..2)?, number(second, 0..2)?);
     if hour > 23 || minute > 59 || second > 60 || !fraction.bytes().all(|b| b.is_ascii_digit()) {
         return None;
     }
-    let ms = fraction
-        .bytes()
-        .chain(*b"000")
-        .take(3)
-        .fold(0, |ms, b| ms * 10 + i64::from(b - b'0'));
+    let ms = fraction.bytes().chain(*b"000").take(3).fold(0, |ms, b| ms * 10 + i64::from(b - b'0'));
     Some(((hour * 60 + minute) * 60 + second) * 1000 + ms)
 }
 
 fn number(text: &str, range: std::ops::Range<usize>) -> Option<i64> {
     let digits = text.get(range)?;
-    digits
-        .bytes()
-        .all(|b| b.is_ascii_digit())
-        .then(|| digits.parse().ok())
-        .flatten()
+    digits.bytes().all(|b| b.is_ascii_digit()).then(|| digits.parse().ok()).flatten()
 }
 
 /// Returns the number of days from 1970-01-01 to a date of the proleptic Gregorian calendar. The
@@ -109,11 +91,7 @@ fn civil_from_days(days: i64) -> (i64, i64, i64) {
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
     let shifted = (5 * day_of_year + 2) / 153;
     let day = day_of_year - (153 * shifted + 2) / 5 + 1;
-    let month = if shifted < 10 {
-        shifted + 3
-    } else {
-        shifted - 9
-    };
+    let month = if shifted < 10 { shifted + 3 } else { shifted - 9 };
     let year = year_of_era + era * 400 + i64::from(month <= 2);
     (year, month, day)
 }

@@ -103,11 +103,7 @@ fn hint(tag: &Tag<'_>, attributes: &Attributes<'_>, base: &Base) -> Option<Prelo
     };
     let is_possible = length.is_none_or(|length| (1..=MAX_OBJECT_LEN).contains(&length))
         && offset.checked_add(length.unwrap_or(0)).is_some();
-    let hint = PreloadHint {
-        uri,
-        offset,
-        length,
-    };
+    let hint = PreloadHint { uri, offset, length };
     is_possible.then_some(hint)
 }
 
@@ -117,9 +113,7 @@ fn report(tag: &Tag<'_>, base: &Base, playlist: &MediaPlaylist) -> Option<Rendit
     let own = playlist.parts.last();
     let sequence = match attributes.get("LAST-MSN") {
         Some(sequence) => number(sequence)?,
-        None => own
-            .map(|part| part.sequence)
-            .or_else(|| playlist.last_sequence())?,
+        None => own.map(|part| part.sequence).or_else(|| playlist.last_sequence())?,
     };
     let part = match attributes.get("LAST-PART") {
         Some(part) => Some(number(part)?),

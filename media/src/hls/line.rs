@@ -50,25 +50,17 @@ pub(super) fn read(text: &str) -> Result<Vec<Line<'_>>, PlaylistError> {
     let mut lines = numbered
         .flat_map(|(number, line)| line.split('\r').map(move |line| (number, line.trim())))
         .filter(|(_, text)| !text.is_empty());
-    let first = lines
-        .next()
-        .and_then(|(_, line)| line.split_whitespace().next());
+    let first = lines.next().and_then(|(_, line)| line.split_whitespace().next());
     if first != Some("#EXTM3U") {
         return Err(PlaylistError::NotAPlaylist);
     }
-    Ok(lines
-        .map(|(number, text)| read_line(number, text))
-        .collect())
+    Ok(lines.map(|(number, text)| read_line(number, text)).collect())
 }
 
 fn read_line(number: usize, text: &str) -> Line<'_> {
     let options = ParsingOptionsBuilder::new().build();
     let kind = match Reader::from_str(text, options).read_line() {
-        Ok(Some(HlsLine::UnknownTag(tag))) => LineKind::Tag(Tag {
-            name: tag.name(),
-            text,
-            number,
-        }),
+        Ok(Some(HlsLine::UnknownTag(tag))) => LineKind::Tag(Tag { name: tag.name(), text, number }),
         // quick-m3u8 refuses a bare "#EXT". It is treated as a comment here.
         _ if text.starts_with('#') => LineKind::Comment(text),
         _ => LineKind::Uri(text),
@@ -105,10 +97,7 @@ pub(super) fn digits(text: &str) -> Option<u64> {
 
 impl<'a> Tag<'a> {
     pub(super) fn malformed(&self, what: &'static str) -> PlaylistError {
-        PlaylistError::Malformed {
-            line: self.number,
-            what,
-        }
+        PlaylistError::Malformed { line: self.number, what }
     }
 
     /// Returns the text after the colon.
@@ -198,12 +187,7 @@ pub(super) fn attributes(list: &str) -> Vec<Attribute<'_>> {
         let value = &rest[..length.unwrap_or(rest.len())];
         let next = (at + value.len() + usize::from(quoted)).min(list.len());
         let value = if quoted { value } else { value.trim_end() };
-        found.push(Attribute {
-            name,
-            value,
-            at,
-            quoted,
-        });
+        found.push(Attribute { name, value, at, quoted });
         at = next;
     }
     found
@@ -252,11 +236,7 @@ pub(super) struct Base(Url);
 impl Base {
     pub(super) fn new(uri: &str) -> Result<Self, PlaylistError> {
         let url = Url::parse(uri).map_err(|_| PlaylistError::Base)?;
-        if url.cannot_be_a_base() {
-            Err(PlaylistError::Base)
-        } else {
-            Ok(Self(url))
-        }
+        if url.cannot_be_a_base() { Err(PlaylistError::Base) } else { Ok(Self(url)) }
     }
 
     /// Resolves the URI of a resource that will be fetched. Only HTTP and HTTPS are accepted.

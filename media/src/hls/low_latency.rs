@@ -124,9 +124,7 @@ pub fn render_low_latency<'a>(
     let run = newest_run(&groups, &inits, header.window_segments);
     let first = run.first().and_then(|group| group.opening());
     let mut writer = Writer::new(uri_for);
-    writer.head(header, first, |line| {
-        (!line.starts_with(SERVER_CONTROL)).then(|| line.to_owned())
-    });
+    writer.head(header, first, |line| (!line.starts_with(SERVER_CONTROL)).then(|| line.to_owned()));
     writer.line(&own_server_control(header));
     let in_parts = run.len().saturating_sub(IN_PARTS + 1);
     for (index, group) in run.iter().enumerate() {
@@ -145,11 +143,7 @@ fn newest_run<'g, 'a>(
 ) -> Vec<&'g Group<'a>> {
     let usable = |group: &Group<'_>| {
         let first = group.opening();
-        first.is_some_and(|first| {
-            first
-                .init_key()
-                .is_none_or(|init| inits.contains_key(&init))
-        })
+        first.is_some_and(|first| first.init_key().is_none_or(|init| inits.contains_key(&init)))
     };
     let most = match window_segments {
         0 => usize::MAX,
@@ -209,12 +203,7 @@ impl<'a, F: Fn(&ObjectKey, &str) -> String> Writer<'a, F> {
         let newest = run.last();
         let newest = newest.and_then(|it| it.closing.or(it.parts.last().copied()));
         let Some(newest) = newest else { return };
-        let ObjectKey {
-            track,
-            epoch,
-            sequence,
-            ..
-        } = newest.key;
+        let ObjectKey { track, epoch, sequence, .. } = newest.key;
         let is_complete = newest.key.kind == ObjectKind::Segment;
         let next = if !is_complete && !is_full(run) {
             newest.key.behind()

@@ -14,16 +14,8 @@ use crate::limits::{MAX_MASTER_LEN, MAX_TRACKS};
 use crate::statement::TrackKind;
 
 /// The attributes that distinguish a variant from the others.
-const VARIANT_TRAITS: &[&str] = &[
-    "NAME",
-    "CODECS",
-    "RESOLUTION",
-    "FRAME-RATE",
-    "VIDEO-RANGE",
-    "AUDIO",
-    "VIDEO",
-    "SUBTITLES",
-];
+const VARIANT_TRAITS: &[&str] =
+    &["NAME", "CODECS", "RESOLUTION", "FRAME-RATE", "VIDEO-RANGE", "AUDIO", "VIDEO", "SUBTITLES"];
 /// The attributes that distinguish a rendition from the others.
 const RENDITION_TRAITS: &[&str] = &[
     "TYPE",
@@ -86,10 +78,7 @@ impl MasterPlaylist {
         let piece = |piece: &Piece| match piece {
             Piece::Text(text) => text.clone(),
             Piece::Uri(track) => {
-                format!(
-                    "{}/index.m3u8",
-                    names.get(*track).copied().unwrap_or_default()
-                )
+                format!("{}/index.m3u8", names.get(*track).copied().unwrap_or_default())
             }
         };
         self.text.iter().map(piece).collect()
@@ -245,9 +234,7 @@ impl<'a> Parser<'a> {
         if declared.group.is_empty() {
             declared.group = group.to_owned();
         } else if declared.group != group {
-            self.same_group
-                .entry(group.to_owned())
-                .or_insert_with(|| declared.group.clone());
+            self.same_group.entry(group.to_owned()).or_insert_with(|| declared.group.clone());
         }
         self.split_at_uri(tag, uri, track);
         Ok(())
@@ -255,9 +242,7 @@ impl<'a> Parser<'a> {
 
     /// Returns the address of a media playlist, or `None` if it cannot be requested.
     fn usable(&mut self, address: Result<String, PlaylistError>) -> Option<String> {
-        address
-            .map_err(|error| self.unusable.get_or_insert(error))
-            .ok()
+        address.map_err(|error| self.unusable.get_or_insert(error)).ok()
     }
 
     /// Stores a line with a placeholder for the URI in its attribute.
@@ -295,20 +280,12 @@ impl<'a> Parser<'a> {
         if self.length > MAX_MASTER_LEN - MAX_TRACKS * 64 {
             return Err(PlaylistError::Exceeds("the master playlist's length"));
         }
-        if !self
-            .tracks
-            .iter()
-            .any(|track| track.kind == TrackKind::Variant)
-        {
+        if !self.tracks.iter().any(|track| track.kind == TrackKind::Variant) {
             let missing = PlaylistError::Missing("a variant");
             return Err(self.unusable.take().unwrap_or(missing));
         }
         let originals = std::mem::take(&mut self.copies).originals();
-        for group in self
-            .tracks
-            .iter_mut()
-            .flat_map(|track| &mut track.plays_with)
-        {
+        for group in self.tracks.iter_mut().flat_map(|track| &mut track.plays_with) {
             if let Some(original) = originals.groups.get(group) {
                 group.clone_from(original);
             }
@@ -328,9 +305,7 @@ impl<'a> Parser<'a> {
             .tracks
             .iter()
             .filter(|track| track.kind == TrackKind::Variant && track.group.is_empty());
-        let beside: BTreeSet<_> = pictures
-            .flat_map(|track| track.plays_with.clone())
-            .collect();
+        let beside: BTreeSet<_> = pictures.flat_map(|track| track.plays_with.clone()).collect();
         for (index, kind) in &self.renditions {
             let track = &mut self.tracks[*index];
             if track.kind == TrackKind::Variant && beside.contains(&track.group) {
@@ -360,10 +335,7 @@ impl<'a> Parser<'a> {
         MasterPlaylist {
             text: text.collect(),
             variables,
-            tracks: order
-                .iter()
-                .map(|index| self.tracks[*index].clone())
-                .collect(),
+            tracks: order.iter().map(|index| self.tracks[*index].clone()).collect(),
         }
     }
 }

@@ -102,11 +102,7 @@ impl MediaPlaylist {
             target_duration: self.target_duration,
             lines: self.lines.clone(),
             window_segments: if self.lists_all { 0 } else { window_segments },
-            end_sequence: if self.ended {
-                self.last_sequence()
-            } else {
-                None
-            },
+            end_sequence: if self.ended { self.last_sequence() } else { None },
         }
     }
 }

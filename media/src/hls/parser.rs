@@ -220,9 +220,7 @@ impl Parser {
             }
             "-X-PLAYLIST-TYPE" => {
                 let kind = tag.value().trim();
-                self.lists_all = ["EVENT", "VOD"]
-                    .iter()
-                    .any(|it| kind.eq_ignore_ascii_case(it));
+                self.lists_all = ["EVENT", "VOD"].iter().any(|it| kind.eq_ignore_ascii_case(it));
             }
             "-X-SERVER-CONTROL" => {
                 self.blocks_reload = tag.attributes().get("CAN-BLOCK-RELOAD") == Some("YES");
@@ -235,9 +233,7 @@ impl Parser {
 
     fn part(&mut self, tag: &Tag<'_>) {
         let context = Context {
-            sequence: self
-                .media_sequence
-                .saturating_add(self.segments.len() as u64),
+            sequence: self.media_sequence.saturating_add(self.segments.len() as u64),
             discontinuity_sequence: self.discontinuity_sequence,
             starts_at_ms: self.clock_ms.as_ref().and_then(Clock::now_ms),
             lines: &self.pending.lines,
@@ -271,11 +267,8 @@ impl Parser {
             }
             _ => of_segment = false,
         }
-        let text = if of_segment {
-            tag.text.to_owned()
-        } else {
-            tag.with_absolute_uris(&self.base)
-        };
+        let text =
+            if of_segment { tag.text.to_owned() } else { tag.with_absolute_uris(&self.base) };
         self.keep(&text, in_head && !of_segment);
     }
 
@@ -319,16 +312,12 @@ impl Parser {
 
     fn map(&self, tag: &Tag<'_>) -> Result<Arc<DeclaredInit>, PlaylistError> {
         let attributes = tag.attributes();
-        let uri = attributes
-            .get("URI")
-            .ok_or_else(|| tag.malformed("URI is missing"))?;
+        let uri = attributes.get("URI").ok_or_else(|| tag.malformed("URI is missing"))?;
         let range = attributes.get("BYTERANGE").and_then(byte_range);
         let init = DeclaredInit {
             uri: self.base.resolve(uri, tag.number)?,
-            byte_range: range.map(|(length, offset)| ByteRange {
-                offset: offset.unwrap_or(0),
-                length,
-            }),
+            byte_range: range
+                .map(|(length, offset)| ByteRange { offset: offset.unwrap_or(0), length }),
             key_lines: Arc::clone(&self.key_lines),
         };
         let known = self.init.as_ref().filter(|known| ***known == init);
@@ -365,9 +354,8 @@ impl Parser {
                 self.base.resolve(".", line)?
             }
         };
-        let byte_range = pending
-            .byte_range
-            .and_then(|(length, offset)| self.resolve_range(length, offset));
+        let byte_range =
+            pending.byte_range.and_then(|(length, offset)| self.resolve_range(length, offset));
         let index = self.segments.len() as u64;
         let sequence = self
             .media_sequence

@@ -125,9 +125,7 @@ impl Parts {
             }
             None => None,
         };
-        self.behind = byte_range
-            .and_then(|range| range.end())
-            .map(|end| (uri.clone(), end));
+        self.behind = byte_range.and_then(|range| range.end()).map(|end| (uri.clone(), end));
         let before = self.total;
         self.total = before.saturating_add(duration);
         let number = u32::try_from(self.listed.len() - self.begin).ok()?;

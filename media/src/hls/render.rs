@@ -21,10 +21,7 @@ pub fn render_master(master: &MasterHeader) -> String {
     for track in &master.tracks {
         // BANDWIDTH is required. With a single variant, players do not use it to choose.
         let bandwidth = track.bandwidth_bps.max(1);
-        text += &format!(
-            "#EXT-X-STREAM-INF:BANDWIDTH={bandwidth}\n{}/index.m3u8\n",
-            track.name
-        );
+        text += &format!("#EXT-X-STREAM-INF:BANDWIDTH={bandwidth}\n{}/index.m3u8\n", track.name);
     }
     text
 }
@@ -60,9 +57,7 @@ pub fn render_media_playlist<'a>(
         let init = segment.init_key().and_then(|key| inits.get(&key).copied());
         writer.segment(segment, init, index == 0);
     }
-    let last = run
-        .last()
-        .map(|segment| (segment.key.epoch, segment.key.sequence));
+    let last = run.last().map(|segment| (segment.key.epoch, segment.key.sequence));
     if last.is_some() && last == header.end_sequence.map(|end| (header.epoch, end)) {
         writer.text += "#EXT-X-ENDLIST\n";
     }
@@ -75,11 +70,8 @@ fn newest_run<'s, 'a>(
     inits: &BTreeMap<ObjectKey, &Descriptor>,
     window_segments: u32,
 ) -> &'s [&'a Descriptor] {
-    let usable = |segment: &Descriptor| {
-        segment
-            .init_key()
-            .is_none_or(|init| inits.contains_key(&init))
-    };
+    let usable =
+        |segment: &Descriptor| segment.init_key().is_none_or(|init| inits.contains_key(&init));
     let follows = |pair: &[&Descriptor]| {
         pair[0].key.epoch == pair[1].key.epoch
             && pair[0].key.sequence.checked_add(1) == Some(pair[1].key.sequence)
@@ -88,11 +80,7 @@ fn newest_run<'s, 'a>(
     if segments.last().is_none_or(|last| !usable(last)) {
         return &[];
     }
-    let run = 1 + segments
-        .windows(2)
-        .rev()
-        .take_while(|pair| follows(pair))
-        .count();
+    let run = 1 + segments.windows(2).rev().take_while(|pair| follows(pair)).count();
     let window = match window_segments {
         0 => run,
         window => run.min(usize::try_from(window).unwrap_or(run)),
@@ -111,12 +99,7 @@ pub(super) struct Writer<'a, F> {
 
 impl<'a, F: Fn(&ObjectKey, &str) -> String> Writer<'a, F> {
     pub(super) fn new(uri_for: F) -> Self {
-        Self {
-            text: String::new(),
-            keys: &[],
-            init: None,
-            uri_for,
-        }
+        Self { text: String::new(), keys: &[], init: None, uri_for }
     }
 
     /// Writes the playlist-wide lines. `line` converts each of them, or returns `None` to leave it
@@ -136,11 +119,7 @@ impl<'a, F: Fn(&ObjectKey, &str) -> String> Writer<'a, F> {
         // EXT-X-DISCONTINUITY. That tag is written with the segment, so the playlist's number must
         // not include it.
         let before = first.map_or(0, |first| {
-            let own = first
-                .lines
-                .iter()
-                .filter(|line| is_discontinuity(line))
-                .count() as u64;
+            let own = first.lines.iter().filter(|line| is_discontinuity(line)).count() as u64;
             first.discontinuity_sequence.saturating_sub(own)
         });
         // A playlist may only increase this number, not add it later (RFC 8216bis, section 6.2.1).
@@ -205,10 +184,7 @@ impl<'a, F: Fn(&ObjectKey, &str) -> String> Writer<'a, F> {
         }
         // A key line replaces the previous line of the same key format. If there is no new line for
         // a format, METHOD=NONE must end the old one.
-        if self
-            .keys
-            .iter()
-            .any(|line| !keys.iter().any(|new| key_format(new) == key_format(line)))
+        if self.keys.iter().any(|line| !keys.iter().any(|new| key_format(new) == key_format(line)))
         {
             self.line("#EXT-X-KEY:METHOD=NONE");
         }
@@ -255,10 +231,6 @@ pub(super) fn server_control(line: &str, kept: &[&str], own: &str) -> Option<Str
     };
     let is_kept = |attribute: &&str| kept.iter().any(|name| attribute.starts_with(name));
     let kept = attributes.split(',').map(str::trim).filter(is_kept);
-    let list: Vec<&str> = [own]
-        .into_iter()
-        .filter(|own| !own.is_empty())
-        .chain(kept)
-        .collect();
+    let list: Vec<&str> = [own].into_iter().filter(|own| !own.is_empty()).chain(kept).collect();
     (!list.is_empty()).then(|| format!("{SERVER_CONTROL}{}", list.join(",")))
 }

@@ -50,9 +50,7 @@ pub(super) fn replace<'a>(
         }
         replaced.push('\n');
         if replaced.len() > most {
-            return Err(PlaylistError::Exceeds(
-                "the length after the variables are replaced",
-            ));
+            return Err(PlaylistError::Exceeds("the length after the variables are replaced"));
         }
     }
     Ok((Cow::Owned(replaced), defined))
@@ -66,12 +64,7 @@ fn is_remark(line: &str) -> bool {
 /// Returns the variable that a tag defines, or `None` if its value is unknown.
 fn define(list: &str, uri: &str, imported: &Variables) -> Option<(String, String)> {
     let attributes = attributes(list);
-    let get = |name| {
-        attributes
-            .iter()
-            .find(|it| it.name == name)
-            .map(|it| it.value)
-    };
+    let get = |name| attributes.iter().find(|it| it.name == name).map(|it| it.value);
     if let Some(name) = get("NAME") {
         return Some((name.to_owned(), get("VALUE").unwrap_or_default().to_owned()));
     }

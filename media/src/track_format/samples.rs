@@ -50,8 +50,5 @@ pub fn track(codec: &[u8; 4], size: Option<(u16, u16)>, configuration: &[u8]) ->
         mp4_box(b"minf", &mp4_box(b"stbl", &entries)),
     ];
     let media = mp4_box(b"mdia", &media.concat());
-    mp4_box(
-        b"trak",
-        &[mp4_box(b"tkhd", &header.concat()), media].concat(),
-    )
+    mp4_box(b"trak", &[mp4_box(b"tkhd", &header.concat()), media].concat())
 }

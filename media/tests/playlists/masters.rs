@@ -15,15 +15,7 @@ fn each_track_is_listed_once_with_variants_first() {
     let tracks = master().tracks;
     let found: Vec<(&str, TrackKind, u64, &str, bool)> = tracks
         .iter()
-        .map(|t| {
-            (
-                t.uri.as_str(),
-                t.kind,
-                t.bandwidth_bps,
-                t.group.as_str(),
-                t.default_rendition,
-            )
-        })
+        .map(|t| (t.uri.as_str(), t.kind, t.bandwidth_bps, t.group.as_str(), t.default_rendition))
         .collect();
     assert_eq!(
         found,
@@ -35,27 +27,9 @@ fn each_track_is_listed_once_with_variants_first() {
                 "",
                 false
             ),
-            (
-                "http://origin.example/live/360/video.m3u8",
-                TrackKind::Variant,
-                820_000,
-                "",
-                false
-            ),
-            (
-                "http://origin.example/live/en/audio.m3u8",
-                TrackKind::Audio,
-                0,
-                "aac",
-                true
-            ),
-            (
-                "http://origin.example/live/de/audio.m3u8",
-                TrackKind::Audio,
-                0,
-                "aac",
-                false
-            ),
+            ("http://origin.example/live/360/video.m3u8", TrackKind::Variant, 820_000, "", false),
+            ("http://origin.example/live/en/audio.m3u8", TrackKind::Audio, 0, "aac", true),
+            ("http://origin.example/live/de/audio.m3u8", TrackKind::Audio, 0, "aac", false),
         ]
     );
     assert_eq!(tracks[0].plays_with, ["aac"]);
@@ -77,10 +51,8 @@ fn audio_that_is_also_a_variant_is_a_rendition_if_variants_refer_to_it() {
     let sound = "#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"a\",NAME=\"s\",DEFAULT=YES,URI=\"sound\"\n";
     let picture = "#EXT-X-STREAM-INF:BANDWIDTH=900000,AUDIO=\"a\"\npicture\n";
     let alone = "#EXT-X-STREAM-INF:BANDWIDTH=70000,AUDIO=\"a\"\nsound\n";
-    let expected = [
-        ("picture".to_owned(), TrackKind::Variant),
-        ("sound".to_owned(), TrackKind::Audio),
-    ];
+    let expected =
+        [("picture".to_owned(), TrackKind::Variant), ("sound".to_owned(), TrackKind::Audio)];
     for order in [[sound, picture, alone], [alone, picture, sound]] {
         assert_eq!(kinds(&order.concat()), expected);
     }
@@ -96,10 +68,7 @@ fn a_video_variant_that_is_also_a_rendition_stays_a_variant() {
 #EXT-X-STREAM-INF:BANDWIDTH=900000,VIDEO=\"v\"
 main
 ";
-    let expected = [
-        ("main".to_owned(), TrackKind::Variant),
-        ("goal".to_owned(), TrackKind::Video),
-    ];
+    let expected = [("main".to_owned(), TrackKind::Variant), ("goal".to_owned(), TrackKind::Video)];
     assert_eq!(kinds(angles), expected);
 }
 
@@ -111,14 +80,8 @@ fn only_the_uris_of_media_playlists_are_changed() {
         .replace("360/video.m3u8", "v1/index.m3u8")
         .replace("en/audio.m3u8", "a0/index.m3u8")
         .replace("de/audio.m3u8", "a1/index.m3u8")
-        .replace(
-            "\"session.key\"",
-            "\"http://origin.example/live/session.key\"",
-        )
-        .replace(
-            "\"720/iframes.m3u8\"",
-            "\"http://origin.example/live/720/iframes.m3u8\"",
-        );
+        .replace("\"session.key\"", "\"http://origin.example/live/session.key\"")
+        .replace("\"720/iframes.m3u8\"", "\"http://origin.example/live/720/iframes.m3u8\"");
     assert_eq!(playlist, expected);
 }
 
@@ -133,25 +96,15 @@ fn master_header(playlist: String) -> MasterHeader {
         plays_with: declared.plays_with.clone(),
         default_rendition: declared.default_rendition,
     };
-    let tracks = (0..)
-        .zip(&master().tracks)
-        .map(|(index, declared)| track(index, declared))
-        .collect();
-    MasterHeader {
-        revision: 1,
-        tracks,
-        playlist,
-    }
+    let tracks =
+        (0..).zip(&master().tracks).map(|(index, declared)| track(index, declared)).collect();
+    MasterHeader { revision: 1, tracks, playlist }
 }
 
 #[test]
 fn the_default_tracks_are_a_variant_and_its_audio() {
     let header = master_header(String::new());
-    let names: Vec<&str> = header
-        .default_tracks()
-        .iter()
-        .map(|t| t.name.as_str())
-        .collect();
+    let names: Vec<&str> = header.default_tracks().iter().map(|t| t.name.as_str()).collect();
     assert_eq!(names, ["t0", "t2"]);
 }
 
@@ -161,14 +114,8 @@ fn a_master_playlist_is_made_for_a_single_media_playlist() {
     header.tracks.truncate(1);
     let rendered = render_master(&header);
     let parsed = hls::parse_master(rendered.as_bytes(), "http://peer.example/news/master.m3u8");
-    assert_eq!(
-        parsed.expect("a master").tracks[0].uri,
-        "http://peer.example/news/t0/index.m3u8"
-    );
-    assert_eq!(
-        render_master(&master_header("#EXTM3U\n".to_owned())),
-        "#EXTM3U\n"
-    );
+    assert_eq!(parsed.expect("a master").tracks[0].uri, "http://peer.example/news/t0/index.m3u8");
+    assert_eq!(render_master(&master_header("#EXTM3U\n".to_owned())), "#EXTM3U\n");
 }
 
 #[test]
@@ -181,36 +128,21 @@ fn tags_of_media_playlists_are_left_out_of_a_master_playlist() {
 
 #[test]
 fn master_and_media_playlists_are_distinguished() {
-    assert!(matches!(
-        hls::parse(MASTER.as_bytes(), BASE),
-        Ok(Playlist::Master(_))
-    ));
-    assert!(matches!(
-        hls::parse(TS.as_bytes(), BASE),
-        Ok(Playlist::Media(_))
-    ));
+    assert!(matches!(hls::parse(MASTER.as_bytes(), BASE), Ok(Playlist::Master(_))));
+    assert!(matches!(hls::parse(TS.as_bytes(), BASE), Ok(Playlist::Media(_))));
     let wrong = hls::parse_media_playlist(MASTER.as_bytes(), BASE, &Variables::new());
     assert_eq!(wrong, Err(PlaylistError::WrongKind("master playlist")));
     // The first tag decides.
     let mixed = format!("{MASTER}#EXTINF:2,\na.ts\n");
-    assert!(matches!(
-        hls::parse(mixed.as_bytes(), BASE),
-        Ok(Playlist::Master(_))
-    ));
+    assert!(matches!(hls::parse(mixed.as_bytes(), BASE), Ok(Playlist::Master(_))));
     let mixed = format!("{TS}#EXT-X-STREAM-INF:BANDWIDTH=1\na.m3u8\n");
-    assert!(matches!(
-        hls::parse(mixed.as_bytes(), BASE),
-        Ok(Playlist::Media(_))
-    ));
+    assert!(matches!(hls::parse(mixed.as_bytes(), BASE), Ok(Playlist::Media(_))));
 }
 
 #[test]
 fn an_invalid_line_leaves_the_other_tracks_as_they_are() {
     let good = "#EXT-X-STREAM-INF:BANDWIDTH=5\nhi\n#EXT-X-STREAM-INF:BANDWIDTH=3\nlo\n";
-    let expected = [
-        ("hi".to_owned(), TrackKind::Variant),
-        ("lo".to_owned(), TrackKind::Variant),
-    ];
+    let expected = [("hi".to_owned(), TrackKind::Variant), ("lo".to_owned(), TrackKind::Variant)];
     for line in [
         "stray.m3u8",
         "#EXT-X-STREAM-INF:BANDWIDTH=4\nftp://a.example/x.m3u8",
@@ -226,10 +158,7 @@ fn an_invalid_line_leaves_the_other_tracks_as_they_are() {
         }
     }
     let ungrouped = format!("{good}#EXT-X-MEDIA:TYPE=AUDIO,NAME=\"n\",URI=\"a.m3u8\"\n");
-    assert_eq!(
-        kinds(&ungrouped)[2],
-        ("a.m3u8".to_owned(), TrackKind::Audio)
-    );
+    assert_eq!(kinds(&ungrouped)[2], ("a.m3u8".to_owned(), TrackKind::Audio));
     let nothing = hls::parse_master(b"#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=4\nftp://a/x\n", BASE);
     let problem = nothing.expect_err("no track").to_string();
     assert_eq!(problem, "line 3: neither an HTTP nor an HTTPS URI");
@@ -238,9 +167,7 @@ fn an_invalid_line_leaves_the_other_tracks_as_they_are() {
 /// Returns the names of the tracks, and for each address in the playlist the track that it leads to.
 fn places(lines: &str) -> (Vec<String>, Vec<String>) {
     let master = hls::parse_master(format!("#EXTM3U\n{lines}").as_bytes(), BASE).expect("a master");
-    let names: Vec<String> = (0..master.tracks.len())
-        .map(|it| format!("t{it}"))
-        .collect();
+    let names: Vec<String> = (0..master.tracks.len()).map(|it| format!("t{it}")).collect();
     let refs: Vec<&str> = names.iter().map(String::as_str).collect();
     let text = master.playlist(&refs);
     let found = text.match_indices("/index.m3u8");
@@ -268,16 +195,10 @@ fn the_pathways_of_content_steering_share_their_tracks() {
     assert_eq!(uris, expected);
     assert_eq!(places, ["t3", "t4", "t0", "t1", "t2"].repeat(3));
     // A group that all pathways share remains as it is.
-    let shared = text
-        .replace("AUDIO=\"B\"", "AUDIO=\"A\"")
-        .replace("AUDIO=\"C\"", "AUDIO=\"A\"");
+    let shared = text.replace("AUDIO=\"B\"", "AUDIO=\"A\"").replace("AUDIO=\"C\"", "AUDIO=\"A\"");
     let master =
         hls::parse_master(format!("#EXTM3U\n{shared}").as_bytes(), BASE).expect("a master");
-    assert!(
-        master.tracks[..3]
-            .iter()
-            .all(|track| track.plays_with == ["A"])
-    );
+    assert!(master.tracks[..3].iter().all(|track| track.plays_with == ["A"]));
 }
 
 #[test]
@@ -287,10 +208,7 @@ fn only_the_same_stream_at_another_host_shares_a_track() {
         (format!("{variant}https://b.example/x/v.m3u8?t=2\n"), 1),
         (format!("{variant}https://a.example/2/v.m3u8\n"), 2),
         (format!("{variant}https://b.example/camera2.m3u8\n"), 2),
-        (
-            format!("{}https://b.example/v.m3u8\n", variant.replace('9', "8")),
-            2,
-        ),
+        (format!("{}https://b.example/v.m3u8\n", variant.replace('9', "8")), 2),
     ] {
         let text = format!("{variant}https://a.example/v.m3u8?t=1\n{other}");
         assert_eq!(places(&text).0.len(), count, "{other}");

@@ -10,11 +10,7 @@ use crate::support::{BASE, TS, media};
 #[test]
 fn segments_are_resolved() {
     let playlist = media(TS);
-    let uris: Vec<&str> = playlist
-        .segments
-        .iter()
-        .map(|segment| segment.uri.as_str())
-        .collect();
+    let uris: Vec<&str> = playlist.segments.iter().map(|segment| segment.uri.as_str()).collect();
     assert_eq!(
         uris,
         [
@@ -23,14 +19,8 @@ fn segments_are_resolved() {
             "http://cdn.example/seg19.ts"
         ]
     );
-    assert_eq!(
-        playlist.segments[1].lines,
-        ["#EXTINF:2.002000,a title, with a comma"]
-    );
-    assert_eq!(
-        playlist.segments[0].duration,
-        Duration::from_micros(2_002_000)
-    );
+    assert_eq!(playlist.segments[1].lines, ["#EXTINF:2.002000,a title, with a comma"]);
+    assert_eq!(playlist.segments[0].duration, Duration::from_micros(2_002_000));
     assert_eq!(playlist.last_sequence(), Some(19));
     assert_eq!(playlist.target_duration, Duration::from_secs(3));
     let tiny = media("#EXTM3U\n#EXT-X-TARGETDURATION:0\n");
@@ -45,22 +35,13 @@ fn each_kind_of_invalid_playlist_has_its_error() {
         ("", PlaylistError::NotAPlaylist),
         ("<html>not found</html>", PlaylistError::NotAPlaylist),
         ("#EXTM3U8\n", PlaylistError::NotAPlaylist),
-        (
-            "#EXTM3U\n#EXT-X-VERSION:3\n",
-            PlaylistError::Missing("EXT-X-TARGETDURATION"),
-        ),
+        ("#EXTM3U\n#EXT-X-VERSION:3\n", PlaylistError::Missing("EXT-X-TARGETDURATION")),
         (
             &format!("{head}#EXTINF:2,\nfile:///etc/passwd\n"),
             malformed(4, "neither an HTTP nor an HTTPS URI"),
         ),
-        (
-            &format!("{head}a.ts\n"),
-            malformed(3, "a URI without EXTINF"),
-        ),
-        (
-            &format!("{head}#EXTINF:2,\n{{$x}}.ts\n"),
-            malformed(4, "the variable is not defined"),
-        ),
+        (&format!("{head}a.ts\n"), malformed(3, "a URI without EXTINF")),
+        (&format!("{head}#EXTINF:2,\n{{$x}}.ts\n"), malformed(4, "the variable is not defined")),
         (
             &format!("{head}#EXT-X-MAP:BYTERANGE=\"9@0\"\n#EXTINF:2,\na.m4s\n"),
             malformed(3, "URI is missing"),
@@ -88,10 +69,7 @@ fn each_kind_of_invalid_playlist_has_its_error() {
         Err(PlaylistError::Base)
     );
     let long = vec![b'#'; espalier_media::limits::MAX_PLAYLIST_LEN + 1];
-    assert!(matches!(
-        hls::parse(&long, BASE),
-        Err(PlaylistError::Exceeds(_))
-    ));
+    assert!(matches!(hls::parse(&long, BASE), Err(PlaylistError::Exceeds(_))));
 }
 
 /// Returns the playlist of three segments with these lines before the second one.
@@ -210,10 +188,7 @@ fn the_oldest_of_too_many_date_ranges_are_left_out() {
 
 #[test]
 fn addresses_without_quotes_are_made_absolute() {
-    let text = TS.replace(
-        "#EXTINF:1.5",
-        "#EXT-X-KEY:METHOD=AES-128,URI=k,IV=0x1\n#EXTINF:1.5",
-    );
+    let text = TS.replace("#EXTINF:1.5", "#EXT-X-KEY:METHOD=AES-128,URI=k,IV=0x1\n#EXTINF:1.5");
     let key = "#EXT-X-KEY:METHOD=AES-128,URI=\"http://origin.example/live/main/k\",IV=0x1";
     assert_eq!(*media(&text).segments[2].key_lines, [key]);
 }
@@ -236,11 +211,7 @@ fn stray_commas_spaces_and_bytes_are_ignored() {
 
 #[test]
 fn numbers_are_parsed_as_by_players() {
-    for (written, seconds) in [
-        ("2.5 tvg-id=\"a,b\",a title", 2.5),
-        ("2,000,", 2.0),
-        ("2", 2.0),
-    ] {
+    for (written, seconds) in [("2.5 tvg-id=\"a,b\",a title", 2.5), ("2,000,", 2.0), ("2", 2.0)] {
         let text = format!("#EXTM3U\n#EXT-X-TARGETDURATION:3\n#EXTINF:{written}\n7.ts\n");
         let playlist = hls::parse_media_playlist(text.as_bytes(), BASE, &Variables::new());
         let playlist = playlist.expect("a playlist");
@@ -260,15 +231,9 @@ fn variables_are_replaced_once() {
         #EXT-X-STREAM-INF:BANDWIDTH=1\n{$u}.m3u8{$auth}\n";
     let uri = "http://origin.example/live/master.m3u8?x=2&u=a%20b";
     let master = hls::parse_master(master.as_bytes(), uri).expect("a master");
-    assert_eq!(
-        master.tracks[0].uri,
-        "http://origin.example/live/a%20b.m3u8?t=1"
-    );
+    assert_eq!(master.tracks[0].uri, "http://origin.example/live/a%20b.m3u8?t=1");
     let own = master.playlist(&["v0"]);
-    assert!(
-        own.contains("#EXT-X-DEFINE:NAME=\"u\",VALUE=\"a b\"\n"),
-        "{own}"
-    );
+    assert!(own.contains("#EXT-X-DEFINE:NAME=\"u\",VALUE=\"a b\"\n"), "{own}");
     let text = "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-DEFINE:IMPORT=\"auth\"\n\
         #EXT-X-KEY:METHOD=AES-128,URI=\"k{$auth}\"\n# {$remark}\n#EXTINF:2,\n1.ts{$auth}\n";
     let read = |variables| hls::parse_media_playlist(text.as_bytes(), BASE, variables);
@@ -278,22 +243,14 @@ fn variables_are_replaced_once() {
     assert!(segment.key_lines[0].contains("live/main/k?t=1\""));
     let kept = ["#EXT-X-TARGETDURATION:2", "#EXT-X-DEFINE:IMPORT=\"auth\""];
     assert_eq!(playlist.lines, kept);
-    let unknown = read(&Variables::new())
-        .expect_err("nothing is imported")
-        .to_string();
-    assert!(
-        unknown.starts_with("line 7: the variable is not defined"),
-        "{unknown}"
-    );
+    let unknown = read(&Variables::new()).expect_err("nothing is imported").to_string();
+    assert!(unknown.starts_with("line 7: the variable is not defined"), "{unknown}");
     let bomb = format!(
         "#EXTM3U\n#EXT-X-DEFINE:NAME=\"a\",VALUE=\"{}\"\n{}",
         "x".repeat(10_000),
         "#EXT-X-A:{$a}{$a}\n".repeat(10_000)
     );
-    assert!(matches!(
-        hls::parse(bomb.as_bytes(), BASE),
-        Err(PlaylistError::Exceeds(_))
-    ));
+    assert!(matches!(hls::parse(bomb.as_bytes(), BASE), Err(PlaylistError::Exceeds(_))));
 }
 
 #[test]
@@ -326,18 +283,12 @@ fn addresses_in_any_tag_are_made_absolute() {
     let master = format!("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\na.m3u8\n{image}\n");
     let master = hls::parse_master(master.as_bytes(), BASE).expect("a master");
     let text = master.playlist(&["v0"]);
-    assert!(
-        text.contains("URI=\"http://origin.example/live/main/t/1.m3u8?a=1\""),
-        "{text}"
-    );
+    assert!(text.contains("URI=\"http://origin.example/live/main/t/1.m3u8?a=1\""), "{text}");
 }
 
 #[test]
 fn too_many_segments_are_refused() {
     let mut text = "#EXTM3U\n#EXT-X-TARGETDURATION:1\n".to_owned();
     text += &"#EXTINF:1,\na\n".repeat(espalier_media::limits::MAX_SEGMENTS + 1);
-    assert!(matches!(
-        hls::parse(text.as_bytes(), BASE),
-        Err(PlaylistError::Exceeds(_))
-    ));
+    assert!(matches!(hls::parse(text.as_bytes(), BASE), Err(PlaylistError::Exceeds(_))));
 }

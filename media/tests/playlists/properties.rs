@@ -43,20 +43,16 @@ fn playlist() -> impl Strategy<Value = String> {
             let seconds = f64::from(micros) / 1e6;
             format!("{}#EXTINF:{seconds:.6},\ns.m4s\n", before.concat())
         });
-    (
-        0u64..1 << 40,
-        0u64..9,
-        proptest::collection::vec(segment, 1..20),
-        any::<bool>(),
-    )
-        .prop_map(|(sequence, discontinuity, segments, ended)| {
+    (0u64..1 << 40, 0u64..9, proptest::collection::vec(segment, 1..20), any::<bool>()).prop_map(
+        |(sequence, discontinuity, segments, ended)| {
             format!(
                 "#EXTM3U\n#EXT-X-TARGETDURATION:5\n#EXT-X-MEDIA-SEQUENCE:{sequence}\n\
                  #EXT-X-DISCONTINUITY-SEQUENCE:{discontinuity}\n{}{}",
                 segments.concat(),
                 if ended { "#EXT-X-ENDLIST\n" } else { "" }
             )
-        })
+        },
+    )
 }
 
 /// Checks that a playlist which is parsed without an error is consistent.
@@ -65,16 +61,9 @@ fn check_sanity(bytes: &[u8]) -> Result<(), TestCaseError> {
         Ok(Playlist::Media(media)) => {
             let numbers = media.segments.windows(2);
             prop_assert!(
-                numbers
-                    .map(|pair| (pair[0].sequence, pair[1].sequence))
-                    .all(|(a, b)| a + 1 == b)
+                numbers.map(|pair| (pair[0].sequence, pair[1].sequence)).all(|(a, b)| a + 1 == b)
             );
-            prop_assert!(
-                media
-                    .segments
-                    .iter()
-                    .all(|segment| segment.uri.starts_with("http"))
-            );
+            prop_assert!(media.segments.iter().all(|segment| segment.uri.starts_with("http")));
         }
         Ok(Playlist::Master(master)) => prop_assert!(!master.tracks.is_empty()),
         Err(_) => {}

@@ -38,37 +38,19 @@ ad1.m4s
 fn an_fmp4_playlist_with_several_init_sections_is_the_same_at_a_peer() {
     check_round_trip(FMP4);
     let playlist = media(FMP4);
-    let numbers: Vec<u64> = playlist
-        .segments
-        .iter()
-        .map(|segment| segment.discontinuity_sequence)
-        .collect();
+    let numbers: Vec<u64> =
+        playlist.segments.iter().map(|segment| segment.discontinuity_sequence).collect();
     assert_eq!(numbers, [5, 5, 6, 7]);
-    let ad = playlist.segments[2]
-        .init
-        .as_deref()
-        .expect("an init section");
-    assert_eq!(
-        ad.byte_range,
-        Some(ByteRange {
-            offset: 20,
-            length: 600
-        })
-    );
+    let ad = playlist.segments[2].init.as_deref().expect("an init section");
+    assert_eq!(ad.byte_range, Some(ByteRange { offset: 20, length: 600 }));
 }
 
 #[test]
 fn dates_are_derived_up_to_a_discontinuity() {
-    let dates: Vec<Option<i64>> = media(FMP4)
-        .segments
-        .iter()
-        .map(|segment| segment.program_date_time_ms)
-        .collect();
+    let dates: Vec<Option<i64>> =
+        media(FMP4).segments.iter().map(|segment| segment.program_date_time_ms).collect();
     let start = 1_795_417_200_250;
-    assert_eq!(
-        dates,
-        [Some(start), Some(start + 4000), None, Some(start + 12_000)]
-    );
+    assert_eq!(dates, [Some(start), Some(start + 4000), None, Some(start + 12_000)]);
 }
 
 #[test]
@@ -78,16 +60,10 @@ fn a_shorter_window_has_the_right_date_init_section_and_numbers() {
     let rendered = render(&header, &descriptors);
     let window = media(&rendered);
     assert_eq!(window.media_sequence, 101);
-    let numbers: Vec<u64> = window
-        .segments
-        .iter()
-        .map(|segment| segment.discontinuity_sequence)
-        .collect();
+    let numbers: Vec<u64> =
+        window.segments.iter().map(|segment| segment.discontinuity_sequence).collect();
     assert_eq!(numbers, [5, 6, 7]);
-    assert_eq!(
-        window.segments[0].program_date_time_ms,
-        Some(1_795_417_204_250)
-    );
+    assert_eq!(window.segments[0].program_date_time_ms, Some(1_795_417_204_250));
     assert!(rendered.contains("#EXT-X-MAP:URI=\"http://origin.example/live/main/3-100-init.mp4\""));
     assert!(rendered.contains("/3-101.m4s"), "{rendered}");
     // If the segment with the discontinuity is the first one, the discontinuity is not counted
@@ -113,16 +89,10 @@ all.mp4
 all.mp4
 ";
     let playlist = media(text);
-    let ranges: Vec<Option<ByteRange>> = playlist
-        .segments
-        .iter()
-        .map(|segment| segment.byte_range)
-        .collect();
+    let ranges: Vec<Option<ByteRange>> =
+        playlist.segments.iter().map(|segment| segment.byte_range).collect();
     let range = |offset, length| Some(ByteRange { offset, length });
-    assert_eq!(
-        ranges,
-        [range(800, 1000), range(1800, 2000), range(3800, 10)]
-    );
+    assert_eq!(ranges, [range(800, 1000), range(1800, 2000), range(3800, 10)]);
     check_round_trip(text);
     let (header, descriptors) = describe(&playlist);
     assert!(!render(&header, &descriptors).contains("BYTERANGE"));
@@ -162,15 +132,10 @@ fn cues_date_ranges_gaps_and_unknown_tags_are_kept() {
             "#EXT-X-DATERANGE:ID=\"ad\",START-DATE=\"2026-11-23T07:00:00Z\",SCTE35-OUT=0xFC",
         ]
     );
-    assert_eq!(
-        playlist.segments[0].lines,
-        ["#EXT-X-VENDOR-SEGMENT:x=\"1\"", "#EXTINF:2,"]
-    );
+    assert_eq!(playlist.segments[0].lines, ["#EXT-X-VENDOR-SEGMENT:x=\"1\"", "#EXTINF:2,"]);
     assert_eq!(playlist.segments[1].lines.len(), 4);
     assert!(
-        playlist.segments[2]
-            .lines
-            .contains(&"#EXT-X-BITRATE:1500".to_owned()),
+        playlist.segments[2].lines.contains(&"#EXT-X-BITRATE:1500".to_owned()),
         "it holds until the next one"
     );
     assert!(playlist.segments[2].gap);
@@ -222,15 +187,8 @@ fn only_the_uris_of_keys_are_changed() {
         "#EXT-X-KEY:METHOD=AES-128,URI=\"http://origin.example/live/main/keys/1?a=b\",IV=0x01";
     let third = "#EXT-X-KEY:METHOD=AES-128,URI=\"https://keys.example/3\"";
     let fourth = "#EXT-X-KEY:METHOD=AES-128,URI=\"http://origin.example/live/main/4\"";
-    let expected: [&[&str]; 7] = [
-        &[],
-        &[first],
-        &[first],
-        &[fairplay, first],
-        &[fairplay, third],
-        &[],
-        &[fourth],
-    ];
+    let expected: [&[&str]; 7] =
+        [&[], &[first], &[first], &[fairplay, first], &[fairplay, third], &[], &[fourth]];
     for (keys, expected) in keys.iter().zip(expected) {
         let sorted = |lines: &[&str]| {
             let mut lines: Vec<String> = lines.iter().map(|line| (*line).to_owned()).collect();
@@ -296,10 +254,7 @@ fn features_of_the_origins_server_are_left_out() {
     assert_eq!(playlist.lines.len(), 3);
     let (header, descriptors) = describe(&playlist);
     let rendered = render(&header, &descriptors);
-    assert!(
-        rendered.contains("#EXT-X-SERVER-CONTROL:HOLD-BACK=6.0\n"),
-        "{rendered}"
-    );
+    assert!(rendered.contains("#EXT-X-SERVER-CONTROL:HOLD-BACK=6.0\n"), "{rendered}");
     for left_out in ["PART", "BLOCK", "HINT", "REPORT"] {
         assert!(!rendered.contains(left_out), "{left_out} in {rendered}");
     }

@@ -26,10 +26,7 @@ pub(crate) fn describe(playlist: &MediaPlaylist) -> (TrackHeader, Vec<Descriptor
             run = Some((init.clone(), segment.sequence));
             descriptors.push(init.descriptor(TRACK, 3, segment.sequence, hashed()));
         }
-        let init = run
-            .as_ref()
-            .filter(|_| segment.init.is_some())
-            .map(|(_, first)| *first);
+        let init = run.as_ref().filter(|_| segment.init.is_some()).map(|(_, first)| *first);
         descriptors.push(segment.descriptor(TRACK, 3, init, hashed()));
     }
     (header, descriptors)

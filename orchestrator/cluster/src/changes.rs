@@ -160,9 +160,7 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
     /// Gives a node its id, or asks with id 0 whether it could be added. Returns the newest data
     /// format that the node reads.
     async fn invite(&self, node: RaftNodeId, address: &str) -> Result<u32, ChangeError> {
-        let Identity {
-            cluster, shards, ..
-        } = &self.identity;
+        let Identity { cluster, shards, .. } = &self.identity;
         let identity = Identity::new(cluster.clone(), node, *shards);
         self.meta_client.network.invite(address, identity).await
     }
@@ -246,11 +244,7 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
     }
 
     fn check_new_leader(&self, status: &GroupStatus, to: RaftNodeId) -> Result<(), ChangeError> {
-        let cannot = |problem| ChangeError::CannotLead {
-            node: to,
-            group: status.group,
-            problem,
-        };
+        let cannot = |problem| ChangeError::CannotLead { node: to, group: status.group, problem };
         let state = self.meta_client.state();
         if !status.voters.contains(&to) {
             return Err(cannot("it has no vote in this group"));
@@ -272,11 +266,7 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
         from: NodePhase,
         to: NodePhase,
     ) -> Result<(), ChangeError> {
-        let op = MetaOp::SetNodePhase {
-            node: NodeId(node),
-            from,
-            to,
-        };
+        let op = MetaOp::SetNodePhase { node: NodeId(node), from, to };
         match self.change(vec![op]).await {
             Err(MetaError::Refused(Refusal::UnknownNode)) => Err(ChangeError::UnknownNode(node)),
             Err(MetaError::Refused(Refusal::WrongPhase)) => {
@@ -315,15 +305,8 @@ fn leaving(node: RaftNodeId) -> ChangeError {
 
 /// Returns the operation that adds a new node at an address.
 pub(crate) fn new_node(node: NodeId, address: &str) -> MetaOp {
-    let addresses = NodeAddresses {
-        cluster: vec![address.to_owned()],
-        ..Default::default()
-    };
-    let record = NodeRecord {
-        addresses,
-        membership: Membership::Voter,
-        phase: NodePhase::Joining,
-    };
+    let addresses = NodeAddresses { cluster: vec![address.to_owned()], ..Default::default() };
+    let record = NodeRecord { addresses, membership: Membership::Voter, phase: NodePhase::Joining };
     MetaOp::AddNode { node, record }
 }
 
@@ -337,10 +320,9 @@ fn joining(state: &MetaState, address: &str) -> Result<Option<NodeId>, ChangeErr
     match record.phase {
         NodePhase::Joining => Ok(Some(*node)),
         NodePhase::Leaving => Err(leaving(node.0)),
-        NodePhase::Active | NodePhase::Draining => Err(ChangeError::Present {
-            node: node.0,
-            address: address.to_owned(),
-        }),
+        NodePhase::Active | NodePhase::Draining => {
+            Err(ChangeError::Present { node: node.0, address: address.to_owned() })
+        }
     }
 }
 
@@ -360,11 +342,7 @@ fn may_leave(
     if alive * 2 > left.len() {
         return Ok(());
     }
-    Err(ChangeError::NoMajority {
-        node,
-        voters: left.len(),
-        living: alive,
-    })
+    Err(ChangeError::NoMajority { node, voters: left.len(), living: alive })
 }
 
 #[cfg(test)]
@@ -375,11 +353,7 @@ mod tests {
     use NodePhase::{Active, Draining, Joining, Leaving};
 
     fn state(nodes: &[(RaftNodeId, NodePhase)]) -> MetaState {
-        let cluster = ClusterRecord {
-            id: "c".into(),
-            version: 1,
-            shards: 2,
-        };
+        let cluster = ClusterRecord { id: "c".into(), version: 1, shards: 2 };
         let mut ops = vec![MetaOp::Initialise { cluster }];
         for (node, phase) in nodes {
             let node = NodeId(*node);
@@ -410,13 +384,7 @@ mod tests {
         check(&three, 1, &[1], false);
         check(&state(&[(1, Active)]), 1, &[1], false);
         check(&state(&[(1, Active), (2, Leaving)]), 1, &[1, 2], false);
-        let five = state(&[
-            (1, Active),
-            (2, Active),
-            (3, Active),
-            (4, Active),
-            (5, Joining),
-        ]);
+        let five = state(&[(1, Active), (2, Active), (3, Active), (4, Active), (5, Joining)]);
         check(&five, 1, &[1, 2, 3, 4], true);
         check(&five, 1, &[1, 2, 3], false);
     }
@@ -440,9 +408,6 @@ mod tests {
         let present = joining(&state, "n1:7301");
         assert!(matches!(present, Err(ChangeError::Present { node: 1, .. })));
         let leaving = joining(&state, "n3:7301");
-        assert!(matches!(
-            leaving,
-            Err(ChangeError::NotInService { node: 3, .. })
-        ));
+        assert!(matches!(leaving, Err(ChangeError::NotInService { node: 3, .. })));
     }
 }

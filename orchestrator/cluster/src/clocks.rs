@@ -23,9 +23,7 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
         let others = reachable.filter_map(|(id, it)| Some((*id, it.status.clock_ahead_s?)));
         let all: Vec<_> = others.chain([(self.identity.node, 0)]).collect();
         let ahead = all.iter().find(|(id, _)| *id == node);
-        ahead.map_or(0, |(_, ahead)| {
-            ahead - median(all.iter().map(|(_, ahead)| *ahead).collect())
-        })
+        ahead.map_or(0, |(_, ahead)| ahead - median(all.iter().map(|(_, ahead)| *ahead).collect()))
     }
 }
 

@@ -167,17 +167,10 @@ impl Cluster {
         let (identity, founders) = permission.unwrap_or(Err(StartError::Ended))?;
         waiting.set("");
         let store = Arc::new(open_store(&config.dir, !identity.has_data).await?);
-        let identity = Identity {
-            has_data: true,
-            ..identity
-        };
+        let identity = Identity { has_data: true, ..identity };
         identity.keep(&config.dir)?;
-        let starter = Starter {
-            config,
-            identity: &identity,
-            connections: &host.connections,
-            store: &store,
-        };
+        let starter =
+            Starter { config, identity: &identity, connections: &host.connections, store: &store };
         let meta: MetaGroup = starter.group(GroupId::META, MetaState::default()).await?;
         let mut shards = Vec::new();
         for shard in 1..=identity.shards {

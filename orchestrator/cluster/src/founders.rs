@@ -33,10 +33,7 @@ impl OtherList {
     pub(crate) fn of(node: RaftNodeId, list: Vec<String>) -> Self {
         let place = usize::try_from(node).unwrap_or(0).checked_sub(1);
         let address = place.and_then(|place| list.get(place)).cloned();
-        Self {
-            address: address.unwrap_or_default(),
-            list,
-        }
+        Self { address: address.unwrap_or_default(), list }
     }
 
     fn differs_from(self, own: &[String]) -> StartError {
@@ -81,10 +78,7 @@ pub async fn may_begin<N: ClusterNetwork>(
                 && !other.is_empty()
                 && *other != list
             {
-                let other = OtherList {
-                    address: founders[node].clone(),
-                    list: other.clone(),
-                };
+                let other = OtherList { address: founders[node].clone(), list: other.clone() };
                 return Err(other.differs_from(&list));
             }
         }

@@ -90,8 +90,7 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
     /// Returns the shard with this number, if there is one.
     #[must_use]
     pub fn shard(&self, group: GroupId) -> Option<&GroupOn<N, ShardState>> {
-        self.shards
-            .get(usize::try_from(group.0).ok()?.checked_sub(1)?)
+        self.shards.get(usize::try_from(group.0).ok()?.checked_sub(1)?)
     }
 
     /// Returns any group, the meta group included.
@@ -126,8 +125,7 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
 
     /// Sends the number of peers attached to this node to the other nodes.
     pub fn publish_sessions(&self, sessions: u32) {
-        self.status
-            .send_if_modified(|own| replace(&mut own.sessions, sessions));
+        self.status.send_if_modified(|own| replace(&mut own.sessions, sessions));
     }
 
     /// Changes the number of a customer's viewers at this node, which the other nodes learn.
@@ -135,8 +133,7 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
         self.status.send_modify(|own| {
             let count = own.viewers.remove(customer).unwrap_or(0);
             let count = Some(count.saturating_add_signed(change)).filter(|count| *count > 0);
-            own.viewers
-                .extend(count.map(|count| (customer.to_owned(), count)));
+            own.viewers.extend(count.map(|count| (customer.to_owned(), count)));
         });
     }
 
@@ -262,15 +259,13 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
     /// Sends the expiry of this node's first expiring certificate to the other nodes, in seconds
     /// since the Unix epoch.
     pub fn publish_expiry(&self, seconds: u64) {
-        self.status
-            .send_if_modified(|own| replace(&mut own.certificates_expire, seconds));
+        self.status.send_if_modified(|own| replace(&mut own.certificates_expire, seconds));
     }
 
     /// Tells the other nodes why this one stores nothing at the moment, or that it does.
     pub fn publish_problem(&self) {
         let problem = self.replicating.borrow().problem.clone();
-        self.status
-            .send_if_modified(|own| replace(&mut own.problem, problem));
+        self.status.send_if_modified(|own| replace(&mut own.problem, problem));
     }
 
     /// Reports to `waiting`, while the future is polled, which groups have no leader and which
@@ -291,17 +286,13 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
         let neighbours = self.neighbours.borrow();
         let reached = |node: &RaftNodeId| neighbours.get(node).is_some_and(|it| it.reachable);
         let nodes = self.nodes.borrow();
-        let others = nodes
-            .iter()
-            .filter(|(node, _)| **node != self.identity.node);
+        let others = nodes.iter().filter(|(node, _)| **node != self.identity.node);
         let away = others.filter(|(node, _)| !reached(node));
         let away: Vec<_> = away
-            .map(
-                |(node, address)| match neighbours.get(node).map(|it| &it.refusal) {
-                    Some(why) if !why.is_empty() => format!("node {node} at {address} ({why})"),
-                    Some(_) | None => format!("node {node} at {address}"),
-                },
-            )
+            .map(|(node, address)| match neighbours.get(node).map(|it| &it.refusal) {
+                Some(why) if !why.is_empty() => format!("node {node} at {address} ({why})"),
+                Some(_) | None => format!("node {node} at {address}"),
+            })
             .collect();
         let reason = match away.is_empty() {
             true => "all nodes can be reached".to_owned(),
@@ -359,11 +350,7 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
 
 /// Waits for a value. Never returns if the sender ends first.
 async fn reached<T: Clone>(mut values: watch::Receiver<T>, wanted: impl FnMut(&T) -> bool) -> T {
-    let value = values
-        .wait_for(wanted)
-        .await
-        .ok()
-        .map(|value| value.clone());
+    let value = values.wait_for(wanted).await.ok().map(|value| value.clone());
     match value {
         Some(value) => value,
         None => std::future::pending().await,

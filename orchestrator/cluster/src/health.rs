@@ -57,8 +57,7 @@ impl HealthMonitor {
                 follows_meta: self.is_in_touch(&*self.groups[0]),
                 problem: problem(&self.store.health()),
             };
-            self.replicating
-                .send_if_modified(|known| replace(known, replication));
+            self.replicating.send_if_modified(|known| replace(known, replication));
             self.store_figures.send_replace(self.store.figures());
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
@@ -66,9 +65,7 @@ impl HealthMonitor {
 
     fn is_in_touch(&self, group: &dyn ManagedGroup) -> bool {
         group.leads_a_majority(CONTACT_TIMEOUT)
-            || self
-                .leader_contact
-                .is_recent(group.group(), CONTACT_TIMEOUT)
+            || self.leader_contact.is_recent(group.group(), CONTACT_TIMEOUT)
     }
 
     fn failure(&self) -> Option<String> {

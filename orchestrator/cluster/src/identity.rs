@@ -27,12 +27,7 @@ impl Identity {
     /// Creates the identity of a node whose groups have not started yet.
     #[must_use]
     pub fn new(cluster: String, node: RaftNodeId, shards: u32) -> Self {
-        Identity {
-            cluster,
-            node,
-            shards,
-            has_data: false,
-        }
+        Identity { cluster, node, shards, has_data: false }
     }
 
     /// Reads the identity from a directory, if there is one.

@@ -65,12 +65,8 @@ impl Listener {
         certificates: Option<Certificates>,
         untrusted: UntrustedConnections,
     ) -> impl Stream<Item = io::Result<Connection>> + Send {
-        let accepting = Accepting {
-            listener: self.0,
-            certificates,
-            untrusted,
-            opening: JoinSet::new(),
-        };
+        let accepting =
+            Accepting { listener: self.0, certificates, untrusted, opening: JoinSet::new() };
         futures::stream::unfold(accepting, |mut accepting| async move {
             Some((Ok(accepting.next().await), accepting))
         })
@@ -111,11 +107,9 @@ impl Accepting {
         };
         let certificates = self.certificates.clone();
         self.opening.spawn(async move {
-            let opened = timeout(
-                HANDSHAKE_TIMEOUT,
-                Connection::open(stream, from, permit, certificates),
-            )
-            .await;
+            let opened =
+                timeout(HANDSHAKE_TIMEOUT, Connection::open(stream, from, permit, certificates))
+                    .await;
             match opened {
                 Ok(Ok(connection)) => Some(connection),
                 Ok(Err(error)) => {
@@ -168,11 +162,7 @@ impl ConnectionInfo {
     /// Creates the info of a connection from this address, for tests.
     #[must_use]
     pub fn from_address(address: IpAddr) -> Self {
-        Self {
-            address,
-            node: None,
-            trust_state: Arc::new(TrustState::new(None)),
-        }
+        Self { address, node: None, trust_state: Arc::new(TrustState::new(None)) }
     }
 }
 
@@ -187,13 +177,9 @@ impl Connection {
         let (stream, node) = match &certificates {
             None => (Either::Left(stream), None),
             Some(certificates) => {
-                let stream = TlsAcceptor::from(certificates.now().server())
-                    .accept(stream)
-                    .await?;
+                let stream = TlsAcceptor::from(certificates.now().server()).accept(stream).await?;
                 let shown = stream.get_ref().1.peer_certificates();
-                let node = shown
-                    .and_then(<[_]>::first)
-                    .and_then(|it| NodeName::of(it.as_ref()));
+                let node = shown.and_then(<[_]>::first).and_then(|it| NodeName::of(it.as_ref()));
                 (Either::Right(Box::new(stream)), node)
             }
         };
@@ -213,9 +199,7 @@ impl Connection {
 
     fn reset_idle_timer(&mut self) {
         if !self.info.trust_state.is_trusted() {
-            self.idle_timer
-                .as_mut()
-                .reset(Instant::now() + SILENCE_TIMEOUT);
+            self.idle_timer.as_mut().reset(Instant::now() + SILENCE_TIMEOUT);
         }
     }
 }

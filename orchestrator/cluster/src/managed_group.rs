@@ -86,11 +86,7 @@ impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> ManagedGroup for Group<Rt, 
                 let metrics = metrics.borrow_and_update();
                 let id = metrics.vote.leader_id();
                 let (term, candidate) = (id.term(), *id.node_id());
-                let vote = SeenVote {
-                    term,
-                    candidate,
-                    committed: metrics.vote.is_committed(),
-                };
+                let vote = SeenVote { term, candidate, committed: metrics.vote.is_committed() };
                 (vote, metrics.membership_config.voter_ids().collect())
             };
             Some((seen, (metrics, true)))

@@ -69,10 +69,7 @@ impl<N: ClusterNetwork> Member<N> {
         let handle = ClusterHandle {
             identity: self.identity,
             shards: self.shards.into(),
-            meta_client: MetaClient {
-                meta: self.meta,
-                network: self.network,
-            },
+            meta_client: MetaClient { meta: self.meta, network: self.network },
             nodes,
             groups: groups.into(),
             neighbours,

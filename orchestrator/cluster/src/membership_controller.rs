@@ -120,9 +120,7 @@ impl<N: ClusterNetwork> MembershipController<N> {
         };
         let founders = self.founders.iter();
         let founders = founders.map(|(node, address)| new_node(NodeId(*node), address));
-        let ops = std::iter::once(MetaOp::Initialise { cluster })
-            .chain(founders)
-            .collect();
+        let ops = std::iter::once(MetaOp::Initialise { cluster }).chain(founders).collect();
         self.change(ops).await;
     }
 
@@ -141,10 +139,8 @@ impl<N: ClusterNetwork> MembershipController<N> {
         let knows_leader = self.handle.groups[0].leadership() != Leadership::Unknown;
         let registered = knows_leader && self.registered;
         let address_update = register_addresses(state, self.me(), &self.addresses, registered);
-        let ops: Vec<MetaOp> = address_update
-            .into_iter()
-            .chain(self.program_update(state))
-            .collect();
+        let ops: Vec<MetaOp> =
+            address_update.into_iter().chain(self.program_update(state)).collect();
         if !ops.is_empty() && self.change(ops).await {
             self.registered = true;
         }
@@ -154,10 +150,7 @@ impl<N: ClusterNetwork> MembershipController<N> {
         let node = NodeId(self.me());
         let program = {
             let own = self.handle.status.borrow();
-            Program {
-                release: own.release.clone(),
-                format: own.format,
-            }
+            Program { release: own.release.clone(), format: own.format }
         };
         let may = state.cluster()?.version >= PROGRAMS_FORMAT && state.nodes().contains_key(&node);
         let is_outdated = may && state.programs().get(&node) != Some(&program);

@@ -32,8 +32,7 @@ pub(crate) struct MetaClient<N: ClusterNetwork> {
 impl<N: ClusterNetwork> MetaClient<N> {
     /// Returns the state, as far as this node has applied it.
     pub(crate) fn state(&self) -> MetaState {
-        self.meta
-            .read(|_, state| Borrow::<MetaState>::borrow(state).clone())
+        self.meta.read(|_, state| Borrow::<MetaState>::borrow(state).clone())
     }
 
     /// Proposes operations to the leader of the meta group. Either all of them are applied, or the
@@ -48,9 +47,7 @@ impl<N: ClusterNetwork> MetaClient<N> {
             }
             let attempt = self.propose(entry.clone(), number);
             let attempt = N::Runtime::timeout_at(deadline, attempt).await;
-            let answer = attempt
-                .unwrap_or(Err(ProposeError::Unknown))
-                .map_err(MetaError::from);
+            let answer = attempt.unwrap_or(Err(ProposeError::Unknown)).map_err(MetaError::from);
             match answer.and_then(|answer| check(&answer)) {
                 Err(MetaError::Unavailable) => {}
                 Err(MetaError::Unknown) => unknown = true,
@@ -58,11 +55,7 @@ impl<N: ClusterNetwork> MetaClient<N> {
             }
             N::Runtime::sleep(PAUSE).await;
         }
-        Err(if unknown {
-            MetaError::Unknown
-        } else {
-            MetaError::Unavailable
-        })
+        Err(if unknown { MetaError::Unknown } else { MetaError::Unavailable })
     }
 
     /// Returns the state, including everything that was committed before the call.
@@ -134,10 +127,9 @@ impl<N: ClusterNetwork> MetaClient<N> {
     async fn propose_here(&self, mut entry: MetaEntry) -> Result<Bytes, ProposeError> {
         let term = self.meta.current_leadership().leading_term();
         entry.term = term.ok_or(ProposeError::NotLeader)?;
-        let command = entry.encode().map_err(|_too_long| ProposeError::TooLarge {
-            size: usize::MAX,
-            limit: MAX_COMMAND,
-        })?;
+        let command = entry
+            .encode()
+            .map_err(|_too_long| ProposeError::TooLarge { size: usize::MAX, limit: MAX_COMMAND })?;
         let (_, outcomes) = self.meta.propose(entry.term, command.into()).await?;
         Ok(outcomes)
     }

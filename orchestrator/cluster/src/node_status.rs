@@ -86,10 +86,7 @@ mod tests {
         let neighbour = |reachable, format| Neighbour {
             reachable,
             refusal: String::new(),
-            status: NodeStatus {
-                format,
-                ..NodeStatus::default()
-            },
+            status: NodeStatus { format, ..NodeStatus::default() },
         };
         let read = |neighbours: Vec<(RaftNodeId, Neighbour)>| {
             all_read(&state, (1, 3), &neighbours.into_iter().collect())

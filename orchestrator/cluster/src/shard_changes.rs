@@ -118,14 +118,8 @@ mod tests {
     #[test]
     fn the_first_refusal_is_the_result_of_a_proposal() {
         let [term, gap, etag] = [
-            Refusal::Term {
-                made: 3,
-                written: 4,
-            },
-            Refusal::Gap {
-                follows: 2,
-                here: 1,
-            },
+            Refusal::Term { made: 3, written: 4 },
+            Refusal::Gap { follows: 2, here: 1 },
             Refusal::Etag,
         ]
         .map(Err);

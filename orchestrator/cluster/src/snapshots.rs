@@ -25,11 +25,7 @@ impl DiskSnapshots {
     /// written to the directory `spool`.
     #[must_use]
     pub fn new(files: SnapshotFiles, spool: &Path, group: GroupId) -> Self {
-        DiskSnapshots {
-            files,
-            spool: spool.into(),
-            group: u64::from(group.0),
-        }
+        DiskSnapshots { files, spool: spool.into(), group: u64::from(group.0) }
     }
 }
 
@@ -50,21 +46,14 @@ impl SnapshotStore for DiskSnapshots {
 
     fn spool(&self, meta: &[u8]) -> io::Result<Self::Spool> {
         let file = tempfile::tempfile_in(&self.spool)?;
-        Ok(Spool {
-            meta: meta.to_vec(),
-            content: BufWriter::with_capacity(1 << 17, file),
-        })
+        Ok(Spool { meta: meta.to_vec(), content: BufWriter::with_capacity(1 << 17, file) })
     }
 
     fn seal(&self, spool: Self::Spool) -> io::Result<DiskSnapshot> {
         let file = spool.content.into_inner();
         let file = file.map_err(io::IntoInnerError::into_error)?;
         let size = file.metadata()?.len();
-        Ok(DiskSnapshot {
-            meta: spool.meta.into(),
-            size,
-            content: Arc::new(Mutex::new(file)),
-        })
+        Ok(DiskSnapshot { meta: spool.meta.into(), size, content: Arc::new(Mutex::new(file)) })
     }
 
     fn publish(
@@ -72,14 +61,8 @@ impl SnapshotStore for DiskSnapshots {
         meta: &[u8],
         fill: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>,
     ) -> io::Result<()> {
-        let covers = decode_meta::<TokioRuntime>(meta)?
-            .last_log_id
-            .map_or(0, |last| last.index());
-        let description = Description {
-            group: self.group,
-            covers,
-            meta: meta.to_vec(),
-        };
+        let covers = decode_meta::<TokioRuntime>(meta)?.last_log_id.map_or(0, |last| last.index());
+        let description = Description { group: self.group, covers, meta: meta.to_vec() };
         let mut out = self.files.begin(description)?;
         fill(&mut out)?;
         self.files.finish(out)
@@ -99,9 +82,7 @@ impl SnapshotStore for DiskSnapshots {
         T: Send + 'static,
         F: FnOnce() -> io::Result<T> + Send + 'static,
     {
-        tokio::task::spawn_blocking(work)
-            .await
-            .map_err(io::Error::other)?
+        tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
     }
 }
 
@@ -115,10 +96,7 @@ impl SnapshotFile for DiskSnapshot {
     }
 
     fn open(&self) -> io::Result<Box<dyn Read + Send>> {
-        let cursor = Cursor {
-            shared: Arc::clone(&self.content),
-            position: 0,
-        };
+        let cursor = Cursor { shared: Arc::clone(&self.content), position: 0 };
         Ok(Box::new(BufReader::with_capacity(1 << 17, cursor)))
     }
 }
@@ -165,13 +143,9 @@ mod tests {
         let store = store(dir.path());
         assert!(store.latest().unwrap().is_none());
         let large = vec![7; 300_000];
-        store
-            .publish(&meta(), &mut |out| out.write_all(&large))
-            .unwrap();
+        store.publish(&meta(), &mut |out| out.write_all(&large)).unwrap();
         let first = store.latest().unwrap().unwrap();
-        store
-            .publish(&meta(), &mut |out| out.write_all(b"second"))
-            .unwrap();
+        store.publish(&meta(), &mut |out| out.write_all(b"second")).unwrap();
         assert_eq!(content(&store.latest().unwrap().unwrap()), b"second");
         assert_eq!((content(&first), content(&first)), (large.clone(), large));
         assert_eq!((first.size(), first.meta()), (300_000, &meta()[..]));
@@ -181,9 +155,7 @@ mod tests {
     fn a_failed_snapshot_does_not_replace_the_previous_one() {
         let dir = tempfile::tempdir().unwrap();
         let store = store(dir.path());
-        store
-            .publish(&meta(), &mut |out| out.write_all(b"first"))
-            .unwrap();
+        store.publish(&meta(), &mut |out| out.write_all(b"first")).unwrap();
         let full = || io::Error::from(io::ErrorKind::StorageFull);
         store.publish(&meta(), &mut |_| Err(full())).unwrap_err();
         assert_eq!(content(&store.latest().unwrap().unwrap()), b"first");

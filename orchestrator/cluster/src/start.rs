@@ -60,15 +60,9 @@ impl Starter<'_> {
         let files = files.expect("invariant: a store on disk has snapshot files");
         let snapshots = DiskSnapshots::new(files, &self.config.dir.join(SPOOL), group);
         let settings = self.config.settings;
-        let placement = Placement {
-            node: self.identity.node,
-            group,
-            settings,
-        };
+        let placement = Placement { node: self.identity.node, group, settings };
         let network = Outgoing::new(self.connections.clone(), group);
-        Group::start(placement, network, log, snapshots, replica)
-            .await
-            .map_err(started)
+        Group::start(placement, network, log, snapshots, replica).await.map_err(started)
     }
 }
 
@@ -114,11 +108,7 @@ pub(crate) fn identity(config: &ClusterConfig) -> Result<Option<Identity>, Start
             place.ok_or(StartError::NotInList { advertise })? as RaftNodeId + 1
         }
     };
-    Ok(Some(Identity::new(
-        config.cluster.clone(),
-        node,
-        config.shards,
-    )))
+    Ok(Some(Identity::new(config.cluster.clone(), node, config.shards)))
 }
 
 pub(crate) fn founders(
@@ -134,11 +124,7 @@ pub(crate) fn founders(
 
 pub(crate) async fn open_store(dir: &Path, create: bool) -> Result<Store, StartError> {
     let path = dir.join(STORE);
-    let options = StoreOptions {
-        create,
-        format: NEWEST_FORMAT,
-        ..StoreOptions::default()
-    };
+    let options = StoreOptions { create, format: NEWEST_FORMAT, ..StoreOptions::default() };
     let opened = tokio::task::spawn_blocking(move || Store::open(&path, &options)).await;
     Ok(opened.map_err(|_| StartError::Ended)??)
 }
@@ -162,9 +148,7 @@ pub(crate) fn listen(
     let check = from_fn(move |request: Request, next: Next| {
         let info = request.extensions().get::<ConnectionInfo>();
         let name = info.and_then(ConnectionInfo::node);
-        let checked = name.map_or(Ok(()), |name| {
-            members.check_caller(name, request.uri().path())
-        });
+        let checked = name.map_or(Ok(()), |name| members.check_caller(name, request.uri().path()));
         async move {
             match checked {
                 Ok(()) => next.run(request).await,

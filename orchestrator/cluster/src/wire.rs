@@ -43,9 +43,7 @@ pub(crate) enum WireError {
 /// Never: postcard can encode all of openraft's types.
 pub(crate) fn encode<T: Serialize>(message: &T) -> Bytes {
     let bytes = postcard::to_extend(message, vec![VERSION]);
-    bytes
-        .expect("invariant: every Raft message can be written")
-        .into()
+    bytes.expect("invariant: every Raft message can be written").into()
 }
 
 /// Decodes a message, which must fill all of `bytes`.
@@ -107,21 +105,12 @@ mod tests {
         let vote = Vote::<TokioRuntime>::from_leader_id(leader, true);
         let ninth = LogId::<TokioRuntime>::new(leader.to_committed(), 9);
         let last = Some(ninth);
-        check(
-            &append(b"ab"),
-            &[7, 1, 2, 1, 1, 7, 8, 1, 7, 9, 1, 2, b'a', b'b', 0],
-        );
+        check(&append(b"ab"), &[7, 1, 2, 1, 1, 7, 8, 1, 7, 9, 1, 2, b'a', b'b', 0]);
         check(&VoteAsked::new(vote, last), &[7, 1, 2, 1, 1, 7, 9, 0]);
-        check(
-            &VoteAnswered::new(vote, last, true),
-            &[7, 1, 2, 1, 1, 1, 7, 9],
-        );
+        check(&VoteAnswered::new(vote, last, true), &[7, 1, 2, 1, 1, 1, 7, 9]);
         check::<Appended>(&Ok(last), &[0, 1, 7, 9]);
         check::<Appended>(&Err(StreamAppendError::Conflict(ninth)), &[1, 0, 7, 9]);
-        check::<Appended>(
-            &Err(StreamAppendError::HigherVote(vote)),
-            &[1, 1, 7, 1, 2, 1],
-        );
+        check::<Appended>(&Err(StreamAppendError::HigherVote(vote)), &[1, 1, 7, 1, 2, 1]);
         check(&Transfer::new(vote, 3, last), &[7, 1, 2, 1, 3, 1, 7, 9]);
         check(&Installed::new(vote), &[7, 1, 2, 1]);
     }
@@ -133,14 +122,8 @@ mod tests {
             assert!(decode::<Append>(&good[..cut]).is_err(), "cut to {cut}");
         }
         let longer = [&good[..], b"x"].concat();
-        assert!(matches!(
-            decode::<Append>(&longer),
-            Err(WireError::Garbled(_))
-        ));
+        assert!(matches!(decode::<Append>(&longer), Err(WireError::Garbled(_))));
         let newer = [&[2], &good[1..]].concat();
-        assert_eq!(
-            decode::<Append>(&newer).err(),
-            Some(WireError::Version { found: 2 })
-        );
+        assert_eq!(decode::<Append>(&newer).err(), Some(WireError::Version { found: 2 }));
     }
 }

@@ -82,10 +82,7 @@ async fn certificates_are_reloaded_unless_the_new_files_are_invalid() {
     let first = authority.certificate(1, 20);
     let files = write(dir.path(), &first);
     let stopping = CancellationToken::new();
-    let tls = TlsConfig {
-        pems: first,
-        files: Some(files.clone()),
-    };
+    let tls = TlsConfig { pems: first, files: Some(files.clone()) };
     let followed = Certificates::follow("certificate", Some(&tls), stopping.clone());
     let followed = followed.unwrap().unwrap();
     assert_eq!(days_until(followed.expires()), 19);
@@ -95,27 +92,16 @@ async fn certificates_are_reloaded_unless_the_new_files_are_invalid() {
     tokio::time::sleep(Duration::from_secs(6)).await;
     assert_eq!(days_until(followed.expires()), 19);
     std::fs::write(&files.key, &second.key).unwrap();
-    until("the new certificate", || {
-        days_until(followed.expires()) == 89
-    })
-    .await;
+    until("the new certificate", || days_until(followed.expires()) == 89).await;
     stopping.cancel();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_certificate_of_a_removed_node_is_refused() {
     let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new());
-    let addresses: Vec<String> = (0..3)
-        .map(|_| {
-            free_address(Ipv4Addr::LOCALHOST.into())
-                .unwrap()
-                .to_string()
-        })
-        .collect();
-    let tls = |node| TlsConfig {
-        pems: authority.certificate(node, 30),
-        files: None,
-    };
+    let addresses: Vec<String> =
+        (0..3).map(|_| free_address(Ipv4Addr::LOCALHOST.into()).unwrap().to_string()).collect();
+    let tls = |node| TlsConfig { pems: authority.certificate(node, 30), files: None };
     let starting = (1..).zip(&addresses).map(|(node, address)| {
         let config = ClusterConfig {
             dir: dir.path().join(node.to_string()),
@@ -142,15 +128,8 @@ async fn the_certificate_of_a_removed_node_is_refused() {
         line.tls_config(config).unwrap().connect().await.unwrap()
     };
     let ask = async |line: Channel| -> Result<u64, Status> {
-        let to = proto::Destination {
-            cluster: CLUSTER.to_owned(),
-            node: 1,
-            group: 0,
-        };
-        let request = proto::RaftMessage {
-            to: Some(to),
-            body: Default::default(),
-        };
+        let to = proto::Destination { cluster: CLUSTER.to_owned(), node: 1, group: 0 };
+        let request = proto::RaftMessage { to: Some(to), body: Default::default() };
         let answer = RaftServiceClient::new(line).read_index(request).await?;
         Ok(answer.into_inner().index)
     };
@@ -161,11 +140,7 @@ async fn the_certificate_of_a_removed_node_is_refused() {
     assert!(!denied(ask(connect(&third).await).await));
     let mut open = RaftServiceClient::new(connect(&third).await);
     let presence = proto::PresenceRequest {
-        to: Some(proto::Destination {
-            cluster: CLUSTER.to_owned(),
-            node: 1,
-            group: 0,
-        }),
+        to: Some(proto::Destination { cluster: CLUSTER.to_owned(), node: 1, group: 0 }),
         from: 3,
         address: String::new(),
     };
@@ -173,12 +148,7 @@ async fn the_certificate_of_a_removed_node_is_refused() {
     until("all three", || {
         nodes[0].meta().read(|_, state| {
             let active = espalier_orchestrator_core::state::NodePhase::Active;
-            state
-                .nodes()
-                .values()
-                .filter(|node| node.phase == active)
-                .count()
-                == 3
+            state.nodes().values().filter(|node| node.phase == active).count() == 3
         })
     })
     .await;
@@ -188,9 +158,7 @@ async fn the_certificate_of_a_removed_node_is_refused() {
         .await
         .expect("nobody tells the node that it is out");
     until("the end of its rights", || {
-        nodes[0]
-            .meta()
-            .read(|_, state| state.is_gone(espalier_orchestrator_core::NodeId(3)))
+        nodes[0].meta().read(|_, state| state.is_gone(espalier_orchestrator_core::NodeId(3)))
     })
     .await;
     assert!(denied(ask(connect(&third).await).await));

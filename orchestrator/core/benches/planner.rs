@@ -18,10 +18,7 @@ use espalier_orchestrator_core::{
 
 const RATE_BPS: u64 = 1_500_000;
 const REGIONS: u16 = 20;
-const TREE: TreeId = TreeId {
-    track: TrackIndex(0),
-    stripe: 0,
-};
+const TREE: TreeId = TreeId { track: TrackIndex(0), stripe: 0 };
 
 /// A planner and its audience, the oldest peers first.
 struct Audience {
@@ -144,9 +141,7 @@ impl Audience {
 
 fn peers() -> u64 {
     let given = std::env::var("PEERS").ok();
-    given
-        .and_then(|text| text.parse().ok())
-        .unwrap_or(1_000_000)
+    given.and_then(|text| text.parse().ok()).unwrap_or(1_000_000)
 }
 
 fn events(criterion: &mut Criterion) {
@@ -196,11 +191,7 @@ fn region_loss(criterion: &mut Criterion) {
     group.finish();
     let rebuilt = || Planner::from_records(&snapshot, now).state_hash();
     assert_eq!(rebuilt(), rebuilt(), "two rebuilds are the same");
-    assert_eq!(
-        rebuilt(),
-        live,
-        "and have every edge of the planner that went on"
-    );
+    assert_eq!(rebuilt(), live, "and have every edge of the planner that went on");
 }
 
 fn records_of_region(records: &ShardState, region: u16) -> Vec<PeerId> {

@@ -100,19 +100,14 @@ impl Audience {
         let batch = move |first: u64| first..(first + BATCH).min(self.peers);
         let joins = numbers.clone().map(move |first| Entry {
             peers: batch(first)
-                .map(|number| PeerChange {
-                    peer: Self::id(number),
-                    record: Self::offer(),
-                })
+                .map(|number| PeerChange { peer: Self::id(number), record: Self::offer() })
                 .collect(),
             edges: batch(first).map(|number| self.edge(number)).collect(),
             assignments: batch(first).map(Self::tells).collect(),
             ..Entry::new(INCARNATION, NOW)
         });
         let successions = numbers.map(move |first| Entry {
-            edges: batch(first)
-                .filter_map(|number| self.succession(number))
-                .collect(),
+            edges: batch(first).filter_map(|number| self.succession(number)).collect(),
             ..Entry::new(INCARNATION, NOW)
         });
         joins.chain(successions.filter(|entry| !entry.is_empty()))
@@ -155,10 +150,7 @@ fn tracks() -> ShardOp {
         rate_bps: 1_500_000,
         measured: true,
     };
-    decide(Entry {
-        tracks: Some(vec![track]),
-        ..Entry::new(INCARNATION, NOW)
-    })
+    decide(Entry { tracks: Some(vec![track]), ..Entry::new(INCARNATION, NOW) })
 }
 
 fn decide(entry: Entry) -> ShardOp {
@@ -184,14 +176,8 @@ fn processor_time() -> Duration {
 }
 
 fn apply(shard: &mut ShardState, index: u64, op: ShardOp) {
-    let outcomes = shard.apply(
-        &ShardEntry::new(TERM, vec![op]),
-        LogPosition { term: TERM, index },
-    );
-    assert!(
-        outcomes.iter().all(|outcome| outcome.is_ok()),
-        "{outcomes:?}"
-    );
+    let outcomes = shard.apply(&ShardEntry::new(TERM, vec![op]), LogPosition { term: TERM, index });
+    assert!(outcomes.iter().all(|outcome| outcome.is_ok()), "{outcomes:?}");
 }
 
 /// Returns the resident memory in MiB, or zero if the system does not report it.
@@ -204,13 +190,8 @@ fn resident() -> u64 {
 
 fn main() {
     let given = std::env::args().find_map(|argument| argument.parse().ok());
-    let audience = Audience {
-        peers: given.unwrap_or(1_000_000),
-    };
-    println!(
-        "{} peers, random ids, {FANOUT} children each",
-        audience.peers
-    );
+    let audience = Audience { peers: given.unwrap_or(1_000_000) };
+    println!("{} peers, random ids, {FANOUT} children each", audience.peers);
 
     let mut shard = ShardState::default();
     apply(&mut shard, 1, create());
@@ -218,17 +199,11 @@ fn main() {
     let ops: Vec<_> = audience.entries().map(decide).collect();
     let bytes: Vec<_> = measured("entries encoded", || {
         let entry = |op: &ShardOp| ShardEntry::new(TERM, vec![op.clone()]).encode();
-        ops.iter()
-            .map(|op| entry(op).expect("invariant: a short entry"))
-            .collect()
+        ops.iter().map(|op| entry(op).expect("invariant: a short entry")).collect()
     });
     drop(ops);
     let total: usize = bytes.iter().map(Vec::len).sum();
-    println!(
-        "{:<44} {:>12}",
-        "bytes of entries a peer",
-        total as u64 / audience.peers
-    );
+    println!("{:<44} {:>12}", "bytes of entries a peer", total as u64 / audience.peers);
     let before = resident();
     measured("entries decoded and applied", || {
         for (index, bytes) in (3..).zip(&bytes) {
@@ -238,50 +213,29 @@ fn main() {
         }
     });
     drop(bytes);
-    println!(
-        "{:<44} {:>12}",
-        "state, MiB",
-        resident().saturating_sub(before)
-    );
+    println!("{:<44} {:>12}", "state, MiB", resident().saturating_sub(before));
 
     let frozen = measured("clone", || shard.clone());
     measured("first change after the clone", || {
-        let entry = Entry {
-            assignments: vec![Audience::tells(77)],
-            ..Entry::new(INCARNATION, NOW)
-        };
+        let entry =
+            Entry { assignments: vec![Audience::tells(77)], ..Entry::new(INCARNATION, NOW) };
         apply(&mut shard, 1_000_000, decide(entry));
     });
     let mut snapshot = Vec::new();
     measured("snapshot written", || frozen.write_snapshot(&mut snapshot))
         .expect("invariant: memory takes it");
-    println!(
-        "{:<44} {:>12}",
-        "bytes of snapshot a peer",
-        snapshot.len() as u64 / audience.peers
-    );
+    println!("{:<44} {:>12}", "bytes of snapshot a peer", snapshot.len() as u64 / audience.peers);
     drop(frozen);
     let read = measured("snapshot read", || ShardState::read_snapshot(&snapshot[..]))
         .expect("invariant: it was written");
     measured("hash", || read.hash());
     drop((snapshot, shard));
 
-    let state = &read
-        .channel(&channel())
-        .expect("invariant: it was made")
-        .state;
+    let state = &read.channel(&channel()).expect("invariant: it was made").state;
     let before = resident();
-    let mut engine = measured("engine rebuilt", || {
-        ChannelEngine::from_state(state, 2, NOW)
-    });
-    println!(
-        "{:<44} {:>12}",
-        "engine, MiB",
-        resident().saturating_sub(before)
-    );
-    let again = measured("engine rebuilt again", || {
-        ChannelEngine::from_state(state, 2, NOW)
-    });
+    let mut engine = measured("engine rebuilt", || ChannelEngine::from_state(state, 2, NOW));
+    println!("{:<44} {:>12}", "engine, MiB", resident().saturating_sub(before));
+    let again = measured("engine rebuilt again", || ChannelEngine::from_state(state, 2, NOW));
     drop(again);
     let attached = audience.peers.min(100_000);
     measured("100,000 peers attached", || {
@@ -290,16 +244,11 @@ fn main() {
             while engine.poll_command().is_some() {}
         }
     });
-    measured("absence counts", || {
-        engine.handle(ChannelEvent::AbsenceCounts, NOW)
-    });
+    measured("absence counts", || engine.handle(ChannelEvent::AbsenceCounts, NOW));
     let findings = measured("check", || engine.check());
     // The digests in the entries are made up, so they do not match the planned assignments.
     let mut findings = findings.iter();
-    let findings: Vec<_> = findings
-        .find(|one| one.invariant != "assignment")
-        .into_iter()
-        .collect();
+    let findings: Vec<_> = findings.find(|one| one.invariant != "assignment").into_iter().collect();
     assert!(findings.is_empty(), "{:?}", findings.first());
 }
 

@@ -320,10 +320,7 @@ struct RecentSet<T> {
 
 impl<T> Default for RecentSet<T> {
     fn default() -> Self {
-        Self {
-            until: BTreeMap::new(),
-            order: VecDeque::new(),
-        }
+        Self { until: BTreeMap::new(), order: VecDeque::new() }
     }
 }
 

@@ -90,11 +90,7 @@ impl Policy {
     /// Returns every mistake in the draft, each with its key.
     pub fn validate(draft: &PolicyDraft) -> Result<Self, PolicyError> {
         let mistakes = mistakes::find(draft);
-        if mistakes.is_empty() {
-            Ok(Self::complete(draft))
-        } else {
-            Err(PolicyError { mistakes })
-        }
+        if mistakes.is_empty() { Ok(Self::complete(draft)) } else { Err(PolicyError { mistakes }) }
     }
 
     fn complete(draft: &PolicyDraft) -> Self {
@@ -184,11 +180,7 @@ impl Policy {
     /// Returns the policy with a fixed number of stripes.
     pub(crate) fn with_stripes(self, stripes: u8) -> Self {
         let stripe_choice = StripeChoice::Operator;
-        Self {
-            stripes,
-            stripe_choice,
-            ..self
-        }
+        Self { stripes, stripe_choice, ..self }
     }
 
     /// Whether the planner chooses the number of stripes.
@@ -252,9 +244,7 @@ impl Policy {
     /// least 1.
     pub(crate) fn edge_cost(&self, rate_bps: u64) -> u64 {
         let cost = u128::from(rate_bps) * u128::from(self.overhead_permille);
-        u64::try_from(cost.div_ceil(1000))
-            .unwrap_or(u64::MAX)
-            .max(1)
+        u64::try_from(cost.div_ceil(1000)).unwrap_or(u64::MAX).max(1)
     }
 }
 

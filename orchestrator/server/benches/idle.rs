@@ -57,11 +57,7 @@ async fn main() -> Result<()> {
         };
         let requests = (first..first + count).map(request).collect();
         let batch = v1::BatchCreateChannelsRequest { requests };
-        let results = channels
-            .batch_create_channels(batch)
-            .await?
-            .into_inner()
-            .results;
+        let results = channels.batch_create_channels(batch).await?.into_inner().results;
         let failed = results.iter().find(|result| result.code != 0);
         ensure!(failed.is_none(), "{failed:?}");
         Ok(())
@@ -88,10 +84,7 @@ async fn main() -> Result<()> {
     let seconds = MEASURED.as_secs();
     println!("{CHANNELS} channels that nobody watches, at the one node that owns them:");
     println!("  created in batches in  {creation:>6.1} s");
-    println!(
-        "  memory a channel       {:>6} kB; the node alone {before} kB",
-        each(after)
-    );
+    println!("  memory a channel       {:>6} kB; the node alone {before} kB", each(after));
     println!("  just after creation    {:>6} kB", each(awake));
     println!(
         "  processor time         {:>6.2} % of a core; the node alone {:.2} %",
@@ -109,9 +102,8 @@ async fn origin(reads: Arc<AtomicU64>) -> Result<std::net::SocketAddr> {
         counted.fetch_add(1, Ordering::Relaxed);
         let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
         let first = now.unwrap_or_default().as_secs() / 2;
-        let segments: String = (first..first + 4)
-            .map(|it| format!("#EXTINF:2.0,\n{it}.ts\n"))
-            .collect();
+        let segments: String =
+            (first..first + 4).map(|it| format!("#EXTINF:2.0,\n{it}.ts\n")).collect();
         let text = format!(
             "#EXTM3U\n#EXT-X-VERSION:3\n#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:{first}\n{segments}"
         );

@@ -32,9 +32,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 fn authorized<T>(message: T, token: &str) -> Result<Request<T>> {
     let mut request = Request::new(message);
-    request
-        .metadata_mut()
-        .insert("authorization", format!("Bearer {token}").parse()?);
+    request.metadata_mut().insert("authorization", format!("Bearer {token}").parse()?);
     Ok(request)
 }
 
@@ -66,9 +64,7 @@ async fn watch(endpoint: Endpoint, token: String, viewer: u32, start: Instant) -
         tokio::time::sleep_until((start + MINUTE * minute + MINUTE * viewer / VIEWERS).into())
             .await;
         client.measure(v1::MeasureRequest::default()).await?;
-        client
-            .measure(authorized(measurement(viewer, minute.into()), &token)?)
-            .await?;
+        client.measure(authorized(measurement(viewer, minute.into()), &token)?).await?;
     }
     Ok(())
 }
@@ -89,16 +85,11 @@ async fn main() -> Result<()> {
     let token = support::viewer_token(std::slice::from_ref(&endpoint), &admin).await?;
     let (idle, memory) = (load(&node).await?, node.memory()?);
     let start = Instant::now();
-    let viewers: JoinSet<_> = (0..VIEWERS)
-        .map(|it| watch(endpoint.clone(), token.clone(), it, start))
-        .collect();
+    let viewers: JoinSet<_> =
+        (0..VIEWERS).map(|it| watch(endpoint.clone(), token.clone(), it, start)).collect();
     let (connecting, steady) = (load(&node).await?, load(&node).await?);
     let memory = node.memory()?.saturating_sub(memory) / u64::from(VIEWERS);
-    viewers
-        .join_all()
-        .await
-        .into_iter()
-        .collect::<Result<()>>()?;
+    viewers.join_all().await.into_iter().collect::<Result<()>>()?;
     println!(
         "share of a core: {steady:.1} % with {VIEWERS} viewers, {connecting:.1} % while they connect, {idle:.1} % without"
     );

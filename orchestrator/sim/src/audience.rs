@@ -38,10 +38,7 @@ pub(crate) struct Peer {
 impl Peer {
     /// Returns the parents that have not answered an offer.
     pub(crate) fn unanswered(&self) -> impl Iterator<Item = PeerId> {
-        let tracks = self
-            .assignment
-            .iter()
-            .flat_map(|assignment| &assignment.tracks);
+        let tracks = self.assignment.iter().flat_map(|assignment| &assignment.tracks);
         let parents = tracks.filter_map(|track| track.source?.peer());
         parents.filter(|parent| !self.answered.contains(parent))
     }
@@ -66,15 +63,7 @@ impl Audience {
         most: usize,
         rng: SimRng,
     ) -> Self {
-        Self {
-            peers: BTreeMap::new(),
-            nodes,
-            channels,
-            most,
-            last: 0,
-            rng,
-            calm: false,
-        }
+        Self { peers: BTreeMap::new(), nodes, channels, most, last: 0, rng, calm: false }
     }
 
     /// Adds a peer, if there is room, and schedules the next arrival.
@@ -151,10 +140,7 @@ impl Audience {
         let Some(peer) = self.peers.get(&id).filter(|peer| peer.connection.is_none()) else {
             return;
         };
-        let tracks = peer
-            .assignment
-            .iter()
-            .flat_map(|assignment| &assignment.tracks);
+        let tracks = peer.assignment.iter().flat_map(|assignment| &assignment.tracks);
         let standby: BTreeMap<_, _> = tracks.map(|track| (&track.track, track.standby)).collect();
         let held = peer.flowing.iter().map(|(track, source)| HeldEdge {
             track: track.clone(),
@@ -166,21 +152,13 @@ impl Audience {
         let opened = SessionOpened {
             attachment: peer.opened.attachment + 1,
             held: held.collect(),
-            generation: peer
-                .assignment
-                .as_ref()
-                .map(|assignment| assignment.generation),
+            generation: peer.assignment.as_ref().map(|assignment| assignment.generation),
             ..peer.opened.clone()
         };
-        let open = Up::Open {
-            channel: peer.channel.clone(),
-            opened: opened.clone(),
-            proven: peer.proven,
-        };
+        let open =
+            Up::Open { channel: peer.channel.clone(), opened: opened.clone(), proven: peer.proven };
         let connection = context.dial(End::Peer(id), node);
-        context.audit.note(id.0 ^ node << 40, || {
-            format!("{id} opens a session at node {node}")
-        });
+        context.audit.note(id.0 ^ node << 40, || format!("{id} opens a session at node {node}"));
         context.send(connection, Side::Caller, Payload::Up(open));
         if let Some(peer) = self.peers.get_mut(&id) {
             peer.opened = opened;
@@ -197,10 +175,7 @@ impl Audience {
         payload: Payload,
         context: &mut Context,
     ) {
-        let Some(peer) = self
-            .peers
-            .get_mut(&id)
-            .filter(|peer| peer.connection == Some(connection))
+        let Some(peer) = self.peers.get_mut(&id).filter(|peer| peer.connection == Some(connection))
         else {
             return context.close(connection, Side::Caller);
         };
@@ -233,9 +208,7 @@ impl Audience {
             | Payload::Signal(..)
             | Payload::Up(_)) => {
                 let detail = format!("{id} was sent {other:?}");
-                context
-                    .audit
-                    .violated("messages reach the right receiver", detail);
+                context.audit.violated("messages reach the right receiver", detail);
             }
         }
     }
@@ -254,18 +227,12 @@ impl Audience {
             let same = content_digest(known) == content_digest(&assignment);
             if known.generation == generation && !same {
                 let detail = format!("{id} got two assignments under {generation}");
-                context
-                    .audit
-                    .violated("one assignment a generation", detail);
+                context.audit.violated("one assignment a generation", detail);
             }
         }
         peer.assignment = Some(assignment);
         self.offer(id, context);
-        self.send(
-            id,
-            Up::Update(PeerUpdate::Acknowledged(generation)),
-            context,
-        );
+        self.send(id, Up::Update(PeerUpdate::Acknowledged(generation)), context);
         let wait = self.rng.millis(10, 400);
         context.after(wait, Event::Flow(id));
     }
@@ -306,10 +273,7 @@ impl Audience {
             };
             if let (false, Source::Peer(gone)) = (there(from), from) {
                 dead.insert(gone);
-                from = track
-                    .standby
-                    .filter(|standby| there(*standby))
-                    .unwrap_or(Source::Cdn);
+                from = track.standby.filter(|standby| there(*standby)).unwrap_or(Source::Cdn);
             }
             flowing.insert(track.track.clone(), from);
         }
@@ -336,11 +300,7 @@ impl Audience {
         state: LinkState,
         context: &mut Context,
     ) {
-        let report = LinkReport {
-            peer,
-            neighbour,
-            state,
-        };
+        let report = LinkReport { peer, neighbour, state };
         self.send(peer, Up::Update(PeerUpdate::Link(report)), context);
     }
 
@@ -352,19 +312,9 @@ impl Audience {
         state: SourceState,
         context: &mut Context,
     ) {
-        let assignment = self
-            .peers
-            .get(&peer)
-            .and_then(|peer| peer.assignment.as_ref());
+        let assignment = self.peers.get(&peer).and_then(|peer| peer.assignment.as_ref());
         let generation = assignment.map(|assignment| assignment.generation);
-        let report = SourceReport {
-            peer,
-            track,
-            stripe: 0,
-            source,
-            state,
-            generation,
-        };
+        let report = SourceReport { peer, track, stripe: 0, source, state, generation };
         self.send(peer, Up::Update(PeerUpdate::Source(report)), context);
     }
 
@@ -413,10 +363,7 @@ impl Audience {
 
     fn neighbour(&mut self, id: PeerId) -> Option<PeerId> {
         let assignment = self.peers.get(&id)?.assignment.as_ref()?;
-        let sources = assignment
-            .tracks
-            .iter()
-            .filter_map(|track| track.source?.peer());
+        let sources = assignment.tracks.iter().filter_map(|track| track.source?.peer());
         let children = assignment.children.iter().map(|child| child.peer);
         let neighbours: Vec<_> = sources.chain(children).collect();
         self.rng.pick(&neighbours).copied()
@@ -436,10 +383,7 @@ impl Audience {
         let Some(peer) = self.peers.get(&id) else {
             return;
         };
-        let tracks = peer
-            .assignment
-            .iter()
-            .flat_map(|assignment| assignment.tracks.clone());
+        let tracks = peer.assignment.iter().flat_map(|assignment| assignment.tracks.clone());
         let tracks: Vec<_> = tracks.collect();
         let Some(track) = self.rng.pick(&tracks).cloned() else {
             return;

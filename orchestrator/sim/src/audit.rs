@@ -51,13 +51,8 @@ struct Inner {
 
 impl Audit {
     pub(crate) fn new(recording: bool) -> Self {
-        let inner = Inner {
-            recording,
-            ..Inner::default()
-        };
-        Self {
-            inner: Arc::new(Mutex::new(inner)),
-        }
+        let inner = Inner { recording, ..Inner::default() };
+        Self { inner: Arc::new(Mutex::new(inner)) }
     }
 
     /// Records an event. The digest becomes part of the history's hash. The text is only created if
@@ -78,9 +73,7 @@ impl Audit {
     /// Records a violation. Only the first one is kept.
     pub(crate) fn violated(&self, rule: &'static str, detail: String) {
         self.note(0xbad, || format!("VIOLATION {rule}: {detail}"));
-        self.lock()
-            .violation
-            .get_or_insert(Violation { rule, detail });
+        self.lock().violation.get_or_insert(Violation { rule, detail });
     }
 
     pub(crate) fn violation(&self) -> Option<Violation> {
@@ -213,11 +206,7 @@ impl Audit {
         let again = term > generation.term;
         let key = (channel.clone(), generation.incarnation, generation.term);
         let sender = (by.node, by.boot);
-        let known = if again {
-            sender
-        } else {
-            *self.lock().senders.entry(key).or_insert(sender)
-        };
+        let known = if again { sender } else { *self.lock().senders.entry(key).or_insert(sender) };
         if term < generation.term || known != sender {
             let detail = format!(
                 "{channel} {generation}: told by {known:?} and in term {term} by {sender:?}"

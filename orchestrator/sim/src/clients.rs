@@ -91,11 +91,7 @@ impl Clients {
             5..=7 => Request::Write(value),
             _ => Request::Swap(asking.seen.get(&channel).copied().unwrap_or(0), value),
         };
-        asking.pending = Some(Pending {
-            channel: channel.clone(),
-            request,
-            invoked,
-        });
+        asking.pending = Some(Pending { channel: channel.clone(), request, invoked });
         context.after(ANSWER_TIMEOUT, Event::Late(client, invoked));
         let (there, back) = (self.rng.millis(0, 8), self.rng.millis(0, 8));
         let process = me.clone();

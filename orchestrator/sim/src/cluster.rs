@@ -64,13 +64,7 @@ impl Run {
     /// Creates a run with this seed and without planted bugs.
     #[must_use]
     pub fn of(seed: u64) -> Self {
-        Self {
-            seed,
-            kind: Kind::default(),
-            nodes: None,
-            bug: None,
-            recording: false,
-        }
+        Self { seed, kind: Kind::default(), nodes: None, bug: None, recording: false }
     }
 
     /// Plays the run.
@@ -97,21 +91,11 @@ impl Run {
         let panic = PANIC.take().flatten();
         let mut violation = audit.violation();
         if let (None, Some(detail)) = (&violation, panic) {
-            violation = Some(Violation {
-                rule: "nothing panics",
-                detail,
-            });
+            violation = Some(Violation { rule: "nothing panics", detail });
         }
         let (applied, operations, virtual_time) = played.unwrap_or_default();
         let (history, events) = audit.history();
-        Outcome {
-            violation,
-            history,
-            events,
-            applied,
-            operations,
-            virtual_time,
-        }
+        Outcome { violation, history, events, applied, operations, virtual_time }
     }
 }
 

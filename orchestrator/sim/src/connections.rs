@@ -60,11 +60,7 @@ pub(crate) enum Payload {
 /// A message from a peer to its gateway.
 #[derive(Debug, Clone)]
 pub(crate) enum Up {
-    Open {
-        channel: ChannelId,
-        opened: SessionOpened,
-        proven: bool,
-    },
+    Open { channel: ChannelId, opened: SessionOpened, proven: bool },
     Update(PeerUpdate),
     Report(PeerReport),
     Signal(PeerId, PeerSignal),
@@ -122,20 +118,12 @@ pub(crate) enum Pumped {
 
 impl Connections {
     pub(crate) fn new(network: SimNetwork, rng: SimRng) -> Self {
-        Self {
-            connections: BTreeMap::new(),
-            last: 0,
-            network,
-            rng,
-        }
+        Self { connections: BTreeMap::new(), last: 0, network, rng }
     }
 
     pub(crate) fn dial(&mut self, caller: End, called: End) -> ConnectionId {
         self.last += 1;
-        let connection = Connection {
-            ends: [caller, called],
-            lanes: Default::default(),
-        };
+        let connection = Connection { ends: [caller, called], lanes: Default::default() };
         self.connections.insert(ConnectionId(self.last), connection);
         ConnectionId(self.last)
     }
@@ -216,9 +204,7 @@ impl Connections {
     pub(crate) fn of(&self, node: RaftNodeId, boot: u64) -> Vec<(ConnectionId, Side)> {
         let end = End::Node(node, boot);
         let sides = self.connections.iter().flat_map(|(id, connection)| {
-            let sides = [Side::Caller, Side::Called]
-                .into_iter()
-                .zip(connection.ends);
+            let sides = [Side::Caller, Side::Called].into_iter().zip(connection.ends);
             sides.map(|(side, at)| (*id, side, at))
         });
         let own = sides.filter(|(_, _, at)| *at == end);
@@ -242,9 +228,7 @@ impl Connections {
     /// Picks this many random connections.
     pub(crate) fn some(&mut self, count: u64) -> Vec<ConnectionId> {
         let all: Vec<ConnectionId> = self.connections.keys().copied().collect();
-        (0..count)
-            .filter_map(|_| self.rng.pick(&all).copied())
-            .collect()
+        (0..count).filter_map(|_| self.rng.pick(&all).copied()).collect()
     }
 }
 

@@ -91,9 +91,7 @@ impl Disk {
             rng,
             bug,
         };
-        Self {
-            state: Arc::new(Mutex::new(state)),
-        }
+        Self { state: Arc::new(Mutex::new(state)) }
     }
 
     /// Mounts the disk for a process. Must be called in a task of that process.
@@ -128,10 +126,7 @@ impl Disk {
                 state.durable.entry(group).or_default().take(write);
             } else if let (Write::Append(entries), true) = (write, place == kept && !lose_all) {
                 let some = state.rng.below(entries.len() as u64 + 1);
-                let some = entries
-                    .into_iter()
-                    .take(usize::try_from(some).unwrap_or(0))
-                    .collect();
+                let some = entries.into_iter().take(usize::try_from(some).unwrap_or(0)).collect();
                 let content = state.durable.entry(group).or_default();
                 content.take(Write::Append(some));
             }
@@ -150,11 +145,7 @@ impl Disk {
 impl Mounted {
     /// Returns the log and the snapshots of a group.
     pub(crate) fn group(&self, group: GroupId) -> (SimLog, SimSnapshots) {
-        let log = SimLog {
-            state: Arc::clone(&self.state),
-            group,
-            wake: self.wake.clone(),
-        };
+        let log = SimLog { state: Arc::clone(&self.state), group, wake: self.wake.clone() };
         let mut state = lock(&self.state);
         let rng = state.rng.stream("snapshots", u64::from(group.0));
         let snapshots = SimSnapshots {
@@ -192,8 +183,7 @@ impl Content {
     /// Returns the next index. `None` if any index may follow.
     fn next(&self) -> Option<u64> {
         let last = self.entries.keys().next_back().copied();
-        last.or(self.purged.map(|id| id.index()))
-            .map(|last| last + 1)
+        last.or(self.purged.map(|id| id.index())).map(|last| last + 1)
     }
 }
 
@@ -296,9 +286,7 @@ impl RaftLogStorage<Types<Rt>> for SimLog {
         if self.has(Bug::UnsyncedVote) {
             return Ok(());
         }
-        written
-            .await
-            .map_err(|_gone| io::Error::other("the writer is gone"))
+        written.await.map_err(|_gone| io::Error::other("the writer is gone"))
     }
 
     async fn save_committed(&mut self, committed: Option<LogId<Rt>>) -> io::Result<()> {

@@ -18,8 +18,7 @@ impl World {
             return;
         }
         let wait = self.context.network.delay();
-        self.context
-            .after(wait, Event::ToNode(at, NodeEvent::Line(of, event)));
+        self.context.after(wait, Event::ToNode(at, NodeEvent::Line(of, event)));
     }
 
     fn crash(&mut self, node: RaftNodeId, lose_all: bool) {
@@ -29,9 +28,9 @@ impl World {
         life.end();
         self.context.boots.remove(&node);
         let lost = self.disks[&node].crash(lose_all);
-        self.context.audit.note(node << 16 ^ lost as u64, || {
-            format!("node {node} dies, {lost} writes are lost")
-        });
+        self.context
+            .audit
+            .note(node << 16 ^ lost as u64, || format!("node {node} dies, {lost} writes are lost"));
         for (connection, side) in self.context.connections.of(node, life.boot) {
             self.context.close(connection, side);
         }
@@ -77,9 +76,7 @@ impl World {
             }
             Fault::Suspect(suspicion) => self.suspect(&suspicion),
             Fault::Storm(_) => {
-                self.context
-                    .network
-                    .set_quality(self.plan.quality.degraded());
+                self.context.network.set_quality(self.plan.quality.degraded());
             }
             Fault::Lull => {
                 if self.healed_at.is_none() {
@@ -120,12 +117,8 @@ impl World {
         let Some(suspected) = suspicion.whom.or(leader) else {
             return;
         };
-        let others: Vec<RaftNodeId> = self
-            .nodes
-            .keys()
-            .copied()
-            .filter(|node| *node != suspected)
-            .collect();
+        let others: Vec<RaftNodeId> =
+            self.nodes.keys().copied().filter(|node| *node != suspected).collect();
         for at in &others {
             if self.context.rng.chance(suspicion.share) {
                 self.line(*at, suspected, LinkEvent::Refused);
@@ -135,9 +128,7 @@ impl World {
             }
         }
         if let Some((wait, lasts)) = suspicion.cut {
-            let pairs = others
-                .iter()
-                .flat_map(|other| [(*other, suspected), (suspected, *other)]);
+            let pairs = others.iter().flat_map(|other| [(*other, suspected), (suspected, *other)]);
             let cut = Fault::Cut(pairs.collect(), lasts);
             self.context.after(wait, Event::Fault(cut));
             self.context.after(wait + lasts, Event::Fault(Fault::Mend));

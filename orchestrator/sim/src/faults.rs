@@ -105,11 +105,7 @@ impl Plan {
                 kept_entries: rng.range(2, 200),
                 ..Settings::default()
             },
-            skew: if rng.chance(500) {
-                rng.below(100_000)
-            } else {
-                0
-            },
+            skew: if rng.chance(500) { rng.below(100_000) } else { 0 },
             pipelined: rng.chance(650),
             fault_mix,
             pause: [busy / 4, busy * 2].map(Duration::from_millis),
@@ -156,9 +152,7 @@ impl Plan {
             4 => Fault::Suspect(Suspicion {
                 share: rng.range(400, 1_200),
                 whom: rng.chance(300).then_some(node),
-                cut: rng
-                    .chance(600)
-                    .then(|| (rng.millis(0, 40), rng.millis(100, 1_500))),
+                cut: rng.chance(600).then(|| (rng.millis(0, 40), rng.millis(100, 1_500))),
             }),
             5 => Fault::Storm(rng.millis(100, 3_000)),
             6 => Fault::Break(rng.range(1, 12)),
@@ -214,8 +208,7 @@ pub(crate) fn lines(all: &[RaftNodeId], rng: &mut SimRng) -> Vec<(RaftNodeId, Ra
     };
     let down = pairs.filter(|pair| pair.0 != pair.1 && down(pair));
     let name = |place: u64| all.get(usize::try_from(place).ok()?).copied();
-    down.filter_map(|(from, to)| Some((name(from)?, name(to)?)))
-        .collect()
+    down.filter_map(|(from, to)| Some((name(from)?, name(to)?))).collect()
 }
 
 /// Returns how long a node is down. Often this is so short that it returns before the others have

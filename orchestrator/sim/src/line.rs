@@ -54,12 +54,7 @@ pub(crate) struct Lines {
 impl Lines {
     /// Returns the network for one group.
     pub(crate) fn of(&self, group: GroupId) -> Line {
-        Line {
-            lines: self.clone(),
-            group,
-            to: 0,
-            kept: None,
-        }
+        Line { lines: self.clone(), group, to: 0, kept: None }
     }
 }
 
@@ -91,9 +86,7 @@ impl Line {
         let Lines { network, from, .. } = &self.lines;
         let ask =
             move |there: &Arc<_>| Some(ask(crate::network::Listener::group(there, to, group)?));
-        network
-            .call((*from, address), patience, ask, grants_vote)
-            .await
+        network.call((*from, address), patience, ask, grants_vote).await
     }
 }
 
@@ -112,12 +105,7 @@ impl RaftNetworkFactory<Types<Rt>> for Line {
 
     async fn new_client(&mut self, target: RaftNodeId, node: &NodeInfo) -> Line {
         let kept = self.lines.keeping.then(|| node.cluster_address.clone());
-        Line {
-            lines: self.lines.clone(),
-            group: self.group,
-            to: target,
-            kept,
-        }
+        Line { lines: self.lines.clone(), group: self.group, to: target, kept }
     }
 }
 
@@ -133,9 +121,7 @@ impl RaftNetworkV2<Types<Rt>> for Line {
             let request = request.clone();
             async move {
                 let mut answers = there.append(futures::stream::iter([request]).boxed());
-                let ended = || Stopped {
-                    reason: "the stream ended without an answer".into(),
-                };
+                let ended = || Stopped { reason: "the stream ended without an answer".into() };
                 answers.next().await.ok_or_else(ended)?
             }
             .boxed()
@@ -207,9 +193,8 @@ impl RaftNetworkV2<Types<Rt>> for Line {
         let ask = move |there: Endpoint| {
             let sent = sent.clone();
             async move {
-                let received = receive(&there.snapshots(), &sent).map_err(|error| Stopped {
-                    reason: error.to_string(),
-                })?;
+                let received = receive(&there.snapshots(), &sent)
+                    .map_err(|error| Stopped { reason: error.to_string() })?;
                 there.install(vote, received).await
             }
             .boxed()

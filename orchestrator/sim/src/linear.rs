@@ -51,11 +51,7 @@ pub(crate) fn check(initial: u64, history: &[Operation]) -> Result<(), usize> {
         left: known,
         best: known,
     };
-    if search.go(initial) {
-        Ok(())
-    } else {
-        Err(known - search.best)
-    }
+    if search.go(initial) { Ok(()) } else { Err(known - search.best) }
 }
 
 struct Search {
@@ -74,10 +70,7 @@ impl Search {
         }
         let first = self.done.iter().position(|done| !done).unwrap_or(0);
         let open = (first..self.operations.len()).filter(|at| !self.done[*at]);
-        let end = open
-            .map(|at| self.operations[at].returned)
-            .min()
-            .unwrap_or(0);
+        let end = open.map(|at| self.operations[at].returned).min().unwrap_or(0);
         // Operations invoked after the earliest return must come after it.
         for at in first..self.operations.len() {
             let operation = self.operations[at];
@@ -153,44 +146,20 @@ mod tests {
             ("nothing", &[], true),
             ("the initial value", &[(Read, Value(0), 1, 2)], true),
             ("a value from nowhere", &[(Read, Value(7), 1, 2)], false),
-            (
-                "its own write",
-                &[(Write(1), Written, 1, 2), (Read, Value(1), 3, 4)],
-                true,
-            ),
-            (
-                "a stale read",
-                &[(Write(1), Written, 1, 2), (Read, Value(0), 3, 4)],
-                false,
-            ),
-            (
-                "either, meanwhile",
-                &[(Write(1), Written, 1, 4), (Read, Value(0), 2, 3)],
-                true,
-            ),
+            ("its own write", &[(Write(1), Written, 1, 2), (Read, Value(1), 3, 4)], true),
+            ("a stale read", &[(Write(1), Written, 1, 2), (Read, Value(0), 3, 4)], false),
+            ("either, meanwhile", &[(Write(1), Written, 1, 4), (Read, Value(0), 2, 3)], true),
             (
                 "new and then old again",
-                &[
-                    (Write(1), Written, 1, 9),
-                    (Read, Value(1), 2, 3),
-                    (Read, Value(0), 4, 5),
-                ],
+                &[(Write(1), Written, 1, 9), (Read, Value(1), 2, 3), (Read, Value(0), 4, 5)],
                 false,
             ),
             (
                 "unknown and late",
-                &[
-                    (Write(1), Unknown, 1, NEVER),
-                    (Read, Value(0), 2, 3),
-                    (Read, Value(1), 4, 5),
-                ],
+                &[(Write(1), Unknown, 1, NEVER), (Read, Value(0), 2, 3), (Read, Value(1), 4, 5)],
                 true,
             ),
-            (
-                "unknown and never",
-                &[(Write(1), Unknown, 1, NEVER), (Read, Value(0), 2, 3)],
-                true,
-            ),
+            ("unknown and never", &[(Write(1), Unknown, 1, NEVER), (Read, Value(0), 2, 3)], true),
             (
                 "unknown, but not before it was asked",
                 &[(Read, Value(1), 1, 2), (Write(1), Unknown, 3, NEVER)],
@@ -208,11 +177,7 @@ mod tests {
             ),
             (
                 "a lost write",
-                &[
-                    (Write(1), Written, 1, 2),
-                    (Write(2), Written, 3, 4),
-                    (Read, Value(1), 5, 6),
-                ],
+                &[(Write(1), Written, 1, 2), (Write(2), Written, 3, 4), (Read, Value(1), 5, 6)],
                 false,
             ),
             (
@@ -230,11 +195,7 @@ mod tests {
                 &[(Swap(0, 1), Written, 1, 4), (Swap(0, 2), Written, 2, 5)],
                 false,
             ),
-            (
-                "refused for no reason",
-                &[(Swap(0, 1), Refused, 1, 2)],
-                false,
-            ),
+            ("refused for no reason", &[(Swap(0, 1), Refused, 1, 2)], false),
             (
                 "refused by who was not heard of",
                 &[(Write(5), Unknown, 1, NEVER), (Swap(0, 1), Refused, 2, 3)],
@@ -267,22 +228,14 @@ mod tests {
                         (Request::Write(number), Response::Written)
                     }
                     _ => {
-                        let old = if rng.chance(600) {
-                            value
-                        } else {
-                            number + 1_000
-                        };
+                        let old = if rng.chance(600) { value } else { number + 1_000 };
                         let fits = old == value;
                         if fits {
                             value = number;
                         }
                         (
                             Request::Swap(old, number),
-                            if fits {
-                                Response::Written
-                            } else {
-                                Response::Refused
-                            },
+                            if fits { Response::Written } else { Response::Refused },
                         )
                     }
                 };
@@ -290,12 +243,7 @@ mod tests {
                 if unknown && request != Request::Read {
                     (response, end) = (Response::Unknown, u64::MAX);
                 }
-                history.push(Operation {
-                    request,
-                    response,
-                    invoked,
-                    returned: end,
-                });
+                history.push(Operation { request, response, invoked, returned: end });
             }
             assert_eq!(check(0, &history), Ok(()), "seed {seed}");
         }

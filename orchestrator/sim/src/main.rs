@@ -109,9 +109,7 @@ fn main() -> ExitCode {
         if sound {
             Ok(())
         } else {
-            Err(Failure::failed(
-                "some runs violated a rule, or missed a planted bug",
-            ))
+            Err(Failure::failed("some runs violated a rule, or missed a planted bug"))
         }
     })
 }
@@ -122,17 +120,12 @@ fn cluster(arguments: &ClusterArguments) -> Result<bool, Failure> {
         kinds: arguments.kinds(),
         run: run(arguments),
         jobs: arguments.jobs,
-        limit: arguments
-            .minutes
-            .map(|minutes| Duration::from_secs(60 * minutes)),
+        limit: arguments.minutes.map(|minutes| Duration::from_secs(60 * minutes)),
         first_failure_ends: false,
     };
     let summary = play(&batch);
     for failure in &summary.failures {
-        say(format!(
-            "seed {}: {}: {}",
-            failure.seed, failure.rule, failure.detail
-        ));
+        say(format!("seed {}: {}: {}", failure.seed, failure.rule, failure.detail));
         say(format!(
             "  again: espalier-sim cluster --seed {}{}",
             failure.seed,
@@ -156,21 +149,12 @@ fn cluster(arguments: &ClusterArguments) -> Result<bool, Failure> {
 }
 
 fn replay(seed: u64, kind: Kind, arguments: &ClusterArguments) -> bool {
-    let outcome = Run {
-        seed,
-        kind,
-        recording: true,
-        ..run(arguments)
-    }
-    .play();
+    let outcome = Run { seed, kind, recording: true, ..run(arguments) }.play();
     for event in &outcome.events {
         say(event);
     }
     match &outcome.violation {
-        Some(violation) => say(format!(
-            "seed {seed}: {}: {}",
-            violation.rule, violation.detail
-        )),
+        Some(violation) => say(format!("seed {seed}: {}: {}", violation.rule, violation.detail)),
         None => say(format!("seed {seed}: nothing was violated")),
     }
     say(format!(
@@ -186,10 +170,7 @@ fn replay(seed: u64, kind: Kind, arguments: &ClusterArguments) -> bool {
 fn planted(seeds: &Range<u64>, jobs: usize) -> bool {
     let mut all = true;
     for bug in Bug::ALL {
-        let run = Run {
-            bug: Some(bug),
-            ..Run::of(0)
-        };
+        let run = Run { bug: Some(bug), ..Run::of(0) };
         let batch = Batch {
             seeds: seeds.clone(),
             kinds: vec![bug.kind()],
@@ -229,11 +210,7 @@ fn play(batch: &Batch) -> Summary {
 }
 
 fn run(arguments: &ClusterArguments) -> Run {
-    Run {
-        nodes: arguments.nodes,
-        bug: arguments.planted,
-        ..Run::of(0)
-    }
+    Run { nodes: arguments.nodes, bug: arguments.planted, ..Run::of(0) }
 }
 
 /// Returns the arguments, apart from the seed, that are needed to repeat a run.

@@ -45,31 +45,18 @@ impl NetworkQuality {
             late: rng.below(40),
             lost: if rng.chance(500) { rng.below(60) } else { 0 },
             doubled: if rng.chance(500) { rng.below(100) } else { 0 },
-            fatal_votes: if rng.chance(400) {
-                rng.range(200, 800)
-            } else {
-                0
-            },
+            fatal_votes: if rng.chance(400) { rng.range(200, 800) } else { 0 },
         }
     }
 
     /// Returns a network without losses or long delays.
     pub(crate) fn good(self) -> Self {
-        Self {
-            slowest: Duration::from_millis(1),
-            late: 0,
-            lost: 0,
-            doubled: 0,
-            fatal_votes: 0,
-        }
+        Self { slowest: Duration::from_millis(1), late: 0, lost: 0, doubled: 0, fatal_votes: 0 }
     }
 
     /// Returns a network on which all messages take long.
     pub(crate) fn degraded(self) -> Self {
-        Self {
-            slowest: self.slowest * 20,
-            ..self
-        }
+        Self { slowest: self.slowest * 20, ..self }
     }
 }
 
@@ -149,16 +136,8 @@ impl SimNetwork {
         rng: SimRng,
         fatal: mpsc::UnboundedSender<RaftNodeId>,
     ) -> Self {
-        let state = State {
-            listeners: BTreeMap::new(),
-            cut: BTreeSet::new(),
-            quality,
-            rng,
-        };
-        Self {
-            state: Arc::new(Mutex::new(state)),
-            fatal,
-        }
+        let state = State { listeners: BTreeMap::new(), cut: BTreeSet::new(), quality, rng };
+        Self { state: Arc::new(Mutex::new(state)), fatal }
     }
 
     /// Assigns an address to this process. It replaces any earlier listener.
@@ -247,10 +226,7 @@ impl SimNetwork {
                 if let Arrival::There(there) = network.reach(from, &address)
                     && let Some(asking) = ask(&there)
                 {
-                    spawn_in(
-                        Some(Arc::clone(&there.life)),
-                        async move { drop(asking.await) },
-                    );
+                    spawn_in(Some(Arc::clone(&there.life)), async move { drop(asking.await) });
                 }
             });
         }

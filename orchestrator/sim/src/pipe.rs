@@ -100,15 +100,8 @@ impl Route {
         let life = Arc::clone(&listener.life);
         let (feed, requests) = mpsc::unbounded();
         let (answers_sender, answers_receiver) = mpsc::unbounded();
-        spawn_in(
-            Some(Arc::clone(&life)),
-            take(endpoint, requests, answers_sender),
-        );
-        spawn_in(
-            None,
-            self.clone()
-                .deliver_answers(life.node, answers_receiver, answer.clone()),
-        );
+        spawn_in(Some(Arc::clone(&life)), take(endpoint, requests, answers_sender));
+        spawn_in(None, self.clone().deliver_answers(life.node, answers_receiver, answer.clone()));
         Some((life, feed))
     }
 

@@ -39,12 +39,7 @@ pub(crate) async fn start_group<R: Replica + Default>(
 ) -> Result<GroupOf<R>, StartError> {
     let (node, group) = (placement.node, placement.group);
     let (log, snapshots) = disk.group(group);
-    let replica = Audited {
-        state: R::default(),
-        group,
-        node,
-        audit: audit.clone(),
-    };
+    let replica = Audited { state: R::default(), group, node, audit: audit.clone() };
     Group::start(placement, lines.of(group), log, snapshots, replica).await
 }
 
@@ -93,10 +88,7 @@ impl<R: Replica> Replica for Audited<R> {
     }
 
     fn read_snapshot(&self, input: &mut dyn io::Read) -> io::Result<Self> {
-        Ok(Self {
-            state: Replica::read_snapshot(&self.state, input)?,
-            ..self.clone()
-        })
+        Ok(Self { state: Replica::read_snapshot(&self.state, input)?, ..self.clone() })
     }
 
     fn hash(&self) -> u128 {

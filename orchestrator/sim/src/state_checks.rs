@@ -20,10 +20,7 @@ pub(crate) fn check_states(world: &World) {
             audit.state_seen(SHARD, *id, at, replica.hash());
         }
     }
-    let furthest = world
-        .nodes
-        .values()
-        .max_by_key(|node| node.me.group.read(|at, _| at));
+    let furthest = world.nodes.values().max_by_key(|node| node.me.group.read(|at, _| at));
     if let Some(node) = furthest {
         rebuild(node, world);
     }
@@ -43,10 +40,7 @@ fn rebuild(node: &Node, world: &World) {
             let rows = rebuilt.topology().into_iter();
             let rows: Vec<_> = rows.filter(|row| Some(row.peer) == finding.peer).collect();
             let detail = format!("{channel} rebuilt at {at:?}: {finding:?}; {of:?}; {rows:?}");
-            world
-                .context
-                .audit
-                .violated("planner invariants of the records", detail);
+            world.context.audit.violated("planner invariants of the records", detail);
         }
     }
 }
@@ -68,10 +62,7 @@ fn compare(node: &Node, world: &World) {
         let rebuilt = ChannelEngine::from_state(&kept.state, engine.generation().term, now);
         if let Some(difference) = difference(engine, &rebuilt) {
             let detail = format!("{channel} at node {}: {difference}", node.me.life.node);
-            world
-                .context
-                .audit
-                .violated("engines agree with the records", detail);
+            world.context.audit.violated("engines agree with the records", detail);
         }
     }
 }
@@ -79,29 +70,17 @@ fn compare(node: &Node, world: &World) {
 /// Returns a difference between an owner's engine and one that is built from the records. State
 /// that only sessions provide is ignored.
 fn difference(live: &ChannelEngine, rebuilt: &ChannelEngine) -> Option<String> {
-    let live = live
-        .topology()
-        .into_iter()
-        .filter(|row| row.source.is_some());
+    let live = live.topology().into_iter().filter(|row| row.source.is_some());
     let (live, rebuilt): (Vec<_>, _) = (live.collect(), rebuilt.topology());
     if live.len() != rebuilt.len() {
-        return Some(format!(
-            "{} places, {} in the records",
-            live.len(),
-            rebuilt.len()
-        ));
+        return Some(format!("{} places, {} in the records", live.len(), rebuilt.len()));
     }
     for (row, live) in rebuilt.into_iter().zip(live) {
         let state = match live.state {
             NodeState::Repairing | NodeState::Bypass => row.state,
             state @ (NodeState::Joining | NodeState::Active | NodeState::Moving) => state,
         };
-        let live = NodeView {
-            session: false,
-            health: None,
-            state,
-            ..live
-        };
+        let live = NodeView { session: false, health: None, state, ..live };
         if live != row {
             return Some(format!("{live:?}, in the records {row:?}"));
         }
@@ -115,38 +94,26 @@ pub(crate) fn unsettled_reason(world: &World) -> Option<String> {
     if nodes.len() as u64 != world.plan.nodes {
         return Some(format!("{} nodes run", nodes.len()));
     }
-    let leaders = nodes
-        .iter()
-        .filter_map(|node| node.leadership.leading_term().map(|term| (*node, term)));
+    let leaders =
+        nodes.iter().filter_map(|node| node.leadership.leading_term().map(|term| (*node, term)));
     let leaders: Vec<_> = leaders.collect();
     let [(leader, term)] = leaders[..] else {
         return Some(format!("{} nodes lead", leaders.len()));
     };
-    let followed = Leadership::Follower {
-        leader: leader.me.life.node,
-        term,
-    };
+    let followed = Leadership::Follower { leader: leader.me.life.node, term };
     let differing =
         |node: &&&Node| node.me.life.node != leader.me.life.node && node.leadership != followed;
     if let Some(differing) = nodes.iter().find(differing) {
-        return Some(format!(
-            "node {} is {:?}",
-            differing.me.life.node, differing.leadership
-        ));
+        return Some(format!("node {} is {:?}", differing.me.life.node, differing.leadership));
     }
     let states: Vec<_> = nodes.iter().map(|node| node.me.group.state()).collect();
-    let hashes: Vec<_> = states
-        .iter()
-        .map(|(at, replica)| (*at, replica.hash()))
-        .collect();
+    let hashes: Vec<_> = states.iter().map(|(at, replica)| (*at, replica.hash())).collect();
     if hashes.windows(2).any(|pair| pair[0] != pair[1]) {
         return Some(format!("states differ: {hashes:x?}"));
     }
     let (_, replica) = states.into_iter().next()?;
-    let engines: BTreeMap<_, _> = leader
-        .engines()
-        .map(|(channel, engine, idle)| (channel.clone(), (engine, idle)))
-        .collect();
+    let engines: BTreeMap<_, _> =
+        leader.engines().map(|(channel, engine, idle)| (channel.clone(), (engine, idle))).collect();
     for channel in &world.channels {
         let Some(kept) = replica.state.channel(channel) else {
             return Some(format!("{channel} is gone"));
@@ -183,31 +150,21 @@ fn unserved(
     }
     for (id, record) in state.peers() {
         let peer = world.audience.peers.get(&id)?;
-        let Some(assignment) = peer
-            .assignment
-            .as_ref()
-            .filter(|_| peer.connection.is_some() && peer.welcomed)
+        let Some(assignment) =
+            peer.assignment.as_ref().filter(|_| peer.connection.is_some() && peer.welcomed)
         else {
             return Some(format!("{id} has no session or no assignment"));
         };
-        let recorded = record
-            .last_assignment
-            .map(|recorded| generation(state, recorded.at));
+        let recorded = record.last_assignment.map(|recorded| generation(state, recorded.at));
         if recorded != Some(assignment.generation) {
-            return Some(format!(
-                "{id} holds {}, was told {recorded:?}",
-                assignment.generation
-            ));
+            return Some(format!("{id} holds {}, was told {recorded:?}", assignment.generation));
         }
         if let Some(parent) = peer.unanswered().next() {
             return Some(format!("{id} has no answer of {parent}"));
         }
         let mut edges: Vec<(&str, Source)> = Vec::new();
         for edge in &record.edges {
-            let track = state
-                .tracks()
-                .iter()
-                .find(|track| track.index == edge.track)?;
+            let track = state.tracks().iter().find(|track| track.index == edge.track)?;
             edges.push((track.name.as_str(), edge.edge.source));
         }
         edges.sort();
@@ -220,10 +177,7 @@ fn unserved(
         if edges != held {
             return Some(format!("{id} does {held:?}, decided is {edges:?}"));
         }
-        let awaited = record
-            .edges
-            .iter()
-            .find(|edge| !is_awaited(world, id, edge, state));
+        let awaited = record.edges.iter().find(|edge| !is_awaited(world, id, edge, state));
         if let Some(edge) = awaited {
             return Some(format!("{id} is not awaited by {:?}", edge.edge.source));
         }
@@ -236,18 +190,10 @@ fn is_awaited(world: &World, child: PeerId, edge: &EdgeRecord, state: &ChannelSt
     let Source::Peer(parent) = edge.edge.source else {
         return true;
     };
-    let track = state
-        .tracks()
-        .iter()
-        .find(|track| track.index == edge.track);
-    let assignment = world
-        .audience
-        .peers
-        .get(&parent)
-        .and_then(|parent| parent.assignment.as_ref());
-    let mut children = assignment
-        .into_iter()
-        .flat_map(|assignment| &assignment.children);
+    let track = state.tracks().iter().find(|track| track.index == edge.track);
+    let assignment =
+        world.audience.peers.get(&parent).and_then(|parent| parent.assignment.as_ref());
+    let mut children = assignment.into_iter().flat_map(|assignment| &assignment.children);
     children.any(|known| {
         !known.standby
             && known.peer == child
@@ -256,9 +202,5 @@ fn is_awaited(world: &World, child: PeerId, edge: &EdgeRecord, state: &ChannelSt
 }
 
 fn generation(state: &ChannelState, at: LogPosition) -> Generation {
-    Generation {
-        incarnation: state.incarnation(),
-        term: at.term,
-        index: at.index,
-    }
+    Generation { incarnation: state.incarnation(), term: at.term, index: at.index }
 }

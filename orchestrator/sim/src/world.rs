@@ -75,12 +75,8 @@ impl World {
             boots: BTreeMap::new(),
             tracks: tracks.collect(),
         };
-        let disk = |node: RaftNodeId| {
-            (
-                node,
-                Disk::new(seed.stream("disk", node), plan.slowest_sync, bug),
-            )
-        };
+        let disk =
+            |node: RaftNodeId| (node, Disk::new(seed.stream("disk", node), plan.slowest_sync, bug));
         let nodes = plan.all_nodes();
         Self {
             disks: nodes.iter().map(|node| disk(*node)).collect(),
@@ -134,9 +130,7 @@ impl World {
                 let members = all.iter().map(|node| (*node, NodeInfo::default()));
                 let members: BTreeMap<_, _> = members.collect();
                 let group = self.nodes[&1].me.group.clone();
-                self.nodes[&1]
-                    .me
-                    .spawn(async move { drop(group.initialize(members).await) });
+                self.nodes[&1].me.spawn(async move { drop(group.initialize(members).await) });
             }
             let Some(group) = self.leader().map(|node| node.me.group.clone()) else {
                 continue;
@@ -146,9 +140,7 @@ impl World {
             }
         }
         let detail = "no leader, no channels".to_owned();
-        self.context
-            .audit
-            .violated("a cluster can be created", detail);
+        self.context.audit.violated("a cluster can be created", detail);
         false
     }
 
@@ -233,8 +225,7 @@ impl World {
                     Pumped::Nothing => {}
                     Pumped::Later(at) => self.context.agenda.at(at, Event::Pump(connection, side)),
                     Pumped::Deliver(End::Peer(peer), payload) => {
-                        self.audience
-                            .handle_message(peer, connection, payload, &mut self.context);
+                        self.audience.handle_message(peer, connection, payload, &mut self.context);
                     }
                     Pumped::Deliver(End::Node(node, boot), payload) => {
                         let there = self.nodes.get_mut(&node);
@@ -298,9 +289,7 @@ impl World {
         *boot += 1;
         let life = ProcessLife::new(node, *boot);
         self.lives.insert(node, Arc::clone(&life));
-        self.context.audit.note(node << 8, || {
-            format!("node {node} starts, process {}", life.boot)
-        });
+        self.context.audit.note(node << 8, || format!("node {node} starts, process {}", life.boot));
         let lines = Lines {
             network: self.context.network.clone(),
             from: node,
@@ -329,10 +318,7 @@ impl World {
 
     fn started(&mut self, life: Arc<ProcessLife>, group: ShardGroup) {
         let node = life.node;
-        let listener = self
-            .context
-            .network
-            .listen(&address(node), Arc::clone(&life));
+        let listener = self.context.network.listen(&address(node), Arc::clone(&life));
         listener.serve(node, group.inbound());
         self.context.boots.insert(node, life.boot);
         let rng = &mut self.context.rng;
@@ -341,17 +327,10 @@ impl World {
         let clock = Clock::new(self.context.now, offset, rate);
         let others: Vec<RaftNodeId> = self.nodes.keys().copied().collect();
         let mail = self.context.mail.clone();
-        let me = NodeContext {
-            life,
-            group,
-            clock,
-            mail,
-        };
+        let me = NodeContext { life, group, clock, mail };
         let started = Node::new(me, &mut self.context);
         self.nodes.insert(node, started);
-        self.context
-            .agenda
-            .at(self.context.now, Event::Node(node, self.boots[&node]));
+        self.context.agenda.at(self.context.now, Event::Node(node, self.boots[&node]));
         for other in others {
             self.line(other, node, LinkEvent::OpenedToAnother);
             self.line(node, other, LinkEvent::Opened);

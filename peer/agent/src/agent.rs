@@ -87,9 +87,7 @@ struct Tasks {
 
 impl std::fmt::Debug for Tasks {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Tasks")
-            .field("end", &self.end)
-            .finish_non_exhaustive()
+        f.debug_struct("Tasks").field("end", &self.end).finish_non_exhaustive()
     }
 }
 
@@ -123,10 +121,7 @@ impl Tasks {
 impl Drop for Tasks {
     fn drop(&mut self) {
         self.end.cancel();
-        for task in [&self.session, &self.engine, &self.feed]
-            .into_iter()
-            .chain(&self.server)
-        {
+        for task in [&self.session, &self.engine, &self.feed].into_iter().chain(&self.server) {
             task.abort();
         }
     }
@@ -240,10 +235,7 @@ impl Agent {
         let (reports, reported) = watch::channel(v1::Report::default());
         let (feed_plan, plan) = watch::channel(FeedPlan::default());
         let (cdn, entry) = shared.cdn(&config, events.clone())?;
-        let handle = EngineHandle {
-            events: events.clone(),
-            queries,
-        };
+        let handle = EngineHandle { events: events.clone(), queries };
         let router = shared.router(&config, handle.clone(), (cdn.client(), entry));
         let inputs = Inputs {
             session: from_session,

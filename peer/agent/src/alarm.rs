@@ -24,10 +24,7 @@ pub struct Alarm {
 
 impl Default for Alarm {
     fn default() -> Self {
-        Self {
-            sleep: Box::pin(sleep_until(Instant::now())),
-            deadline: None,
-        }
+        Self { sleep: Box::pin(sleep_until(Instant::now())), deadline: None }
     }
 }
 
@@ -74,13 +71,7 @@ mod tests {
     #[tokio::test]
     async fn the_alarm_completes_at_the_last_deadline() {
         let mut alarm = Alarm::default();
-        for sets in [
-            vec![20],
-            vec![20, 60],
-            vec![10_000, 20],
-            vec![10_000, 5, 30],
-            vec![0],
-        ] {
+        for sets in [vec![20], vec![20, 60], vec![10_000, 20], vec![10_000, 5, 30], vec![0]] {
             let start = Instant::now();
             for at in &sets {
                 // In a task's loop, too, a wait is abandoned when another event comes first.

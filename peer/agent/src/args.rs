@@ -96,12 +96,7 @@ struct CommonArgs {
     track: Vec<String>,
     /// This viewer's own URL of the stream, if the CDN gives each viewer a different one (signed
     /// URLs, sessions); the peer uses it to read from the CDN
-    #[arg(
-        long,
-        value_name = "URL",
-        env = "ESPALIER_SOURCE",
-        hide_env_values = true
-    )]
+    #[arg(long, value_name = "URL", env = "ESPALIER_SOURCE", hide_env_values = true)]
     source: Option<String>,
     /// A local address for links to other viewers; may be repeated [default: all usable addresses]
     #[arg(long, value_name = "IP")]
@@ -175,11 +170,8 @@ impl Command {
             on_battery: common.battery,
             ..PeerProfile::default()
         };
-        let transport = TransportConfig {
-            bind: common.bind,
-            stun: common.stun,
-            ..TransportConfig::default()
-        };
+        let transport =
+            TransportConfig { bind: common.bind, stun: common.stun, ..TransportConfig::default() };
         let agent = AgentConfig {
             authorities: common.ca,
             role,
@@ -208,34 +200,18 @@ mod tests {
     fn play_and_relay_become_roles_and_budgets() {
         let common = "--orchestrator http://h:1 --channel c --token t";
         let table = [
-            (
-                format!("play {common} --listen 127.0.0.1:0"),
-                PeerRole::Contributor,
-                20_000_000,
-            ),
+            (format!("play {common} --listen 127.0.0.1:0"), PeerRole::Contributor, 20_000_000),
             (
                 format!("play {common} --listen [::1]:0 --upload 3mbit"),
                 PeerRole::Contributor,
                 3_000_000,
             ),
-            (
-                format!("play {common} --listen 127.0.0.1:0 --consumer"),
-                PeerRole::Consumer,
-                0,
-            ),
-            (
-                format!("relay {common} --log-format json"),
-                PeerRole::Relay,
-                200_000_000,
-            ),
+            (format!("play {common} --listen 127.0.0.1:0 --consumer"), PeerRole::Consumer, 0),
+            (format!("relay {common} --log-format json"), PeerRole::Relay, 200_000_000),
         ];
         for (words, role, upload_bps) in table {
             let (agent, _) = parse(&words).unwrap().command.into_configs();
-            assert_eq!(
-                (agent.role, agent.upload_bps),
-                (role, upload_bps),
-                "{words}"
-            );
+            assert_eq!((agent.role, agent.upload_bps), (role, upload_bps), "{words}");
         }
     }
 
@@ -256,13 +232,7 @@ mod tests {
         let plain = PeerProfile::default();
         for (words, profile) in [
             (format!("play {common} --listen 127.0.0.1:0"), plain),
-            (
-                format!("relay {common}"),
-                PeerProfile {
-                    device: DeviceClass::Server,
-                    ..plain
-                },
-            ),
+            (format!("relay {common}"), PeerProfile { device: DeviceClass::Server, ..plain }),
             (
                 format!("play {common} --listen 127.0.0.1:0 --device mobile --metered --battery"),
                 PeerProfile {

@@ -68,17 +68,10 @@ pub(crate) fn parse(uri: &str, ca: Option<&Path>) -> Result<Endpoint, EndpointEr
 }
 
 fn authorities(ca: Option<&Path>) -> Result<Vec<u8>, EndpointError> {
-    let system = || {
-        SYSTEM_AUTHORITIES
-            .iter()
-            .map(Path::new)
-            .find(|path| path.exists())
-    };
+    let system = || SYSTEM_AUTHORITIES.iter().map(Path::new).find(|path| path.exists());
     let path = ca.or_else(system).ok_or(EndpointError::NoAuthorities)?;
-    std::fs::read(path).map_err(|source| EndpointError::Authorities {
-        path: path.display().to_string(),
-        source,
-    })
+    std::fs::read(path)
+        .map_err(|source| EndpointError::Authorities { path: path.display().to_string(), source })
 }
 
 #[cfg(test)]
@@ -88,10 +81,7 @@ mod tests {
     #[test]
     fn only_http_uris_with_a_host_are_dialled() {
         for bad in ["", "127.0.0.1:7300", "ftp://host", "http://", "not a uri"] {
-            assert!(
-                matches!(parse(bad, None), Err(EndpointError::Uri(_))),
-                "{bad}"
-            );
+            assert!(matches!(parse(bad, None), Err(EndpointError::Uri(_))), "{bad}");
         }
         assert!(parse("http://127.0.0.1:7300", None).is_ok());
     }

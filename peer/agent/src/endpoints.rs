@@ -45,12 +45,7 @@ impl Endpoints {
         if configured.is_empty() {
             return Err(EndpointError::Uri(String::new()));
         }
-        Ok(Self {
-            configured,
-            learned: Vec::new(),
-            at: 0,
-            authorities,
-        })
+        Ok(Self { configured, learned: Vec::new(), at: 0, authorities })
     }
 
     /// Returns the current node.

@@ -171,10 +171,7 @@ impl EngineTask {
             Ok(assignment) => {
                 let names = assignment.neighbours().map(|peer| peer.to_string());
                 self.request(SessionRequest::Neighbours(names.collect()));
-                self.handle(Event::Assignment {
-                    assignment,
-                    upload_bps: self.upload_bps,
-                });
+                self.handle(Event::Assignment { assignment, upload_bps: self.upload_bps });
             }
             Err(faults) => {
                 let problem = faults.first().map(ToString::to_string).unwrap_or_default();
@@ -215,15 +212,11 @@ impl EngineTask {
             Command::CloseFeed => self.want_feed(false),
             Command::Publish(publication) => self.publish(publication),
             Command::Acknowledge { generation } => {
-                self.request(SessionRequest::Acknowledge(convert::generation_out(
-                    generation,
-                )));
+                self.request(SessionRequest::Acknowledge(convert::generation_out(generation)));
             }
             Command::ReportLink { report, detail } => {
                 tracing::info!(neighbour = %report.neighbour, state = ?report.state, detail, "link");
-                self.request(SessionRequest::Link(convert::link_event_out(
-                    report, detail,
-                )));
+                self.request(SessionRequest::Link(convert::link_event_out(report, detail)));
             }
             Command::ReportSource(report) => {
                 tracing::info!(track = %report.track, stripe = report.stripe, source = ?report.source, state = ?report.state, "source");
@@ -231,9 +224,7 @@ impl EngineTask {
             }
             Command::ReportTracksWanted { mut tracks } => {
                 convert::in_parts(&mut tracks, true);
-                self.request(SessionRequest::WantTracks(convert::want_tracks_out(
-                    &tracks,
-                )));
+                self.request(SessionRequest::WantTracks(convert::want_tracks_out(&tracks)));
             }
         }
     }
@@ -270,12 +261,7 @@ impl EngineTask {
     }
 
     fn refresh_report(&self) {
-        let Snapshot {
-            counters,
-            playout,
-            upload_bps,
-            ..
-        } = self.engine.snapshot(self.now());
+        let Snapshot { counters, playout, upload_bps, .. } = self.engine.snapshot(self.now());
         let (backlogged_ms, backlogged_bytes) = self.outputs.links.backlog();
         let whole_ms = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
         let report = PeerReport {
@@ -290,11 +276,7 @@ impl EngineTask {
             origin_mismatches: u32::try_from(counters.origin_mismatches).unwrap_or(u32::MAX),
             backlogged_ms,
             backlogged_bytes,
-            join_ms: self
-                .outputs
-                .milestones
-                .playable_playlist()
-                .map_or(0, whole_ms),
+            join_ms: self.outputs.milestones.playable_playlist().map_or(0, whole_ms),
             download_bps: self.outputs.cdn.fastest_bps(),
             client: ClientKind::Native,
             upload_bps,
@@ -305,10 +287,7 @@ impl EngineTask {
 
     /// Sends Bye on every link, and gives the transport a moment to transmit it.
     async fn goodbye(mut self) {
-        let bye = core::frame::Frame::Bye {
-            reason: "the peer leaves".to_owned(),
-        }
-        .encode();
+        let bye = core::frame::Frame::Bye { reason: "the peer leaves".to_owned() }.encode();
         let snapshot = self.engine.snapshot(self.now());
         for link in snapshot.links.iter().filter(|link| link.up) {
             self.outputs.links.send(link.peer, bye.clone());

@@ -61,12 +61,7 @@ struct Known {
 
 impl Entry {
     pub(crate) fn new(uri: String, http: CdnClient, store: Arc<Store>) -> Self {
-        Self {
-            uri,
-            http,
-            store,
-            known: Mutex::default(),
-        }
+        Self { uri, http, store, known: Mutex::default() }
     }
 
     /// Returns where this viewer can read an object, or the range `part` of its resource. `None`:
@@ -182,10 +177,7 @@ fn playlists(tree: &MasterHeader, entry: &Playlist, uri: &str) -> BTreeMap<Track
         let this = &declared.tracks[at];
         // Tracks with the same attributes are matched in the order in which they are listed.
         let before = declared.tracks[..at].iter().filter(|it| alike(it, this));
-        let found = own
-            .iter()
-            .filter(|it| alike(it, this))
-            .nth(before.count())?;
+        let found = own.iter().filter(|it| alike(it, this)).nth(before.count())?;
         Some((track.index, found.uri.clone()))
     });
     named.collect()
@@ -232,10 +224,7 @@ fn shifted(
     descriptor: Option<&Descriptor>,
 ) -> Option<ResourceRange> {
     let theirs = descriptor.and_then(|known| known.byte_range);
-    let (from, to) = (
-        theirs.map_or(0, |it| it.offset),
-        own.map_or(0, |it| it.offset),
-    );
+    let (from, to) = (theirs.map_or(0, |it| it.offset), own.map_or(0, |it| it.offset));
     let Some(part) = part else {
         return (own == theirs).then_some((uri, None));
     };
@@ -268,11 +257,7 @@ mod tests {
                 default_rendition: track.default_rendition,
             }
         });
-        MasterHeader {
-            revision: 1,
-            tracks: tracks.collect(),
-            playlist: MASTER.to_owned(),
-        }
+        MasterHeader { revision: 1, tracks: tracks.collect(), playlist: MASTER.to_owned() }
     }
 
     #[test]
@@ -284,11 +269,7 @@ mod tests {
         let entry = hls::parse(own.as_bytes(), "https://b.example/x.m3u8").unwrap();
         let tree = tree();
         let found = playlists(&tree, &entry, "");
-        let named = |name: &str| {
-            found
-                .get(&tree.track_named(name)?.index)
-                .map(String::as_str)
-        };
+        let named = |name: &str| found.get(&tree.track_named(name)?.index).map(String::as_str);
         assert_eq!(named("v0"), Some("https://b.example/s/9/high.m3u8?t=1"));
         assert_eq!(named("v1"), Some("https://b.example/s/9/low.m3u8?t=1"));
         assert_eq!(named("a1"), Some("https://b.example/s/9/fr.m3u8"));

@@ -83,11 +83,7 @@ impl Feed {
     pub(crate) async fn run(self) {
         let open = Arc::new(Mutex::new(0));
         let readers = (0..FEEDS).map(|hand| {
-            let reader = Reader {
-                feed: self.clone(),
-                hand,
-                open: Arc::clone(&open),
-            };
+            let reader = Reader { feed: self.clone(), hand, open: Arc::clone(&open) };
             reader.run()
         });
         futures::future::join_all(readers).await;
@@ -118,13 +114,7 @@ impl Reader {
         let mut backoff = Backoff::reconnecting();
         loop {
             let ready = |plan: &FeedPlan| plan.wanted && !plan.signers.is_empty();
-            let Ok(plan) = self
-                .feed
-                .plan
-                .wait_for(ready)
-                .await
-                .map(|plan| plan.clone())
-            else {
+            let Ok(plan) = self.feed.plan.wait_for(ready).await.map(|plan| plan.clone()) else {
                 return;
             };
             self.feed.plan.mark_unchanged();
@@ -174,10 +164,9 @@ impl Reader {
                     }
                 }
             };
-            signers.extend(endpoints.into_iter().map(|endpoint| Signer {
-                uri: uri.clone(),
-                endpoint,
-            }));
+            signers.extend(
+                endpoints.into_iter().map(|endpoint| Signer { uri: uri.clone(), endpoint }),
+            );
         }
         signers.into_iter().skip(self.hand).step_by(FEEDS).collect()
     }
@@ -197,14 +186,9 @@ impl Reader {
         opened: &mut bool,
     ) -> Result<std::convert::Infallible, FeedError> {
         let opening = self.open(signer);
-        let mut stream = tokio::time::timeout(OPEN_TIMEOUT, opening)
-            .await
-            .map_err(|_| FeedError::Silent)??;
-        let name = if signer.uri.is_empty() {
-            "node"
-        } else {
-            signer.uri.as_str()
-        };
+        let mut stream =
+            tokio::time::timeout(OPEN_TIMEOUT, opening).await.map_err(|_| FeedError::Silent)??;
+        let name = if signer.uri.is_empty() { "node" } else { signer.uri.as_str() };
         tracing::info!(signer = name, at = %signer.endpoint.uri(), "feed open");
         *opened = true;
         let mut open = self.open.lock().await;
@@ -235,9 +219,8 @@ impl Reader {
             parts: true,
         });
         if signer.uri.is_empty() {
-            let bearer = format!("Bearer {}", self.feed.token)
-                .parse()
-                .map_err(|_| FeedError::Token)?;
+            let bearer =
+                format!("Bearer {}", self.feed.token).parse().map_err(|_| FeedError::Token)?;
             request.metadata_mut().insert("authorization", bearer);
         }
         let mut client = SignerServiceClient::new(signer.endpoint.connect().await?);
@@ -245,11 +228,7 @@ impl Reader {
     }
 
     async fn tell(&self, event: FeedEvent) -> Result<(), FeedError> {
-        self.feed
-            .events
-            .send(Event::Feed(event))
-            .await
-            .map_err(|_| FeedError::Replanned)
+        self.feed.events.send(Event::Feed(event)).await.map_err(|_| FeedError::Replanned)
     }
 }
 
@@ -260,15 +239,10 @@ fn interpret(message: v1::FeedMessage) -> Result<Option<FeedEvent>, FeedError> {
                 .object
                 .and_then(|key| ObjectKey::try_from(key).ok())
                 .ok_or(FeedError::Announcement)?;
-            let byte_range = announce.byte_range.map(|range| ByteRange {
-                offset: range.offset,
-                length: range.length,
-            });
-            Some(FeedEvent::Announce {
-                object,
-                uri: announce.uri,
-                byte_range,
-            })
+            let byte_range = announce
+                .byte_range
+                .map(|range| ByteRange { offset: range.offset, length: range.length });
+            Some(FeedEvent::Announce { object, uri: announce.uri, byte_range })
         }
         Some(Kind::Statement(signed)) => Some(FeedEvent::Statement(signed.encode_to_vec().into())),
         Some(Kind::CaughtUp(v1::CaughtUp {})) => Some(FeedEvent::CaughtUp),
@@ -336,19 +310,14 @@ mod tests {
     }
 
     fn caught_up() -> Result<v1::FeedMessage, Status> {
-        Ok(v1::FeedMessage {
-            kind: Some(Kind::CaughtUp(v1::CaughtUp {})),
-        })
+        Ok(v1::FeedMessage { kind: Some(Kind::CaughtUp(v1::CaughtUp {})) })
     }
 
     #[tokio::test]
     async fn one_silent_signer_delays_nothing_and_the_feed_is_lost_with_the_second() {
         let ((one, mut at_one), (other, mut at_other)) = (puppet().await, puppet().await);
         let (nodes, attached) = watch::channel(vec![one, other]);
-        let plan = FeedPlan {
-            wanted: true,
-            signers: vec![String::new()],
-        };
+        let plan = FeedPlan { wanted: true, signers: vec![String::new()] };
         let (plan, planned) = watch::channel(plan);
         let (events, mut heard) = mpsc::channel(16);
         let feed = Feed {
@@ -381,9 +350,6 @@ mod tests {
         drop(speaks);
         assert!(matches!(next().await, FeedEvent::Lost));
         drop(plan);
-        tokio::time::timeout(Duration::from_secs(60), running)
-            .await
-            .unwrap()
-            .unwrap();
+        tokio::time::timeout(Duration::from_secs(60), running).await.unwrap().unwrap();
     }
 }

@@ -96,11 +96,7 @@ impl Links {
     /// Starts to open a link, or waits for the other side to do so.
     pub(crate) fn connect(&mut self, peer: PeerId, side: LinkSide) {
         self.disconnect(peer);
-        let attempt = if side == LinkSide::Offer {
-            rand::random()
-        } else {
-            0
-        };
+        let attempt = if side == LinkSide::Offer { rand::random() } else { 0 };
         let slot = Slot {
             side,
             attempt,
@@ -169,9 +165,7 @@ impl Links {
 
     /// Returns whether an open link has bytes that the other end has not acknowledged.
     pub(crate) fn has_unsent(&self) -> bool {
-        self.slots
-            .values()
-            .any(|slot| slot.open && slot.buffered() > 0)
+        self.slots.values().any(|slot| slot.open && slot.buffered() > 0)
     }
 
     /// Makes new links use the STUN servers that the node has named.
@@ -212,19 +206,13 @@ impl Links {
     /// Handles a signal from the control plane.
     pub(crate) fn signal(&mut self, signal: v1::Signal) {
         let Ok(peer) = signal.peer.parse::<PeerId>() else {
-            tracing::debug!(
-                peer = signal.peer,
-                "a signal without a valid peer id is ignored"
-            );
+            tracing::debug!(peer = signal.peer, "a signal without a valid peer id is ignored");
             return;
         };
         if self.slots.contains_key(&peer) {
             self.apply(peer, signal);
         } else if self.waiting.len() < MAX_WAITING {
-            self.waiting.push_back(Waiting {
-                until: Instant::now() + SIGNAL_LIFETIME,
-                signal,
-            });
+            self.waiting.push_back(Waiting { until: Instant::now() + SIGNAL_LIFETIME, signal });
         } else {
             tracing::debug!(%peer, "too many signals are waiting; one is dropped");
         }
@@ -249,10 +237,8 @@ impl Links {
 
     fn deliver_waiting(&mut self, peer: PeerId) {
         let name = peer.to_string();
-        let (mine, others): (VecDeque<_>, VecDeque<_>) = self
-            .waiting
-            .drain(..)
-            .partition(|waiting| waiting.signal.peer == name);
+        let (mine, others): (VecDeque<_>, VecDeque<_>) =
+            self.waiting.drain(..).partition(|waiting| waiting.signal.peer == name);
         self.waiting = others;
         for waiting in mine {
             self.signal(waiting.signal);
@@ -268,11 +254,7 @@ impl Links {
             Some(Kind::Candidate(text)) => self.pass_on(peer, attempt, Signal::Candidate(text)),
             Some(Kind::Refused(why)) => {
                 let mine = |slot: &Slot| slot.side == LinkSide::Offer && slot.attempt == attempt;
-                if self
-                    .slots
-                    .get(&peer)
-                    .is_some_and(|slot| mine(slot) && !slot.open)
-                {
+                if self.slots.get(&peer).is_some_and(|slot| mine(slot) && !slot.open) {
                     self.fail(peer, format!("refused: {why}"));
                 }
             }
@@ -291,11 +273,7 @@ impl Links {
             // link, for which the offer is already waiting.
             self.lose(peer, LinkDown::Lost);
             let kind = Some(Kind::OfferSdp(sdp));
-            self.signal(v1::Signal {
-                peer: peer.to_string(),
-                attempt,
-                kind,
-            });
+            self.signal(v1::Signal { peer: peer.to_string(), attempt, kind });
             return;
         }
         if slot.side == LinkSide::Offer && self.me < peer {
@@ -380,12 +358,7 @@ impl Links {
 
     fn refuse(&mut self, peer: String, attempt: u64, why: &str) {
         let kind = Some(Kind::Refused(why.to_owned()));
-        self.outcomes
-            .push_back(Outcome::Signal(Box::new(v1::Signal {
-                peer,
-                attempt,
-                kind,
-            })));
+        self.outcomes.push_back(Outcome::Signal(Box::new(v1::Signal { peer, attempt, kind })));
     }
 
     fn tell(&mut self, event: Event) {
@@ -441,11 +414,7 @@ fn to_wire(peer: PeerId, attempt: u64, signal: Signal) -> v1::Signal {
         Signal::Answer(sdp) => Kind::AnswerSdp(sdp),
         Signal::Candidate(text) => Kind::Candidate(text),
     };
-    v1::Signal {
-        peer: peer.to_string(),
-        attempt,
-        kind: Some(kind),
-    }
+    v1::Signal { peer: peer.to_string(), attempt, kind: Some(kind) }
 }
 
 #[cfg(test)]

@@ -20,16 +20,15 @@ async fn program(cli: Cli) -> Result<(), Failure> {
     let (config, transport) = cli.command.into_configs();
     let orchestrator = config.orchestrators.join(", ");
     let transport = WebRtcTransport::new(transport).map_err(|mistakes| {
-        mistakes.iter().fold(
-            Failure::usage("the settings for links are invalid"),
-            |failure, mistake| failure.because(mistake),
-        )
+        mistakes
+            .iter()
+            .fold(Failure::usage("the settings for links are invalid"), |failure, mistake| {
+                failure.because(mistake)
+            })
     })?;
     let interrupted = shutdown();
     tokio::pin!(interrupted);
-    let mut agent = Agent::start(config, Arc::new(transport))
-        .await
-        .map_err(not_started)?;
+    let mut agent = Agent::start(config, Arc::new(transport)).await.map_err(not_started)?;
     let first = tokio::select! {
         attached = agent.attached() => attached,
         _ = &mut interrupted => {
@@ -65,14 +64,14 @@ fn not_started(error: StartError) -> Failure {
 
 fn explain(end: &SessionEnd, orchestrator: &str) -> Failure {
     match end {
-        SessionEnd::Unreachable { problem, .. } => Failure::unreachable(format!(
-            "the orchestrator at {orchestrator} is not reachable"
-        ))
-        .caused_by(end)
-        .next(match problem.contains("CaUsedAsEndEntity") {
-            true => espalier_process::SELF_SIGNED_ADVICE,
-            false => "check --orchestrator (or ESPALIER_ENDPOINT) and that the node runs",
-        }),
+        SessionEnd::Unreachable { problem, .. } => {
+            Failure::unreachable(format!("the orchestrator at {orchestrator} is not reachable"))
+                .caused_by(end)
+                .next(match problem.contains("CaUsedAsEndEntity") {
+                    true => espalier_process::SELF_SIGNED_ADVICE,
+                    false => "check --orchestrator (or ESPALIER_ENDPOINT) and that the node runs",
+                })
+        }
         SessionEnd::Refused { code, .. } => {
             let next = if matches!(code, Code::Unauthenticated | Code::PermissionDenied) {
                 "issue a new token: espalier token issue --channel NAME --ttl 1h"
@@ -81,9 +80,7 @@ fn explain(end: &SessionEnd, orchestrator: &str) -> Failure {
             } else {
                 "look for the reason in the node's log"
             };
-            Failure::failed("the orchestrator refuses this peer")
-                .caused_by(end)
-                .next(next)
+            Failure::failed("the orchestrator refuses this peer").caused_by(end).next(next)
         }
         SessionEnd::ChannelDeleted | SessionEnd::Left => {
             Failure::failed("the session is over").caused_by(end)

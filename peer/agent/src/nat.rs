@@ -27,11 +27,8 @@ use tokio::time::{Instant, timeout_at};
 
 /// How long to wait for an answer after each of the three requests. Each wait is twice as long as
 /// the previous one (RFC 8489, section 6.2.1, which recommends more requests).
-const ANSWER_TIMEOUTS: [Duration; 3] = [
-    Duration::from_millis(500),
-    Duration::from_millis(1000),
-    Duration::from_millis(2000),
-];
+const ANSWER_TIMEOUTS: [Duration; 3] =
+    [Duration::from_millis(500), Duration::from_millis(1000), Duration::from_millis(2000)];
 /// The largest response that is read, in bytes. A longer one is truncated and does not decode.
 const MOST_BYTES: usize = 548;
 
@@ -70,10 +67,7 @@ async fn observe_with(
 ) -> io::Result<NatClass> {
     let host = resolve(host).await?;
     let socket = UdpSocket::bind((unspecified(host), 0)).await?;
-    let own = SocketAddr::new(
-        own_address(host, ports[0]).await?,
-        socket.local_addr()?.port(),
-    );
+    let own = SocketAddr::new(own_address(host, ports[0]).await?, socket.local_addr()?.port());
     let ports = ports.map(|port| SocketAddr::new(host, port));
     let seen = ask(&socket, ports, timeouts).await;
     Ok(Observation { own, seen }.class())
@@ -83,9 +77,7 @@ async fn observe_with(
 /// translate.
 async fn resolve(host: &str) -> io::Result<IpAddr> {
     let addresses = lookup_host(format!("{host}:0")).await?;
-    let mut addresses: Vec<_> = addresses
-        .map(|address| address.ip().to_canonical())
-        .collect();
+    let mut addresses: Vec<_> = addresses.map(|address| address.ip().to_canonical()).collect();
     addresses.sort_by_key(IpAddr::is_ipv6);
     let none = || io::Error::new(io::ErrorKind::NotFound, "the host has no address");
     addresses.first().copied().ok_or_else(none)
@@ -177,9 +169,7 @@ async fn listen(
             continue;
         };
         for (question, seen) in questions.iter().zip(seen.iter_mut()) {
-            let answer = question
-                .as_ref()
-                .and_then(|it| it.read(&buffer[..length], from));
+            let answer = question.as_ref().and_then(|it| it.read(&buffer[..length], from));
             *seen = seen.or(answer);
         }
     }

@@ -98,10 +98,7 @@ impl RetryLimiter {
                 }
             }
         }
-        RetryPermit {
-            retry_limiter: self,
-            server,
-        }
+        RetryPermit { retry_limiter: self, server }
     }
 
     /// No code panics while it holds the lock, so the data behind a poisoned lock is consistent.
@@ -126,10 +123,7 @@ impl RetryPermit<'_> {
     pub(crate) fn answered(self) {
         let mut failing = self.retry_limiter.lock();
         // This request may have been sent before the one that was refused.
-        if failing
-            .get(&self.server)
-            .is_some_and(|it| it.asked <= Instant::now())
-        {
+        if failing.get(&self.server).is_some_and(|it| it.asked <= Instant::now()) {
             failing.remove(&self.server);
         }
     }
@@ -140,15 +134,13 @@ impl RetryPermit<'_> {
         let now = Instant::now();
         let (first, longest) = self.retry_limiter.waits;
         let mut failing = self.retry_limiter.lock();
-        let known = failing
-            .entry(self.server.clone())
-            .or_insert_with(|| Failing {
-                backoff: Backoff::new(first, longest),
-                until: now,
-                asked: now,
-                tried: false,
-                last: now,
-            });
+        let known = failing.entry(self.server.clone()).or_insert_with(|| Failing {
+            backoff: Backoff::new(first, longest),
+            until: now,
+            asked: now,
+            tried: false,
+            last: now,
+        });
         let asked = asked.unwrap_or_default().min(LONGEST_ASKED);
         known.asked = known.asked.max(now + asked);
         // Reads that run at the same time also fail at the same time. That counts as one failure.
@@ -208,10 +200,7 @@ mod tests {
             })
             .collect();
         // A failing server does not affect requests to another one.
-        retry_limiter
-            .permit("https://other.example/", false)
-            .await
-            .answered();
+        retry_limiter.permit("https://other.example/", false).await.answered();
         for reader in readers {
             reader.await.unwrap();
         }
@@ -241,10 +230,7 @@ mod tests {
     #[tokio::test]
     async fn no_read_is_sent_before_the_time_that_the_server_has_named() {
         let (short, asked) = (Duration::from_millis(1), Duration::from_millis(200));
-        let retry_limiter = RetryLimiter {
-            urgent_wait: short,
-            ..RetryLimiter::new(short, short)
-        };
+        let retry_limiter = RetryLimiter { urgent_wait: short, ..RetryLimiter::new(short, short) };
         let began = Instant::now();
         let earlier = retry_limiter.permit(URI, false).await;
         retry_limiter.permit(URI, false).await.failed(Some(asked));

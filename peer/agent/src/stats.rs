@@ -53,12 +53,7 @@ pub(crate) async fn answer(
 }
 
 fn document(served: &Served, snapshot: &Snapshot) -> Value {
-    let Identity {
-        peer,
-        role,
-        started,
-        milestones,
-    } = &served.identity;
+    let Identity { peer, role, started, milestones } = &served.identity;
     let generation = snapshot.generation;
     let children = snapshot.links.iter().filter(|link| link.child);
     let completed_objects = served.store.completed_objects().entries();
@@ -134,9 +129,8 @@ fn link(link: &LinkSnapshot) -> Value {
 
 fn object(served: &Served, entry: &CompletedObject) -> Value {
     let key = entry.key;
-    let name = served
-        .store
-        .master(|master| master.track(key.track.whole()).map(|t| t.name.clone()));
+    let name =
+        served.store.master(|master| master.track(key.track.whole()).map(|t| t.name.clone()));
     json!({
         "track": name.flatten().unwrap_or_else(|| key.track.0.to_string()),
         "epoch": key.epoch,
@@ -204,10 +198,8 @@ fn counters(counters: &Counters) -> [(&'static str, &'static str, u64); 16] {
 fn exposition(served: &Served, snapshot: &Snapshot) -> String {
     let mut text = String::new();
     let mut line = |name: &str, kind: &str, value: f64| {
-        let _infallible = writeln!(
-            text,
-            "# TYPE espalier_peer_{name} {kind}\nespalier_peer_{name} {value}"
-        );
+        let _infallible =
+            writeln!(text, "# TYPE espalier_peer_{name} {kind}\nespalier_peer_{name} {value}");
     };
     for (_, name, value) in counters(&snapshot.counters) {
         line(&format!("{name}_total"), "counter", float(value));
@@ -243,10 +235,7 @@ fn exposition(served: &Served, snapshot: &Snapshot) -> String {
 
 /// Prometheus stores floating-point numbers, so it loses the last digits of values beyond 2^53
 /// anyway.
-#[expect(
-    clippy::cast_precision_loss,
-    reason = "the exposition format has only floats"
-)]
+#[expect(clippy::cast_precision_loss, reason = "the exposition format has only floats")]
 fn float(value: u64) -> f64 {
     value as f64
 }

@@ -12,10 +12,7 @@ use espalier_proto::v1;
 /// A public key is malformed.
 pub(crate) fn welcome(welcome: &v1::Welcome) -> Result<core::Welcome, KeyError> {
     let keys = welcome.public_keys.iter().map(AsRef::as_ref);
-    Ok(core::Welcome {
-        incarnation: welcome.incarnation,
-        keys: TrustedKeys::from_encoded(keys)?,
-    })
+    Ok(core::Welcome { incarnation: welcome.incarnation, keys: TrustedKeys::from_encoded(keys)? })
 }
 
 #[cfg(test)]
@@ -24,10 +21,7 @@ mod tests {
 
     #[test]
     fn broken_keys_are_refused() {
-        let message = v1::Welcome {
-            public_keys: vec![vec![1, 2]],
-            ..Default::default()
-        };
+        let message = v1::Welcome { public_keys: vec![vec![1, 2]], ..Default::default() };
         assert!(welcome(&message).is_err());
     }
 }

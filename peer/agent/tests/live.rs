@@ -34,28 +34,10 @@ async fn a_child_plays_what_the_origin_has_from_its_parent() {
 
     let master = child.get("/demo/master.m3u8").await.text().await.unwrap();
     assert!(master.contains("main/index.m3u8"), "{master}");
-    let media = child
-        .get("/demo/main/index.m3u8")
-        .await
-        .text()
-        .await
-        .unwrap();
-    let newest = media
-        .lines()
-        .rev()
-        .find(|line| !line.starts_with('#'))
-        .unwrap();
-    let sequence: u64 = newest
-        .trim_start_matches("0-")
-        .trim_end_matches(".ts")
-        .parse()
-        .unwrap();
-    let body = child
-        .get(&format!("/demo/main/{newest}"))
-        .await
-        .bytes()
-        .await
-        .unwrap();
+    let media = child.get("/demo/main/index.m3u8").await.text().await.unwrap();
+    let newest = media.lines().rev().find(|line| !line.starts_with('#')).unwrap();
+    let sequence: u64 = newest.trim_start_matches("0-").trim_end_matches(".ts").parse().unwrap();
+    let body = child.get(&format!("/demo/main/{newest}")).await.bytes().await.unwrap();
     assert_eq!(body, segment(sequence));
 
     node.hears(&child.id, "the child reports its source", |kind| {
@@ -64,10 +46,7 @@ async fn a_child_plays_what_the_origin_has_from_its_parent() {
                 source.kind == Some(v1::source::Kind::Peer(root.id.clone()))))
     })
     .await;
-    node.hears(&child.id, "the child acknowledges", |k| {
-        matches!(k, Kind::Acknowledge(_))
-    })
-    .await;
+    node.hears(&child.id, "the child acknowledges", |k| matches!(k, Kind::Acknowledge(_))).await;
     node.hears(&root.id, "the root reports its link", |kind| {
         matches!(kind, Kind::LinkEvent(e) if e.state() == v1::LinkState::Up && e.neighbour == child.id)
     })
@@ -102,21 +81,13 @@ async fn a_players_playlist_continues_when_the_packager_is_restarted() {
     // The number and the name of each segment that the player has seen.
     let seen = std::sync::Mutex::new(BTreeMap::new());
     let reload = async || {
-        let text = child
-            .get("/demo/main/index.m3u8")
-            .await
-            .text()
-            .await
-            .unwrap();
+        let text = child.get("/demo/main/index.m3u8").await.text().await.unwrap();
         let tag = "#EXT-X-MEDIA-SEQUENCE:";
         let first = text.lines().find_map(|line| line.strip_prefix(tag));
         let first: u64 = first.unwrap().parse().unwrap();
         let mut seen = seen.lock().unwrap();
         let last = seen.last_key_value().map(|(last, _)| *last);
-        assert!(
-            last.is_none_or(|last| first <= last + 1),
-            "{last:?}, then {text}"
-        );
+        assert!(last.is_none_or(|last| first <= last + 1), "{last:?}, then {text}");
         let names = text.lines().filter(|line| !line.starts_with('#'));
         for (sequence, name) in (first..).zip(names) {
             let known = seen.entry(sequence).or_insert_with(|| name.to_owned());
@@ -132,31 +103,20 @@ async fn a_players_playlist_continues_when_the_packager_is_restarted() {
     })
     .await;
     origin.restart();
-    wait_for("the player gets the new segments", || async {
-        (reload().await >= 4).then_some(())
-    })
-    .await;
-    let seen = seen.into_inner().unwrap();
-    let (_, first) = seen
-        .iter()
-        .find(|(_, name)| name.starts_with("1-"))
-        .unwrap();
-    let sequence = first.trim_start_matches("1-").trim_end_matches(".ts");
-    let body = child
-        .get(&format!("/demo/main/{first}"))
-        .await
-        .bytes()
+    wait_for("the player gets the new segments", || async { (reload().await >= 4).then_some(()) })
         .await;
+    let seen = seen.into_inner().unwrap();
+    let (_, first) = seen.iter().find(|(_, name)| name.starts_with("1-")).unwrap();
+    let sequence = first.trim_start_matches("1-").trim_end_matches(".ts");
+    let body = child.get(&format!("/demo/main/{first}")).await.bytes().await;
     assert_eq!(body.unwrap(), segment(sequence.parse().unwrap()));
 }
 
 /// Waits until the peer has `many` more objects than now.
 async fn more_objects(peer: &Peer, many: u64) {
     let before = peer.newest().await;
-    wait_for("the peer goes on", || async {
-        (peer.newest().await >= before + many).then_some(())
-    })
-    .await;
+    wait_for("the peer goes on", || async { (peer.newest().await >= before + many).then_some(()) })
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -169,10 +129,8 @@ async fn a_child_goes_on_when_its_parent_is_killed() {
     let before = child.newest().await;
     // The runtime ends without notice, like a killed process.
     process.shutdown_background();
-    wait_for("the child goes on", || async {
-        (child.newest().await >= before + 16).then_some(())
-    })
-    .await;
+    wait_for("the child goes on", || async { (child.newest().await >= before + 16).then_some(()) })
+        .await;
     let stats = child.stats().await;
     every_object_is_the_origins(&stats);
     assert_eq!(stats["playout"]["stalls"], 0, "{stats}");
@@ -212,10 +170,8 @@ async fn the_next_signer_replaces_one_that_fails() {
     let (root, child) = root_and_child(&node).await;
     let before = child.newest().await;
     drop(first);
-    wait_for("the child goes on", || async {
-        (child.newest().await >= before + 16).then_some(())
-    })
-    .await;
+    wait_for("the child goes on", || async { (child.newest().await >= before + 16).then_some(()) })
+        .await;
     for peer in [&root, &child] {
         let stats = peer.stats().await;
         every_object_is_the_origins(&stats);
@@ -233,15 +189,11 @@ async fn an_agent_announces_its_shutdown_and_closes_everything() {
     let (root, child) = root_and_child(&node).await;
     let (child_id, address) = (child.id.clone(), child.agent.local_address().unwrap());
     child.agent.shutdown().await;
-    node.hears(&child_id, "Leave", |kind| matches!(kind, Kind::Leave(_)))
-        .await;
+    node.hears(&child_id, "Leave", |kind| matches!(kind, Kind::Leave(_))).await;
     node.hears(&root.id, "the root hears Bye", |kind| {
         matches!(kind, Kind::LinkEvent(event) if event.neighbour == child_id
             && event.state() == v1::LinkState::Closed)
     })
     .await;
-    wait_for("the port is free", || async {
-        std::net::TcpListener::bind(address).ok()
-    })
-    .await;
+    wait_for("the port is free", || async { std::net::TcpListener::bind(address).ok() }).await;
 }

@@ -27,18 +27,11 @@ fn plant(node: &Node, roots: &[Peer], leaf: &Peer) {
                 let source = Some(roots[stripe].id.clone());
                 let reserve = next(stripe) == own;
                 let children = reserve.then(|| (leaf.id.clone(), true));
-                return Place {
-                    source,
-                    standby: None,
-                    children: children.into_iter().collect(),
-                };
+                return Place { source, standby: None, children: children.into_iter().collect() };
             }
             let others = roots.iter().filter(|other| other.id != peer.id);
             let children = others.chain([leaf]).map(|child| (child.id.clone(), false));
-            Place {
-                children: children.collect(),
-                ..Place::default()
-            }
+            Place { children: children.collect(), ..Place::default() }
         };
         node.assign_striped(&peer.id, &(0..STRIPES).map(place).collect::<Vec<_>>());
     }
@@ -91,14 +84,10 @@ async fn the_loss_of_one_of_four_parents_only_affects_its_stripe() {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         let roots = roots.iter().enumerate();
-        let mut took = roots
-            .map(|(stripe, root)| (Some(stripe), &root.id))
-            .chain([(None, &leaf.id)]);
-        let own = |stripe| {
-            (0..=SEGMENT_CHUNKS)
-                .filter(|chunk| Some(chunk % STRIPES) == stripe)
-                .collect()
-        };
+        let mut took =
+            roots.map(|(stripe, root)| (Some(stripe), &root.id)).chain([(None, &leaf.id)]);
+        let own =
+            |stripe| (0..=SEGMENT_CHUNKS).filter(|chunk| Some(chunk % STRIPES) == stripe).collect();
         let each = took.all(|(stripe, peer)| origin.chunks_taken_by(peer, since) == own(stripe));
         each.then_some(())
     })
@@ -108,14 +97,10 @@ async fn the_loss_of_one_of_four_parents_only_affects_its_stripe() {
         every_object_is_the_origins(&stats);
         assert_eq!(stats["playout"]["stalls"], 0, "{stats}");
     }
-    node.hears(
-        &leaf.id,
-        "the leaf reports the source of each stripe",
-        |kind| {
-            matches!(kind, Kind::SourceEvent(event) if event.stripe == 3
+    node.hears(&leaf.id, "the leaf reports the source of each stripe", |kind| {
+        matches!(kind, Kind::SourceEvent(event) if event.stripe == 3
             && event.state() == v1::SourceState::Flowing)
-        },
-    )
+    })
     .await;
 
     let lost = 2;
@@ -127,10 +112,8 @@ async fn the_loss_of_one_of_four_parents_only_affects_its_stripe() {
         (flow && from[lost] != expected[lost]).then_some(())
     })
     .await;
-    wait_for("the stream goes on", || async {
-        (leaf.newest().await >= before + 16).then_some(())
-    })
-    .await;
+    wait_for("the stream goes on", || async { (leaf.newest().await >= before + 16).then_some(()) })
+        .await;
     for peer in roots.iter().chain([&leaf]) {
         let stats = peer.stats().await;
         every_object_is_the_origins(&stats);
@@ -138,16 +121,9 @@ async fn the_loss_of_one_of_four_parents_only_affects_its_stripe() {
         let (from, _) = sources(&stats);
         for stripe in (0..STRIPES).filter(|stripe| *stripe != lost) {
             let still = peer.id == expected[stripe] || from[stripe] == expected[stripe];
-            assert!(
-                still,
-                "{} takes stripe {stripe} from {}",
-                peer.id, from[stripe]
-            );
+            assert!(still, "{} takes stripe {stripe} from {}", peer.id, from[stripe]);
         }
     }
     let taken = origin.chunks_taken_by(&leaf.id, before);
-    assert!(
-        taken.iter().all(|chunk| chunk % STRIPES == lost),
-        "{taken:?}"
-    );
+    assert!(taken.iter().all(|chunk| chunk % STRIPES == lost), "{taken:?}");
 }

@@ -60,24 +60,14 @@ impl Bench {
         });
         for peer in (0..stripes).map(parent).chain((0..children).map(child)) {
             bench.tell(Event::LinkUp { peer });
-            let hello = Hello {
-                min_version: 1,
-                max_version: 1,
-                peer,
-                channel: "demo".into(),
-            };
+            let hello = Hello { min_version: 1, max_version: 1, peer, channel: "demo".into() };
             bench.hear(peer, &Frame::Hello(hello));
         }
         for statement in [master(), header()] {
             bench.hear(parent(0), &signed(statement, &key));
         }
         for (peer, stripe) in (0..children).flat_map(|c| (0..stripes).map(move |s| (child(c), s))) {
-            let subscribe = Subscribe {
-                track: TRACK,
-                stripe,
-                stripes,
-                cursor: None,
-            };
+            let subscribe = Subscribe { track: TRACK, stripe, stripes, cursor: None };
             bench.hear(peer, &Frame::Subscribe(subscribe));
         }
         bench
@@ -143,11 +133,7 @@ fn assignment(stripes: u8, children: u64) -> Assignment {
     };
     let pairs = (0..children).flat_map(|number| (0..stripes).map(move |stripe| (number, stripe)));
     Assignment {
-        generation: Generation {
-            incarnation: 1,
-            term: 1,
-            index: 1,
-        },
+        generation: Generation { incarnation: 1, term: 1, index: 1 },
         tracks: (0..stripes).map(taken).collect(),
         children: pairs.map(served).collect(),
         cdn_lease: None,
@@ -206,11 +192,7 @@ fn signed(statement: Statement, key: &StatementKey) -> Frame {
     let statement = SignedStatement::sign(statement, key).expect("valid");
     let bytes = statement.encoded().clone();
     let total = u32::try_from(bytes.len()).expect("short");
-    Frame::Statement(StatementPart {
-        offset: 0,
-        total,
-        bytes,
-    })
+    Frame::Statement(StatementPart { offset: 0, total, bytes })
 }
 
 /// Returns the engine's time to receive a chunk and send it to all children.

@@ -116,9 +116,7 @@ impl Body {
 
     /// Returns whether all requested bytes have arrived.
     pub(crate) fn is_done(&self) -> bool {
-        self.asked_end
-            .zip(self.position)
-            .is_some_and(|(end, position)| position >= end)
+        self.asked_end.zip(self.position).is_some_and(|(end, position)| position >= end)
     }
 
     /// Adds the next bytes of the body and passes the chunks that they complete to `emit`.
@@ -173,9 +171,7 @@ impl Body {
     fn chunk_length(&self) -> usize {
         let chunk = self.chunk_size as u64;
         let start = u64::from(self.next) * chunk;
-        let length = self
-            .object_end
-            .map_or(u64::MAX, |end| end - self.object_start);
+        let length = self.object_end.map_or(u64::MAX, |end| end - self.object_start);
         usize::try_from(length.saturating_sub(start).min(chunk)).unwrap_or(self.chunk_size)
     }
 }
@@ -191,18 +187,13 @@ pub(crate) struct Lease {
 impl Lease {
     pub(crate) fn new(default: CdnLease) -> Self {
         let bucket = TokenBucket::new(default.rate_bps, default.burst_bytes, Duration::ZERO);
-        Self {
-            default,
-            bucket,
-            expires: None,
-        }
+        Self { default, bucket, expires: None }
     }
 
     /// Replaces the lease. Without a new lease, the default applies.
     pub(crate) fn grant(&mut self, lease: Option<CdnLease>, now: Duration) {
         let granted = lease.unwrap_or(self.default);
-        self.bucket
-            .configure(granted.rate_bps, granted.burst_bytes, now);
+        self.bucket.configure(granted.rate_bps, granted.burst_bytes, now);
         self.expires = lease.and_then(|lease| now.checked_add(lease.lifetime));
     }
 
@@ -223,10 +214,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn resource(length: usize) -> Bytes {
-        (0..length)
-            .map(|i| u8::try_from(i % 251).expect("small"))
-            .collect::<Vec<_>>()
-            .into()
+        (0..length).map(|i| u8::try_from(i % 251).expect("small")).collect::<Vec<_>>().into()
     }
 
     fn feed(
@@ -240,8 +228,7 @@ mod tests {
         let mut rest = bytes.clone();
         while !rest.is_empty() {
             let piece = rest.split_to(step.min(rest.len()));
-            body.push(&piece, |index, bytes| chunks.push((index.0, bytes)))
-                .expect("short");
+            body.push(&piece, |index, bytes| chunks.push((index.0, bytes))).expect("short");
         }
         let whole = body.end(|index, bytes| chunks.push((index.0, bytes)));
         (chunks, whole)

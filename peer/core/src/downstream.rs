@@ -113,8 +113,7 @@ impl Downstream {
     }
 
     pub(crate) fn unsubscribe(&mut self, track: TrackIndex, stripe: u8) {
-        self.subscriptions
-            .retain(|s| (s.track, s.stripe) != (track, stripe));
+        self.subscriptions.retain(|s| (s.track, s.stripe) != (track, stripe));
         self.drop_unused_statements();
     }
 
@@ -171,20 +170,11 @@ impl Downstream {
 
     /// Records that the child does not need these chunks.
     pub(crate) fn cancel(&mut self, object: ObjectKey, first: ChunkIndex, count: u32) {
-        let end = if count == 0 {
-            u32::MAX
-        } else {
-            first.0.saturating_add(count)
-        };
-        for subscription in self
-            .subscriptions
-            .iter_mut()
-            .filter(|s| s.track == object.track)
-        {
+        let end = if count == 0 { u32::MAX } else { first.0.saturating_add(count) };
+        for subscription in self.subscriptions.iter_mut().filter(|s| s.track == object.track) {
             subscription.cancel(object, first.0, end);
         }
-        self.wishes
-            .retain(|wish| wish.object != object || wish.next < first.0 || wish.end > end);
+        self.wishes.retain(|wish| wish.object != object || wish.next < first.0 || wish.end > end);
     }
 
     /// Records the chunks that the child requests explicitly. They replace its previous request for
@@ -196,12 +186,7 @@ impl Downstream {
                 return false;
             }
             let (next, end) = (run.first.0, run.first.0 + run.count);
-            self.wishes.push_back(Wish {
-                object,
-                next,
-                end,
-                since: now,
-            });
+            self.wishes.push_back(Wish { object, next, end, since: now });
         }
         true
     }
@@ -232,8 +217,7 @@ impl Downstream {
     }
 
     fn next_wish(&mut self, ring: &Ring, now: Duration) -> Option<Next> {
-        self.wishes
-            .retain(|wish| now.saturating_sub(wish.since) < REQUEST_LIFETIME);
+        self.wishes.retain(|wish| now.saturating_sub(wish.since) < REQUEST_LIFETIME);
         for position in 0..self.wishes.len() {
             let wish = self.wishes[position];
             let object = ring.get(&wish.object);
@@ -354,10 +338,7 @@ impl Subscription {
                 InitTurn::Pass => {}
             }
             if self.skips(*key, cursor.chunk.0) {
-                self.cursor = Some(Cursor {
-                    chunk: ChunkIndex(cursor.chunk.0 + 1),
-                    ..cursor
-                });
+                self.cursor = Some(Cursor { chunk: ChunkIndex(cursor.chunk.0 + 1), ..cursor });
                 continue;
             }
             object.chunk(cursor.chunk)?;
@@ -442,11 +423,7 @@ impl Subscription {
     fn step_over(&mut self, object: ObjectKey) {
         let successor = match object.part.checked_add(1) {
             Some(part) => ObjectKey { part, ..object },
-            None => ObjectKey {
-                sequence: object.sequence.saturating_add(1),
-                part: 0,
-                ..object
-            },
+            None => ObjectKey { sequence: object.sequence.saturating_add(1), part: 0, ..object },
         };
         self.cursor = Some(Cursor::at(successor));
     }
@@ -460,8 +437,7 @@ enum InitTurn {
 }
 
 fn held_whole(ring: &Ring, key: &ObjectKey, next: u32) -> bool {
-    ring.get(key)
-        .is_some_and(|object| next >= object.chunk_count())
+    ring.get(key).is_some_and(|object| next >= object.chunk_count())
 }
 
 /// Returns the start of the newest segment that is held or being received.

@@ -188,11 +188,7 @@ impl Link {
         }
         if offset == 0 {
             let bytes = BytesMut::with_capacity(length);
-            self.assembly = Some(Assembly {
-                object,
-                chunk,
-                bytes,
-            });
+            self.assembly = Some(Assembly { object, chunk, bytes });
         }
         let assembly = self.assembly.as_mut()?;
         let follows = assembly.object == object

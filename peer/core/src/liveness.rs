@@ -55,12 +55,7 @@ impl Liveness {
     /// Creates the state of a link that has just opened.
     #[must_use]
     pub(crate) fn new(now: Duration) -> Self {
-        Self {
-            heard: now,
-            is_source: true,
-            pinged: None,
-            rtt: None,
-        }
+        Self { heard: now, is_source: true, pinged: None, rtt: None }
     }
 
     /// Records that a message arrived or was acknowledged.
@@ -95,16 +90,8 @@ impl Liveness {
         let Some((_, at)) = self.pinged else {
             return Duration::ZERO;
         };
-        let silence = if self.is_source {
-            PING_AFTER
-        } else {
-            IDLE_PING_AFTER
-        };
-        let unheard = if at >= self.heard {
-            at + PING_AGAIN_AFTER
-        } else {
-            self.heard + silence
-        };
+        let silence = if self.is_source { PING_AFTER } else { IDLE_PING_AFTER };
+        let unheard = if at >= self.heard { at + PING_AGAIN_AFTER } else { self.heard + silence };
         unheard.min(at + RTT_INTERVAL)
     }
 

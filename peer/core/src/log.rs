@@ -33,9 +33,7 @@ impl StatementLog {
     /// number.
     pub(crate) fn at(&self, serial: u64) -> Option<(&SignedStatement, u64)> {
         let serial = serial.max(self.first);
-        let entry = self
-            .entries
-            .get(usize::try_from(serial - self.first).ok()?)?;
+        let entry = self.entries.get(usize::try_from(serial - self.first).ok()?)?;
         Some((entry, serial + 1))
     }
 

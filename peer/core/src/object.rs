@@ -104,10 +104,7 @@ pub(crate) struct Object {
 
 impl Object {
     pub(crate) fn new(statement: SignedStatement, stripes: u8, arrived: Duration) -> Self {
-        let chunks = statement
-            .statement()
-            .as_object()
-            .map_or(0, Descriptor::chunk_count);
+        let chunks = statement.statement().as_object().map_or(0, Descriptor::chunk_count);
         let mut object = Self {
             statement,
             chunks: vec![None; chunks as usize],
@@ -267,19 +264,13 @@ impl Object {
     /// Returns the first missing chunk of a stripe.
     pub(crate) fn first_missing(&self, stripe: usize) -> Option<ChunkIndex> {
         let of_stripe = self.chunks.iter().enumerate().skip(stripe);
-        let mut missing = of_stripe
-            .step_by(self.shares.len())
-            .filter(|(_, chunk)| chunk.is_none());
+        let mut missing = of_stripe.step_by(self.shares.len()).filter(|(_, chunk)| chunk.is_none());
         let (index, _) = missing.next()?;
         u32::try_from(index).ok().map(ChunkIndex)
     }
 
     pub(crate) fn bytes(&self) -> u64 {
-        self.chunks
-            .iter()
-            .flatten()
-            .map(|chunk| chunk.len() as u64)
-            .sum()
+        self.chunks.iter().flatten().map(|chunk| chunk.len() as u64).sum()
     }
 
     /// Records a request to the CDN for a run of chunks.
@@ -311,11 +302,7 @@ impl Object {
         let others = self.readings.iter().map(|reading| reading.id);
         let others = others.filter(|other| *other != id).collect();
         let count = self.chunk_count();
-        self.readings = vec![Reading {
-            id,
-            first: 0,
-            count,
-        }];
+        self.readings = vec![Reading { id, first: 0, count }];
         others
     }
 
@@ -344,10 +331,8 @@ impl Object {
     }
 
     fn is_read(&self, index: u32) -> bool {
-        self.readings.iter().any(|reading| {
-            index
-                .checked_sub(reading.first)
-                .is_some_and(|i| i < reading.count)
-        })
+        self.readings
+            .iter()
+            .any(|reading| index.checked_sub(reading.first).is_some_and(|i| i < reading.count))
     }
 }

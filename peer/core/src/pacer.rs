@@ -26,12 +26,7 @@ impl TokenBucket {
     /// Creates a full bucket.
     #[must_use]
     pub fn new(rate_bps: u64, burst_bytes: u64, now: Duration) -> Self {
-        Self {
-            rate_bps,
-            burst_bytes,
-            level: i128::from(burst_bytes) * BYTE,
-            updated: now,
-        }
+        Self { rate_bps, burst_bytes, level: i128::from(burst_bytes) * BYTE, updated: now }
     }
 
     /// Changes the rate and the capacity. The current tokens or debt remain, up to the new
@@ -53,10 +48,7 @@ impl TokenBucket {
         let elapsed = now.saturating_sub(self.updated).as_nanos();
         let gained = i128::try_from(elapsed.saturating_mul(u128::from(self.rate_bps)));
         let full = i128::from(self.burst_bytes) * BYTE;
-        self.level = self
-            .level
-            .saturating_add(gained.unwrap_or(i128::MAX))
-            .min(full);
+        self.level = self.level.saturating_add(gained.unwrap_or(i128::MAX)).min(full);
         self.updated = self.updated.max(now);
     }
 
@@ -115,10 +107,7 @@ mod tests {
         bucket.take(1_500, Duration::ZERO);
         assert!(!bucket.is_ready(Duration::from_millis(999)));
         let ready = bucket.ready_at().expect("a positive rate");
-        assert!(
-            ready > SECOND && ready <= SECOND + Duration::from_micros(1),
-            "{ready:?}"
-        );
+        assert!(ready > SECOND && ready <= SECOND + Duration::from_micros(1), "{ready:?}");
         assert!(bucket.is_ready(ready));
     }
 

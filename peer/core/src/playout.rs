@@ -55,12 +55,7 @@ impl Playout {
             return;
         }
         let start = self.segments.back().map_or(ORIGIN, |last| last.end);
-        self.segments.push_back(Segment {
-            key,
-            start,
-            end: start + duration,
-            available: false,
-        });
+        self.segments.push_back(Segment { key, start, end: start + duration, available: false });
         if self.segments.len() > MAX_SEGMENTS {
             self.segments.pop_front();
         }
@@ -114,10 +109,7 @@ impl Playout {
                 } else if reached > end {
                     self.stalls += 1;
                     let dry = since + end.saturating_sub(from);
-                    self.playhead = Some(Playhead::Stalled {
-                        at: end,
-                        since: dry,
-                    });
+                    self.playhead = Some(Playhead::Stalled { at: end, since: dry });
                     self.advance(now);
                 } else {
                     self.forget_played(reached);
@@ -126,10 +118,7 @@ impl Playout {
             Playhead::Stalled { at, since } => {
                 if self.playable_end(at) > at {
                     self.stalled += now.saturating_sub(since);
-                    self.playhead = Some(Playhead::Running {
-                        from: at,
-                        since: now,
-                    });
+                    self.playhead = Some(Playhead::Running { from: at, since: now });
                 }
             }
         }
@@ -151,16 +140,13 @@ impl Playout {
 
     /// Returns how much media is available after the playhead without a gap.
     pub(crate) fn buffer(&self, now: Duration) -> Duration {
-        self.position(now).map_or(Duration::ZERO, |at| {
-            self.playable_end(at).saturating_sub(at)
-        })
+        self.position(now).map_or(Duration::ZERO, |at| self.playable_end(at).saturating_sub(at))
     }
 
     /// Returns how far the playhead is behind the end of the newest segment.
     pub(crate) fn latency(&self, now: Duration) -> Duration {
         let end = self.segments.back().map_or(Duration::ZERO, |last| last.end);
-        self.position(now)
-            .map_or(Duration::ZERO, |at| end.saturating_sub(at))
+        self.position(now).map_or(Duration::ZERO, |at| end.saturating_sub(at))
     }
 
     /// Returns the number of stalls and their total duration.
@@ -183,10 +169,7 @@ impl Playout {
     /// counts as available: it is what the player reads at its start, and the player requests that
     /// itself.
     fn playable_end(&self, at: Duration) -> Duration {
-        let mut end = self
-            .segments
-            .front()
-            .map_or(at, |first| first.start.max(at));
+        let mut end = self.segments.front().map_or(at, |first| first.start.max(at));
         for segment in self.segments.iter().filter(|segment| segment.end > at) {
             if !segment.available {
                 return end.min(segment.start.max(at));

@@ -33,11 +33,7 @@ impl Rhythm {
         let (at, duration) = self.newest?;
         let usual = self.pauses[0].min(self.pauses[1]).min(LIMITS.1);
         // Shorter pauses are the usual variation, for which the grace period allows.
-        let pause = if usual > duration * 3 / 2 {
-            usual
-        } else {
-            duration
-        };
+        let pause = if usual > duration * 3 / 2 { usual } else { duration };
         Some(at + pause.max(LIMITS.0))
     }
 }

@@ -47,12 +47,7 @@ pub(crate) struct Ring {
 
 impl Ring {
     pub(crate) fn new(limit: u64) -> Self {
-        Self {
-            objects: BTreeMap::new(),
-            wanted: BTreeSet::new(),
-            bytes: 0,
-            limit,
-        }
+        Self { objects: BTreeMap::new(), wanted: BTreeSet::new(), bytes: 0, limit }
     }
 
     /// Returns the total size of the chunks that are held, in bytes.
@@ -71,14 +66,9 @@ impl Ring {
     ) -> Inserted {
         if let Some(known) = self.objects.get(&key) {
             let same = known.statement().payload() == statement.payload();
-            return if same {
-                Inserted::Known
-            } else {
-                Inserted::Conflict
-            };
+            return if same { Inserted::Known } else { Inserted::Conflict };
         }
-        self.objects
-            .insert(key, Object::new(statement, stripes, now));
+        self.objects.insert(key, Object::new(statement, stripes, now));
         Inserted::New
     }
 
@@ -103,10 +93,7 @@ impl Ring {
 
     /// Returns the first object of the same track at or after a key.
     pub(crate) fn at_or_after(&self, key: &ObjectKey) -> Option<(&ObjectKey, &Object)> {
-        self.objects
-            .range(*key..)
-            .next()
-            .filter(|(found, _)| found.track == key.track)
+        self.objects.range(*key..).next().filter(|(found, _)| found.track == key.track)
     }
 
     /// Returns the first object of the same track after a key.
@@ -149,10 +136,7 @@ impl Ring {
     /// Starts to receive an absent object, and returns whether this changed its state. An object
     /// without chunks is complete at once.
     pub(crate) fn want(&mut self, key: &ObjectKey) -> bool {
-        let Some(object) = self
-            .objects
-            .get_mut(key)
-            .filter(|o| o.status() == Status::Absent)
+        let Some(object) = self.objects.get_mut(key).filter(|o| o.status() == Status::Absent)
         else {
             return false;
         };
@@ -177,10 +161,7 @@ impl Ring {
     /// Stores a verified chunk of an object that is being received. Returns whether the chunk was
     /// missing.
     pub(crate) fn store(&mut self, key: &ObjectKey, index: ChunkIndex, bytes: Bytes) -> bool {
-        let Some(object) = self
-            .objects
-            .get_mut(key)
-            .filter(|o| o.status() == Status::Wanted)
+        let Some(object) = self.objects.get_mut(key).filter(|o| o.status() == Status::Wanted)
         else {
             return false;
         };
@@ -284,24 +265,12 @@ impl Ring {
 }
 
 fn first_key(track: TrackIndex) -> ObjectKey {
-    ObjectKey {
-        track,
-        epoch: 0,
-        kind: ObjectKind::Init,
-        sequence: 0,
-        part: 0,
-    }
+    ObjectKey { track, epoch: 0, kind: ObjectKind::Init, sequence: 0, part: 0 }
 }
 
 fn last_key(track: TrackIndex) -> ObjectKey {
     let (epoch, sequence, part) = (u32::MAX, u64::MAX, u32::MAX);
-    ObjectKey {
-        track,
-        epoch,
-        kind: ObjectKind::Segment,
-        sequence,
-        part,
-    }
+    ObjectKey { track, epoch, kind: ObjectKind::Segment, sequence, part }
 }
 
 #[cfg(test)]

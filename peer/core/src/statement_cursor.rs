@@ -26,12 +26,7 @@ impl StatementCursor {
     /// Creates a cursor at the end of a track's log. Until [`Self::start`], the child gets only
     /// headers.
     pub(crate) fn new(track: TrackIndex, log_end: u64) -> Self {
-        Self {
-            track,
-            from: None,
-            earlier: None,
-            next: log_end,
-        }
+        Self { track, from: None, earlier: None, next: log_end }
     }
 
     /// Returns whether the child gets all descriptors from this object on.
@@ -56,9 +51,7 @@ impl StatementCursor {
     /// Records that the earlier descriptor of this object was sent.
     pub(crate) fn sent_earlier(&mut self, object: &ObjectKey, ring: &Ring) {
         // An init section may precede the start.
-        let following = ring
-            .after(object)
-            .map(|(next, _)| (*next).max(self.from.unwrap_or(*next)));
+        let following = ring.after(object).map(|(next, _)| (*next).max(self.from.unwrap_or(*next)));
         self.earlier = following.zip(self.earlier.map(|(_, last)| last));
     }
 

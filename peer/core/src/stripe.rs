@@ -133,13 +133,7 @@ pub(crate) struct Stripe {
 
 impl Stripe {
     pub(crate) fn new(assigned: Assigned, now: Duration) -> Self {
-        Self {
-            assigned,
-            assigned_at: now,
-            progress: now,
-            begun: now,
-            ..Self::default()
-        }
+        Self { assigned, assigned_at: now, progress: now, begun: now, ..Self::default() }
     }
 
     /// Applies a new assignment. If the assignment says so, the previous source is kept until the
@@ -161,9 +155,8 @@ impl Stripe {
 
     /// Records the arrival of a missing chunk. `arrived` is when the object's descriptor arrived.
     pub(crate) fn on_progress(&mut self, arrived: Duration, now: Duration) {
-        let sample = now
-            .saturating_sub(self.progress.max(arrived).max(self.begun))
-            .min(MAX_INTERVAL);
+        let sample =
+            now.saturating_sub(self.progress.max(arrived).max(self.begun)).min(MAX_INTERVAL);
         self.chunk_interval = self.chunk_interval - self.chunk_interval / 8 + sample / 8;
         self.progress = now;
     }
@@ -176,10 +169,7 @@ impl Stripe {
 
     /// Returns the state that the children should know.
     pub(crate) fn upstream_to_send(&self) -> SentUpstream {
-        SentUpstream {
-            repairing: self.decision.repairing,
-            depth: self.depth(),
-        }
+        SentUpstream { repairing: self.decision.repairing, depth: self.depth() }
     }
 
     /// Returns this peer's distance from the CDN.
@@ -209,14 +199,11 @@ impl Stripe {
     /// Returns the subscriptions, to end or replace them after the number of stripes changed.
     pub(crate) fn into_stale(self, number: usize) -> impl Iterator<Item = Stale> {
         let repairing = self.repairing_peers;
-        self.subscribed
-            .into_iter()
-            .map(move |(peer, subscribed)| Stale {
-                peer,
-                stripe: number,
-                flowing: (subscribed.flowed || subscribed.continued)
-                    && !repairing.contains_key(&peer),
-            })
+        self.subscribed.into_iter().map(move |(peer, subscribed)| Stale {
+            peer,
+            stripe: number,
+            flowing: (subscribed.flowed || subscribed.continued) && !repairing.contains_key(&peer),
+        })
     }
 
     /// Returns whether the stripe's source sends the track's statements.
@@ -231,9 +218,6 @@ impl Stripe {
     /// explicitly.
     pub(crate) fn is_in_flow(&self, key: &ObjectKey) -> bool {
         self.decision.flowing
-            && self
-                .subscribed
-                .values()
-                .any(|s| s.flowed && s.from.is_some_and(|from| *key >= from))
+            && self.subscribed.values().any(|s| s.flowed && s.from.is_some_and(|from| *key >= from))
     }
 }

@@ -50,18 +50,11 @@ pub(crate) struct Unsigned {
 
 impl Unsigned {
     pub(crate) fn new(uri: String, byte_range: Option<ByteRange>) -> Self {
-        Self {
-            uri,
-            byte_range,
-            ..Self::default()
-        }
+        Self { uri, byte_range, ..Self::default() }
     }
 
     pub(crate) fn bytes(&self) -> u64 {
-        self.chunks
-            .iter()
-            .map(|(bytes, _)| bytes.len() as u64)
-            .sum()
+        self.chunks.iter().map(|(bytes, _)| bytes.len() as u64).sum()
     }
 }
 
@@ -153,9 +146,7 @@ impl Track {
 
     /// Returns whether the CDN is the source of all stripes.
     pub(crate) fn is_root(&self) -> bool {
-        self.stripes
-            .iter()
-            .all(|stripe| stripe.root_since.is_some())
+        self.stripes.iter().all(|stripe| stripe.root_since.is_some())
     }
 
     /// Takes the track's index and URI from the master header.
@@ -176,11 +167,7 @@ impl Track {
 
     /// Returns how late a statement may be before it counts as missing.
     pub(crate) fn grace(&self) -> Duration {
-        if self.is_in_parts() {
-            self.target().max(PARTS_GRACE)
-        } else {
-            self.target()
-        }
+        if self.is_in_parts() { self.target().max(PARTS_GRACE) } else { self.target() }
     }
 
     pub(crate) fn header(&self) -> Option<&TrackHeader> {
@@ -192,9 +179,7 @@ impl Track {
 
     pub(crate) fn target(&self) -> Duration {
         let announced = self.header().map(|header| header.target_duration);
-        announced
-            .filter(|target| !target.is_zero())
-            .unwrap_or(DEFAULT_TARGET)
+        announced.filter(|target| !target.is_zero()).unwrap_or(DEFAULT_TARGET)
     }
 
     /// Returns how far players stay behind the end of the newest segment or part. For parts, the
@@ -220,9 +205,7 @@ impl Track {
 
     /// Returns whether the origin ended the track and the newest segment is its last.
     pub(crate) fn has_ended(&self) -> bool {
-        let end = self
-            .header()
-            .and_then(|h| h.end_sequence.map(|end| (h.epoch, end)));
+        let end = self.header().and_then(|h| h.end_sequence.map(|end| (h.epoch, end)));
         match (end, self.newest) {
             (Some((epoch, end)), Some(newest)) => newest.epoch == epoch && newest.sequence >= end,
             (_, _) => false,

@@ -149,19 +149,11 @@ impl Uplink {
 
     /// Returns the rate to begin with. A viewer who has set a limit probably knows the line.
     fn first_bps(&self) -> u64 {
-        if self.is_limited {
-            self.offer_bps
-        } else {
-            self.offer_bps.min(FIRST)
-        }
+        if self.is_limited { self.offer_bps } else { self.offer_bps.min(FIRST) }
     }
 
     fn set_rate(&mut self, rate_bps: u64, now: Duration) {
-        let most = if self.is_limited || self.offer_bps == 0 {
-            self.offer_bps
-        } else {
-            u64::MAX
-        };
+        let most = if self.is_limited || self.offer_bps == 0 { self.offer_bps } else { u64::MAX };
         self.rate_bps = rate_bps.max(LOWEST).min(most);
         let at_once = u128::from(self.rate_bps) * AT_ONCE.as_millis() / 8_000;
         let burst = u64::try_from(at_once).unwrap_or(u64::MAX);
@@ -179,11 +171,7 @@ impl Uplink {
     pub(crate) fn spare_bps(&self) -> u64 {
         let best = self.best_bps.best(u64::max).unwrap_or(self.rate_bps);
         let is_at_limit = self.is_limited && best == self.offer_bps;
-        if self.has_queued && !is_at_limit {
-            best / 8 * 7
-        } else {
-            best
-        }
+        if self.has_queued && !is_at_limit { best / 8 * 7 } else { best }
     }
 
     /// Returns the size of the messages into which chunks are divided. Large ones cost less
@@ -239,11 +227,7 @@ impl Uplink {
     /// Returns whether a neighbour should be pinged before the next message.
     pub(crate) fn wants_probe(&self, now: Duration) -> bool {
         let has_waited = self.waits[0] > TARGET;
-        let interval = if has_waited {
-            NEXT_PROBE
-        } else {
-            PROBE_INTERVAL
-        };
+        let interval = if has_waited { NEXT_PROBE } else { PROBE_INTERVAL };
         let is_due = |at: Duration| now >= at + interval;
         let is_lost = |probe: Probe| now >= probe.at + PROBE_LIFETIME;
         self.probed_at.is_none_or(is_due) && self.probe.is_none_or(is_lost)
@@ -268,9 +252,7 @@ impl Uplink {
             number: self.probes,
             at: now,
             bytes: core::mem::take(&mut self.sent),
-            span: self
-                .probed_at
-                .map_or(Duration::MAX, |at| now.saturating_sub(at)),
+            span: self.probed_at.map_or(Duration::MAX, |at| now.saturating_sub(at)),
         });
         self.probed_at = Some(now);
         u64::from(TIMED) << 32 | u64::from(self.probes)
@@ -317,8 +299,7 @@ impl Uplink {
     fn learn(&mut self, probe: Probe, waits: Duration, now: Duration) {
         let took = probe.span.saturating_add(waits).as_micros().max(1);
         let passed = u64::try_from(u128::from(probe.bytes) * 8_000_000 / took).unwrap_or(u64::MAX);
-        self.carried_bps
-            .note(passed.min(self.rate_bps), now, u64::max);
+        self.carried_bps.note(passed.min(self.rate_bps), now, u64::max);
         self.waits.rotate_right(1);
         self.waits[0] = waits;
         let has_waited = core::mem::replace(&mut self.has_waited, self.waits_now);
@@ -471,8 +452,7 @@ mod tests {
                         if self.reads && !self.lateness().is_zero() {
                             self.neighbour.read(1, clock);
                         }
-                        self.pongs
-                            .push_back((back, self.neighbour.answer(nonce, clock)));
+                        self.pongs.push_back((back, self.neighbour.answer(nonce, clock)));
                         self.probes += 1;
                     }
                     let length = self.uplink.fragment() as u64;
@@ -610,14 +590,9 @@ mod tests {
 
     #[test]
     fn a_message_takes_the_uplink_for_a_fiftieth_of_a_second_or_is_an_eighth_of_a_chunk() {
-        for (mbit, length) in [
-            (1, 7_680),
-            (5, 12_288),
-            (10, 20_480),
-            (20, 30_720),
-            (25, 61_440),
-            (1_000, 61_440),
-        ] {
+        for (mbit, length) in
+            [(1, 7_680), (5, 12_288), (10, 20_480), (20, 30_720), (25, 61_440), (1_000, 61_440)]
+        {
             let line = Line::new(true, mbit * MBIT, MBIT);
             assert_eq!(line.uplink.fragment(), length, "{mbit} Mbit/s");
         }

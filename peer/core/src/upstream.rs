@@ -100,10 +100,7 @@ pub(crate) fn decide(facts: &Facts) -> Decision {
             Condition::Opening => match previous {
                 Some(previous) => from_peer(previous, true),
                 None if facts.previous_root => from_cdn(facts),
-                None => Decision {
-                    active: Some(Source::Peer(source.peer)),
-                    ..Decision::default()
-                },
+                None => Decision { active: Some(Source::Peer(source.peer)), ..Decision::default() },
             },
             Condition::Gone => match previous {
                 Some(previous) => from_peer(previous, true),
@@ -111,10 +108,9 @@ pub(crate) fn decide(facts: &Facts) -> Decision {
             },
         },
         (Some(Source::Cdn) | None, _) | (Some(Source::Peer(_)), None) => match previous {
-            Some(previous) if !facts.cdn_flowed => Decision {
-                root: true,
-                ..from_peer(previous, true)
-            },
+            Some(previous) if !facts.cdn_flowed => {
+                Decision { root: true, ..from_peer(previous, true) }
+            }
             Some(_) | None => from_cdn(facts),
         },
     }
@@ -126,10 +122,9 @@ fn from_source(source: Candidate, previous: Option<Candidate>, facts: &Facts) ->
             subscribe: [Some(source.peer), Some(previous.peer)],
             ..from_peer(previous, true)
         },
-        None if !source.flowed && facts.previous_root => Decision {
-            subscribe: [Some(source.peer), None],
-            ..from_cdn(facts)
-        },
+        None if !source.flowed && facts.previous_root => {
+            Decision { subscribe: [Some(source.peer), None], ..from_cdn(facts) }
+        }
         Some(_) | None => from_peer(source, false),
     }
 }
@@ -168,10 +163,7 @@ fn beside_silent(source: Candidate, facts: &Facts) -> Decision {
 
 fn fall_back(facts: &Facts) -> Decision {
     match facts.standby.filter(Candidate::can_help) {
-        Some(helper) => Decision {
-            repairing: !helper.flowed,
-            ..from_peer(helper, false)
-        },
+        Some(helper) => Decision { repairing: !helper.flowed, ..from_peer(helper, false) },
         None => repaired_by_cdn(facts),
     }
 }
@@ -179,9 +171,7 @@ fn fall_back(facts: &Facts) -> Decision {
 fn repaired_by_cdn(facts: &Facts) -> Decision {
     // A standby that is looking for a source itself stays subscribed, because it may find one
     // first.
-    let waiting = facts
-        .standby
-        .filter(|standby| standby.is_usable() && standby.flowed);
+    let waiting = facts.standby.filter(|standby| standby.is_usable() && standby.flowed);
     Decision {
         subscribe: [waiting.map(|standby| standby.peer), None],
         repairing: !facts.cdn_flowed,
@@ -207,12 +197,7 @@ mod tests {
     const P: PeerId = PeerId(3);
 
     fn peer(peer: PeerId, condition: Condition) -> Option<Candidate> {
-        Some(Candidate {
-            peer,
-            condition,
-            repairing: false,
-            flowed: true,
-        })
+        Some(Candidate { peer, condition, repairing: false, flowed: true })
     }
 
     fn check(
@@ -223,21 +208,14 @@ mod tests {
     ) {
         let facts = Facts {
             assigned: Some(Source::Peer(S)),
-            source: peer(S, source).map(|s| Candidate {
-                flowed: previous.is_none(),
-                ..s
-            }),
+            source: peer(S, source).map(|s| Candidate { flowed: previous.is_none(), ..s }),
             standby: peer(B, standby),
             previous: previous.and_then(|condition| peer(P, condition)),
             previous_root: false,
             cdn_flowed: false,
         };
         let decision = decide(&facts);
-        assert_eq!(
-            (decision.subscribe, decision.root, decision.active),
-            expect,
-            "{facts:?}"
-        );
+        assert_eq!((decision.subscribe, decision.root, decision.active), expect, "{facts:?}");
     }
 
     #[test]
@@ -284,12 +262,7 @@ mod tests {
             (Condition::Usable, false, true),
             (Condition::Usable, true, false),
         ] {
-            let source = Candidate {
-                peer: S,
-                condition,
-                repairing: false,
-                flowed,
-            };
+            let source = Candidate { peer: S, condition, repairing: false, flowed };
             let decision = decide(&Facts {
                 assigned: Some(Source::Peer(S)),
                 source: Some(source),
@@ -298,22 +271,14 @@ mod tests {
                 previous_root: true,
                 cdn_flowed: true,
             });
-            assert_eq!(
-                (decision.root, decision.flowing),
-                (root, true),
-                "{condition:?} {flowed}"
-            );
+            assert_eq!((decision.root, decision.flowing), (root, true), "{condition:?} {flowed}");
         }
     }
 
     #[test]
     fn a_repairing_standby_is_not_used() {
-        let repairing = Candidate {
-            peer: B,
-            condition: Condition::Usable,
-            repairing: true,
-            flowed: false,
-        };
+        let repairing =
+            Candidate { peer: B, condition: Condition::Usable, repairing: true, flowed: false };
         let decision = decide(&Facts {
             assigned: Some(Source::Peer(S)),
             source: peer(S, Condition::Gone),

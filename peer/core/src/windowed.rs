@@ -16,12 +16,7 @@ pub(crate) struct Windowed<T> {
 
 impl<T: Copy> Windowed<T> {
     pub(crate) fn new(length: Duration) -> Self {
-        Self {
-            length,
-            since: Duration::ZERO,
-            current: None,
-            previous: None,
-        }
+        Self { length, since: Duration::ZERO, current: None, previous: None }
     }
 
     /// Notes a value. `better` returns the better one of two.

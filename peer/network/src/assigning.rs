@@ -51,11 +51,7 @@ impl<W: Ways> Network<W> {
         children: &[(PeerId, bool)],
         make_before_break: bool,
     ) {
-        let each = Place {
-            source: Some(source),
-            standby,
-            children: children.to_vec(),
-        };
+        let each = Place { source: Some(source), standby, children: children.to_vec() };
         let places = vec![each; usize::from(self.stripes)];
         self.assign_striped(to, &places, make_before_break);
     }
@@ -63,18 +59,12 @@ impl<W: Ways> Network<W> {
     /// Sends a new assignment to a peer, with a position in the tree of each stripe.
     pub fn assign_striped(&mut self, to: PeerId, places: &[Place], make_before_break: bool) {
         self.generation += 1;
-        let generation = Generation {
-            incarnation: 1,
-            term: 1,
-            index: self.generation,
-        };
+        let generation = Generation { incarnation: 1, term: 1, index: self.generation };
         let stripes = u8::try_from(places.len()).unwrap_or(u8::MAX);
         let mut tracks = Vec::new();
         let mut children = Vec::new();
         let names = self.origin.track_names();
-        let names = names
-            .iter()
-            .filter_map(|name| name.parse::<TrackName>().ok());
+        let names = names.iter().filter_map(|name| name.parse::<TrackName>().ok());
         for track in names {
             for (stripe, place) in (0..).zip(places) {
                 tracks.push(TrackAssignment {
@@ -99,17 +89,9 @@ impl<W: Ways> Network<W> {
             burst_bytes: 4 << 20,
             lifetime: Duration::from_secs(3_600),
         };
-        let assignment = Assignment {
-            generation,
-            tracks,
-            children,
-            cdn_lease: Some(lease),
-        };
+        let assignment = Assignment { generation, tracks, children, cdn_lease: Some(lease) };
         let upload_bps = self.nodes[&to].upload_bps;
-        let event = Event::Assignment {
-            assignment,
-            upload_bps,
-        };
+        let event = Event::Assignment { assignment, upload_bps };
         self.tell(to, event);
     }
 
@@ -117,10 +99,7 @@ impl<W: Ways> Network<W> {
     pub fn plant_striped(&mut self, trees: &[Vec<Edge>], make_before_break: bool) {
         let peers: BTreeSet<PeerId> = trees.iter().flatten().map(|(peer, ..)| *peer).collect();
         for peer in peers {
-            let places: Vec<Place> = trees
-                .iter()
-                .map(|tree| Place::in_tree(peer, tree))
-                .collect();
+            let places: Vec<Place> = trees.iter().map(|tree| Place::in_tree(peer, tree)).collect();
             self.assign_striped(peer, &places, make_before_break);
         }
     }

@@ -49,8 +49,7 @@ impl<W: Ways> Network<W> {
         node.requests.push((now, request.clone()));
         let mut at = now + self.ways.to_cdn(from);
         let mut answer = |at: Duration, update| {
-            self.queue
-                .add(at, Action::Tell(from, life, Event::Fetch { id, update }));
+            self.queue.add(at, Action::Tell(from, life, Event::Fetch { id, update }));
         };
         answer(now, FetchUpdate::Sent);
         let body = self.origin.resource(&request.uri);
@@ -72,10 +71,8 @@ impl<W: Ways> Network<W> {
             let place = |at: u64| usize::try_from(at).map_or(body.len(), |at| at.min(body.len()));
             body = body.slice(place(range.offset)..place(range.offset + range.length));
         }
-        let started = FetchUpdate::Started {
-            partial: range.is_some(),
-            length: Some(body.len() as u64),
-        };
+        let started =
+            FetchUpdate::Started { partial: range.is_some(), length: Some(body.len() as u64) };
         answer(at, started);
         while !body.is_empty() {
             let piece = body.split_to(PIECE.min(body.len()));

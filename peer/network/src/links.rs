@@ -52,11 +52,7 @@ impl<W: Ways> Network<W> {
         };
         self.pending.remove(&(a, b));
         self.pending.remove(&(b, a));
-        let link = LinkInUse {
-            id: self.queue.next_serial(),
-            latency,
-            buffered: [0; 2],
-        };
+        let link = LinkInUse { id: self.queue.next_serial(), latency, buffered: [0; 2] };
         self.links.insert(pair(a, b), link);
         self.tell(a, Event::LinkUp { peer: b });
         self.tell(b, Event::LinkUp { peer: a });
@@ -75,10 +71,7 @@ impl<W: Ways> Network<W> {
         self.pending.remove(&(from, to));
         if let Some(link) = self.links.remove(&pair(from, to)) {
             let at = self.now + link.latency * 2;
-            let closed = Action::Closed {
-                at: to,
-                other: from,
-            };
+            let closed = Action::Closed { at: to, other: from };
             self.at(at, closed);
         }
     }
@@ -95,8 +88,7 @@ impl<W: Ways> Network<W> {
     /// `per_mille` of 1,000 packets.
     pub fn make_lossy(&mut self, a: PeerId, b: PeerId, bps: u64, per_mille: u64) {
         for (direction, seed) in [((a, b), 1), ((b, a), 2)] {
-            self.lossy
-                .insert(direction, Lossy::new(bps, per_mille, seed));
+            self.lossy.insert(direction, Lossy::new(bps, per_mille, seed));
         }
     }
 
@@ -123,18 +115,10 @@ impl<W: Ways> Network<W> {
 
     /// Delivers a ping, which waits in the uplink's queue like everything else.
     pub(crate) fn ping(&mut self, from: PeerId, to: PeerId, message: Bytes) {
-        let free = self
-            .nodes
-            .get(&from)
-            .map_or(self.now, |node| node.uplink_free);
+        let free = self.nodes.get(&from).map_or(self.now, |node| node.uplink_free);
         if let Some(found) = self.links.get(&pair(from, to)) {
             let (at, link) = (self.now.max(free) + found.latency, found.id);
-            let ping = Action::Ping {
-                link,
-                from,
-                to,
-                message,
-            };
+            let ping = Action::Ping { link, from, to, message };
             self.at(at, ping);
         }
     }
@@ -149,10 +133,7 @@ impl<W: Ways> Network<W> {
         let length = frame.length();
         let buffered = &mut found.buffered[usize::from(from > to)];
         *buffered += length;
-        assert!(
-            *buffered <= LINK_LIMIT + 4_096,
-            "the transport would refuse this frame"
-        );
+        assert!(*buffered <= LINK_LIMIT + 4_096, "the transport would refuse this frame");
         let Some(node) = self.nodes.get_mut(&from) else {
             return;
         };
@@ -173,12 +154,7 @@ impl<W: Ways> Network<W> {
         if let Some(lossy) = self.lossy.get_mut(&(from, to)) {
             at = at.max(lossy.carry(length, now) + latency);
         }
-        let arrive = Action::Arrive {
-            link,
-            from,
-            to,
-            message,
-        };
+        let arrive = Action::Arrive { link, from, to, message };
         self.at(at, arrive);
     }
 
@@ -187,12 +163,8 @@ impl<W: Ways> Network<W> {
         let Some(found) = found.filter(|found| found.id == link) else {
             return;
         };
-        let acknowledge = Action::Acknowledge {
-            link,
-            to: from,
-            from: to,
-            length: message.len() as u64,
-        };
+        let acknowledge =
+            Action::Acknowledge { link, to: from, from: to, length: message.len() as u64 };
         self.at(self.now + found.latency, acknowledge);
         let (peer, bytes) = (from, message);
         self.tell(to, Event::Frame { peer, bytes });

@@ -21,13 +21,7 @@ impl Lossy {
     const TIMEOUTS: u64 = 16;
 
     pub(crate) fn new(bps: u64, per_mille: u64, seed: u64) -> Self {
-        Self {
-            bps,
-            per_mille,
-            free: Duration::ZERO,
-            lost: 0,
-            random: seed,
-        }
+        Self { bps, per_mille, free: Duration::ZERO, lost: 0, random: seed }
     }
 
     /// Returns when the path has transmitted a message that is sent now, not counting its latency.

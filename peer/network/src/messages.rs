@@ -30,11 +30,7 @@ impl Messages {
             return known.clone();
         }
         let message = frame.to_bytes();
-        if self
-            .known
-            .insert(header.to_vec(), message.clone())
-            .is_none()
-        {
+        if self.known.insert(header.to_vec(), message.clone()).is_none() {
             self.order.push_back(header.to_vec());
         }
         if self.order.len() > MAX

@@ -126,10 +126,7 @@ impl<W: Ways> Network<W> {
         let mut config = EngineConfig::new(id, "demo");
         configure(&mut config);
         self.nodes.insert(id, Node::new(config, upload_bps));
-        let welcome = Welcome {
-            incarnation: 1,
-            keys: self.origin.keys(),
-        };
+        let welcome = Welcome { incarnation: 1, keys: self.origin.keys() };
         self.tell(id, Event::SessionWelcomed(welcome));
         id
     }
@@ -198,19 +195,15 @@ impl<W: Ways> Network<W> {
             Command::Publish(publication) => self.publish_to_player(from, publication),
             Command::Acknowledge { generation } => {
                 node.acknowledged = generation;
-                self.peer_messages
-                    .push((now, from, PeerMessage::Acknowledged(generation)));
+                self.peer_messages.push((now, from, PeerMessage::Acknowledged(generation)));
             }
             Command::ReportLink { report, detail: _ } => {
-                node.link_reports
-                    .push((now, report.neighbour, report.state));
-                self.peer_messages
-                    .push((now, from, PeerMessage::Link(report)));
+                node.link_reports.push((now, report.neighbour, report.state));
+                self.peer_messages.push((now, from, PeerMessage::Link(report)));
             }
             Command::ReportSource(report) => {
                 node.reports.push((now, report.clone()));
-                self.peer_messages
-                    .push((now, from, PeerMessage::Source(report)));
+                self.peer_messages.push((now, from, PeerMessage::Source(report)));
             }
             Command::ReportTracksWanted { .. } => {}
         }
@@ -280,28 +273,15 @@ impl<W: Ways> Network<W> {
                     self.tell(to, event);
                 }
             }
-            Action::Arrive {
-                link,
-                from,
-                to,
-                message,
-            } => self.arrive(link, from, to, message),
-            Action::Ping {
-                link,
-                from,
-                to,
-                message: bytes,
-            } => {
+            Action::Arrive { link, from, to, message } => self.arrive(link, from, to, message),
+            Action::Ping { link, from, to, message: bytes } => {
                 if self.link_is(link, from, to) {
                     self.tell(to, Event::Ping { peer: from, bytes });
                 }
             }
-            Action::Acknowledge {
-                link,
-                to,
-                from,
-                length,
-            } => self.acknowledge(link, to, from, length),
+            Action::Acknowledge { link, to, from, length } => {
+                self.acknowledge(link, to, from, length)
+            }
             Action::Open { from, to } => self.open(from, to),
             Action::GiveUp { from, to, attempt } => self.give_up(from, to, attempt),
             Action::Closed { at, other } => self.close(at, other),
@@ -342,8 +322,7 @@ impl<W: Ways> Network<W> {
         self.kill(id);
         let node = self.nodes.remove(&id);
         let nodes = &self.nodes;
-        self.links
-            .retain(|(a, b), _| nodes.contains_key(a) || nodes.contains_key(b));
+        self.links.retain(|(a, b), _| nodes.contains_key(a) || nodes.contains_key(b));
         self.cancelled.retain(|(peer, _)| *peer != id);
         node
     }
@@ -384,8 +363,6 @@ impl<W: Ways> Network<W> {
     /// # Panics
     /// Panics if the peer was not added.
     pub fn node_mut(&mut self, id: PeerId) -> &mut Node {
-        self.nodes
-            .get_mut(&id)
-            .expect("invariant: the caller has added it")
+        self.nodes.get_mut(&id).expect("invariant: the caller has added it")
     }
 }

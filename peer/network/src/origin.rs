@@ -170,11 +170,7 @@ impl Origin {
         let seed = seed + u64::from(key.part) * 7;
         let byte = |i: usize| {
             u8::try_from(
-                (i as u64)
-                    .wrapping_mul(2_654_435_761)
-                    .wrapping_add(seed * 40_503)
-                    >> 7
-                    & 0xff,
+                (i as u64).wrapping_mul(2_654_435_761).wrapping_add(seed * 40_503) >> 7 & 0xff,
             )
             .expect("masked")
         };
@@ -218,11 +214,8 @@ impl Origin {
     }
 
     pub(crate) fn announcements(&self, sequence: u64) -> Vec<FeedEvent> {
-        let announce = |object| FeedEvent::Announce {
-            object,
-            uri: Self::uri(&object),
-            byte_range: None,
-        };
+        let announce =
+            |object| FeedEvent::Announce { object, uri: Self::uri(&object), byte_range: None };
         self.objects(sequence).into_iter().map(announce).collect()
     }
 
@@ -256,10 +249,7 @@ impl Origin {
     }
 
     fn signed(&self, statement: Statement) -> Bytes {
-        SignedStatement::sign(statement, &self.key)
-            .expect("valid")
-            .encoded()
-            .clone()
+        SignedStatement::sign(statement, &self.key).expect("valid").encoded().clone()
     }
 
     /// Signs a segment, and with the first one also the init section.
@@ -300,10 +290,7 @@ impl Origin {
         };
         let master = Statement::Master(MasterHeader {
             revision: 1,
-            tracks: (0..)
-                .zip(self.media.iter().map(|(name, _)| name.clone()))
-                .map(track)
-                .collect(),
+            tracks: (0..).zip(self.media.iter().map(|(name, _)| name.clone())).map(track).collect(),
             playlist: String::new(),
         });
         let header = |track: TrackIndex| {
@@ -311,11 +298,7 @@ impl Origin {
                 track,
                 epoch: 0,
                 from_sequence: 0,
-                target_duration: if track.is_parts() {
-                    self.interval()
-                } else {
-                    TARGET
-                },
+                target_duration: if track.is_parts() { self.interval() } else { TARGET },
                 lines: vec!["#EXT-X-VERSION:3".into()],
                 window_segments: 6,
                 end_sequence: None,
@@ -324,10 +307,7 @@ impl Origin {
         // The last object of a segment shows which tracks there are.
         let tracks = self.objects(self.parts - 1).into_iter();
         let headers = tracks.map(|key| header(key.track));
-        core::iter::once(master)
-            .chain(headers)
-            .map(|said| self.signed(said))
-            .collect()
+        core::iter::once(master).chain(headers).map(|said| self.signed(said)).collect()
     }
 
     /// Returns the statements that a feed sends when it is opened.
@@ -351,10 +331,7 @@ impl Origin {
 
     pub(crate) fn playlist(&self, track: &str) -> MediaPlaylist {
         let names = self.track_names();
-        let track = (0..)
-            .zip(&names)
-            .find(|(_, name)| *name == track)
-            .map_or(0, |(i, _)| i);
+        let track = (0..).zip(&names).find(|(_, name)| *name == track).map_or(0, |(i, _)| i);
         let next = self.next_sequence();
         let first = next.saturating_sub(WINDOW);
         let init = DeclaredInit {

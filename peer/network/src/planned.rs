@@ -101,19 +101,14 @@ impl<W: Ways> Planned<W> {
     /// Sends all pending assignments to the peers and returns them.
     pub fn send(&mut self) -> Vec<SentAssignment> {
         let assignments = core::mem::take(&mut self.unsent);
-        assignments
-            .iter()
-            .for_each(|assignments| self.send_one(assignments));
+        assignments.iter().for_each(|assignments| self.send_one(assignments));
         assignments
     }
 
     /// Sends an assignment to a peer. It may be repeated.
     pub fn send_one(&mut self, (peer, assignment): &SentAssignment) {
         let upload_bps = self.claims.get(peer).copied().unwrap_or(0);
-        let event = Event::Assignment {
-            assignment: assignment.clone(),
-            upload_bps,
-        };
+        let event = Event::Assignment { assignment: assignment.clone(), upload_bps };
         self.network.tell(*peer, event);
     }
 

@@ -39,34 +39,18 @@ impl Player {
                 Statement::Object(descriptor) => {
                     let init = descriptor.init_key();
                     let is_listed = init.is_none_or(|init| self.listed.contains(&init));
-                    assert!(
-                        is_listed,
-                        "{} comes before its init section",
-                        descriptor.key
-                    );
+                    assert!(is_listed, "{} comes before its init section", descriptor.key);
                     self.list(descriptor.key);
                 }
                 Statement::Master(_) | Statement::Track(_) => panic!("no descriptor is listed"),
             },
-            Publication::Chunk {
-                object,
-                index,
-                bytes,
-            } => {
-                assert!(
-                    self.listed.contains(&object),
-                    "a chunk of {object}, which is not listed"
-                );
+            Publication::Chunk { object, index, bytes } => {
+                assert!(self.listed.contains(&object), "a chunk of {object}, which is not listed");
                 let truth = origin.bytes(&object);
                 let size = object.kind.chunk_size();
                 let start = index.0 as usize * size;
                 let end = truth.len().min(start + size);
-                assert_eq!(
-                    bytes,
-                    truth.slice(start..end),
-                    "chunk {} of {object}",
-                    index.0
-                );
+                assert_eq!(bytes, truth.slice(start..end), "chunk {} of {object}", index.0);
                 let again = self.whole.contains(&object);
                 let new = self.chunks.entry(object).or_default().insert(index.0);
                 assert!(new && !again, "chunk {} of {object} twice", index.0);
@@ -98,17 +82,10 @@ impl Player {
                     self.from.insert(number, from);
                 }
             }
-            Publication::Unverified {
-                object,
-                descriptor,
-                body,
-            } => {
+            Publication::Unverified { object, descriptor, body } => {
                 let body = body.concat();
                 let right = body[..] == origin.bytes(&object)[..];
-                assert!(
-                    right || self.tolerates_other_bytes,
-                    "{object} unverified and wrong"
-                );
+                assert!(right || self.tolerates_other_bytes, "{object} unverified and wrong");
                 assert!(descriptor.is_some() || self.listed.contains(&object));
                 self.list(object);
                 if object.track.0 > 0 {
@@ -138,10 +115,6 @@ impl Player {
     /// Returns the playable segments of the first track.
     #[must_use]
     pub fn had(&self) -> BTreeSet<u64> {
-        self.completed
-            .keys()
-            .chain(self.unverified.keys())
-            .copied()
-            .collect()
+        self.completed.keys().chain(self.unverified.keys()).copied().collect()
     }
 }

@@ -10,37 +10,12 @@ use espalier_peer_core::{Event, FeedEvent, PeerId};
 #[derive(Debug)]
 pub(crate) enum Action {
     Tell(PeerId, u64, Event),
-    Arrive {
-        link: u64,
-        from: PeerId,
-        to: PeerId,
-        message: Bytes,
-    },
-    Ping {
-        link: u64,
-        from: PeerId,
-        to: PeerId,
-        message: Bytes,
-    },
-    Acknowledge {
-        link: u64,
-        to: PeerId,
-        from: PeerId,
-        length: u64,
-    },
-    Open {
-        from: PeerId,
-        to: PeerId,
-    },
-    GiveUp {
-        from: PeerId,
-        to: PeerId,
-        attempt: u64,
-    },
-    Closed {
-        at: PeerId,
-        other: PeerId,
-    },
+    Arrive { link: u64, from: PeerId, to: PeerId, message: Bytes },
+    Ping { link: u64, from: PeerId, to: PeerId, message: Bytes },
+    Acknowledge { link: u64, to: PeerId, from: PeerId, length: u64 },
+    Open { from: PeerId, to: PeerId },
+    GiveUp { from: PeerId, to: PeerId, attempt: u64 },
+    Closed { at: PeerId, other: PeerId },
     Wake(PeerId, u64),
     Publish(u64),
     Sign(u64),
@@ -90,10 +65,7 @@ impl Queue {
 
     /// Removes and returns the next action that is due by `end`.
     pub(crate) fn take(&mut self, end: Duration) -> Option<(Duration, Action)> {
-        let next = self
-            .actions
-            .first_entry()
-            .filter(|next| next.key().0 <= end)?;
+        let next = self.actions.first_entry().filter(|next| next.key().0 <= end)?;
         let ((at, _), action) = next.remove_entry();
         Some((at, action))
     }

@@ -17,9 +17,9 @@ impl SimRng {
 
     /// Returns a separate stream for a name and a number. Draws from it do not affect this stream.
     pub fn stream(&self, name: &str, number: u64) -> Self {
-        let named = name.bytes().fold(self.0 ^ number, |state, byte| {
-            mix(state.wrapping_add(u64::from(byte) + 0x9e37))
-        });
+        let named = name
+            .bytes()
+            .fold(self.0 ^ number, |state, byte| mix(state.wrapping_add(u64::from(byte) + 0x9e37)));
         Self(mix(named))
     }
 

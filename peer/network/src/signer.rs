@@ -27,10 +27,7 @@ impl<W: Ways> Network<W> {
                 self.at(now + SIGNED, Action::Sign(sequence));
             }
         }
-        self.at(
-            now + self.origin.interval(),
-            Action::Publish(self.origin.next_sequence()),
-        );
+        self.at(now + self.origin.interval(), Action::Publish(self.origin.next_sequence()));
     }
 
     pub(crate) fn sign(&mut self, sequence: u64) {

@@ -48,9 +48,7 @@ impl<W: Ways> Network<W> {
             }
             let had = node.player.had();
             let first = had.iter().next().copied();
-            let Some(first) = first else {
-                panic!("{id} played nothing")
-            };
+            let Some(first) = first else { panic!("{id} played nothing") };
             let newest = self.origin.next_sequence().saturating_sub(1);
             for sequence in first..=newest.saturating_sub(slack) {
                 let has = |track| node.player.has_other(track, sequence);
@@ -72,10 +70,7 @@ impl<W: Ways> Network<W> {
         let had = self.nodes[&id].player.had();
         let newest = self.origin.next_sequence().saturating_sub(1);
         for sequence in first..=newest.saturating_sub(slack) {
-            assert!(
-                had.contains(&sequence),
-                "{id} misses segment {sequence} of {newest}: {had:?}"
-            );
+            assert!(had.contains(&sequence), "{id} misses segment {sequence} of {newest}: {had:?}");
         }
     }
 

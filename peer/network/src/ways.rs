@@ -25,9 +25,7 @@ pub struct Near {
 
 impl Default for Near {
     fn default() -> Self {
-        Self {
-            latency: Duration::from_millis(5),
-        }
+        Self { latency: Duration::from_millis(5) }
     }
 }
 

@@ -19,23 +19,17 @@ pub fn assignment(given: &v1::Assignment) -> Result<Assignment, Vec<Violation>> 
     if given.generation.is_none() {
         faults.add("assignment.generation", "is missing");
     }
-    let tracks: Option<Vec<_>> = (0..)
-        .zip(&given.tracks)
-        .map(|(index, it)| track(&mut faults, index, it))
-        .collect();
-    let children: Option<Vec<_>> = (0..)
-        .zip(&given.children)
-        .map(|(index, it)| child(&mut faults, index, it))
-        .collect();
+    let tracks: Option<Vec<_>> =
+        (0..).zip(&given.tracks).map(|(index, it)| track(&mut faults, index, it)).collect();
+    let children: Option<Vec<_>> =
+        (0..).zip(&given.children).map(|(index, it)| child(&mut faults, index, it)).collect();
     let parts = given.generation.zip(tracks).zip(children);
-    faults
-        .result(parts)
-        .map(|((generated, tracks), children)| Assignment {
-            generation: generation(generated),
-            tracks,
-            children,
-            cdn_lease: given.cdn_lease.map(lease),
-        })
+    faults.result(parts).map(|((generated, tracks), children)| Assignment {
+        generation: generation(generated),
+        tracks,
+        children,
+        cdn_lease: given.cdn_lease.map(lease),
+    })
 }
 
 fn track(
@@ -49,10 +43,7 @@ fn track(
         let given = given.as_ref();
         given.map(|it| source(faults, format_args!("{field}.{name}"), it))
     };
-    let (from, standby) = (
-        from("source", &given.source),
-        from("standby", &given.standby),
-    );
+    let (from, standby) = (from("source", &given.source), from("standby", &given.standby));
     let track = faults.parse(format_args!("{field}.track"), &given.track);
     let stripes = given.stripes.max(1);
     let count = u8::try_from(stripes).ok().filter(|it| *it <= MAX_STRIPES);
@@ -83,12 +74,7 @@ fn child(
     let stripe = stripe(faults, &format_args!("{field}.stripe"), given.stripe);
     let track = faults.parse(format_args!("{field}.track"), &given.track);
     let peer = faults.parse(format_args!("{field}.peer"), &given.peer);
-    Some(ChildAssignment {
-        track: track?,
-        stripe: stripe?,
-        peer: peer?,
-        standby: given.standby,
-    })
+    Some(ChildAssignment { track: track?, stripe: stripe?, peer: peer?, standby: given.standby })
 }
 
 fn lease(given: v1::CdnLease) -> CdnLease {
@@ -137,11 +123,7 @@ mod tests {
     fn whole() -> Assignment {
         let track = "v0".parse().unwrap();
         Assignment {
-            generation: Generation {
-                incarnation: 1,
-                term: 2,
-                index: 3,
-            },
+            generation: Generation { incarnation: 1, term: 2, index: 3 },
             tracks: vec![TrackAssignment {
                 track,
                 stripe: 0,
@@ -196,10 +178,7 @@ mod tests {
             broken(|a| a.tracks[0].standby = Some(v1::Source::default())),
             "assignment.tracks[0].standby"
         );
-        assert_eq!(
-            broken(|a| a.children[0].peer = String::new()),
-            "assignment.children[0].peer"
-        );
+        assert_eq!(broken(|a| a.children[0].peer = String::new()), "assignment.children[0].peer");
     }
 
     #[test]

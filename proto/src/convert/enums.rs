@@ -78,18 +78,12 @@ mod tests {
 
     #[test]
     fn every_value_keeps_its_number() {
-        come_back(0..=4, |it| {
-            device_out(device(it.try_into().unwrap())).into()
-        });
+        come_back(0..=4, |it| device_out(device(it.try_into().unwrap())).into());
         come_back(0..=4, |it| nat_out(nat(it.try_into().unwrap())).into());
-        come_back(0..=6, |it| {
-            client_out(client(it.try_into().unwrap())).into()
-        });
+        come_back(0..=6, |it| client_out(client(it.try_into().unwrap())).into());
         come_back(1..=3, |it| role_out(known_role(it).unwrap()).into());
         come_back(1..=7, |it| link_state_out(link_state(it).unwrap()).into());
-        come_back(1..=3, |it| {
-            source_state_out(source_state(it).unwrap()).into()
-        });
+        come_back(1..=3, |it| source_state_out(source_state(it).unwrap()).into());
     }
 
     #[test]

@@ -34,10 +34,7 @@ impl Faults {
 
     /// Adds a fault. The field's path is only written here, so pass it as `format_args!`.
     pub fn add(&mut self, field: impl Display, problem: impl Into<String>) {
-        self.0.push(Violation {
-            field: field.to_string(),
-            problem: problem.into(),
-        });
+        self.0.push(Violation { field: field.to_string(), problem: problem.into() });
     }
 
     /// Parses an id. A text that is not one is a fault.
@@ -46,9 +43,7 @@ impl Faults {
         field: impl Display,
         text: &str,
     ) -> Option<T> {
-        text.parse()
-            .map_err(|error: IdError| self.add(field, error.to_string()))
-            .ok()
+        text.parse().map_err(|error: IdError| self.add(field, error.to_string())).ok()
     }
 
     /// Returns the value if there are no faults.

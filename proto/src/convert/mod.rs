@@ -30,11 +30,7 @@ use crate::v1;
 
 /// Converts a generation.
 pub fn generation(given: v1::Generation) -> Generation {
-    Generation {
-        incarnation: given.incarnation,
-        term: given.term,
-        index: given.index,
-    }
+    Generation { incarnation: given.incarnation, term: given.term, index: given.index }
 }
 
 /// Creates the message of a generation.
@@ -50,9 +46,9 @@ pub fn generation_out(generation: Generation) -> v1::Generation {
 pub fn source(faults: &mut Faults, field: impl Display, given: &v1::Source) -> Option<Source> {
     match &given.kind {
         Some(v1::source::Kind::Cdn(_)) => Some(Source::Cdn),
-        Some(v1::source::Kind::Peer(peer)) => faults
-            .parse(format_args!("{field}.peer"), peer)
-            .map(Source::Peer),
+        Some(v1::source::Kind::Peer(peer)) => {
+            faults.parse(format_args!("{field}.peer"), peer).map(Source::Peer)
+        }
         None => {
             faults.add(field, "names neither a peer nor the CDN");
             None
@@ -84,9 +80,7 @@ fn required_source(
 
 /// Checks a stripe's number against the most stripes that a track may have.
 fn stripe(faults: &mut Faults, field: &dyn Display, given: u32) -> Option<u8> {
-    let stripe = u8::try_from(given)
-        .ok()
-        .filter(|stripe| *stripe < MAX_STRIPES);
+    let stripe = u8::try_from(given).ok().filter(|stripe| *stripe < MAX_STRIPES);
     if stripe.is_none() {
         faults.add(field, format!("is not below {MAX_STRIPES}"));
     }

@@ -65,13 +65,7 @@ mod tests {
             metered: true,
             on_battery: true,
             nat: NatClass::Symmetric,
-            locality: Locality {
-                lan: u64::MAX,
-                site: 7,
-                asn: 64_496,
-                region: 83,
-                measured: true,
-            },
+            locality: Locality { lan: u64::MAX, site: 7, asn: 64_496, region: 83, measured: true },
         };
         let there = locality(&locality_out(&known.locality)).unwrap();
         assert_eq!(profile(Some(&profile_out(&known)), there), known);
@@ -79,18 +73,11 @@ mod tests {
 
     #[test]
     fn missing_and_newer_values_are_unknown() {
-        let newer = v1::Profile {
-            device: 99,
-            nat: 99,
-            ..v1::Profile::default()
-        };
+        let newer = v1::Profile { device: 99, nat: 99, ..v1::Profile::default() };
         for given in [None, Some(&newer)] {
             assert_eq!(profile(given, Locality::default()), PeerProfile::default());
         }
-        let nowhere = v1::Locality {
-            region: "Atlantis".to_owned(),
-            ..v1::Locality::default()
-        };
+        let nowhere = v1::Locality { region: "Atlantis".to_owned(), ..v1::Locality::default() };
         assert_eq!(locality(&nowhere), None);
     }
 }

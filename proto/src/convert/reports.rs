@@ -27,17 +27,10 @@ pub fn link_event(peer: PeerId, event: &v1::LinkEvent) -> Result<LinkReport, Vec
         faults.add("link_event.neighbour", "is the peer itself");
     }
     if event.detail.len() > MAX_DETAIL {
-        faults.add(
-            "link_event.detail",
-            format!("is longer than {MAX_DETAIL} bytes"),
-        );
+        faults.add("link_event.detail", format!("is longer than {MAX_DETAIL} bytes"));
     }
     let report = neighbour.zip(state);
-    faults.result(report).map(|(neighbour, state)| LinkReport {
-        peer,
-        neighbour,
-        state,
-    })
+    faults.result(report).map(|(neighbour, state)| LinkReport { peer, neighbour, state })
 }
 
 /// Creates the message of a report about a link, with a detail for people.
@@ -67,16 +60,14 @@ pub fn source_event(peer: PeerId, event: &v1::SourceEvent) -> Result<SourceRepor
         faults.add("source_event.source", "is the peer itself");
     }
     let parts = track.zip(stripe).zip(from).zip(state);
-    faults
-        .result(parts)
-        .map(|(((track, stripe), source), state)| SourceReport {
-            peer,
-            track,
-            stripe,
-            source,
-            state,
-            generation: event.generation.map(generation),
-        })
+    faults.result(parts).map(|(((track, stripe), source), state)| SourceReport {
+        peer,
+        track,
+        stripe,
+        source,
+        state,
+        generation: event.generation.map(generation),
+    })
 }
 
 /// Creates the message of a report about a source.
@@ -164,11 +155,7 @@ mod tests {
 
     #[test]
     fn reports_about_links_and_sources_have_these_messages() {
-        let link = LinkReport {
-            peer: PEER,
-            neighbour: PeerId(0xbb),
-            state: LinkState::Late,
-        };
+        let link = LinkReport { peer: PEER, neighbour: PeerId(0xbb), state: LinkState::Late };
         let message = v1::LinkEvent {
             neighbour: "00000000000000bb".to_owned(),
             state: v1::LinkState::Late.into(),
@@ -183,11 +170,7 @@ mod tests {
             stripe: 2,
             source: Source::Peer(PeerId(0xbb)),
             state: SourceState::Repairing,
-            generation: Some(Generation {
-                incarnation: 1,
-                term: 2,
-                index: 3,
-            }),
+            generation: Some(Generation { incarnation: 1, term: 2, index: 3 }),
         };
         let message = v1::SourceEvent {
             track: "v0".to_owned(),
@@ -196,11 +179,7 @@ mod tests {
                 kind: Some(v1::source::Kind::Peer("00000000000000bb".to_owned())),
             }),
             state: v1::SourceState::Repairing.into(),
-            generation: Some(v1::Generation {
-                incarnation: 1,
-                term: 2,
-                index: 3,
-            }),
+            generation: Some(v1::Generation { incarnation: 1, term: 2, index: 3 }),
         };
         assert_eq!(source_event_out(&source), message);
         assert_eq!(source_event(PEER, &message), Ok(source));

@@ -35,11 +35,7 @@ pub fn in_parts(tracks: &mut Vec<TrackName>, parts: bool) {
 /// Returns the names of the tracks that a peer wants, and whether it wants them in parts.
 pub fn tracks_out(tracks: &[TrackName]) -> (Vec<String>, bool) {
     let is_name = |name: &&TrackName| name.as_str() != TrackName::IN_PARTS;
-    let names: Vec<_> = tracks
-        .iter()
-        .filter(is_name)
-        .map(TrackName::to_string)
-        .collect();
+    let names: Vec<_> = tracks.iter().filter(is_name).map(TrackName::to_string).collect();
     let parts = names.len() < tracks.len();
     (names, parts)
 }
@@ -83,15 +79,8 @@ pub fn held(
 fn held_edge(faults: &mut Faults, field: &dyn Display, edge: &v1::HeldEdge) -> Option<HeldEdge> {
     let track = faults.parse(format_args!("{field}.track"), &edge.track);
     let stripe = stripe(faults, &format_args!("{field}.stripe"), edge.stripe);
-    let from = required_source(
-        faults,
-        &format_args!("{field}.source"),
-        edge.source.as_ref(),
-    );
-    let standby = edge
-        .standby
-        .as_ref()
-        .filter(|standby| standby.kind.is_some());
+    let from = required_source(faults, &format_args!("{field}.source"), edge.source.as_ref());
+    let standby = edge.standby.as_ref().filter(|standby| standby.kind.is_some());
     let standby = standby.map(|it| source(faults, format_args!("{field}.standby"), it));
     if edge.children.len() > MAX_HELD_CHILDREN {
         faults.add(format_args!("{field}.children"), "names too many children");

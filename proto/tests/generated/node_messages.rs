@@ -51,9 +51,7 @@ impl Comparison {
         for field in old.fields() {
             match new.get_field(field.number()) {
                 Some(now) => self.fields(&field, &now),
-                None => self
-                    .differences
-                    .push(format!("{} is missing", field.full_name())),
+                None => self.differences.push(format!("{} is missing", field.full_name())),
             }
         }
     }
@@ -66,9 +64,7 @@ impl Comparison {
         match (old.kind(), new.kind()) {
             (Kind::Message(old), Kind::Message(new)) => self.messages(&old, &new),
             (Kind::Enum(old), Kind::Enum(new)) => self.enums(&old, &new),
-            (was, is) => self.expect(was == is, || {
-                format!("{} has another type", old.full_name())
-            }),
+            (was, is) => self.expect(was == is, || format!("{} has another type", old.full_name())),
         }
     }
 
@@ -96,10 +92,7 @@ fn messages_between_nodes_are_compatible_with_released_ones() -> Result<(), Box<
             let now = now.ok_or_else(|| format!("{} is missing", service.full_name()))?;
             comparison.services(&service, &now);
         }
-        assert!(
-            comparison.compared.len() > 10,
-            "{path:?} has too few messages"
-        );
+        assert!(comparison.compared.len() > 10, "{path:?} has too few messages");
         assert_eq!(comparison.differences, Vec::<String>::new(), "{path:?}");
     }
     Ok(())
@@ -110,32 +103,12 @@ fn incompatible_messages_are_found() -> Result<(), Box<dyn Error>> {
     let pool = current()?;
     let message = |name| pool.get_message_by_name(&format!("{PACKAGE}.{name}"));
     for (old, new, difference) in [
-        (
-            "Destination",
-            "RaftMessage",
-            "Destination.cluster has another type",
-        ),
+        ("Destination", "RaftMessage", "Destination.cluster has another type"),
         ("Destination", "Acked", "Destination.node is missing"),
-        (
-            "PeerLocations",
-            "Reports",
-            "PeerLocation.gateway has another type",
-        ),
-        (
-            "PresenceReply",
-            "Change",
-            "PresenceReply.status has another type",
-        ),
-        (
-            "Assigned",
-            "AdmissionResult",
-            "Assigned.assignment has another type",
-        ),
-        (
-            "PeerLocations",
-            "Assigned",
-            "PeerLocations.locations has another form",
-        ),
+        ("PeerLocations", "Reports", "PeerLocation.gateway has another type"),
+        ("PresenceReply", "Change", "PresenceReply.status has another type"),
+        ("Assigned", "AdmissionResult", "Assigned.assignment has another type"),
+        ("PeerLocations", "Assigned", "PeerLocations.locations has another form"),
     ] {
         let (Some(from), Some(to)) = (message(old), message(new)) else {
             return Err(format!("{old} or {new} does not exist").into());
@@ -143,11 +116,7 @@ fn incompatible_messages_are_found() -> Result<(), Box<dyn Error>> {
         let mut comparison = Comparison::default();
         comparison.messages(&from, &to);
         let expected = format!("{PACKAGE}.{difference}");
-        assert!(
-            comparison.differences.contains(&expected),
-            "{:?}",
-            comparison.differences
-        );
+        assert!(comparison.differences.contains(&expected), "{:?}", comparison.differences);
     }
     Ok(())
 }

@@ -98,11 +98,7 @@ where
             }
             self.last = Some(id);
             self.recent_bytes += bytes;
-            self.recent.push_back(Recent {
-                entry,
-                bytes,
-                append,
-            });
+            self.recent.push_back(Recent { entry, bytes, append });
         }
         append
     }
@@ -112,10 +108,7 @@ where
     pub(super) fn durable(&mut self, append: u64) {
         self.durable_appends = self.durable_appends.max(append);
         while self.recent_bytes > self.max_recent_bytes
-            && self
-                .recent
-                .front()
-                .is_some_and(|recent| recent.append <= self.durable_appends)
+            && self.recent.front().is_some_and(|recent| recent.append <= self.durable_appends)
         {
             self.pop_front();
         }
@@ -143,11 +136,7 @@ where
             self.recent_bytes -= recent.bytes;
         }
         self.recent_first = self.recent_first.min(from);
-        self.last = if from == self.first {
-            self.purged.clone()
-        } else {
-            after
-        };
+        self.last = if from == self.first { self.purged.clone() } else { after };
         Some(from)
     }
 

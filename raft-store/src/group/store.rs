@@ -68,15 +68,7 @@ impl Store {
         let entries = ends::<C>(&*reader, group, first)?;
         let memory = Memory::found(vote, committed, purged, entries, self.recent_bytes);
         let memory = Mutex::new(memory);
-        Ok(GroupStore {
-            inner: Arc::new(Inner {
-                group,
-                reader,
-                memory,
-                shared,
-                epoch,
-            }),
-        })
+        Ok(GroupStore { inner: Arc::new(Inner { group, reader, memory, shared, epoch }) })
     }
 }
 
@@ -175,27 +167,17 @@ where
 
     async fn get_log_state(&mut self) -> Result<LogState<C>, io::Error> {
         let memory = self.inner.lock();
-        Ok(LogState {
-            last_purged_log_id: memory.purged.clone(),
-            last_log_id: memory.last.clone(),
-        })
+        Ok(LogState { last_purged_log_id: memory.purged.clone(), last_log_id: memory.last.clone() })
     }
 
     async fn get_log_reader(&mut self) -> Self {
-        Self {
-            inner: Arc::clone(&self.inner),
-        }
+        Self { inner: Arc::clone(&self.inner) }
     }
 
     async fn save_vote(&mut self, vote: &VoteOf<C>) -> Result<(), io::Error> {
         let inner = &self.inner;
-        entered(
-            &inner.shared,
-            inner.group,
-            inner.epoch,
-            Op::Vote(encode(&C::vote_out(vote))?),
-        )
-        .await?;
+        entered(&inner.shared, inner.group, inner.epoch, Op::Vote(encode(&C::vote_out(vote))?))
+            .await?;
         inner.lock().vote = Some(vote.clone());
         Ok(())
     }

@@ -157,28 +157,17 @@ where
     }
 
     fn vote_in(record: VoteRecord) -> VoteOf<C> {
-        let leader_id = LeaderId {
-            term: record.term,
-            voted_for: record.candidate.unwrap_or_default(),
-        };
-        Vote {
-            leader_id,
-            committed: record.committed,
-        }
+        let leader_id =
+            LeaderId { term: record.term, voted_for: record.candidate.unwrap_or_default() };
+        Vote { leader_id, committed: record.committed }
     }
 
     fn log_id_out(id: &LogIdOf<C>) -> LogIdRecord {
-        LogIdRecord {
-            term: *id.leader_id,
-            index: id.index,
-        }
+        LogIdRecord { term: *id.leader_id, index: id.index }
     }
 
     fn log_id_in(record: LogIdRecord) -> LogIdOf<C> {
-        LogId {
-            leader_id: record.term.into(),
-            index: record.index,
-        }
+        LogId { leader_id: record.term.into(), index: record.index }
     }
 }
 
@@ -199,10 +188,7 @@ mod tests {
     );
 
     fn entry(payload: EntryPayload<String, u64, String>) -> <Config as RaftTypeConfig>::Entry {
-        let log_id = Config::log_id_in(LogIdRecord {
-            term: 300,
-            index: 7,
-        });
+        let log_id = Config::log_id_in(LogIdRecord { term: 300, index: 7 });
         Entry { log_id, payload }
     }
 
@@ -228,10 +214,7 @@ mod tests {
         );
         let table: [(_, &[u8]); 3] = [
             (EntryPayload::Blank, &[0xac, 2, 7, 0]),
-            (
-                EntryPayload::Normal("ab".to_owned()),
-                &[0xac, 2, 7, 1, 2, b'a', b'b'],
-            ),
+            (EntryPayload::Normal("ab".to_owned()), &[0xac, 2, 7, 1, 2, b'a', b'b']),
             (
                 EntryPayload::Membership(members.unwrap()),
                 &[

@@ -17,11 +17,7 @@ pub(super) struct Known {
 
 impl Known {
     pub(super) fn new(checksum: u64, bytes: usize, parts: u16) -> Self {
-        Self {
-            checksum,
-            bytes: u32::try_from(bytes).unwrap_or(u32::MAX),
-            parts,
-        }
+        Self { checksum, bytes: u32::try_from(bytes).unwrap_or(u32::MAX), parts }
     }
 
     pub(super) fn of(record: &Record) -> Self {
@@ -65,10 +61,8 @@ impl Run {
         let end = upto.saturating_add(1).max(self.first);
         let count = usize::try_from(end - self.first).unwrap_or(usize::MAX);
         let count = count.min(self.entries.len());
-        let rest = Self {
-            first: self.first + count as u64,
-            entries: self.entries.split_off(count),
-        };
+        let rest =
+            Self { first: self.first + count as u64, entries: self.entries.split_off(count) };
         std::mem::replace(self, rest)
     }
 }

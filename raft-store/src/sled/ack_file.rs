@@ -59,11 +59,8 @@ impl AckFile {
             .write(true)
             .open(&temporary)?;
         file.set_len(2 * SLOT_BYTES)?;
-        let this = Self {
-            file,
-            path: path.clone(),
-            format: Arc::new(AtomicU32::new(FIRST_FORMAT)),
-        };
+        let this =
+            Self { file, path: path.clone(), format: Arc::new(AtomicU32::new(FIRST_FORMAT)) };
         this.write(seal)?;
         this.file.sync_all()?;
         std::fs::rename(&temporary, &path)?;
@@ -98,13 +95,8 @@ impl AckFile {
         record[12..BODY_BYTES].copy_from_slice(&seal.to_bytes());
         let checksum = XxHash3_64::oneshot(&record[..BODY_BYTES]);
         record[BODY_BYTES..].copy_from_slice(&checksum.to_be_bytes());
-        self.file
-            .write_all_at(&record, seal.sequence % 2 * SLOT_BYTES)?;
-        if seal.sequence.is_multiple_of(SYNC_EVERY) {
-            self.sync()
-        } else {
-            Ok(())
-        }
+        self.file.write_all_at(&record, seal.sequence % 2 * SLOT_BYTES)?;
+        if seal.sequence.is_multiple_of(SYNC_EVERY) { self.sync() } else { Ok(()) }
     }
 
     pub(crate) fn sync(&self) -> io::Result<()> {
@@ -158,33 +150,17 @@ mod tests {
     #[test]
     fn the_newest_valid_slot_is_used() {
         let dir = tempfile::tempdir().expect("a directory");
-        let ack_file = AckFile::create(
-            dir.path(),
-            Seal {
-                sequence: 1,
-                sum: 10,
-            },
-        )
-        .expect("created");
+        let ack_file = AckFile::create(dir.path(), Seal { sequence: 1, sum: 10 }).expect("created");
         for sequence in 2..600 {
-            let seal = Seal {
-                sequence,
-                sum: sequence * 10,
-            };
+            let seal = Seal { sequence, sum: sequence * 10 };
             ack_file.write(seal).expect("written");
             assert_eq!(read(dir.path()), Some(seal));
         }
         // 599 is odd, so it is in the second slot.
-        ack_file
-            .file
-            .write_all_at(&[0xff; 30], SLOT_BYTES)
-            .expect("written");
+        ack_file.file.write_all_at(&[0xff; 30], SLOT_BYTES).expect("written");
         assert_eq!(
             read(dir.path()),
-            Some(Seal {
-                sequence: 598,
-                sum: 5980
-            }),
+            Some(Seal { sequence: 598, sum: 5980 }),
             "the other slot is still valid"
         );
         ack_file.file.write_all_at(&[0xff; 30], 0).expect("written");

@@ -65,9 +65,7 @@ impl SledEngine {
             Ok(()) if !sync::OVERRIDDEN || sync::count().calls > before.calls => {
                 self.record_commit(batch.seal)
             }
-            Ok(()) => Err(CommitError::Failed(
-                "sled's flush did not sync its file".into(),
-            )),
+            Ok(()) => Err(CommitError::Failed("sled's flush did not sync its file".into())),
             Err(error) if is_full(&error) && sync::count().failed == before.failed => {
                 self.drop_database();
                 // Open the database again immediately if possible, so that readers are only
@@ -94,9 +92,9 @@ impl SledEngine {
                 "{free} bytes are free, but {needed} are needed before a write"
             ))),
             Ok(_) => Ok(()),
-            Err(error) => Err(CommitError::Failed(format!(
-                "cannot determine the free space: {error}"
-            ))),
+            Err(error) => {
+                Err(CommitError::Failed(format!("cannot determine the free space: {error}")))
+            }
         }
     }
 
@@ -132,9 +130,7 @@ impl SledEngine {
     fn write(&self, batch: &Batch) -> Result<(), sled::Error> {
         let slot = self.database.read();
         let Some(db) = slot.as_ref() else {
-            return Err(sled::Error::ReportableBug(
-                "the database is not open".into(),
-            ));
+            return Err(sled::Error::ReportableBug("the database is not open".into()));
         };
         apply(db, batch).unwrap_or_else(|panic| Err(sled::Error::ReportableBug(panic)))
     }
@@ -142,10 +138,7 @@ impl SledEngine {
     fn record_commit(&mut self, seal: Seal) -> Result<(), CommitError> {
         self.committed = seal;
         self.ack_file.write(seal).map_err(|error| {
-            CommitError::Failed(format!(
-                "cannot write {}: {error}",
-                self.ack_file.path().display()
-            ))
+            CommitError::Failed(format!("cannot write {}: {error}", self.ack_file.path().display()))
         })
     }
 
@@ -205,9 +198,7 @@ impl Database {
         read: impl FnOnce(&sled::Db) -> Result<T, ReadError>,
     ) -> Result<T, ReadError> {
         let slot = self.read();
-        let db = slot
-            .as_ref()
-            .ok_or_else(|| ReadError::Engine("it is not open".into()))?;
+        let db = slot.as_ref().ok_or_else(|| ReadError::Engine("it is not open".into()))?;
         guarded(|| read(db)).unwrap_or_else(|panic| Err(ReadError::Engine(panic)))
     }
 }
@@ -278,10 +269,8 @@ pub(crate) fn commit_first(db: &sled::Db, batch: &Batch) -> Result<(), SledOpenE
 /// Opens a sled database.
 pub(crate) fn open_sled(database: &Path, cache_bytes: u64) -> Result<sled::Db, SledOpenError> {
     remove_unfinished_snapshots(database).map_err(SledOpenError::Io)?;
-    let config = sled::Config::new()
-        .path(database)
-        .cache_capacity(cache_bytes)
-        .flush_every_ms(None);
+    let config =
+        sled::Config::new().path(database).cache_capacity(cache_bytes).flush_every_ms(None);
     let mut tries = 0;
     loop {
         let error = match guarded(|| config.open()) {
@@ -332,10 +321,7 @@ fn classify(error: sled::Error) -> SledOpenError {
 fn remove_unfinished_snapshots(database: &Path) -> std::io::Result<()> {
     for entry in std::fs::read_dir(database)? {
         let path = entry?.path();
-        if path
-            .extension()
-            .is_some_and(|extension| extension == "generating")
-        {
+        if path.extension().is_some_and(|extension| extension == "generating") {
             std::fs::remove_file(path)?;
         }
     }
@@ -346,10 +332,7 @@ fn is_full(error: &sled::Error) -> bool {
     let sled::Error::Io(error) = error else {
         return false;
     };
-    matches!(
-        error.kind(),
-        std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded
-    )
+    matches!(error.kind(), std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded)
 }
 
 /// Returns the free space of the disk that contains a directory, in bytes.
@@ -365,9 +348,6 @@ fn guarded<T>(run: impl FnOnce() -> T) -> Result<T, String> {
             .downcast_ref::<&str>()
             .map(|message| (*message).to_owned())
             .or_else(|| panic.downcast_ref::<String>().cloned());
-        format!(
-            "sled panicked: {}",
-            message.unwrap_or_else(|| "without a message".into())
-        )
+        format!("sled panicked: {}", message.unwrap_or_else(|| "without a message".into()))
     })
 }

@@ -62,11 +62,7 @@ pub(crate) fn open_database(dir: &Path, options: &StoreOptions) -> Result<Opened
         ack_file,
         committed: seal,
     };
-    Ok(Opened {
-        engine,
-        loaded,
-        format,
-    })
+    Ok(Opened { engine, loaded, format })
 }
 
 /// The acknowledgement file, with the seal of the last acknowledged commit if it can be read.
@@ -95,11 +91,7 @@ fn check_free_space(dir: &Path, reserve: u64) -> Result<(), OpenError> {
     // pages.
     let needed = reserve / 2;
     if free < needed {
-        return Err(OpenError::Full {
-            path: dir.into(),
-            free,
-            needed,
-        });
+        return Err(OpenError::Full { path: dir.into(), free, needed });
     }
     Ok(())
 }
@@ -164,15 +156,11 @@ fn compare(
         }
         None => Damage::AckFileMissing(ACK_FILE),
         Some((_, None)) => Damage::AckFileUnreadable(ACK_FILE),
-        Some((_, Some(last))) if found.sequence < last.sequence => Damage::Lost {
-            acknowledged: last.sequence,
-            found: found.sequence,
-        },
+        Some((_, Some(last))) if found.sequence < last.sequence => {
+            Damage::Lost { acknowledged: last.sequence, found: found.sequence }
+        }
         Some((_, Some(last))) if found.sequence == last.sequence && found.sum != last.sum => {
-            Damage::Altered {
-                sealed: last.sum,
-                found: found.sum,
-            }
+            Damage::Altered { sealed: last.sum, found: found.sum }
         }
         Some((ack_file, Some(_))) => return Ok(ack_file),
     };
@@ -183,10 +171,7 @@ fn compare(
 fn commit_synced(dir: &Path, db: &sled::Db, records: &mut RecordIndex) -> Result<Seal, OpenError> {
     let mut batch = Batch::default();
     records.seal_batch(&mut batch);
-    let ineffective = |reason| OpenError::SyncIneffective {
-        path: dir.into(),
-        reason,
-    };
+    let ineffective = |reason| OpenError::SyncIneffective { path: dir.into(), reason };
     let before = sync::count();
     let committed = commit_first(db, &batch);
     let after = sync::count();
@@ -195,36 +180,25 @@ fn commit_synced(dir: &Path, db: &sled::Db, records: &mut RecordIndex) -> Result
     }
     committed.map_err(|error| open_error(dir, error))?;
     if sync::OVERRIDDEN && after.calls == before.calls {
-        return Err(ineffective(
-            "sled does not use this program's sync_file_range",
-        ));
+        return Err(ineffective("sled does not use this program's sync_file_range"));
     }
     Ok(batch.seal)
 }
 
 fn open_error(dir: &Path, error: SledOpenError) -> OpenError {
     match error {
-        SledOpenError::Full(_) => OpenError::Full {
-            path: dir.into(),
-            free: free_bytes(dir).unwrap_or(0),
-            needed: 1,
-        },
+        SledOpenError::Full(_) => {
+            OpenError::Full { path: dir.into(), free: free_bytes(dir).unwrap_or(0), needed: 1 }
+        }
         SledOpenError::Io(source) => io_error("open", &dir.join(DATABASE), source),
         SledOpenError::Unreadable(what) => damaged(dir, Damage::Unreadable(what)),
     }
 }
 
 pub(crate) fn damaged(dir: &Path, damage: Damage) -> OpenError {
-    OpenError::Damaged {
-        path: dir.into(),
-        damage,
-    }
+    OpenError::Damaged { path: dir.into(), damage }
 }
 
 pub(crate) fn io_error(what: &'static str, path: &Path, source: io::Error) -> OpenError {
-    OpenError::Io {
-        what,
-        path: PathBuf::from(path),
-        source,
-    }
+    OpenError::Io { what, path: PathBuf::from(path), source }
 }

@@ -48,10 +48,7 @@ impl SnapshotFiles {
         let mut directory = Directory::default();
         for entry in std::fs::read_dir(path)? {
             let file = entry?.path();
-            if file
-                .extension()
-                .is_some_and(|extension| extension == UNFINISHED)
-            {
+            if file.extension().is_some_and(|extension| extension == UNFINISHED) {
                 std::fs::remove_file(&file)?;
             } else if let Some((group, number)) = parse(&file) {
                 directory.begun = directory.begun.max(number);
@@ -63,11 +60,7 @@ impl SnapshotFiles {
                 }
             }
         }
-        Ok(Self {
-            path: path.into(),
-            reserve_bytes,
-            directory: Arc::new(Mutex::new(directory)),
-        })
+        Ok(Self { path: path.into(), reserve_bytes, directory: Arc::new(Mutex::new(directory)) })
     }
 
     /// Returns the path of a group's latest snapshot.
@@ -89,10 +82,7 @@ fn name(group: GroupId, number: u64, suffix: &str) -> String {
 fn parse(path: &Path) -> Option<(GroupId, u64)> {
     let (stem, suffix) = path.file_name()?.to_str()?.split_once('.')?;
     let (group, number) = stem.split_once('-').filter(|_| suffix == SUFFIX)?;
-    Some((
-        u64::from_str_radix(group, 16).ok()?,
-        u64::from_str_radix(number, 16).ok()?,
-    ))
+    Some((u64::from_str_radix(group, 16).ok()?, u64::from_str_radix(number, 16).ok()?))
 }
 
 impl SnapshotFiles {
@@ -130,17 +120,8 @@ impl SnapshotFiles {
     ///
     /// When the operating system returns an error. The snapshot does not exist then.
     pub fn finish(&self, writer: FileWriter) -> io::Result<()> {
-        let FileWriter {
-            group,
-            number,
-            out,
-            unfinished,
-            ..
-        } = writer;
-        let file = out
-            .end()?
-            .into_inner()
-            .map_err(io::IntoInnerError::into_error)?;
+        let FileWriter { group, number, out, unfinished, .. } = writer;
+        let file = out.end()?.into_inner().map_err(io::IntoInnerError::into_error)?;
         file.sync_all()?;
         let path = self.path.join(name(group, number, SUFFIX));
         let mut directory = self.lock();

@@ -61,16 +61,12 @@ pub(super) fn read_head(from: &mut impl Read) -> io::Result<Description> {
         return Err(damaged("does not start with a valid header"));
     }
     let number = |at: usize| -> u64 {
-        head[at..at + 8]
-            .iter()
-            .fold(0, |sum, byte| sum << 8 | u64::from(*byte))
+        head[at..at + 8].iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte))
     };
     let half = |at: usize| u32::from_be_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
     let (format, group, covers, meta_bytes) = (half(8), number(12), number(20), half(28));
     if format != FORMAT {
-        return Err(damaged(&format!(
-            "has format {format}; this version reads {FORMAT}"
-        )));
+        return Err(damaged(&format!("has format {format}; this version reads {FORMAT}")));
     }
     if meta_bytes > MAX_META_BYTES {
         return Err(damaged("has too much metadata"));
@@ -83,11 +79,7 @@ pub(super) fn read_head(from: &mut impl Read) -> io::Result<Description> {
     if XxHash3_64::oneshot(&head).to_be_bytes() != checksum {
         return Err(damaged("has a header that does not match its checksum"));
     }
-    Ok(Description {
-        group,
-        covers,
-        meta,
-    })
+    Ok(Description { group, covers, meta })
 }
 
 /// Splits a body into blocks.
@@ -99,11 +91,7 @@ pub(super) struct BlockWriter<W> {
 
 impl<W: Write> BlockWriter<W> {
     pub(super) fn new(out: W) -> Self {
-        Self {
-            out,
-            block: Vec::with_capacity(BLOCK_BYTES),
-            number: 0,
-        }
+        Self { out, block: Vec::with_capacity(BLOCK_BYTES), number: 0 }
     }
 
     /// Writes the last block.
@@ -114,8 +102,7 @@ impl<W: Write> BlockWriter<W> {
 
     fn write_block(&mut self, last: bool) -> io::Result<()> {
         self.out.write_all(&self.block)?;
-        self.out
-            .write_all(&block_checksum(self.number, last, &self.block))?;
+        self.out.write_all(&block_checksum(self.number, last, &self.block))?;
         self.block.clear();
         self.number += 1;
         Ok(())
@@ -157,21 +144,12 @@ impl<R: Read + Seek> BlockReader<R> {
     /// file.
     pub(super) fn new(mut from: R, end: u64) -> io::Result<Self> {
         let base = from.stream_position()?;
-        let stored = end
-            .checked_sub(base)
-            .ok_or_else(|| damaged("is truncated"))?;
+        let stored = end.checked_sub(base).ok_or_else(|| damaged("is truncated"))?;
         let last = (stored % STORED_BYTES)
             .checked_sub(CHECKSUM_BYTES as u64)
             .ok_or_else(|| damaged("is truncated"))?;
         let length = stored / STORED_BYTES * BLOCK_BYTES as u64 + last;
-        let mut this = Self {
-            from,
-            base,
-            length,
-            position: 0,
-            block: Vec::new(),
-            loaded: None,
-        };
+        let mut this = Self { from, base, length, position: 0, block: Vec::new(), loaded: None };
         // Check the last block, which shows whether the file is complete.
         this.load(length / BLOCK_BYTES as u64)?;
         Ok(this)
@@ -192,8 +170,7 @@ impl<R: Read + Seek> BlockReader<R> {
         } else {
             BLOCK_BYTES
         };
-        self.from
-            .seek(SeekFrom::Start(self.base + number * STORED_BYTES))?;
+        self.from.seek(SeekFrom::Start(self.base + number * STORED_BYTES))?;
         self.block.resize(bytes, 0);
         self.from.read_exact(&mut self.block)?;
         let mut checksum = [0; CHECKSUM_BYTES];
@@ -228,10 +205,7 @@ impl<R: Read + Seek> Seek for BlockReader<R> {
             SeekFrom::Current(by) => self.position.checked_add_signed(by),
         };
         self.position = target.ok_or_else(|| {
-            io::Error::new(
-                io::ErrorKind::InvalidInput,
-                "a seek to a position before the beginning",
-            )
+            io::Error::new(io::ErrorKind::InvalidInput, "a seek to a position before the beginning")
         })?;
         Ok(self.position)
     }

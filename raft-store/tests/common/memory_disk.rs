@@ -130,9 +130,7 @@ impl<R: AsyncRuntime> MemoryEngine<R> {
     fn start(&self, batch: &Batch) -> Result<bool, CommitError> {
         let mut state = self.disk.lock();
         if state.engines != self.number {
-            return Err(CommitError::Failed(
-                "the disk belongs to a later engine".into(),
-            ));
+            return Err(CommitError::Failed("the disk belongs to a later engine".into()));
         }
         if state.full {
             return Err(CommitError::Full("the simulated disk is full".into()));

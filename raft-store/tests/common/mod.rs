@@ -1,11 +1,7 @@
 //! Shared code of the store's tests: a Raft type configuration, and a small state machine with
 //! snapshot files.
 
-#![allow(
-    dead_code,
-    unreachable_pub,
-    reason = "each test binary uses its own part of this"
-)]
+#![allow(dead_code, unreachable_pub, reason = "each test binary uses its own part of this")]
 
 pub mod memory_disk;
 pub mod reporting_writer;
@@ -117,20 +113,11 @@ pub struct Counter {
 
 impl Counter {
     pub fn new(group: u64, files: SnapshotFiles) -> Self {
-        Self {
-            group,
-            files,
-            applied: None,
-            membership: StoredMembership::default(),
-            count: 0,
-        }
+        Self { group, files, applied: None, membership: StoredMembership::default(), count: 0 }
     }
 
     fn meta(&self) -> Meta {
-        Meta {
-            last_log_id: self.applied,
-            last_membership: self.membership.clone(),
-        }
+        Meta { last_log_id: self.applied, last_membership: self.membership.clone() }
     }
 
     fn write(&self, meta: &Meta, body: &[u8]) -> io::Result<()> {
@@ -151,10 +138,7 @@ impl Counter {
         let mut body = Vec::new();
         snapshot.body.read_to_end(&mut body)?;
         let meta = postcard::from_bytes(&snapshot.meta).map_err(io::Error::other)?;
-        Ok(Some(openraft::Snapshot {
-            meta,
-            snapshot: body,
-        }))
+        Ok(Some(openraft::Snapshot { meta, snapshot: body }))
     }
 }
 
@@ -222,10 +206,7 @@ impl Scratch {
     pub fn new() -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let store = Store::open(dir.path(), &options()).expect("a new store");
-        Self {
-            store: Some(Arc::new(store)),
-            dir,
-        }
+        Self { store: Some(Arc::new(store)), dir }
     }
 
     pub fn store(&self) -> &Arc<Store> {
@@ -236,8 +217,6 @@ impl Scratch {
         let store = self.store.take().expect("open");
         store.close();
         drop(store);
-        self.store = Some(Arc::new(
-            Store::open(self.dir.path(), &options()).expect("reopened"),
-        ));
+        self.store = Some(Arc::new(Store::open(self.dir.path(), &options()).expect("reopened")));
     }
 }

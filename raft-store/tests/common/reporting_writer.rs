@@ -22,11 +22,7 @@ pub const GROUPS: u64 = 4;
 /// recognize the entry.
 pub fn payload(group: u64, term: u64, index: u64) -> Vec<u8> {
     let mut random = SmallRng::seed_from_u64(group << 48 ^ term << 24 ^ index);
-    let length = if random.random_ratio(1, 50) {
-        30_000
-    } else {
-        random.random_range(0..600)
-    };
+    let length = if random.random_ratio(1, 50) { 30_000 } else { random.random_range(0..600) };
     (0..length).map(|_| random.random()).collect()
 }
 
@@ -49,9 +45,7 @@ pub async fn write_group(
         let from = next - random.random_range(1..10);
         report(&format!("cut {group} {from}"));
         let before = read(&mut log, from - 1..from).await;
-        log.truncate_after(Some(before[0].log_id))
-            .await
-            .expect("cut");
+        log.truncate_after(Some(before[0].log_id)).await.expect("cut");
         next = from;
     }
     for _ in 0..rounds {
@@ -59,9 +53,7 @@ pub async fn write_group(
         for _ in 0..random.random_range(1..4) {
             let count = random.random_range(1..20);
             let entries = (next..next + count).map(|i| entry(term, i, payload(group, term, i)));
-            let acknowledged = append_later(&mut log, entries.collect())
-                .await
-                .expect("entered");
+            let acknowledged = append_later(&mut log, entries.collect()).await.expect("entered");
             waiting.push((next, count, acknowledged));
             next += count;
         }
@@ -69,9 +61,7 @@ pub async fn write_group(
             acknowledged.await.expect("acknowledged");
             report(&format!("have {group} {term} {first} {count}"));
         }
-        log.save_committed(Some(log_id(term, next - 1)))
-            .await
-            .expect("entered");
+        log.save_committed(Some(log_id(term, next - 1))).await.expect("entered");
         if random.random_ratio(1, 8) && next > 400 {
             let upto = next - 200;
             let id = read(&mut log, upto..upto + 1).await;
@@ -108,10 +98,7 @@ impl Expected {
                 self.acknowledged += usize::try_from(number(4)).expect("few");
             }
             "cut" => {
-                self.entries
-                    .entry(number(1))
-                    .or_default()
-                    .split_off(&number(2));
+                self.entries.entry(number(1)).or_default().split_off(&number(2));
             }
             "purge" => {
                 let entries = self.entries.entry(number(1)).or_default();
@@ -131,9 +118,7 @@ impl Expected {
             let found = found.map_or(0, |vote| vote.leader_id.term);
             let acknowledged = self.votes.get(&group).copied().unwrap_or(0);
             if found < acknowledged {
-                return Err(format!(
-                    "group {group} voted in {acknowledged}, found {found}"
-                ));
+                return Err(format!("group {group} voted in {acknowledged}, found {found}"));
             }
             let found = read(&mut log, 0..u64::MAX).await;
             let found: BTreeMap<u64, _> = found.iter().map(|e| (e.log_id.index, e)).collect();

@@ -53,24 +53,14 @@ pub(crate) struct Disk {
 impl Disk {
     /// Creates an empty disk. `ignores_sync` selects the files whose syncs have no effect.
     pub(crate) fn new(ignores_sync: Option<fn(&Path) -> bool>) -> Self {
-        Self {
-            ignores_sync,
-            ..Self::default()
-        }
+        Self { ignores_sync, ..Self::default() }
     }
 
     /// Applies an event. Returns the text if the event is a note.
     pub(crate) fn play<'a>(&mut self, event: &'a Event) -> Option<&'a str> {
         match event {
-            Event::Write {
-                path,
-                offset,
-                bytes,
-            } => {
-                let change = Change::Write {
-                    offset: *offset,
-                    bytes: bytes.clone(),
-                };
+            Event::Write { path, offset, bytes } => {
+                let change = Change::Write { offset: *offset, bytes: bytes.clone() };
                 self.file(path).pending.push(change);
             }
             Event::Length { path, length } => {
@@ -105,10 +95,7 @@ impl Disk {
     }
 
     fn sync(&mut self, path: &Path, metadata: bool) {
-        if self
-            .ignores_sync
-            .is_some_and(|ignores_sync| ignores_sync(path))
-        {
+        if self.ignores_sync.is_some_and(|ignores_sync| ignores_sync(path)) {
             return;
         }
         if let Some(id) = self.live.get(path) {
@@ -129,9 +116,7 @@ impl Disk {
     pub(crate) fn cut(&self, random: &mut SmallRng, root: &Path, image: &Path) {
         let mut names = self.durable.clone();
         let kept = random.random_range(0..=self.pending.len());
-        self.pending[..kept]
-            .iter()
-            .for_each(|change| apply_names(&mut names, change));
+        self.pending[..kept].iter().for_each(|change| apply_names(&mut names, change));
         for (path, id) in names {
             let relative = path.strip_prefix(root).expect("under the root");
             let target = image.join(relative);
@@ -151,21 +136,14 @@ fn apply_names(names: &mut Names, change: &NameChange) {
         }
         NameChange::Rename(from, to) => {
             // Renaming a directory also moves its content.
-            let moved: Vec<PathBuf> = names
-                .keys()
-                .filter(|path| path.starts_with(from))
-                .cloned()
-                .collect();
+            let moved: Vec<PathBuf> =
+                names.keys().filter(|path| path.starts_with(from)).cloned().collect();
             for path in moved {
                 let Some(id) = names.remove(&path) else {
                     continue;
                 };
                 let rest = path.strip_prefix(from).expect("starts with it");
-                let target = if rest.as_os_str().is_empty() {
-                    to.clone()
-                } else {
-                    to.join(rest)
-                };
+                let target = if rest.as_os_str().is_empty() { to.clone() } else { to.join(rest) };
                 names.insert(target, id);
             }
         }
@@ -205,13 +183,7 @@ fn leftover(file: &File, random: &mut SmallRng) -> Vec<u8> {
                     if lost.contains(&(at / SECTOR)) || !random.random_bool(survival) {
                         lost.insert(at / SECTOR);
                     } else {
-                        apply(
-                            &mut bytes,
-                            &Change::Write {
-                                offset: at,
-                                bytes: piece.to_vec(),
-                            },
-                        );
+                        apply(&mut bytes, &Change::Write { offset: at, bytes: piece.to_vec() });
                     }
                 }
             }
@@ -226,9 +198,7 @@ fn sectors(offset: u64, bytes: &[u8]) -> Vec<(u64, &[u8])> {
     let mut at = offset;
     let mut rest = bytes;
     while !rest.is_empty() {
-        let count = usize::try_from(SECTOR - at % SECTOR)
-            .expect("small")
-            .min(rest.len());
+        let count = usize::try_from(SECTOR - at % SECTOR).expect("small").min(rest.len());
         let (piece, tail) = rest.split_at(count);
         pieces.push((at, piece));
         at += count as u64;

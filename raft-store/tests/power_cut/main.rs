@@ -36,13 +36,7 @@ fn record(root: &Path) -> Vec<Event> {
             let mut tasks = Vec::new();
             for group in 1..=GROUPS {
                 let handle = store.group(group).await.expect("a group");
-                tasks.push(tokio::spawn(write_group(
-                    handle,
-                    group,
-                    term,
-                    12,
-                    recorder::note,
-                )));
+                tasks.push(tokio::spawn(write_group(handle, group, term, 12, recorder::note)));
             }
             for task in tasks {
                 task.await.expect("written");
@@ -71,9 +65,8 @@ fn cut(
     }
     let image = tempfile::tempdir().map_err(|error| error.to_string())?;
     disk.cut(&mut random, root, image.path());
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .build()
-        .map_err(|error| error.to_string())?;
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().build().map_err(|error| error.to_string())?;
     runtime
         .block_on(expected.check(image.path()))
         .map_err(|error| format!("power cut {seed}, after event {moment}: {error}"))?;
@@ -85,32 +78,20 @@ fn cut(
 fn a_power_cut_loses_no_acknowledged_data() {
     let root = tempfile::tempdir().expect("a directory");
     let events = record(root.path());
-    let syncs = events
-        .iter()
-        .filter(|event| matches!(event, Event::Sync { .. }))
-        .count();
+    let syncs = events.iter().filter(|event| matches!(event, Event::Sync { .. })).count();
     assert!(syncs > 100, "only {syncs} syncs were recorded");
 
     let mut acknowledged = 0;
     for seed in 0..CUTS {
         acknowledged += cut(&events, None, seed, root.path()).expect("nothing is lost");
     }
-    assert!(
-        acknowledged > 1000,
-        "entries that could have been lost: {acknowledged}"
-    );
+    assert!(acknowledged > 1000, "entries that could have been lost: {acknowledged}");
 
     let ignores_sync: fn(&Path) -> bool = |path| path.ends_with("log/db");
     let lost = (0..UNSYNCED_CUTS)
         .filter(|seed| cut(&events, Some(ignores_sync), *seed, root.path()).is_err());
     let lost = lost.count();
-    assert!(
-        lost > 0,
-        "a disk that ignores syncs was not detected in {UNSYNCED_CUTS} cuts"
-    );
-    println!(
-        "{} events, {syncs} syncs: {CUTS} cuts lost nothing of {acknowledged}",
-        events.len()
-    );
+    assert!(lost > 0, "a disk that ignores syncs was not detected in {UNSYNCED_CUTS} cuts");
+    println!("{} events, {syncs} syncs: {CUTS} cuts lost nothing of {acknowledged}", events.len());
     println!("with a disk that ignores syncs {lost} of {UNSYNCED_CUTS} cuts lost something");
 }

@@ -23,11 +23,7 @@ use libc::{c_char, c_int, c_void, off64_t, size_t, ssize_t};
 #[derive(Clone, Debug)]
 pub(crate) enum Event {
     /// Data were written to a file.
-    Write {
-        path: PathBuf,
-        offset: u64,
-        bytes: Vec<u8>,
-    },
+    Write { path: PathBuf, offset: u64, bytes: Vec<u8> },
     /// The length of a file was changed.
     Length { path: PathBuf, length: u64 },
     /// The data of a file were synced. If `metadata` is set, changes of names were synced too.
@@ -53,18 +49,12 @@ fn lock() -> MutexGuard<'static, Option<Recording>> {
 
 /// Starts to record the operations in a directory.
 pub(crate) fn start(root: &Path) {
-    *lock() = Some(Recording {
-        root: root.to_owned(),
-        events: Vec::new(),
-    });
+    *lock() = Some(Recording { root: root.to_owned(), events: Vec::new() });
 }
 
 /// Stops recording and returns the events.
 pub(crate) fn stop() -> Vec<Event> {
-    lock()
-        .take()
-        .map(|recording| recording.events)
-        .unwrap_or_default()
+    lock().take().map(|recording| recording.events).unwrap_or_default()
 }
 
 /// Adds a note to the recorded events.
@@ -87,9 +77,7 @@ fn on_file(
     event: impl FnOnce(PathBuf, ssize_t) -> Event,
 ) -> ssize_t {
     let mut recording = lock();
-    let path = recording
-        .as_ref()
-        .and_then(|recording| path_of(recording, file));
+    let path = recording.as_ref().and_then(|recording| path_of(recording, file));
     let (Some(recording), Some(path)) = (recording.as_mut(), path) else {
         drop(recording);
         return call();
@@ -107,11 +95,7 @@ fn on_path(
     event: impl FnOnce(PathBuf) -> Event,
 ) -> c_int {
     // SAFETY: callers of the C function must pass a valid string.
-    let path = PathBuf::from(
-        unsafe { CStr::from_ptr(path) }
-            .to_string_lossy()
-            .into_owned(),
-    );
+    let path = PathBuf::from(unsafe { CStr::from_ptr(path) }.to_string_lossy().into_owned());
     let mut recording = lock();
     let answer = call();
     if let Some(recording) = recording.as_mut()
@@ -170,10 +154,7 @@ extern "C" fn ftruncate64(file: c_int, length: off64_t) -> c_int {
         file,
         // SAFETY: the arguments are passed on unchanged from the caller.
         || unsafe { libc::syscall(libc::SYS_ftruncate, file, length) as ssize_t },
-        |path, _| Event::Length {
-            path,
-            length: u64::try_from(length).unwrap_or(0),
-        },
+        |path, _| Event::Length { path, length: u64::try_from(length).unwrap_or(0) },
     );
     if answer < 0 { -1 } else { 0 }
 }

@@ -61,15 +61,10 @@ fn play(event: Event, seed: u64, mut look: impl FnMut(&Experiment, &v1::Experime
         );
         let mut batch = Batch::new(Table::Minutes);
         for &(viewer, began, is_root) in &watching {
-            let draw = experiment
-                .draw_between(viewer.into(), time, time + 1)
-                .unwrap();
+            let draw = experiment.draw_between(viewer.into(), time, time + 1).unwrap();
             let share = weather * event.stalls[usize::from(!draw.tree)];
-            let chance = if event.stalls_late {
-                share / 3.0
-            } else {
-                share * f64::from(began == minute)
-            };
+            let chance =
+                if event.stalls_late { share / 3.0 } else { share * f64::from(began == minute) };
             // A few viewers wait very long.
             let wait = 300 + 200_000 / random.random_range(10..1000);
             Viewing {
@@ -123,33 +118,18 @@ fn count(event: Event) -> Counts {
             ];
             seen = std::array::from_fn(|index| seen[index] || now[index]);
         });
-        let Counts {
-            wrong_stalls,
-            wrong_first_frame,
-            wrong_bytes,
-            unbalanced,
-            alarms,
-            bounded,
-        } = &mut counts;
-        for (count, seen) in [
-            wrong_stalls,
-            wrong_first_frame,
-            wrong_bytes,
-            unbalanced,
-            alarms,
-            bounded,
-        ]
-        .into_iter()
-        .zip(seen)
+        let Counts { wrong_stalls, wrong_first_frame, wrong_bytes, unbalanced, alarms, bounded } =
+            &mut counts;
+        for (count, seen) in
+            [wrong_stalls, wrong_first_frame, wrong_bytes, unbalanced, alarms, bounded]
+                .into_iter()
+                .zip(seen)
         {
             *count += u64::from(seen);
         }
     }
     println!("{event:?}\n{counts:?}");
-    let worst = counts
-        .wrong_stalls
-        .max(counts.wrong_first_frame)
-        .max(counts.wrong_bytes);
+    let worst = counts.wrong_stalls.max(counts.wrong_first_frame).max(counts.wrong_bytes);
     assert!(worst <= EVENTS / 20 && counts.unbalanced <= 2, "{counts:?}");
     assert_eq!(counts.bounded, EVENTS, "every event has an interval");
     counts
@@ -162,23 +142,12 @@ fn without_a_difference_alarms_are_rare() {
 
 #[test]
 fn a_small_group_with_few_stalls_raises_few_alarms() {
-    assert!(
-        count(Event {
-            share_percent: 90,
-            ..EQUAL
-        })
-        .alarms
-            <= EVENTS / 20
-    );
+    assert!(count(Event { share_percent: 90, ..EQUAL }).alarms <= EVENTS / 20);
 }
 
 #[test]
 fn a_known_difference_is_in_the_interval_and_raises_the_alarm() {
-    let event = Event {
-        stalls: [0.06, 0.02],
-        stalls_late: false,
-        ..EQUAL
-    };
+    let event = Event { stalls: [0.06, 0.02], stalls_late: false, ..EQUAL };
     assert!(count(event).alarms >= EVENTS * 9 / 10);
 }
 

@@ -30,18 +30,13 @@ async fn play_states_give_times_and_stalls_also_if_a_request_is_repeated() {
                  e=ps,sid=\"a,b\",sta=p,ts=33000,v=2\r\n";
     let second = "e=t,ltc=6200,sid=\"a,b\",sta=p,ts=61000,v=2\ne=ps,sid=\"a,b\",sta=a,ts=71000,v=2\ne=t,sid=\"a,b\",sta=a,ts=91000,v=2";
     for body in [first, first, second] {
-        sessions
-            .add(body, &viewer(0, "DE"), &recorder, NOON)
-            .unwrap();
+        sessions.add(body, &viewer(0, "DE"), &recorder, NOON).unwrap();
     }
     for minutes in [2, 3, 4] {
         sessions.expire(&recorder, NOON + minutes * MINUTE, false);
     }
     recorder.flush(NOON).await.unwrap();
-    assert_eq!(
-        folder.rows(Table::Minutes).await.column("watched_ms"),
-        [58_000, 10_000]
-    );
+    assert_eq!(folder.rows(Table::Minutes).await.column("watched_ms"), [58_000, 10_000]);
     let rows = folder.rows(Table::Sessions).await;
     let columns = [
         "began",

@@ -12,16 +12,8 @@ use crate::support::{Folder, NOON, minute, sum, viewer};
 async fn watch(recorder: &Recorder, id: u64, start: i64) {
     for number in 0..3 {
         let now = start + (number as i64 + 1) * MINUTE;
-        let measured = Measurement {
-            last: number == 2,
-            ..minute(number)
-        };
-        recorder.measured(
-            &viewer(id, ["DE", "FR"][usize::from(id == 2)]),
-            &measured,
-            now,
-            None,
-        );
+        let measured = Measurement { last: number == 2, ..minute(number) };
+        recorder.measured(&viewer(id, ["DE", "FR"][usize::from(id == 2)]), &measured, now, None);
         recorder.flush(now).await.unwrap();
     }
 }
@@ -49,44 +41,17 @@ async fn a_restarted_node_merges_its_own_hours_that_are_over() {
     let restarted = folder.recorder(1, 2);
     watch(&restarted, 3, NOON + HOUR).await;
     restarted.tidy(NOON + HOUR + 5 * MINUTE, DAY).await.unwrap();
-    let names: Vec<_> = folder
-        .names(Table::Minutes)
-        .await
-        .iter()
-        .map(ToString::to_string)
-        .collect();
-    assert_eq!(
-        names[0],
-        "minutes/hours/news/2026-03-01/12-1-00000001.parquet"
-    );
+    let names: Vec<_> =
+        folder.names(Table::Minutes).await.iter().map(ToString::to_string).collect();
+    assert_eq!(names[0], "minutes/hours/news/2026-03-01/12-1-00000001.parquet");
     assert_eq!(names.len(), 1 + 3 + 3);
     let rows = folder.rows(Table::Minutes).await;
-    assert_eq!(
-        (
-            rows.rows(),
-            sum(&rows, "began"),
-            sum(&rows, "bytes_from_cdn")
-        ),
-        (9, 3, 9_000_000)
-    );
-    assert_eq!(
-        rows.column("first_frame_ms")[..3],
-        [700, i64::MIN, i64::MIN]
-    );
-    let countries: Vec<_> = rows
-        .column("country")
-        .iter()
-        .map(|it| rows.text(*it))
-        .collect();
-    assert_eq!(
-        countries,
-        ["DE", "DE", "DE", "FR", "FR", "FR", "DE", "DE", "DE"]
-    );
+    assert_eq!((rows.rows(), sum(&rows, "began"), sum(&rows, "bytes_from_cdn")), (9, 3, 9_000_000));
+    assert_eq!(rows.column("first_frame_ms")[..3], [700, i64::MIN, i64::MIN]);
+    let countries: Vec<_> = rows.column("country").iter().map(|it| rows.text(*it)).collect();
+    assert_eq!(countries, ["DE", "DE", "DE", "FR", "FR", "FR", "DE", "DE", "DE"]);
     let sessions = folder.rows(Table::Sessions).await;
-    assert_eq!(
-        (sessions.rows(), sum(&sessions, "bytes_from_cdn")),
-        (3, 9_000_000)
-    );
+    assert_eq!((sessions.rows(), sum(&sessions, "bytes_from_cdn")), (3, 9_000_000));
 }
 
 #[tokio::test]
@@ -112,11 +77,7 @@ async fn a_damaged_piece_does_not_cost_the_others() {
     let folder = Folder::new();
     watch(&folder.recorder(1, 1), 1, NOON).await;
     let names = folder.names(Table::Minutes).await;
-    fs::write(
-        folder.dir.path().join(names.last().unwrap().to_string()),
-        "damaged",
-    )
-    .unwrap();
+    fs::write(folder.dir.path().join(names.last().unwrap().to_string()), "damaged").unwrap();
     folder.recorder(1, 2).tidy(NOON + HOUR, DAY).await.unwrap();
     assert_eq!(folder.names(Table::Minutes).await, names);
 }
@@ -138,11 +99,7 @@ async fn old_files_of_all_nodes_are_deleted_and_other_files_stay() {
     watch(&folder.recorder(2, 2), 1, NOON + HOUR).await;
     let notes = folder.dir.path().join("minutes/notes.parquet");
     fs::write(&notes, "").unwrap();
-    folder
-        .recorder(1, 1)
-        .tidy(NOON + DAY + HOUR, DAY)
-        .await
-        .unwrap();
+    folder.recorder(1, 1).tidy(NOON + DAY + HOUR, DAY).await.unwrap();
     assert_eq!(
         folder.rows(Table::Minutes).await.column("time"),
         [0, 1, 2].map(|it| NOON + HOUR + it * MINUTE)
@@ -187,22 +144,11 @@ async fn absurd_measurements_are_limited() {
     recorder.measured(&viewer(1, ""), &absurd, NOON, None);
     recorder.measured(
         &viewer(1, ""),
-        &Measurement {
-            before: Some(after),
-            ..minute(0)
-        },
+        &Measurement { before: Some(after), ..minute(0) },
         NOON,
         None,
     );
-    recorder.measured(
-        &viewer(1, ""),
-        &Measurement {
-            ago_ms: u32::MAX,
-            ..minute(0)
-        },
-        NOON,
-        None,
-    );
+    recorder.measured(&viewer(1, ""), &Measurement { ago_ms: u32::MAX, ..minute(0) }, NOON, None);
     recorder.flush(NOON).await.unwrap();
     let rows = folder.rows(Table::Minutes).await;
     assert_eq!(rows.rows(), 1);
@@ -215,9 +161,6 @@ fn the_manual_describes_every_column() {
     let manual = include_str!("../../../docs/records.md");
     for column in Table::ALL.iter().flat_map(|table| table.columns()) {
         let line = format!("| `{}` | {} |", column.name, column.description);
-        assert!(
-            manual.contains(&line),
-            "docs/records.md lacks this line:\n{line}"
-        );
+        assert!(manual.contains(&line), "docs/records.md lacks this line:\n{line}");
     }
 }

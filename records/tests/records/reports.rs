@@ -13,37 +13,19 @@ async fn a_report_adds_up_viewers_and_relays_within_its_span() {
     let folder = Folder::new();
     let recorder = folder.recorder(1, 1);
     let stalled = Measurement {
-        after: minute(1).after.map(|it| PlaybackTotals {
-            stalls: 2,
-            stall_ms: 900,
-            ..it
-        }),
+        after: minute(1).after.map(|it| PlaybackTotals { stalls: 2, stall_ms: 900, ..it }),
         ..minute(1)
     };
     let sends = Measurement {
-        after: minute(0).after.map(|it| PlaybackTotals {
-            bytes_to_peers: 5_000_000,
-            ..it
-        }),
+        after: minute(0).after.map(|it| PlaybackTotals { bytes_to_peers: 5_000_000, ..it }),
         ..minute(0)
     };
-    let careless = Viewer {
-        player: "<script>".to_owned(),
-        network: 3320,
-        ..viewer(2, "FR")
-    };
+    let careless = Viewer { player: "<script>".to_owned(), network: 3320, ..viewer(2, "FR") };
     for (who, measured, end) in [
         (viewer(1, "DE"), minute(0), 1),
         (viewer(1, "DE"), stalled, 2),
         (careless, minute(0), 2),
-        (
-            Viewer {
-                relay: true,
-                ..viewer(3, "DE")
-            },
-            sends,
-            2,
-        ),
+        (Viewer { relay: true, ..viewer(3, "DE") }, sends, 2),
         (viewer(4, "DE"), minute(0), 0),
         (viewer(5, "DE"), minute(0), 61),
     ] {
@@ -55,9 +37,7 @@ async fn a_report_adds_up_viewers_and_relays_within_its_span() {
          cdn = [{ per_gb = 1000 }, { per_gb = 2000, countries = ['FR'] }]",
     )
     .unwrap();
-    let reading = folder
-        .read(ReportReading::new(NOON..NOON + HOUR, &[], Some(prices)))
-        .await;
+    let reading = folder.read(ReportReading::new(NOON..NOON + HOUR, &[], Some(prices))).await;
     let report = reading.report("channels/news", 3);
     let total = v1::Usage {
         key: String::new(),
@@ -76,31 +56,12 @@ async fn a_report_adds_up_viewers_and_relays_within_its_span() {
             .collect::<Vec<_>>()
             .join(" ")
     };
-    assert_eq!(
-        shown(&report.steps),
-        "2026-03-01T12:00:00Z=1 2026-03-01T12:01:00Z=3"
-    );
-    let breakdowns: Vec<_> = report
-        .breakdowns
-        .iter()
-        .map(|it| shown(&it.groups))
-        .collect();
-    assert_eq!(
-        breakdowns,
-        [
-            "DE=3 FR=1",
-            "=3 AS3320=1",
-            "=4",
-            "hls.js=3 <script>=1",
-            "720p=4"
-        ]
-    );
+    assert_eq!(shown(&report.steps), "2026-03-01T12:00:00Z=1 2026-03-01T12:01:00Z=3");
+    let breakdowns: Vec<_> = report.breakdowns.iter().map(|it| shown(&it.groups)).collect();
+    assert_eq!(breakdowns, ["DE=3 FR=1", "=3 AS3320=1", "=4", "hls.js=3 <script>=1", "720p=4"]);
     let page = html::page(&report);
     let money = "Saved: 6.00 EUR. The CDN costs 5.00 instead of 16.00, relays 2.00, nodes 3.00.";
-    assert!(
-        page.contains(money) && page.contains("an offload of 66.7 %"),
-        "{page}"
-    );
+    assert!(page.contains(money) && page.contains("an offload of 66.7 %"), "{page}");
     assert!(
         page.contains("&lt;script&gt;") && !page.contains("<script") && !page.contains("NaN"),
         "{page}"
@@ -112,36 +73,20 @@ async fn viewers_count_for_the_group_that_was_drawn_in_the_newest_experiment() {
     let folder = Folder::new();
     let recorder = folder.recorder(1, 1);
     let started = |now| {
-        Experiment::start(
-            &v1::Experiment {
-                share_percent: 50,
-                ..Default::default()
-            },
-            now,
-        )
-        .unwrap()
+        Experiment::start(&v1::Experiment { share_percent: 50, ..Default::default() }, now).unwrap()
     };
     let (older, newer) = (started(NOON), started(NOON + 5 * MINUTE));
     for id in 0..400 {
         recorder.measured(&viewer(id, ""), &minute(0), NOON + MINUTE, Some(&older));
         // Nobody gets into a tree, and most measurements of one group are lost.
         if id < 40 || !newer.excludes(id, NOON + HOUR) {
-            recorder.measured(
-                &viewer(id, ""),
-                &minute(9),
-                NOON + 10 * MINUTE,
-                Some(&newer),
-            );
+            recorder.measured(&viewer(id, ""), &minute(9), NOON + 10 * MINUTE, Some(&newer));
         }
     }
     recorder.flush(NOON + 10 * MINUTE).await.unwrap();
-    let reading = folder
-        .read(ReportReading::new(NOON..NOON + HOUR, &[], None))
-        .await;
+    let reading = folder.read(ReportReading::new(NOON..NOON + HOUR, &[], None)).await;
     let result = reading.report("news", 1).experiment.unwrap();
-    let drawn = (0..400)
-        .filter(|id| !newer.excludes(*id, NOON + HOUR))
-        .count();
+    let drawn = (0..400).filter(|id| !newer.excludes(*id, NOON + HOUR)).count();
     assert_eq!(result.tree_size, drawn as u64);
     assert!(result.cdn_size < 40 && result.unbalanced, "{result:?}");
 }
@@ -160,23 +105,13 @@ async fn the_tree_of_a_past_second_follows_the_newest_connection() {
         (7, 2, 1, Source::None),
         (7, 3, 4, Source::Peer(1)),
     ] {
-        let change = ParentChange {
-            connected,
-            track: "hd",
-            stripe: 0,
-            source,
-            changed: true,
-        };
+        let change = ParentChange { connected, track: "hd", stripe: 0, source, changed: true };
         recorder.parent(&viewer(id, ""), change, NOON + second * 1000);
     }
     recorder.flush(NOON + MINUTE).await.unwrap();
     // The place of each edge's parent in the list.
     let parents = async |second: i64| {
-        let edges = folder
-            .read(TreeReading::new(NOON + second * 1000))
-            .await
-            .tree()
-            .edges;
+        let edges = folder.read(TreeReading::new(NOON + second * 1000)).await.tree().edges;
         let place =
             |edge: &v1::PastEdge| edges.iter().position(|it| Some(it.session) == edge.parent);
         edges.iter().map(place).collect::<Vec<_>>()
@@ -193,11 +128,8 @@ async fn a_forecast_looks_where_the_traffic_is() {
     let recorder = folder.recorder(1, 1);
     for (viewers, end) in [(500, NOON), (1500, NOON + 10 * MINUTE)] {
         for id in 0..viewers {
-            let measured = Measurement {
-                consent: "off".to_owned(),
-                download_bps: 30_400_000,
-                ..minute(5)
-            };
+            let measured =
+                Measurement { consent: "off".to_owned(), download_bps: 30_400_000, ..minute(5) };
             recorder.measured(&viewer(id, "DE"), &measured, end, None);
         }
     }
@@ -216,10 +148,5 @@ async fn a_forecast_looks_where_the_traffic_is() {
         (one.rate_bps, one.consent.as_str(), uploads),
         (533_333, "", [6_000_000, 4_000_000])
     );
-    assert!(
-        audiences
-            .assumptions(None)
-            .concat()
-            .contains("All are assumed to share")
-    );
+    assert!(audiences.assumptions(None).concat().contains("All are assumed to share"));
 }

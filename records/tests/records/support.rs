@@ -29,10 +29,7 @@ impl Folder {
     }
 
     pub(crate) async fn names(&self, table: Table) -> BTreeSet<FileName> {
-        self.store
-            .list(table, "news", 0, NOON + 9 * DAY)
-            .await
-            .unwrap()
+        self.store.list(table, "news", 0, NOON + 9 * DAY).await.unwrap()
     }
 
     pub(crate) async fn read<R: Reading>(&self, mut reading: R) -> R {

@@ -51,10 +51,7 @@ pub(crate) struct Cutter {
 
 impl Default for Cutter {
     fn default() -> Self {
-        Self {
-            followed: Mutex::default(),
-            pause: PAUSE,
-        }
+        Self { followed: Mutex::default(), pause: PAUSE }
     }
 }
 
@@ -102,10 +99,9 @@ impl Cutter {
         // Directives are for whoever wrote the last playlist: this cutter, or the origin itself.
         let asked = if found.is_some() { &base } else { uri };
         if let Some(mut followed) = found {
-            followed.last_request.send_replace(LastRequest {
-                client: client.clone(),
-                at: Instant::now(),
-            });
+            followed
+                .last_request
+                .send_replace(LastRequest { client: client.clone(), at: Instant::now() });
             let is_ready = |content: &Content| match (content, awaited) {
                 (Content::Cut(playlist), Some((sequence, part))) => {
                     playlist.failure.is_some() || playlist.lists(sequence, part)
@@ -146,10 +142,8 @@ impl Cutter {
 
     fn follow(&self, client: &OriginClient, base: &str, playlist: CutPlaylist) {
         let (content, published) = watch::channel(Content::Cut(Box::new(playlist)));
-        let (last_request, requested) = watch::channel(LastRequest {
-            client: client.clone(),
-            at: Instant::now(),
-        });
+        let (last_request, requested) =
+            watch::channel(LastRequest { client: client.clone(), at: Instant::now() });
         let follower = Follower {
             base: base.to_owned(),
             last_request: requested,
@@ -234,8 +228,7 @@ impl Follower {
             tracing::info!("the origin's segments cannot be read while they are being written");
             pause_cutting(&self.content, self.pause).await;
         }
-        self.content
-            .send_replace(Content::Unchanged { is_paused: false });
+        self.content.send_replace(Content::Unchanged { is_paused: false });
     }
 
     fn client(&self) -> OriginClient {
@@ -357,11 +350,7 @@ impl Follower {
         // An error means that the segment does not exist yet or has no new bytes. The playlist
         // shows which.
         let _ended = self.client().rest(&uri, from, take).await;
-        if is_mp4 {
-            Ok(())
-        } else {
-            Err(Stop { pause: true })
-        }
+        if is_mp4 { Ok(()) } else { Err(Stop { pause: true }) }
     }
 
     /// Reads the playlist. Returns `None` if it cannot be read at the moment. This is not reported
@@ -418,11 +407,7 @@ mod tests {
         for (uri, base, awaited) in [
             ("http://a/b.m3u8", "http://a/b.m3u8", None),
             ("http://a/b?_HLS_msn=7", "http://a/b", Some((7, None))),
-            (
-                "http://a/b?t=1&_HLS_msn=7&_HLS_part=2",
-                "http://a/b?t=1",
-                Some((7, Some(2))),
-            ),
+            ("http://a/b?t=1&_HLS_msn=7&_HLS_part=2", "http://a/b?t=1", Some((7, Some(2)))),
             ("http://a/b?_HLS_skip=YES", "http://a/b", None),
         ] {
             assert_eq!(split_directives(uri), (base.to_owned(), awaited), "{uri}");
@@ -440,10 +425,7 @@ mod tests {
         let text = "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:1\n\
                     #EXT-X-MAP:URI=\"i.mp4\"\n#EXTINF:2,\n1.m4s\n#EXTINF:2,\n2.m4s\n";
         for (pause, is_paused) in [(PAUSE, true), (Duration::from_millis(1), false)] {
-            let cutter = Cutter {
-                pause,
-                ..Cutter::default()
-            };
+            let cutter = Cutter { pause, ..Cutter::default() };
             let listing = Listing::read(text.as_bytes(), &uri).unwrap();
             cutter.follow(&client, &uri, CutPlaylist::new(listing));
             let mut followed = cutter.followed()[&uri].clone();

@@ -28,10 +28,7 @@ impl Listing {
     pub(super) fn read(text: &[u8], base: &str) -> Option<Self> {
         let playlist = hls::parse_media_playlist(text, base, &Variables::new()).ok()?;
         let newest = playlist.segments.last()?;
-        let encrypted = newest
-            .key_lines
-            .iter()
-            .any(|line| !line.contains("METHOD=NONE"));
+        let encrypted = newest.key_lines.iter().any(|line| !line.contains("METHOD=NONE"));
         let can_be_cut = playlist.numbered
             && !playlist.ended
             && playlist.parts.is_empty()
@@ -98,13 +95,7 @@ pub(super) struct CutPlaylist {
 
 impl CutPlaylist {
     pub(super) fn new(listing: Listing) -> Self {
-        Self {
-            listing,
-            failure: None,
-            complete: VecDeque::new(),
-            growing: None,
-            longest: PART,
-        }
+        Self { listing, failure: None, complete: VecDeque::new(), growing: None, longest: PART }
     }
 
     /// Replaces the origin's playlist. The segment that was being written has no parts any more.
@@ -140,10 +131,7 @@ impl CutPlaylist {
     /// Returns whether the playlist lists a segment or, if `part` is given, this part of it.
     pub(super) fn lists(&self, sequence: u64, part: Option<u64>) -> bool {
         let last = self.listing.playlist.last_sequence().unwrap_or(0);
-        let growing = self
-            .growing
-            .as_ref()
-            .map_or(0, |(_, parts)| parts.len() as u64);
+        let growing = self.growing.as_ref().map_or(0, |(_, parts)| parts.len() as u64);
         last >= sequence || last + 1 == sequence && part.is_some_and(|part| part < growing)
     }
 
@@ -191,11 +179,7 @@ impl CutPlaylist {
 
 fn write_parts(text: &mut String, uri: &str, parts: &[CutPart]) {
     for part in parts {
-        let independent = if part.independent {
-            ",INDEPENDENT=YES"
-        } else {
-            ""
-        };
+        let independent = if part.independent { ",INDEPENDENT=YES" } else { "" };
         let _infallible = writeln!(
             text,
             "#EXT-X-PART:DURATION={:.5},URI=\"{uri}\",BYTERANGE=\"{}@{}\"{independent}",
@@ -257,11 +241,7 @@ mod tests {
     #[test]
     fn the_next_url_follows_from_two() {
         for (before, last, next) in [
-            (
-                "a/seg-09.m4s?t=5",
-                "a/seg-10.m4s?t=5",
-                Some("a/seg-11.m4s?t=5"),
-            ),
+            ("a/seg-09.m4s?t=5", "a/seg-10.m4s?t=5", Some("a/seg-11.m4s?t=5")),
             ("v2/099.m4s", "v2/100.m4s", Some("v2/101.m4s")),
             ("t180000.m4s", "t360000.m4s", Some("t540000.m4s")),
             ("1.m4s?t=5", "2.m4s?t=6", None),
@@ -287,19 +267,13 @@ mod tests {
                 "it is encrypted",
                 plain("").replace("#EXTINF", "#EXT-X-KEY:METHOD=AES-128,URI=\"k\"\n#EXTINF"),
             ),
-            (
-                "it has no init section",
-                plain("").replace("#EXT-X-MAP", "#EXT-X-OTHER"),
-            ),
+            ("it has no init section", plain("").replace("#EXT-X-MAP", "#EXT-X-OTHER")),
             (
                 "it has parts",
                 plain("#EXT-X-PART:DURATION=0.5,URI=\"9.0.m4s\"\n")
                     .replace("#EXTM3U", "#EXTM3U\n#EXT-X-PART-INF:PART-TARGET=0.5"),
             ),
-            (
-                "the next URL is unknown",
-                plain("").replace("7.m4s", "x.m4s"),
-            ),
+            ("the next URL is unknown", plain("").replace("7.m4s", "x.m4s")),
             (
                 "it is a master playlist",
                 "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\na.m3u8\n".to_owned(),
@@ -328,10 +302,7 @@ mod tests {
         let text = playlist.text();
         let read = hls::parse_media_playlist(text.as_bytes(), BASE, &Variables::new()).unwrap();
         let places = read.parts.iter().map(|part| (part.sequence, part.number));
-        assert_eq!(
-            places.collect::<Vec<_>>(),
-            [(8, 0), (8, 1), (8, 2), (8, 3), (9, 0)]
-        );
+        assert_eq!(places.collect::<Vec<_>>(), [(8, 0), (8, 1), (8, 2), (8, 3), (9, 0)]);
         assert!(read.blocks_reload && text.contains("HOLD-BACK=6"));
         assert_eq!(read.parts[1].uri, address("8"));
         assert_eq!(read.parts[1].byte_range.map(|it| it.offset), Some(100));
@@ -342,14 +313,7 @@ mod tests {
     fn no_part_is_longer_than_the_target() {
         for (seconds, count) in [(0.1, 20), (0.5, 4), (8.0 / 15.0, 4), (1.0, 2)] {
             // The segment lasts two seconds.
-            let parts = vec![
-                CutPart {
-                    length: 100,
-                    seconds,
-                    ..CutPart::default()
-                };
-                count
-            ];
+            let parts = vec![CutPart { length: 100, seconds, ..CutPart::default() }; count];
             let address = |name: &str| format!("http://cdn.example/live/{name}.m4s");
             let mut complete = CutPlaylist::new(listing(&plain("")).unwrap());
             complete.add_complete(address("8"), parts.clone());

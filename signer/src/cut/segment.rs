@@ -125,10 +125,7 @@ impl GrowingSegment {
     }
 
     fn end_part(&mut self) {
-        let next = CutPart {
-            offset: self.open.offset + self.open.length,
-            ..CutPart::default()
-        };
+        let next = CutPart { offset: self.open.offset + self.open.length, ..CutPart::default() };
         self.parts.push(std::mem::replace(&mut self.open, next));
     }
 }
@@ -149,13 +146,9 @@ mod tests {
         let mut before = growing();
         before.push(&fragment(10_000, true)).unwrap();
         before.push(&fragment(10_500, false)).unwrap();
-        for (begin, may_continue) in [
-            (0, false),
-            (10_000, false),
-            (11_000, true),
-            (11_020, true),
-            (60_000, false),
-        ] {
+        for (begin, may_continue) in
+            [(0, false), (10_000, false), (11_000, true), (11_020, true), (60_000, false)]
+        {
             let timescale = Timescale::read(&init()).unwrap();
             let mut next = GrowingSegment::new(String::new(), timescale, before.next_begin());
             next.push(&fragment(begin, true)).unwrap();
@@ -173,12 +166,7 @@ mod tests {
         assert_eq!(segment.push(b""), Ok(false));
         segment.finish();
         let length = fragment(0, true).len() as u64;
-        let part = |offset, independent| CutPart {
-            offset,
-            length,
-            seconds: 0.5,
-            independent,
-        };
+        let part = |offset, independent| CutPart { offset, length, seconds: 0.5, independent };
         assert_eq!(segment.parts, [part(0, true), part(length, false)]);
     }
 
@@ -190,10 +178,7 @@ mod tests {
         }
         segment.push(b"\0\0\0\x08free").unwrap();
         segment.finish();
-        let seconds = segment
-            .parts
-            .iter()
-            .map(|part| (part.seconds * 100.0).round());
+        let seconds = segment.parts.iter().map(|part| (part.seconds * 100.0).round());
         assert_eq!(seconds.collect::<Vec<_>>(), [48.0, 48.0, 24.0]);
         let end = segment.parts.last().map(|last| last.offset + last.length);
         assert_eq!(end, Some(segment.length()));

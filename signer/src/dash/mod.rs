@@ -99,9 +99,7 @@ fn current(mpd: &MPD, base: &Url, now: SystemTime) -> Result<(Span, Vec<Stream>)
     for (period, span) in mpd.periods.iter().zip(spans).rev() {
         let video = period.adaptations.iter().filter(is_video_adaptation);
         let audio = period.adaptations.iter().filter(is_audio_adaptation);
-        let sets = video
-            .map(|it| (it, true))
-            .chain(audio.map(|it| (it, false)));
+        let sets = video.map(|it| (it, true)).chain(audio.map(|it| (it, false)));
         let sets = sets.filter(|(set, _)| !stream::is_trick_mode(set));
         let mut streams = Vec::new();
         for (set, is_video) in sets {
@@ -112,10 +110,7 @@ fn current(mpd: &MPD, base: &Url, now: SystemTime) -> Result<(Span, Vec<Stream>)
                 }
             }
         }
-        if streams
-            .first()
-            .is_some_and(|it| !it.timeline.segments.is_empty())
-        {
+        if streams.first().is_some_and(|it| !it.timeline.segments.is_empty()) {
             return Ok((span, streams));
         }
     }

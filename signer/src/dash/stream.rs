@@ -38,21 +38,13 @@ impl Stream {
         let bases = [&mpd.base_url, &period.BaseURL, &set.BaseURL, &one.BaseURL];
         let mut bases = bases.into_iter().filter_map(|level| level.first());
         let base = bases.try_fold(base.clone(), |base, it| base.join(it.base.trim()));
-        let levels = [
-            &one.SegmentTemplate,
-            &set.SegmentTemplate,
-            &period.SegmentTemplate,
-        ];
+        let levels = [&one.SegmentTemplate, &set.SegmentTemplate, &period.SegmentTemplate];
         let template = levels.into_iter().flatten().cloned().reduce(inherit)?;
         Some(Self {
             id: one.id.clone().unwrap_or_default(),
             is_video,
             bandwidth: one.bandwidth.unwrap_or_default(),
-            codecs: one
-                .codecs
-                .clone()
-                .or(set.codecs.clone())
-                .unwrap_or_default(),
+            codecs: one.codecs.clone().or(set.codecs.clone()).unwrap_or_default(),
             timeline: Timeline::new(&template, span),
             base: base.ok()?,
             media: template.media?,

@@ -49,22 +49,13 @@ fn ends(playlist: &MediaPlaylist) -> [(u64, &str); 2] {
 
 #[test]
 fn representations_are_tracks_with_examples_of_their_segments() {
-    let same = template(
-        r#"media="$RepresentationID$/$Number$.m4s?t=9" duration="2""#,
-        "",
-    );
-    let periods = format!(
-        "<BaseURL>//cdn.example/x/</BaseURL>{}",
-        period("", &same, &same)
-    );
+    let same = template(r#"media="$RepresentationID$/$Number$.m4s?t=9" duration="2""#, "");
+    let periods = format!("<BaseURL>//cdn.example/x/</BaseURL>{}", period("", &same, &same));
     let text = translated(LIVE, &periods, ORIGIN, 60).unwrap();
     let Ok(Playlist::Master(master)) = hls::parse(text.as_bytes(), ORIGIN) else {
         panic!("{text}");
     };
-    let video = master
-        .tracks
-        .iter()
-        .find(|it| it.kind == TrackKind::Variant);
+    let video = master.tracks.iter().find(|it| it.kind == TrackKind::Variant);
     let video = video.unwrap();
     let example = |number| format!("example=http%3A%2F%2Fcdn.example%2Fx%2Fv%2F{number}.m4s");
     let uri = format!("{ORIGIN}#representation=v&{}&{}", example(1), example(2));
@@ -72,10 +63,7 @@ fn representations_are_tracks_with_examples_of_their_segments() {
     assert_eq!(master.tracks.len(), 2);
     let first = &listed(LIVE, &periods, "a", 60).segments[0];
     assert_eq!(first.uri, "http://cdn.example/x/a/15.m4s?t=9");
-    assert_eq!(
-        first.init.as_ref().unwrap().uri,
-        "http://cdn.example/x/a.mp4"
-    );
+    assert_eq!(first.init.as_ref().unwrap().uri, "http://cdn.example/x/a.mp4");
 }
 
 #[test]
@@ -86,16 +74,8 @@ fn a_segment_is_listed_when_it_is_complete() {
     let low_latency = format!(r#"{number} duration="2000" availabilityTimeOffset="1.9""#);
     for (attributes, timeline, expected) in [
         (&*low_latency, "", [(26, "026.m4s"), (30, "030.m4s")]),
-        (
-            number,
-            r#"<S t="0" d="2000" r="-1"/>"#,
-            [(26, "026.m4s"), (30, "030.m4s")],
-        ),
-        (
-            time,
-            r#"<S t="5" d="2000" r="1"/><S d="1000"/>"#,
-            [(7, "5.m4s"), (9, "4005.m4s")],
-        ),
+        (number, r#"<S t="0" d="2000" r="-1"/>"#, [(26, "026.m4s"), (30, "030.m4s")]),
+        (time, r#"<S t="5" d="2000" r="1"/><S d="1000"/>"#, [(7, "5.m4s"), (9, "4005.m4s")]),
         (
             time,
             r#"<S t="0" d="2000" r="-1"/><S t="6000" d="900"/>"#,
@@ -116,10 +96,7 @@ fn segments_without_numbers_keep_theirs_while_the_window_moves() {
         let start = 1_700_000_000_960 + step * 1_920;
         let video = template(attributes, &format!(r#"<S t="{start}" d="1920" r="4"/>"#));
         let early = start - step % 3 * 20;
-        let audio = template(
-            attributes,
-            &format!(r#"<S t="{early}" d="1941"/><S d="1899"/>"#),
-        );
+        let audio = template(attributes, &format!(r#"<S t="{early}" d="1941"/><S d="1899"/>"#));
         let periods = period("", &video, &audio);
         ["v", "a"].map(|id| ends(&listed(LIVE, &periods, id, 1_800_000_000))[0].0 - step)
     };
@@ -132,16 +109,8 @@ fn the_last_period_with_a_segment_counts() {
     let periods = period(r#"start="PT0S" duration="PT59S""#, &of("a"), &of("a"))
         + &period("", &of("b"), &of("b"));
     assert_eq!(ends(&listed(LIVE, &periods, "v", 60))[1], (30, "a30.m4s"));
-    assert_eq!(
-        ends(&listed(LIVE, &periods, "v", 63)),
-        [(1, "b1.m4s"), (2, "b2.m4s")]
-    );
-    let over = listed(
-        r#"type="static" mediaPresentationDuration="PT64S""#,
-        &periods,
-        "v",
-        99,
-    );
+    assert_eq!(ends(&listed(LIVE, &periods, "v", 63)), [(1, "b1.m4s"), (2, "b2.m4s")]);
+    let over = listed(r#"type="static" mediaPresentationDuration="PT64S""#, &periods, "v", 99);
     assert_eq!((ends(&over)[1], over.ended), ((3, "b3.m4s"), true));
 }
 
@@ -150,18 +119,8 @@ fn what_cannot_be_used_is_named() {
     let good = template(r#"media="$Number$.m4s" duration="2""#, "");
     let gone = format!("{ORIGIN}#representation=x");
     for (periods, asked, seconds, expected) in [
-        (
-            period("", "<SegmentBase/>", ""),
-            ORIGIN,
-            60,
-            "no SegmentTemplate",
-        ),
-        (
-            period("", &good, &good),
-            ORIGIN,
-            1,
-            "no video or audio segments yet",
-        ),
+        (period("", "<SegmentBase/>", ""), ORIGIN, 60, "no SegmentTemplate"),
+        (period("", &good, &good), ORIGIN, 1, "no video or audio segments yet"),
         (period("", &good, &good), &gone, 60, "no longer has"),
         ("<Period".to_owned(), ORIGIN, 60, "cannot be read"),
     ] {

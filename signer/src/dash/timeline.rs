@@ -71,10 +71,7 @@ impl Timeline {
         let newest = segments.back().map_or(0.0, |it: &Segment| it.start);
         let kept = span.kept.unwrap_or(Duration::MAX).as_secs_f64();
         segments.retain(|it| it.start == newest || newest + it.seconds - it.start <= kept);
-        let names_numbers = template
-            .media
-            .as_ref()
-            .is_some_and(|it| it.contains("$Number"));
+        let names_numbers = template.media.as_ref().is_some_and(|it| it.contains("$Number"));
         Self {
             segments,
             has_numbers: names_numbers || listed.is_none() || template.startNumber.is_some(),

@@ -77,10 +77,6 @@ pub(super) fn describe(error: &reqwest::Error) -> FetchError {
     if cause.is::<Forbidden>() {
         return FetchError::Connection(cause.to_string());
     }
-    let what = if error.is_connect() {
-        "cannot connect"
-    } else {
-        "the connection broke"
-    };
+    let what = if error.is_connect() { "cannot connect" } else { "the connection broke" };
     FetchError::Connection(format!("{what}: {cause}"))
 }

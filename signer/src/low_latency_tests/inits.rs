@@ -81,12 +81,9 @@ fn an_init_section_may_change_in_its_file_when_the_packager_restarts() {
 
 #[test]
 fn the_parts_of_a_segment_have_the_same_init_section() {
-    for (is_first, is_other, restarts) in [
-        (false, true, false),
-        (false, false, true),
-        (false, true, true),
-        (true, false, true),
-    ] {
+    for (is_first, is_other, restarts) in
+        [(false, true, false), (false, false, true), (false, true, true), (true, false, true)]
+    {
         let mut world = World::new();
         world.pass(SECOND * 5);
         let segment = world.listed / PARTS + 2;

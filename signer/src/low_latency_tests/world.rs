@@ -129,14 +129,7 @@ impl World {
     /// Returns the content of a file while this segment is being written.
     fn content(&self, file: &str, segment: u64) -> String {
         let is_rewritten = file.starts_with("init") && segment >= self.restarted;
-        format!(
-            "{file}{}",
-            if is_rewritten {
-                " after the restart"
-            } else {
-                ""
-            }
-        )
+        format!("{file}{}", if is_rewritten { " after the restart" } else { "" })
     }
 
     /// Returns the answer to a request for the playlist, or `None` while the origin holds it.
@@ -178,9 +171,7 @@ impl World {
                     }
                     self.polls.push((request, uri));
                 }
-                Command::FetchObject {
-                    request, uri, kind, ..
-                } => {
+                Command::FetchObject { request, uri, kind, .. } => {
                     let file = uri.rsplit('/').next().expect("a file").to_owned();
                     self.objects.push((request, kind, file));
                 }
@@ -302,10 +293,7 @@ impl World {
                 continue;
             }
             let init = object.init_key().and_then(|init| inits.get(&init));
-            let own = hashed(
-                ObjectKind::Init,
-                &self.content(&self.init(segment), segment),
-            );
+            let own = hashed(ObjectKind::Init, &self.content(&self.init(segment), segment));
             if init.is_none_or(|init| **init != own.chunk_hashes) {
                 wrong.push(key);
             }

@@ -11,11 +11,7 @@ pub(crate) struct PartsCheck<'a> {
 
 impl<'a> PartsCheck<'a> {
     pub(crate) fn new(parts: &'a [HashedObject]) -> Self {
-        let mut check = Self {
-            left: parts.iter(),
-            current: None,
-            same: true,
-        };
+        let mut check = Self { left: parts.iter(), current: None, same: true };
         check.next();
         check
     }

@@ -46,11 +46,8 @@ impl Parts {
         let comparison = self.known.iter().rev().find_map(|(sequence, known)| {
             let segment = known.segment.as_ref().filter(|_| due(sequence))?;
             let parts = known.parts.iter().cloned().collect::<Option<Vec<_>>>()?;
-            let comparison = Comparison {
-                uri: segment.uri.clone(),
-                byte_range: segment.byte_range,
-                parts,
-            };
+            let comparison =
+                Comparison { uri: segment.uri.clone(), byte_range: segment.byte_range, parts };
             Some((*sequence, comparison))
         });
         let (sequence, comparison) = comparison?;

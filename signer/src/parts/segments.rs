@@ -50,12 +50,8 @@ impl Parts {
         self.newest = Some((sequence, part.number));
         let mut part = part.clone();
         part.discontinuity_sequence += whole.discontinuities;
-        let (init_sequence, goes_on) = self.place(
-            sequence,
-            part.discontinuity_sequence,
-            part.init.as_deref(),
-            whole,
-        );
+        let (init_sequence, goes_on) =
+            self.place(sequence, part.discontinuity_sequence, part.init.as_deref(), whole);
         let known = self.known.entry(sequence).or_default();
         known.duration += part.duration;
         known.parts.push(None);
@@ -70,10 +66,7 @@ impl Parts {
             self.pipeline.object(key, Listed::Init(init.clone()), read);
         }
         let key = ObjectKey::part(track, whole.epoch, sequence, part.number);
-        let listed = Listed::Part {
-            part,
-            init_sequence,
-        };
+        let listed = Listed::Part { part, init_sequence };
         self.pipeline.object(key, listed, None);
     }
 
@@ -88,9 +81,7 @@ impl Parts {
     ) -> (Option<u64>, bool) {
         let init_sequence = init.map(|init| {
             let name = whole.inits.name(sequence, discontinuity_sequence, init);
-            let renamed = self
-                .renamed
-                .filter(|(from, to)| *from == name && *to <= sequence);
+            let renamed = self.renamed.filter(|(from, to)| *from == name && *to <= sequence);
             renamed.map_or(name, |(_, to)| to)
         });
         let opening = Opening {
@@ -113,9 +104,7 @@ impl Parts {
         if !goes_on {
             known.is_lost = true;
             self.renamed = Some((sequence, sequence.saturating_add(1)));
-            self.lost = Some(format!(
-                "the origin changed segment {sequence} while writing it"
-            ));
+            self.lost = Some(format!("the origin changed segment {sequence} while writing it"));
         }
         goes_on
     }
@@ -129,12 +118,8 @@ impl Parts {
         }
         let mut segment = segment.clone();
         segment.discontinuity_sequence += whole.discontinuities;
-        let (init_sequence, goes_on) = self.place(
-            sequence,
-            segment.discontinuity_sequence,
-            segment.init.as_deref(),
-            whole,
-        );
+        let (init_sequence, goes_on) =
+            self.place(sequence, segment.discontinuity_sequence, segment.init.as_deref(), whole);
         let known = self.known.entry(sequence).or_default();
         if !goes_on || known.is_lost || known.duration + self.target / 2 < segment.duration {
             return;
@@ -142,10 +127,7 @@ impl Parts {
         known.segment = Some(segment.clone());
         self.lost = None;
         let key = ObjectKey::segment(whole.track.parts(), whole.epoch, sequence);
-        let listed = Listed::Closing {
-            segment,
-            init_sequence,
-        };
+        let listed = Listed::Closing { segment, init_sequence };
         self.pipeline.object(key, listed, None);
     }
 }

@@ -37,27 +37,17 @@ impl TrackWatcher {
     /// Records that the header of the track cannot be signed.
     pub(crate) fn header_refused(&mut self, problem: &str) {
         let problem = format!("the playlist's own tags: {problem}");
-        self.header_problem = Some(OriginStatus {
-            state: OriginState::Invalid,
-            problem,
-        });
+        self.header_problem = Some(OriginStatus { state: OriginState::Invalid, problem });
     }
 
     /// Returns the status of the track.
     pub(crate) fn condition(&self, now: Duration) -> OriginStatus {
         let state = |state, problem: String| OriginStatus { state, problem };
-        let failing = self
-            .failing
-            .as_ref()
-            .filter(|(count, _)| *count >= FAILURES);
+        let failing = self.failing.as_ref().filter(|(count, _)| *count >= FAILURES);
         if let Some((_, failing)) = failing {
             return failing.clone();
         }
-        if let Some(problem) = self
-            .header_problem
-            .as_ref()
-            .or(self.object_problem.as_ref())
-        {
+        if let Some(problem) = self.header_problem.as_ref().or(self.object_problem.as_ref()) {
             return problem.clone();
         }
         let Some(newest) = self.newest else {
@@ -66,10 +56,7 @@ impl TrackWatcher {
         if self.ended {
             state(OriginState::Ended, String::new())
         } else if self.schedule.is_frozen(now) {
-            state(
-                OriginState::Frozen,
-                format!("no new segment since {newest}"),
-            )
+            state(OriginState::Frozen, format!("no new segment since {newest}"))
         } else {
             state(OriginState::Live, self.parts.problem().unwrap_or_default())
         }

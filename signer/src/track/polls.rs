@@ -56,14 +56,8 @@ impl TrackWatcher {
         let trusted = self.schedule.target() >= CONDITIONAL_FROM && !self.schedule.is_late(now);
         self.schedule.sent(now);
         let next = self.newest.map(|newest| match self.parts.next() {
-            Some((sequence, part)) => Place {
-                sequence,
-                part: Some(part),
-            },
-            None => Place {
-                sequence: newest.saturating_add(1),
-                part: None,
-            },
+            Some((sequence, part)) => Place { sequence, part: Some(part) },
+            None => Place { sequence: newest.saturating_add(1), part: None },
         });
         let uri = self.reload.request(&self.track.uri, next, now);
         let etag = self.etag.clone();
@@ -77,10 +71,7 @@ impl TrackWatcher {
     pub(crate) fn reported_end(&self, uri: &str) -> Option<Place> {
         let mut reports = self.reports.iter();
         let report = reports.find(|report| identity(&report.uri) == identity(uri))?;
-        let own = self
-            .parts
-            .newest()
-            .or(self.newest.map(|newest| (newest, 0)))?;
+        let own = self.parts.newest().or(self.newest.map(|newest| (newest, 0)))?;
         let reported = (report.sequence, report.part.unwrap_or(0));
         (reported <= own).then(|| report.into())
     }
@@ -140,11 +131,7 @@ impl TrackWatcher {
                 // The failure is not related to blocking reloads.
                 self.poll_plainly();
                 self.failed(error.state(), error.to_string(), now);
-                if error.is_wrong_address() {
-                    Polled::Gone
-                } else {
-                    Polled::Fine
-                }
+                if error.is_wrong_address() { Polled::Gone } else { Polled::Fine }
             }
         }
     }
@@ -206,16 +193,8 @@ impl TrackWatcher {
 
     pub(super) fn invalid(&mut self, error: &PlaylistError, now: Duration) -> Polled {
         self.poll_plainly();
-        self.failed(
-            OriginState::Invalid,
-            format!("the playlist cannot be used: {error}"),
-            now,
-        );
-        if matches!(error, PlaylistError::WrongKind(_)) {
-            Polled::Master
-        } else {
-            Polled::Fine
-        }
+        self.failed(OriginState::Invalid, format!("the playlist cannot be used: {error}"), now);
+        if matches!(error, PlaylistError::WrongKind(_)) { Polled::Master } else { Polled::Fine }
     }
 
     pub(super) fn failed(&mut self, state: OriginState, problem: String, now: Duration) {

@@ -45,11 +45,7 @@ impl OriginWatcher {
         let request = self.request(Purpose::Master);
         self.master.sent(now);
         let uri = self.origin_uri.clone();
-        self.commands.push_back(Command::FetchPlaylist {
-            request,
-            uri,
-            etag: None,
-        });
+        self.commands.push_back(Command::FetchPlaylist { request, uri, etag: None });
     }
 
     pub(super) fn master_answered(
@@ -100,11 +96,7 @@ impl OriginWatcher {
         master: &MasterPlaylist,
         now: Duration,
     ) -> Result<(), (OriginState, String)> {
-        let current: Vec<Track> = self
-            .tracks
-            .iter()
-            .map(|track| track.track.clone())
-            .collect();
+        let current: Vec<Track> = self.tracks.iter().map(|track| track.track.clone()).collect();
         let tracks = names::assign(&master.tracks, &current, &mut self.state.tracks)
             .ok_or_else(no_indices)?;
         let names: Vec<&str> = tracks.iter().map(|track| track.name.as_str()).collect();
@@ -146,8 +138,7 @@ impl OriginWatcher {
             let mut abandoned = dropped.pipeline.take_abandoned();
             abandoned.extend(dropped.parts.pipeline.take_abandoned());
             abandoned.extend(dropped.parts.hints.end(now));
-            self.commands
-                .extend(abandoned.into_iter().map(Command::CancelObject));
+            self.commands.extend(abandoned.into_iter().map(Command::CancelObject));
         }
     }
 
@@ -175,10 +166,7 @@ impl OriginWatcher {
         let (header, master) = master::header(self.state.master.as_ref(), tracks, playlist);
         let signed =
             SignedStatement::sign(Statement::Master(header), &self.key).map_err(|error| {
-                (
-                    OriginState::Invalid,
-                    format!("the master playlist: {}", explain(&error)),
-                )
+                (OriginState::Invalid, format!("the master playlist: {}", explain(&error)))
             })?;
         self.commands.push_back(Command::Tell(signed));
         let master = Some(master);
@@ -191,8 +179,5 @@ impl OriginWatcher {
 }
 
 fn no_indices() -> (OriginState, String) {
-    (
-        OriginState::Invalid,
-        "it has had so many tracks that no track index is left".to_owned(),
-    )
+    (OriginState::Invalid, "it has had so many tracks that no track index is left".to_owned())
 }

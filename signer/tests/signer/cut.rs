@@ -163,9 +163,7 @@ async fn segments_are_offered_in_parts_while_they_are_written() {
         let is_whole = |events: &[_]| {
             segments(events).any(|it| it.key == ObjectKey::segment(TRACK.parts(), 0, 4))
         };
-        reader
-            .until("segment 4 is said to be whole", is_whole)
-            .await;
+        reader.until("segment 4 is said to be whole", is_whole).await;
         let parts = descriptors(&reader.events).filter(|it| it.key.kind == ObjectKind::Part);
         let parts: Vec<_> = parts.map(|it| (it.key.sequence, it.key.part)).collect();
         let expected = (3..5).flat_map(|number| (0..FRAGMENTS).map(move |part| (number, part)));
@@ -325,10 +323,7 @@ async fn an_origin_without_growing_segments_is_read_as_ever() {
 async fn an_origin_with_parts_of_its_own_is_asked_to_hold_requests() {
     let mut live = LowLatency::start(Style::default()).await;
     let signer = cutting_signer(&live.origin);
-    wait_for("a track of parts", || {
-        (signer.status().tracks.len() == 2).then_some(())
-    })
-    .await;
+    wait_for("a track of parts", || (signer.status().tracks.len() == 2).then_some(())).await;
     live.add();
     wait_for("a request for the next part", || {
         live.origin.log().iter().find_map(|hit| hit.waits_for)

@@ -24,10 +24,7 @@ async fn follow(style: Style, count: usize) -> (LowLatency, Vec<String>) {
             Some(Hinted::Nothing | Hinted::Beginning) => number > 3 || live.origin.hits(&path) == 1,
             None => true,
         };
-        wait_for("the request for what is hinted at", || {
-            is_requested().then_some(())
-        })
-        .await;
+        wait_for("the request for what is hinted at", || is_requested().then_some(())).await;
         live.add();
         until_part(&mut reader, segment, part).await;
         paths.push(path);
@@ -44,10 +41,7 @@ async fn follow(style: Style, count: usize) -> (LowLatency, Vec<String>) {
 
 #[tokio::test]
 async fn a_hinted_part_is_requested_before_it_exists_and_then_used() {
-    let style = Style {
-        hints: Some(Hinted::Part),
-        ..Style::default()
-    };
+    let style = Style { hints: Some(Hinted::Part), ..Style::default() };
     let (live, paths) = follow(style, 14).await;
     let hits: Vec<_> = paths.iter().map(|path| live.origin.hits(path)).collect();
     assert_eq!(hits[..2], [2, 2], "the first ones are compared");
@@ -58,11 +52,7 @@ async fn a_hinted_part_is_requested_before_it_exists_and_then_used() {
 
 #[tokio::test]
 async fn one_hinted_request_gives_all_ranges_of_a_segment() {
-    let style = Style {
-        ranges: true,
-        hints: Some(Hinted::Part),
-        ..Style::default()
-    };
+    let style = Style { ranges: true, hints: Some(Hinted::Part), ..Style::default() };
     let (live, _) = follow(style, 14).await;
     // The first hinted segment has number 3. Two of its parts are compared.
     let hits = [4, 5].map(|segment| live.origin.hits(&format!("/live/{segment}.ts")));
@@ -72,10 +62,7 @@ async fn one_hinted_request_gives_all_ranges_of_a_segment() {
 #[tokio::test]
 async fn hints_that_are_of_no_use_cost_a_few_requests() {
     for hints in [Hinted::Nothing, Hinted::Beginning] {
-        let style = Style {
-            hints: Some(hints),
-            ..Style::default()
-        };
+        let style = Style { hints: Some(hints), ..Style::default() };
         let (live, paths) = follow(style, 7).await;
         let hits: Vec<_> = paths.iter().map(|path| live.origin.hits(path)).collect();
         // The fourth hint is followed before the third one has been judged.
@@ -85,10 +72,7 @@ async fn hints_that_are_of_no_use_cost_a_few_requests() {
 
 #[tokio::test]
 async fn known_segments_are_left_out_of_long_playlists() {
-    let style = Style {
-        skips: true,
-        ..Style::default()
-    };
+    let style = Style { skips: true, ..Style::default() };
     let mut live = LowLatency::start(style).await;
     let signer = sign(&live);
     let mut reader = Reader::new(&signer);
@@ -103,9 +87,7 @@ async fn known_segments_are_left_out_of_long_playlists() {
         signed.map(|it| it.key.sequence).collect::<Vec<_>>()
     };
     let all: Vec<_> = (0..live.now.0).collect();
-    reader
-        .until("all segments", |events| signed(events) == all)
-        .await;
+    reader.until("all segments", |events| signed(events) == all).await;
     let log = live.origin.log();
     let polls = log.iter().filter(|hit| hit.path == "/live/index.m3u8");
     let skips: Vec<_> = polls.map(|hit| hit.skips).collect();
@@ -138,10 +120,7 @@ async fn a_new_rendition_starts_where_another_one_reports_it_to_be() {
     master("low", "320x180");
     origin.put(&old.path(), Resource::Status(410));
     // The playlist without segment 5 is an outdated copy.
-    wait_for("the new rendition", || {
-        (signer.master()?.revision == 2).then_some(())
-    })
-    .await;
+    wait_for("the new rendition", || (signer.master()?.revision == 2).then_some(())).await;
     low.publish([5]);
     let third = |events: &[_]| segments(events).filter(|it| it.key.sequence == 5).count() == 3;
     reader.until("the new rendition", third).await;

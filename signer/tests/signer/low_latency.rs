@@ -132,21 +132,13 @@ impl LowLatency {
     }
 
     fn place(&self, segment: u64, part: u32) -> String {
-        if self.style.ranges {
-            format!("{segment}.ts")
-        } else {
-            format!("{segment}.{part}.ts")
-        }
+        if self.style.ranges { format!("{segment}.ts") } else { format!("{segment}.{part}.ts") }
     }
 
     pub(crate) fn text(&self) -> String {
         let (newest, count) = self.now;
         let first = newest.saturating_sub(self.window().into());
-        let skips = if self.style.skips {
-            ",CAN-SKIP-UNTIL=6"
-        } else {
-            ""
-        };
+        let skips = if self.style.skips { ",CAN-SKIP-UNTIL=6" } else { "" };
         let mut text = format!(
             "#EXTM3U\n#EXT-X-TARGETDURATION:1\n#EXT-X-VERSION:9\n\
              #EXT-X-SERVER-CONTROL:CAN-BLOCK-RELOAD=YES,PART-HOLD-BACK=0.75{skips}\n\
@@ -171,10 +163,8 @@ impl LowLatency {
                 };
                 offset += length;
                 let _infallible = writeln!(text, "# has {segment}.{part}");
-                let _infallible = writeln!(
-                    text,
-                    "#EXT-X-PART:DURATION=0.25,URI=\"{place}\"{range}{first}"
-                );
+                let _infallible =
+                    writeln!(text, "#EXT-X-PART:DURATION=0.25,URI=\"{place}\"{range}{first}");
             }
             if is_whole {
                 let _infallible = writeln!(text, "#EXTINF:1.0,\n{segment}.ts");

@@ -26,10 +26,8 @@ fn start(origin: espalier_signer::Origin) -> Movable {
         client: anywhere(),
         state: Box::new(SignerState::default),
     };
-    let (sources, told) = watch::channel(Sources {
-        work: Some(espalier_signer::Work::Sign),
-        ..Sources::default()
-    });
+    let (sources, told) =
+        watch::channel(Sources { work: Some(espalier_signer::Work::Sign), ..Sources::default() });
     Movable {
         signer: SharedSigner::start(config, told).expect("a signer"),
         origin: moving,
@@ -38,10 +36,7 @@ fn start(origin: espalier_signer::Origin) -> Movable {
 }
 
 fn with_key(uri: String, key: &str) -> espalier_signer::Origin {
-    espalier_signer::Origin {
-        uri,
-        headers: OriginHeaders::new([("X-Key", key)]).expect("headers"),
-    }
+    espalier_signer::Origin { uri, headers: OriginHeaders::new([("X-Key", key)]).expect("headers") }
 }
 
 #[tokio::test]
@@ -58,9 +53,7 @@ async fn a_stream_continues_at_another_address_without_a_gap() {
     reader.until_segment(0, 13).await;
     // The old origin lists a segment that it never delivers.
     here.list(14, "");
-    channel
-        .origin
-        .send_replace(espalier_signer::Origin::open(there.url()));
+    channel.origin.send_replace(espalier_signer::Origin::open(there.url()));
     reader.until_segment(0, 14).await;
     old.put(&here.path(), Resource::Status(410));
     there.publish([15, 16]);
@@ -79,9 +72,7 @@ async fn an_address_that_does_not_answer_is_named_while_the_old_one_is_read_on()
     let channel = start(espalier_signer::Origin::open(live.url()));
     let mut reader = Reader::new(&channel.signer);
     reader.until_segment(0, 1).await;
-    channel
-        .origin
-        .send_replace(espalier_signer::Origin::open(origin.url("/nothing.m3u8")));
+    channel.origin.send_replace(espalier_signer::Origin::open(origin.url("/nothing.m3u8")));
     wait_for("its problem", || {
         let now = channel.signer.status().origin;
         (now.state == OriginState::Unreachable && now.problem == "HTTP 404").then_some(())
@@ -106,9 +97,7 @@ async fn headers_are_shown_to_their_origin_and_to_no_other() {
     assert!(origin.hits("/moved.m3u8") > 0);
     assert!(media.log().iter().all(|hit| hit.key.is_empty()));
     assert!(media.hits("/live/seg1.ts") > 0);
-    channel
-        .origin
-        .send_replace(with_key(origin.url("/entry.m3u8"), "second"));
+    channel.origin.send_replace(with_key(origin.url("/entry.m3u8"), "second"));
     wait_for("the new key", || {
         let last = origin.log().last().map(|hit| hit.key.clone());
         (last.as_deref() == Some("second")).then_some(())
@@ -116,10 +105,8 @@ async fn headers_are_shown_to_their_origin_and_to_no_other() {
     .await;
     // After a redirect to another host, the headers are not sent.
     origin.put("/entry.m3u8", Resource::Redirect(live.url()));
-    wait_for("the other host", || {
-        media.log().into_iter().find(|hit| hit.path == live.path())
-    })
-    .await;
+    wait_for("the other host", || media.log().into_iter().find(|hit| hit.path == live.path()))
+        .await;
     assert!(media.log().iter().all(|hit| hit.key.is_empty()));
 }
 
@@ -131,13 +118,8 @@ async fn until_a_new_host_answers_the_old_one_is_shown_its_own_headers() {
     let channel = start(with_key(live.url(), "old"));
     let mut reader = Reader::new(&channel.signer);
     reader.until_segment(0, 1).await;
-    channel
-        .origin
-        .send_replace(with_key(new.url("/live/index.m3u8"), "new"));
-    wait_for("the new host is asked", || {
-        (new.hits("/live/index.m3u8") > 0).then_some(())
-    })
-    .await;
+    channel.origin.send_replace(with_key(new.url("/live/index.m3u8"), "new"));
+    wait_for("the new host is asked", || (new.hits("/live/index.m3u8") > 0).then_some(())).await;
     live.publish([2]);
     reader.until_segment(0, 2).await;
     assert!(old.log().iter().all(|hit| hit.key == "old"));

@@ -23,20 +23,13 @@ pub(crate) fn parts(events: &[espalier_signer::FeedEvent]) -> impl Iterator<Item
 
 pub(crate) async fn until_part(reader: &mut Reader, sequence: u64, part: u32) {
     let key = ObjectKey::part(TRACK.parts(), 0, sequence, part);
-    reader
-        .until(&format!("part {key}"), |events| {
-            parts(events).any(|it| it.key == key)
-        })
-        .await;
+    reader.until(&format!("part {key}"), |events| parts(events).any(|it| it.key == key)).await;
 }
 
 #[tokio::test]
 async fn each_part_is_signed_as_soon_as_it_is_there() {
     for ranges in [false, true] {
-        let style = Style {
-            ranges,
-            ..Style::default()
-        };
+        let style = Style { ranges, ..Style::default() };
         let mut live = LowLatency::start(style).await;
         let signer = sign(&live);
         let mut reader = Reader::new(&signer);
@@ -81,10 +74,7 @@ async fn each_part_is_signed_as_soon_as_it_is_there() {
 
 #[tokio::test]
 async fn segments_that_are_not_their_parts_are_carried_whole() {
-    let style = Style {
-        extra: b"more",
-        ..Style::default()
-    };
+    let style = Style { extra: b"more", ..Style::default() };
     let mut live = LowLatency::start(style).await;
     let signer = sign(&live);
     let mut reader = Reader::new(&signer);
@@ -107,10 +97,8 @@ async fn parts_end_where_segments_come_without_and_come_again() {
     let signer = sign(&live);
     until_part(&mut Reader::new(&signer), 2, 3).await;
     live.add_bare();
-    wait_for("the track of parts is gone", || {
-        (signer.status().tracks.len() == 1).then_some(())
-    })
-    .await;
+    wait_for("the track of parts is gone", || (signer.status().tracks.len() == 1).then_some(()))
+        .await;
     for _ in 0..2 * PARTS {
         live.add();
     }
@@ -128,9 +116,7 @@ async fn parts_end_where_the_origin_does_not_hold_requests() {
     let signer = sign(&live);
     let mut reader = Reader::new(&signer);
     until_part(&mut reader, 2, 3).await;
-    let text = live
-        .text()
-        .replace("#EXTM3U\n", "#EXTM3U\n# does not wait\n");
+    let text = live.text().replace("#EXTM3U\n", "#EXTM3U\n# does not wait\n");
     live.origin.put_text("/live/index.m3u8", &text);
     wait_for("the track of parts is gone", || {
         let status = signer.status();

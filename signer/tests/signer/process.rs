@@ -39,15 +39,7 @@ impl Drop for Running {
 
 fn start(origin: &str, key: &Path) -> (Running, String) {
     let mut child = command()
-        .args([
-            "--origin",
-            origin,
-            "--listen",
-            "127.0.0.1:0",
-            "--log-format",
-            "json",
-            "--key",
-        ])
+        .args(["--origin", origin, "--listen", "127.0.0.1:0", "--log-format", "json", "--key"])
         .arg(key)
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
@@ -55,15 +47,8 @@ fn start(origin: &str, key: &Path) -> (Running, String) {
         .expect("it starts");
     let stdout = child.stdout.take().expect("its output");
     let running = Running(child);
-    let line = BufReader::new(stdout)
-        .lines()
-        .next()
-        .expect("a line")
-        .expect("text");
-    let url = line
-        .strip_prefix("ESPALIER_SIGNER=")
-        .expect("its address")
-        .to_owned();
+    let line = BufReader::new(stdout).lines().next().expect("a line").expect("text");
+    let url = line.strip_prefix("ESPALIER_SIGNER=").expect("its address").to_owned();
     (running, url)
 }
 
@@ -82,14 +67,7 @@ fn wrong_arguments_end_with_64() {
     let folder = tempfile::tempdir().expect("a folder");
     let key = folder.path().join("key.pem");
     let key = key.to_str().expect("text");
-    let output = run(&[
-        "--origin",
-        "no-url",
-        "--key",
-        key,
-        "--listen",
-        "127.0.0.1:0",
-    ]);
+    let output = run(&["--origin", "no-url", "--key", key, "--listen", "127.0.0.1:0"]);
     assert_eq!(output.status.code(), Some(64));
 }
 
@@ -98,10 +76,7 @@ fn help_has_examples() {
     let output = run(&["--help"]);
     assert_eq!(output.status.code(), Some(0));
     let text = String::from_utf8(output.stdout).expect("text");
-    assert!(
-        text.contains("Examples:") && text.contains("ESPALIER_SIGNER="),
-        "{text}"
-    );
+    assert!(text.contains("Examples:") && text.contains("ESPALIER_SIGNER="), "{text}");
 }
 
 #[test]
@@ -114,10 +89,7 @@ fn a_key_that_cannot_be_used_ends_with_1() {
     let output = command().args(args).arg(&key).output().expect("it runs");
     assert_eq!(output.status.code(), Some(1));
     let text = String::from_utf8(output.stderr).expect("text");
-    assert!(
-        text.contains("does not contain a valid key") && text.contains("next:"),
-        "{text}"
-    );
+    assert!(text.contains("does not contain a valid key") && text.contains("next:"), "{text}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -128,9 +100,7 @@ async fn a_restarted_signer_continues_with_its_key_and_epoch() {
     let mut live = Live::new(&origin, "/live/");
     live.publish(50..53);
     let (mut running, url) = start(&live.url(), &key);
-    let info = RemoteSigner::describe(&url, "", &anywhere())
-        .await
-        .expect("it answers");
+    let info = RemoteSigner::describe(&url, "", &anywhere()).await.expect("it answers");
     let mode = std::fs::metadata(&key).expect("a key").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
     let mirror = |url: String| {
@@ -150,9 +120,7 @@ async fn a_restarted_signer_continues_with_its_key_and_epoch() {
     Reader::new(&first).until_segment(1, 1).await;
     let state = folder.path().join("key.pem.state");
     wait_for("the epoch is stored", || {
-        std::fs::read_to_string(&state)
-            .ok()
-            .filter(|text| text.contains("\"epoch\": 1"))
+        std::fs::read_to_string(&state).ok().filter(|text| text.contains("\"epoch\": 1"))
     })
     .await;
     let pid = Pid::from_raw(i32::try_from(running.0.id()).expect("a pid"));
@@ -162,10 +130,7 @@ async fn a_restarted_signer_continues_with_its_key_and_epoch() {
 
     let (_running, url) = start(&live.url(), &key);
     assert_eq!(
-        RemoteSigner::describe(&url, "", &anywhere())
-            .await
-            .expect("it answers")
-            .keys,
+        RemoteSigner::describe(&url, "", &anywhere()).await.expect("it answers").keys,
         info.keys
     );
     let second = mirror(url);

@@ -76,18 +76,11 @@ async fn serve_lookup(lookup: impl SignerLookup, at: SocketAddr, limits: Service
         };
         let address = listener.local_addr().expect("an address");
         let incoming = TcpIncoming::from(listener);
-        tokio::spawn(
-            Server::builder()
-                .add_service(service)
-                .serve_with_incoming(incoming),
-        );
+        tokio::spawn(Server::builder().add_service(service).serve_with_incoming(incoming));
         address
     });
     let address = serving.await.expect("it serves");
-    Served {
-        address,
-        runtime: Some(runtime),
-    }
+    Served { address, runtime: Some(runtime) }
 }
 
 impl Served {
@@ -102,9 +95,7 @@ impl Served {
     }
 
     async fn client(&self) -> SignerServiceClient<Channel> {
-        SignerServiceClient::connect(self.url())
-            .await
-            .expect("a connection")
+        SignerServiceClient::connect(self.url()).await.expect("a connection")
     }
 
     fn mirror(&self, key: &StatementKey) -> SignerHandle {
@@ -123,10 +114,7 @@ fn any_port() -> SocketAddr {
 }
 
 fn watch(channel: &str) -> WatchStatementsRequest {
-    WatchStatementsRequest {
-        parts: false,
-        channel: channel.to_owned(),
-    }
+    WatchStatementsRequest { parts: false, channel: channel.to_owned() }
 }
 
 async fn live_signer() -> (Live, SignerHandle) {
@@ -142,27 +130,13 @@ async fn live_signer() -> (Live, SignerHandle) {
 async fn a_signer_describes_itself() {
     let (live, signer) = live_signer().await;
     let served = serve(&signer, any_port(), ServiceLimits::default()).await;
-    let info = RemoteSigner::describe(&served.url(), "news", &anywhere())
-        .await
-        .expect("a signer");
+    let info = RemoteSigner::describe(&served.url(), "news", &anywhere()).await.expect("a signer");
     assert_eq!(info.keys, [key().public_key()]);
     assert_eq!(info.origin_uri, live.url());
-    assert!(
-        RemoteSigner::describe(&served.url(), "sport", &anywhere())
-            .await
-            .is_err()
-    );
+    assert!(RemoteSigner::describe(&served.url(), "sport", &anywhere()).await.is_err());
     let (_refusing, nowhere) = refusing_port();
-    assert!(
-        RemoteSigner::describe(&nowhere, "news", &anywhere())
-            .await
-            .is_err()
-    );
-    assert!(
-        RemoteSigner::describe("no uri", "news", &anywhere())
-            .await
-            .is_err()
-    );
+    assert!(RemoteSigner::describe(&nowhere, "news", &anywhere()).await.is_err());
+    assert!(RemoteSigner::describe("no uri", "news", &anywhere()).await.is_err());
 }
 
 #[tokio::test]
@@ -183,18 +157,10 @@ async fn an_unknown_channel_is_not_found() {
     let (_live, signer) = live_signer().await;
     let served = serve(&signer, any_port(), ServiceLimits::default()).await;
     let mut client = served.client().await;
-    let refused = client
-        .watch_statements(watch("sport"))
-        .await
-        .expect_err("no such channel");
+    let refused = client.watch_statements(watch("sport")).await.expect_err("no such channel");
     assert_eq!(refused.code(), Code::NotFound);
-    let request = GetSignerRequest {
-        channel: "sport".to_owned(),
-    };
-    assert_eq!(
-        client.get_signer(request).await.expect_err("none").code(),
-        Code::NotFound
-    );
+    let request = GetSignerRequest { channel: "sport".to_owned() };
+    assert_eq!(client.get_signer(request).await.expect_err("none").code(), Code::NotFound);
 }
 
 #[tokio::test]
@@ -209,10 +175,7 @@ async fn a_mirror_publishes_the_same_statements() {
     assert_eq!(reader.segment_numbers(0), [1, 2, 3, 4]);
     assert_eq!(mirror.feed().snapshot(), signer.feed().snapshot());
     assert_eq!(mirror.master(), signer.master());
-    wait_for("equal statuses", || {
-        (mirror.status() == signer.status()).then_some(())
-    })
-    .await;
+    wait_for("equal statuses", || (mirror.status() == signer.status()).then_some(())).await;
     mirror.shutdown().await;
 }
 
@@ -271,33 +234,22 @@ async fn a_mirror_comes_back_when_its_signer_does() {
     let _again = serve(&signer, served.address, ServiceLimits::default()).await;
     reader.until_segment(0, 4).await;
     assert_eq!(reader.segment_numbers(0), [1, 2, 3, 4]);
-    wait_for("live again", || {
-        (mirror.status().origin.state == OriginState::Live).then_some(())
-    })
-    .await;
+    wait_for("live again", || (mirror.status().origin.state == OriginState::Live).then_some(()))
+        .await;
 }
 
 #[tokio::test]
 async fn a_reader_that_falls_behind_is_ended() {
     let (_live, signer) = live_signer().await;
     let served = serve(&signer, any_port(), ServiceLimits::default()).await;
-    let mut stream = served
-        .client()
-        .await
-        .watch_statements(watch("news"))
-        .await
-        .expect("a feed")
-        .into_inner();
+    let mut stream =
+        served.client().await.watch_statements(watch("news")).await.expect("a feed").into_inner();
     assert!(stream.message().await.expect("a message").is_some());
     // More announcements than the connection, the stream and the feed can buffer together.
     for sequence in 0..200_000 {
         let key = ObjectKey::segment(TrackIndex(0), 9, sequence);
         let uri = "http://origin.example/a/rather/long/name/of/a/segment.ts".to_owned();
-        signer.feed().announce(Announcement {
-            key,
-            uri,
-            byte_range: None,
-        });
+        signer.feed().announce(Announcement { key, uri, byte_range: None });
     }
     let ended = loop {
         match stream.message().await {
@@ -314,22 +266,13 @@ async fn open_feeds_are_bounded_and_given_back() {
     let (_live, signer) = live_signer().await;
     let served = serve(&signer, any_port(), ServiceLimits { max_streams: 1 }).await;
     let mut client = served.client().await;
-    let first = client
-        .watch_statements(watch("news"))
-        .await
-        .expect("a feed");
-    let refused = client
-        .watch_statements(watch("news"))
-        .await
-        .expect_err("one too many");
+    let first = client.watch_statements(watch("news")).await.expect("a feed");
+    let refused = client.watch_statements(watch("news")).await.expect_err("one too many");
     assert_eq!(refused.code(), Code::ResourceExhausted);
     drop(first);
     let started = std::time::Instant::now();
     while client.watch_statements(watch("news")).await.is_err() {
-        assert!(
-            started.elapsed() < crate::support::DEADLINE,
-            "the place was not given back"
-        );
+        assert!(started.elapsed() < crate::support::DEADLINE, "the place was not given back");
         tokio::task::yield_now().await;
     }
 }
@@ -338,13 +281,8 @@ async fn open_feeds_are_bounded_and_given_back() {
 async fn a_feed_ends_with_its_signer() {
     let (_live, signer) = live_signer().await;
     let served = serve(&signer, any_port(), ServiceLimits::default()).await;
-    let mut stream = served
-        .client()
-        .await
-        .watch_statements(watch("news"))
-        .await
-        .expect("a feed")
-        .into_inner();
+    let mut stream =
+        served.client().await.watch_statements(watch("news")).await.expect("a feed").into_inner();
     signer.shutdown().await;
     let ended = loop {
         match stream.message().await {

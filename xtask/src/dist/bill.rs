@@ -114,10 +114,7 @@ mod tests {
                     bytes v1.12.0|MIT\nold v0.1.0|Apache-2.0 / MIT\nbytes v1.12.0|MIT\n\n";
         let components = crates(tree);
         let references: Vec<&String> = components.keys().collect();
-        assert_eq!(
-            references,
-            ["pkg:cargo/bytes@1.12.0", "pkg:cargo/old@0.1.0"]
-        );
+        assert_eq!(references, ["pkg:cargo/bytes@1.12.0", "pkg:cargo/old@0.1.0"]);
         let licence = &components["pkg:cargo/old@0.1.0"]["licenses"][0]["expression"];
         assert_eq!(licence, "Apache-2.0 OR MIT");
     }

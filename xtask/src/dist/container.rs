@@ -50,26 +50,17 @@ pub(super) fn check(archive: &Path, directory: &Path) -> Result<()> {
     let image = Image::unpack(archive, directory)?;
     let services = services()?;
     let container = |name: &str| image.container(name, &services[name]);
-    let (node, origin, channel) = (
-        container("node")?,
-        container("origin")?,
-        container("channel")?,
-    );
+    let (node, origin, channel) = (container("node")?, container("origin")?, container("channel")?);
 
     let log = directory.join("node.log");
     let mut running = node.start(&log)?;
     let mut serving = origin.start(&directory.join("origin.log"))?;
-    for config in [
-        &image.config["Healthcheck"]["Test"],
-        &services["node"]["healthcheck"]["test"],
-    ] {
+    for config in [&image.config["Healthcheck"]["Test"], &services["node"]["healthcheck"]["test"]] {
         let health = words(config)?;
         // The first word says how to run the others.
         let health = health.get(1..).context("a health check has a command")?;
-        eventually("the container is healthy", || {
-            output(node.inside("env", &[]).args(health))
-        })
-        .with_context(|| fs::read_to_string(&log).unwrap_or_default())?;
+        eventually("the container is healthy", || output(node.inside("env", &[]).args(health)))
+            .with_context(|| fs::read_to_string(&log).unwrap_or_default())?;
     }
     // An engine passes connections on from another address than the node's own.
     open("http://127.0.0.2:7300/").context("only the container itself can connect to the node")?;
@@ -128,10 +119,7 @@ impl Image {
         }
         create(&root.join("proc"))?;
         create(&root.join("dev"))?;
-        Ok(Self {
-            directory: directory.to_owned(),
-            config: config["config"].clone(),
-        })
+        Ok(Self { directory: directory.to_owned(), config: config["config"].clone() })
     }
 
     /// Mounts the image for a service, whose keys replace those of the image.
@@ -235,10 +223,7 @@ impl Container {
 fn blob(layout: &Path, descriptor: &Value) -> Result<PathBuf> {
     let digest = descriptor["digest"].as_str().context("no digest")?;
     let path = layout.join("blobs").join(digest.replace(':', "/"));
-    ensure!(
-        image::digest(&path)? == digest,
-        "the content does not match the digest {digest}"
-    );
+    ensure!(image::digest(&path)? == digest, "the content does not match the digest {digest}");
     Ok(path)
 }
 

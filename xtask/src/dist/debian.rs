@@ -29,10 +29,7 @@ const UNIT_CHANGES: &[(&str, &str)] = &[
         "",
     ),
     ("/usr/local/bin/", "/usr/bin/"),
-    (
-        "DynamicUser=yes\n",
-        "User=espalier\nRemoveIPC=yes\nRestrictSUIDSGID=yes\n",
-    ),
+    ("DynamicUser=yes\n", "User=espalier\nRemoveIPC=yes\nRestrictSUIDSGID=yes\n"),
 ];
 
 /// Makes the package and returns its path. `documents` belong into every package, and `libraries`
@@ -53,25 +50,14 @@ pub(super) fn package(
     for name in programs::NAMES {
         install(&programs.join(name), &root.join("usr/bin").join(name))?;
     }
-    output(
-        Command::new("cp")
-            .arg("-r")
-            .args([share, &root.join("usr")]),
-    )?;
+    output(Command::new("cp").arg("-r").args([share, &root.join("usr")]))?;
     output(
         Command::new("gzip")
             .args(["--recursive", "--best", "--no-name"])
             .arg(root.join("usr/share/man")),
     )?;
-    adapt(
-        "deploy/espalier-orchestrator.service",
-        UNIT_CHANGES,
-        &root.join(UNIT),
-    )?;
-    install(
-        &workspace().join("deploy/node.toml"),
-        &root.join("etc/espalier/node.toml"),
-    )?;
+    adapt("deploy/espalier-orchestrator.service", UNIT_CHANGES, &root.join(UNIT))?;
+    install(&workspace().join("deploy/node.toml"), &root.join("etc/espalier/node.toml"))?;
     add_documents(documents, &root.join("usr/share/doc/espalier"))?;
     for script in ["postinst", "prerm", "postrm"] {
         let from = workspace().join("deploy/debian").join(script);
@@ -81,19 +67,9 @@ pub(super) fn package(
 
     let architecture = output(Command::new("dpkg").arg("--print-architecture"))?;
     let architecture = architecture.trim();
-    let size = output(
-        Command::new("du")
-            .args(["-sk", "--apparent-size"])
-            .arg(&root),
-    )?;
-    let size = size
-        .split_whitespace()
-        .next()
-        .context("du prints no size")?;
-    write(
-        &root.join("DEBIAN/control"),
-        &control(architecture, libraries, size),
-    )?;
+    let size = output(Command::new("du").args(["-sk", "--apparent-size"]).arg(&root))?;
+    let size = size.split_whitespace().next().context("du prints no size")?;
+    write(&root.join("DEBIAN/control"), &control(architecture, libraries, size))?;
     write(&root.join("DEBIAN/conffiles"), "/etc/espalier/node.toml\n")?;
     let sums = output(
         Command::new("sh")
@@ -156,9 +132,7 @@ pub(super) fn libraries(programs: &Path, scratch: &Path) -> Result<String> {
     let mut command = Command::new("dpkg-shlibdeps");
     let printed = output(command.current_dir(scratch).arg("-O").args(programs))?;
     let libraries = printed.trim().strip_prefix("shlibs:Depends=");
-    Ok(libraries
-        .context("dpkg-shlibdeps names no libraries")?
-        .to_owned())
+    Ok(libraries.context("dpkg-shlibdeps names no libraries")?.to_owned())
 }
 
 /// Returns who answers for the package, `NAME <ADDRESS>`, from Debian's own variables. The project
@@ -178,15 +152,10 @@ fn add_documents(documents: &Path, directory: &Path) -> Result<()> {
     write(&directory.join("copyright"), &copyright(&licence)?)?;
     let time = source_time().map_or_else(|| "now".to_owned(), |time| format!("@{time}"));
     let mut date = Command::new("date");
-    date.env("LC_ALL", "C")
-        .args(["--utc", "--rfc-email", "--date", &time]);
+    date.env("LC_ALL", "C").args(["--utc", "--rfc-email", "--date", &time]);
     let changelog = directory.join("changelog");
     write(&changelog, &changes(&output(&mut date)?))?;
-    output(
-        Command::new("gzip")
-            .args(["--best", "--no-name"])
-            .arg(changelog),
-    )?;
+    output(Command::new("gzip").args(["--best", "--no-name"]).arg(changelog))?;
     Ok(())
 }
 

@@ -41,10 +41,7 @@ pub(crate) fn check_chart() -> Result<()> {
 ///
 /// When a test fails.
 pub(crate) fn check_monitoring() -> Result<()> {
-    run(&mut unittest(
-        &workspace().join("deploy/test"),
-        "test_monitoring",
-    )?)
+    run(&mut unittest(&workspace().join("deploy/test"), "test_monitoring")?)
 }
 
 /// Runs the tests of the proxies. The first call installs Envoy and Traefik in the target directory.
@@ -62,11 +59,7 @@ pub(crate) fn check_proxies() -> Result<()> {
         from_conda_forge("traefik=3", &traefik).context("Traefik 3 is not installed")?;
     }
     let path = env::var_os("PATH").unwrap_or_default();
-    let more = [
-        envoy.join("envoy/_bin"),
-        traefik.join("bin"),
-        "/usr/sbin".into(),
-    ];
+    let more = [envoy.join("envoy/_bin"), traefik.join("bin"), "/usr/sbin".into()];
     let path = env::join_paths(env::split_paths(&path).chain(more))?;
     run(unittest(&tests, "test_proxies")?.env("PATH", path))
 }
@@ -97,26 +90,14 @@ pub(crate) fn check_records() -> Result<()> {
         from_conda_forge("rclone>=1.70", &rclone)
             .context("Debian's rclone is too old to serve S3")?;
     }
-    run(
-        unittest(&workspace().join("records/tests"), "test_elsewhere")?
-            .env("PYTHONPATH", target.with_file_name("databases"))
-            .env("RCLONE", rclone.join("bin/rclone")),
-    )
+    run(unittest(&workspace().join("records/tests"), "test_elsewhere")?
+        .env("PYTHONPATH", target.with_file_name("databases"))
+        .env("RCLONE", rclone.join("bin/rclone")))
 }
 
 fn from_conda_forge(package: &str, directory: &Path) -> Result<()> {
-    ensure!(
-        find("micromamba").is_some(),
-        "install micromamba, to get {package} from conda-forge"
-    );
-    let options = [
-        "create",
-        "--yes",
-        "--quiet",
-        "--channel=conda-forge",
-        package,
-        "--prefix",
-    ];
+    ensure!(find("micromamba").is_some(), "install micromamba, to get {package} from conda-forge");
+    let options = ["create", "--yes", "--quiet", "--channel=conda-forge", package, "--prefix"];
     run(Command::new("micromamba").args(options).arg(directory))
 }
 
@@ -160,10 +141,7 @@ fn install(list: &Path, directory: &Path) -> Result<()> {
     if fs::read(&installed).is_ok_and(|there| there == wanted) {
         return Ok(());
     }
-    say(format!(
-        "installing packages from PyPI in {}",
-        directory.display()
-    ));
+    say(format!("installing packages from PyPI in {}", directory.display()));
     if directory.exists() {
         fs::remove_dir_all(directory).with_context(|| format!("remove {}", directory.display()))?;
     }

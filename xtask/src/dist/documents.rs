@@ -48,17 +48,14 @@ pub(super) fn collect(components: &Components, to: &Path) -> Result<()> {
 
 /// Writes Espalier's own licences to a directory.
 fn own_licences(to: &Path) -> Result<()> {
-    OWN.iter()
-        .try_for_each(|file| copy(&workspace().join(file), &to.join(file)))
+    OWN.iter().try_for_each(|file| copy(&workspace().join(file), &to.join(file)))
 }
 
 /// Copies only the licences of collected documents.
 pub(super) fn copy_licences(documents: &Path, to: &Path) -> Result<()> {
     create(to)?;
     let files = OWN.into_iter().chain([licences::FILE]);
-    files
-        .into_iter()
-        .try_for_each(|file| copy(&documents.join(file), &to.join(file)))
+    files.into_iter().try_for_each(|file| copy(&documents.join(file), &to.join(file)))
 }
 
 /// Copies a file, or a directory with everything in it.

@@ -105,14 +105,8 @@ pub(super) fn image(
     let name = format!("{NAME}:{VERSION}");
     manifest["annotations"] = json!({ "org.opencontainers.image.ref.name": name });
     manifest["platform"] = json!({ "architecture": architecture, "os": "linux" });
-    write(
-        &layout.join("index.json"),
-        &json!({ "schemaVersion": 2, "manifests": [manifest] }),
-    )?;
-    write(
-        &layout.join("oci-layout"),
-        &json!({ "imageLayoutVersion": "1.0.0" }),
-    )?;
+    write(&layout.join("index.json"), &json!({ "schemaVersion": 2, "manifests": [manifest] }))?;
+    write(&layout.join("oci-layout"), &json!({ "imageLayoutVersion": "1.0.0" }))?;
     // Older releases of Docker only read this file, which the OCI specification does not have.
     write(
         &layout.join("manifest.json"),
@@ -137,20 +131,14 @@ fn packages(dependencies: &str) -> impl Iterator<Item = &str> {
 /// description by which scanners recognize it.
 fn add_package(package: &str, architecture: &str, root: &Path) -> Result<()> {
     let files = output(
-        Command::new("dpkg-query")
-            .arg("--listfiles")
-            .arg(format!("{package}:{architecture}")),
+        Command::new("dpkg-query").arg("--listfiles").arg(format!("{package}:{architecture}")),
     )?;
     for file in files.lines().filter(|file| is_needed(file)) {
         // Debian 12 still lists the files of /usr/lib below /lib.
         let merged = file.strip_prefix("/usr").unwrap_or(file);
         let to = root.join(format!("usr{merged}"));
         to.parent().map_or(Ok(()), create)?;
-        output(
-            Command::new("cp")
-                .arg("--no-dereference")
-                .args([Path::new(file), to.as_path()]),
-        )?;
+        output(Command::new("cp").arg("--no-dereference").args([Path::new(file), to.as_path()]))?;
     }
     let documents = format!("usr/share/doc/{package}");
     create(&root.join(&documents))?;
@@ -199,11 +187,7 @@ fn add_programs(stripped: &Path, root: &Path) -> Result<()> {
         copy(&stripped.join(name), &root.join("usr/bin").join(name))?;
     }
     create(&root.join("etc/espalier"))?;
-    debian::adapt(
-        "deploy/node.toml",
-        CONFIGURATION_CHANGES,
-        &root.join("etc/espalier/node.toml"),
-    )?;
+    debian::adapt("deploy/node.toml", CONFIGURATION_CHANGES, &root.join("etc/espalier/node.toml"))?;
     let users = format!("root:x:0:0::/:/bin/sh\nespalier:x:{USER}::/{DATA}:/bin/sh\n");
     fs::write(root.join("etc/passwd"), users).context("write the list of users")?;
     fs::write(root.join("etc/group"), "root:x:0:\nespalier:x:65532:\n")
@@ -301,10 +285,7 @@ fn path(blob: &Blob) -> String {
 pub(super) fn digest(file: &Path) -> Result<String> {
     let sum = output(Command::new("sha256sum").arg(file))?;
     let sum = sum.split_whitespace().next();
-    Ok(format!(
-        "sha256:{}",
-        sum.context("sha256sum prints no sum")?
-    ))
+    Ok(format!("sha256:{}", sum.context("sha256sum prints no sum")?))
 }
 
 fn write(file: &Path, value: &Value) -> Result<()> {
@@ -320,18 +301,12 @@ mod tests {
     fn everything_that_is_released_names_this_version() {
         let (chart, package) = ("deploy/helm/espalier/Chart.yaml", "\"version\": \"");
         for (file, line) in [
-            (
-                "deploy/compose.yaml",
-                format!("  image: {NAME}:{VERSION}\n"),
-            ),
+            ("deploy/compose.yaml", format!("  image: {NAME}:{VERSION}\n")),
             (chart, format!("\nversion: {VERSION}\n")),
             (chart, format!("\nappVersion: {VERSION}\n")),
             ("web/client/package.json", format!("{package}{VERSION}\"")),
             ("web/hls/package.json", format!("{package}{VERSION}\"")),
-            (
-                "web/client/src/shell/session.ts",
-                format!("\"espalier-client/{VERSION}\""),
-            ),
+            ("web/client/src/shell/session.ts", format!("\"espalier-client/{VERSION}\"")),
             ("docs/browsers.md", format!("#npm/client-{VERSION}\"")),
         ] {
             let text = fs::read_to_string(workspace().join(file)).unwrap();

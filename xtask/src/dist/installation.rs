@@ -69,15 +69,7 @@ pub(crate) fn check() -> Result<()> {
     let this = env::current_exe().context("the path of this program is unknown")?;
     let mut command = as_root("timeout")?;
     command
-        .args([
-            LIMIT,
-            "unshare",
-            "--mount",
-            "--net",
-            "--pid",
-            "--fork",
-            "--mount-proc",
-        ])
+        .args([LIMIT, "unshare", "--mount", "--net", "--pid", "--fork", "--mount-proc"])
         .arg("--kill-child")
         .arg(this)
         .arg("installation")
@@ -99,9 +91,7 @@ fn clean_system(directory: &Path) -> Result<PathBuf> {
     output(as_root("rm")?.arg("-rf").arg(&system))?;
     let mut debootstrap = as_root("debootstrap")?;
     output(
-        debootstrap
-            .args(["--variant=minbase", "--include=systemd-sysv", RELEASE])
-            .arg(&system),
+        debootstrap.args(["--variant=minbase", "--include=systemd-sysv", RELEASE]).arg(&system),
     )?;
     let mut tar = as_root("tar")?;
     tar.arg("--create").arg("--file").arg(&partial);
@@ -242,10 +232,7 @@ fn play(system: &System, first_steps: &str) -> Result<()> {
         "the README does not create a channel from {SAMPLE_ORIGIN}"
     );
     run_example(system, &first_steps.replace(SAMPLE_ORIGIN, &address))?;
-    let token = espalier(
-        system,
-        &["token", "issue", "--channel", "news", "--ttl", "1h"],
-    )?;
+    let token = espalier(system, &["token", "issue", "--channel", "news", "--ttl", "1h"])?;
     let mut viewer = ["espalier-peer", "play", "--channel", "news", "--token"].to_vec();
     viewer.extend([token.trim(), "--orchestrator", "http://127.0.0.1:7300"]);
     viewer.extend(["--listen", "127.0.0.1:0", "--bind", "127.0.0.1"]);

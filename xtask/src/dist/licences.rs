@@ -16,10 +16,8 @@ use crate::cargo::{cargo, workspace};
 pub(super) const FILE: &str = "licences.txt";
 
 /// The licences of the npm packages in the pages that the orchestrator embeds.
-const PAGES: [&str; 2] = [
-    "web/player/dist/assets/licences.txt",
-    "web/dashboard/dist/assets/licences.txt",
-];
+const PAGES: [&str; 2] =
+    ["web/player/dist/assets/licences.txt", "web/dashboard/dist/assets/licences.txt"];
 
 /// Returns the licences of the components, each text once, below the names of its crates.
 ///
@@ -61,9 +59,7 @@ fn licences_in(directory: &Path) -> Result<Vec<String>> {
     for entry in fs::read_dir(directory).with_context(|| format!("list {}", directory.display()))? {
         let path = entry?.path();
         if path.is_file()
-            && path
-                .file_name()
-                .is_some_and(|name| is_licence(&name.to_string_lossy()))
+            && path.file_name().is_some_and(|name| is_licence(&name.to_string_lossy()))
         {
             let text = fs::read(&path).with_context(|| format!("read {}", path.display()))?;
             let text = String::from_utf8_lossy(&text).replace("\r\n", "\n");
@@ -80,10 +76,7 @@ fn licences_in(directory: &Path) -> Result<Vec<String>> {
 fn is_licence(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     let beginnings = ["licen", "copying", "copyright", "notice", "unlicen"];
-    beginnings
-        .iter()
-        .any(|beginning| name.starts_with(beginning))
-        && !name.ends_with(".rs")
+    beginnings.iter().any(|beginning| name.starts_with(beginning)) && !name.ends_with(".rs")
 }
 
 #[cfg(test)]
@@ -117,12 +110,8 @@ mod tests {
                 name,
             ]));
             let tree = tree.unwrap();
-            let version = tree
-                .split_whitespace()
-                .nth(1)
-                .unwrap()
-                .trim_start_matches('v')
-                .to_owned();
+            let version =
+                tree.split_whitespace().nth(1).unwrap().trim_start_matches('v').to_owned();
             (format!("pkg:cargo/{name}@{version}"), json!({}))
         });
         let texts = texts(&components.into()).unwrap();
@@ -132,9 +121,7 @@ mod tests {
             2
         );
         assert_eq!(
-            texts
-                .matches("Permission is hereby granted, free of charge, to any\nperson")
-                .count(),
+            texts.matches("Permission is hereby granted, free of charge, to any\nperson").count(),
             1
         );
         assert!(texts.contains("hls.js"), "the pages' licences are missing");

@@ -112,18 +112,17 @@ fn tarball(
     for program in programs::NAMES {
         copy(&programs.join(program), &content.join(program))?;
     }
-    pack(
-        staging,
-        OsStr::new(&name),
-        &dist.join(format!("{name}.tar.gz")),
-    )
+    pack(staging, OsStr::new(&name), &dist.join(format!("{name}.tar.gz")))
 }
 
 /// Packs a directory inside another one. The same files always make the same archive.
 fn pack(inside: &Path, name: &OsStr, archive: &Path) -> Result<()> {
     let mut tar = Command::new("tar");
-    tar.args(["--create", "--gzip", "--sort=name", "--format=gnu"])
-        .args(["--owner=root:0", "--group=root:0", "--mode=u=rwX,go=rX"]);
+    tar.args(["--create", "--gzip", "--sort=name", "--format=gnu"]).args([
+        "--owner=root:0",
+        "--group=root:0",
+        "--mode=u=rwX,go=rX",
+    ]);
     if let Some(time) = source_time() {
         tar.arg(format!("--mtime=@{time}"));
     }
@@ -142,9 +141,7 @@ fn checksums(dist: &Path) -> Result<()> {
 fn say_sizes(dist: &Path) -> Result<()> {
     for name in names(dist)? {
         let path = dist.join(name);
-        let size = path
-            .metadata()
-            .with_context(|| format!("read {}", path.display()))?;
+        let size = path.metadata().with_context(|| format!("read {}", path.display()))?;
         say(format!("{:>10} bytes  {}", size.len(), path.display()));
     }
     Ok(())
@@ -174,8 +171,7 @@ fn source_time() -> Option<String> {
         return Some(time);
     }
     let mut git = Command::new("git");
-    git.current_dir(workspace())
-        .args(["log", "-1", "--format=%ct"]);
+    git.current_dir(workspace()).args(["log", "-1", "--format=%ct"]);
     // Outside of a git repository, files keep the time at which they were made.
     output(&mut git).ok().map(|time| time.trim().to_owned())
 }
@@ -198,9 +194,7 @@ fn write(path: &Path, text: &str) -> Result<()> {
 /// Runs a command and returns what it prints on stdout.
 fn output(command: &mut Command) -> Result<String> {
     let shown = format!("{command:?}");
-    let output = command
-        .output()
-        .with_context(|| format!("{shown} did not run"))?;
+    let output = command.output().with_context(|| format!("{shown} did not run"))?;
     ensure!(
         output.status.success(),
         "{shown} failed:\n{}{}",

@@ -8,12 +8,8 @@ use anyhow::{Context, Result, ensure};
 use super::{VERSION, create, output};
 
 /// The programs that packages contain.
-pub(super) const NAMES: [&str; 4] = [
-    "espalier",
-    "espalier-orchestrator",
-    "espalier-peer",
-    "espalier-signer",
-];
+pub(super) const NAMES: [&str; 4] =
+    ["espalier", "espalier-orchestrator", "espalier-peer", "espalier-signer"];
 
 /// The maximum size of a stripped program in bytes. The orchestrator is the largest: it contains
 /// the signer, the dashboard and four web players.
@@ -37,10 +33,7 @@ pub(super) fn strip(built: &Path, stripped: &Path) -> Result<PathBuf> {
         let mut strip = Command::new("strip");
         strip.args(["--remove-section=.comment", "-o"]);
         output(strip.args([&to, &from]))?;
-        let size = to
-            .metadata()
-            .with_context(|| format!("read {}", to.display()))?
-            .len();
+        let size = to.metadata().with_context(|| format!("read {}", to.display()))?.len();
         check_size(name, size)?;
         let version = output(Command::new(&to).arg("--version"))?;
         check_version(name, &version)?;

@@ -70,10 +70,7 @@ pub(crate) fn check_cargo_install() -> Result<()> {
         .status()
         .context("cargo install did not run")?;
     ensure!(status.success(), "cargo install failed: see above");
-    play(
-        Command::new(directory.join("bin/espalier")).arg("demo"),
-        &directory,
-    )?;
+    play(Command::new(directory.join("bin/espalier")).arg("demo"), &directory)?;
     fs::remove_dir_all(&directory).context("remove the installed programs")
 }
 
@@ -115,10 +112,7 @@ fn play(command: &mut Command, home: &Path) -> Result<()> {
     let status = demo.wait().context("wait for the demo")?;
     watched?;
     ensure!(status.success(), "the demo ended with {status}");
-    say(format!(
-        "from the first command to the first verified byte: {}",
-        time(took)
-    ));
+    say(format!("from the first command to the first verified byte: {}", time(took)));
     Ok(())
 }
 
@@ -130,10 +124,7 @@ fn watch(lines: &mut Lines<impl BufRead>) -> Result<()> {
         let page = address.split('#').next().unwrap_or_default();
         let mut text = String::new();
         open(page)?.read_to_string(&mut text)?;
-        ensure!(
-            text.contains("<script"),
-            "{page} is not an HTML page: {text}"
-        );
+        ensure!(text.contains("<script"), "{page} is not an HTML page: {text}");
     }
     read_byte(&address(lines, "watch it at ")?)
 }

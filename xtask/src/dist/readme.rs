@@ -32,10 +32,7 @@ mod tests {
     #[test]
     fn an_example_is_reduced_to_its_commands() {
         let readme = "# Name\n```console\n$ tar -xf x.tar\noutput\n$ ./x demo   # it runs\n```\n```console\n$ y\n```\n";
-        assert_eq!(
-            commands_in(readme, "tar ").unwrap(),
-            ["tar -xf x.tar", "./x demo   # it runs"]
-        );
+        assert_eq!(commands_in(readme, "tar ").unwrap(), ["tar -xf x.tar", "./x demo   # it runs"]);
         assert_eq!(commands_in(readme, "$ y").unwrap(), ["y"]);
         assert!(commands_in(readme, "apt install").is_err());
     }

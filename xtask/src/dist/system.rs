@@ -30,23 +30,13 @@ pub(super) struct Program {
 impl System {
     /// Unpacks an archive to memory that is mounted at `root`.
     pub(super) fn unpack(archive: &Path, root: &Path) -> Result<Self> {
-        output(
-            Command::new("mount")
-                .args(["-t", "tmpfs", "-o", "mode=755", "tmpfs"])
-                .arg(root),
-        )?;
+        output(Command::new("mount").args(["-t", "tmpfs", "-o", "mode=755", "tmpfs"]).arg(root))?;
         let mut tar = Command::new("tar");
         tar.arg("--extract").arg("--file").arg(archive);
         output(tar.arg("--directory").arg(root))?;
         let processes = root.join("proc");
-        output(
-            Command::new("mount")
-                .args(["-t", "proc", "proc"])
-                .arg(processes),
-        )?;
-        Ok(Self {
-            root: root.to_owned(),
-        })
+        output(Command::new("mount").args(["-t", "proc", "proc"]).arg(processes))?;
+        Ok(Self { root: root.to_owned() })
     }
 
     /// Returns the path of a file of the system. `path` is relative to the system's root.
@@ -83,11 +73,7 @@ impl System {
     /// Checks whether a file exists. A link counts, wherever it leads.
     pub(super) fn expect(&self, path: &str, there: bool) -> Result<()> {
         let found = self.path(path).symlink_metadata().is_ok();
-        let verdict = if found {
-            "is still there"
-        } else {
-            "is missing"
-        };
+        let verdict = if found { "is still there" } else { "is missing" };
         ensure!(found == there, "/{path} {verdict}");
         Ok(())
     }
@@ -116,12 +102,7 @@ impl Program {
             .with_context(|| format!("{name} did not run"))?;
         let stdout = child.stdout.take().context("a program has an output")?;
         let lines = BufReader::new(stdout).lines();
-        Ok(Self {
-            name,
-            child,
-            lines,
-            log,
-        })
+        Ok(Self { name, child, lines, log })
     }
 
     /// Returns the value of a line `NAME=VALUE` that the program prints when it is ready.

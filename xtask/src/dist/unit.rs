@@ -32,10 +32,7 @@ pub(super) fn check(system: &System, package: &Path, newer: &Path) -> Result<()>
     system.add(package, "package.deb")?;
     system.add(newer, "newer.deb")?;
     write(&system.path("unit.sh"), include_str!("unit.sh"))?;
-    write(
-        &system.path("etc/systemd/system/unit-test.service"),
-        SERVICE,
-    )?;
+    write(&system.path("etc/systemd/system/unit-test.service"), SERVICE)?;
     // systemd-nspawn mounts its own.
     output(Command::new("umount").arg(system.path("proc")))?;
     let status = Command::new("systemd-nspawn")
@@ -47,10 +44,7 @@ pub(super) fn check(system: &System, package: &Path, newer: &Path) -> Result<()>
         .status()
         .context("systemd-nspawn did not run")?;
     let log = fs::read_to_string(system.path("unit.log")).unwrap_or_default();
-    ensure!(
-        status.success(),
-        "the test of the systemd unit failed:\n{log}"
-    );
+    ensure!(status.success(), "the test of the systemd unit failed:\n{log}");
     say("systemd starts the node after the installation, a failure, an upgrade and a downgrade");
     Ok(())
 }

@@ -30,35 +30,16 @@ pub(super) fn install(packages: &[&str]) -> Result<()> {
     let services = [("nginx-light", "nginx"), ("prometheus", "prometheus")].into_iter();
     let is_new =
         |(package, service): &(&str, &str)| packages.contains(package) && find(service).is_none();
-    let services: Vec<&str> = services
-        .filter(is_new)
-        .map(|(_, service)| service)
-        .collect();
+    let services: Vec<&str> = services.filter(is_new).map(|(_, service)| service).collect();
     run(root.command("apt-get").args(["update", "-q"]))?;
-    let options = [
-        "DEBIAN_FRONTEND=noninteractive",
-        "apt-get",
-        "install",
-        "-y",
-        "-q",
-    ];
-    run(root
-        .command("env")
-        .args(options)
-        .arg("--no-install-recommends")
-        .args(packages))?;
+    let options = ["DEBIAN_FRONTEND=noninteractive", "apt-get", "install", "-y", "-q"];
+    run(root.command("env").args(options).arg("--no-install-recommends").args(packages))?;
     if !services.is_empty() && find("systemctl").is_some() {
-        say(format!(
-            "disabling services that the checks do not need: {}",
-            services.join(", ")
-        ));
+        say(format!("disabling services that the checks do not need: {}", services.join(", ")));
         // In a container, systemctl may exist without a running systemd. Then the service was not
         // started either.
-        let _nothing_runs = root
-            .command("systemctl")
-            .args(["disable", "--now"])
-            .args(services)
-            .status();
+        let _nothing_runs =
+            root.command("systemctl").args(["disable", "--now"]).args(services).status();
     }
     Ok(())
 }
@@ -104,10 +85,7 @@ fn root() -> Result<Root> {
     if nix::unistd::geteuid().is_root() {
         return Ok(Root::Already);
     }
-    ensure!(
-        find("sudo").is_some(),
-        "installing packages needs root, and sudo is not installed"
-    );
+    ensure!(find("sudo").is_some(), "installing packages needs root, and sudo is not installed");
     // Without a terminal, nobody can answer a password prompt.
     let silent = env::var_os("CI").is_some() || !std::io::stdin().is_terminal();
     let options: &[&str] = if silent { &["-n"] } else { &[] };

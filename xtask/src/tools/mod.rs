@@ -97,19 +97,14 @@ pub(crate) fn set_up(purpose: Needed) -> Result<()> {
             Wheel | Module => "a wheel from PyPI".to_owned(),
             Toolchain(name) => format!("toolchain component {name}"),
         };
-        say(format!(
-            "missing: {} ({from}), for {}",
-            tool.program, tool.why
-        ));
+        say(format!("missing: {} ({from}), for {}", tool.program, tool.why));
         if let Debian(name) = tool.from
             && !packages.contains(&name)
         {
             packages.push(name);
         }
     }
-    let wheels = missing
-        .iter()
-        .any(|tool| matches!(tool.from, Wheel | Module));
+    let wheels = missing.iter().any(|tool| matches!(tool.from, Wheel | Module));
     if wheels && !has_pip() {
         packages.push("python3-pip");
     }
@@ -123,11 +118,7 @@ pub(crate) fn set_up(purpose: Needed) -> Result<()> {
         }
     }
     for tool in missing {
-        ensure!(
-            tool.is_there(),
-            "{} was installed, but is still missing",
-            tool.program
-        );
+        ensure!(tool.is_there(), "{} was installed, but is still missing", tool.program);
     }
     Ok(())
 }
@@ -217,9 +208,7 @@ impl Tool {
 }
 
 fn has_pip() -> bool {
-    let asked = Command::new("python3")
-        .args(["-m", "pip", "--version"])
-        .output();
+    let asked = Command::new("python3").args(["-m", "pip", "--version"]).output();
     asked.is_ok_and(|output| output.status.success())
 }
 
@@ -253,9 +242,7 @@ pub(crate) fn find(program: &str) -> Option<PathBuf> {
 
 pub(crate) fn run(command: &mut Command) -> Result<()> {
     let shown = format!("{command:?}");
-    let status = command
-        .status()
-        .with_context(|| format!("{shown} did not run"))?;
+    let status = command.status().with_context(|| format!("{shown} did not run"))?;
     ensure!(status.success(), "{shown} failed");
     Ok(())
 }
@@ -268,11 +255,7 @@ mod tests {
     fn every_tool_has_a_unique_name_and_a_reason() {
         for (index, tool) in TOOLS.iter().enumerate() {
             assert!(!tool.why.is_empty());
-            assert!(
-                TOOLS[..index]
-                    .iter()
-                    .all(|other| other.program != tool.program)
-            );
+            assert!(TOOLS[..index].iter().all(|other| other.program != tool.program));
         }
     }
 

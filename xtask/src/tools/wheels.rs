@@ -37,11 +37,7 @@ pub(super) fn install() -> Result<()> {
     }
     run(Command::new("python3")
         .args(["-m", "pip", "install", "--quiet", "--no-input"])
-        .args([
-            "--disable-pip-version-check",
-            "--root-user-action=ignore",
-            "--no-deps",
-        ])
+        .args(["--disable-pip-version-check", "--root-user-action=ignore", "--no-deps"])
         .args(["--only-binary=:all:", "--require-hashes", "--target"])
         .arg(&tools)
         .arg("--requirement")

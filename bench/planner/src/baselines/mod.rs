@@ -19,10 +19,7 @@ use espalier_orchestrator_core::standalone::{EdgeChange, PeerSlot, SourceSlot, T
 
 use espalier_peer_network::SimRng;
 
-const TREE: TreeId = TreeId {
-    track: TrackIndex(0),
-    stripe: 0,
-};
+const TREE: TreeId = TreeId { track: TrackIndex(0), stripe: 0 };
 /// The number of random attempts to find a parent. After that, the shallowest free upload slot is
 /// taken.
 const TRIES: u32 = 32;
@@ -111,8 +108,7 @@ impl Baseline {
         let depth = self.node(at).depth as usize;
         match (self.node(at).open_at, self.is_open(at)) {
             (None, true) => {
-                self.open
-                    .resize_with(self.open.len().max(depth + 1), Vec::new);
+                self.open.resize_with(self.open.len().max(depth + 1), Vec::new);
                 self.open[depth].push(at);
                 self.node_mut(at).open_at = Some(self.open[depth].len() - 1);
             }
@@ -208,8 +204,7 @@ impl Baseline {
             let old = self.node(at).depth;
             if old != depth {
                 self.close(at);
-                self.levels
-                    .resize(self.levels.len().max(depth as usize + 1), 0);
+                self.levels.resize(self.levels.len().max(depth as usize + 1), 0);
                 self.levels[depth as usize] += 1;
                 if old > 0 {
                     self.levels[old as usize] -= 1;
@@ -274,9 +269,7 @@ impl Baseline {
             self.attach(child, Some(at), true);
         }
         for child in below {
-            let open = [parent, at]
-                .into_iter()
-                .find(|parent| self.is_open(*parent));
+            let open = [parent, at].into_iter().find(|parent| self.is_open(*parent));
             let parent = open.or_else(|| self.find(child));
             self.attach(child, parent, true);
         }

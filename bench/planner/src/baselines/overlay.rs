@@ -92,11 +92,7 @@ impl Overlay for Baseline {
         let all = u32::try_from(self.nodes.len()).unwrap_or(u32::MAX);
         let part = all / 30 + 1;
         for _ in 0..part {
-            self.cursor = if self.cursor + 1 < all {
-                self.cursor + 1
-            } else {
-                0
-            };
+            self.cursor = if self.cursor + 1 < all { self.cursor + 1 } else { 0 };
             let at = PeerSlot(self.cursor);
             if all > 0 && self.node(at).present {
                 self.gather(at);
@@ -135,10 +131,8 @@ impl Overlay for Baseline {
                 }
             };
             if node.depth != depth || depth == 0 || !known {
-                findings.push(format!(
-                    "{at:?}: depth {} and {depth}, {:?}",
-                    node.depth, node.source
-                ));
+                findings
+                    .push(format!("{at:?}: depth {} and {depth}, {:?}", node.depth, node.source));
             }
             if node.children.len() > node.capacity as usize
                 || node.open_at.is_some() != self.is_open(at)

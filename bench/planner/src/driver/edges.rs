@@ -17,8 +17,7 @@ impl<O: Overlay> Driver<O> {
             self.record_orphans_of(*slot);
         }
         // They are found by binary search, because the loss of a region leaves many of them.
-        self.orphans
-            .sort_unstable_by_key(|orphan| (orphan.slot, orphan.tree));
+        self.orphans.sort_unstable_by_key(|orphan| (orphan.slot, orphan.tree));
     }
 
     fn record_orphans_of(&mut self, slot: PeerSlot) {
@@ -37,11 +36,7 @@ impl<O: Overlay> Driver<O> {
                 let lasted = self.outage(child, standby);
                 self.delivery.broke(child, tree, died, lasted);
                 self.counts.broke(lasted);
-                self.orphans.push(Orphan {
-                    slot: child,
-                    tree,
-                    standby,
-                });
+                self.orphans.push(Orphan { slot: child, tree, standby });
             }
         }
     }
@@ -69,10 +64,7 @@ impl<O: Overlay> Driver<O> {
 
     pub(super) fn round_trip(&self, one: PeerSlot, other: PeerSlot) -> u32 {
         let (one, other) = (self.audience.viewer(one), self.audience.viewer(other));
-        let way = self
-            .audience
-            .network_model()
-            .latency_ms(one.location, other.location);
+        let way = self.audience.network_model().latency_ms(one.location, other.location);
         milliseconds(2.0 * way / 1000.0)
     }
 
@@ -82,8 +74,7 @@ impl<O: Overlay> Driver<O> {
         let mut changes = core::mem::take(&mut self.changes);
         changes.clear();
         let overlay = &mut self.overlay;
-        self.stopwatch
-            .measure(Kind::Other, || overlay.take_changes(&mut changes));
+        self.stopwatch.measure(Kind::Other, || overlay.take_changes(&mut changes));
         for change in &changes {
             self.change(change, lost_parent);
         }
@@ -95,11 +86,7 @@ impl<O: Overlay> Driver<O> {
             return;
         };
         let tree = u8::try_from(tree).unwrap_or(0);
-        let TreePosition {
-            source: before,
-            token,
-            fed,
-        } = *self.audience.place(change.peer, tree);
+        let TreePosition { source: before, token, fed } = *self.audience.place(change.peer, tree);
         let source = match change.source {
             None => NO_SOURCE,
             Some(SourceSlot::Cdn) => CDN,
@@ -110,11 +97,7 @@ impl<O: Overlay> Driver<O> {
         }
         // In a planned move, the old source keeps sending until data arrives from the new one. A
         // failed source does not.
-        self.feed(
-            change.peer,
-            tree,
-            source != NO_SOURCE && change.planned && fed,
-        );
+        self.feed(change.peer, tree, source != NO_SOURCE && change.planned && fed);
         self.counts.moved(before, source, change.planned);
         let token = token.wrapping_add(1);
         let place = self.audience.place_mut(change.peer, tree);
@@ -128,14 +111,9 @@ impl<O: Overlay> Driver<O> {
         let mut delay = self.delay(change, tree, lost_parent && moves && !change.planned);
         // Whatever its source, a new peer cannot serve others before the set-up time is over: it
         // has neither a link to a child nor an object to send.
-        delay = delay.max(if moves {
-            0
-        } else {
-            self.scenario.network.setup_ms
-        });
+        delay = delay.max(if moves { 0 } else { self.scenario.network.setup_ms });
         let slot = change.peer;
-        self.event_queue
-            .add(self.now + delay, Event::Due { slot, tree, token });
+        self.event_queue.add(self.now + delay, Event::Due { slot, tree, token });
     }
 
     /// Records whether a position receives its data from another peer.
@@ -151,9 +129,8 @@ impl<O: Overlay> Driver<O> {
         };
         let key = (change.peer, tree);
         let orphan = lost_parent.then(|| {
-            let found = self
-                .orphans
-                .binary_search_by_key(&key, |orphan| (orphan.slot, orphan.tree));
+            let found =
+                self.orphans.binary_search_by_key(&key, |orphan| (orphan.slot, orphan.tree));
             found.ok().map(|at| self.orphans[at].standby)
         });
         // The link to a standby is already open, and the child has switched to it on its own.

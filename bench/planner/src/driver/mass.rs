@@ -26,8 +26,7 @@ impl<O: Overlay> Driver<O> {
         self.record_orphans(&lost);
         for slice in lost.chunks(MAX_REMOVED_PER_EVENT) {
             let (overlay, now) = (&mut self.overlay, super::millis(self.now));
-            self.stopwatch
-                .measure(Kind::Mass, || overlay.lose(slice, now));
+            self.stopwatch.measure(Kind::Mass, || overlay.lose(slice, now));
         }
         for slice in lost.chunks(MAX_REMOVED_PER_EVENT) {
             self.ask(Kind::Mass, |overlay, now| overlay.leave(slice, now));

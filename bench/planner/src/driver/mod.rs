@@ -43,11 +43,7 @@ enum Event {
     /// The planner learns that the peer has left.
     Gone { slot: PeerSlot, serial: u32 },
     /// The first byte from the peer's new source is due.
-    Due {
-        slot: PeerSlot,
-        tree: u8,
-        token: u32,
-    },
+    Due { slot: PeerSlot, tree: u8, token: u32 },
     /// Peers report what they have sent.
     Reports,
     /// A viewer switches its track.
@@ -147,10 +143,7 @@ impl<O: Overlay> Driver<O> {
         let end = self.measurement_start + self.scenario.seconds * 1000;
         self.schedule();
         let step = ((end - self.scenario.past_seconds * 1000) / 400).max(1);
-        let mut pause = self
-            .arriving
-            .begins()
-            .min(self.scenario.past_seconds * 1000);
+        let mut pause = self.arriving.begins().min(self.scenario.past_seconds * 1000);
         while pause < self.measurement_start {
             pause = (pause + step * 4).min(self.measurement_start);
             self.run_until(pause);
@@ -200,8 +193,7 @@ impl<O: Overlay> Driver<O> {
             self.event_queue.add(at, Event::MassLoss);
         }
         if self.scenario.channel.switch_percent_per_minute > 0.0 {
-            self.event_queue
-                .add(self.scenario.past_seconds * 1000, Event::Retune);
+            self.event_queue.add(self.scenario.past_seconds * 1000, Event::Retune);
         }
     }
 

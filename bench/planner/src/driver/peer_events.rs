@@ -20,15 +20,11 @@ impl<O: Overlay> Driver<O> {
         let slot = self.ask(Kind::Join, |overlay, now| overlay.join(newcomer, now));
         self.audience.insert(slot, viewer);
         self.delivery.forget(slot);
-        self.samples
-            .viewer_joined(self.audience.capacity(&viewer), slot, &viewer);
+        self.samples.viewer_joined(self.audience.capacity(&viewer), slot, &viewer);
         if viewer.leaves_at != NEVER {
-            let noticed_at = viewer
-                .leaves_at
-                .saturating_add(self.scenario.network.detection_ms);
+            let noticed_at = viewer.leaves_at.saturating_add(self.scenario.network.detection_ms);
             let serial = viewer.serial;
-            self.event_queue
-                .add(noticed_at, Event::Gone { slot, serial });
+            self.event_queue.add(noticed_at, Event::Gone { slot, serial });
         }
         self.apply(false);
     }
@@ -48,8 +44,7 @@ impl<O: Overlay> Driver<O> {
     /// Frees the slot of a peer that has left.
     pub(super) fn remove_viewer(&mut self, slot: PeerSlot) {
         let viewer = *self.audience.viewer(slot);
-        self.samples
-            .viewer_left(self.audience.capacity(&viewer), &viewer);
+        self.samples.viewer_left(self.audience.capacity(&viewer), &viewer);
         self.audience.free(slot);
     }
 
@@ -60,9 +55,7 @@ impl<O: Overlay> Driver<O> {
         }
         let parent = PeerSlot(place.source);
         if place.source != CDN && !self.can_serve(slot, parent) {
-            self.ask(Kind::Other, |overlay, now| {
-                overlay.failed(slot, parent, now)
-            });
+            self.ask(Kind::Other, |overlay, now| overlay.failed(slot, parent, now));
         } else {
             let id = self.trees[usize::from(tree)];
             self.ask(Kind::Other, |overlay, now| overlay.arrived(slot, id, now));

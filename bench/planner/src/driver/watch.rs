@@ -57,13 +57,7 @@ impl<O: Overlay> Driver<O> {
     /// Takes a sample of the trees and the audience. The measured time excludes this.
     pub(super) fn observe(&mut self) {
         let started = Moment::now();
-        self.samples.take(
-            &self.overlay,
-            &self.audience,
-            &self.trees,
-            self.now,
-            &self.counts,
-        );
+        self.samples.take(&self.overlay, &self.audience, &self.trees, self.now, &self.counts);
         self.observing.add(started.spent());
     }
 
@@ -81,11 +75,8 @@ impl<O: Overlay> Driver<O> {
             let cost = self.audience.costs_kbps[usize::from(viewer.track)];
             let asked = u32::from(viewer.children) * cost;
             let is_over = asked > viewer.uplink_kbps;
-            let report_seconds_left = if is_over {
-                viewer.report_seconds_left
-            } else {
-                viewer.report_seconds_left - 1
-            };
+            let report_seconds_left =
+                if is_over { viewer.report_seconds_left } else { viewer.report_seconds_left - 1 };
             let goes_on =
                 report_seconds_left > 0 && viewer.children > 0 && viewer.is_present(self.now);
             let over_for = if is_over { viewer.over_for + 1 } else { 0 };
@@ -118,16 +109,13 @@ impl<O: Overlay> Driver<O> {
             report.backlogged_bytes += bytes;
         }
         let report = *report;
-        self.ask(Kind::Other, |overlay, now| {
-            overlay.report(slot, &report, now)
-        });
+        self.ask(Kind::Other, |overlay, now| overlay.report(slot, &report, now));
         self.apply(false);
     }
 
     pub(super) fn report_late(&mut self, parent: PeerSlot) {
         self.below.clear();
-        self.overlay
-            .children(parent, self.trees[0], &mut self.below);
+        self.overlay.children(parent, self.trees[0], &mut self.below);
         let Some(child) = self.below.last().copied() else {
             return;
         };

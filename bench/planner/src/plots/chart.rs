@@ -21,19 +21,11 @@ pub(super) struct Line {
 impl Line {
     /// Creates the line of a run.
     pub(super) fn of(report: &Report, points: Vec<(f64, f64)>) -> Self {
-        Self {
-            name: report.label(),
-            points,
-            bound: false,
-        }
+        Self { name: report.label(), points, bound: false }
     }
 
     pub(super) fn bound(name: &str, points: Vec<(f64, f64)>) -> Self {
-        Self {
-            name: name.to_owned(),
-            points,
-            bound: true,
-        }
+        Self { name: name.to_owned(), points, bound: true }
     }
 }
 

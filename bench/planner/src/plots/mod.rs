@@ -24,10 +24,7 @@ pub struct PlotError {
 
 impl PlotError {
     fn new(path: &Path, reason: &dyn std::error::Error) -> Self {
-        Self {
-            path: path.to_owned(),
-            reason: reason.to_string(),
-        }
+        Self { path: path.to_owned(), reason: reason.to_string() }
     }
 }
 
@@ -82,12 +79,7 @@ fn charts(first: &Report, reports: &[Report]) -> Vec<Chart> {
             logarithmic: apart(&roots) > 20.0,
             ..chart("roots", "roots fed by the CDN", roots, Some(least_roots))
         },
-        chart(
-            "offload",
-            "offload, %",
-            offload,
-            (first.series.len() > 1).then_some(most_offload),
-        ),
+        chart("offload", "offload, %", offload, (first.series.len() > 1).then_some(most_offload)),
         interruptions(first, reports, &chart),
         latency(first, reports),
     ]
@@ -95,12 +87,7 @@ fn charts(first: &Report, reports: &[Report]) -> Vec<Chart> {
 
 /// Returns the largest value divided by the smallest.
 fn apart(lines: &[Line]) -> f64 {
-    let values = || {
-        lines
-            .iter()
-            .flat_map(|line| &line.points)
-            .map(|point| point.1)
-    };
+    let values = || lines.iter().flat_map(|line| &line.points).map(|point| point.1);
     values().fold(0.0, f64::max) / values().fold(f64::MAX, f64::min)
 }
 
@@ -132,20 +119,14 @@ fn rates(series: &[Sample]) -> Vec<(f64, f64)> {
 
 fn latency(first: &Report, reports: &[Report]) -> Chart {
     let percent = |points: &[(f64, f64)]| -> Vec<_> {
-        points
-            .iter()
-            .map(|(latency, part)| (*latency, 100.0 * part))
-            .collect()
+        points.iter().map(|(latency, part)| (*latency, 100.0 * part)).collect()
     };
     let lines = reports.iter();
     let lines = lines.map(|report| Line::of(report, percent(&report.latency.cdf)));
     let bound = Line::bound("formula", percent(&first.latency.least_cdf));
     Chart {
         file: "latency",
-        title: format!(
-            "{}, {} viewers: latency behind the CDN",
-            first.scenario, first.peers
-        ),
+        title: format!("{}, {} viewers: latency behind the CDN", first.scenario, first.peers),
         x: "milliseconds",
         y: "% of the viewers",
         lines: lines.chain([bound]).collect(),
@@ -162,11 +143,7 @@ mod tests {
     #[test]
     fn every_chart_is_written_and_is_not_empty() {
         let mut scenario = Scenario::load("steady").unwrap().with_peers(200);
-        (
-            scenario.seconds,
-            scenario.warm_seconds,
-            scenario.past_seconds,
-        ) = (60, 10, 2_000);
+        (scenario.seconds, scenario.warm_seconds, scenario.past_seconds) = (60, 10, 2_000);
         let run = PlannerRun::new(scenario, 1);
         let report = run.play(|_| {}).unwrap();
         let to = tempfile::tempdir().unwrap();
@@ -174,10 +151,7 @@ mod tests {
         for chart in ["depth", "roots", "offload", "interruptions", "latency"] {
             let svg = to.path().join(format!("steady-{chart}.svg"));
             let svg = std::fs::read_to_string(svg).unwrap();
-            assert!(
-                svg.contains("polyline") && svg.contains("planner"),
-                "{chart}"
-            );
+            assert!(svg.contains("polyline") && svg.contains("planner"), "{chart}");
         }
     }
 }

@@ -76,14 +76,8 @@ pub(crate) struct Figures {
 impl Figures {
     /// Begins the measurement.
     pub(crate) fn begin(&mut self, nodes: &BTreeMap<PeerId, Node>, now: Duration) {
-        let before = nodes
-            .iter()
-            .map(|(id, node)| (*id, Totals::of(&node.engine, now)));
-        *self = Self {
-            since: now,
-            before: before.collect(),
-            ..Self::default()
-        };
+        let before = nodes.iter().map(|(id, node)| (*id, Totals::of(&node.engine, now)));
+        *self = Self { since: now, before: before.collect(), ..Self::default() };
     }
 
     fn grown(&self, id: PeerId, node: &Node, now: Duration) -> Totals {
@@ -109,10 +103,8 @@ impl Figures {
             let signed = origin.signed_at(*sequence).filter(|at| *at >= from)?;
             Some(at.saturating_sub(signed).as_secs_f64() * 1000.0)
         };
-        self.first
-            .extend(node.player.begun.iter().filter_map(delay));
-        self.last
-            .extend(node.player.completed.iter().filter_map(delay));
+        self.first.extend(node.player.begun.iter().filter_map(delay));
+        self.last.extend(node.player.completed.iter().filter_map(delay));
     }
 
     /// Returns the sums over the viewers that have left and those in `nodes`.

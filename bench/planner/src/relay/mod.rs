@@ -216,8 +216,7 @@ impl RelayRun {
         self.counts.stalls = totals.stalls;
         let trees = self.tree_ids();
         let (audience, counts) = (&self.audience, &self.counts);
-        self.samples
-            .take(&topology, audience, &trees, self.now, counts);
+        self.samples.take(&topology, audience, &trees, self.now, counts);
         if self.scenario.wrong_capacity.is_some() {
             let living = audience.living(self.now);
             let over =

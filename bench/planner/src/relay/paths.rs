@@ -20,11 +20,7 @@ pub(crate) struct Paths {
 
 impl Paths {
     pub(crate) fn new(network_model: NetworkModel, network: &Network) -> Self {
-        Self {
-            network_model,
-            network: network.clone(),
-            locations: BTreeMap::new(),
-        }
+        Self { network_model, network: network.clone(), locations: BTreeMap::new() }
     }
 
     pub(crate) fn insert(&mut self, peer: PeerId, serial: u32, location: Location) {
@@ -54,10 +50,7 @@ impl Ways for Paths {
     }
 
     fn to_cdn(&self, peer: PeerId) -> Duration {
-        let access = self
-            .locations
-            .get(&peer)
-            .map_or(0, |(_, location)| location.access);
+        let access = self.locations.get(&peer).map_or(0, |(_, location)| location.access);
         millis(2.0 * (self.network.near_ms + f64::from(access) / 10.0))
     }
 }

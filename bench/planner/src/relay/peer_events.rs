@@ -67,14 +67,10 @@ impl RelayRun {
         let capacity = self.audience.capacity(&viewer);
         self.samples.viewer_joined(capacity, slot, &viewer);
         let id = PeerId(newcomer.id.0);
-        self.planned
-            .network
-            .ways
-            .insert(id, viewer.serial, viewer.location);
+        self.planned.network.ways.insert(id, viewer.serial, viewer.location);
         if viewer.leaves_at != NEVER {
             let serial = viewer.serial;
-            self.event_queue
-                .add(viewer.leaves_at, Event::Gone { slot, serial });
+            self.event_queue.add(viewer.leaves_at, Event::Gone { slot, serial });
         }
         if self.live {
             self.start(id, slot);
@@ -147,10 +143,7 @@ impl RelayRun {
             return;
         };
         let generation = assignment.generation;
-        let acknowledged = ChannelEvent::Acknowledged {
-            peer: id,
-            generation,
-        };
+        let acknowledged = ChannelEvent::Acknowledged { peer: id, generation };
         self.decide(Kind::Other, acknowledged);
         for track in assignment.tracks {
             let Some(source) = track.source else {
@@ -191,8 +184,7 @@ impl RelayRun {
             self.newest.insert(peer, assignment);
             let serial = self.audience.viewer(slot).serial;
             let after = self.scenario.network.setup_ms;
-            self.event_queue
-                .add(self.now + after, Event::Settled { slot, serial });
+            self.event_queue.add(self.now + after, Event::Settled { slot, serial });
         }
     }
 
@@ -233,16 +225,12 @@ impl RelayRun {
     /// Makes a viewer disappear without notice. The planner learns of it after the detection time.
     fn handle_departure(&mut self, slot: PeerSlot, serial: u32) {
         let viewer = *self.audience.viewer(slot);
-        let id = self
-            .peer_slots
-            .id(slot)
-            .filter(|_| viewer.occupied && viewer.serial == serial);
+        let id = self.peer_slots.id(slot).filter(|_| viewer.occupied && viewer.serial == serial);
         let Some(id) = id else { return };
         self.count_interrupted(slot);
         self.stop_engine(id, slot);
         let noticed_at = self.now + self.scenario.network.detection_ms;
-        self.event_queue
-            .add(noticed_at, Event::Noticed { slot, serial });
+        self.event_queue.add(noticed_at, Event::Noticed { slot, serial });
     }
 
     /// Counts the viewers whose path breaks because this one disappears.

@@ -69,11 +69,7 @@ impl Topology {
         tree.nodes.resize(nodes, Node::default());
         tree.nodes[index] = Node {
             source,
-            children: row
-                .children
-                .iter()
-                .filter_map(|id| peer_slots.present(*id))
-                .collect(),
+            children: row.children.iter().filter_map(|id| peer_slots.present(*id)).collect(),
         };
         tree.levels.resize(tree.levels.len().max(depth + 1), 0);
         tree.levels[depth] += 1;
@@ -100,8 +96,7 @@ impl Trees for Topology {
     }
 
     fn levels(&self, tree: TreeId) -> Vec<u32> {
-        self.tree(tree)
-            .map_or(Vec::new(), |tree| tree.levels.clone())
+        self.tree(tree).map_or(Vec::new(), |tree| tree.levels.clone())
     }
 
     fn state_hash(&self) -> u64 {

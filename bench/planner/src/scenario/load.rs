@@ -25,10 +25,7 @@ const BUILT_IN: [(&str, &str); 21] = built_in![
 #[derive(Debug, thiserror::Error)]
 pub enum ScenarioError {
     /// The name is neither a built-in scenario nor a readable file.
-    #[error(
-        "{name} is neither a file nor one of the built-in scenarios: {}",
-        names()
-    )]
+    #[error("{name} is neither a file nor one of the built-in scenarios: {}", names())]
     Unknown {
         /// The requested name.
         name: String,
@@ -92,10 +89,7 @@ impl Scenario {
         })?;
         match scenario.problem() {
             None => Ok(scenario),
-            Some(problem) => Err(ScenarioError::Impossible {
-                name: name.to_owned(),
-                problem,
-            }),
+            Some(problem) => Err(ScenarioError::Impossible { name: name.to_owned(), problem }),
         }
     }
 
@@ -153,36 +147,18 @@ impl Scenario {
         let rules = [
             (self.peers > 0, "peers must not be 0"),
             (self.seconds > 0, "seconds must not be 0"),
-            (
-                (all - 1.0).abs() < 1e-6,
-                "the groups' shares must add up to 1",
-            ),
-            (
-                (tracks - 1.0).abs() < 1e-6,
-                "the tracks' shares must add up to 1",
-            ),
+            ((all - 1.0).abs() < 1e-6, "the groups' shares must add up to 1"),
+            ((tracks - 1.0).abs() < 1e-6, "the tracks' shares must add up to 1"),
             (self.channel.tracks.len() <= 8, "more than 8 tracks"),
-            (
-                self.past_seconds <= 1_000_000,
-                "past_seconds must not exceed 1,000,000",
-            ),
-            (
-                (1..=8).contains(&self.channel.stripes),
-                "there must be 1 to 8 stripes",
-            ),
+            (self.past_seconds <= 1_000_000, "past_seconds must not exceed 1,000,000"),
+            ((1..=8).contains(&self.channel.stripes), "there must be 1 to 8 stripes"),
             (
                 self.arrivals.premiere.is_none()
                     || (self.arrivals.flash.is_none() && self.arrivals.day.is_none()),
                 "a premiere cannot have a flash crowd or a daily cycle",
             ),
-            (
-                self.network.regions > 0,
-                "there must be at least one region",
-            ),
-            (
-                self.network.providers > 0,
-                "there must be at least one provider",
-            ),
+            (self.network.regions > 0, "there must be at least one region"),
+            (self.network.providers > 0, "there must be at least one provider"),
             (
                 share(self.nat.port_restricted + self.nat.symmetric + self.nat.no_udp),
                 "the NAT classes' shares must not exceed 1",
@@ -192,12 +168,7 @@ impl Scenario {
         let group = |group: &Group| {
             let shapes = [&group.session.shape, &group.upload.shape];
             let shape = shapes.into_iter().find_map(Distribution::problem);
-            let shares = [
-                group.consumers,
-                group.usable,
-                group.metered,
-                group.on_battery,
-            ];
+            let shares = [group.consumers, group.usable, group.metered, group.on_battery];
             let shares =
                 (!shares.into_iter().all(share)).then_some("a share must be between 0 and 1");
             let ends = group.relays_per_million > 0 || group.session.shape.mean().is_finite();

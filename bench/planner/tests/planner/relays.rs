@@ -40,10 +40,7 @@ fn is_played_by_real_engines(name: &str) {
     assert_eq!(report.findings, Vec::<String>::new());
     let relay = report.relay.as_ref().unwrap();
     assert_eq!(relay.corrupt_chunks, 0);
-    assert!(
-        relay.received_bytes > 0 && report.averages.offload > 0.5,
-        "{report:?}"
-    );
+    assert!(relay.received_bytes > 0 && report.averages.offload > 0.5, "{report:?}");
 }
 
 #[test]
@@ -74,8 +71,5 @@ fn real_engines_play_with_wrong_capacities() {
 #[test]
 fn too_many_for_real_engines_are_refused() {
     let refused = run("steady", 1_000_000, 1, Engine::Relay).play(|_| {});
-    assert!(matches!(
-        refused,
-        Err(RunError::TooMany { peers: 1_000_000 })
-    ));
+    assert!(matches!(refused, Err(RunError::TooMany { peers: 1_000_000 })));
 }

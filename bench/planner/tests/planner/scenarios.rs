@@ -31,19 +31,12 @@ fn play(scenario: Scenario, seed: u64, subject: Subject, check_every: Option<u64
 #[test]
 fn every_scenario_keeps_the_planner_s_invariants() {
     for name in Scenario::built_in() {
-        let peers = if name == "flash-warm" || !name.starts_with("flash") {
-            300
-        } else {
-            10
-        };
+        let peers = if name == "flash-warm" || !name.starts_with("flash") { 300 } else { 10 };
         let report = play(small(name, peers, 180), 3, Subject::Planner, Some(50));
         assert_eq!(report.findings, Vec::<String>::new(), "{name}");
         assert!(report.events > 200, "{name}: {:?}", report.events);
         let ratio = report.ratios.mean_depth.unwrap();
-        assert!(
-            ratio >= 1.0 - 1e-9,
-            "{name}: the mean depth is {ratio} of the least"
-        );
+        assert!(ratio >= 1.0 - 1e-9, "{name}: the mean depth is {ratio} of the least");
         // These two scenarios can have fewer roots than the bound. With `abr`, peers can serve
         // tracks that they do not watch, which the bound excludes. With `nat-hostile`, the planner
         // may count on links that are about to fail.
@@ -59,11 +52,8 @@ fn every_scenario_keeps_the_planner_s_invariants() {
 
 #[test]
 fn the_same_seed_is_the_same_run() {
-    let subjects = [
-        Subject::Planner,
-        Subject::Baseline(Rule::Random),
-        Subject::Baseline(Rule::Rost),
-    ];
+    let subjects =
+        [Subject::Planner, Subject::Baseline(Rule::Random), Subject::Baseline(Rule::Rost)];
     for subject in subjects {
         let run = |seed| play(small("steady", 400, 120), seed, subject, None);
         let (one, again, other) = (run(5), run(5), run(6));
@@ -93,14 +83,7 @@ fn a_planner_from_a_snapshot_is_the_one_that_went_on() {
 
 #[test]
 fn baselines_build_legal_trees_and_are_worse_where_they_should_be() {
-    let run = |rule| {
-        play(
-            small("steady", 2_000, 200),
-            1,
-            Subject::Baseline(rule),
-            Some(500),
-        )
-    };
+    let run = |rule| play(small("steady", 2_000, 200), 1, Subject::Baseline(rule), Some(500));
     let (random, shallow) = (run(Rule::Random), run(Rule::MinimumDepth));
     let rost = run(Rule::Rost);
     for report in [&random, &shallow, &rost] {
@@ -117,10 +100,7 @@ fn a_region_that_vanishes_is_worked_off_in_slices() {
     assert_eq!(report.findings, Vec::<String>::new());
     let mass = report.mass_event.unwrap();
     assert!((200..450).contains(&mass.peers), "{mass:?}");
-    assert!(
-        mass.orphan_heads > 0 && mass.edges + 20 >= mass.orphan_heads,
-        "{mass:?}"
-    );
+    assert!(mass.orphan_heads > 0 && mass.edges + 20 >= mass.orphan_heads, "{mass:?}");
     scenario.loss = None;
     let whole = play(scenario, 2, Subject::Planner, None);
     assert!(whole.averages.viewers > report.averages.viewers);
@@ -134,30 +114,15 @@ fn stripes_make_more_of_the_same_uplinks() {
     let four = play(scenario, 1, Subject::Planner, Some(500));
     for report in [&one, &four] {
         assert_eq!(report.findings, Vec::<String>::new());
-        assert!(
-            report
-                .ratios
-                .mean_depth
-                .is_some_and(|ratio| ratio >= 1.0 - 1e-9)
-        );
+        assert!(report.ratios.mean_depth.is_some_and(|ratio| ratio >= 1.0 - 1e-9));
     }
     // Stripes also use the part of an uplink that is too small for a whole stream.
-    assert!(
-        four.averages.offload > one.averages.offload,
-        "{:?} {:?}",
-        four.averages,
-        one.averages
-    );
+    assert!(four.averages.offload > one.averages.offload, "{:?} {:?}", four.averages, one.averages);
 }
 
 #[test]
 fn without_a_planner_the_cdn_feeds_every_viewer() {
-    let report = play(
-        small("steady", 500, 60),
-        1,
-        Subject::Baseline(Rule::Nobody),
-        None,
-    );
+    let report = play(small("steady", 500, 60), 1, Subject::Baseline(Rule::Nobody), None);
     assert!((report.averages.roots - report.averages.viewers).abs() < 20.0);
     assert_eq!(report.stalls_per_viewer_hour, 0.0);
 }

@@ -4,10 +4,7 @@ use crate::topology::fixtures::topology;
 
 pub(crate) fn stats(from_peers: u64, latency_ms: u64) -> PeerStats {
     PeerStats {
-        counters: CounterStats {
-            bytes_from_peers: from_peers,
-            ..CounterStats::default()
-        },
+        counters: CounterStats { bytes_from_peers: from_peers, ..CounterStats::default() },
         playout: PlayoutStats {
             latency_ms,
             behind_live_ms: 6_000,
@@ -25,36 +22,20 @@ pub(crate) fn stats(from_peers: u64, latency_ms: u64) -> PeerStats {
 }
 
 pub(crate) fn traffic(peers: u64) -> TrafficTotals {
-    TrafficTotals {
-        peers,
-        signer: 7,
-        playlists: 3,
-    }
+    TrafficTotals { peers, signer: 7, playlists: 3 }
 }
 
 /// Returns the picture of two peers after three updates. The second peer is a child of the
 /// first.
 pub(crate) fn picture() -> Picture {
     let mut picture = Picture::new(2, "test");
-    picture.update(
-        Duration::from_secs(1),
-        traffic(1_000),
-        [("a".to_owned(), stats(0, 50))],
-    );
+    picture.update(Duration::from_secs(1), traffic(1_000), [("a".to_owned(), stats(0, 50))]);
     let mut formed = topology(&[("a", "cdn"), ("b", "a")]);
     formed.nodes[0].depth = 1;
     formed.nodes[1].depth = 2;
     picture.topology = formed;
-    picture.update(
-        Duration::from_secs(2),
-        traffic(2_000),
-        [("b".to_owned(), stats(500, 90))],
-    );
-    picture.update(
-        Duration::from_secs(3),
-        traffic(3_000),
-        [("b".to_owned(), stats(1_500, 90))],
-    );
+    picture.update(Duration::from_secs(2), traffic(2_000), [("b".to_owned(), stats(500, 90))]);
+    picture.update(Duration::from_secs(3), traffic(3_000), [("b".to_owned(), stats(1_500, 90))]);
     picture
 }
 
@@ -62,41 +43,19 @@ pub(crate) fn picture() -> Picture {
 fn the_steady_state_begins_when_the_tree_has_formed() {
     let picture = picture();
     assert_eq!(picture.formed_after, Some(Duration::from_secs(2)));
-    assert_eq!(
-        picture.received(),
-        ReceivedBytes {
-            from_cdn: 3_000,
-            from_peers: 1_500
-        }
-    );
-    assert_eq!(
-        picture.received_steady(),
-        ReceivedBytes {
-            from_cdn: 1_000,
-            from_peers: 1_000
-        }
-    );
+    assert_eq!(picture.received(), ReceivedBytes { from_cdn: 3_000, from_peers: 1_500 });
+    assert_eq!(picture.received_steady(), ReceivedBytes { from_cdn: 1_000, from_peers: 1_000 });
     assert_eq!(picture.received_steady().offload(), Some(0.5));
     assert_eq!(picture.max_depth, 2);
     let rates: Vec<ReceivedBytes> = picture.rates.iter().copied().collect();
-    assert_eq!(
-        rates[2],
-        ReceivedBytes {
-            from_cdn: 1_000,
-            from_peers: 1_000
-        }
-    );
+    assert_eq!(rates[2], ReceivedBytes { from_cdn: 1_000, from_peers: 1_000 });
 }
 
 #[test]
 fn a_tree_is_complete_when_all_have_a_source_and_not_all_are_roots() {
     let mut flat = topology(&[("a", "cdn"), ("b", "cdn")]);
     flat.nodes.iter_mut().for_each(|node| node.depth = 1);
-    let mut picture = Picture {
-        peers: 2,
-        topology: flat,
-        ..Picture::default()
-    };
+    let mut picture = Picture { peers: 2, topology: flat, ..Picture::default() };
     assert!(!picture.is_formed());
     assert_eq!(picture.why_not_formed(), "every peer is fed by the CDN");
     picture.topology.nodes[1].state = NodeState::Joining;
@@ -109,14 +68,7 @@ fn a_tree_is_complete_when_all_have_a_source_and_not_all_are_roots() {
 fn one_peer_alone_is_a_tree() {
     let mut alone = topology(&[("a", "cdn")]);
     alone.nodes[0].depth = 1;
-    assert!(
-        Picture {
-            peers: 1,
-            topology: alone,
-            ..Picture::default()
-        }
-        .is_formed()
-    );
+    assert!(Picture { peers: 1, topology: alone, ..Picture::default() }.is_formed());
 }
 
 #[test]
@@ -127,10 +79,7 @@ fn without_any_bytes_there_is_no_offload() {
 #[test]
 fn gaps_count_when_the_tree_has_settled() {
     let whole_at = |completed_unix_ms| PeerStats {
-        objects: vec![ObjectStats {
-            kind: "segment".to_owned(),
-            completed_unix_ms,
-        }],
+        objects: vec![ObjectStats { kind: "segment".to_owned(), completed_unix_ms }],
         ..PeerStats::default()
     };
     let mut young = Picture::new(2, "test");

@@ -32,10 +32,7 @@ fn bursts_and_a_busy_disk_bring_no_election() -> Result<()> {
         while began.elapsed() < span {
             let load = stage.load(scene)?;
             observe_for(BURST);
-            joins += load
-                .iter()
-                .map(espalier_e2e::joiner::Load::joins)
-                .sum::<u64>();
+            joins += load.iter().map(espalier_e2e::joiner::Load::joins).sum::<u64>();
             drop(load);
             observe_for(BURST / 2);
             let now = terms(scene)?;
@@ -60,10 +57,7 @@ struct BusyDisk {
 impl BusyDisk {
     fn start(path: &Path) -> Result<Self> {
         let mut file = File::create(path)?;
-        let (stop, written) = (
-            Arc::new(AtomicBool::new(false)),
-            Arc::new(AtomicU64::new(0)),
-        );
+        let (stop, written) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
         let (stopped, count) = (Arc::clone(&stop), Arc::clone(&written));
         let thread = thread::spawn(move || {
             let piece = vec![0x5a_u8; PIECE];
@@ -75,11 +69,7 @@ impl BusyDisk {
             }
             Ok(())
         });
-        Ok(Self {
-            stop,
-            written,
-            thread,
-        })
+        Ok(Self { stop, written, thread })
     }
 
     /// Stops writing and returns the written amount in MiB.

@@ -22,10 +22,7 @@ const BEHIND_MS: f64 = 4000.0;
 #[test]
 fn eight_in_a_chain_behind_slow_lines() -> Result<()> {
     let directory = tempfile::tempdir()?;
-    if !namespaces::enter(
-        "figures::chain::eight_in_a_chain_behind_slow_lines",
-        directory.path(),
-    )? {
+    if !namespaces::enter("figures::chain::eight_in_a_chain_behind_slow_lines", directory.path())? {
         return Ok(());
     }
     let setup = Setup {
@@ -38,16 +35,12 @@ fn eight_in_a_chain_behind_slow_lines() -> Result<()> {
         for number in 1..=PEERS {
             start_behind_a_line(scene, number)?;
         }
-        let tree = scene.wait_for_tree("a chain of eight", FORMING, |tree| {
-            tree.depth() == u32::from(PEERS)
-        })?;
+        let tree = scene
+            .wait_for_tree("a chain of eight", FORMING, |tree| tree.depth() == u32::from(PEERS))?;
         eprintln!("{}", tree.describe());
         observe_for(Duration::from_secs(8));
         let from_ms = unix_ms();
-        let last_peer = tree
-            .places()
-            .iter()
-            .find(|place| place.depth == u32::from(PEERS));
+        let last_peer = tree.places().iter().find(|place| place.depth == u32::from(PEERS));
         let last_peer = scene.peer(&last_peer.context("a last peer")?.peer)?;
         let player = Player::beside(scene, last_peer, Duration::from_secs(20))?;
         observe_for(Duration::from_secs(32));
@@ -58,19 +51,9 @@ fn eight_in_a_chain_behind_slow_lines() -> Result<()> {
         let mut chain: BTreeMap<u32, BTreeMap<u64, Arrival>> = BTreeMap::new();
         for place in tree.places() {
             let stats = scene.peer(&place.peer)?.stats()?;
-            ensure!(
-                stats.playout.stalls == 0,
-                "{} stalled: {:?}",
-                place.peer,
-                stats.playout
-            );
+            ensure!(stats.playout.stalls == 0, "{} stalled: {:?}", place.peer, stats.playout);
             let mut arrivals = arrivals(&stats, &place.track, &scene.origin, "seg");
-            ensure!(
-                gaps(&arrivals).is_empty(),
-                "{} misses {:?}",
-                place.peer,
-                gaps(&arrivals)
-            );
+            ensure!(gaps(&arrivals).is_empty(), "{} misses {:?}", place.peer, gaps(&arrivals));
             expect_genuine(scene, &stats)?;
             arrivals.retain(|_, arrival| arrival.appeared_ms >= from_ms);
             chain.insert(place.depth, arrivals);
@@ -80,26 +63,17 @@ fn eight_in_a_chain_behind_slow_lines() -> Result<()> {
         let behind: Vec<f64> = last
             .iter()
             .filter_map(|(sequence, last)| {
-                Some(float_ms(
-                    last.completed_ms - first.get(sequence)?.completed_ms,
-                ))
+                Some(float_ms(last.completed_ms - first.get(sequence)?.completed_ms))
             })
             .collect();
         for (depth, arrivals) in &chain {
             let latencies: Vec<f64> = arrivals.values().map(Arrival::latency_ms).collect();
-            scene
-                .figures
-                .record_sample(&format!("depth_{depth}_ms"), &latencies)?;
+            scene.figures.record_sample(&format!("depth_{depth}_ms"), &latencies)?;
         }
         scene.figures.record_sample("hop_ms", &hops(&chain))?;
-        scene
-            .figures
-            .record_sample("last_behind_first_ms", &behind)?;
+        scene.figures.record_sample("last_behind_first_ms", &behind)?;
         let worst = percentile(&behind, 95).context("objects that came all the way")?;
-        ensure!(
-            worst <= BEHIND_MS,
-            "the last viewer is {worst} ms behind the first"
-        );
+        ensure!(worst <= BEHIND_MS, "the last viewer is {worst} ms behind the first");
         Ok(())
     })
 }
@@ -112,21 +86,13 @@ fn expect_genuine(scene: &Scene, stats: &Stats) -> Result<()> {
     for object in &stats.objects {
         let published = scene.origin.segment("seg", object.sequence);
         let genuine = published.is_some_and(|published| published.sha256 == object.sha256);
-        ensure!(
-            genuine && object.verified,
-            "{} holds {object:?}",
-            stats.peer
-        );
+        ensure!(genuine && object.verified, "{} holds {object:?}", stats.peer);
     }
     Ok(())
 }
 
 fn start_behind_a_line(scene: &mut Scene, number: u8) -> Result<()> {
-    let line = Uplink {
-        number,
-        up: "3mbit".to_owned(),
-        down: "20mbit".to_owned(),
-    };
+    let line = Uplink { number, up: "3mbit".to_owned(), down: "20mbit".to_owned() };
     let mut options = scene.contributor("3mbit")?;
     options.address = line.address();
     let arguments = options.arguments(scene.invitation());

@@ -33,8 +33,7 @@ fn a_peer_that_stops_reading_slows_no_sibling() -> Result<()> {
         let child = scene.contributor("1mbit")?;
         scene.start_peers(&vec![child; CHILDREN])?;
         let tree = scene.wait_for_tree("all take from one parent", FORMING, |tree| {
-            tree.place(&parent)
-                .is_some_and(|place| place.children.len() == CHILDREN)
+            tree.place(&parent).is_some_and(|place| place.children.len() == CHILDREN)
         })?;
         let place = tree.place(&parent).context("the parent's place")?;
         let (track, mut siblings) = (place.track.clone(), place.children.clone());
@@ -50,9 +49,7 @@ fn a_peer_that_stops_reading_slows_no_sibling() -> Result<()> {
         scene.peer(&frozen)?.process.signal(Signal::SIGCONT);
         compare(scene, &before, &during)?;
         scene.expect_flawless("seg")?;
-        scene
-            .wait_for_tree("the thawed peer is back", FORMING, |_| true)
-            .map(drop)
+        scene.wait_for_tree("the thawed peer is back", FORMING, |_| true).map(drop)
     })
 }
 
@@ -69,18 +66,13 @@ fn latencies(
     let (mut before, mut during) = (Vec::new(), Vec::new());
     for id in siblings {
         let stats = scene.peer(id)?.stats()?;
-        ensure!(
-            stats.playout.stalls == 0,
-            "{id} stalled: {:?}",
-            stats.playout
-        );
+        ensure!(stats.playout.stalls == 0, "{id} stalled: {:?}", stats.playout);
         let arrivals = arrivals(&stats, track, &scene.origin, "seg");
         let missing = gaps(&arrivals);
         ensure!(missing.is_empty(), "{id} misses {missing:?}");
         let within = |from, to| {
-            let appeared = arrivals
-                .values()
-                .filter(move |arrival| (from..to).contains(&arrival.appeared_ms));
+            let appeared =
+                arrivals.values().filter(move |arrival| (from..to).contains(&arrival.appeared_ms));
             appeared.map(Arrival::latency_ms)
         };
         before.extend(within(from_ms, stopped_ms));
@@ -91,19 +83,12 @@ fn latencies(
 
 fn compare(scene: &mut Scene, before: &[f64], during: &[f64]) -> Result<()> {
     scene.figures.record("siblings", CHILDREN - 1)?;
-    scene
-        .figures
-        .record_sample("sibling_latency_before_ms", before)?;
-    scene
-        .figures
-        .record_sample("sibling_latency_during_ms", during)?;
+    scene.figures.record_sample("sibling_latency_before_ms", before)?;
+    scene.figures.record_sample("sibling_latency_during_ms", during)?;
     let usual = median(before).context("arrivals before the stop")?;
     let rise = median(during).context("arrivals during the stop")? - usual;
     let worst = percentile(during, 100).context("arrivals during the stop")? - usual;
     ensure!(rise <= RISE_MS, "the siblings' median rose by {rise} ms");
-    ensure!(
-        worst <= LATEST_MS,
-        "an object came {worst} ms late at a sibling"
-    );
+    ensure!(worst <= LATEST_MS, "an object came {worst} ms late at a sibling");
     Ok(())
 }

@@ -21,11 +21,7 @@ const HOP_MS: f64 = 25.0;
 /// not a limit.
 fn chain_setup(cdn_rate: Option<u64>) -> Setup {
     let policy = Some("max_children = 1\n".to_owned());
-    Setup {
-        policy,
-        cdn_rate,
-        ..Setup::default()
-    }
+    Setup { policy, cdn_rate, ..Setup::default() }
 }
 
 #[test]
@@ -36,9 +32,7 @@ fn a_hop_adds_little() -> Result<()> {
         let chain = measure(scene, &tree)?;
         for (depth, arrivals) in &chain {
             let latencies: Vec<f64> = arrivals.values().map(Arrival::latency_ms).collect();
-            scene
-                .figures
-                .record_sample(&format!("depth_{depth}_ms"), &latencies)?;
+            scene.figures.record_sample(&format!("depth_{depth}_ms"), &latencies)?;
         }
         record_detection(scene)?;
         let hops = hops(&chain);
@@ -56,29 +50,15 @@ fn objects_are_passed_on_before_they_are_whole() -> Result<()> {
         let tree = form_chain(scene)?;
         observe_for(Duration::from_secs(24));
         let chain = measure(scene, &tree)?;
-        let transfers: Vec<f64> = chain
-            .get(&1)
-            .context("a root")?
-            .values()
-            .map(Arrival::transfer_ms)
-            .collect();
+        let transfers: Vec<f64> =
+            chain.get(&1).context("a root")?.values().map(Arrival::transfer_ms).collect();
         let hops = hops(&chain);
-        scene
-            .figures
-            .record_sample("root_transfer_ms", &transfers)?;
+        scene.figures.record_sample("root_transfer_ms", &transfers)?;
         scene.figures.record_sample("hop_ms", &hops)?;
-        let (transfer, hop) = (
-            median(&transfers).context("transfers")?,
-            median(&hops).context("hops")?,
-        );
-        ensure!(
-            transfer > 400.0,
-            "the root has a segment in {transfer} ms: nothing to see here"
-        );
-        ensure!(
-            hop < transfer / 5.0,
-            "a hop adds {hop} ms of a transfer of {transfer} ms"
-        );
+        let (transfer, hop) =
+            (median(&transfers).context("transfers")?, median(&hops).context("hops")?);
+        ensure!(transfer > 400.0, "the root has a segment in {transfer} ms: nothing to see here");
+        ensure!(hop < transfer / 5.0, "a hop adds {hop} ms of a transfer of {transfer} ms");
         Ok(())
     })
 }
@@ -97,12 +77,7 @@ fn form_chain(scene: &mut Scene) -> Result<Tree> {
 fn record_detection(scene: &mut Scene) -> Result<()> {
     let from_ms = unix_ms() - 24_000;
     let (mut detection, mut polls) = (Vec::new(), 0);
-    for request in scene
-        .cdn
-        .requests()?
-        .iter()
-        .filter(|request| request.peer == SIGNER)
-    {
+    for request in scene.cdn.requests()?.iter().filter(|request| request.peer == SIGNER) {
         if request.is_playlist() {
             polls += u64::from(request.at_ms >= from_ms);
         } else if let Some(published) = scene.origin.published(request.name())
@@ -111,14 +86,9 @@ fn record_detection(scene: &mut Scene) -> Result<()> {
             detection.push(float_ms(request.at_ms - published.appeared_ms));
         }
     }
-    scene
-        .figures
-        .record_sample("signer_has_segment_after_ms", &detection)?;
+    scene.figures.record_sample("signer_has_segment_after_ms", &detection)?;
     // The 24 seconds contain twelve target durations of two seconds.
-    scene.figures.record(
-        "signer_playlist_requests_per_target_duration",
-        float(polls) / 12.0,
-    )
+    scene.figures.record("signer_playlist_requests_per_target_duration", float(polls) / 12.0)
 }
 
 /// Returns the arrivals at each depth of the tree, for the objects that were published after the

@@ -16,18 +16,12 @@ const DELAY: Duration = Duration::from_millis(200);
 #[test]
 fn a_cluster_goes_on_while_one_node_s_disk_is_slow() -> Result<()> {
     let setup = Setup {
-        cluster: vec![
-            Ground::SlowDisk { delay: DELAY },
-            Ground::Plain,
-            Ground::Plain,
-        ],
+        cluster: vec![Ground::SlowDisk { delay: DELAY }, Ground::Plain, Ground::Plain],
         ..three_nodes()
     };
     Scene::play("cluster_disk_slow", setup, |scene| {
         let mut stage = Stage::set(scene)?;
-        scene
-            .figures
-            .record_sample("join_ms", &joins(scene, &stage, 20)?)?;
+        scene.figures.record_sample("join_ms", &joins(scene, &stage, 20)?)?;
         let slow = scene.nodes[0].slow_syncs()?;
         scene.figures.record("slow_syncs", slow)?;
         ensure!(slow > 0, "no sync was slow");

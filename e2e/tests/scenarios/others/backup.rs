@@ -40,14 +40,8 @@ fn all_disks_are_lost_and_the_audience_plays_on() -> Result<()> {
         let began = Instant::now();
         scene.cli.text(&["cluster", "restore", &file])?;
         scene.wait_for_tree("everybody is back", FORMING, |tree| tree.depth() >= 2)?;
-        eprintln!(
-            "everybody was back {:.1?} after the restore began",
-            began.elapsed()
-        );
-        ensure!(
-            scene.cli.channel(CHANNEL)?["public_keys"] == keys,
-            "other keys"
-        );
+        eprintln!("everybody was back {:.1?} after the restore began", began.elapsed());
+        ensure!(scene.cli.channel(CHANNEL)?["public_keys"] == keys, "other keys");
         scene.play_on(3)?;
         ensure!(scene.expect_flawless("seg")? > 0, "nothing was compared");
         for stats in scene.all_stats()? {

@@ -69,9 +69,7 @@ fn the_owner_stands_still(scene: &mut Scene, stage: &mut Stage) -> Result<()> {
     stage.obeyed_nothing_stale(scene)?;
     stage.expect_same_edges(&scene.cli)?;
     let all: Vec<f64> = first.into_values().collect();
-    scene
-        .figures
-        .record_sample("stopped.first_join_any_group_ms", &all)
+    scene.figures.record_sample("stopped.first_join_any_group_ms", &all)
 }
 
 fn a_rolling_restart(scene: &mut Scene, stage: &mut Stage) -> Result<()> {
@@ -99,13 +97,8 @@ fn a_rolling_restart(scene: &mut Scene, stage: &mut Stage) -> Result<()> {
     wait_until_whole(scene)?;
     stage.expect_same_edges(&scene.cli)?;
     scene.figures.record_sample("restart.stop_ms", &took)?;
-    scene
-        .figures
-        .record("restart.arrivals_in_the_busiest_second", busiest)?;
-    ensure!(
-        busiest <= MOVES_PER_SECOND,
-        "{busiest} peers came to one node in a second"
-    );
+    scene.figures.record("restart.arrivals_in_the_busiest_second", busiest)?;
+    ensure!(busiest <= MOVES_PER_SECOND, "{busiest} peers came to one node in a second");
     Ok(())
 }
 
@@ -139,16 +132,10 @@ fn all_agree_who_leads(scene: &Scene) -> Result<()> {
                 .into_iter()
                 .map(|shard| (shard.shard, (shard.leader, shard.term)))
                 .collect();
-            ensure!(
-                view.values().all(|(leader, _)| leader.is_some()),
-                "{view:?}"
-            );
+            ensure!(view.values().all(|(leader, _)| leader.is_some()), "{view:?}");
             views.push(view);
         }
-        Ok(views
-            .windows(2)
-            .all(|pair| pair[0] == pair[1])
-            .then_some(()))
+        Ok(views.windows(2).all(|pair| pair[0] == pair[1]).then_some(()))
     })
 }
 
@@ -181,27 +168,23 @@ fn arrivals_until_end(
     let mut before: Vec<Option<u64>> = vec![None; scene.nodes.len()];
     let mut arrivals = vec![Vec::new(); scene.nodes.len()];
     let mut ended = None;
-    let ended = wait_until(
-        "the node has ended and its peers are elsewhere",
-        TIMEOUT,
-        || {
-            for (at, other) in scene.nodes.iter().enumerate().filter(|(at, _)| *at != node) {
-                let opened = sessions_opened(scene, &other.metrics_url())?;
-                let more = opened - before[at].replace(opened).unwrap_or(opened);
-                arrivals[at].extend((0..more).map(|_| Instant::now()));
-            }
-            if draining && is_drained(scene, node)? {
-                draining = false;
-                scene.nodes[node].signal(Signal::SIGTERM);
-            }
-            if ended.is_none() && !scene.nodes[node].process().is_running()? {
-                ended = Some(Instant::now());
-            }
-            // Wait for peers that were disconnected instead of moved. They reconnect within two
-            // seconds.
-            Ok(ended.filter(|ended| ended.elapsed() > Duration::from_secs(2)))
-        },
-    )?;
+    let ended = wait_until("the node has ended and its peers are elsewhere", TIMEOUT, || {
+        for (at, other) in scene.nodes.iter().enumerate().filter(|(at, _)| *at != node) {
+            let opened = sessions_opened(scene, &other.metrics_url())?;
+            let more = opened - before[at].replace(opened).unwrap_or(opened);
+            arrivals[at].extend((0..more).map(|_| Instant::now()));
+        }
+        if draining && is_drained(scene, node)? {
+            draining = false;
+            scene.nodes[node].signal(Signal::SIGTERM);
+        }
+        if ended.is_none() && !scene.nodes[node].process().is_running()? {
+            ended = Some(Instant::now());
+        }
+        // Wait for peers that were disconnected instead of moved. They reconnect within two
+        // seconds.
+        Ok(ended.filter(|ended| ended.elapsed() > Duration::from_secs(2)))
+    })?;
     let status = scene.nodes[node].process().wait_for_end(TIMEOUT)?;
     ensure!(status.success(), "node {} ended with {status}", node + 1);
     Ok((arrivals, ended))
@@ -240,12 +223,9 @@ impl Known {
         let list = scene.cli.text(&["channel", "list", "--format", "json"])?;
         let list: serde_json::Value = serde_json::from_str(&list)?;
         let channels = list.as_array().context("an array of channels")?;
-        let names = channels.iter().map(|channel| {
-            channel
-                .get("name")
-                .or_else(|| channel.get("channel"))
-                .cloned()
-        });
+        let names = channels
+            .iter()
+            .map(|channel| channel.get("name").or_else(|| channel.get("channel")).cloned());
         let names: Option<Vec<_>> = names.collect();
         let channel = scene.cli.channel(CHANNEL)?;
         Ok(Self {
@@ -282,26 +262,12 @@ fn expect_return(scene: &mut Scene, stage: &mut Stage, before: &Known) -> Result
     let ready = Instant::now();
     wait_until_whole(scene)?;
     let now = Known::of(scene)?;
-    ensure!(
-        now.channels == before.channels,
-        "{} became {}",
-        before.channels,
-        now.channels
-    );
-    ensure!(
-        now.public_keys == before.public_keys,
-        "the channel's keys changed"
-    );
+    ensure!(now.channels == before.channels, "{} became {}", before.channels, now.channels);
+    ensure!(now.public_keys == before.public_keys, "the channel's keys changed");
     // A token that was issued before the restart must still be accepted.
     let door = espalier_e2e::joiner::Door::new(CHANNEL, &before.token)?;
-    stage
-        .joiner
-        .join(&door, &scene.nodes[0].endpoint, TIMEOUT)?
-        .leave();
+    stage.joiner.join(&door, &scene.nodes[0].endpoint, TIMEOUT)?.leave();
     scene.wait_for_tree("every peer is back in the tree", TIMEOUT, |_| true)?;
-    scene.figures.record(
-        "back_in_the_tree_ms",
-        u64::try_from(ready.elapsed().as_millis())?,
-    )?;
+    scene.figures.record("back_in_the_tree_ms", u64::try_from(ready.elapsed().as_millis())?)?;
     stage.expect_same_edges(&scene.cli)
 }

@@ -15,47 +15,29 @@ use crate::demo::{expect_no_process_left, expect_nothing_left, marked, start_dem
 fn a_demo_of_three_nodes_survives_the_suggested_kill() -> Result<()> {
     let scene = tempfile::tempdir()?;
     let report = scene.path().join("report.json");
-    let words = [
-        "--headless",
-        "--nodes",
-        "3",
-        "--duration",
-        "45s",
-        "--report",
-    ];
+    let words = ["--headless", "--nodes", "3", "--duration", "45s", "--report"];
     let mut arguments: Vec<String> = words.map(str::to_owned).to_vec();
     arguments.push(report.display().to_string());
     let mut demo = start_demo("cluster", &arguments, scene.path())?;
     let said = |demo: &Process| format!("{}{}", demo.output(), demo.log());
-    let owner = wait_until(
-        "the demo says whom to kill",
-        Duration::from_secs(60),
-        || {
-            let said = said(&demo);
-            let pid = said.split_once("kill the channel's owner: kill -9 ");
-            let pid = pid.and_then(|(_, rest)| rest.split_whitespace().next()?.parse().ok());
-            Ok(pid)
-        },
-    )
+    let owner = wait_until("the demo says whom to kill", Duration::from_secs(60), || {
+        let said = said(&demo);
+        let pid = said.split_once("kill the channel's owner: kill -9 ");
+        let pid = pid.and_then(|(_, rest)| rest.split_whitespace().next()?.parse().ok());
+        Ok(pid)
+    })
     .with_context(|| said(&demo))?;
     // The demo only measures gaps that start at least ten seconds after the tree has formed.
     observe_for(Duration::from_secs(12));
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(owner), Signal::SIGKILL)?;
-    for words in [
-        format!("(pid {owner}) has ended"),
-        "owns the channel now".to_owned(),
-    ] {
+    for words in [format!("(pid {owner}) has ended"), "owns the channel now".to_owned()] {
         wait_until(&words, Duration::from_secs(20), || {
             Ok(said(&demo).contains(&words).then_some(()))
         })
         .with_context(|| said(&demo))?;
     }
     let status = demo.wait_for_end(Duration::from_secs(90))?;
-    ensure!(
-        status.success(),
-        "the demo ended with {status}:\n{}",
-        said(&demo)
-    );
+    ensure!(status.success(), "the demo ended with {status}:\n{}", said(&demo));
     let report: serde_json::Value = serde_json::from_slice(&fs::read(&report)?)?;
     espalier_e2e::Figures::new("demo_cluster").record("report", &report)?;
     let number = |key: &str| report.get(key).and_then(serde_json::Value::as_u64);
@@ -72,19 +54,9 @@ fn a_demo_plays_the_users_own_stream() -> Result<()> {
         let directory = tempfile::tempdir()?;
         let file = directory.path().join("report.json").display().to_string();
         let run = |name: &str, entry: &str| {
-            let words = [
-                "--duration",
-                "15s",
-                "--origin",
-                &scene.cdn.url(entry),
-                "--report",
-                &file,
-            ];
+            let words = ["--duration", "15s", "--origin", &scene.cdn.url(entry), "--report", &file];
             let mut demo = start_demo(name, &words.map(str::to_owned), directory.path())?;
-            anyhow::Ok((
-                demo.wait_for_end(Duration::from_secs(90))?.success(),
-                demo.log(),
-            ))
+            anyhow::Ok((demo.wait_for_end(Duration::from_secs(90))?.success(), demo.log()))
         };
         let (has_played, said) = run("missing", "missing.m3u8")?;
         ensure!(!has_played && said.contains("404"), "{said}");
@@ -102,11 +74,9 @@ fn an_interrupted_demo_leaves_nothing_behind() -> Result<()> {
     let scene = tempfile::tempdir()?;
     for (name, signal) in [("terminated", Signal::SIGTERM), ("killed", Signal::SIGKILL)] {
         let mut demo = start_demo(name, &["--headless".to_owned()], scene.path())?;
-        wait_until(
-            "the demo has started its peers",
-            Duration::from_secs(60),
-            || Ok((marked(name)?.len() > 8).then_some(())),
-        )
+        wait_until("the demo has started its peers", Duration::from_secs(60), || {
+            Ok((marked(name)?.len() > 8).then_some(()))
+        })
         .with_context(|| demo.log())?;
         if signal == Signal::SIGTERM {
             // Only the demo itself receives the signal. It must stop its child processes.

@@ -21,11 +21,7 @@ const PIECE: u64 = 1 << 20;
 #[test]
 fn a_cluster_goes_on_while_one_node_s_disk_is_full() -> Result<()> {
     let setup = Setup {
-        cluster: vec![
-            Ground::SmallDisk { bytes: DISK },
-            Ground::Plain,
-            Ground::Plain,
-        ],
+        cluster: vec![Ground::SmallDisk { bytes: DISK }, Ground::Plain, Ground::Plain],
         ..three_nodes()
     };
     Scene::play("cluster_disk_full", setup, |scene| {
@@ -41,15 +37,11 @@ fn a_cluster_goes_on_while_one_node_s_disk_is_full() -> Result<()> {
             let _writes = joins(scene, &stage, 1)?;
             Ok(log.contains("full").then_some(()))
         })?;
-        scene
-            .figures
-            .record_sample("join_while_full_ms", &joins(scene, &stage, 10)?)?;
+        scene.figures.record_sample("join_while_full_ms", &joins(scene, &stage, 10)?)?;
         stage.expect_same_edges(&scene.cli)?;
         fs::remove_file(&ballast)?;
         wait_until_whole(scene)?;
-        scene
-            .figures
-            .record_sample("join_after_ms", &joins(scene, &stage, 5)?)?;
+        scene.figures.record_sample("join_after_ms", &joins(scene, &stage, 5)?)?;
         stage.expect_same_edges(&scene.cli)?;
         stage.expect_nobody_noticed(scene)
     })

@@ -27,9 +27,7 @@ fn the_stream_reaches_nginx_unchanged_and_is_counted() -> Result<()> {
 
     let get = |name: &str| http.get(&cdn.url(name), Duration::from_secs(5));
     let list = || -> Result<Option<playlist::Playlist>> {
-        Ok(playlist::parse(&String::from_utf8_lossy(
-            &get("live.m3u8")?.body,
-        )))
+        Ok(playlist::parse(&String::from_utf8_lossy(&get("live.m3u8")?.body)))
     };
     let listed = wait_until("three segments are listed", TIMEOUT, || {
         Ok(list()?.filter(|playlist| playlist.segments.len() >= 3))
@@ -38,20 +36,12 @@ fn the_stream_reaches_nginx_unchanged_and_is_counted() -> Result<()> {
     for segment in &listed.segments {
         assert!(segment.dated, "ffmpeg writes the program's date and time");
         assert_eq!(segment.uri, origin.segment_name("seg", segment.sequence));
-        let truth = origin
-            .published(&segment.uri)
-            .expect("listed, so published");
+        let truth = origin.published(&segment.uri).expect("listed, so published");
         let answer = get(&segment.uri)?;
-        assert_eq!(
-            (answer.status, sha256_hex(&answer.body)),
-            (200, truth.sha256)
-        );
+        assert_eq!((answer.status, sha256_hex(&answer.body)), (200, truth.sha256));
         names.insert(segment.uri.clone());
     }
-    let expected: u64 = names
-        .iter()
-        .filter_map(|name| Some(origin.published(name)?.length))
-        .sum();
+    let expected: u64 = names.iter().filter_map(|name| Some(origin.published(name)?.length)).sum();
     assert_eq!(cdn.peer_bytes_of(&names)?, expected);
 
     origin.set_fault(Fault::Missing)?;
@@ -92,9 +82,7 @@ fn two_renditions_have_a_master_and_init_sections() -> Result<()> {
     let http = Http::new()?;
 
     let text = |name: &str| -> Result<String> {
-        Ok(String::from_utf8(
-            http.get(&cdn.url(name), Duration::from_secs(5))?.body,
-        )?)
+        Ok(String::from_utf8(http.get(&cdn.url(name), Duration::from_secs(5))?.body)?)
     };
     let variants = wait_until("the master playlist", TIMEOUT, || {
         let variants = playlist::variants(&text("master.m3u8")?);
@@ -106,9 +94,7 @@ fn two_renditions_have_a_master_and_init_sections() -> Result<()> {
         let rendition = origin.form().renditions()[index];
         assert_eq!(newest.uri, origin.segment_name(rendition, newest.sequence));
         let init = newest.init.as_deref().expect("an init section");
-        let truth = origin
-            .published(init)
-            .expect("the init section is published");
+        let truth = origin.published(init).expect("the init section is published");
         let answer = http.get(&cdn.url(init), Duration::from_secs(5))?;
         assert_eq!(sha256_hex(&answer.body), truth.sha256);
     }
@@ -119,32 +105,21 @@ fn two_renditions_have_a_master_and_init_sections() -> Result<()> {
 fn a_line_is_as_slow_as_it_should_be() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let directory = directory.path();
-    if !namespaces::enter(
-        "others::harness::a_line_is_as_slow_as_it_should_be",
-        directory,
-    )? {
+    if !namespaces::enter("others::harness::a_line_is_as_slow_as_it_should_be", directory)? {
         return Ok(());
     }
     std::fs::write(directory.join("file"), vec![7_u8; 500_000])?;
     let cdn = Cdn::start(directory, directory, &format!("{HUB}:8080"), None)?;
-    let line = Uplink {
-        number: 1,
-        up: "3mbit".to_owned(),
-        down: "4mbit".to_owned(),
-    };
+    let line = Uplink { number: 1, up: "3mbit".to_owned(), down: "4mbit".to_owned() };
     // ffmpeg serves as the HTTP client. It does not matter that the file contains no media.
     let url = format!("http://{HUB}:8080/file");
-    let arguments = ["-nostdin", "-v", "quiet", "-i", &url]
-        .map(str::to_owned)
-        .to_vec();
+    let arguments = ["-nostdin", "-v", "quiet", "-i", &url].map(str::to_owned).to_vec();
     let started = Instant::now();
     let mut client = line.start("client", &tool("ffmpeg")?, arguments, directory)?;
     client.wait_for_end(TIMEOUT)?;
     let took = started.elapsed();
     let served = cdn.requests()?;
-    let request = served
-        .first()
-        .expect("the client reached nginx through its line");
+    let request = served.first().expect("the client reached nginx through its line");
     assert_eq!(request.name(), "file");
     assert_eq!(request.bytes, 500_000);
     // 500 kB take one second at 4 Mbit/s, minus the burst of the token bucket. Without a limit they

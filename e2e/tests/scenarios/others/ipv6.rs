@@ -9,10 +9,7 @@ use crate::steady::{FORMING, expect_only_roots};
 
 #[test]
 fn a_tree_grows_where_there_is_only_ipv6() -> Result<()> {
-    let setup = Setup {
-        address: "::1".to_owned(),
-        ..Setup::default()
-    };
+    let setup = Setup { address: "::1".to_owned(), ..Setup::default() };
     Scene::play("ipv6", setup, |scene| {
         let peer = scene.contributor("4mbit")?;
         scene.start_peers(&vec![peer; 4])?;

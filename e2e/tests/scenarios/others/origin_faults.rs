@@ -33,13 +33,9 @@ fn faults_of_the_origin_are_named_and_survived() -> Result<()> {
             (Fault::Garbage, "invalid"),
         ] {
             let noticed_ms = fault_until(scene, fault, state)?;
-            scene
-                .figures
-                .record(&format!("{state}.named_after_ms"), noticed_ms)?;
+            scene.figures.record(&format!("{state}.named_after_ms"), noticed_ms)?;
             let recovered_ms = recover(scene)?;
-            scene
-                .figures
-                .record(&format!("{state}.fresh_again_after_ms"), recovered_ms)?;
+            scene.figures.record(&format!("{state}.fresh_again_after_ms"), recovered_ms)?;
         }
         scene.expect_flawless("seg")?;
 
@@ -59,13 +55,8 @@ fn fault_until(scene: &Scene, fault: Fault, state: &str) -> Result<i64> {
     scene.origin.set_fault(fault)?;
     wait_for_state(scene, state)?;
     let channel = scene.cli.channel(CHANNEL)?;
-    let problem = channel
-        .get("origin_problem")
-        .and_then(|problem| problem.as_str());
-    ensure!(
-        problem.is_some_and(|problem| !problem.is_empty()),
-        "no reason is given: {channel}"
-    );
+    let problem = channel.get("origin_problem").and_then(|problem| problem.as_str());
+    ensure!(problem.is_some_and(|problem| !problem.is_empty()), "no reason is given: {channel}");
     eprintln!("{fault:?}: {}", problem.unwrap_or_default());
     Ok(unix_ms() - began_ms)
 }
@@ -75,9 +66,7 @@ fn wait_for_state(scene: &Scene, expected: &str) -> Result<()> {
     let reached = wait_until(&format!("the channel says {expected}"), NOTICED, || {
         last = scene.cli.channel(CHANNEL)?.get("origin_state").cloned();
         let state = last.as_ref().and_then(|state| state.as_str());
-        Ok(state
-            .filter(|state| state.eq_ignore_ascii_case(expected))
-            .map(drop))
+        Ok(state.filter(|state| state.eq_ignore_ascii_case(expected)).map(drop))
     });
     reached.with_context(|| format!("it says {last:?}"))
 }
@@ -100,11 +89,7 @@ fn wait_for_fresh(scene: &Scene, since_ms: i64) -> Result<()> {
         Some(scene.origin.published(&name)?.appeared_ms >= since_ms)
     };
     let fresh = wait_until("every player plays on", RECOVERED, || {
-        Ok(scene
-            .viewers
-            .iter()
-            .all(|viewer| is_fresh(viewer) == Some(true))
-            .then_some(()))
+        Ok(scene.viewers.iter().all(|viewer| is_fresh(viewer) == Some(true)).then_some(()))
     });
     fresh.with_context(|| {
         let problems: Vec<_> = scene.viewers.iter().map(Viewer::problems).collect();
@@ -119,17 +104,11 @@ fn jump_back(scene: &mut Scene) -> Result<()> {
     wait_until("the channel says that something is wrong", NOTICED, || {
         let channel = scene.cli.channel(CHANNEL)?;
         let state = channel.get("origin_state").and_then(|state| state.as_str());
-        Ok(state
-            .filter(|state| !state.eq_ignore_ascii_case("live"))
-            .map(drop))
+        Ok(state.filter(|state| !state.eq_ignore_ascii_case("live")).map(drop))
     })?;
-    scene
-        .figures
-        .record("jumped_back.named_after_ms", unix_ms() - began_ms)?;
+    scene.figures.record("jumped_back.named_after_ms", unix_ms() - began_ms)?;
     let recovered_ms = recover(scene)?;
-    scene
-        .figures
-        .record("jumped_back.fresh_again_after_ms", recovered_ms)
+    scene.figures.record("jumped_back.fresh_again_after_ms", recovered_ms)
 }
 
 /// Restarts the packager, so that its numbering starts at 0. This must start a new epoch.
@@ -142,14 +121,9 @@ fn restart_the_numbering(scene: &mut Scene) -> Result<()> {
     let restarted_ms = unix_ms();
     scene.origin.restart_packager()?;
     wait_for_fresh(scene, restarted_ms)?;
-    scene
-        .figures
-        .record("restarted.fresh_again_after_ms", unix_ms() - restarted_ms)?;
+    scene.figures.record("restarted.fresh_again_after_ms", unix_ms() - restarted_ms)?;
     let after = epochs(scene);
-    ensure!(
-        before.iter().zip(&after).all(|(b, a)| a > b),
-        "epochs {before:?} became {after:?}"
-    );
+    ensure!(before.iter().zip(&after).all(|(b, a)| a > b), "epochs {before:?} became {after:?}");
     for viewer in &scene.viewers {
         for segment in viewer.received() {
             let known = scene.origin.name_of(&segment.sha256).is_some();

@@ -14,17 +14,13 @@ use crate::steady::FORMING;
 const PEERS: usize = 6;
 
 fn ask(scene: &Scene, command: &str) -> Result<Value> {
-    Ok(serde_json::from_str(
-        &scene.cli.text(&[command, CHANNEL, "--format", "json"])?,
-    )?)
+    Ok(serde_json::from_str(&scene.cli.text(&[command, CHANNEL, "--format", "json"])?)?)
 }
 
 fn begin(scene: &mut Scene) -> Result<()> {
     let peer = scene.contributor("5mbit")?;
     scene.start_peers(&vec![peer; PEERS])?;
-    scene
-        .wait_for_tree("a tree", FORMING, |tree| tree.roots().len() == 1)
-        .map(drop)
+    scene.wait_for_tree("a tree", FORMING, |tree| tree.roots().len() == 1).map(drop)
 }
 
 /// Stops all peers in the middle between two segments, when none is reading one. Returns the total
@@ -40,18 +36,12 @@ fn end(scene: &mut Scene) -> Result<(Value, u64)> {
         peer.process.wait_for_end(Duration::from_secs(30))?;
     }
     let requests = scene.cdn.requests()?;
-    let logged = requests
-        .iter()
-        .filter(|it| it.is_peer_media())
-        .map(|it| it.bytes)
-        .sum();
+    let logged = requests.iter().filter(|it| it.is_peer_media()).map(|it| it.bytes).sum();
     Ok((ask(scene, "report")?["total"].clone(), logged))
 }
 
 fn number(value: &Value, key: &str) -> Result<f64> {
-    value[key]
-        .as_f64()
-        .with_context(|| format!("{key} in {value}"))
+    value[key].as_f64().with_context(|| format!("{key} in {value}"))
 }
 
 #[test]
@@ -63,10 +53,7 @@ fn the_records_have_the_bytes_of_nginx_and_forecast_the_offload() -> Result<()> 
         let forecast = ask(scene, "forecast")?;
         eprintln!("nginx {logged}\nrecords {total}\nforecast {forecast}");
         let error = number(&total, "bytes_from_cdn")? / logged as f64 - 1.0;
-        ensure!(
-            error.abs() <= 0.001 && total["sessions"] == PEERS,
-            "{total} beside {logged}"
-        );
+        ensure!(error.abs() <= 0.001 && total["sessions"] == PEERS, "{total} beside {logged}");
         let difference = number(&forecast, "offload")? - number(&total, "offload")?;
         ensure!(difference.abs() <= 0.05, "{forecast} beside {total}");
         Ok(())
@@ -99,15 +86,9 @@ fn killing_all_nodes_loses_at_most_a_minute_and_repeats_nothing() -> Result<()> 
         let missing_ms = (unix_ms() - began_ms) as f64 - recorded_ms;
         eprintln!("away {away_ms} ms, missing {missing_ms} ms, nginx {logged}, records {total}");
         // The peers also take some seconds to start and to stop.
-        ensure!(
-            (0.0..65_000.0 + away_ms).contains(&missing_ms),
-            "{missing_ms} ms are missing"
-        );
+        ensure!((0.0..65_000.0 + away_ms).contains(&missing_ms), "{missing_ms} ms are missing");
         ensure!(total["sessions"] == PEERS, "{total}");
-        ensure!(
-            number(&total, "bytes_from_cdn")? <= logged as f64,
-            "{total} beside {logged}"
-        );
+        ensure!(number(&total, "bytes_from_cdn")? <= logged as f64, "{total} beside {logged}");
         Ok(())
     })
 }

@@ -10,30 +10,16 @@ use crate::steady::{FORMING, expect_only_roots};
 #[test]
 fn a_relay_feeds_consumers() -> Result<()> {
     Scene::play("relay", Setup::default(), |scene| {
-        let relay = PeerOptions {
-            role: Role::Relay,
-            ..scene.contributor("200mbit")?
-        };
-        let consumer = PeerOptions {
-            role: Role::Consumer,
-            ..scene.contributor("20mbit")?
-        };
+        let relay = PeerOptions { role: Role::Relay, ..scene.contributor("200mbit")? };
+        let consumer = PeerOptions { role: Role::Consumer, ..scene.contributor("20mbit")? };
         scene.start_peers(&[relay, consumer.clone(), consumer.clone(), consumer])?;
         let relay = scene.peers[0].id.clone();
         let tree = scene.wait_for_tree("the relay feeds all", FORMING, |tree| {
-            tree.place(&relay)
-                .is_some_and(|place| place.children.len() == 3)
+            tree.place(&relay).is_some_and(|place| place.children.len() == 3)
         })?;
-        ensure!(
-            tree.roots().into_iter().eq([relay.as_str()]),
-            "{}",
-            tree.describe()
-        );
+        ensure!(tree.roots().into_iter().eq([relay.as_str()]), "{}", tree.describe());
 
-        let ids: Vec<String> = scene.peers[1..]
-            .iter()
-            .map(|peer| peer.id.clone())
-            .collect();
+        let ids: Vec<String> = scene.peers[1..].iter().map(|peer| peer.id.clone()).collect();
         for id in &ids {
             scene.watch(id, 0)?;
         }

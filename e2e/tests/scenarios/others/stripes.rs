@@ -16,10 +16,7 @@ const PEERS: usize = 8;
 
 #[test]
 fn eight_peers_take_four_stripes_and_lose_one_of_them() -> Result<()> {
-    let setup = Setup {
-        policy: Some(format!("stripes = {STRIPES}\n")),
-        ..Setup::default()
-    };
+    let setup = Setup { policy: Some(format!("stripes = {STRIPES}\n")), ..Setup::default() };
     Scene::play("stripes", setup, |scene| {
         let peer = scene.contributor("20mbit")?;
         scene.start_peers(&vec![peer; PEERS])?;
@@ -57,9 +54,7 @@ fn expect_ranges_only(scene: &mut Scene) -> Result<()> {
     let requests = scene.cdn.requests()?;
     for (stats, after) in before.iter().zip(scene.all_stats()?) {
         let roots = sources(stats).filter(|source| *source == Some(CDN)).count();
-        let still = sources(&after)
-            .filter(|source| *source == Some(CDN))
-            .count();
+        let still = sources(&after).filter(|source| *source == Some(CDN)).count();
         let own = |r: &&espalier_e2e::cdn::Request| r.is_peer_media() && r.peer == stats.peer;
         let own = requests.iter().filter(own).filter(|r| r.at_ms >= from_ms);
         let own: Vec<_> = own.collect();
@@ -70,11 +65,7 @@ fn expect_ranges_only(scene: &mut Scene) -> Result<()> {
             _ => {
                 let whole = own.iter().find(|request| request.status != 206);
                 ensure!(whole.is_none(), "{} took {whole:?} whole", stats.peer);
-                ensure!(
-                    !own.is_empty(),
-                    "{} roots {roots} and took nothing",
-                    stats.peer
-                );
+                ensure!(!own.is_empty(), "{} roots {roots} and took nothing", stats.peer);
             }
         }
     }
@@ -91,10 +82,7 @@ fn expect_ranges_only(scene: &mut Scene) -> Result<()> {
     let each = (whole(&after) - whole(&before)) / PEERS as u64;
     scene.figures.record("cdn_bytes", cdn)?;
     scene.figures.record("bytes_of_each_peer", each)?;
-    ensure!(
-        cdn <= each + each / 4,
-        "{cdn} bytes from the CDN, {each} to each peer"
-    );
+    ensure!(cdn <= each + each / 4, "{cdn} bytes from the CDN, {each} to each peer");
     Ok(())
 }
 
@@ -120,12 +108,7 @@ fn lose_the_busiest(scene: &mut Scene) -> Result<()> {
     scene.play_on(8)?;
     for stats in scene.all_stats()? {
         ensure!(settled(&stats), "{} has {:?}", stats.peer, stats.tracks);
-        ensure!(
-            stats.playout.stalls == 0,
-            "{} stalled: {:?}",
-            stats.peer,
-            stats.playout
-        );
+        ensure!(stats.playout.stalls == 0, "{} stalled: {:?}", stats.peer, stats.playout);
         ensure!(
             sources(&stats).all(|source| source != Some(&victim)),
             "{} takes stripes from the dead",

@@ -14,10 +14,7 @@ use crate::steady::{
 
 #[test]
 fn a_tree_of_twelve_with_two_renditions() -> Result<()> {
-    let setup = Setup {
-        form: Form::TwoRenditions,
-        ..Setup::default()
-    };
+    let setup = Setup { form: Form::TwoRenditions, ..Setup::default() };
     Scene::play("renditions", setup, |scene| {
         let tree = tree_of_twelve(scene, Coming::InWaves)?;
         let track = watch_everyone(scene, &tree)?;
@@ -50,28 +47,17 @@ fn both_renditions(scene: &mut Scene) -> Result<()> {
         scene.watch(id, 1)?;
     }
     let other = scene.track_name(&scene.peers[0], 1)?;
-    let tree = scene.wait_for_tree(
-        "six peers in the second rendition's tree",
-        FORMING,
-        |tree| {
-            tree.places()
-                .iter()
-                .filter(|place| place.track == other)
-                .count()
-                == second.len()
-        },
-    )?;
+    let tree =
+        scene.wait_for_tree("six peers in the second rendition's tree", FORMING, |tree| {
+            tree.places().iter().filter(|place| place.track == other).count() == second.len()
+        })?;
     // A peer that joins a tree may take its first objects from the CDN.
     scene.play_on(2)?;
     let span = scene.play_on(5)?;
     expect_only_roots(scene, &tree, span.from_ms)?;
     for viewer in &scene.viewers {
         viewer.expect_flawless()?;
-        let rendition = if first.iter().any(|id| id == viewer.name()) {
-            "v0"
-        } else {
-            "v1"
-        };
+        let rendition = if first.iter().any(|id| id == viewer.name()) { "v0" } else { "v1" };
         viewer.expect_identical(&scene.origin, rendition)?;
     }
     Ok(())

@@ -25,19 +25,10 @@ const PLAYING: Duration = Duration::from_secs(60);
 
 fn origins() -> Vec<(&'static str, Habits)> {
     let usual = Habits::default();
-    let disturbed = |disturbance| Habits {
-        disturbance,
-        ..usual
-    };
+    let disturbed = |disturbance| Habits { disturbance, ..usual };
     vec![
         ("steady", usual),
-        (
-            "cached",
-            Habits {
-                keeps_playlists: Duration::from_secs(3),
-                ..usual
-            },
-        ),
+        ("cached", Habits { keeps_playlists: Duration::from_secs(3), ..usual }),
         (
             "late",
             Habits {
@@ -79,8 +70,7 @@ fn a_plain_player_gets_what_it_gets_without_espalier() -> Result<()> {
         }
         let have = |count: usize| {
             let mut both = players.iter().flat_map(|(_, one, other)| [one, other]);
-            both.all(|player| player.outcomes().len() >= count)
-                .then_some(())
+            both.all(|player| player.outcomes().len() >= count).then_some(())
         };
         wait_until("the players play", PLAYING, || Ok(have(UNDISTURBED)))?;
         edges.disturb();
@@ -145,9 +135,7 @@ fn by_run(got: &Outcomes) -> Result<Runs<'_>> {
     for (name, outcome) in got {
         let (run, number) = name.split_once('-').context("a segment's name")?;
         let number = number.trim_end_matches(".ts").parse()?;
-        runs.entry(run.parse()?)
-            .or_default()
-            .insert(number, outcome);
+        runs.entry(run.parse()?).or_default().insert(number, outcome);
     }
     Ok(runs)
 }

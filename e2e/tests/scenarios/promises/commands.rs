@@ -22,14 +22,8 @@ fn exit_codes_are_what_scripts_expect() -> Result<()> {
         let intruder = Cli::new(&scene.nodes[0].endpoint, "not-a-token")?;
         let check = |cli: &Cli, line: &str, expect: i32| -> Result<()> {
             let outcome = cli.run(line.split_whitespace())?;
-            ensure!(
-                outcome.code == Some(expect),
-                "espalier {line}: {outcome:?}, not {expect}"
-            );
-            ensure!(
-                expect == 0 || !outcome.stderr.is_empty(),
-                "espalier {line} does not say why"
-            );
+            ensure!(outcome.code == Some(expect), "espalier {line}: {outcome:?}, not {expect}");
+            ensure!(expect == 0 || !outcome.stderr.is_empty(), "espalier {line} does not say why");
             Ok(())
         };
         for line in [
@@ -81,23 +75,14 @@ fn exit_codes_are_what_scripts_expect() -> Result<()> {
             ("espalier-peer play".to_owned(), 64),
             ("espalier-peer play --upload much".to_owned(), 64),
             (peer(&invitation.endpoints[0], CHANNEL, "forged"), 1),
-            (
-                peer(&invitation.endpoints[0], "nothing", &invitation.token),
-                1,
-            ),
+            (peer(&invitation.endpoints[0], "nothing", &invitation.token), 1),
             (peer(&nobody, CHANNEL, &invitation.token), 69),
             ("espalier-orchestrator --help".to_owned(), 0),
             ("espalier-orchestrator".to_owned(), 64),
-            (
-                "espalier-orchestrator --config /nonexistent/node.toml".to_owned(),
-                64,
-            ),
+            ("espalier-orchestrator --config /nonexistent/node.toml".to_owned(), 64),
             ("espalier-signer --help".to_owned(), 0),
             ("espalier-signer".to_owned(), 64),
-            (
-                format!("espalier-signer --origin nonsense --key k --listen {address}"),
-                64,
-            ),
+            (format!("espalier-signer --origin nonsense --key k --listen {address}"), 64),
         ];
         for (line, expect) in table {
             expect_exit(&line, expect, scene.directory())?;
@@ -110,14 +95,9 @@ fn expect_exit(line: &str, expect: i32, directory: &Path) -> Result<()> {
     let mut words = line.split_whitespace();
     let program = words.next().context("a program")?;
     let mut process = Process::start("exit-code", &binary(program)?, words, directory)?;
-    let status = process
-        .wait_for_end(TIMEOUT)
-        .with_context(|| line.to_owned())?;
+    let status = process.wait_for_end(TIMEOUT).with_context(|| line.to_owned())?;
     let log = process.log();
-    ensure!(
-        status.code() == Some(expect),
-        "{line}: {status}, not {expect}\n{log}"
-    );
+    ensure!(status.code() == Some(expect), "{line}: {status}, not {expect}\n{log}");
     Ok(())
 }
 
@@ -125,21 +105,11 @@ fn expect_exit(line: &str, expect: i32, directory: &Path) -> Result<()> {
 fn the_demo_forms_a_tree_and_leaves_nothing_behind() -> Result<()> {
     let scene = tempfile::tempdir()?;
     let report = scene.path().join("report.json");
-    let arguments = [
-        "--headless",
-        "--duration",
-        "20s",
-        "--report",
-        &report.display().to_string(),
-    ]
-    .map(str::to_owned);
+    let arguments = ["--headless", "--duration", "20s", "--report", &report.display().to_string()]
+        .map(str::to_owned);
     let mut demo = start_demo("whole", &arguments, scene.path())?;
     let status = demo.wait_for_end(Duration::from_secs(150))?;
-    ensure!(
-        status.success(),
-        "the demo ended with {status}:\n{}",
-        demo.log()
-    );
+    ensure!(status.success(), "the demo ended with {status}:\n{}", demo.log());
     let report: serde_json::Value = serde_json::from_slice(&fs::read(&report)?)?;
     let mut figures = espalier_e2e::Figures::new("demo");
     figures.record("report", &report)?;

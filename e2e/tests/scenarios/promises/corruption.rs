@@ -31,10 +31,7 @@ fn a_peer_that_alters_bytes_is_left_alone_and_named() -> Result<()> {
         })?;
         let victim = scene.contributor("4mbit")?;
         scene.start_peers(&vec![victim; VICTIMS])?;
-        let ids: Vec<String> = scene.peers[1..]
-            .iter()
-            .map(|peer| peer.id.clone())
-            .collect();
+        let ids: Vec<String> = scene.peers[1..].iter().map(|peer| peer.id.clone()).collect();
         for id in &ids {
             scene.watch(id, 0)?;
         }
@@ -94,9 +91,7 @@ fn separation(scene: &Scene, victim: &str, offender: &str) -> Result<Option<(i64
 
 fn is_named(scene: &Scene, offender: &str) -> Result<bool> {
     let channel = scene.cli.channel(CHANNEL)?;
-    let suspects = channel
-        .get("suspects")
-        .and_then(|suspects| suspects.as_array());
+    let suspects = channel.get("suspects").and_then(|suspects| suspects.as_array());
     let names = |suspect: &serde_json::Value| {
         suspect.get("peer").and_then(|peer| peer.as_str()) == Some(offender)
     };
@@ -106,9 +101,7 @@ fn is_named(scene: &Scene, offender: &str) -> Result<bool> {
 fn is_fed_by(tree: &Tree, peer: &str, offender: &str) -> bool {
     let mut places = tree.places().iter().filter(|place| place.peer == peer);
     places.any(|place| {
-        [&place.source, &place.standby]
-            .iter()
-            .any(|source| source.as_deref() == Some(offender))
+        [&place.source, &place.standby].iter().any(|source| source.as_deref() == Some(offender))
     })
 }
 
@@ -132,12 +125,8 @@ fn record_promptness(scene: &mut Scene, offender: &str, times: &EventTimes) -> R
         .collect();
     let noticed_ms = noticed_after_ms(&altered, times);
     scene.figures.record("named_after_ms", named_ms)?;
-    scene
-        .figures
-        .record_sample("noticed_after_alteration_ms", &noticed_ms)?;
-    scene
-        .figures
-        .record_sample("pair_separated_after_ms", &separated_ms)?;
+    scene.figures.record_sample("noticed_after_alteration_ms", &noticed_ms)?;
+    scene.figures.record_sample("pair_separated_after_ms", &separated_ms)?;
     Ok(())
 }
 
@@ -145,11 +134,7 @@ fn record_promptness(scene: &mut Scene, offender: &str, times: &EventTimes) -> R
 /// detection. This is a lower limit for the time that a corrupt chunk travels.
 fn noticed_after_ms(altered: &[i64], times: &EventTimes) -> Vec<f64> {
     let before = |met: i64| altered.iter().copied().filter(|at| *at <= met).max();
-    times
-        .separated_ms
-        .values()
-        .filter_map(|(met, _)| Some(float_ms(met - before(*met)?)))
-        .collect()
+    times.separated_ms.values().filter_map(|(met, _)| Some(float_ms(met - before(*met)?))).collect()
 }
 
 /// Checks that the victims detected corrupt chunks, and that they only have objects that the origin
@@ -159,17 +144,10 @@ fn expect_clean_books(scene: &Scene, victims: &[String]) -> Result<()> {
     for id in victims {
         let stats = scene.peer(id)?.stats()?;
         noticed += stats.counters.corrupt_chunks;
-        ensure!(
-            stats.playout.stalls == 0,
-            "{id} stalled: {:?}",
-            stats.playout
-        );
+        ensure!(stats.playout.stalls == 0, "{id} stalled: {:?}", stats.playout);
         for object in &stats.objects {
             let genuine = scene.origin.name_of(&object.sha256).is_some();
-            ensure!(
-                genuine,
-                "{id} holds {object:?}, which the origin never published"
-            );
+            ensure!(genuine, "{id} holds {object:?}, which the origin never published");
         }
     }
     ensure!(noticed > 0, "nobody noticed a bad chunk");

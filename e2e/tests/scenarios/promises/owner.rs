@@ -44,12 +44,8 @@ fn a_killed_owner_is_replaced_and_no_viewer_notices() -> Result<()> {
         scene.figures.record("loaded_groups", stage.doors.len())?;
         scene.figures.record("joins_of_the_load", joins)?;
         scene.figures.record_sample("first_join_ms", &home)?;
-        scene
-            .figures
-            .record_sample("first_join_any_group_ms", &all)?;
-        scene
-            .figures
-            .record_sample("first_join_slowest_group_ms", &last)?;
+        scene.figures.record_sample("first_join_any_group_ms", &all)?;
+        scene.figures.record_sample("first_join_slowest_group_ms", &last)?;
         stage.expect_obedience(scene)?;
         stage.expect_nobody_noticed(scene)
     })

@@ -18,20 +18,15 @@ fn a_tree_of_twelve_and_its_losses() -> Result<()> {
     Scene::play("tree", Setup::default(), |scene| {
         let tree = tree_of_twelve(scene, Coming::InWaves)?;
         let track = watch_everyone(scene, &tree)?;
-        let deepest = tree
-            .places()
-            .iter()
-            .max_by_key(|place| place.depth)
-            .context("a deepest peer")?;
+        let deepest =
+            tree.places().iter().max_by_key(|place| place.depth).context("a deepest peer")?;
         let player = Player::at(scene, scene.peer(&deepest.peer)?, Duration::from_secs(10))?;
         expect_steady(scene, &tree, &track, "seg", 6)?;
         let pictures = player.expect_flawless(Duration::from_secs(40))?;
         scene.figures.record("pictures_played", pictures)?;
         kill_an_interior_peer(scene, &track)?;
         let compared = scene.expect_flawless("seg")?;
-        scene
-            .figures
-            .record("segments_played_and_compared", compared)
+        scene.figures.record("segments_played_and_compared", compared)
     })
 }
 
@@ -48,17 +43,10 @@ fn kill_an_interior_peer(scene: &mut Scene, track: &str) -> Result<()> {
         .max_by_key(|(_, descendants)| descendants.len())
         .context("an interior peer with three descendants")?;
     let heads: BTreeSet<&str> = victim.children.iter().map(String::as_str).collect();
-    eprintln!(
-        "killing {} with children {heads:?} and descendants {descendants:?}",
-        victim.peer
-    );
+    eprintln!("killing {} with children {heads:?} and descendants {descendants:?}", victim.peer);
 
     let killed_ms = unix_ms();
-    let peer = scene
-        .peers
-        .iter_mut()
-        .find(|peer| peer.id == victim.peer)
-        .context("the victim")?;
+    let peer = scene.peers.iter_mut().find(|peer| peer.id == victim.peer).context("the victim")?;
     peer.process.kill()?;
     scene.forget(&victim.peer);
     let after = scene.wait_for_tree("the tree without the victim", FORMING, |tree| {
@@ -74,39 +62,21 @@ fn kill_an_interior_peer(scene: &mut Scene, track: &str) -> Result<()> {
         let arrivals = arrivals(&stats, track, &scene.origin, "seg");
         let missing = gaps(&arrivals);
         ensure!(missing.is_empty(), "{id} misses {missing:?} after the kill");
-        ensure!(
-            stats.playout.stalls == 0,
-            "{id} stalled: {:?}",
-            stats.playout
-        );
+        ensure!(stats.playout.stalls == 0, "{id} stalled: {:?}", stats.playout);
         let to_ms = killed_ms + 10_000;
-        worst.push(worst_lateness_ms(
-            &arrivals,
-            killed_ms - 2500,
-            to_ms,
-            20_000,
-        )?);
+        worst.push(worst_lateness_ms(&arrivals, killed_ms - 2500, to_ms, 20_000)?);
     }
     let touched = scene.cdn.media_by_peer(killed_ms)?;
-    scene
-        .figures
-        .record("kill.descendants", descendants.len())?;
+    scene.figures.record("kill.descendants", descendants.len())?;
     scene.figures.record("kill.tree_whole_again_ms", whole_ms)?;
     scene.figures.record_sample("kill.lateness_ms", &worst)?;
     let roots = before.roots();
-    let heads_objects: Vec<usize> = heads
-        .iter()
-        .map(|head| touched.get(*head).map_or(0, BTreeSet::len))
-        .collect();
-    scene
-        .figures
-        .record("kill.cdn_objects_of_heads", heads_objects)?;
+    let heads_objects: Vec<usize> =
+        heads.iter().map(|head| touched.get(*head).map_or(0, BTreeSet::len)).collect();
+    scene.figures.record("kill.cdn_objects_of_heads", heads_objects)?;
     for (peer, names) in &touched {
         let allowed = roots.contains(peer.as_str()) || heads.contains(peer.as_str());
-        ensure!(
-            allowed,
-            "{peer} is no orphan head and took {names:?} from the CDN"
-        );
+        ensure!(allowed, "{peer} is no orphan head and took {names:?} from the CDN");
     }
     for viewer in &scene.viewers {
         viewer.expect_flawless()?;

@@ -11,24 +11,11 @@ use std::collections::BTreeMap;
 use crate::hls::line::Tag;
 
 /// The attributes that are equal in all copies of a variant. Players compare them too.
-const VARIANT: &[&str] = &[
-    "BANDWIDTH",
-    "RESOLUTION",
-    "FRAME-RATE",
-    "CODECS",
-    "VIDEO-RANGE",
-    "HDCP-LEVEL",
-];
+const VARIANT: &[&str] =
+    &["BANDWIDTH", "RESOLUTION", "FRAME-RATE", "CODECS", "VIDEO-RANGE", "HDCP-LEVEL"];
 /// The attributes that are equal in all copies of a rendition.
-const RENDITION: &[&str] = &[
-    "TYPE",
-    "NAME",
-    "LANGUAGE",
-    "ASSOC-LANGUAGE",
-    "CHARACTERISTICS",
-    "CHANNELS",
-    "FORCED",
-];
+const RENDITION: &[&str] =
+    &["TYPE", "NAME", "LANGUAGE", "ASSOC-LANGUAGE", "CHARACTERISTICS", "CHANNELS", "FORCED"];
 /// The attributes with which a variant names its rendition groups.
 const GROUPS: [&str; 3] = ["AUDIO", "VIDEO", "SUBTITLES"];
 

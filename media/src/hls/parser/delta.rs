@@ -60,9 +60,7 @@ impl Delta {
             Some((known, playlist.segments.get(index)?))
         });
         // The known playlist is recent, so some of its segments are listed again.
-        let continues = both
-            .next()
-            .is_some_and(|(known, listed)| is_same(known, listed));
+        let continues = both.next().is_some_and(|(known, listed)| is_same(known, listed));
         if !continues || !both.all(|(known, listed)| is_same(known, listed)) {
             return Err(PlaylistError::Skipped);
         }
@@ -114,9 +112,7 @@ impl Parser {
     pub(super) fn resume(&mut self, delta: &mut Delta) -> Result<(), PlaylistError> {
         let known = &mut delta.known.segments;
         known.retain(|segment| segment.sequence >= self.media_sequence);
-        let begins = known
-            .first()
-            .is_some_and(|first| first.sequence == self.media_sequence);
+        let begins = known.first().is_some_and(|first| first.sequence == self.media_sequence);
         if !begins || known.len() < delta.skipped {
             return Err(PlaylistError::Skipped);
         }

@@ -26,8 +26,7 @@ impl AddressBook {
     /// Replaces the recorded addresses. A node's own report is dropped if its recorded address has
     /// changed.
     pub fn follow(&mut self, nodes: BTreeMap<RaftNodeId, String>) {
-        self.learned
-            .retain(|node, _| self.known.get(node) == nodes.get(node));
+        self.learned.retain(|node, _| self.known.get(node) == nodes.get(node));
         self.known = nodes;
     }
 
@@ -141,19 +140,13 @@ mod tests {
         let mut state = MetaState::default();
         assert!(register_addresses(&state, 1, &at("here"), false).is_some());
         assert!(register_addresses(&state, 1, &at("here"), true).is_none());
-        state.apply(
-            &MetaEntry::new(1, vec![add]),
-            LogPosition { term: 1, index: 1 },
-        );
+        state.apply(&MetaEntry::new(1, vec![add]), LogPosition { term: 1, index: 1 });
         assert!(register_addresses(&state, 1, &at("here"), false).is_some());
         assert!(register_addresses(&state, 1, &at("here"), true).is_none());
         assert!(register_addresses(&state, 1, &at("there"), true).is_some());
         let (from, to) = (NodePhase::Active, NodePhase::Leaving);
         let leave = MetaOp::SetNodePhase { node, from, to };
-        state.apply(
-            &MetaEntry::new(1, vec![leave]),
-            LogPosition { term: 1, index: 2 },
-        );
+        state.apply(&MetaEntry::new(1, vec![leave]), LogPosition { term: 1, index: 2 });
         assert!(register_addresses(&state, 1, &at("there"), false).is_none());
     }
 
@@ -181,9 +174,6 @@ mod tests {
         let led = Leadership::Follower { leader: 5, term: 3 };
         let asked = [0, 1, 2, 3].map(|attempt| ask(led, attempt));
         assert_eq!(asked, [Some(5), Some(1), Some(5), Some(5)]);
-        assert_eq!(
-            next_node_to_ask(Leadership::Unknown, 2, &BTreeMap::new(), 0),
-            None
-        );
+        assert_eq!(next_node_to_ask(Leadership::Unknown, 2, &BTreeMap::new(), 0), None);
     }
 }

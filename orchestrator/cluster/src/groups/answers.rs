@@ -176,10 +176,7 @@ mod tests {
 
     /// A request with entries after `previous`, up to `last`.
     fn append(previous: u64, last: u64) -> AppendEntriesRequest<Types<TokioRuntime>> {
-        let entry = |index| Entry {
-            log_id: id(index),
-            payload: EntryPayload::Blank,
-        };
+        let entry = |index| Entry { log_id: id(index), payload: EntryPayload::Blank };
         AppendEntriesRequest {
             vote: Vote::<TokioRuntime>::from_leader_id(Leader::new(3, 1), true),
             prev_log_id: Some(id(previous)),

@@ -37,11 +37,7 @@ pub fn led_groups(
             true => status.caught_up(CAUGHT_UP),
             false => elsewhere(status),
         };
-        Some(LedGroup {
-            group: status.group,
-            leader,
-            caught_up,
-        })
+        Some(LedGroup { group: status.group, leader, caught_up })
     });
     led.collect()
 }
@@ -75,11 +71,7 @@ pub fn plan_moves(groups: &[LedGroup], eligible: &BTreeSet<RaftNodeId>, limit: u
             break;
         };
         let from = groups[at].leader;
-        moves.push(Move {
-            group: groups[at].group,
-            from,
-            to,
-        });
+        moves.push(Move { group: groups[at].group, from, to });
         groups[at].leader = to;
         load.entry(from).and_modify(|count| *count -= 1);
         load.entry(to).and_modify(|count| *count += 1);
@@ -93,10 +85,7 @@ fn evacuation(
     eligible: &BTreeSet<RaftNodeId>,
     load: &BTreeMap<RaftNodeId, usize>,
 ) -> Option<(usize, RaftNodeId)> {
-    let mut leaving = groups
-        .iter()
-        .enumerate()
-        .filter(|(_, led)| !eligible.contains(&led.leader));
+    let mut leaving = groups.iter().enumerate().filter(|(_, led)| !eligible.contains(&led.leader));
     leaving.find_map(|(at, led)| Some((at, emptiest(&led.caught_up, load)?)))
 }
 
@@ -109,10 +98,7 @@ fn levelling(
         load.iter().map(|(node, count)| (*count, *node)).collect();
     donors.sort_by_key(|(count, node)| (std::cmp::Reverse(*count), *node));
     donors.into_iter().find_map(|(count, donor)| {
-        let mut own = groups
-            .iter()
-            .enumerate()
-            .filter(|(_, led)| led.leader == donor);
+        let mut own = groups.iter().enumerate().filter(|(_, led)| led.leader == donor);
         own.find_map(|(at, led)| {
             let to = emptiest(&led.caught_up, load)?;
             (load[&to] + 2 <= count).then_some((at, to))
@@ -124,11 +110,7 @@ fn emptiest(
     candidates: &BTreeSet<RaftNodeId>,
     load: &BTreeMap<RaftNodeId, usize>,
 ) -> Option<RaftNodeId> {
-    candidates
-        .iter()
-        .filter_map(|node| Some((load.get(node)?, *node)))
-        .min()
-        .map(|(_, node)| node)
+    candidates.iter().filter_map(|node| Some((load.get(node)?, *node))).min().map(|(_, node)| node)
 }
 
 #[cfg(test)]
@@ -137,11 +119,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn led(group: u32, leader: RaftNodeId, caught_up: &[RaftNodeId]) -> LedGroup {
-        LedGroup {
-            group: GroupId(group),
-            leader,
-            caught_up: caught_up.iter().copied().collect(),
-        }
+        LedGroup { group: GroupId(group), leader, caught_up: caught_up.iter().copied().collect() }
     }
 
     fn nodes(ids: &[RaftNodeId]) -> BTreeSet<RaftNodeId> {
@@ -150,35 +128,19 @@ mod tests {
 
     #[test]
     fn a_difference_of_one_moves_no_leadership() {
-        let groups = [
-            led(0, 1, &[1, 2, 3]),
-            led(1, 1, &[1, 2, 3]),
-            led(2, 2, &[1, 2, 3]),
-        ];
+        let groups = [led(0, 1, &[1, 2, 3]), led(1, 1, &[1, 2, 3]), led(2, 2, &[1, 2, 3])];
         assert_eq!(plan_moves(&groups, &nodes(&[1, 2]), 8), vec![]);
     }
 
     #[test]
     fn a_drained_node_transfers_all_its_leaderships() {
-        let groups = [
-            led(0, 1, &[1, 2, 3]),
-            led(1, 1, &[1, 2, 3]),
-            led(2, 2, &[1, 2, 3]),
-        ];
+        let groups = [led(0, 1, &[1, 2, 3]), led(1, 1, &[1, 2, 3]), led(2, 2, &[1, 2, 3])];
         let moves = plan_moves(&groups, &nodes(&[2, 3]), 8);
         assert_eq!(
             moves,
             vec![
-                Move {
-                    group: GroupId(0),
-                    from: 1,
-                    to: 3
-                },
-                Move {
-                    group: GroupId(1),
-                    from: 1,
-                    to: 2
-                }
+                Move { group: GroupId(0), from: 1, to: 3 },
+                Move { group: GroupId(1), from: 1, to: 2 }
             ]
         );
     }

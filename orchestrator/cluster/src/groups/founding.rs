@@ -50,10 +50,8 @@ pub fn start_decision(
         return StartDecision::DataLost;
     }
     let others = founders.iter().filter(|node| **node != me);
-    let missing: BTreeSet<RaftNodeId> = others
-        .filter(|node| answers.get(node) != Some(&FounderAnswer::New))
-        .copied()
-        .collect();
+    let missing: BTreeSet<RaftNodeId> =
+        others.filter(|node| answers.get(node) != Some(&FounderAnswer::New)).copied().collect();
     let majority = founders.len() / 2 + 1;
     if missing.is_empty() || missing.len() + 1 < majority {
         StartDecision::Start
@@ -108,11 +106,7 @@ mod tests {
     fn check(founders: u64, answers: &[(RaftNodeId, FounderAnswer)], expect: StartDecision) {
         let founders: BTreeSet<RaftNodeId> = (1..=founders).collect();
         let answers = answers.iter().copied().collect();
-        assert_eq!(
-            start_decision(&founders, 1, &answers),
-            expect,
-            "{founders:?} {answers:?}"
-        );
+        assert_eq!(start_decision(&founders, 1, &answers), expect, "{founders:?} {answers:?}");
     }
 
     fn wait(nodes: &[RaftNodeId]) -> StartDecision {
@@ -158,9 +152,7 @@ mod tests {
             answering: BTreeSet::new(),
         };
         let answer = |status: GroupStatus| {
-            let led = status
-                .leader
-                .map(|leader| Leadership::Follower { leader, term: 3 });
+            let led = status.leader.map(|leader| Leadership::Follower { leader, term: 3 });
             answer_about(3, &MetaState::default(), &status, led.unwrap_or_default())
         };
         assert_eq!(answer(status(0, None)), New);

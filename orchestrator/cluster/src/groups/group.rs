@@ -79,9 +79,7 @@ pub(crate) struct Inner<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> {
 
 impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> Clone for Group<Rt, R, S> {
     fn clone(&self) -> Self {
-        Group {
-            inner: Arc::clone(&self.inner),
-        }
+        Group { inner: Arc::clone(&self.inner) }
     }
 }
 
@@ -114,11 +112,7 @@ impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> Group<Rt, R, S> {
         N::Network: NetSnapshot<Types<Rt>, SnapshotData = S::File>,
         L: RaftLogStorage<Types<Rt>>,
     {
-        let Placement {
-            node,
-            group: id,
-            settings,
-        } = placement;
+        let Placement { node, group: id, settings } = placement;
         let config = settings.config(id.to_string());
         let config = config.map_err(|error| StartError::Settings(Box::new(error)))?;
         let (applied_tx, applied) = watch::<Rt, _>(None);
@@ -127,14 +121,7 @@ impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> Group<Rt, R, S> {
             .await
             .map_err(|error| StartError::Storage(error.to_string()))?;
         let (leadership_tx, leadership) = watch::<Rt, _>(Leadership::Unknown);
-        let inner = Arc::new(Inner {
-            id,
-            node,
-            raft,
-            shared,
-            applied,
-            leadership,
-        });
+        let inner = Arc::new(Inner { id, node, raft, shared, applied, leadership });
         group_task::spawn(&inner, settings, leadership_tx);
         Ok(Group { inner })
     }
@@ -183,10 +170,7 @@ impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> Group<Rt, R, S> {
         command: Bytes,
     ) -> Result<(LogPosition, Bytes), ProposeError> {
         if command.len() > MAX_COMMAND {
-            return Err(ProposeError::TooLarge {
-                size: command.len(),
-                limit: MAX_COMMAND,
-            });
+            return Err(ProposeError::TooLarge { size: command.len(), limit: MAX_COMMAND });
         }
         let (responder, answer) = ProgressResponder::complete_only();
         let leader = LeaderId::<Rt>::new(term, self.inner.node).to_committed();
@@ -332,10 +316,7 @@ impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> Group<Rt, R, S> {
 
 fn watch<Rt: AsyncRuntime, T: Send + Sync>(
     init: T,
-) -> (
-    openraft::type_config::alias::WatchSenderOf<Types<Rt>, T>,
-    WatchReceiverOf<Types<Rt>, T>,
-) {
+) -> (openraft::type_config::alias::WatchSenderOf<Types<Rt>, T>, WatchReceiverOf<Types<Rt>, T>) {
     use openraft::async_runtime::watch::Watch;
     <<Types<Rt> as RaftTypeConfig>::AsyncRuntime as AsyncRuntime>::Watch::channel(init)
 }

@@ -105,12 +105,7 @@ pub(crate) async fn snapshot<Rt: AsyncRuntime, R: Replica, S: SnapshotStore>(
         let mut state = lock(&inner.shared.state);
         state.log_bytes = state.log_bytes.saturating_sub(covered);
     }
-    inner
-        .raft
-        .trigger()
-        .snapshot()
-        .await
-        .map_err(|error| io::Error::other(error.to_string()))
+    inner.raft.trigger().snapshot().await.map_err(|error| io::Error::other(error.to_string()))
 }
 
 async fn latest_size<Rt: AsyncRuntime, R: Replica, S: SnapshotStore>(
@@ -133,36 +128,11 @@ mod tests {
     fn a_node_leads_once_its_first_entry_is_applied() {
         let at = |term| Some(LogPosition { term, index: 9 });
         let table = [
-            (
-                ServerState::Leader,
-                Some(1),
-                at(5),
-                Leadership::Leader { term: 5 },
-            ),
-            (
-                ServerState::Leader,
-                Some(1),
-                at(4),
-                Leadership::Preparing { term: 5 },
-            ),
-            (
-                ServerState::Leader,
-                None,
-                None,
-                Leadership::Preparing { term: 5 },
-            ),
-            (
-                ServerState::Follower,
-                Some(2),
-                at(5),
-                Leadership::Follower { leader: 2, term: 5 },
-            ),
-            (
-                ServerState::Learner,
-                Some(2),
-                None,
-                Leadership::Follower { leader: 2, term: 5 },
-            ),
+            (ServerState::Leader, Some(1), at(5), Leadership::Leader { term: 5 }),
+            (ServerState::Leader, Some(1), at(4), Leadership::Preparing { term: 5 }),
+            (ServerState::Leader, None, None, Leadership::Preparing { term: 5 }),
+            (ServerState::Follower, Some(2), at(5), Leadership::Follower { leader: 2, term: 5 }),
+            (ServerState::Learner, Some(2), None, Leadership::Follower { leader: 2, term: 5 }),
             (ServerState::Candidate, None, at(4), Leadership::Unknown),
             (ServerState::Follower, Some(1), at(4), Leadership::Unknown),
         ];

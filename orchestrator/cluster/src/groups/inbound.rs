@@ -88,22 +88,14 @@ impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> Inbound<Rt, S> for Group<Rt
         request: TransferLeaderRequest<Types<Rt>>,
     ) -> Reply<TransferLeaderResponse<Types<Rt>>> {
         let raft = self.inner.raft.clone();
-        async move {
-            raft.handle_transfer_leader(request)
-                .await
-                .map_err(Stopped::of)
-        }
-        .boxed()
+        async move { raft.handle_transfer_leader(request).await.map_err(Stopped::of) }.boxed()
     }
 
     fn install(&self, vote: Vote<Rt>, file: S::File) -> Reply<SnapshotResponse<Types<Rt>>> {
         let raft = self.inner.raft.clone();
         async move {
             let meta = decode_meta::<Rt>(file.meta()).map_err(Stopped::of)?;
-            let snapshot: SnapshotOf<Types<Rt>, S::File> = Snapshot {
-                meta,
-                snapshot: file,
-            };
+            let snapshot: SnapshotOf<Types<Rt>, S::File> = Snapshot { meta, snapshot: file };
             let installed = raft.install_full_snapshot(vote, snapshot).await;
             installed.map_err(Stopped::of)
         }

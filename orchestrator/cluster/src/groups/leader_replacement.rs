@@ -97,11 +97,7 @@ impl LeaderReplacement {
     /// Creates an engine without groups or connections.
     #[must_use]
     pub fn new(me: RaftNodeId) -> Self {
-        LeaderReplacement {
-            me,
-            groups: BTreeMap::new(),
-            commands: VecDeque::new(),
-        }
+        LeaderReplacement { me, groups: BTreeMap::new(), commands: VecDeque::new() }
     }
 
     /// Sets the voters of a group, in any order. The group is known from then on.
@@ -163,13 +159,8 @@ impl LeaderReplacement {
     /// Returns when [`LeaderReplacement::handle_timeout`] must be called next.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Duration> {
-        let campaigns = self
-            .groups
-            .values()
-            .filter_map(|watched| watched.campaign.as_ref());
-        campaigns
-            .map(|campaign| campaign.next.min(campaign.until))
-            .min()
+        let campaigns = self.groups.values().filter_map(|watched| watched.campaign.as_ref());
+        campaigns.map(|campaign| campaign.next.min(campaign.until)).min()
     }
 
     /// Returns the next command, oldest first.
@@ -184,8 +175,7 @@ impl LeaderReplacement {
             if !led || watched.campaign.is_some() || !watched.voters.contains(&self.me) {
                 continue;
             }
-            self.commands
-                .push_back(ReplacementCommand::DropLease { group, vote });
+            self.commands.push_back(ReplacementCommand::DropLease { group, vote });
             watched.campaign = Some(Campaign {
                 gone: node,
                 next: now + stagger(self.me, group, node, &watched.voters),
@@ -199,11 +189,7 @@ impl LeaderReplacement {
 /// Returns how long this node waits before it becomes a candidate. The order of the candidates
 /// depends on the group, so that the groups of a dead node spread over the remaining nodes.
 fn stagger(me: RaftNodeId, group: GroupId, gone: RaftNodeId, voters: &[RaftNodeId]) -> Duration {
-    let alive: Vec<RaftNodeId> = voters
-        .iter()
-        .copied()
-        .filter(|voter| *voter != gone)
-        .collect();
+    let alive: Vec<RaftNodeId> = voters.iter().copied().filter(|voter| *voter != gone).collect();
     let Some(place) = alive.iter().position(|voter| *voter == me) else {
         return STAGGER;
     };
@@ -223,11 +209,7 @@ mod tests {
     }
 
     fn leads(candidate: RaftNodeId, term: u64) -> SeenVote {
-        SeenVote {
-            term,
-            candidate,
-            committed: true,
-        }
+        SeenVote { term, candidate, committed: true }
     }
 
     fn engine(me: RaftNodeId, leader: RaftNodeId) -> LeaderReplacement {
@@ -261,14 +243,8 @@ mod tests {
         // The remaining voters are 2 and 3. In group 2 the first of them is the first candidate.
         let mut first = engine(2, 1);
         first.handle_link(1, LinkEvent::Refused, ms(10));
-        let drop = ReplacementCommand::DropLease {
-            group: G,
-            vote: leads(1, 4),
-        };
-        assert_eq!(
-            drain(&mut first),
-            vec![drop, ReplacementCommand::Elect { group: G }]
-        );
+        let drop = ReplacementCommand::DropLease { group: G, vote: leads(1, 4) };
+        assert_eq!(drain(&mut first), vec![drop, ReplacementCommand::Elect { group: G }]);
         assert_eq!(first.poll_timeout(), Some(ms(10) + RETRY));
 
         let mut second = engine(3, 1);
@@ -295,23 +271,12 @@ mod tests {
         engine.handle_timeout(ms(30));
         let elections = drain(&mut engine).len() - 1;
         assert_eq!(elections, 3);
-        engine.handle_vote(
-            G,
-            SeenVote {
-                term: 5,
-                candidate: 2,
-                committed: false,
-            },
-            ms(31),
-        );
+        engine.handle_vote(G, SeenVote { term: 5, candidate: 2, committed: false }, ms(31));
         engine.handle_timeout(ms(41));
         assert_eq!(drain(&mut engine), vec![]);
         assert_eq!(engine.poll_timeout(), Some(ms(31) + ELECTION));
         engine.handle_timeout(ms(31) + ELECTION);
-        assert_eq!(
-            drain(&mut engine),
-            vec![ReplacementCommand::Elect { group: G }]
-        );
+        assert_eq!(drain(&mut engine), vec![ReplacementCommand::Elect { group: G }]);
     }
 
     #[test]

@@ -32,10 +32,8 @@ pub(crate) struct Applied<Rt: AsyncRuntime, R> {
 
 impl<Rt: AsyncRuntime, R: Clone> Applied<Rt, R> {
     pub(crate) fn freeze(&self) -> (SnapshotMeta<Rt>, R) {
-        let meta = SnapshotMeta::<Rt> {
-            last_log_id: self.last,
-            last_membership: self.membership.clone(),
-        };
+        let meta =
+            SnapshotMeta::<Rt> { last_log_id: self.last, last_membership: self.membership.clone() };
         (meta, self.replica.clone())
     }
 }
@@ -69,10 +67,7 @@ impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> Machine<Rt, R, S> {
             state: Mutex::new(state),
             snapshots: SnapshotPublisher::new(snapshots),
         });
-        let machine = Machine {
-            shared: Arc::clone(&shared),
-            applied: Mutex::new(applied),
-        };
+        let machine = Machine { shared: Arc::clone(&shared), applied: Mutex::new(applied) };
         (machine, shared)
     }
 
@@ -133,9 +128,7 @@ impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> RaftStateMachine<Types<Rt>>
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder<Rt, R, S> {
-        Builder {
-            shared: Arc::clone(&self.shared),
-        }
+        Builder { shared: Arc::clone(&self.shared) }
     }
 
     async fn install_snapshot(
@@ -144,11 +137,7 @@ impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> RaftStateMachine<Types<Rt>>
         snapshot: S::File,
     ) -> Result<(), io::Error> {
         let like = lock(&self.shared.state).replica.clone();
-        let replica = self
-            .shared
-            .snapshots
-            .install::<Rt, R>(meta.clone(), snapshot, like)
-            .await?;
+        let replica = self.shared.snapshots.install::<Rt, R>(meta.clone(), snapshot, like).await?;
         {
             let mut state = lock(&self.shared.state);
             state.last = meta.last_log_id;

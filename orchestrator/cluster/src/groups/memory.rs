@@ -24,17 +24,11 @@ impl SnapshotStore for MemorySnapshots {
     type File = MemorySnapshot;
 
     fn spool(&self, meta: &[u8]) -> io::Result<Self::Spool> {
-        Ok(Spool {
-            meta: meta.to_vec(),
-            content: Vec::new(),
-        })
+        Ok(Spool { meta: meta.to_vec(), content: Vec::new() })
     }
 
     fn seal(&self, spool: Self::Spool) -> io::Result<MemorySnapshot> {
-        Ok(MemorySnapshot {
-            meta: spool.meta.into(),
-            content: spool.content.into(),
-        })
+        Ok(MemorySnapshot { meta: spool.meta.into(), content: spool.content.into() })
     }
 
     fn publish(
@@ -44,10 +38,7 @@ impl SnapshotStore for MemorySnapshots {
     ) -> io::Result<()> {
         let mut content = Vec::new();
         fill(&mut content)?;
-        *lock(&self.latest) = Some(MemorySnapshot {
-            meta: meta.into(),
-            content: content.into(),
-        });
+        *lock(&self.latest) = Some(MemorySnapshot { meta: meta.into(), content: content.into() });
         Ok(())
     }
 

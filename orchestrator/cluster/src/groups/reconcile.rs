@@ -106,24 +106,15 @@ fn voters(
     group: &GroupStatus,
 ) -> BTreeSet<RaftNodeId> {
     let ready = |node: &RaftNodeId| {
-        let has_log = group
-            .matched
-            .get(node)
-            .is_some_and(|at| at + MAX_LAG >= group.last_log_index);
+        let has_log =
+            group.matched.get(node).is_some_and(|at| at + MAX_LAG >= group.last_log_index);
         group.voters.contains(node) || has_log
     };
-    let votes = wanted
-        .iter()
-        .filter(|(_, (_, votes))| *votes)
-        .map(|(node, _)| *node);
+    let votes = wanted.iter().filter(|(_, (_, votes))| *votes).map(|(node, _)| *node);
     let voters: BTreeSet<RaftNodeId> = votes.filter(ready).collect();
     // While a new voter catches up, leaving voters stay, because their votes may be needed.
     let all_ready = voters.len() == wanted.values().filter(|(_, votes)| *votes).count();
-    if all_ready {
-        voters
-    } else {
-        voters.union(&group.voters).copied().collect()
-    }
+    if all_ready { voters } else { voters.union(&group.voters).copied().collect() }
 }
 
 fn activate(node: NodeId) -> MetaOp {
@@ -148,9 +139,7 @@ pub fn note_nodes(state: &MetaState, groups: &[GroupStatus]) -> Vec<MetaOp> {
                 (votes && has_log).then(|| activate(*node))
             }
             (NodePhase::Joining, Membership::Learner) => {
-                let member = groups
-                    .iter()
-                    .all(|group| group.members.contains_key(&node.0));
+                let member = groups.iter().all(|group| group.members.contains_key(&node.0));
                 member.then(|| activate(*node))
             }
             (NodePhase::Leaving, _) => {
@@ -178,23 +167,13 @@ mod tests {
     use super::*;
 
     fn record(node: RaftNodeId, phase: NodePhase) -> NodeRecord {
-        let addresses = NodeAddresses {
-            cluster: vec![format!("n{node}:7301")],
-            ..Default::default()
-        };
-        NodeRecord {
-            addresses,
-            membership: Membership::Voter,
-            phase,
-        }
+        let addresses =
+            NodeAddresses { cluster: vec![format!("n{node}:7301")], ..Default::default() };
+        NodeRecord { addresses, membership: Membership::Voter, phase }
     }
 
     fn state(nodes: &[(RaftNodeId, NodePhase)]) -> MetaState {
-        let cluster = ClusterRecord {
-            id: "c".into(),
-            version: 1,
-            shards: 2,
-        };
+        let cluster = ClusterRecord { id: "c".into(), version: 1, shards: 2 };
         let mut ops = vec![MetaOp::Initialise { cluster }];
         ops.extend(nodes.iter().map(|(node, phase)| MetaOp::AddNode {
             node: NodeId(*node),
@@ -222,9 +201,7 @@ mod tests {
             snapshot: None,
             purged: None,
             voters: voters.iter().copied().collect(),
-            members: members
-                .map(|node| (*node, info(&record(*node, NodePhase::Active))))
-                .collect(),
+            members: members.map(|node| (*node, info(&record(*node, NodePhase::Active)))).collect(),
             changing: false,
             matched: matched.iter().copied().collect(),
             answering: voters.iter().chain(learners).copied().collect(),
@@ -245,10 +222,7 @@ mod tests {
 
     #[test]
     fn an_unfinished_change_is_completed_first() {
-        assert_eq!(
-            next_step(&MetaState::default(), &group(&[1], &[], &[])),
-            None
-        );
+        assert_eq!(next_step(&MetaState::default(), &group(&[1], &[], &[])), None);
         let mut changing = group(&[1], &[], &[]);
         changing.changing = true;
         assert_eq!(
@@ -272,10 +246,7 @@ mod tests {
         let behind = group(&[1], &[2], &[(1, 1_000), (2, 100)]);
         assert_eq!(next_step(&state, &behind), None);
         let near = group(&[1], &[2], &[(1, 1_000), (2, 900)]);
-        assert_eq!(
-            next_step(&state, &near),
-            Some(Step::SetVoters(set(&[1, 2])))
-        );
+        assert_eq!(next_step(&state, &near), Some(Step::SetVoters(set(&[1, 2]))));
     }
 
     #[test]
@@ -284,10 +255,7 @@ mod tests {
         let behind = group(&[1, 2, 3], &[4], &[(4, 1)]);
         assert_eq!(next_step(&state, &behind), None);
         let near = group(&[1, 2, 3], &[4], &[(4, 999)]);
-        assert_eq!(
-            next_step(&state, &near),
-            Some(Step::SetVoters(set(&[1, 2, 4])))
-        );
+        assert_eq!(next_step(&state, &near), Some(Step::SetVoters(set(&[1, 2, 4]))));
         let after = group(&[1, 2, 4], &[3], &[]);
         assert_eq!(next_step(&state, &after), Some(Step::RemoveLearner(3)));
     }
@@ -296,17 +264,11 @@ mod tests {
     fn voters_leave_only_if_a_majority_of_the_others_answers() {
         let leaving = state(&[(1, Leaving), (2, Active), (3, Active), (4, Leaving)]);
         let mut group = group(&[3, 1, 2, 4], &[], &[]);
-        assert_eq!(
-            next_step(&leaving, &group),
-            Some(Step::SetVoters(set(&[2, 3])))
-        );
+        assert_eq!(next_step(&leaving, &group), Some(Step::SetVoters(set(&[2, 3]))));
         group.answering.remove(&2);
         assert_eq!(next_step(&leaving, &group), None);
         let without = state(&[(1, Leaving), (2, Leaving), (3, Active), (4, Leaving)]);
-        assert_eq!(
-            next_step(&without, &group),
-            Some(Step::SetVoters(set(&[3])))
-        );
+        assert_eq!(next_step(&without, &group), Some(Step::SetVoters(set(&[3]))));
     }
 
     #[test]
@@ -330,17 +292,10 @@ mod tests {
     fn a_new_address_is_added_to_the_membership() {
         let state = state(&[(1, Active)]);
         let mut moved = group(&[1], &[], &[]);
-        moved.members.insert(
-            1,
-            NodeInfo {
-                cluster_address: "old:1".into(),
-                ..NodeInfo::default()
-            },
-        );
-        assert_eq!(
-            next_step(&state, &moved),
-            Some(Step::SetAddress(1, info(&record(1, Active))))
-        );
+        moved
+            .members
+            .insert(1, NodeInfo { cluster_address: "old:1".into(), ..NodeInfo::default() });
+        assert_eq!(next_step(&state, &moved), Some(Step::SetAddress(1, info(&record(1, Active)))));
     }
 
     #[test]
@@ -351,9 +306,6 @@ mod tests {
         let unseen = [group(&[1, 2], &[3], &[]), group(&[1, 2], &[3], &[])];
         assert_eq!(note_nodes(&state, &unseen), vec![]);
         let gone = [group(&[1], &[], &[]), group(&[1], &[], &[])];
-        assert_eq!(
-            note_nodes(&state, &gone),
-            vec![MetaOp::RemoveNode { node: NodeId(3) }]
-        );
+        assert_eq!(note_nodes(&state, &gone), vec![MetaOp::RemoveNode { node: NodeId(3) }]);
     }
 }

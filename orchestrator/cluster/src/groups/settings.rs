@@ -105,10 +105,7 @@ mod tests {
 
     #[test]
     fn timing_out_of_order_is_refused() {
-        let settings = Settings {
-            heartbeat_ms: 700,
-            ..Settings::default()
-        };
+        let settings = Settings { heartbeat_ms: 700, ..Settings::default() };
         assert!(settings.config("g1".into()).is_err());
     }
 }

@@ -31,10 +31,7 @@ pub(crate) struct SnapshotPublisher<S> {
 
 impl<S: SnapshotStore> SnapshotPublisher<S> {
     pub(crate) fn new(store: S) -> Self {
-        SnapshotPublisher {
-            store,
-            publishing: Arc::new(Mutex::new(())),
-        }
+        SnapshotPublisher { store, publishing: Arc::new(Mutex::new(())) }
     }
 
     pub(crate) fn store(&self) -> &S {

@@ -52,9 +52,7 @@ impl Replica for MetaState {
 }
 
 fn unreadable(error: DecodeError) -> Halt {
-    Halt {
-        reason: error.to_string(),
-    }
+    Halt { reason: error.to_string() }
 }
 
 fn invalid(error: SnapshotError) -> io::Error {
@@ -73,14 +71,8 @@ mod tests {
     use super::*;
 
     fn initialise(term: u64) -> Vec<u8> {
-        let cluster = ClusterRecord {
-            id: "c".into(),
-            version: 1,
-            shards: 16,
-        };
-        MetaEntry::new(term, vec![MetaOp::Initialise { cluster }])
-            .encode()
-            .unwrap()
+        let cluster = ClusterRecord { id: "c".into(), version: 1, shards: 16 };
+        MetaEntry::new(term, vec![MetaOp::Initialise { cluster }]).encode().unwrap()
     }
 
     #[test]
@@ -107,12 +99,7 @@ mod tests {
     #[test]
     fn a_state_restored_from_a_snapshot_is_equal() {
         let mut state = MetaState::default();
-        Replica::apply(
-            &mut state,
-            LogPosition { term: 1, index: 1 },
-            &initialise(1),
-        )
-        .unwrap();
+        Replica::apply(&mut state, LogPosition { term: 1, index: 1 }, &initialise(1)).unwrap();
         let mut bytes = Vec::new();
         Replica::write_snapshot(&state, &mut bytes).unwrap();
         let back = Replica::read_snapshot(&MetaState::default(), &mut &bytes[..]).unwrap();

@@ -47,9 +47,7 @@ impl GroupStatus {
     #[must_use]
     pub fn caught_up(&self, lag: u64) -> BTreeSet<RaftNodeId> {
         let holds = |node: &RaftNodeId| {
-            self.matched
-                .get(node)
-                .is_some_and(|index| index + lag >= self.last_log_index)
+            self.matched.get(node).is_some_and(|index| index + lag >= self.last_log_index)
         };
         self.voters.iter().copied().filter(holds).collect()
     }
@@ -78,15 +76,10 @@ impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> Group<Rt, R, S> {
             snapshot: metrics.snapshot.as_ref().map(position::<Rt>),
             purged: metrics.purged.as_ref().map(position::<Rt>),
             voters: membership.voter_ids().collect(),
-            members: membership
-                .nodes()
-                .map(|(id, info)| (*id, info.clone()))
-                .collect(),
+            members: membership.nodes().map(|(id, info)| (*id, info.clone())).collect(),
             changing: membership.membership().get_joint_config().len() > 1
                 || membership.log_id() != committed.log_id(),
-            matched: matched
-                .filter_map(|(node, id)| Some((*node, id.as_ref()?.index())))
-                .collect(),
+            matched: matched.filter_map(|(node, id)| Some((*node, id.as_ref()?.index()))).collect(),
             answering: answered.map(|(node, _)| *node).chain(leads).collect(),
         }
     }

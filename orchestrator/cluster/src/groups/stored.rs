@@ -70,10 +70,7 @@ mod tests {
         MetaRecord {
             last: at(9),
             members_at: at(4),
-            voters: voters
-                .iter()
-                .map(|set| set.iter().copied().collect())
-                .collect(),
+            voters: voters.iter().map(|set| set.iter().copied().collect()).collect(),
             nodes: BTreeMap::from([(1, info(1)), (2, info(2))]),
             reserved: String::new(),
         }

@@ -108,8 +108,5 @@ pub type SnapshotMeta<Rt> = openraft::type_config::alias::SnapshotMetaOf<Types<R
 
 /// Returns the position that a log id contains.
 pub(crate) fn position<Rt: AsyncRuntime>(id: &LogId<Rt>) -> LogPosition {
-    LogPosition {
-        term: **id.committed_leader_id(),
-        index: id.index(),
-    }
+    LogPosition { term: **id.committed_leader_id(), index: id.index() }
 }

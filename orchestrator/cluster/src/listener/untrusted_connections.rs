@@ -21,11 +21,7 @@ impl UntrustedConnections {
     /// Admits up to `limit` connections from each network, and any number from exempt addresses.
     #[must_use]
     pub fn new(limit: usize, exempt: impl Fn(IpAddr) -> bool + Send + Sync + 'static) -> Self {
-        Self {
-            limit,
-            exempt: Arc::new(exempt),
-            counts: Arc::default(),
-        }
+        Self { limit, exempt: Arc::new(exempt), counts: Arc::default() }
     }
 
     /// Admits any number, for a listener that only nodes of the cluster can use.
@@ -93,10 +89,7 @@ pub(super) struct TrustState {
 
 impl TrustState {
     pub(super) fn new(permit: Option<Permit>) -> Self {
-        Self {
-            trusted: AtomicBool::new(false),
-            permit: Mutex::new(permit),
-        }
+        Self { trusted: AtomicBool::new(false), permit: Mutex::new(permit) }
     }
 
     pub(super) fn is_trusted(&self) -> bool {
@@ -139,19 +132,13 @@ mod tests {
         let first = untrusted.admit(ip("2001:db8::1")).unwrap();
         let second = TrustState::new(untrusted.admit(ip("2001:db8::2")));
         assert!(untrusted.admit(ip("2001:db8::3")).is_none());
-        assert!(
-            untrusted.admit(ip("192.0.2.1")).is_some(),
-            "another network"
-        );
+        assert!(untrusted.admit(ip("192.0.2.1")).is_some(), "another network");
         second.trust();
         let third = untrusted.admit(ip("2001:db8::3"));
         assert!(third.is_some() && untrusted.admit(ip("2001:db8::4")).is_none());
         drop(first);
         assert!(untrusted.admit(ip("2001:db8::4")).is_some());
         let proxied: Vec<_> = (0..9).map(|_| untrusted.admit(ip("10.0.0.1"))).collect();
-        assert!(
-            proxied.iter().all(Option::is_some),
-            "a proxy speaks for many"
-        );
+        assert!(proxied.iter().all(Option::is_some), "a proxy speaks for many");
     }
 }

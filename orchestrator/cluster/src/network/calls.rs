@@ -69,19 +69,15 @@ impl ClusterNetwork for Connections {
     }
 
     async fn read_index(&self, leader: RaftNodeId, group: GroupId) -> Option<u64> {
-        let message = proto::RaftMessage {
-            to: Some(self.destination(leader, group)),
-            body: Bytes::new(),
-        };
+        let message =
+            proto::RaftMessage { to: Some(self.destination(leader, group)), body: Bytes::new() };
         let mut client = client(self.to(leader, "").ok()?.control);
         Some(client.read_index(message).await.ok()?.into_inner().index)
     }
 
     async fn invite(&self, address: &str, identity: Identity) -> Result<u32, ChangeError> {
-        let unanswered = |reason: String| ChangeError::Unanswered {
-            address: address.to_owned(),
-            reason,
-        };
+        let unanswered =
+            |reason: String| ChangeError::Unanswered { address: address.to_owned(), reason };
         let endpoint = self.endpoint(address).map_err(MetaError::from)?;
         let mut client = connect(endpoint).await.map_err(unanswered)?;
         let invitation = proto::InviteRequest {
@@ -92,10 +88,7 @@ impl ClusterNetwork for Connections {
         match client.invite(invitation).await {
             Ok(invited) => Ok(invited.into_inner().format.max(FIRST_FORMAT)),
             Err(status)
-                if matches!(
-                    status.code(),
-                    Code::FailedPrecondition | Code::AlreadyExists
-                ) =>
+                if matches!(status.code(), Code::FailedPrecondition | Code::AlreadyExists) =>
             {
                 Err(ChangeError::Unfit {
                     address: address.to_owned(),
@@ -191,10 +184,7 @@ pub(crate) fn is_passed_on<T>(request: &Request<T>) -> bool {
 fn report(reply: proto::PresenceReply) -> Report {
     let clock_ahead_s = reply.time_ms.map(|time| (time - now_ms()) / 1000);
     Report {
-        status: NodeStatus {
-            clock_ahead_s,
-            ..received(reply.status)
-        },
+        status: NodeStatus { clock_ahead_s, ..received(reply.status) },
         removed: reply.removed,
     }
 }

@@ -137,14 +137,7 @@ impl Connections {
             bulk: endpoint.connect_lazy(),
             gateways: endpoint.connect_lazy(),
         };
-        nodes.insert(
-            node,
-            Node {
-                address,
-                certificates,
-                connections: connections.clone(),
-            },
-        );
+        nodes.insert(node, Node { address, certificates, connections: connections.clone() });
         Ok(connections)
     }
 
@@ -154,11 +147,7 @@ impl Connections {
             address: address.to_owned(),
             reason: error.to_string(),
         };
-        let scheme = if self.inner.certificates.is_some() {
-            "https"
-        } else {
-            "http"
-        };
+        let scheme = if self.inner.certificates.is_some() { "https" } else { "http" };
         let endpoint = Endpoint::from_shared(format!("{scheme}://{address}")).map_err(bad)?;
         let endpoint = endpoint
             .connect_timeout(CONNECT)
@@ -176,11 +165,7 @@ impl Connections {
 
     /// Returns the destination that a call to a node's group must name.
     pub(crate) fn destination(&self, node: RaftNodeId, group: GroupId) -> proto::Destination {
-        proto::Destination {
-            cluster: self.inner.cluster.clone(),
-            node,
-            group: group.0,
-        }
+        proto::Destination { cluster: self.inner.cluster.clone(), node, group: group.0 }
     }
 }
 

@@ -86,10 +86,7 @@ pub(crate) struct Host {
 
 impl Incoming {
     pub(crate) fn new(host: Host) -> Arc<Self> {
-        Arc::new(Incoming {
-            running: OnceLock::new(),
-            host,
-        })
+        Arc::new(Incoming { running: OnceLock::new(), host })
     }
 
     /// Checks whether calls are accepted from the node that a certificate names. A removed node may
@@ -100,9 +97,7 @@ impl Incoming {
                 "the certificate is for a node of another cluster",
             ));
         }
-        let asks = ["/Presence", "/Founder"]
-            .iter()
-            .any(|ask| path.ends_with(ask));
+        let asks = ["/Presence", "/Founder"].iter().any(|ask| path.ends_with(ask));
         let meta = self.meta().filter(|_| !asks);
         let gone = |state: &MetaState| state.is_gone(NodeId(name.node));
         if meta.is_some_and(|meta| meta.read(|_, state| gone(state))) {
@@ -162,9 +157,7 @@ impl Incoming {
     fn admit(&self, to: Option<&proto::Destination>) -> Result<(&Running, GroupId), Status> {
         let to = to.ok_or_else(|| Status::invalid_argument("the call names no destination"))?;
         if to.cluster != self.host.cluster {
-            return Err(Status::failed_precondition(
-                "this node belongs to another cluster",
-            ));
+            return Err(Status::failed_precondition("this node belongs to another cluster"));
         }
         match self.running.get() {
             Some(running) if running.node == to.node => Ok((running, GroupId(to.group))),
@@ -172,9 +165,9 @@ impl Incoming {
                 "this is node {}, not {}",
                 running.node, to.node
             ))),
-            None => Err(Status::failed_precondition(
-                "this node has not been added to a cluster yet",
-            )),
+            None => {
+                Err(Status::failed_precondition("this node has not been added to a cluster yet"))
+            }
         }
     }
 
@@ -270,21 +263,15 @@ impl RaftService for RaftApi {
     }
 
     async fn vote(&self, request: Request<proto::RaftMessage>) -> RaftReply {
-        self.0
-            .answer(request.into_inner(), |group, asked| group.vote(asked))
-            .await
+        self.0.answer(request.into_inner(), |group, asked| group.vote(asked)).await
     }
 
     async fn pre_vote(&self, request: Request<proto::RaftMessage>) -> RaftReply {
-        self.0
-            .answer(request.into_inner(), |group, asked| group.pre_vote(asked))
-            .await
+        self.0.answer(request.into_inner(), |group, asked| group.pre_vote(asked)).await
     }
 
     async fn transfer(&self, request: Request<proto::RaftMessage>) -> RaftReply {
-        self.0
-            .answer(request.into_inner(), |group, asked| group.transfer(asked))
-            .await
+        self.0.answer(request.into_inner(), |group, asked| group.transfer(asked)).await
     }
 
     async fn snapshot(&self, request: Request<Streaming<proto::SnapshotPart>>) -> RaftReply {
@@ -343,10 +330,8 @@ impl RaftService for RaftApi {
                 "only the meta group accepts proposals from other nodes",
             ));
         }
-        let client = MetaClient {
-            meta: running.meta.clone(),
-            network: self.0.host.connections.clone(),
-        };
+        let client =
+            MetaClient { meta: running.meta.clone(), network: self.0.host.connections.clone() };
         let outcomes = client.propose_for(message.body, is_passed_on).await;
         let outcomes = outcomes.map_err(|error| match error {
             ProposeError::TooLarge { .. } => Status::invalid_argument(error.to_string()),
@@ -370,15 +355,9 @@ impl RaftService for RaftApi {
         &self,
         request: Request<proto::InviteRequest>,
     ) -> Result<Response<proto::InviteReply>, Status> {
-        let proto::InviteRequest {
-            cluster,
-            node,
-            shards,
-        } = request.into_inner();
+        let proto::InviteRequest { cluster, node, shards } = request.into_inner();
         if cluster != self.0.host.cluster {
-            return Err(Status::failed_precondition(
-                "this node has the key of another cluster",
-            ));
+            return Err(Status::failed_precondition("this node has the key of another cluster"));
         }
         match self.0.running.get() {
             Some(running) if running.node != node => {
@@ -388,8 +367,7 @@ impl RaftService for RaftApi {
             None if node == 0 => return Ok(Response::new(invite_reply())),
             Some(_) | None => {}
         }
-        self.0
-            .accept_invitation(Identity::new(cluster, node, shards))?;
+        self.0.accept_invitation(Identity::new(cluster, node, shards))?;
         Ok(Response::new(invite_reply()))
     }
 }
@@ -407,9 +385,7 @@ fn verified_caller<T>(request: &Request<T>, from: RaftNodeId) -> Result<RaftNode
 }
 
 fn invite_reply() -> proto::InviteReply {
-    proto::InviteReply {
-        format: NEWEST_FORMAT,
-    }
+    proto::InviteReply { format: NEWEST_FORMAT }
 }
 
 /// Returns the status messages for a node that watches this one: the first immediately, then one
@@ -425,10 +401,7 @@ fn presence_replies(
         loop {
             let reply = incoming.presence_reply(from);
             if last.as_ref() != Some(&reply) || begun.elapsed() >= CLOCK_INTERVAL {
-                let sent = proto::PresenceReply {
-                    time_ms: Some(now_ms()),
-                    ..reply.clone()
-                };
+                let sent = proto::PresenceReply { time_ms: Some(now_ms()), ..reply.clone() };
                 return Some((sent, (incoming, Some(reply))));
             }
             let stopping = status.borrow().stopping;
@@ -469,10 +442,7 @@ async fn receive(
     let failed = |error: &dyn std::fmt::Display| {
         Status::internal(format!("the snapshot cannot be stored: {error}"))
     };
-    writing
-        .await
-        .map_err(|error| failed(&error))?
-        .map_err(|error| failed(&error))
+    writing.await.map_err(|error| failed(&error))?.map_err(|error| failed(&error))
 }
 
 fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Status> {

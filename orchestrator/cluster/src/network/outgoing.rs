@@ -55,13 +55,7 @@ impl Outgoing {
 
     fn line(&self, to: RaftNodeId, info: &NodeInfo, heartbeats: bool) -> Line {
         let address = info.cluster_address.clone();
-        Line {
-            connections: self.connections.clone(),
-            to,
-            address,
-            group: self.group,
-            heartbeats,
-        }
+        Line { connections: self.connections.clone(), to, address, group: self.group, heartbeats }
     }
 }
 
@@ -89,10 +83,7 @@ pub(crate) struct Line {
 impl Line {
     fn control(&self) -> Result<Client, Rpc> {
         Ok(client(
-            self.connections
-                .to(self.to, &self.address)
-                .map_err(|bad| unreachable(&bad))?
-                .control,
+            self.connections.to(self.to, &self.address).map_err(|bad| unreachable(&bad))?.control,
         ))
     }
 
@@ -112,10 +103,7 @@ impl Line {
         A: DeserializeOwned,
         F: Future<Output = Result<Response<proto::RaftMessage>, Status>>,
     {
-        let message = proto::RaftMessage {
-            to: self.destination(),
-            body: encode(question),
-        };
+        let message = proto::RaftMessage { to: self.destination(), body: encode(question) };
         let answer = tokio::time::timeout(option.hard_ttl(), call(self.control()?, message)).await;
         let answer = answer.map_err(|_elapsed| network("no answer in time"))?;
         let body = answer.map_err(|status| failed(&status))?.into_inner().body;
@@ -126,18 +114,10 @@ impl Line {
     where
         S: Stream<Item = Append> + Send + 'static,
     {
-        let connections = self
-            .connections
-            .to(self.to, &self.address)
-            .map_err(|bad| unreachable(&bad))?;
-        let first = proto::RaftMessage {
-            to: self.destination(),
-            body: Bytes::new(),
-        };
-        let rest = requests.map(|request| proto::RaftMessage {
-            to: None,
-            body: encode(&request),
-        });
+        let connections =
+            self.connections.to(self.to, &self.address).map_err(|bad| unreachable(&bad))?;
+        let first = proto::RaftMessage { to: self.destination(), body: Bytes::new() };
+        let rest = requests.map(|request| proto::RaftMessage { to: None, body: encode(&request) });
         let messages = futures::stream::iter([first]).chain(rest);
         let mut client = client(connections.entries);
         let opened = tokio::time::timeout(2 * ANSWER_INTERVAL, client.append(messages)).await;
@@ -224,10 +204,8 @@ impl RaftNetworkV2<Types> for Line {
         option: RPCOption,
     ) -> Result<Installed, StreamingError<Types>> {
         let lost = |reason: String| StreamingError::Network(NetworkError::from_string(reason));
-        let connections = self
-            .connections
-            .to(self.to, &self.address)
-            .map_err(|bad| lost(bad.to_string()))?;
+        let connections =
+            self.connections.to(self.to, &self.address).map_err(|bad| lost(bad.to_string()))?;
         let first = proto::SnapshotPart {
             to: self.destination(),
             vote: encode(&vote).into(),
@@ -248,10 +226,7 @@ impl RaftNetworkV2<Types> for Line {
         if let Ok(Err(error)) = reading.await {
             return Err(lost(format!("the snapshot cannot be read: {error}")));
         }
-        let body = answer
-            .map_err(|status| lost(status.to_string()))?
-            .into_inner()
-            .body;
+        let body = answer.map_err(|status| lost(status.to_string()))?.into_inner().body;
         decode(&body).map_err(|error| lost(error.to_string()))
     }
 }
@@ -261,15 +236,9 @@ fn read(file: &DiskSnapshot, pieces: &mpsc::Sender<proto::SnapshotPart>) -> io::
     let mut content = file.open()?;
     loop {
         let mut piece = Vec::with_capacity(PART_BYTES);
-        content
-            .by_ref()
-            .take(PART_BYTES as u64)
-            .read_to_end(&mut piece)?;
+        content.by_ref().take(PART_BYTES as u64).read_to_end(&mut piece)?;
         let whole = piece.is_empty();
-        let part = proto::SnapshotPart {
-            content: piece.into(),
-            ..Default::default()
-        };
+        let part = proto::SnapshotPart { content: piece.into(), ..Default::default() };
         // The receiver is gone because the transfer was cancelled.
         if pieces.blocking_send(part).is_err() || whole {
             return Ok(());
@@ -289,15 +258,7 @@ fn unreachable(reason: &dyn std::fmt::Display) -> Rpc {
 /// its address, openraft retries after a pause.
 fn failed(status: &Status) -> Rpc {
     let reason = format!("{:?}: {}", status.code(), status.message());
-    let elsewhere = [
-        Code::Unavailable,
-        Code::FailedPrecondition,
-        Code::NotFound,
-        Code::Unauthenticated,
-    ];
-    if elsewhere.contains(&status.code()) {
-        unreachable(&reason)
-    } else {
-        network(&reason)
-    }
+    let elsewhere =
+        [Code::Unavailable, Code::FailedPrecondition, Code::NotFound, Code::Unauthenticated];
+    if elsewhere.contains(&status.code()) { unreachable(&reason) } else { network(&reason) }
 }

@@ -51,11 +51,7 @@ pub(crate) async fn watch<N: ClusterNetwork>(
             Ok(Opened { boot, mut reports }) => {
                 let begun = Clock::<N>::now();
                 let same = known_boot.replace(boot).is_none_or(|known| known == boot);
-                let opened = if same {
-                    LinkEvent::Opened
-                } else {
-                    LinkEvent::OpenedToAnother
-                };
+                let opened = if same { LinkEvent::Opened } else { LinkEvent::OpenedToAnother };
                 send(PresenceEvent::Link(opened)).await.ok()?;
                 while let Some(report) = reports.next().await {
                     send(PresenceEvent::Report(report)).await.ok()?;

@@ -68,10 +68,7 @@ impl Certificates {
         let (now, followed) = watch::channel(Arc::new(Loaded::new(pems)?));
         let reloader = Reloader { what, files, now };
         tokio::spawn(async move { stopping.run_until_cancelled(reloader.run()).await });
-        Ok(Some(Self {
-            loaded: followed,
-            removed: Arc::default(),
-        }))
+        Ok(Some(Self { loaded: followed, removed: Arc::default() }))
     }
 
     /// Returns when the first certificate expires, of the chain and its authority.
@@ -152,15 +149,10 @@ impl Loaded {
                 builder.with_client_cert_verifier(verifier)
             }
         };
-        let mut server = builder
-            .with_single_cert(chain, key)
-            .map_err(|error| fault(&error.to_string()))?;
+        let mut server =
+            builder.with_single_cert(chain, key).map_err(|error| fault(&error.to_string()))?;
         server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        Ok(Self {
-            pems,
-            server: Arc::new(server),
-            expires,
-        })
+        Ok(Self { pems, server: Arc::new(server), expires })
     }
 }
 
@@ -246,10 +238,7 @@ impl Reloader {
     fn log_expiry(&self) {
         let days = days_until(self.now.borrow().expires);
         if days < 0 {
-            tracing::error!(
-                "the {} has expired and is no longer accepted: replace it",
-                self.what
-            );
+            tracing::error!("the {} has expired and is no longer accepted: replace it", self.what);
         } else if days <= WARNING_DAYS {
             tracing::warn!(days, "the {} expires soon: replace it", self.what);
         }

@@ -32,10 +32,7 @@ impl NodeName {
 
     fn read(uri: &str) -> Option<Self> {
         let (cluster, node) = uri.strip_prefix("espalier://")?.split_once("/nodes/")?;
-        Some(Self {
-            cluster: cluster.to_owned(),
-            node: node.parse().ok()?,
-        })
+        Some(Self { cluster: cluster.to_owned(), node: node.parse().ok()? })
     }
 }
 

@@ -60,19 +60,13 @@ fn an_invalid_proposal_is_refused_in_the_answer() {
     on_tokio(async {
         let cluster = three().await;
         let (leader, term) = cluster.leader().await;
-        let (_, answer) = cluster.running[&leader]
-            .propose(term, Bytes::new())
-            .await
-            .unwrap();
+        let (_, answer) = cluster.running[&leader].propose(term, Bytes::new()).await.unwrap();
         assert_eq!(&answer[..], b"refused");
         let large = Bytes::from(vec![0; MAX_COMMAND + 1]);
         let refused = cluster.running[&leader].propose(term, large).await;
         assert_eq!(
             refused,
-            Err(ProposeError::TooLarge {
-                size: MAX_COMMAND + 1,
-                limit: MAX_COMMAND
-            })
+            Err(ProposeError::TooLarge { size: MAX_COMMAND + 1, limit: MAX_COMMAND })
         );
     });
 }
@@ -82,19 +76,10 @@ fn a_follower_and_a_wrong_term_append_nothing() {
     on_tokio(async {
         let cluster = three().await;
         let (leader, term) = cluster.leader().await;
-        let follower = cluster
-            .running
-            .keys()
-            .copied()
-            .find(|node| *node != leader)
-            .unwrap();
-        let refused = cluster.running[&follower]
-            .propose(term, Bytes::from_static(b"x"))
-            .await;
+        let follower = cluster.running.keys().copied().find(|node| *node != leader).unwrap();
+        let refused = cluster.running[&follower].propose(term, Bytes::from_static(b"x")).await;
         assert_eq!(refused, Err(ProposeError::NotLeader));
-        let stale = cluster.running[&leader]
-            .propose(term - 1, Bytes::from_static(b"x"))
-            .await;
+        let stale = cluster.running[&leader].propose(term - 1, Bytes::from_static(b"x")).await;
         assert_eq!(stale, Err(ProposeError::NotLeader));
         let refused = cluster.running[&follower].read_index().await;
         assert_eq!(refused, Err(ReadError::NotLeader));
@@ -125,11 +110,7 @@ fn after_a_refused_connection_the_others_elect_at_once() {
         let mut cluster = three().await;
         cluster.write("before").await;
         let (killed, term) = cluster.leader().await;
-        let vote = SeenVote {
-            term,
-            candidate: killed,
-            committed: true,
-        };
+        let vote = SeenVote { term, candidate: killed, committed: true };
         cluster.kill(killed).await;
         let begun = Instant::now();
         for group in cluster.running.values() {
@@ -139,10 +120,7 @@ fn after_a_refused_connection_the_others_elect_at_once() {
         candidate.elect().await.unwrap();
         cluster.write("after").await;
         let took = begun.elapsed();
-        assert!(
-            took < Duration::from_millis(300),
-            "{took:?}: less than any timeout"
-        );
+        assert!(took < Duration::from_millis(300), "{took:?}: less than any timeout");
     });
 }
 
@@ -151,20 +129,8 @@ fn one_refused_connection_causes_no_election() {
     on_tokio(async {
         let cluster = three().await;
         let (leader, term) = cluster.leader().await;
-        let suspicious = cluster
-            .running
-            .iter()
-            .find(|(node, _)| **node != leader)
-            .unwrap()
-            .1;
-        suspicious
-            .drop_lease(SeenVote {
-                term,
-                candidate: leader,
-                committed: true,
-            })
-            .await
-            .unwrap();
+        let suspicious = cluster.running.iter().find(|(node, _)| **node != leader).unwrap().1;
+        suspicious.drop_lease(SeenVote { term, candidate: leader, committed: true }).await.unwrap();
         suspicious.elect().await.unwrap();
         for _ in 0..50 {
             let at = cluster.write("on").await;
@@ -180,17 +146,10 @@ fn a_leader_hands_over() {
         let cluster = three().await;
         cluster.write("before").await;
         let (leader, term) = cluster.leader().await;
-        let to = cluster
-            .running
-            .keys()
-            .copied()
-            .find(|node| *node != leader)
-            .unwrap();
+        let to = cluster.running.keys().copied().find(|node| *node != leader).unwrap();
         cluster.running[&leader].transfer(to).await.unwrap();
         let (_, next) = cluster
-            .until("the handover", |cluster| {
-                cluster.leads().filter(|(node, _)| *node == to)
-            })
+            .until("the handover", |cluster| cluster.leads().filter(|(node, _)| *node == to))
             .await;
         assert!(next > term);
         cluster.write("after").await;
@@ -214,22 +173,15 @@ fn a_deposed_leader_commits_nothing() {
         let refused = cluster.running[&old].read_index().await;
         assert_eq!(refused, Err(ReadError::NoQuorum));
         cluster
-            .until("another leader", |cluster| {
-                cluster.leads().filter(|(node, _)| *node != old)
-            })
+            .until("another leader", |cluster| cluster.leads().filter(|(node, _)| *node != old))
             .await;
         let after = cluster.write("kept").await;
         cluster.fabric.heal();
         let outcome = lost.await.unwrap();
         assert!(matches!(outcome, Err(ProposeError::Unknown)), "{outcome:?}");
         cluster.converged(after.index).await;
-        let commands: Vec<_> = cluster.running[&old]
-            .state()
-            .1
-            .entries
-            .into_iter()
-            .map(|entry| entry.1)
-            .collect();
+        let commands: Vec<_> =
+            cluster.running[&old].state().1.entries.into_iter().map(|entry| entry.1).collect();
         assert_eq!(commands, vec![b"kept".to_vec()]);
     });
 }
@@ -237,38 +189,21 @@ fn a_deposed_leader_commits_nothing() {
 #[test]
 fn a_grown_log_is_replaced_by_a_snapshot_that_newcomers_install() {
     on_tokio(async {
-        let settings = Settings {
-            snapshot_log_bytes: 4_096,
-            kept_entries: 4,
-            ..Settings::default()
-        };
+        let settings =
+            Settings { snapshot_log_bytes: 4_096, kept_entries: 4, ..Settings::default() };
         let mut cluster = Cluster::<Tokio>::start(3, settings).await;
         let (leader, term) = cluster.leader().await;
         let mut last = 0;
         for number in 0..64_u8 {
             let command = Bytes::from(vec![number; 256]);
-            last = cluster.running[&leader]
-                .propose(term, command)
-                .await
-                .unwrap()
-                .0
-                .index;
+            last = cluster.running[&leader].propose(term, command).await.unwrap().0.index;
         }
-        cluster
-            .until("a purge", |cluster| {
-                cluster.running[&leader].status().purged
-            })
-            .await;
+        cluster.until("a purge", |cluster| cluster.running[&leader].status().purged).await;
         cluster.boot(4).await;
-        cluster.running[&leader]
-            .step(Step::AddLearner(4, info(4)))
-            .await
-            .unwrap();
+        cluster.running[&leader].step(Step::AddLearner(4, info(4))).await.unwrap();
         cluster
             .until("the installation", |cluster| {
-                cluster.running[&4]
-                    .read(|at, _| at.is_some_and(|at| at.index > last))
-                    .then_some(())
+                cluster.running[&4].read(|at, _| at.is_some_and(|at| at.index > last)).then_some(())
             })
             .await;
         cluster.converged(last + 1).await;
@@ -288,12 +223,7 @@ fn a_node_joins_votes_and_leaves() {
         let mut cluster = three().await;
         cluster.boot(4).await;
         let (leader, _) = cluster.leader().await;
-        let gone = cluster
-            .running
-            .keys()
-            .copied()
-            .find(|node| *node != leader)
-            .unwrap();
+        let gone = cluster.running.keys().copied().find(|node| *node != leader).unwrap();
         let voters: BTreeSet<_> = (1..=4).filter(|node| *node != gone).collect();
         let group = &cluster.running[&leader];
         let steps = [
@@ -339,22 +269,10 @@ fn the_current_vote_is_reported() {
     on_tokio(async {
         let mut cluster = three().await;
         let (leader, term) = cluster.leader().await;
-        let follower = cluster
-            .running
-            .keys()
-            .copied()
-            .find(|node| *node != leader)
-            .unwrap();
+        let follower = cluster.running.keys().copied().find(|node| *node != leader).unwrap();
         let mut votes = Box::pin(cluster.running[&follower].votes());
         let (seen, voters) = votes.next().await.unwrap();
-        assert_eq!(
-            seen,
-            SeenVote {
-                term,
-                candidate: leader,
-                committed: true
-            }
-        );
+        assert_eq!(seen, SeenVote { term, candidate: leader, committed: true });
         assert_eq!(voters, vec![1, 2, 3]);
         cluster.kill(leader).await;
         let later = tokio_deadline(async move {
@@ -371,7 +289,5 @@ fn the_current_vote_is_reported() {
 }
 
 async fn tokio_deadline<T: Send>(wait: impl Future<Output = T> + Send) -> T {
-    Tokio::timeout(Duration::from_secs(20), wait)
-        .await
-        .expect("in time")
+    Tokio::timeout(Duration::from_secs(20), wait).await.expect("in time")
 }

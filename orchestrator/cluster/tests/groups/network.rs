@@ -37,41 +37,25 @@ struct State<Rt: AsyncRuntime, S: SnapshotStore> {
 
 impl<Rt: AsyncRuntime, S: SnapshotStore> Clone for Fabric<Rt, S> {
     fn clone(&self) -> Self {
-        Fabric {
-            state: Arc::clone(&self.state),
-        }
+        Fabric { state: Arc::clone(&self.state) }
     }
 }
 
 impl<Rt: AsyncRuntime, S: SnapshotStore> Fabric<Rt, S> {
     /// Creates a fabric without nodes. Each message takes `delay`.
     pub(crate) fn new(delay: Duration) -> Self {
-        let state = State {
-            endpoints: BTreeMap::new(),
-            cut: BTreeSet::new(),
-            delay,
-        };
-        Fabric {
-            state: Arc::new(Mutex::new(state)),
-        }
+        let state = State { endpoints: BTreeMap::new(), cut: BTreeSet::new(), delay };
+        Fabric { state: Arc::new(Mutex::new(state)) }
     }
 
     /// Connects a group of a node. It replaces an earlier one.
     pub(crate) fn attach(&self, node: RaftNodeId, inbound: Endpoint<Rt, S>) {
-        self.state
-            .lock()
-            .unwrap()
-            .endpoints
-            .insert((node, inbound.group()), inbound);
+        self.state.lock().unwrap().endpoints.insert((node, inbound.group()), inbound);
     }
 
     /// Disconnects all groups of a node, as if it had died.
     pub(crate) fn detach(&self, node: RaftNodeId) {
-        self.state
-            .lock()
-            .unwrap()
-            .endpoints
-            .retain(|(at, _), _| *at != node);
+        self.state.lock().unwrap().endpoints.retain(|(at, _), _| *at != node);
     }
 
     /// Cuts the link in this direction only.
@@ -86,12 +70,7 @@ impl<Rt: AsyncRuntime, S: SnapshotStore> Fabric<Rt, S> {
 
     /// Returns the network for one group of one node.
     pub(crate) fn network(&self, node: RaftNodeId, group: GroupId) -> MemoryNetwork<Rt, S> {
-        MemoryNetwork {
-            fabric: self.clone(),
-            from: node,
-            to: node,
-            group,
-        }
+        MemoryNetwork { fabric: self.clone(), from: node, to: node, group }
     }
 
     fn line(&self, from: RaftNodeId, to: RaftNodeId, group: GroupId) -> Option<Endpoint<Rt, S>> {
@@ -121,18 +100,11 @@ impl<Rt: AsyncRuntime, S: SnapshotStore> MemoryNetwork<Rt, S> {
     where
         F: Future<Output = Result<T, Stopped>>,
     {
-        let there = self
-            .fabric
-            .line(self.from, self.to, self.group)
-            .ok_or(Lost::Unreachable)?;
+        let there = self.fabric.line(self.from, self.to, self.group).ok_or(Lost::Unreachable)?;
         Rt::sleep(self.fabric.delay()).await;
-        let answer = ask(there)
-            .await
-            .map_err(|stopped| Lost::Failed(stopped.to_string()))?;
+        let answer = ask(there).await.map_err(|stopped| Lost::Failed(stopped.to_string()))?;
         Rt::sleep(self.fabric.delay()).await;
-        self.fabric
-            .line(self.to, self.from, self.group)
-            .ok_or(Lost::Unreachable)?;
+        self.fabric.line(self.to, self.from, self.group).ok_or(Lost::Unreachable)?;
         Ok(answer)
     }
 }
@@ -187,9 +159,7 @@ impl<Rt: AsyncRuntime, S: SnapshotStore> RaftNetworkV2<Types<Rt>> for MemoryNetw
     ) -> Result<AppendEntriesResponse<Types<Rt>>, RPCError<Types<Rt>>> {
         let ask = |there: Endpoint<Rt, S>| async move {
             let mut answers = there.append(futures::stream::iter([request]).boxed());
-            let ended = || Stopped {
-                reason: "the stream ended without an answer".into(),
-            };
+            let ended = || Stopped { reason: "the stream ended without an answer".into() };
             answers.next().await.ok_or_else(ended)?
         };
         Ok(match self.call(ask).await? {
@@ -231,10 +201,8 @@ impl<Rt: AsyncRuntime, S: SnapshotStore> RaftNetworkV2<Types<Rt>> for MemoryNetw
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types<Rt>>, StreamingError<Types<Rt>>> {
         let ask = |there: Endpoint<Rt, S>| async move {
-            let received =
-                receive(&there.snapshots(), &snapshot.snapshot).map_err(|error| Stopped {
-                    reason: error.to_string(),
-                })?;
+            let received = receive(&there.snapshots(), &snapshot.snapshot)
+                .map_err(|error| Stopped { reason: error.to_string() })?;
             there.install(vote, received).await
         };
         Ok(self.call(ask).await?)

@@ -14,11 +14,7 @@ fn history(seed: u64) -> (Vec<String>, Vec<String>) {
     let mut runtime = SimRuntime::with_seed(seed);
     runtime.record_trace(true);
     let journal = runtime.block_on(async {
-        let settings = Settings {
-            snapshot_log_bytes: 64,
-            kept_entries: 2,
-            ..Settings::default()
-        };
+        let settings = Settings { snapshot_log_bytes: 64, kept_entries: 2, ..Settings::default() };
         let mut cluster = Cluster::<SimRuntime>::start(3, settings).await;
         let mut last = 0;
         for round in 0..6_u32 {
@@ -58,10 +54,7 @@ fn the_same_seed_gives_the_same_history() {
     assert!(journal.len() >= 40, "{journal:?}");
     let (again, trace_again) = history(7);
     assert_eq!(journal, again);
-    let differs = trace
-        .iter()
-        .zip(&trace_again)
-        .position(|(one, other)| one != other);
+    let differs = trace.iter().zip(&trace_again).position(|(one, other)| one != other);
     assert_eq!(differs, None, "of {} scheduler events", trace.len());
     assert_eq!(trace.len(), trace_again.len());
 }
@@ -76,10 +69,8 @@ fn twenty_seeds_keep_every_acknowledged_write() {
     for seed in 100..120 {
         let (journal, _) = history(seed);
         for round in 0..6 {
-            let kept = journal
-                .iter()
-                .filter(|line| line.contains(&format!("round {round}")))
-                .count();
+            let kept =
+                journal.iter().filter(|line| line.contains(&format!("round {round}"))).count();
             assert!(kept >= 7, "seed {seed}: of round {round} {kept} writes");
         }
     }
@@ -94,9 +85,7 @@ fn a_leader_whose_transfer_fails_leads_again() {
         let others: Vec<_> = others.filter(|node| *node != leader).collect();
         // The others cannot reach each other, so none of them can be elected.
         let separate = || {
-            let pairs = others
-                .iter()
-                .flat_map(|from| others.iter().map(move |to| (from, to)));
+            let pairs = others.iter().flat_map(|from| others.iter().map(move |to| (from, to)));
             pairs.for_each(|(from, to)| cluster.fabric.cut(*from, *to));
         };
         separate();

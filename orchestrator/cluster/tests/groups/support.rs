@@ -31,9 +31,7 @@ pub(crate) struct Journal {
 impl Replica for Journal {
     fn apply(&mut self, at: LogPosition, command: &[u8]) -> Result<Bytes, Halt> {
         if command == b"halt" {
-            return Err(Halt {
-                reason: "told to".into(),
-            });
+            return Err(Halt { reason: "told to".into() });
         }
         if command.is_empty() {
             return Ok(Bytes::from_static(b"refused"));
@@ -63,10 +61,7 @@ impl Replica for Journal {
         };
         let mut entries = Vec::new();
         while !rest.is_empty() {
-            let at = LogPosition {
-                term: number(&mut rest),
-                index: number(&mut rest),
-            };
+            let at = LogPosition { term: number(&mut rest), index: number(&mut rest) };
             let size = usize::try_from(number(&mut rest)).unwrap();
             let (command, tail) = rest.split_at(size);
             entries.push((at, command.to_vec()));
@@ -98,23 +93,15 @@ pub(crate) struct LogContent<Rt: AsyncRuntime> {
 
 impl<Rt: AsyncRuntime> Clone for MemoryLog<Rt> {
     fn clone(&self) -> Self {
-        MemoryLog {
-            state: Arc::clone(&self.state),
-        }
+        MemoryLog { state: Arc::clone(&self.state) }
     }
 }
 
 impl<Rt: AsyncRuntime> Default for MemoryLog<Rt> {
     fn default() -> Self {
-        let state = LogContent {
-            vote: None,
-            committed: None,
-            purged: None,
-            entries: BTreeMap::new(),
-        };
-        MemoryLog {
-            state: Arc::new(Mutex::new(state)),
-        }
+        let state =
+            LogContent { vote: None, committed: None, purged: None, entries: BTreeMap::new() };
+        MemoryLog { state: Arc::new(Mutex::new(state)) }
     }
 }
 
@@ -124,11 +111,7 @@ impl<Rt: AsyncRuntime> RaftLogReader<Types<Rt>> for MemoryLog<Rt> {
         RB: RangeBounds<u64> + Clone + std::fmt::Debug + Send,
     {
         let state = self.state.lock().unwrap();
-        Ok(state
-            .entries
-            .range(range)
-            .map(|(_, entry)| entry.clone())
-            .collect())
+        Ok(state.entries.range(range).map(|(_, entry)| entry.clone()).collect())
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote<Rt>>> {
@@ -142,10 +125,7 @@ impl<Rt: AsyncRuntime> RaftLogStorage<Types<Rt>> for MemoryLog<Rt> {
     async fn get_log_state(&mut self) -> io::Result<LogState<Types<Rt>>> {
         let state = self.state.lock().unwrap();
         let last = state.entries.values().next_back().map(|entry| entry.log_id);
-        Ok(LogState {
-            last_purged_log_id: state.purged,
-            last_log_id: last.or(state.purged),
-        })
+        Ok(LogState { last_purged_log_id: state.purged, last_log_id: last.or(state.purged) })
     }
 
     async fn get_log_reader(&mut self) -> MemoryLog<Rt> {
@@ -173,11 +153,7 @@ impl<Rt: AsyncRuntime> RaftLogStorage<Types<Rt>> for MemoryLog<Rt> {
     {
         {
             let mut state = self.state.lock().unwrap();
-            state.entries.extend(
-                entries
-                    .into_iter()
-                    .map(|entry| (entry.log_id.index(), entry)),
-            );
+            state.entries.extend(entries.into_iter().map(|entry| (entry.log_id.index(), entry)));
         }
         done.io_completed(Ok(()));
         Ok(())
@@ -221,12 +197,8 @@ impl<Rt: AsyncRuntime> Cluster<Rt> {
     /// The same with a network in which each message takes `delay`.
     pub(crate) async fn start_with_delay(nodes: u64, settings: Settings, delay: Duration) -> Self {
         let fabric = Fabric::new(delay);
-        let mut cluster = Cluster {
-            fabric,
-            disks: BTreeMap::new(),
-            running: BTreeMap::new(),
-            settings,
-        };
+        let mut cluster =
+            Cluster { fabric, disks: BTreeMap::new(), running: BTreeMap::new(), settings };
         for node in 1..=nodes {
             cluster.boot(node).await;
         }
@@ -242,16 +214,11 @@ impl<Rt: AsyncRuntime> Cluster<Rt> {
             log: MemoryLog::default(),
             snapshots: MemorySnapshots::default(),
         });
-        let placement = Placement {
-            node,
-            group: GROUP,
-            settings: self.settings,
-        };
+        let placement = Placement { node, group: GROUP, settings: self.settings };
         let network = self.fabric.network(node, GROUP);
         let (log, snapshots) = (disk.log.clone(), disk.snapshots.clone());
-        let group = Group::start(placement, network, log, snapshots, Journal::default())
-            .await
-            .unwrap();
+        let group =
+            Group::start(placement, network, log, snapshots, Journal::default()).await.unwrap();
         self.fabric.attach(node, group.inbound());
         self.running.insert(node, group);
     }
@@ -281,19 +248,14 @@ impl<Rt: AsyncRuntime> Cluster<Rt> {
     pub(crate) async fn converged(&self, index: u64) {
         let applied =
             |group: &JournalGroup<Rt>| group.read(|at, _| at.is_some_and(|at| at.index >= index));
-        self.until("convergence", |cluster| {
-            cluster.running.values().all(applied).then_some(())
-        })
-        .await;
+        self.until("convergence", |cluster| cluster.running.values().all(applied).then_some(()))
+            .await;
         let hashes: Vec<_> = self
             .running
             .values()
             .map(|group| group.read(|at, journal| (at, journal.hash())))
             .collect();
-        assert!(
-            hashes.windows(2).all(|pair| pair[0] == pair[1]),
-            "{hashes:?}"
-        );
+        assert!(hashes.windows(2).all(|pair| pair[0] == pair[1]), "{hashes:?}");
     }
 
     /// Waits for a condition, for at most 20 s of the runtime's time.
@@ -304,28 +266,19 @@ impl<Rt: AsyncRuntime> Cluster<Rt> {
             }
             Rt::sleep(Duration::from_millis(5)).await;
         }
-        let seen: Vec<_> = self
-            .running
-            .iter()
-            .map(|(node, group)| (node, group.current_leadership()))
-            .collect();
+        let seen: Vec<_> =
+            self.running.iter().map(|(node, group)| (node, group.current_leadership())).collect();
         panic!("timed out waiting for {what}: {seen:?}");
     }
 
     /// Proposes a command through the current leader.
     pub(crate) async fn write(&self, command: &'static str) -> LogPosition {
         let (leader, term) = self.leader().await;
-        let (at, _) = self.running[&leader]
-            .propose(term, Bytes::from(command))
-            .await
-            .unwrap();
+        let (at, _) = self.running[&leader].propose(term, Bytes::from(command)).await.unwrap();
         at
     }
 }
 
 pub(crate) fn info(node: RaftNodeId) -> NodeInfo {
-    NodeInfo {
-        cluster_address: format!("node{node}:7301"),
-        public_address: String::new(),
-    }
+    NodeInfo { cluster_address: format!("node{node}:7301"), public_address: String::new() }
 }

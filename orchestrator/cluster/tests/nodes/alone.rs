@@ -42,8 +42,5 @@ async fn a_node_alone_never_uses_a_term_twice_even_with_an_older_copy_of_its_dat
     restore(&alone.dir, &copy);
     let restored = play().await;
     let mut terms = restored.iter().zip(&lost);
-    assert!(
-        terms.all(|(restored, lost)| restored > lost),
-        "{restored:?} after {lost:?}"
-    );
+    assert!(terms.all(|(restored, lost)| restored > lost), "{restored:?} after {lost:?}");
 }

@@ -11,33 +11,19 @@ async fn a_founder_that_lost_its_data_does_not_start_as_if_new() {
     let dir = tempfile::tempdir().unwrap();
     let addresses = addresses(3);
     let mut nodes = founded(dir.path(), &addresses).await;
-    until("all three", || {
-        all_active(&nodes[0], &[1, 2, 3]) && all_active(&nodes[1], &[1, 2, 3])
-    })
-    .await;
+    until("all three", || all_active(&nodes[0], &[1, 2, 3]) && all_active(&nodes[1], &[1, 2, 3]))
+        .await;
     nodes.pop().unwrap().shutdown().await;
-    let lost = config(
-        dir.path(),
-        &addresses[2],
-        Formation::Bootstrap(addresses.clone()),
-    );
+    let lost = config(dir.path(), &addresses[2], Formation::Bootstrap(addresses.clone()));
     std::fs::rename(&lost.dir, lost.dir.with_extension("aside")).unwrap();
     let refused = start(lost.clone()).await;
-    assert!(
-        matches!(refused, Err(StartError::DataLost { node: 3 })),
-        "{:?}",
-        refused.err()
-    );
+    assert!(matches!(refused, Err(StartError::DataLost { node: 3 })), "{:?}", refused.err());
     // A node that has lost only its store is refused too.
     std::fs::remove_dir_all(&lost.dir).unwrap();
     std::fs::rename(lost.dir.with_extension("aside"), &lost.dir).unwrap();
     std::fs::remove_dir_all(lost.dir.join("raft")).unwrap();
     let refused = start(lost).await;
-    assert!(
-        matches!(refused, Err(StartError::Store(_))),
-        "{:?}",
-        refused.err()
-    );
+    assert!(matches!(refused, Err(StartError::Store(_))), "{:?}", refused.err());
     for node in nodes {
         node.shutdown().await;
     }
@@ -50,11 +36,7 @@ async fn a_node_with_an_older_copy_of_its_data_does_not_start() {
     let addresses = addresses(3);
     let mut nodes = founded(dir.path(), &addresses).await;
     until("all three", || all_active(&nodes[0], &[1, 2, 3])).await;
-    let third = config(
-        dir.path(),
-        &addresses[2],
-        Formation::Bootstrap(addresses.clone()),
-    );
+    let third = config(dir.path(), &addresses[2], Formation::Bootstrap(addresses.clone()));
     nodes.pop().unwrap().shutdown().await;
     let copy = copied(&third.dir);
     let node = start(third.clone()).await.unwrap();
@@ -90,10 +72,7 @@ async fn a_founder_with_an_empty_disk_waits_for_answers() {
     let addresses = addresses(3);
     let formation = Formation::Bootstrap(addresses.clone());
     let mut nodes = founded(dir.path(), &addresses).await;
-    until("all three", || {
-        nodes.iter().all(|node| all_active(node, &[1, 2, 3]))
-    })
-    .await;
+    until("all three", || nodes.iter().all(|node| all_active(node, &[1, 2, 3]))).await;
     nodes.remove(1).shutdown().await;
     // The second node is down and misses this change. The first node loses its data below.
     nodes[0].change(secret("acknowledged")).await.unwrap();
@@ -107,9 +86,7 @@ async fn a_founder_with_an_empty_disk_waits_for_answers() {
     let second = tokio::spawn(start(config(dir.path(), &addresses[1], formation.clone())));
     until_it_waits(&waiting, &format!("node 3 at {}", addresses[2])).await;
     assert!(!first.is_finished() && !second.is_finished());
-    let third = start(config(dir.path(), &addresses[2], formation))
-        .await
-        .unwrap();
+    let third = start(config(dir.path(), &addresses[2], formation)).await.unwrap();
     let refused = first.await.unwrap();
     let lost = matches!(refused, Err(StartError::DataLost { node: 1 }));
     assert!(lost, "{:?}", refused.err());
@@ -133,15 +110,9 @@ async fn different_bootstrap_lists_are_reported() {
     // Each node is first in its own list, so each takes id 1.
     let (first, second) = (start_with(0, &addresses), start_with(1, &turned));
     for (starting, own) in [(first, &addresses), (second, &turned)] {
-        let refused = tokio::time::timeout(TIMEOUT, starting)
-            .await
-            .unwrap()
-            .unwrap();
+        let refused = tokio::time::timeout(TIMEOUT, starting).await.unwrap().unwrap();
         let refused = refused.err().unwrap();
-        assert!(
-            matches!(refused, StartError::ListsDiffer { .. }),
-            "{refused:?}"
-        );
+        assert!(matches!(refused, StartError::ListsDiffer { .. }), "{refused:?}");
         let text = refused.to_string();
         let both = text.contains(&addresses.join(", ")) && text.contains(&turned.join(", "));
         assert!(both && text.contains(&own.join(", ")), "{text}");

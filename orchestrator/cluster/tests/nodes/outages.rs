@@ -23,9 +23,7 @@ async fn every_node_can_change_and_read_and_restarts_lose_nothing() {
     let addresses = addresses(3);
     let mut nodes = founded(dir.path(), &addresses).await;
     for (number, node) in nodes.iter().enumerate() {
-        node.change(secret(&format!("from {number}")))
-            .await
-            .unwrap();
+        node.change(secret(&format!("from {number}"))).await.unwrap();
     }
     for node in &nodes {
         assert_eq!(node.current_meta().await.unwrap().secrets().len(), 3);
@@ -33,26 +31,17 @@ async fn every_node_can_change_and_read_and_restarts_lose_nothing() {
     until("all three", || all_active(&nodes[0], &[1, 2, 3])).await;
     // The five groups' leaders must spread over the three nodes.
     until("the balance", || {
-        let leaders = nodes[0]
-            .statuses()
-            .into_iter()
-            .filter_map(|status| status.leader);
+        let leaders = nodes[0].statuses().into_iter().filter_map(|status| status.leader);
         leaders.collect::<BTreeSet<_>>().len() == 3
     })
     .await;
 
     let leader = leader_of(&nodes[0]).await;
-    let place = nodes
-        .iter()
-        .position(|node| node.identity().node == leader)
-        .unwrap();
+    let place = nodes.iter().position(|node| node.identity().node == leader).unwrap();
     let begun = Instant::now();
     nodes.remove(place).shutdown().await;
     nodes[0].change(secret("meanwhile")).await.unwrap();
-    println!(
-        "a planned stop of the leader and a change: {:?}",
-        begun.elapsed()
-    );
+    println!("a planned stop of the leader and a change: {:?}", begun.elapsed());
     assert!(nodes.iter().all(all_led));
 
     let address = &addresses[usize::try_from(leader).unwrap() - 1];
@@ -79,18 +68,10 @@ async fn a_minority_and_a_node_of_another_cluster_are_refused() {
     }
     assert!(nodes[0].change(secret("refused")).await.is_err());
     assert!(nodes[0].current_meta().await.is_err());
-    let mut other = config(
-        dir.path(),
-        &addresses[1],
-        Formation::Bootstrap(addresses.clone()),
-    );
+    let mut other = config(dir.path(), &addresses[1], Formation::Bootstrap(addresses.clone()));
     other.cluster = "another".to_owned();
     let refused = start(other).await;
-    assert!(
-        matches!(refused, Err(StartError::OtherCluster { .. })),
-        "{:?}",
-        refused.err()
-    );
+    assert!(matches!(refused, Err(StartError::OtherCluster { .. })), "{:?}", refused.err());
 }
 
 /// All groups retry a node that is down, but with pauses.
@@ -136,9 +117,7 @@ async fn cancelled_calls_do_not_close_a_connection() {
     let (release, released) = std::sync::mpsc::channel();
     let (end, ends) = oneshot::channel();
     let there = std::thread::spawn(move || {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         runtime.unwrap().block_on(async {
             let node = start(own).await.unwrap();
             started.send(()).unwrap();
@@ -157,10 +136,7 @@ async fn cancelled_calls_do_not_close_a_connection() {
         let mut client = client.clone();
         async move {
             let cluster = CLUSTER.to_owned();
-            let request = FounderRequest {
-                cluster,
-                ..FounderRequest::default()
-            };
+            let request = FounderRequest { cluster, ..FounderRequest::default() };
             client.founder(request).await
         }
     };
@@ -185,11 +161,7 @@ const AS_NODE: &str = "ESPALIER_TEST_NODE";
 fn spawn_node(dir: &Path, address: &str, addresses: &[String]) -> Child {
     let arguments = format!("{} {address} {}", dir.display(), addresses.join(","));
     Command::new(std::env::current_exe().unwrap())
-        .args([
-            "--exact",
-            "outages::killed_leaders_are_replaced_at_once",
-            "--nocapture",
-        ])
+        .args(["--exact", "outages::killed_leaders_are_replaced_at_once", "--nocapture"])
         .env(AS_NODE, arguments)
         .stdout(Stdio::null())
         .spawn()
@@ -219,23 +191,14 @@ async fn killed_leaders_are_replaced_at_once() {
     for address in &addresses[1..] {
         children.push(spawn_node(dir.path(), address, &addresses));
     }
-    let own = config(
-        dir.path(),
-        &addresses[0],
-        Formation::Bootstrap(addresses.clone()),
-    );
+    let own = config(dir.path(), &addresses[0], Formation::Bootstrap(addresses.clone()));
     let node = start(own).await.unwrap();
     let mut gaps = Vec::new();
     for round in 0..5_u64 {
         until("all three", || all_active(&node, &[1, 2, 3])).await;
         let victim = round % 2 + 2;
         let neighbours = node.neighbours();
-        let there = || {
-            neighbours
-                .borrow()
-                .get(&victim)
-                .is_some_and(|it| it.reachable)
-        };
+        let there = || neighbours.borrow().get(&victim).is_some_and(|it| it.reachable);
         until("its presence", there).await;
         let deadline = Instant::now() + TIMEOUT;
         while node.meta().status().leader != Some(victim) {
@@ -254,32 +217,23 @@ async fn killed_leaders_are_replaced_at_once() {
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        node.change(secret(&format!("before {round}")))
-            .await
-            .unwrap();
+        node.change(secret(&format!("before {round}"))).await.unwrap();
         let child = &mut children[usize::try_from(victim).unwrap() - 2];
         let killed = Instant::now();
         child.kill().unwrap();
-        node.change(secret(&format!("after {round}")))
-            .await
-            .unwrap();
+        node.change(secret(&format!("after {round}"))).await.unwrap();
         let change = killed.elapsed();
         until("leaders", || {
             let statuses = node.statuses();
-            statuses
-                .iter()
-                .all(|status| status.leader.is_some_and(|leader| leader != victim))
+            statuses.iter().all(|status| status.leader.is_some_and(|leader| leader != victim))
         })
         .await;
         let everywhere = killed.elapsed();
         child.wait().unwrap();
         println!("round {round}: a change after {change:?}, all groups led after {everywhere:?}");
         gaps.push(everywhere);
-        *child = spawn_node(
-            dir.path(),
-            &addresses[usize::try_from(victim).unwrap() - 1],
-            &addresses,
-        );
+        *child =
+            spawn_node(dir.path(), &addresses[usize::try_from(victim).unwrap() - 1], &addresses);
     }
     let secrets = node.current_meta().await.unwrap().secrets().len();
     for child in &mut children {

@@ -20,13 +20,7 @@ pub(crate) const SHARDS: u32 = 4;
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) fn addresses(count: usize) -> Vec<String> {
-    (0..count)
-        .map(|_| {
-            free_address(Ipv4Addr::LOCALHOST.into())
-                .unwrap()
-                .to_string()
-        })
-        .collect()
+    (0..count).map(|_| free_address(Ipv4Addr::LOCALHOST.into()).unwrap().to_string()).collect()
 }
 
 pub(crate) fn config(dir: &Path, address: &str, formation: Formation) -> ClusterConfig {
@@ -50,17 +44,12 @@ pub(crate) async fn start(config: ClusterConfig) -> Result<Cluster, StartError> 
 
 pub(crate) async fn founded(dir: &Path, addresses: &[String]) -> Vec<Cluster> {
     let formation = Formation::Bootstrap(addresses.to_vec());
-    let starting = addresses
-        .iter()
-        .map(|address| start(config(dir, address, formation.clone())));
+    let starting = addresses.iter().map(|address| start(config(dir, address, formation.clone())));
     futures::future::try_join_all(starting).await.unwrap()
 }
 
 pub(crate) fn secret(name: &str) -> Vec<MetaOp> {
-    vec![MetaOp::PutSecret {
-        name: name.to_owned(),
-        secret: Sealed::new(b"sealed".to_vec()),
-    }]
+    vec![MetaOp::PutSecret { name: name.to_owned(), secret: Sealed::new(b"sealed".to_vec()) }]
 }
 
 pub(crate) async fn until(what: &str, mut check: impl FnMut() -> bool) {
@@ -84,19 +73,14 @@ pub(crate) async fn leader_of(node: &Cluster) -> u64 {
 }
 
 pub(crate) fn all_led(cluster: &Cluster) -> bool {
-    cluster
-        .statuses()
-        .iter()
-        .all(|status| status.leader.is_some())
+    cluster.statuses().iter().all(|status| status.leader.is_some())
 }
 
 pub(crate) fn all_active(cluster: &Cluster, nodes: &[u64]) -> bool {
     cluster.meta().read(|_, state| {
         let known = state.nodes().iter();
-        let active: Vec<_> = known
-            .filter(|(_, it)| it.phase == NodePhase::Active)
-            .map(|(id, _)| id.0)
-            .collect();
+        let active: Vec<_> =
+            known.filter(|(_, it)| it.phase == NodePhase::Active).map(|(id, _)| id.0).collect();
         active == nodes
     })
 }

@@ -51,9 +51,7 @@ impl Absences {
     /// again, and at least ten seconds.
     pub(crate) fn grace(&self) -> Duration {
         let absent = u64::try_from(self.since.len()).unwrap_or(u64::MAX);
-        MIN_GRACE.max(Duration::from_millis(
-            absent.saturating_mul(2000) / ACCEPTED_PER_SECOND,
-        ))
+        MIN_GRACE.max(Duration::from_millis(absent.saturating_mul(2000) / ACCEPTED_PER_SECOND))
     }
 
     /// Returns the peers whose grace period is over, the longest absent first. It returns at most
@@ -61,13 +59,8 @@ impl Absences {
     /// sessions are lost together.
     pub(crate) fn expired(&self, now: Duration) -> Vec<PeerId> {
         let grace = self.grace();
-        let over = self
-            .order
-            .iter()
-            .take_while(|(since, _)| *since + grace <= now);
-        over.take(MAX_REMOVED_PER_EVENT)
-            .map(|(_, peer)| *peer)
-            .collect()
+        let over = self.order.iter().take_while(|(since, _)| *since + grace <= now);
+        over.take(MAX_REMOVED_PER_EVENT).map(|(_, peer)| *peer).collect()
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Duration> {
@@ -106,18 +99,10 @@ mod tests {
         }
         assert_eq!(absences.grace(), at(40));
         assert_eq!(absences.expired(at(39)), []);
-        assert_eq!(
-            absences.expired(at(40)).len(),
-            MAX_REMOVED_PER_EVENT,
-            "in slices"
-        );
+        assert_eq!(absences.expired(at(40)).len(), MAX_REMOVED_PER_EVENT, "in slices");
         for peer in 0..3990 {
             absences.end(PeerId(peer));
         }
-        assert_eq!(
-            absences.expired(at(10)).len(),
-            10,
-            "those who are left have ten seconds"
-        );
+        assert_eq!(absences.expired(at(10)).len(), 10, "those who are left have ten seconds");
     }
 }

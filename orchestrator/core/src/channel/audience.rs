@@ -76,11 +76,7 @@ struct Second {
 impl Counters {
     pub(crate) fn take(&mut self, peer: PeerId, report: PeerReport, now: Duration) {
         let last = self.reports.insert(peer, (report, now));
-        let first = if self.returned.remove(&peer) {
-            report
-        } else {
-            PeerReport::default()
-        };
+        let first = if self.returned.remove(&peer) { report } else { PeerReport::default() };
         // The first report covers an unknown period, so it adds no time.
         let (last, since) = last.unwrap_or((first, now));
         let covered_ms = millis::of(now.saturating_sub(since));
@@ -90,10 +86,7 @@ impl Counters {
         self.from_cdn = self.from_cdn.saturating_add(from_cdn);
         self.from_peers = self.from_peers.saturating_add(from_peers);
         self.stalls += grown(last.stalls.into(), report.stalls.into());
-        let mismatches = grown(
-            last.origin_mismatches.into(),
-            report.origin_mismatches.into(),
-        );
+        let mismatches = grown(last.origin_mismatches.into(), report.origin_mismatches.into());
         if mismatches > 0 {
             if now >= self.last_mismatch + MISMATCHES_COUNT {
                 self.origin_mismatches = 0;
@@ -116,14 +109,9 @@ impl Counters {
     fn second(&mut self, at: u64) -> &mut Second {
         self.seconds.retain(|second| second.at + WINDOW > at);
         if self.seconds.back().is_none_or(|newest| newest.at != at) {
-            self.seconds.push_back(Second {
-                at,
-                ..Second::default()
-            });
+            self.seconds.push_back(Second { at, ..Second::default() });
         }
-        self.seconds
-            .back_mut()
-            .expect("invariant: a second was just put there")
+        self.seconds.back_mut().expect("invariant: a second was just put there")
     }
 
     /// Records that an earlier owner has counted the peer's past reports.
@@ -199,12 +187,7 @@ mod tests {
     use super::*;
 
     fn report(bytes_from_cdn: u64, bytes_from_peers: u64, stalls: u32) -> PeerReport {
-        PeerReport {
-            bytes_from_cdn,
-            bytes_from_peers,
-            stalls,
-            ..PeerReport::default()
-        }
+        PeerReport { bytes_from_cdn, bytes_from_peers, stalls, ..PeerReport::default() }
     }
 
     #[test]
@@ -217,14 +200,7 @@ mod tests {
         counters.take(PeerId(2), report(0, 160, 2), now);
         counters.remove(PeerId(2));
         let totals = counters.totals(now);
-        assert_eq!(
-            (
-                totals.bytes_from_cdn,
-                totals.bytes_from_peers,
-                totals.stalls
-            ),
-            (160, 610, 3)
-        );
+        assert_eq!((totals.bytes_from_cdn, totals.bytes_from_peers, totals.stalls), (160, 610, 3));
         assert_eq!(totals.offload_permille, 610_000 / 770);
     }
 
@@ -242,20 +218,13 @@ mod tests {
     #[test]
     fn buffering_is_the_stalled_share_of_the_reported_time() {
         let mut counters = Counters::default();
-        let stalled = |stall_ms| PeerReport {
-            stall_ms,
-            ..PeerReport::default()
-        };
+        let stalled = |stall_ms| PeerReport { stall_ms, ..PeerReport::default() };
         // Stalls from before a peer's first report do not count.
         counters.take(PeerId(1), stalled(9_000), Duration::from_secs(1));
         counters.take(PeerId(2), stalled(0), Duration::from_secs(1));
         counters.take(PeerId(1), stalled(9_200), Duration::from_secs(2));
         counters.take(PeerId(2), stalled(0), Duration::from_secs(4));
-        let at = |seconds| {
-            counters
-                .totals(Duration::from_secs(seconds))
-                .buffering_permille
-        };
+        let at = |seconds| counters.totals(Duration::from_secs(seconds)).buffering_permille;
         assert_eq!(at(4), 50, "200 ms of four seconds");
         assert_eq!(at(12), 0, "only the steady one's three seconds count still");
     }
@@ -263,10 +232,8 @@ mod tests {
     #[test]
     fn objects_that_differ_at_the_cdn_count_until_ten_minutes_after_the_last_one() {
         let mut counters = Counters::default();
-        let mismatches = |origin_mismatches| PeerReport {
-            origin_mismatches,
-            ..PeerReport::default()
-        };
+        let mismatches =
+            |origin_mismatches| PeerReport { origin_mismatches, ..PeerReport::default() };
         let at = Duration::from_secs;
         let count = |counters: &Counters, seconds| counters.totals(at(seconds)).origin_mismatches;
         counters.take(PeerId(1), mismatches(0), at(0));
@@ -290,14 +257,8 @@ mod tests {
         let mut counters = Counters::default();
         counters.take(PeerId(1), report(1000, 0, 0), Duration::from_secs(0));
         counters.take(PeerId(1), report(1000, 1000, 0), Duration::from_secs(9));
-        assert_eq!(
-            counters.totals(Duration::from_secs(9)).offload_permille,
-            500
-        );
-        assert_eq!(
-            counters.totals(Duration::from_secs(10)).offload_permille,
-            1000
-        );
+        assert_eq!(counters.totals(Duration::from_secs(9)).offload_permille, 500);
+        assert_eq!(counters.totals(Duration::from_secs(10)).offload_permille, 1000);
         assert_eq!(counters.totals(Duration::from_secs(60)).offload_permille, 0);
     }
 }

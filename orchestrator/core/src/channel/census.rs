@@ -9,15 +9,8 @@ use crate::channel::view::{NodeState, NodeView};
 /// How many values each of the [`Counts`] lists; the rest are added up in `other`.
 const MAX_VALUES: usize = 12;
 /// The lower bounds of the speed classes, in bit/s.
-const SPEEDS: [u64; 7] = [
-    1,
-    1_000_000,
-    3_000_000,
-    10_000_000,
-    30_000_000,
-    100_000_000,
-    300_000_000,
-];
+const SPEEDS: [u64; 7] =
+    [1, 1_000_000, 3_000_000, 10_000_000, 30_000_000, 100_000_000, 300_000_000];
 
 /// Statistics over a channel's peers. Each peer counts once, however many trees it is in.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -90,10 +83,7 @@ pub struct Counts<T> {
 
 impl<T> Default for Counts<T> {
     fn default() -> Self {
-        Self {
-            counts: Vec::new(),
-            other: 0,
-        }
+        Self { counts: Vec::new(), other: 0 }
     }
 }
 
@@ -180,11 +170,7 @@ impl Quartiles {
         values.sort_unstable();
         let last = values.len().checked_sub(1)?;
         let at = |quarters: usize| values.get((last * quarters + 2) / 4).copied();
-        Some(Self {
-            lower: at(1)?,
-            median: at(2)?,
-            upper: at(3)?,
-        })
+        Some(Self { lower: at(1)?, median: at(2)?, upper: at(3)? })
     }
 }
 
@@ -197,10 +183,7 @@ impl<T: Ord + Copy> Counts<T> {
         let mut counts: Vec<(T, u32)> = seen.into_iter().collect();
         counts.sort_by_key(|(value, count)| (core::cmp::Reverse(*count), *value));
         let rest = counts.split_off(counts.len().min(MAX_VALUES));
-        Self {
-            counts,
-            other: rest.iter().map(|(_, count)| count).sum(),
-        }
+        Self { counts, other: rest.iter().map(|(_, count)| count).sum() }
     }
 
     /// Orders the entries by value instead of by frequency.
@@ -241,11 +224,7 @@ mod tests {
 
     #[test]
     fn each_peer_is_counted_once_and_in_one_state() {
-        let other_tree = |of: NodeView, state| NodeView {
-            stripe: 1,
-            state,
-            ..of
-        };
+        let other_tree = |of: NodeView, state| NodeView { stripe: 1, state, ..of };
         let rows = [
             row(1, 4_000, 800),
             other_tree(row(1, 4_000, 800), NodeState::Repairing),
@@ -253,18 +232,9 @@ mod tests {
             other_tree(row(2, 4_000, 200), NodeState::Active),
             row(3, 0, 400),
             row(4, 0, 0),
-            NodeView {
-                session: false,
-                ..row(5, 4_000, 600)
-            },
-            NodeView {
-                role: PeerRole::Relay,
-                ..row(6, 0, 9_000)
-            },
-            NodeView {
-                health: None,
-                ..row(7, 0, 0)
-            },
+            NodeView { session: false, ..row(5, 4_000, 600) },
+            NodeView { role: PeerRole::Relay, ..row(6, 0, 9_000) },
+            NodeView { health: None, ..row(7, 0, 0) },
         ];
         let census = Census::of(&rows);
         let states = PlayerStates {
@@ -276,19 +246,11 @@ mod tests {
             playing: 1,
         };
         assert_eq!(census.states, states);
-        let joins = Quartiles {
-            lower: 400,
-            median: 600,
-            upper: 600,
-        };
+        let joins = Quartiles { lower: 400, median: 600, upper: 600 };
         assert_eq!(census.join_ms, Some(joins), "of 200, 400, 600 and 800");
         assert_eq!(census.uploads.counts, [(1_000_000, 7)]);
-        let speeds = [
-            (None, 1),
-            (Some(10_000_000), 1),
-            (Some(30_000_000), 3),
-            (Some(100_000_000), 2),
-        ];
+        let speeds =
+            [(None, 1), (Some(10_000_000), 1), (Some(30_000_000), 3), (Some(100_000_000), 2)];
         assert_eq!(census.downloads.counts, speeds);
     }
 

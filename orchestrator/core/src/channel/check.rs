@@ -13,10 +13,7 @@ use crate::planner::{Forest, Tree};
 
 /// Verifies the trees.
 pub(crate) fn forest(forest: &Forest) -> Vec<Finding> {
-    let mut check = Check {
-        forest,
-        findings: Vec::new(),
-    };
+    let mut check = Check { forest, findings: Vec::new() };
     for tree in forest.trees() {
         let members: BTreeSet<NodeRef> = forest.members(tree.key).collect();
         check.cycles(tree, &members);
@@ -49,10 +46,7 @@ pub(crate) fn assignments(
     dispatch: &Dispatch,
     absences: &Absences,
 ) -> Vec<Finding> {
-    let mut check = Check {
-        forest,
-        findings: Vec::new(),
-    };
+    let mut check = Check { forest, findings: Vec::new() };
     for absent in absences.peers().filter(|peer| forest.is_attached(*peer)) {
         let what = "it has a session but counts as absent";
         check.found("session", Some(absent), None, what);
@@ -125,13 +119,10 @@ impl Check<'_> {
     fn parents(&self, node: NodeRef) -> Vec<NodeRef> {
         let former = self.forest.former(node).map(|former| former.source);
         let places = [Some(self.forest.node(node).source()), former];
-        let parents = places
-            .into_iter()
-            .flatten()
-            .filter_map(|place| match place {
-                NodeSource::Parent(parent) => Some(parent),
-                NodeSource::Cdn | NodeSource::None => None,
-            });
+        let parents = places.into_iter().flatten().filter_map(|place| match place {
+            NodeSource::Parent(parent) => Some(parent),
+            NodeSource::Cdn | NodeSource::None => None,
+        });
         parents.collect()
     }
 
@@ -144,20 +135,12 @@ impl Check<'_> {
             self.at("source", at, tree, "it has no source");
         }
         let knows = |parent| forest.children(parent).any(|child| child == at);
-        if node
-            .parent()
-            .is_some_and(|parent| !members.contains(&parent) || !knows(parent))
-        {
+        if node.parent().is_some_and(|parent| !members.contains(&parent) || !knows(parent)) {
             self.at("source", at, tree, "its parent does not list it as a child");
         }
         if let Some(former) = forest.former(at) {
             if former.source == node.source() || former.source == NodeSource::None {
-                self.at(
-                    "source",
-                    at,
-                    tree,
-                    "its former source is missing or unchanged",
-                );
+                self.at("source", at, tree, "its former source is missing or unchanged");
             }
             let knows = |parent| forest.leaving(parent).any(|leaver| leaver == at);
             if matches!(former.source, NodeSource::Parent(parent) if !knows(parent)) {
@@ -171,9 +154,7 @@ impl Check<'_> {
         let stranger = |child: NodeRef| forest.node(child).parent() != Some(at);
         let leaves = |leaver: NodeRef| forest.former(leaver).map(|former| former.source);
         if forest.children(at).any(stranger)
-            || forest
-                .leaving(at)
-                .any(|leaver| leaves(leaver) != Some(NodeSource::Parent(at)))
+            || forest.leaving(at).any(|leaver| leaves(leaver) != Some(NodeSource::Parent(at)))
         {
             self.at("source", at, tree, "it lists a child of another parent");
         }
@@ -216,31 +197,15 @@ impl Check<'_> {
             let serves = forest.policy.may_serve(peer.role, &peer.profile);
             let provider = peer.role != PeerRole::Consumer;
             check("consumer", provider, "a consumer has children");
-            check(
-                "profile",
-                serves,
-                "a peer has children although the policy does not allow it",
-            );
-            check(
-                "quarantine",
-                !peer.quarantined,
-                "a quarantined peer has children",
-            );
-            check(
-                "warm",
-                node.has_data(),
-                "a peer that has received nothing has children",
-            );
+            check("profile", serves, "a peer has children although the policy does not allow it");
+            check("quarantine", !peer.quarantined, "a quarantined peer has children");
+            check("warm", node.has_data(), "a peer that has received nothing has children");
         }
         for parent in parents {
             let separated = forest.pairs.is_permanent(peer.id, forest.id_of(parent));
             let allowed = node.parent() != Some(parent) || forest.keeps_privacy(at, parent);
             let other = forest.node(parent).peer != node.peer;
-            check(
-                "separated",
-                !separated,
-                "it and its parent must never be neighbours",
-            );
+            check("separated", !separated, "it and its parent must never be neighbours");
             check("privacy", allowed, "the policy does not allow its parent");
             check("source", other, "it is its own parent");
         }
@@ -252,20 +217,13 @@ impl Check<'_> {
         let forest = self.forest;
         let node = forest.node(at);
         let protected = || forest.protected_by(at);
-        let reserved: u32 = protected()
-            .map(|one| forest.node(one).reserved_by_successor())
-            .sum();
+        let reserved: u32 = protected().map(|one| forest.node(one).reserved_by_successor()).sum();
         if reserved != node.reserved_for_others() {
             let detail = format!("{} stored, {reserved} actual", node.reserved_for_others());
             self.at("reserved", at, tree, &detail);
         }
         if protected().any(|one| forest.node(one).successor() != Some(at)) {
-            self.at(
-                "reserved",
-                at,
-                tree,
-                "it protects a peer with another successor",
-            );
+            self.at("reserved", at, tree, "it protects a peer with another successor");
         }
         let standby = forest.standby_of(at);
         if standby.is_some() && standby == forest.source_at(node.source()) {
@@ -282,12 +240,7 @@ impl Check<'_> {
             self.at("reserved", at, tree, what);
         }
         if !forest.protected_by(successor).any(|one| one == at) {
-            self.at(
-                "reserved",
-                at,
-                tree,
-                "its successor does not list it as protected",
-            );
+            self.at("reserved", at, tree, "its successor does not list it as protected");
         }
     }
 
@@ -305,10 +258,8 @@ impl Check<'_> {
         }
         let most = u64::from(self.forest.policy.max_children(peer.role));
         if bps > peer.upload_bps || children > most {
-            let detail = format!(
-                "{bps} of {} bit/s, {children} of {most} children",
-                peer.upload_bps
-            );
+            let detail =
+                format!("{bps} of {} bit/s, {children} of {most} children", peer.upload_bps);
             self.found("budget", Some(peer.id), None, detail);
         }
     }
@@ -316,9 +267,7 @@ impl Check<'_> {
     /// Checks that the incrementally updated counters match the nodes.
     fn counts(&mut self, tree: &Tree, members: &BTreeSet<NodeRef>) {
         let nodes = || members.iter().map(|at| self.forest.node(*at));
-        let roots = nodes()
-            .filter(|node| node.source() == NodeSource::Cdn)
-            .count();
+        let roots = nodes().filter(|node| node.source() == NodeSource::Cdn).count();
         let is_bridge = |at: &&NodeRef| {
             self.forest.node(**at).source() == NodeSource::Cdn && self.forest.is_bridge(**at)
         };
@@ -333,10 +282,7 @@ impl Check<'_> {
             ("members", members.len() == tree.members as usize),
             ("roots", roots == tree.root_count() as usize),
             ("bridges", bridges == tree.bridge_count as usize),
-            (
-                "unprotected",
-                unprotected == tree.unprotected_count as usize,
-            ),
+            ("unprotected", unprotected == tree.unprotected_count as usize),
             ("depths", depths == tree.depths()),
         ] {
             if !same {

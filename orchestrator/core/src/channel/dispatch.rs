@@ -109,10 +109,7 @@ impl Dispatch {
             sources: last.sources,
             ..Record::default()
         };
-        Self {
-            records: last.map(|(peer, last)| (peer, record(last))).collect(),
-            ..Self::default()
-        }
+        Self { records: last.map(|(peer, last)| (peer, record(last))).collect(), ..Self::default() }
     }
 
     /// Stages what a peer must do now; its generation is set when the entry is committed. Returns
@@ -131,12 +128,7 @@ impl Dispatch {
             };
             let known = known.iter().find(same);
             let since = known.map_or(Since::Entry(self.entry), |known| known.since);
-            Some(SourceSince {
-                track,
-                stripe,
-                source,
-                since,
-            })
+            Some(SourceSince { track, stripe, source, since })
         };
         record.sources = assignment.tracks.iter().filter_map(since).collect();
         record.staged = Some(digest);
@@ -232,9 +224,7 @@ impl Dispatch {
 
     /// Whether the peer was ever sent an assignment.
     pub(crate) fn was_sent(&self, peer: PeerId) -> bool {
-        self.records
-            .get(&peer)
-            .is_some_and(|record| record.sent.is_some())
+        self.records.get(&peer).is_some_and(|record| record.sent.is_some())
     }
 
     /// Whether a peer that holds `held` knows the stripe's source as it was last decided.
@@ -273,10 +263,7 @@ impl Dispatch {
 }
 
 fn record(records: &mut BTreeMap<PeerId, Record>, peer: PeerId, entry: u64) -> &mut Record {
-    records.entry(peer).or_insert_with(|| Record {
-        first_entry: entry,
-        ..Record::default()
-    })
+    records.entry(peer).or_insert_with(|| Record { first_entry: entry, ..Record::default() })
 }
 
 #[cfg(test)]
@@ -311,11 +298,7 @@ mod tests {
     }
 
     fn at(index: u64) -> Generation {
-        Generation {
-            incarnation: 1,
-            term: 1,
-            index,
-        }
+        Generation { incarnation: 1, term: 1, index }
     }
 
     fn under(parent: u64) -> Source {
@@ -328,9 +311,7 @@ mod tests {
 
     fn commit(dispatch: &mut Dispatch, index: u64) -> Vec<u64> {
         let sent = dispatch.committed(at(index), 1).unwrap();
-        sent.iter()
-            .map(|(_, assignment)| assignment.generation.index)
-            .collect()
+        sent.iter().map(|(_, assignment)| assignment.generation.index).collect()
     }
 
     #[test]
@@ -352,11 +333,7 @@ mod tests {
     fn each_assignment_is_sent_when_its_own_entry_is_committed() {
         let mut dispatch = Dispatch::default();
         assert_eq!(dispatch.attach(PEER, None), None);
-        assert!(stages(
-            &mut dispatch,
-            PEER,
-            assignment(Source::Cdn, false, 1)
-        ));
+        assert!(stages(&mut dispatch, PEER, assignment(Source::Cdn, false, 1)));
         dispatch.close_entry();
         assert!(stages(&mut dispatch, PEER, assignment(under(2), true, 1)));
         dispatch.close_entry();
@@ -389,17 +366,10 @@ mod tests {
         dispatch.stage(PEER, assignment(under(2), false, 1));
         dispatch.close_entry();
         assert_eq!(commit(&mut dispatch, 8), [0_u64; 0], "it has no session");
-        let other = Generation {
-            incarnation: 0,
-            term: 9,
-            index: 99,
-        };
-        for (held, expect) in [
-            (None, Some(8)),
-            (Some(at(7)), Some(8)),
-            (Some(at(8)), None),
-            (Some(other), Some(8)),
-        ] {
+        let other = Generation { incarnation: 0, term: 9, index: 99 };
+        for (held, expect) in
+            [(None, Some(8)), (Some(at(7)), Some(8)), (Some(at(8)), None), (Some(other), Some(8))]
+        {
             let again = dispatch.attach(PEER, held).map(|again| again.index);
             assert_eq!(again, expect, "{held:?}");
         }
@@ -416,17 +386,11 @@ mod tests {
         dispatch.stage(PEER, assignment(under(2), false, 2));
         dispatch.close_entry();
         commit(&mut dispatch, 6);
-        assert!(
-            dispatch.knows_source(PEER, &track, 0, Some(at(5))),
-            "only the budget is newer"
-        );
+        assert!(dispatch.knows_source(PEER, &track, 0, Some(at(5))), "only the budget is newer");
         assert!(!dispatch.knows_source(PEER, &track, 0, Some(at(4))));
         dispatch.stage(PEER, assignment(under(3), false, 2));
         dispatch.close_entry();
-        assert!(
-            !dispatch.knows_source(PEER, &track, 0, Some(at(6))),
-            "its entry is pending"
-        );
+        assert!(!dispatch.knows_source(PEER, &track, 0, Some(at(6))), "its entry is pending");
         commit(&mut dispatch, 7);
         assert!(dispatch.knows_source(PEER, &track, 0, Some(at(7))));
         assert!(dispatch.knows_source(PEER, &track, 0, None));
@@ -456,10 +420,7 @@ mod tests {
         assert_eq!(sent.len(), 1);
         assert_eq!(sent[0].1.tracks[0].source, Some(under(3)));
         let track: TrackName = "v0".parse().unwrap();
-        assert!(
-            !dispatch.knows_source(PEER, &track, 0, Some(at(5))),
-            "4 is pending"
-        );
+        assert!(!dispatch.knows_source(PEER, &track, 0, Some(at(5))), "4 is pending");
         let sent = dispatch.committed(at(6), 9).unwrap();
         assert_eq!(sent[0].1.tracks[0].source, Some(under(4)));
         assert!(dispatch.knows_source(PEER, &track, 0, Some(at(6))));

@@ -78,10 +78,7 @@ impl ChannelEngine {
     }
 
     fn decided_peers(&self, changes: &Changes) -> Vec<PeerChange> {
-        let known = changes
-            .offers
-            .iter()
-            .filter_map(|peer| self.forest.find(*peer));
+        let known = changes.offers.iter().filter_map(|peer| self.forest.find(*peer));
         let records = known.map(|known| (known, self.forest.peer(known)));
         let decided = records.map(|(known, record)| PeerChange {
             peer: record.id,
@@ -105,12 +102,7 @@ impl ChannelEngine {
         for (peer, TreeKey { track, stripe }) in &changes.removed {
             let (peer, track, stripe, edge) = (*peer, *track, *stripe, None);
             if changes.left.binary_search(&peer).is_err() {
-                edges.push(DecidedEdgeChange {
-                    peer,
-                    track,
-                    stripe,
-                    edge,
-                });
+                edges.push(DecidedEdgeChange { peer, track, stripe, edge });
             }
         }
         for node in &changes.nodes {
@@ -140,17 +132,13 @@ impl ChannelEngine {
     }
 
     pub(super) fn handle_committed(&mut self, index: u64, entries: usize) {
-        let generation = Generation {
-            index,
-            ..self.generation
-        };
+        let generation = Generation { index, ..self.generation };
         let Some(send) = self.dispatch.committed(generation, entries) else {
             return;
         };
         self.generation = generation;
         for (peer, assignment) in send {
-            self.commands
-                .push_back(ChannelCommand::Assign { peer, assignment });
+            self.commands.push_back(ChannelCommand::Assign { peer, assignment });
         }
     }
 }
@@ -201,9 +189,7 @@ fn child_assignments(forest: &Forest, node: NodeRef) -> Vec<ChildAssignment> {
     let mut children: Vec<_> = served.map(|served| child(served, false)).collect();
     for protected in forest.protected_by(node) {
         let leaves = |waiting: &NodeRef| forest.leaving(node).any(|leaver| leaver == *waiting);
-        let waiting = forest
-            .children(protected)
-            .filter(|waiting| !leaves(waiting));
+        let waiting = forest.children(protected).filter(|waiting| !leaves(waiting));
         let waiting = waiting.filter(|waiting| forest.may_turn_to(*waiting, node));
         children.extend(waiting.map(|waiting| child(waiting, true)));
     }
@@ -216,9 +202,5 @@ fn lease(forest: &Forest, peer: PeerRef) -> CdnLease {
     let lease_bps = forest.policy.cdn_lease_bps;
     let rate_bps = lease_bps.unwrap_or_else(|| steps.saturating_mul(LEASE_STEP_BPS));
     let burst_bytes = rate_bps.saturating_mul(LEASE_BURST_SECONDS) / 8;
-    CdnLease {
-        rate_bps,
-        burst_bytes,
-        lifetime: LEASE_LIFETIME,
-    }
+    CdnLease { rate_bps, burst_bytes, lifetime: LEASE_LIFETIME }
 }

@@ -43,10 +43,8 @@ impl Run {
     fn samples(&self) -> impl Iterator<Item = Sample> + '_ {
         let steps = self.length.saturating_sub(1).max(1);
         let span = self.last_at.saturating_sub(self.first.at);
-        (0..self.length).map(move |number| Sample {
-            at: self.first.at + span * number / steps,
-            ..self.first
-        })
+        (0..self.length)
+            .map(move |number| Sample { at: self.first.at + span * number / steps, ..self.first })
     }
 }
 
@@ -65,13 +63,7 @@ pub struct History {
 
 impl Default for History {
     fn default() -> Self {
-        Self {
-            runs: Vec::new(),
-            kept: 0,
-            stride: 1,
-            recorded: 0,
-            peak_peers: 0,
-        }
+        Self { runs: Vec::new(), kept: 0, stride: 1, recorded: 0, peak_peers: 0 }
     }
 }
 
@@ -104,11 +96,7 @@ impl History {
                 run.last_at = sample.at;
                 run.length += 1;
             }
-            _ => self.runs.push(Run {
-                last_at: sample.at,
-                length: 1,
-                first: sample,
-            }),
+            _ => self.runs.push(Run { last_at: sample.at, length: 1, first: sample }),
         }
     }
 
@@ -130,10 +118,7 @@ mod tests {
     fn sample(seconds: u64, peers: u32) -> Sample {
         Sample {
             at: Duration::from_secs(seconds),
-            audience: Audience {
-                peers,
-                ..Audience::default()
-            },
+            audience: Audience { peers, ..Audience::default() },
             ..Sample::default()
         }
     }

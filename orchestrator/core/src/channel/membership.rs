@@ -49,12 +49,8 @@ impl ChannelEngine {
         let unnamed = self.is_assigned_an_unnamed_source(known, &opened);
         let last_sent = unnamed.then(|| self.dispatch.last_sent(peer));
         if let Some(generation) = missing.or(last_sent.flatten()) {
-            let assignment = Assignment {
-                generation,
-                ..assignment(&self.forest, known)
-            };
-            self.commands
-                .push_back(ChannelCommand::Assign { peer, assignment });
+            let assignment = Assignment { generation, ..assignment(&self.forest, known) };
+            self.commands.push_back(ChannelCommand::Assign { peer, assignment });
         }
         if !self.dispatch.was_sent(peer) {
             self.forest.mark_assignment_dirty(peer);
@@ -100,8 +96,7 @@ impl ChannelEngine {
             if self.suspects.is_quarantined(peer) {
                 self.forest.set_quarantined(known, true, self.now);
             }
-            self.forest
-                .set_distrusted(known, self.suspects.is_serial_accuser(peer));
+            self.forest.set_distrusted(known, self.suspects.is_serial_accuser(peer));
         }
     }
 
@@ -140,10 +135,7 @@ impl ChannelEngine {
 
     pub(super) fn remove_absent(&mut self, peers: &[PeerId], reported: bool) {
         for peer in peers {
-            self.raise(Alarm::PeerPresumedGone {
-                peer: *peer,
-                reported,
-            });
+            self.raise(Alarm::PeerPresumedGone { peer: *peer, reported });
         }
         self.remove(peers);
     }
@@ -155,10 +147,7 @@ impl ChannelEngine {
             self.counters.remove(*peer);
             self.forest.forget_upload(*peer);
         }
-        let known: Vec<_> = peers
-            .iter()
-            .filter_map(|peer| self.forest.find(*peer))
-            .collect();
+        let known: Vec<_> = peers.iter().filter_map(|peer| self.forest.find(*peer)).collect();
         self.forest.remove_peers(&known, self.now);
     }
 

@@ -31,11 +31,7 @@ impl ChannelEngine {
         let mut engine = Self {
             now: time,
             ahead: time.saturating_sub(now),
-            generation: Generation {
-                incarnation: state.incarnation(),
-                term,
-                index: 0,
-            },
+            generation: Generation { incarnation: state.incarnation(), term, index: 0 },
             absences: Absences::default(),
             dispatch: Dispatch::restore(last_assignments(state, &forest)),
             forest,
@@ -74,11 +70,8 @@ fn last_assignments<'a>(
     forest: &'a Forest,
 ) -> impl Iterator<Item = (PeerId, LastAssignment)> + 'a {
     let incarnation = state.incarnation();
-    let generation = move |at: LogPosition| Generation {
-        incarnation,
-        term: at.term,
-        index: at.index,
-    };
+    let generation =
+        move |at: LogPosition| Generation { incarnation, term: at.term, index: at.index };
     let touched = forest.touched_peers();
     let known = state.peers().filter(move |(id, _)| !touched.contains(id));
     known.filter_map(move |(id, record)| {

@@ -20,11 +20,7 @@ const EXCLUSION: Duration = Duration::from_secs(10);
 
 impl ChannelEngine {
     pub(super) fn handle_link_report(&mut self, report: LinkReport) {
-        let LinkReport {
-            peer,
-            neighbour,
-            state,
-        } = report;
+        let LinkReport { peer, neighbour, state } = report;
         if peer == neighbour || self.forest.find(peer).is_none() {
             return;
         }
@@ -50,8 +46,7 @@ impl ChannelEngine {
             LinkState::Late => {
                 self.forest.learn_from_lateness(neighbour, peer, self.now);
                 if self.forest.relieve(peer, neighbour, self.now) {
-                    self.forest
-                        .forbid_until(peer, neighbour, self.now + AFTER_FAILURE);
+                    self.forest.forbid_until(peer, neighbour, self.now + AFTER_FAILURE);
                 }
             }
             LinkState::Corrupt => self.handle_accusation(peer, neighbour),
@@ -90,15 +85,11 @@ impl ChannelEngine {
     }
 
     pub(super) fn handle_source_report(&mut self, report: &SourceReport) {
-        let Some(node) = self
-            .forest
-            .find_node(report.peer, &report.track, report.stripe)
-        else {
+        let Some(node) = self.forest.find_node(report.peer, &report.track, report.stripe) else {
             return;
         };
         let flows = report.state == SourceState::Flowing;
-        self.forest
-            .record_reported_source(node, flows.then_some(report.source));
+        self.forest.record_reported_source(node, flows.then_some(report.source));
         match report.state {
             SourceState::Repairing => {
                 // A silent parent may resume. A parent without a session will not, so the peer's

@@ -57,34 +57,19 @@ impl Suspects {
         now: Duration,
     ) -> AccusationEffects {
         let was_serial = self.is_serial_accuser(accuser);
-        let concerned: BTreeSet<PeerId> = self
-            .accused_by
-            .get(&accuser)
-            .into_iter()
-            .flatten()
-            .copied()
-            .chain([suspect])
-            .collect();
-        let before: BTreeSet<_> = concerned
-            .iter()
-            .copied()
-            .filter(|peer| self.is_quarantined(*peer))
-            .collect();
+        let concerned: BTreeSet<PeerId> =
+            self.accused_by.get(&accuser).into_iter().flatten().copied().chain([suspect]).collect();
+        let before: BTreeSet<_> =
+            concerned.iter().copied().filter(|peer| self.is_quarantined(*peer)).collect();
         self.note(accuser, suspect, now);
-        let after: BTreeSet<_> = concerned
-            .into_iter()
-            .filter(|peer| self.is_quarantined(*peer))
-            .collect();
+        let after: BTreeSet<_> =
+            concerned.into_iter().filter(|peer| self.is_quarantined(*peer)).collect();
         let serial = !was_serial && self.is_serial_accuser(accuser);
         let forgotten = self.oldest();
         if let Some(oldest) = forgotten {
             self.forget(oldest);
         }
-        AccusationEffects {
-            changed: &before ^ &after,
-            serial,
-            forgotten,
-        }
+        AccusationEffects { changed: &before ^ &after, serial, forgotten }
     }
 
     /// Records an accusation without evaluating its effects.
@@ -127,10 +112,7 @@ impl Suspects {
         if self.suspects.len() <= MAX {
             return None;
         }
-        let free = self
-            .suspects
-            .iter()
-            .filter(|(peer, _)| !self.is_quarantined(**peer));
+        let free = self.suspects.iter().filter(|(peer, _)| !self.is_quarantined(**peer));
         let oldest = free.min_by_key(|(peer, record)| (record.last_report, **peer));
         let oldest = oldest.or(self.suspects.first_key_value());
         oldest.map(|(peer, _)| *peer)
@@ -152,9 +134,7 @@ impl Suspects {
     }
 
     pub(crate) fn is_serial_accuser(&self, accuser: PeerId) -> bool {
-        self.accused_by
-            .get(&accuser)
-            .is_some_and(|accused| accused.len() >= ACCUSED)
+        self.accused_by.get(&accuser).is_some_and(|accused| accused.len() >= ACCUSED)
     }
 
     pub(crate) fn is_quarantined(&self, suspect: PeerId) -> bool {
@@ -163,11 +143,7 @@ impl Suspects {
 
     pub(crate) fn credible_accusers(&self, suspect: PeerId) -> usize {
         let accusers = self.suspects.get(&suspect).map(|record| &record.accusers);
-        accusers
-            .into_iter()
-            .flatten()
-            .filter(|accuser| !self.is_serial_accuser(**accuser))
-            .count()
+        accusers.into_iter().flatten().filter(|accuser| !self.is_serial_accuser(**accuser)).count()
     }
 
     pub(crate) fn view(&self) -> Vec<Suspect> {
@@ -205,11 +181,7 @@ mod tests {
             (vec![(1, 9), (2, 9), (3, 9)], true),
             (vec![(1, 9), (2, 9), (3, 8)], false),
         ] {
-            assert_eq!(
-                accused(&pairs).is_quarantined(PeerId(9)),
-                expect,
-                "{pairs:?}"
-            );
+            assert_eq!(accused(&pairs).is_quarantined(PeerId(9)), expect, "{pairs:?}");
         }
     }
 
@@ -219,10 +191,7 @@ mod tests {
         let effects = suspects.accuse(PeerId(3), PeerId(9), NOW);
         assert_eq!(
             effects,
-            AccusationEffects {
-                changed: [PeerId(9)].into(),
-                ..AccusationEffects::default()
-            }
+            AccusationEffects { changed: [PeerId(9)].into(), ..AccusationEffects::default() }
         );
         let again = suspects.accuse(PeerId(4), PeerId(9), NOW);
         assert_eq!(again, AccusationEffects::default());
@@ -235,11 +204,7 @@ mod tests {
         let effects = suspects.accuse(PeerId(3), PeerId(6), NOW);
         assert_eq!(
             effects,
-            AccusationEffects {
-                changed: [PeerId(9)].into(),
-                serial: true,
-                forgotten: None,
-            }
+            AccusationEffects { changed: [PeerId(9)].into(), serial: true, forgotten: None }
         );
         assert!(!suspects.is_quarantined(PeerId(9)));
         assert_eq!(suspects.credible_accusers(PeerId(9)), 2);
@@ -249,11 +214,7 @@ mod tests {
     fn the_number_of_suspects_is_limited_and_quarantined_ones_stay() {
         let mut suspects = accused(&[(1, 9), (2, 9), (3, 9)]);
         for peer in 0..2000 {
-            suspects.accuse(
-                PeerId(peer + 10_000),
-                PeerId(peer + 20_000),
-                Duration::from_secs(1),
-            );
+            suspects.accuse(PeerId(peer + 10_000), PeerId(peer + 20_000), Duration::from_secs(1));
         }
         assert_eq!(suspects.suspects.len(), MAX);
         assert!(suspects.accused_by.len() <= MAX + 3);

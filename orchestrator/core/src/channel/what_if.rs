@@ -226,16 +226,10 @@ impl Trial {
     fn commit(&mut self, entry: &Entry) {
         self.count(entry);
         self.index += 1;
-        let at = LogPosition {
-            term: u64::MAX,
-            index: self.index,
-        };
+        let at = LogPosition { term: u64::MAX, index: self.index };
         let applied = self.state.apply(entry, at).is_ok();
         debug_assert!(applied, "the copy takes what its own engine decides");
-        let committed = ChannelEvent::Committed {
-            index: self.index,
-            entries: 1,
-        };
+        let committed = ChannelEvent::Committed { index: self.index, entries: 1 };
         self.engine.handle(committed, self.now);
     }
 

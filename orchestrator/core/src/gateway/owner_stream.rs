@@ -60,10 +60,7 @@ enum Phase {
     /// Nothing has been sent.
     Opening,
     /// The sessions up to the cursor have been sent, except for the last one's changes in `rest`.
-    Syncing {
-        cursor: Option<(ChannelId, PeerId)>,
-        rest: VecDeque<(ChannelId, Change)>,
-    },
+    Syncing { cursor: Option<(ChannelId, PeerId)>, rest: VecDeque<(ChannelId, Change)> },
     /// All sessions have been sent, and changes are sent as they happen.
     Live,
 }
@@ -131,12 +128,8 @@ impl<H: Clone, S> GatewaySessions<H, S> {
     pub(crate) fn open_stream(&mut self) {
         self.end_stream();
         self.openings += 1;
-        self.stream = Some(Stream {
-            phase: Phase::Opening,
-            sent: 0,
-            acked: 0,
-            unacked: VecDeque::new(),
-        });
+        self.stream =
+            Some(Stream { phase: Phase::Opening, sent: 0, acked: 0, unacked: VecDeque::new() });
     }
 
     /// Ends the stream. Only changes that no later state repeats are kept; the sessions themselves
@@ -148,20 +141,15 @@ impl<H: Clone, S> GatewaySessions<H, S> {
         let sent = stream.unacked.into_iter();
         let sent = sent.map(|(_, channel, change)| (channel, change));
         let waited = core::mem::take(&mut self.waiting);
-        self.waiting = sent
-            .chain(waited)
-            .filter(|(_, change)| must_be_acknowledged(change))
-            .collect();
+        self.waiting =
+            sent.chain(waited).filter(|(_, change)| must_be_acknowledged(change)).collect();
     }
 
     /// Returns the next message, if there is one and the window allows it.
     pub fn poll_transmit(&mut self, now: Duration) -> Option<ToOwner> {
         let stream = self.stream.as_mut()?;
         if matches!(stream.phase, Phase::Opening) {
-            stream.phase = Phase::Syncing {
-                cursor: None,
-                rest: VecDeque::new(),
-            };
+            stream.phase = Phase::Syncing { cursor: None, rest: VecDeque::new() };
             return Some(ToOwner::Open {
                 gateway: self.gateway,
                 boot: self.boot,
@@ -184,9 +172,7 @@ impl<H: Clone, S> GatewaySessions<H, S> {
     pub fn poll_reports_due(&self) -> Option<Duration> {
         self.stream.as_ref()?;
         let waiting = self.reports.values().filter(|of| !of.latest.is_empty());
-        waiting
-            .map(|of| of.sent_at.map_or(Duration::ZERO, |at| at + REPORT_INTERVAL))
-            .min()
+        waiting.map(|of| of.sent_at.map_or(Duration::ZERO, |at| at + REPORT_INTERVAL)).min()
     }
 
     /// Returns the next message of the initial synchronisation; `None` after the last one.
@@ -226,11 +212,7 @@ impl<H: Clone, S> GatewaySessions<H, S> {
                 stream.unacked.push_back(kept);
             }
         }
-        ToOwner::Change {
-            seq,
-            channel,
-            change,
-        }
+        ToOwner::Change { seq, channel, change }
     }
 
     fn poll_reports(&mut self, now: Duration) -> Option<ToOwner> {
@@ -246,10 +228,7 @@ impl<H: Clone, S> GatewaySessions<H, S> {
             Some(first) => of.latest = reports.split_off(&first),
             None => of.sent_at = Some(now),
         }
-        Some(ToOwner::Reports {
-            channel: channel.clone(),
-            reports: reports.into_iter().collect(),
-        })
+        Some(ToOwner::Reports { channel: channel.clone(), reports: reports.into_iter().collect() })
     }
 
     pub(super) fn handle_acknowledgement(&mut self, through: u64) {
@@ -257,11 +236,7 @@ impl<H: Clone, S> GatewaySessions<H, S> {
             return;
         };
         stream.acked = stream.acked.max(through.min(stream.sent));
-        while stream
-            .unacked
-            .front()
-            .is_some_and(|(seq, ..)| *seq <= stream.acked)
-        {
+        while stream.unacked.front().is_some_and(|(seq, ..)| *seq <= stream.acked) {
             stream.unacked.pop_front();
         }
     }

@@ -34,9 +34,7 @@ pub(super) struct PendingSignals<T> {
 
 impl<T> Default for PendingSignals<T> {
     fn default() -> Self {
-        Self {
-            waiting: VecDeque::new(),
-        }
+        Self { waiting: VecDeque::new() }
     }
 }
 
@@ -49,11 +47,7 @@ impl<T> PendingSignals<T> {
         signal: T,
         now: Duration,
     ) -> Result<(), T> {
-        let of_sender = self
-            .waiting
-            .iter()
-            .filter(|waiting| waiting.from == from)
-            .count();
+        let of_sender = self.waiting.iter().filter(|waiting| waiting.from == from).count();
         if self.waiting.len() >= MAX_WAITING || of_sender >= MAX_PER_SENDER {
             return Err(signal);
         }
@@ -63,19 +57,12 @@ impl<T> PendingSignals<T> {
 
     /// Stores a signal, however many are waiting.
     pub(super) fn push(&mut self, from: PeerId, to: PeerId, signal: T, now: Duration) {
-        self.waiting.push_back(Waiting {
-            from,
-            to,
-            signal,
-            until: now + SIGNAL_TIMEOUT,
-        });
+        self.waiting.push_back(Waiting { from, to, signal, until: now + SIGNAL_TIMEOUT });
     }
 
     /// Returns whether a signal of this pair is waiting. Later ones must not overtake it.
     pub(super) fn holds(&self, from: PeerId, to: PeerId) -> bool {
-        self.waiting
-            .iter()
-            .any(|waiting| waiting.from == from && waiting.to == to)
+        self.waiting.iter().any(|waiting| waiting.from == from && waiting.to == to)
     }
 
     /// Removes and returns all signals from or to `peer`, oldest first.
@@ -110,9 +97,8 @@ impl<T> PendingSignals<T> {
         if !self.waiting.iter().any(&chosen) {
             return Vec::new();
         }
-        let (taken, kept) = std::mem::take(&mut self.waiting)
-            .into_iter()
-            .partition::<VecDeque<_>, _>(chosen);
+        let (taken, kept) =
+            std::mem::take(&mut self.waiting).into_iter().partition::<VecDeque<_>, _>(chosen);
         self.waiting = kept;
         taken.into()
     }
@@ -141,11 +127,8 @@ mod tests {
             pending.put_back(taken);
         }
         assert!(pending.holds(A, C));
-        let signals: Vec<_> = pending
-            .take_of(B)
-            .into_iter()
-            .map(|waiting| waiting.signal)
-            .collect();
+        let signals: Vec<_> =
+            pending.take_of(B).into_iter().map(|waiting| waiting.signal).collect();
         assert_eq!(signals, [1, 3, 4]);
         assert!(!pending.holds(A, B) && pending.holds(A, C));
     }

@@ -100,20 +100,11 @@ impl<H> Session<H> {
             // The peer is not a newcomer, even if it has not received an assignment yet.
             session.generation.get_or_insert(Generation::default());
         }
-        let attached = Attached {
-            session,
-            proven: self.proven,
-            sent_to_owner: self.sent_to_owner,
-        };
+        let attached = Attached { session, proven: self.proven, sent_to_owner: self.sent_to_owner };
         let (peer, attachment) = (self.opened.peer, self.opened.attachment);
         let sources = self.sources.iter().cloned().map(PeerUpdate::Source);
-        let sources: Vec<_> = sources
-            .map(|update| Change::Update {
-                peer,
-                attachment,
-                update,
-            })
-            .collect();
+        let sources: Vec<_> =
+            sources.map(|update| Change::Update { peer, attachment, update }).collect();
         core::iter::once(Change::Attached(attached)).chain(sources)
     }
 }
@@ -154,18 +145,10 @@ mod tests {
 
     #[test]
     fn only_a_near_peer_without_a_location_gets_the_gateways_region() {
-        for (site, region, here, took_ms, expect) in [
-            (0, 0, 7, 50, 7),
-            (0, 0, 7, 51, 0),
-            (0, 0, 0, 1, 0),
-            (3, 0, 7, 1, 0),
-            (0, 2, 7, 1, 2),
-        ] {
-            let mut locality = Locality {
-                site,
-                region,
-                ..Locality::default()
-            };
+        for (site, region, here, took_ms, expect) in
+            [(0, 0, 7, 50, 7), (0, 0, 7, 51, 0), (0, 0, 0, 1, 0), (3, 0, 7, 1, 0), (0, 2, 7, 1, 2)]
+        {
+            let mut locality = Locality { site, region, ..Locality::default() };
             let took = Duration::from_millis(took_ms);
             let changed = locate_by_round_trip(&mut locality, here, took);
             assert_eq!((locality.region, changed), (expect, expect != region));

@@ -138,17 +138,9 @@ impl<H: Clone, S> GatewaySessions<H, S> {
         channel: &ChannelId,
         new_session: NewSession<H>,
     ) -> Result<u64, AttachError> {
-        let NewSession {
-            handle,
-            mut opened,
-            proven,
-            clock_ms,
-        } = new_session;
+        let NewSession { handle, mut opened, proven, clock_ms } = new_session;
         let live = self.stream.is_some();
-        let of = self
-            .channels
-            .get_mut(channel)
-            .ok_or(AttachError::NoChannel)?;
+        let of = self.channels.get_mut(channel).ok_or(AttachError::NoChannel)?;
         if self.waiting.len() >= MAX_WAITING {
             return Err(LinkFull.into());
         }
@@ -167,11 +159,7 @@ impl<H: Clone, S> GatewaySessions<H, S> {
         }
         of.newest = of.newest.max(attachment);
         if live {
-            let attached = Attached {
-                session: opened.clone(),
-                proven,
-                sent_to_owner: false,
-            };
+            let attached = Attached { session: opened.clone(), proven, sent_to_owner: false };
             let change = Change::Attached(attached);
             self.waiting.push_back((channel.clone(), change));
         }
@@ -180,10 +168,8 @@ impl<H: Clone, S> GatewaySessions<H, S> {
         self.without_room.remove(&(channel.clone(), peer));
         self.ready.insert((channel.clone(), peer));
         if let Some(old) = of.sessions.insert(peer, session) {
-            self.commands.push_back(GatewayCommand::End {
-                to: old.handle,
-                reason: EndReason::Superseded,
-            });
+            self.commands
+                .push_back(GatewayCommand::End { to: old.handle, reason: EndReason::Superseded });
         }
         if proven {
             self.welcome(channel, peer);
@@ -235,11 +221,7 @@ impl<H: Clone, S> GatewaySessions<H, S> {
         session.remember(&update);
         // Without a stream, the stored session carries the update when one opens.
         if live || matches!(update, PeerUpdate::Link(_)) {
-            let change = Change::Update {
-                peer,
-                attachment,
-                update,
-            };
+            let change = Change::Update { peer, attachment, update };
             self.waiting.push_back((channel.clone(), change));
         }
         Ok(())
@@ -288,18 +270,14 @@ impl<H: Clone, S> GatewaySessions<H, S> {
     /// Asks up to `most` peers to attach to another node, each at most once in five seconds;
     /// returns how many it asked.
     pub fn send_elsewhere(&mut self, most: usize, now: Duration) -> usize {
-        let sessions = self
-            .channels
-            .values_mut()
-            .flat_map(|of| of.sessions.values_mut());
+        let sessions = self.channels.values_mut().flat_map(|of| of.sessions.values_mut());
         let rests = |at: Duration| at + SEND_AGAIN > now;
         let due = sessions.filter(|it| it.welcomed && !it.sent_elsewhere.is_some_and(rests));
         let mut asked = 0;
         for session in due.take(most) {
             session.sent_elsewhere = Some(now);
             let to = session.handle.clone();
-            self.commands
-                .push_back(GatewayCommand::SendElsewhere { to });
+            self.commands.push_back(GatewayCommand::SendElsewhere { to });
             asked += 1;
         }
         asked
@@ -309,29 +287,17 @@ impl<H: Clone, S> GatewaySessions<H, S> {
     pub fn receive(&mut self, message: ToGateway) {
         match message {
             ToGateway::Acked { through } => self.handle_acknowledgement(through),
-            ToGateway::Admitted {
-                channel,
-                peer,
-                attachment,
-            } => {
+            ToGateway::Admitted { channel, peer, attachment } => {
                 if let Some(session) = self.session(&channel, peer, attachment) {
                     session.proven = true;
                     self.welcome(&channel, peer);
                 }
             }
             // The session may have been sent to the owner twice, and admitted the first time.
-            ToGateway::Refused {
-                channel,
-                peer,
-                attachment,
-                refusal,
-            } => self.end(&channel, peer, attachment, EndReason::Refused(refusal)),
-            ToGateway::Superseded {
-                channel,
-                peer,
-                by,
-                gateway,
-            } => {
+            ToGateway::Refused { channel, peer, attachment, refusal } => {
+                self.end(&channel, peer, attachment, EndReason::Refused(refusal))
+            }
+            ToGateway::Superseded { channel, peer, by, gateway } => {
                 // The peer may have an even newer session here by now. That one must stay.
                 if let Some(attachment) = self.attachment(&channel, peer)
                     && Attachment::at(self.gateway, attachment) < Attachment::at(gateway, by)
@@ -339,13 +305,7 @@ impl<H: Clone, S> GatewaySessions<H, S> {
                     self.end(&channel, peer, attachment, EndReason::Superseded);
                 }
             }
-            ToGateway::Assigned {
-                channel,
-                peer,
-                attachment,
-                assignment,
-                locations,
-            } => {
+            ToGateway::Assigned { channel, peer, attachment, assignment, locations } => {
                 self.locate(&channel, &locations);
                 self.assign(&channel, (peer, attachment), assignment);
             }
@@ -423,8 +383,7 @@ impl<H: Clone, S> GatewaySessions<H, S> {
         follow(&mut session.opened, &assignment);
         session.neighbours = assignment.neighbours().collect();
         let to = session.handle.clone();
-        self.commands
-            .push_back(GatewayCommand::Assign { to, assignment });
+        self.commands.push_back(GatewayCommand::Assign { to, assignment });
         self.ready.insert((channel.clone(), peer));
     }
 }

@@ -41,11 +41,7 @@ impl<H: Clone, S> GatewaySessions<H, S> {
         let Some(of) = self.channels.get(channel) else {
             return;
         };
-        let waiting = WaitingSignal {
-            signal,
-            origin: None,
-            knows_receiver: of.knows(from, to),
-        };
+        let waiting = WaitingSignal { signal, origin: None, knows_receiver: of.knows(from, to) };
         self.hold(channel, (from, to), waiting, now);
     }
 
@@ -56,24 +52,14 @@ impl<H: Clone, S> GatewaySessions<H, S> {
         forwarded: ForwardedSignal<S>,
         now: Duration,
     ) {
-        let ForwardedSignal {
-            channel,
-            from,
-            to,
-            knows_receiver,
-            signal,
-        } = forwarded;
+        let ForwardedSignal { channel, from, to, knows_receiver, signal } = forwarded;
         // This gateway has no peers of a channel that does not run here. The sender's wait ends by
         // itself.
         let Some(of) = self.channels.get_mut(&channel) else {
             return;
         };
         of.note(from, origin, self.gateway);
-        let waiting = WaitingSignal {
-            signal,
-            origin: Some(origin),
-            knows_receiver,
-        };
+        let waiting = WaitingSignal { signal, origin: Some(origin), knows_receiver };
         self.hold(&channel, (from, to), waiting, now);
     }
 
@@ -106,11 +92,7 @@ impl<H: Clone, S> GatewaySessions<H, S> {
     /// Delivers the signals that can be delivered now. `room` returns how many more messages a
     /// session can take; the rest waits.
     pub fn deliver_signals(&mut self, now: Duration, room: impl Fn(&H) -> usize) {
-        if self
-            .without_room_until
-            .take_if(|until| *until <= now)
-            .is_some()
-        {
+        if self.without_room_until.take_if(|until| *until <= now).is_some() {
             self.ready.append(&mut self.without_room);
         }
         let mut sent = BTreeMap::new();
@@ -154,8 +136,7 @@ impl<H: Clone, S> GatewaySessions<H, S> {
                             signal: waiting.signal.signal,
                         };
                         let node = *node;
-                        self.commands
-                            .push_back(GatewayCommand::Forward { node, signal });
+                        self.commands.push_back(GatewayCommand::Forward { node, signal });
                     }
                     None => of.signals.put_back(waiting),
                 }
@@ -267,8 +248,7 @@ impl<H: Clone, S> GatewaySessions<H, S> {
                 knows_receiver: true,
                 signal: refused,
             };
-            self.commands
-                .push_back(GatewayCommand::Forward { node, signal });
+            self.commands.push_back(GatewayCommand::Forward { node, signal });
         }
     }
 
@@ -368,12 +348,7 @@ mod tests {
             held: held.into_iter().collect(),
             generation: None,
         };
-        let new_session = NewSession {
-            handle: peer,
-            opened,
-            proven: true,
-            clock_ms: 0,
-        };
+        let new_session = NewSession { handle: peer, opened, proven: true, clock_ms: 0 };
         sessions.attach(&news(), new_session).unwrap();
     }
 
@@ -385,18 +360,11 @@ mod tests {
     fn passed(sessions: &mut Sessions, now: Duration, room: usize) -> Vec<Command> {
         sessions.deliver_signals(now, |_| room);
         let commands = core::iter::from_fn(|| sessions.poll_command());
-        commands
-            .filter(|command| !matches!(command, Command::Welcome { .. }))
-            .collect()
+        commands.filter(|command| !matches!(command, Command::Welcome { .. })).collect()
     }
 
     fn to_session(to: u64, from: u64, signal: &'static str) -> Command {
-        Command::Signal {
-            to,
-            from: PeerId(from),
-            signal,
-            optional: signal == "refused",
-        }
+        Command::Signal { to, from: PeerId(from), signal, optional: signal == "refused" }
     }
 
     #[test]
@@ -406,10 +374,7 @@ mod tests {
         signal(&mut sessions, 1, 2, "offer");
         signal(&mut sessions, 1, 2, "candidate");
         signal(&mut sessions, 1, 1, "to itself");
-        assert_eq!(
-            passed(&mut sessions, at(0), 9),
-            [to_session(1, 1, "refused")]
-        );
+        assert_eq!(passed(&mut sessions, at(0), 9), [to_session(1, 1, "refused")]);
         attach(&mut sessions, 2, None);
         assert_eq!(
             passed(&mut sessions, at(0), 9),
@@ -418,14 +383,8 @@ mod tests {
         );
         attach(&mut sessions, 2, Some(1));
         let both = ["offer", "candidate"].map(|it| to_session(2, 1, it));
-        let old = Command::End {
-            to: 2,
-            reason: crate::gateway::EndReason::Superseded,
-        };
-        assert_eq!(
-            passed(&mut sessions, at(0), 9),
-            [&[old][..], &both].concat()
-        );
+        let old = Command::End { to: 2, reason: crate::gateway::EndReason::Superseded };
+        assert_eq!(passed(&mut sessions, at(0), 9), [&[old][..], &both].concat());
         assert_eq!(sessions.poll_signals_due(), None);
     }
 
@@ -438,10 +397,7 @@ mod tests {
         sessions.expire_signals(at(4_999));
         assert_eq!(passed(&mut sessions, at(4_999), 9), []);
         sessions.expire_signals(at(5_000));
-        assert_eq!(
-            passed(&mut sessions, at(5_000), 9),
-            [to_session(1, 2, "refused")]
-        );
+        assert_eq!(passed(&mut sessions, at(5_000), 9), [to_session(1, 2, "refused")]);
     }
 
     #[test]
@@ -471,10 +427,7 @@ mod tests {
         signal(&mut sessions, 1, 2, "candidate");
         assert_eq!(passed(&mut sessions, at(0), 0), []);
         sessions.expire_signals(at(5_000));
-        let end = Command::End {
-            to: 2,
-            reason: EndReason::SlowReader,
-        };
+        let end = Command::End { to: 2, reason: EndReason::SlowReader };
         let refused = || to_session(1, 2, "refused");
         let expect = [end, refused(), refused()];
         assert_eq!(passed(&mut sessions, at(5_000), 0), expect);
@@ -489,20 +442,14 @@ mod tests {
         attach(&mut sessions, 2, None);
         assert_eq!(passed(&mut sessions, at(4_900), 0), []);
         sessions.expire_signals(at(5_000));
-        assert_eq!(
-            passed(&mut sessions, at(5_000), 0),
-            [to_session(1, 2, "refused")]
-        );
+        assert_eq!(passed(&mut sessions, at(5_000), 0), [to_session(1, 2, "refused")]);
     }
 
     #[test]
     fn signals_are_forwarded_between_gateways_only_once() {
         let mut sessions = sessions();
         attach(&mut sessions, 1, Some(7));
-        let location = PeerLocation {
-            peer: PeerId(7),
-            gateway: THERE,
-        };
+        let location = PeerLocation { peer: PeerId(7), gateway: THERE };
         sessions.locate(&news(), &[location]);
         signal(&mut sessions, 1, 7, "offer");
         let forwarded = |(from, to): (u64, u64), signal| ForwardedSignal {
@@ -512,37 +459,19 @@ mod tests {
             knows_receiver: true,
             signal,
         };
-        let forward = |signal| Command::Forward {
-            node: THERE,
-            signal,
-        };
-        assert_eq!(
-            passed(&mut sessions, at(0), 9),
-            [forward(forwarded((1, 7), "offer"))]
-        );
+        let forward = |signal| Command::Forward { node: THERE, signal };
+        assert_eq!(passed(&mut sessions, at(0), 9), [forward(forwarded((1, 7), "offer"))]);
         sessions.signal_forwarded(THERE, forwarded((7, 1), "answer"), at(0));
-        assert_eq!(
-            passed(&mut sessions, at(0), 9),
-            [to_session(1, 7, "answer")]
-        );
+        assert_eq!(passed(&mut sessions, at(0), 9), [to_session(1, 7, "answer")]);
         // The receiver has moved to another gateway: the signal is returned, because forwarding it
         // again could send it in circles.
-        let other = PeerLocation {
-            peer: PeerId(8),
-            gateway: THERE,
-        };
+        let other = PeerLocation { peer: PeerId(8), gateway: THERE };
         sessions.locate(&news(), &[other]);
         sessions.signal_forwarded(THERE, forwarded((7, 8), "offer"), at(0));
         assert_eq!(passed(&mut sessions, at(0), 9), []);
         sessions.expire_signals(at(5_000));
-        assert_eq!(
-            passed(&mut sessions, at(5_000), 9),
-            [forward(forwarded((8, 7), "refused"))]
-        );
+        assert_eq!(passed(&mut sessions, at(5_000), 9), [forward(forwarded((8, 7), "refused"))]);
         sessions.forward_failed(forwarded((1, 7), "offer"));
-        assert_eq!(
-            passed(&mut sessions, at(5_000), 9),
-            [to_session(1, 7, "refused")]
-        );
+        assert_eq!(passed(&mut sessions, at(5_000), 9), [to_session(1, 7, "refused")]);
     }
 }

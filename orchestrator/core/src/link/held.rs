@@ -49,9 +49,7 @@ pub fn remember(session: &mut SessionOpened, update: &PeerUpdate) {
 
 /// Returns every peer that the edges name.
 pub fn neighbours_held(held: &[HeldEdge]) -> BTreeSet<PeerId> {
-    let sources = held
-        .iter()
-        .flat_map(|edge| [Some(edge.source), edge.standby]);
+    let sources = held.iter().flat_map(|edge| [Some(edge.source), edge.standby]);
     let children = held.iter().flat_map(|edge| edge.children.iter().copied());
     let sources = sources.flatten().filter_map(Source::peer);
     sources.chain(children).collect()

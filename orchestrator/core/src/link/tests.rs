@@ -46,18 +46,11 @@ pub(crate) fn opened(peer: u64, attachment: u64) -> SessionOpened {
 }
 
 fn attached(peer: u64, attachment: u64, proven: bool) -> Change {
-    Change::Attached(Attached {
-        session: opened(peer, attachment),
-        proven,
-        sent_to_owner: false,
-    })
+    Change::Attached(Attached { session: opened(peer, attachment), proven, sent_to_owner: false })
 }
 
 fn key(gateway: u64, stream: u64) -> StreamKey {
-    StreamKey {
-        gateway: NodeId(gateway),
-        stream,
-    }
+    StreamKey { gateway: NodeId(gateway), stream }
 }
 
 fn assignment(source: Source, children: &[u64], index: u64) -> Assignment {
@@ -69,11 +62,7 @@ fn assignment(source: Source, children: &[u64], index: u64) -> Assignment {
         standby: false,
     };
     Assignment {
-        generation: Generation {
-            incarnation: 1,
-            term: 1,
-            index,
-        },
+        generation: Generation { incarnation: 1, term: 1, index },
         tracks: vec![TrackAssignment {
             track: track.clone(),
             stripe: 0,
@@ -83,11 +72,7 @@ fn assignment(source: Source, children: &[u64], index: u64) -> Assignment {
             make_before_break: false,
         }],
         children: children.iter().map(child).collect(),
-        cdn_lease: Some(CdnLease {
-            rate_bps: 1,
-            burst_bytes: 1,
-            lifetime: at(1),
-        }),
+        cdn_lease: Some(CdnLease { rate_bps: 1, burst_bytes: 1, lifetime: at(1) }),
     }
 }
 
@@ -121,22 +106,12 @@ fn the_end_of_a_superseded_session_does_not_remove_the_peer() {
     assert_eq!(events(&mut locations), (vec![], vec![]));
     assert_eq!(locations.gateway_of(peer), Some(NodeId(2)));
     let update = PeerUpdate::WantTracks(Vec::new());
-    locations.change(
-        key(1, 1),
-        Change::Update {
-            peer,
-            attachment,
-            update,
-        },
-    );
+    locations.change(key(1, 1), Change::Update { peer, attachment, update });
     assert_eq!(events(&mut locations), (vec![], vec![]), "nor is it heard");
     locations.change(key(3, 3), attached(7, 1, true));
     let (handled, sent) = events(&mut locations);
     assert_eq!(handled, []);
-    assert!(matches!(
-        sent[..],
-        [(3, ToGateway::Superseded { by: 2, .. })]
-    ));
+    assert!(matches!(sent[..], [(3, ToGateway::Superseded { by: 2, .. })]));
 }
 
 #[test]
@@ -155,29 +130,17 @@ fn a_session_with_a_known_id_is_admitted_only_with_proof() {
         }
         events(&mut locations);
         let session = opened(7, 2);
-        let change = Change::Attached(Attached {
-            session,
-            proven,
-            sent_to_owner,
-        });
+        let change = Change::Attached(Attached { session, proven, sent_to_owner });
         locations.change(key(2, 2), change.clone());
         let (handled, sent) = events(&mut locations);
         let case = (proven, sent_to_owner, known, here);
         assert_eq!(handled.len(), usize::from(admitted), "{case:?}");
         let was =
             |message: &ToGateway| matches!(message, ToGateway::Admitted { attachment: 2, .. });
-        assert_eq!(
-            sent.iter().any(|(gateway, m)| *gateway == 2 && was(m)),
-            admitted,
-            "{case:?}"
-        );
+        assert_eq!(sent.iter().any(|(gateway, m)| *gateway == 2 && was(m)), admitted, "{case:?}");
         locations.change(key(2, 2), change);
         let (_, again) = events(&mut locations);
-        assert_eq!(
-            again.iter().any(|(_, m)| was(m)),
-            admitted,
-            "said twice: {case:?}"
-        );
+        assert_eq!(again.iter().any(|(_, m)| was(m)), admitted, "said twice: {case:?}");
     }
 }
 
@@ -195,19 +158,11 @@ fn sessions_of_a_gateway_that_is_down_are_lost_only_after_a_while() {
     assert_eq!(events(&mut locations).0, [1, 2, 3].map(silent), "once");
     assert_eq!(locations.poll_timeout(), Some(at(10)));
     locations.tick(at(10));
-    assert_eq!(
-        events(&mut locations).0,
-        [ChannelEvent::AbsenceCounts],
-        "once"
-    );
+    assert_eq!(events(&mut locations).0, [ChannelEvent::AbsenceCounts], "once");
     assert_eq!(locations.poll_timeout(), Some(at(15)));
     locations.tick(at(14));
     locations.change(key(1, 1), attached(9, 1, false));
-    assert_eq!(
-        events(&mut locations).0,
-        [],
-        "a stream that ended says nothing"
-    );
+    assert_eq!(events(&mut locations).0, [], "a stream that ended says nothing");
     locations.change(key(2, 2), attached(1, 2, true));
     locations.change(key(1, 3), attached(2, 1, true));
     assert_eq!(locations.poll_timeout(), None, "the gateway is back");
@@ -216,11 +171,7 @@ fn sessions_of_a_gateway_that_is_down_are_lost_only_after_a_while() {
     assert_eq!(locations.poll_timeout(), None, "that was an older stream");
     locations.synced(key(1, 3));
     let lost = |peer| ChannelEvent::SessionLost { peer: PeerId(peer) };
-    assert_eq!(
-        events(&mut locations).0,
-        [lost(3)],
-        "its gateway did not say it"
-    );
+    assert_eq!(events(&mut locations).0, [lost(3)], "its gateway did not say it");
     locations.stream_lost(key(1, 3), at(20));
     locations.tick(at(30));
     assert_eq!(events(&mut locations).0, [silent(2), lost(2)]);
@@ -239,10 +190,9 @@ fn gateways_learn_the_locations_of_neighbours_and_their_changes() {
     let hints: Vec<_> = sent
         .iter()
         .map(|(gateway, message)| match message {
-            ToGateway::Assigned { locations, .. } => (
-                *gateway,
-                locations.iter().map(|s| (s.peer.0, s.gateway.0)).collect(),
-            ),
+            ToGateway::Assigned { locations, .. } => {
+                (*gateway, locations.iter().map(|s| (s.peer.0, s.gateway.0)).collect())
+            }
             other => panic!("{other:?}"),
         })
         .collect();
@@ -252,19 +202,12 @@ fn gateways_learn_the_locations_of_neighbours_and_their_changes() {
     session.held = locations.sessions()[1].held.clone();
     locations.change(
         key(3, 3),
-        Change::Attached(Attached {
-            session,
-            proven: true,
-            sent_to_owner: false,
-        }),
+        Change::Attached(Attached { session, proven: true, sent_to_owner: false }),
     );
     let (_, sent) = events(&mut locations);
     let moved = |to: u64, peer: u64, gateway: u64| {
         sent.iter().any(|(at, message)| {
-            let expect = [PeerLocation {
-                peer: PeerId(peer),
-                gateway: NodeId(gateway),
-            }];
+            let expect = [PeerLocation { peer: PeerId(peer), gateway: NodeId(gateway) }];
             *at == to
                 && matches!(message, ToGateway::Located { locations, .. } if *locations == expect)
         })
@@ -279,10 +222,7 @@ fn a_gateway_learns_the_location_of_a_parent_that_attaches_after_its_child() {
         let (_, sent) = events(sessions);
         let expect = ToGateway::Located {
             channel: news(),
-            locations: vec![PeerLocation {
-                peer: PeerId(1),
-                gateway: NodeId(gateway),
-            }],
+            locations: vec![PeerLocation { peer: PeerId(1), gateway: NodeId(gateway) }],
         };
         sent.contains(&(2, expect))
     };
@@ -312,12 +252,8 @@ fn gateway(id: u64, boot: u64) -> Sessions {
 }
 
 fn join(sessions: &mut Sessions, opened: SessionOpened, proven: bool) -> Result<(), AttachError> {
-    let new_session = NewSession {
-        handle: (opened.peer, opened.attachment),
-        opened,
-        proven,
-        clock_ms: 0,
-    };
+    let new_session =
+        NewSession { handle: (opened.peer, opened.attachment), opened, proven, clock_ms: 0 };
     sessions.attach(&news(), new_session).map(drop)
 }
 
@@ -333,14 +269,7 @@ fn a_new_stream_sends_every_session_and_the_unacknowledged_changes() {
     assert_eq!(drain(&mut link, at(0)), [], "there is no stream");
     link.open_stream();
     let update = drain(&mut link, at(0));
-    assert!(matches!(
-        update[0],
-        ToOwner::Open {
-            boot: 9,
-            opening: 1,
-            ..
-        }
-    ));
+    assert!(matches!(update[0], ToOwner::Open { boot: 9, opening: 1, .. }));
     assert!(matches!(update[1], ToOwner::Change { seq: 1, .. }));
     assert!(matches!(update[3], ToOwner::Synced));
     let dead = PeerUpdate::Link(LinkReport {
@@ -376,42 +305,16 @@ fn a_new_stream_sends_every_session_and_the_unacknowledged_changes() {
         })
         .collect();
     let (peer, attachment) = (PeerId(1), 1);
-    let update = |update| Change::Update {
-        peer,
-        attachment,
-        update,
-    };
+    let update = |update| Change::Update { peer, attachment, update };
     let generation = Some(Generation::default());
-    let session = SessionOpened {
-        generation,
-        ..opened(1, 1)
-    };
-    let attached = Change::Attached(Attached {
-        session,
-        proven: false,
-        sent_to_owner: true,
-    });
-    let left = Change::Left {
-        peer: PeerId(2),
-        attachment,
-    };
-    assert_eq!(
-        changes,
-        [
-            (1, attached),
-            (2, update(flowing)),
-            (3, update(dead)),
-            (4, left)
-        ]
-    );
+    let session = SessionOpened { generation, ..opened(1, 1) };
+    let attached = Change::Attached(Attached { session, proven: false, sent_to_owner: true });
+    let left = Change::Left { peer: PeerId(2), attachment };
+    assert_eq!(changes, [(1, attached), (2, update(flowing)), (3, update(dead)), (4, left)]);
     link.receive(ToGateway::Acked { through: 4 });
     link.end_stream();
     link.open_stream();
-    assert_eq!(
-        drain(&mut link, at(0)).len(),
-        4,
-        "Open, one session, its source, Synced"
-    );
+    assert_eq!(drain(&mut link, at(0)).len(), 4, "Open, one session, its source, Synced");
 }
 
 #[test]
@@ -428,10 +331,7 @@ fn a_session_is_replaced_only_with_proof_and_by_a_newer_attachment() {
     }
     assert!(!link.is_current(&news(), PeerId(1), 5));
     assert!(!link.detach(&news(), PeerId(1), 5));
-    assert!(
-        link.is_current(&news(), PeerId(1), 6),
-        "the old one's end is no news"
-    );
+    assert!(link.is_current(&news(), PeerId(1), 6), "the old one's end is no news");
 }
 
 #[test]
@@ -447,10 +347,7 @@ fn the_number_of_waiting_changes_is_limited() {
     };
     let refused = (0..100_000).find(|_| link.update_peer(&news(), PeerId(1), 1, dead()).is_err());
     assert!(refused.is_some());
-    assert_eq!(
-        join(&mut link, opened(2, 1), false),
-        Err(AttachError::Full(LinkFull))
-    );
+    assert_eq!(join(&mut link, opened(2, 1), false), Err(AttachError::Full(LinkFull)));
     link.open_stream();
     let sent = drain(&mut link, at(0)).len();
     assert!(sent < 10_000, "{sent} are on their way");
@@ -467,10 +364,7 @@ fn reports_are_merged_and_sent_once_a_second() {
     }
     link.open_stream();
     drain(&mut link, at(10));
-    let report = |stalls| PeerReport {
-        stalls,
-        ..PeerReport::default()
-    };
+    let report = |stalls| PeerReport { stalls, ..PeerReport::default() };
     for (peer, stalls) in [(1, 1), (2, 1), (1, 2)] {
         link.report(&news(), PeerId(peer), 1, report(stalls));
     }
@@ -633,11 +527,7 @@ impl World {
             Op::Open { gateway } => self.open(gateway),
             Op::Cut { gateway } => self.cut(gateway),
             Op::Crash { gateway } => {
-                let lost: Vec<_> = self
-                    .gateway(gateway)
-                    .sessions()
-                    .map(|s| (s.1, s.2))
-                    .collect();
+                let lost: Vec<_> = self.gateway(gateway).sessions().map(|s| (s.1, s.2)).collect();
                 for (peer, attachment) in lost {
                     self.end(peer, gateway, attachment);
                 }
@@ -713,15 +603,11 @@ impl World {
             return;
         };
         let link = self.gateway(gateway);
-        wire.up
-            .extend(core::iter::from_fn(|| link.poll_transmit(now)));
+        wire.up.extend(core::iter::from_fn(|| link.poll_transmit(now)));
         self.wires.insert(gateway, wire);
         self.deliver_up(gateway, up);
         for _ in 0..down {
-            let message = self
-                .wires
-                .get_mut(&gateway)
-                .and_then(|wire| wire.down.pop_front());
+            let message = self.wires.get_mut(&gateway).and_then(|wire| wire.down.pop_front());
             if let Some(message) = message {
                 self.gateway(gateway).receive(message);
                 self.settle_gateway(gateway);
@@ -765,9 +651,7 @@ impl World {
         for event in handled {
             match event {
                 ChannelEvent::SessionOpened(session) => {
-                    let before = self
-                        .last_attachments
-                        .insert(session.peer, session.attachment);
+                    let before = self.last_attachments.insert(session.peer, session.attachment);
                     assert!(before <= Some(session.attachment), "it is an older one");
                     self.attached.insert(session.peer);
                     self.members.insert(session.peer);
@@ -797,10 +681,7 @@ impl World {
         while let Some(command) = self.gateway(gateway).poll_command() {
             match command {
                 GatewayCommand::Welcome { to: (peer, _) } => drop(self.admitted.insert(peer)),
-                GatewayCommand::End {
-                    to: (peer, attachment),
-                    reason,
-                } => {
+                GatewayCommand::End { to: (peer, attachment), reason } => {
                     let newest = self.newest[&peer];
                     match reason {
                         EndReason::Refused(_) => {}
@@ -838,10 +719,7 @@ impl World {
             let sessions = self.gateway(gateway).sessions();
             union.extend(sessions.map(|(_, peer, attachment)| (peer, attachment, gateway)));
         }
-        assert_eq!(
-            union, self.live,
-            "gateways hold other sessions than there are"
-        );
+        assert_eq!(union, self.live, "gateways hold other sessions than there are");
         let peers: BTreeSet<_> = self.live.iter().map(|session| session.0).collect();
         assert_eq!(peers.len(), self.live.len(), "a peer has two sessions");
         let located = self.locations.sessions().into_iter().map(|session| {
@@ -849,18 +727,11 @@ impl World {
             (session.peer, session.attachment, gateway.0)
         });
         let located: BTreeSet<_> = located.collect();
-        assert_eq!(
-            located, self.live,
-            "the owner knows other sessions than there are"
-        );
+        assert_eq!(located, self.live, "the owner knows other sessions than there are");
         assert_eq!(self.silent, BTreeSet::new());
         for peer in (0..PEERS).map(PeerId) {
             let attached = self.attached.contains(&peer);
-            assert_eq!(
-                attached,
-                peers.contains(&peer),
-                "{peer}: the engine was told otherwise"
-            );
+            assert_eq!(attached, peers.contains(&peer), "{peer}: the engine was told otherwise");
         }
     }
 

@@ -126,9 +126,7 @@ impl ChannelOwner {
     /// decided.
     pub fn new(config: OwnerConfig, read_state: ReadState, now: Duration) -> Self {
         let state = read_state();
-        let known = state
-            .iter()
-            .flat_map(|channel| channel.state.peers().map(|(peer, _)| peer));
+        let known = state.iter().flat_map(|channel| channel.state.peers().map(|(peer, _)| peer));
         let sessions = ChannelSessions::new(config.channel.clone(), known, now);
         let mut owner = Self {
             engine: engine(&config, state, now),
@@ -228,8 +226,7 @@ impl ChannelOwner {
             match command {
                 SessionsCommand::Handle(event) => self.plan(event),
                 SessionsCommand::Send(gateway, message) => {
-                    self.commands
-                        .push_back(OwnerCommand::Send(gateway, message));
+                    self.commands.push_back(OwnerCommand::Send(gateway, message));
                 }
             }
         }
@@ -388,11 +385,7 @@ mod tests {
     }
 
     fn run(panics: u32) -> (bool, Fragile) {
-        let mut engine = Fragile {
-            panics,
-            handled: 0,
-            made: 1,
-        };
+        let mut engine = Fragile { panics, handled: 0, made: 1 };
         let dropped = twice(
             &mut engine,
             &ChannelEvent::Tick,

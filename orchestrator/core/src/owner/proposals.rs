@@ -100,10 +100,7 @@ mod tests {
     use crate::state::Entry;
 
     fn entry() -> ShardOp {
-        ShardOp::Decide {
-            channel: "news".parse().unwrap(),
-            entry: Entry::new(1, Duration::ZERO),
-        }
+        ShardOp::Decide { channel: "news".parse().unwrap(), entry: Entry::new(1, Duration::ZERO) }
     }
 
     fn settings() -> ShardOp {
@@ -121,12 +118,8 @@ mod tests {
 
     #[test]
     fn settings_stay_with_the_plan_before_them_and_are_not_counted_as_an_entry() {
-        for (before, proposals) in [
-            (0, vec![1]),
-            (63, vec![64]),
-            (64, vec![65]),
-            (65, vec![64, 2]),
-        ] {
+        for (before, proposals) in [(0, vec![1]), (63, vec![64]), (64, vec![65]), (65, vec![64, 2])]
+        {
             let mut queue = ProposalQueue::default();
             (0..before).for_each(|_| queue.push(entry()));
             queue.push(settings());

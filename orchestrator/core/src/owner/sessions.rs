@@ -88,11 +88,9 @@ impl ChannelSessions {
                 }
             }
             Change::Left { peer, attachment } => self.leave(peer, attachment, from.gateway),
-            Change::Update {
-                peer,
-                attachment,
-                update,
-            } => self.handle_update(from, peer, attachment, update),
+            Change::Update { peer, attachment, update } => {
+                self.handle_update(from, peer, attachment, update)
+            }
         }
     }
 
@@ -161,11 +159,7 @@ impl ChannelSessions {
 
     /// Removes a peer that the engine presumes gone.
     pub fn gone(&mut self, peer: PeerId) {
-        if self
-            .peers
-            .get(&peer)
-            .is_some_and(|session| session.at.is_none())
-        {
+        if self.peers.get(&peer).is_some_and(|session| session.at.is_none()) {
             self.peers.remove(&peer);
             self.awaited.remove(&peer);
         }
@@ -178,12 +172,8 @@ impl ChannelSessions {
             self.emit(ChannelEvent::AbsenceCounts);
         }
         let over = |gateway: &Gateway| gateway.lost_at.is_some_and(|at| at + STREAM_TIMEOUT <= now);
-        let down: Vec<NodeId> = self
-            .gateways
-            .iter()
-            .filter(|(_, gateway)| over(gateway))
-            .map(|(id, _)| *id)
-            .collect();
+        let down: Vec<NodeId> =
+            self.gateways.iter().filter(|(_, gateway)| over(gateway)).map(|(id, _)| *id).collect();
         for id in down {
             self.gateways.remove(&id);
             self.lose_where(|at| at.gateway == id);
@@ -228,10 +218,7 @@ impl ChannelSessions {
     }
 
     fn is_newest(&mut self, from: StreamKey) -> bool {
-        let first = Gateway {
-            stream: from.stream,
-            lost_at: None,
-        };
+        let first = Gateway { stream: from.stream, lost_at: None };
         let gateway = self.gateways.entry(from.gateway).or_insert(first);
         if from.stream > gateway.stream {
             gateway.stream = from.stream;
@@ -285,18 +272,10 @@ impl ChannelSessions {
         let mut neighbours = neighbours_held(&opened.held);
         let assigned = assigned.into_iter().flatten();
         neighbours.extend(assigned.filter(|assigned| self.peers.contains_key(assigned)));
-        let session = PeerSession {
-            attachment,
-            at: Some(from),
-            opened: Some(opened.clone()),
-            neighbours,
-        };
+        let session =
+            PeerSession { attachment, at: Some(from), opened: Some(opened.clone()), neighbours };
         self.peers.insert(peer, session);
-        let admitted = ToGateway::Admitted {
-            channel: self.channel.clone(),
-            peer,
-            attachment,
-        };
+        let admitted = ToGateway::Admitted { channel: self.channel.clone(), peer, attachment };
         self.send(from.gateway, admitted);
         self.await_neighbours(peer);
         self.announce(peer, from.gateway);
@@ -378,14 +357,10 @@ impl ChannelSessions {
     fn announce(&mut self, peer: PeerId, gateway: NodeId) {
         let elsewhere = self.neighbours_elsewhere(peer, gateway);
         let awaiting = self.awaited.remove(&peer).unwrap_or_default();
-        let awaiting = awaiting
-            .into_iter()
-            .filter_map(|other| self.gateway_of(other));
+        let awaiting = awaiting.into_iter().filter_map(|other| self.gateway_of(other));
         let named = elsewhere.iter().map(|session| session.gateway);
-        let others: BTreeSet<NodeId> = awaiting
-            .chain(named)
-            .filter(|other| *other != gateway)
-            .collect();
+        let others: BTreeSet<NodeId> =
+            awaiting.chain(named).filter(|other| *other != gateway).collect();
         for other in others {
             let channel = self.channel.clone();
             let locations = vec![PeerLocation { peer, gateway }];
@@ -399,28 +374,15 @@ impl ChannelSessions {
     }
 
     fn neighbours_elsewhere(&self, peer: PeerId, gateway: NodeId) -> Vec<PeerLocation> {
-        let neighbours = self
-            .peers
-            .get(&peer)
-            .map(|session| session.neighbours.iter());
+        let neighbours = self.peers.get(&peer).map(|session| session.neighbours.iter());
         let locations = neighbours.into_iter().flatten().filter_map(|neighbour| {
-            Some(PeerLocation {
-                peer: *neighbour,
-                gateway: self.gateway_of(*neighbour)?,
-            })
+            Some(PeerLocation { peer: *neighbour, gateway: self.gateway_of(*neighbour)? })
         });
-        locations
-            .filter(|session| session.gateway != gateway)
-            .collect()
+        locations.filter(|session| session.gateway != gateway).collect()
     }
 
     fn supersede(&mut self, at: NodeId, peer: PeerId, by: u64, gateway: NodeId) {
-        let superseded = ToGateway::Superseded {
-            channel: self.channel.clone(),
-            peer,
-            by,
-            gateway,
-        };
+        let superseded = ToGateway::Superseded { channel: self.channel.clone(), peer, by, gateway };
         self.send(at, superseded);
     }
 
@@ -429,16 +391,12 @@ impl ChannelSessions {
     }
 
     fn send(&mut self, gateway: NodeId, message: ToGateway) {
-        self.commands
-            .push_back(SessionsCommand::Send(gateway, message));
+        self.commands.push_back(SessionsCommand::Send(gateway, message));
     }
 }
 
 impl PeerSession {
     fn attachment(&self) -> Attachment {
-        Attachment {
-            number: self.attachment,
-            gateway: self.at.map(|at| at.gateway),
-        }
+        Attachment { number: self.attachment, gateway: self.at.map(|at| at.gateway) }
     }
 }

@@ -33,10 +33,7 @@ struct Stream<S> {
 
 impl<S> Default for GatewayStreams<S> {
     fn default() -> Self {
-        Self {
-            opened: 0,
-            streams: BTreeMap::new(),
-        }
+        Self { opened: 0, streams: BTreeMap::new() }
     }
 }
 
@@ -55,16 +52,9 @@ impl<S> GatewayStreams<S> {
         }
         self.opened += 1;
         let number = self.opened;
-        let stream = Stream {
-            number,
-            opening,
-            end,
-        };
+        let stream = Stream { number, opening, end };
         let old = self.streams.insert(gateway, stream);
-        let key = StreamKey {
-            gateway,
-            stream: number,
-        };
+        let key = StreamKey { gateway, stream: number };
         Some((key, old.map(|old| old.end)))
     }
 
@@ -130,11 +120,7 @@ pub struct StreamRouter {
 impl StreamRouter {
     /// Makes the router of a stream that has just opened.
     pub fn new(key: StreamKey) -> Self {
-        Self {
-            key,
-            taken: 0,
-            acked: 0,
-        }
+        Self { key, taken: 0, acked: 0 }
     }
 
     /// Returns the key of its stream.
@@ -159,11 +145,7 @@ impl StreamRouter {
     fn route(&mut self, message: ToOwner, to: &mut Vec<StreamCommand>) -> Result<(), LinkGap> {
         let key = self.key;
         match message {
-            ToOwner::Change {
-                seq,
-                channel,
-                change,
-            } => {
+            ToOwner::Change { seq, channel, change } => {
                 if self.take(seq)? {
                     pass(channel, FromGateway::Change(key, change), to);
                 }
@@ -211,11 +193,9 @@ fn pass(to: ChannelId, message: FromGateway, commands: &mut Vec<StreamCommand>) 
     }
     let earlier = commands.iter_mut().rev();
     let earlier = earlier.map_while(|command| match command {
-        StreamCommand::ToChannel {
-            channel,
-            messages,
-            refusals,
-        } => Some((channel, messages, refusals)),
+        StreamCommand::ToChannel { channel, messages, refusals } => {
+            Some((channel, messages, refusals))
+        }
         StreamCommand::ToAll(_) | StreamCommand::Reply(_) | StreamCommand::Close(_) => None,
     });
     let mut earlier = earlier.filter(|(channel, ..)| **channel == to);
@@ -240,10 +220,7 @@ mod tests {
 
     const GATEWAY: NodeId = NodeId(1);
 
-    const KEY: StreamKey = StreamKey {
-        gateway: GATEWAY,
-        stream: 1,
-    };
+    const KEY: StreamKey = StreamKey { gateway: GATEWAY, stream: 1 };
 
     fn left(seq: u64, channel: &str) -> ToOwner {
         let (peer, attachment) = (PeerId(seq), 1);
@@ -261,10 +238,7 @@ mod tests {
     /// Returns the number of messages for each channel.
     fn passed(commands: &[StreamCommand]) -> Vec<(&str, usize)> {
         let passed = commands.iter().filter_map(|command| {
-            let StreamCommand::ToChannel {
-                channel, messages, ..
-            } = command
-            else {
+            let StreamCommand::ToChannel { channel, messages, .. } = command else {
                 return None;
             };
             Some((channel.as_str(), messages.len()))
@@ -290,10 +264,7 @@ mod tests {
 
     #[test]
     fn a_stream_ends_where_a_change_is_missing() {
-        let gap = LinkGap {
-            expected: 2,
-            found: 3,
-        };
+        let gap = LinkGap { expected: 2, found: 3 };
         let mut router = StreamRouter::new(KEY);
         let commands = router.receive([left(1, "a"), left(3, "a"), ToOwner::Synced]);
         assert_eq!(passed(&commands), [("a", 1)]);
@@ -303,17 +274,9 @@ mod tests {
     #[test]
     fn sessions_of_a_channel_without_an_owner_are_refused() {
         let session = crate::link::tests::opened(7, 3);
-        let attached = Change::Attached(Attached {
-            session,
-            proven: true,
-            sent_to_owner: false,
-        });
+        let attached = Change::Attached(Attached { session, proven: true, sent_to_owner: false });
         let channel: ChannelId = "a".parse().unwrap();
-        let attach = ToOwner::Change {
-            seq: 2,
-            channel: channel.clone(),
-            change: attached,
-        };
+        let attach = ToOwner::Change { seq: 2, channel: channel.clone(), change: attached };
         let commands = StreamRouter::new(KEY).receive([left(1, "a"), attach]);
         let StreamCommand::ToChannel { refusals, .. } = &commands[0] else {
             panic!("{commands:?}");

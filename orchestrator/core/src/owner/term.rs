@@ -115,11 +115,7 @@ mod tests {
         assert_eq!(shard.settled(3, false), [settle(AFTER_FAILURE)]);
         assert_eq!(shard.settled(3, true), [StartOwners { term: 3 }]);
         shard.failed();
-        assert_eq!(
-            shard.lead(Some(4)),
-            [StartOwners { term: 4 }],
-            "a new term starts settled"
-        );
+        assert_eq!(shard.lead(Some(4)), [StartOwners { term: 4 }], "a new term starts settled");
         assert_eq!(shard.settled(3, false), []);
         assert_eq!((shard.settled(3, true), shard.running()), (vec![], Some(4)));
     }

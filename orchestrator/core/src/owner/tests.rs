@@ -37,19 +37,13 @@ fn change(from: &str, to: &str, policy: PolicyDraft) -> OwnerEvent {
         update: Box::new(ShardOp::Update {
             channel: news(),
             expected_etag: Some(from.to_owned()),
-            settings: ChannelSettings {
-                policy,
-                ..settings(to)
-            },
+            settings: ChannelSettings { policy, ..settings(to) },
         }),
     }
 }
 
 fn two_stripes() -> PolicyDraft {
-    PolicyDraft {
-        stripes: Some(2),
-        ..PolicyDraft::default()
-    }
+    PolicyDraft { stripes: Some(2), ..PolicyDraft::default() }
 }
 
 /// A shard's log, and the owner of its channel in the current term.
@@ -65,13 +59,8 @@ impl World {
     /// Makes a channel with one track and one viewer.
     fn new() -> Self {
         let state = Arc::<Mutex<ShardState>>::default();
-        let mut world = Self {
-            owner: owner(&state, 1),
-            state,
-            log: Vec::new(),
-            term: 1,
-            now: Duration::ZERO,
-        };
+        let mut world =
+            Self { owner: owner(&state, 1), state, log: Vec::new(), term: 1, now: Duration::ZERO };
         world.append(vec![ShardOp::Create {
             channel: news(),
             settings: settings("a"),
@@ -97,11 +86,7 @@ impl World {
             held: Vec::new(),
             generation: None,
         };
-        let attached = Change::Attached(Attached {
-            session,
-            proven: false,
-            sent_to_owner: false,
-        });
+        let attached = Change::Attached(Attached { session, proven: false, sent_to_owner: false });
         let joined = FromGateway::Change(StreamKey { gateway, stream }, attached);
         world.handle(OwnerEvent::Gateways(vec![joined]));
         world.commit();
@@ -181,11 +166,7 @@ impl World {
 fn owner(state: &Arc<Mutex<ShardState>>, term: u64) -> ChannelOwner {
     let state = Arc::clone(state);
     let read_state = move || state.lock().unwrap().channel(&news()).cloned();
-    let config = OwnerConfig {
-        channel: news(),
-        incarnation: INCARNATION,
-        term,
-    };
+    let config = OwnerConfig { channel: news(), incarnation: INCARNATION, term };
     ChannelOwner::new(config, Box::new(read_state), Duration::ZERO)
 }
 

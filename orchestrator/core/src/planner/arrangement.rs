@@ -66,11 +66,7 @@ pub(super) fn shallowest(
     let roots = above.iter().filter(|above| above.is_none()).count();
     let deepest = depths(&above).into_iter().max().unwrap_or(0);
     (roots.saturating_sub(aim.surplus)..=roots).find_map(|count| {
-        let deepest = if count < roots {
-            aim.max_depth + 1
-        } else {
-            deepest
-        };
+        let deepest = if count < roots { aim.max_depth + 1 } else { deepest };
         (1..deepest).find_map(|depth| {
             let drafts = [false, true].into_iter().flat_map(|lifts_roots| {
                 ORDERS.into_iter().filter_map(move |order| {
@@ -98,9 +94,7 @@ pub(super) fn moved<'a>(
 pub(super) fn depths(above: &[Above]) -> Vec<usize> {
     let way = |at: usize| core::iter::successors(Some(at), |at| above[*at]);
     let most = above.len() + 1;
-    (0..above.len())
-        .map(|at| way(at).take(most).count())
-        .collect()
+    (0..above.len()).map(|at| way(at).take(most).count()).collect()
 }
 
 /// A new shape of the tree that is being made.
@@ -117,13 +111,7 @@ impl<'a, F: Fn(usize, Above) -> bool> Draft<'a, F> {
     fn new(members: &'a [Member], fits: &'a F, order: Order) -> Self {
         let mut rest: Vec<usize> = (0..members.len()).collect();
         rest.sort_by_key(|at| Reverse(members[*at].capacity));
-        Self {
-            members,
-            fits,
-            order,
-            above: vec![None; members.len()],
-            rest,
-        }
+        Self { members, fits, order, above: vec![None; members.len()], rest }
     }
 
     /// Gives each member a place in a tree of this depth, with so many roots. Returns `None` if
@@ -185,9 +173,8 @@ impl<'a, F: Fn(usize, Above) -> bool> Draft<'a, F> {
                 self.place(at, parent, &mut level);
                 continue;
             }
-            let (at, weaker) = candidates
-                .iter()
-                .find_map(|at| Some((*at, self.weaker(*at, &level)?)))?;
+            let (at, weaker) =
+                candidates.iter().find_map(|at| Some((*at, self.weaker(*at, &level)?)))?;
             let out = level.swap_remove(weaker);
             let parent = self.above[out];
             self.place(at, parent, &mut level);
@@ -214,9 +201,7 @@ impl<'a, F: Fn(usize, Above) -> bool> Draft<'a, F> {
 
     fn take_out(&mut self, at: usize) {
         let capacity = self.members[at].capacity;
-        let place = self
-            .rest
-            .partition_point(|other| self.members[*other].capacity >= capacity);
+        let place = self.rest.partition_point(|other| self.members[*other].capacity >= capacity);
         self.rest.insert(place, at);
     }
 
@@ -287,9 +272,7 @@ impl<'a, F: Fn(usize, Above) -> bool> Draft<'a, F> {
         moved.sort_by_key(|at| before[*at]);
         for at in &moved {
             // A new root stays one, so that their number does not change.
-            let old = self.members[*at]
-                .above
-                .filter(|_| self.above[*at].is_some());
+            let old = self.members[*at].above.filter(|_| self.above[*at].is_some());
             let keeps = old.is_some_and(|old| {
                 self.has_room(old) && !self.is_below(old, *at) && {
                     let depths = depths(&self.above);
@@ -395,10 +378,7 @@ mod tests {
     }
 
     fn aim(surplus: usize) -> Aim {
-        Aim {
-            surplus,
-            max_depth: 64,
-        }
+        Aim { surplus, max_depth: 64 }
     }
 
     fn now(members: &[Member]) -> Vec<Above> {
@@ -434,17 +414,7 @@ mod tests {
     #[test]
     fn a_member_rises_with_all_that_are_below_it() {
         // Members with two children each. Those that stay are below the one that has to rise.
-        let above = [
-            None,
-            Some(0),
-            Some(1),
-            Some(2),
-            Some(2),
-            Some(3),
-            Some(3),
-            Some(5),
-            Some(5),
-        ];
+        let above = [None, Some(0), Some(1), Some(2), Some(2), Some(3), Some(3), Some(5), Some(5)];
         let chain = above.into_iter().enumerate().map(|(at, above)| Member {
             above,
             capacity: 2,

@@ -158,9 +158,7 @@ impl Forest {
             let track = key.track.whole();
             self.by_key.get(&TreeKey { track, ..key })
         });
-        let cost = whole.fold(0_u64, |sum, tree| {
-            sum.saturating_add(self.cost_in(peer, *tree))
-        });
+        let cost = whole.fold(0_u64, |sum, tree| sum.saturating_add(self.cost_in(peer, *tree)));
         self.room_beside(peer, cost)
     }
 

@@ -143,9 +143,7 @@ impl Forest {
     pub(crate) fn reclaimable_slots(&self, node: NodeRef) -> u32 {
         let record = self.node(node);
         let beside = self.has_reclaimable_slot(record);
-        u32::from(record.capacity)
-            .saturating_sub(record.carried())
-            .max(u32::from(beside))
+        u32::from(record.capacity).saturating_sub(record.carried()).max(u32::from(beside))
     }
 
     /// Whether the peer's edges exceed its budget. Edges that are being evicted do not count.
@@ -154,11 +152,8 @@ impl Forest {
         for node in self.nodes_of(peer) {
             let edges = u64::from(self.staying(node));
             let record = self.node(node);
-            let reserved_for_others = if with_reservations {
-                record.reserved_for_others()
-            } else {
-                0
-            };
+            let reserved_for_others =
+                if with_reservations { record.reserved_for_others() } else { 0 };
             let edges = edges + u64::from(reserved_for_others);
             children += edges;
             let cost = self.cost_at(node);
@@ -187,9 +182,7 @@ impl Forest {
 
     /// Returns a node for which the peer reserves slots.
     fn a_reservation(&self, peer: PeerRef) -> Option<NodeRef> {
-        self.nodes_of(peer)
-            .filter_map(|node| self.node(node).protects.get())
-            .last()
+        self.nodes_of(peer).filter_map(|node| self.node(node).protects.get()).last()
     }
 
     /// Brings a peer back within its budget after the budget shrank or the cost of its edges grew.

@@ -78,12 +78,7 @@ pub(super) fn budgets(policy: &Policy) -> Vec<Budget> {
     let whole = policy.max_planned_roots().map(|most| (None, most));
     let regional = policy.cdn_budgets().iter();
     let regional = regional.map(|budget| (Some(budget.region), budget.roots));
-    let budget = |(region, most)| Budget {
-        region,
-        most,
-        fed: 0,
-        alarmed: false,
-    };
+    let budget = |(region, most)| Budget { region, most, fed: 0, alarmed: false };
     whole.into_iter().chain(regional).map(budget).collect()
 }
 
@@ -304,10 +299,7 @@ impl Forest {
             self.update_trees(peer, now);
         } else {
             // There is no room for it, so it goes to the end of the queue.
-            let again = lowered.map(|lowered| Lowered {
-                since: now,
-                ..lowered
-            });
+            let again = lowered.map(|lowered| Lowered { since: now, ..lowered });
             self.set_lowered(peer, again);
         }
     }
@@ -393,36 +385,25 @@ impl Forest {
         for budget in &self.budgets {
             let here = |root: &NodeRef| {
                 let peer = self.peer(self.node(*root).peer);
-                budget
-                    .region
-                    .is_none_or(|region| peer.profile.locality.region == region)
+                budget.region.is_none_or(|region| peer.profile.locality.region == region)
             };
             let roots = self.tree_indices().flat_map(|slot| self.roots(slot));
             let roots = roots.filter(|root| !self.is_bridge(*root));
-            let fed: u64 = roots
-                .filter(here)
-                .map(|root| self.cdn_cost(self.tree_of(root)))
-                .sum();
+            let fed: u64 = roots.filter(here).map(|root| self.cdn_cost(self.tree_of(root))).sum();
             if fed != budget.fed {
                 let (region, stored) = (budget.region, budget.fed);
-                findings.push(format!(
-                    "budget of {region:?}: {stored} bit/s stored, {fed} actual"
-                ));
+                findings.push(format!("budget of {region:?}: {stored} bit/s stored, {fed} actual"));
             }
         }
         for (id, peer) in self.peers() {
             let lowered = self.lowered.get(&peer);
             let listed = lowered.is_some_and(|one| self.lowered_since.contains(&(one.since, peer)));
             if lowered.is_some() != listed {
-                findings.push(format!(
-                    "{id} has a lower rendition but does not wait for its own"
-                ));
+                findings.push(format!("{id} has a lower rendition but does not wait for its own"));
             }
             let is_missing = |tree: &u8| self.node_in(peer, *tree).is_none();
             if self.wanted(peer).iter().any(is_missing) {
-                findings.push(format!(
-                    "{id} is not in the tree of a track that it should get"
-                ));
+                findings.push(format!("{id} is not in the tree of a track that it should get"));
             }
         }
         findings

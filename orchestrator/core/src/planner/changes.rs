@@ -92,12 +92,9 @@ impl Forest {
                 changes.peers.push(self.peer(peer).id);
             }
         }
-        for peers in [
-            &mut changes.joined,
-            &mut changes.left,
-            &mut changes.offers,
-            &mut changes.peers,
-        ] {
+        for peers in
+            [&mut changes.joined, &mut changes.left, &mut changes.offers, &mut changes.peers]
+        {
             peers.sort_unstable();
             peers.dedup();
         }
@@ -150,11 +147,7 @@ impl Forest {
 
     /// Returns the peers whose assignment may differ from the one that follows from the last entry.
     pub(crate) fn touched_peers(&self) -> BTreeSet<PeerId> {
-        let nodes = self
-            .changes
-            .assignment_dirty
-            .iter()
-            .map(|node| self.id_of(*node));
+        let nodes = self.changes.assignment_dirty.iter().map(|node| self.id_of(*node));
         nodes.chain(self.changes.peers.iter().copied()).collect()
     }
 
@@ -170,12 +163,7 @@ impl Forest {
         }
         self.decided[node.index()] = Some(edge);
         let edge = Some(edge);
-        let decided = DecidedEdgeChange {
-            peer,
-            track,
-            stripe,
-            edge,
-        };
+        let decided = DecidedEdgeChange { peer, track, stripe, edge };
         (before != edge).then_some((decided, before))
     }
 

@@ -115,10 +115,7 @@ impl Pairs {
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Duration> {
-        self.ends
-            .first()
-            .map(|(at, _)| *at)
-            .filter(|at| *at != Duration::MAX)
+        self.ends.first().map(|(at, _)| *at).filter(|at| *at != Duration::MAX)
     }
 }
 
@@ -137,10 +134,7 @@ mod tests {
         pairs.forbid_until(b, a, Duration::from_secs(5));
         assert!(!pairs.allowed(a, b));
         assert_eq!(pairs.expire(Duration::from_secs(4)), []);
-        assert_eq!(
-            pairs.expire(Duration::from_secs(5)),
-            [((a, b), Duration::from_secs(5))]
-        );
+        assert_eq!(pairs.expire(Duration::from_secs(5)), [((a, b), Duration::from_secs(5))]);
         assert!(pairs.allowed(b, a));
     }
 

@@ -71,10 +71,7 @@ impl Forest {
             self.tree_mut(tree).next_helper = None;
             return;
         }
-        let due = *self
-            .tree_mut(tree)
-            .next_helper
-            .get_or_insert(now + HELPER_DELAY);
+        let due = *self.tree_mut(tree).next_helper.get_or_insert(now + HELPER_DELAY);
         if now < due {
             return;
         }
@@ -98,10 +95,7 @@ impl Forest {
             let needed = self.tree(short).cost.saturating_mul(MIN * stripes);
             self.is_movable(*node, now)
                 && self.upload_left(peer) >= needed
-                && self
-                    .roots(short)
-                    .take(MAX_ROOTS)
-                    .any(|root| self.may_meet(*node, root))
+                && self.roots(short).take(MAX_ROOTS).any(|root| self.may_meet(*node, root))
                 && !self.helping.contains_key(&peer)
                 && !self.lowered.contains_key(&peer)
                 && !wants_parts(&self.peer(peer).wanted)
@@ -147,15 +141,8 @@ impl Forest {
     /// Checks the next helper, and releases it if it has no children in the trees that it helps and
     /// has stayed long enough.
     pub(super) fn release_a_helper(&mut self, now: Duration) {
-        let from = (
-            core::ops::Bound::Excluded(self.asked_helper),
-            core::ops::Bound::Unbounded,
-        );
-        let next = self
-            .helping
-            .range(from)
-            .next()
-            .or_else(|| self.helping.first_key_value());
+        let from = (core::ops::Bound::Excluded(self.asked_helper), core::ops::Bound::Unbounded);
+        let next = self.helping.range(from).next().or_else(|| self.helping.first_key_value());
         let Some((helper, help)) = next.map(|(helper, help)| (*helper, *help)) else {
             return;
         };

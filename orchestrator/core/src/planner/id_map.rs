@@ -28,10 +28,7 @@ pub(crate) struct IdMap<K, V> {
 
 impl<K, V> Default for IdMap<K, V> {
     fn default() -> Self {
-        Self {
-            parts: vec![Part::default()],
-            len: 0,
-        }
+        Self { parts: vec![Part::default()], len: 0 }
     }
 }
 
@@ -149,10 +146,7 @@ mod tests {
         }
         assert_eq!(map.insert(5, 0), Some(10));
         assert_eq!(map.in_order(), [(1, 2), (5, 0), (9, 18)]);
-        assert_eq!(
-            (map.remove(1), map.get(1), map.get(9)),
-            (Some(2), None, Some(18))
-        );
+        assert_eq!((map.remove(1), map.get(1), map.get(9)), (Some(2), None, Some(18)));
         assert!(map.contains(9) && map.len() == 2);
     }
 

@@ -114,9 +114,7 @@ impl Forest {
         let record = self.tree_mut(tree);
         record.improve_pause = match record.credit < before {
             true => 0,
-            false => (record.improve_pause + 1)
-                .min(LONGEST_PAUSE)
-                .min(record.members / 64),
+            false => (record.improve_pause + 1).min(LONGEST_PAUSE).min(record.members / 64),
         };
         record.improve_in = record.improve_pause;
     }
@@ -381,11 +379,7 @@ impl Forest {
     fn find_rise(&mut self, tree: u8, now: Duration) -> Option<(NodeRef, NodeRef)> {
         let deepest = self.tree(tree).deepest();
         let shallowest = self.tree(tree).shallowest_open()?;
-        let gain = if self.can_be_emptied(tree, deepest) {
-            1
-        } else {
-            2
-        };
+        let gain = if self.can_be_emptied(tree, deepest) { 1 } else { 2 };
         for leaf in self.some_leaves(tree, deepest) {
             let subtree = self.best_cut(leaf, shallowest, now);
             for node in [subtree, Some(leaf)].into_iter().flatten() {

@@ -86,10 +86,7 @@ struct Ends {
     last: Link,
 }
 
-const EMPTY: Ends = Ends {
-    first: Link::NONE,
-    last: Link::NONE,
-};
+const EMPTY: Ends = Ends { first: Link::NONE, last: Link::NONE };
 
 /// The lists of one area.
 #[derive(Debug, Clone)]
@@ -102,10 +99,7 @@ struct Area {
 
 impl Area {
     fn new() -> Self {
-        Self {
-            ends: Vec::new(),
-            classes: [0; DEPTHS],
-        }
+        Self { ends: Vec::new(), classes: [0; DEPTHS] }
     }
 }
 
@@ -131,11 +125,7 @@ impl Index {
 
     /// The areas in which a node can take a child.
     pub(super) fn open_areas(&self) -> impl Iterator<Item = u8> + '_ {
-        let open = |area: &u8| {
-            self.open
-                .get(usize::from(*area))
-                .is_some_and(|open| *open != 0)
-        };
+        let open = |area: &u8| self.open.get(usize::from(*area)).is_some_and(|open| *open != 0);
         self.areas().filter(open)
     }
 
@@ -179,10 +169,7 @@ impl Index {
     /// By depth: the classes that have members in any of these areas, one bit each.
     pub(super) fn classes_of(&self, areas: &[u8]) -> [u16; DEPTHS] {
         let mut present = [0; DEPTHS];
-        for area in areas
-            .iter()
-            .filter_map(|area| self.areas.get(usize::from(*area)))
-        {
+        for area in areas.iter().filter_map(|area| self.areas.get(usize::from(*area))) {
             for (all, classes) in present.iter_mut().zip(&area.classes) {
                 *all |= classes;
             }
@@ -191,11 +178,7 @@ impl Index {
     }
 
     pub(super) fn first(&self, area: u8, depth: u32, class: u8) -> Option<NodeRef> {
-        let ends = self
-            .areas
-            .get(usize::from(area))?
-            .ends
-            .get(depth as usize)?;
+        let ends = self.areas.get(usize::from(area))?.ends.get(depth as usize)?;
         ends[usize::from(class)].first.get()
     }
 
@@ -337,10 +320,7 @@ impl Forest {
             return;
         }
         let tree = &mut self.trees[usize::from(record.tree)];
-        let index = &mut tree
-            .as_mut()
-            .expect("invariant: the node's tree is there")
-            .index;
+        let index = &mut tree.as_mut().expect("invariant: the node's tree is there").index;
         if old != UNLISTED {
             index.remove(&mut self.nodes, node, old);
         }
@@ -358,10 +338,7 @@ impl Forest {
         record.listed |= UNLISTED;
         if old != UNLISTED {
             let tree = &mut self.trees[usize::from(record.tree)];
-            let index = &mut tree
-                .as_mut()
-                .expect("invariant: the node's tree is there")
-                .index;
+            let index = &mut tree.as_mut().expect("invariant: the node's tree is there").index;
             index.remove(&mut self.nodes, node, old);
         }
     }
@@ -395,10 +372,7 @@ impl Forest {
                 }
             }
         }
-        let alive = self
-            .nodes
-            .iter()
-            .filter(|node| node.flags.has(Flags::ALIVE));
+        let alive = self.nodes.iter().filter(|node| node.flags.has(Flags::ALIVE));
         for node in alive {
             let class = self.class_of(node);
             if class != node.listed & 15 {

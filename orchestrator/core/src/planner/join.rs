@@ -89,9 +89,7 @@ impl Forest {
         if self.keeps_the_old(peer, &wanted) {
             return;
         }
-        let surplus = self
-            .nodes_of(peer)
-            .filter(|node| !wanted.contains(&self.node(*node).tree));
+        let surplus = self.nodes_of(peer).filter(|node| !wanted.contains(&self.node(*node).tree));
         for node in surplus.collect::<Vec<_>>() {
             self.remove_node(node, now);
         }
@@ -105,11 +103,7 @@ impl Forest {
         let in_parts = wants_parts(wanted);
         let names_any = wanted.len() > usize::from(in_parts);
         let wants = |tree: &Tree| {
-            if names_any {
-                wanted.contains(&tree.name)
-            } else {
-                tree.default
-            }
+            if names_any { wanted.contains(&tree.name) } else { tree.default }
         };
         let instead = lowered.filter(|to| {
             let there = |tree: &Tree| tree.rendition && tree.key.track == *to;
@@ -130,10 +124,7 @@ impl Forest {
                 if tracks > MAX_TRACKS {
                     break;
                 }
-                let parts = TreeKey {
-                    track: key.track.parts(),
-                    ..*key
-                };
+                let parts = TreeKey { track: key.track.parts(), ..*key };
                 let parts = self.by_key.get(&parts).filter(|_| in_parts);
                 trees.push(*parts.unwrap_or(slot));
                 if bridges {
@@ -178,9 +169,7 @@ impl Forest {
         // A new root would otherwise move back. The new node may have the index of a former one.
         let stays =
             |(one, to): &(NodeRef, NodeSource)| *one != node && *to != NodeSource::Parent(node);
-        in_tree
-            .planned_moves
-            .retain(|planned| is_replacing_a_root && stays(planned));
+        in_tree.planned_moves.retain(|planned| is_replacing_a_root && stays(planned));
         self.refresh_peer(peer);
         node
     }

@@ -34,11 +34,7 @@ impl Forest {
         let fastest = rates.max().unwrap_or(0).max(1);
         let chunk = Duration::from_micros(CHUNK_BITS * 1_000_000 / fastest);
         let level = HOP_LATENCY + chunk.min(PART) / 2;
-        let below = self
-            .policy
-            .latency_target()
-            .saturating_sub(HOP_LATENCY)
-            .as_micros()
+        let below = self.policy.latency_target().saturating_sub(HOP_LATENCY).as_micros()
             / level.as_micros();
         let depth = u32::try_from(below).unwrap_or(u32::MAX).saturating_add(1);
         Some(depth.clamp(MIN_DEPTH, self.policy.max_depth().max(MIN_DEPTH)))
@@ -47,8 +43,7 @@ impl Forest {
     /// The greatest depth of a tree in which all viewers have their media in time.
     pub(super) fn deepest_in_time(&self, tree: u8) -> u32 {
         let most = self.policy.max_depth();
-        self.depth_in_time(tree)
-            .map_or(most, |depth| depth.min(most))
+        self.depth_in_time(tree).map_or(most, |depth| depth.min(most))
     }
 
     /// The greatest depth at which the node has parts in time; `None` if it may be at any depth.
@@ -60,8 +55,7 @@ impl Forest {
     /// The greatest depth that the node may have now.
     pub(super) fn greatest_depth(&self, node: NodeRef) -> u32 {
         let most = self.policy.max_depth();
-        self.latest_depth(node)
-            .map_or(most, |depth| depth.min(most))
+        self.latest_depth(node).map_or(most, |depth| depth.min(most))
     }
 
     /// The number of peers that are too deep in a tree of parts to have them in time.
@@ -86,9 +80,7 @@ impl Forest {
     /// are taken and at least two other roots can then move below it.
     fn raise_a_strong_one(&mut self, tree: u8, depth: u32, now: Duration) {
         let record = self.tree(tree);
-        let surplus = record
-            .fed_count()
-            .saturating_sub(record.fed_target(&self.policy));
+        let surplus = record.fed_count().saturating_sub(record.fed_target(&self.policy));
         let has_slot = record.shallowest_open().is_some_and(|open| open < depth);
         if surplus < 2 || has_slot {
             return;
@@ -124,9 +116,7 @@ impl Forest {
             let Some(top) = tops.find(|top| self.has_cdn_room(*top, 0)) else {
                 return;
             };
-            let place = self
-                .find_slot(top)
-                .map_or(NodeSource::Cdn, NodeSource::Parent);
+            let place = self.find_slot(top).map_or(NodeSource::Cdn, NodeSource::Parent);
             self.move_to(top, place, false, now);
         }
     }

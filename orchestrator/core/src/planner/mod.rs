@@ -455,10 +455,7 @@ impl Forest {
         let deepest = trees().map(Tree::deepest).max().unwrap_or(0);
         let mut roots = trees().map(Tree::root_count).sum();
         if self.by_key.len() > 1 {
-            let fed = self
-                .root_since
-                .keys()
-                .filter(|node| !self.is_bridge(**node));
+            let fed = self.root_since.keys().filter(|node| !self.is_bridge(**node));
             let peers: BTreeSet<PeerRef> = fed.map(|node| self.node(*node).peer).collect();
             roots = node::count(peers.len());
         }

@@ -94,13 +94,7 @@ impl Forest {
         self.detach(node);
         if first && flows {
             let place = from;
-            self.set_former(
-                node,
-                FormerSource {
-                    source: place,
-                    evicted,
-                },
-            );
+            self.set_former(node, FormerSource { source: place, evicted });
         }
     }
 
@@ -167,9 +161,7 @@ impl Forest {
         let former = self.former(node);
         self.release_former(node);
         self.detach(node);
-        let parent = former
-            .filter(|former| !former.evicted)
-            .map(|former| former.source);
+        let parent = former.filter(|former| !former.evicted).map(|former| former.source);
         match parent {
             Some(NodeSource::Parent(parent)) if self.fits(parent, node) => {
                 self.make_room(parent);

@@ -175,10 +175,7 @@ impl NatPairs {
     /// Whether peers of this group can be linked with others although the classes do not promise
     /// it.
     pub(crate) fn opens_more(&self, group: NatGroup) -> bool {
-        let lowest = NatGroup {
-            class: NatClass::Unknown,
-            asn: 0,
-        };
+        let lowest = NatGroup { class: NatClass::Unknown, asn: 0 };
         let next = self.opened.range((group, lowest)..).next();
         next.is_some_and(|(one, _)| *one == group)
     }
@@ -248,11 +245,7 @@ impl NatPairs {
         }
         self.order.insert((last_touch, groups));
         let cell = self.cells.entry(groups).or_insert_with(|| Cell {
-            seen: NatOutcomes {
-                worked: 0,
-                count: 0,
-                paired: should_connect(groups),
-            },
+            seen: NatOutcomes { worked: 0, count: 0, paired: should_connect(groups) },
             peers: VecDeque::new(),
             last_touch,
             due: Duration::ZERO,
@@ -345,9 +338,8 @@ impl NatPairs {
             let peers = cell.peers.iter().flat_map(|(one, other)| [one, other]);
             let different: BTreeSet<_> = peers.collect();
             if different.len() != 2 * cell.peers.len() {
-                findings.push(format!(
-                    "a peer counts more than once in the outcomes of {groups:?}"
-                ));
+                findings
+                    .push(format!("a peer counts more than once in the outcomes of {groups:?}"));
             }
         }
         let mut exceptions = self.closed.iter().chain(&self.opened);

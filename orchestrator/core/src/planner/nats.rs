@@ -29,10 +29,7 @@ impl Forest {
         }
         let (here, there) = (self.peer(one), self.peer(other));
         if here.is_reachable() && there.is_reachable() && !self.peers_share_lan(one, other) {
-            let (here, there) = (
-                (here.id, self.side_of(one)),
-                (there.id, self.side_of(other)),
-            );
+            let (here, there) = ((here.id, self.side_of(one)), (there.id, self.side_of(other)));
             self.nats.observe(here, there, worked, now);
         }
     }

@@ -382,8 +382,7 @@ impl Node {
 
     /// Whether the node may get new children, apart from its budget.
     pub(crate) fn serves(&self) -> bool {
-        self.flags
-            .has(Flags::HAS_DATA | Flags::MAY_SERVE | Flags::ALIVE)
+        self.flags.has(Flags::HAS_DATA | Flags::MAY_SERVE | Flags::ALIVE)
             && !self.flags.has_any(Flags::REPAIRING | Flags::BYPASS)
     }
 

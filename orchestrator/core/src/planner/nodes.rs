@@ -11,14 +11,12 @@ use super::{Forest, Tree};
 impl Forest {
     pub(crate) fn peer(&self, peer: PeerRef) -> &Peer {
         let peer = self.peers.get(peer.index());
-        peer.and_then(Option::as_ref)
-            .expect("invariant: the peer is in the forest")
+        peer.and_then(Option::as_ref).expect("invariant: the peer is in the forest")
     }
 
     pub(super) fn peer_mut(&mut self, peer: PeerRef) -> &mut Peer {
         let peer = self.peers.get_mut(peer.index());
-        peer.and_then(Option::as_mut)
-            .expect("invariant: the peer is in the forest")
+        peer.and_then(Option::as_mut).expect("invariant: the peer is in the forest")
     }
 
     pub(crate) fn node(&self, node: NodeRef) -> &Node {
@@ -30,15 +28,11 @@ impl Forest {
     }
 
     pub(super) fn tree(&self, tree: u8) -> &Tree {
-        self.trees[usize::from(tree)]
-            .as_ref()
-            .expect("invariant: the tree is there")
+        self.trees[usize::from(tree)].as_ref().expect("invariant: the tree is there")
     }
 
     pub(super) fn tree_mut(&mut self, tree: u8) -> &mut Tree {
-        self.trees[usize::from(tree)]
-            .as_mut()
-            .expect("invariant: the tree is there")
+        self.trees[usize::from(tree)].as_mut().expect("invariant: the tree is there")
     }
 
     pub(crate) fn tree_of(&self, node: NodeRef) -> &Tree {
@@ -54,9 +48,7 @@ impl Forest {
     pub(super) fn tree_indices(&self) -> impl Iterator<Item = u8> + use<> {
         let mut used_trees = self.used_trees;
         core::iter::from_fn(move || {
-            let (word, bits) = (0_u8..)
-                .zip(&mut used_trees)
-                .find(|(_, bits)| **bits != 0)?;
+            let (word, bits) = (0_u8..).zip(&mut used_trees).find(|(_, bits)| **bits != 0)?;
             let first = bits.trailing_zeros();
             *bits &= *bits - 1;
             u8::try_from(first).ok().map(|first| 64 * word + first)
@@ -97,8 +89,7 @@ impl Forest {
     }
 
     pub(super) fn node_in(&self, peer: PeerRef, tree: u8) -> Option<NodeRef> {
-        self.nodes_of(peer)
-            .find(|node| self.node(*node).tree == tree)
+        self.nodes_of(peer).find(|node| self.node(*node).tree == tree)
     }
 
     /// The peer's nodes, in the order of their trees.
@@ -151,9 +142,7 @@ impl Forest {
 
     pub(crate) fn former(&self, node: NodeRef) -> Option<FormerSource> {
         let moving = self.node(node).is_moving();
-        moving
-            .then(|| self.former_sources.get(&node).copied())
-            .flatten()
+        moving.then(|| self.former_sources.get(&node).copied()).flatten()
     }
 
     pub(crate) fn deadline(&self, node: NodeRef) -> Option<Duration> {
@@ -163,9 +152,7 @@ impl Forest {
 
     pub(super) fn link_to_peer(&mut self, peer: PeerRef, node: NodeRef) {
         let key = self.tree_of(node).key;
-        let before = self
-            .nodes_of(peer)
-            .take_while(|other| self.tree_of(*other).key < key);
+        let before = self.nodes_of(peer).take_while(|other| self.tree_of(*other).key < key);
         let before = before.last();
         let place = match before {
             None => &mut self.peer_mut(peer).first_node,
@@ -179,9 +166,8 @@ impl Forest {
     fn unlink_from_peer(&mut self, node: NodeRef) {
         let peer = self.node(node).peer;
         let after = core::mem::replace(&mut self.node_mut(node).next_of_peer, Link::NONE);
-        let before = self
-            .nodes_of(peer)
-            .find(|other| self.node(*other).next_of_peer == Link::to(node));
+        let before =
+            self.nodes_of(peer).find(|other| self.node(*other).next_of_peer == Link::to(node));
         match before {
             None => self.peer_mut(peer).first_node = after,
             Some(before) => self.node_mut(before).next_of_peer = after,

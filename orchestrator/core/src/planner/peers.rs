@@ -81,8 +81,7 @@ impl Forest {
 
     /// Whether the channel has the peer, and the peer a session as far as is known.
     pub(crate) fn is_attached(&self, peer: PeerId) -> bool {
-        self.find(peer)
-            .is_some_and(|peer| self.peer(peer).is_attached())
+        self.find(peer).is_some_and(|peer| self.peer(peer).is_attached())
     }
 
     /// Sets the state of the peer's session. Without an open one it gets no new children.
@@ -165,9 +164,6 @@ impl Forest {
         }
         let excluded = self.excluded.first().map(|(at, _)| *at);
         let deadline = self.deadlines.first();
-        [excluded, deadline, self.pairs.next_timeout()]
-            .into_iter()
-            .flatten()
-            .min()
+        [excluded, deadline, self.pairs.next_timeout()].into_iter().flatten().min()
     }
 }

@@ -222,11 +222,7 @@ impl Forest {
     /// Returns the first legal node of a list, or one of the next few if it has the same provider.
     fn search_list(&self, search: &mut Search, first: Option<NodeRef>) -> Option<NodeRef> {
         let own = self.provider_of(search.node);
-        let most = if self.tree_of(search.node).is_large() {
-            1
-        } else {
-            MAX_COMPARED
-        };
+        let most = if self.tree_of(search.node).is_large() { 1 } else { MAX_COMPARED };
         let (mut found, mut compared) = (None, 0);
         let mut at = first;
         while let Some(candidate) = at
@@ -253,9 +249,7 @@ impl Forest {
         let (above, below) = (self.node(parent), self.node(child));
         above.peer != below.peer
             && below.source() != NodeSource::Parent(parent)
-            && self
-                .former(child)
-                .is_none_or(|former| former.source != NodeSource::Parent(parent))
+            && self.former(child).is_none_or(|former| former.source != NodeSource::Parent(parent))
             && self.fits(parent, child)
     }
 

@@ -110,10 +110,7 @@ impl Forest {
         let mut losses: Vec<_> = listed.chain(missing).collect();
         losses.sort_by_key(|loss| (Reverse((loss.permille, loss.peers)), loss.reason));
         losses.truncate(MAX_LOSSES);
-        Some(PossibleOffload {
-            permille: permille(possible)?,
-            losses,
-        })
+        Some(PossibleOffload { permille: permille(possible)?, losses })
     }
 
     fn received(&self) -> Received {
@@ -249,9 +246,7 @@ impl Forest {
         } else if self.now_tenths < record.joined_at.saturating_add(NEW_PEER_TIME) {
             LossReason::New
         } else if open().next().is_none() {
-            return self
-                .has_room_elsewhere(record.tree)
-                .then_some(LossReason::OtherRendition);
+            return self.has_room_elsewhere(record.tree).then_some(LossReason::OtherRendition);
         } else if reachable().next().is_none() {
             LossReason::Nat
         } else if allowed().next().is_none() {

@@ -65,9 +65,7 @@ pub(super) struct Proximity {
 impl Proximity {
     fn region(&mut self, locality: Locality) -> u8 {
         let region = match locality {
-            Locality {
-                site: 0, region, ..
-            } => (0, region),
+            Locality { site: 0, region, .. } => (0, region),
             Locality { site, .. } => (site, 0),
         };
         if region == (0, 0) {
@@ -124,10 +122,7 @@ impl Forest {
     /// The area of the peer's nodes in the indices of their trees.
     pub(super) fn area_of(&mut self, peer: PeerRef) -> u8 {
         let profile = self.peer(peer).profile;
-        area_at(
-            self.proximity.region(profile.locality),
-            group_for(profile.nat),
-        )
+        area_at(self.proximity.region(profile.locality), group_for(profile.nat))
     }
 
     /// The regions to search for a parent of a node in this region, one bit each: its own, those
@@ -365,11 +360,7 @@ mod tests {
         for one in classes {
             for other in classes {
                 let areas = (area_at(3, group_for(one)), area_at(7, group_for(other)));
-                assert_eq!(
-                    areas_pass(areas.0, areas.1),
-                    passes(one, other),
-                    "{one:?} {other:?}"
-                );
+                assert_eq!(areas_pass(areas.0, areas.1), passes(one, other), "{one:?} {other:?}");
             }
         }
     }

@@ -125,10 +125,7 @@ impl Forest {
     pub(super) fn slot_cost(&self, peer: PeerRef) -> u64 {
         let nodes = self.nodes_of(peer).filter(|node| !self.is_bridge(*node));
         let first = nodes.filter(|node| self.tree_of(*node).key.stripe == 0);
-        first
-            .map(|node| self.cost_at(node))
-            .fold(0, u64::saturating_add)
-            .max(1)
+        first.map(|node| self.cost_at(node)).fold(0, u64::saturating_add).max(1)
     }
 
     /// Returns the sum of the planned rates of the peer's tracks, in bit/s. What a bridge feeds

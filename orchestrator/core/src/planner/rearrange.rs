@@ -69,9 +69,7 @@ impl SmallTree {
     }
 
     fn place_of(&self, above: Above) -> NodeSource {
-        above.map_or(NodeSource::Cdn, |above| {
-            NodeSource::Parent(self.nodes[above])
-        })
+        above.map_or(NodeSource::Cdn, |above| NodeSource::Parent(self.nodes[above]))
     }
 }
 
@@ -139,9 +137,7 @@ impl Forest {
     /// Removes the record of a planned move that failed, so that the node may make another.
     pub(super) fn forget_move(&mut self, node: NodeRef) {
         let tree = self.node(node).tree;
-        self.tree_mut(tree)
-            .moved
-            .retain(|(moved, _)| *moved != node);
+        self.tree_mut(tree).moved.retain(|(moved, _)| *moved != node);
     }
 
     /// Whether the node has made a planned move in the last minute.
@@ -165,11 +161,7 @@ impl Forest {
         }
         let (version, at) = record.examined_at;
         let is_pending = !record.planned_moves.is_empty();
-        if !is_pending
-            && self
-                .other_stripes(tree)
-                .any(|it| !it.planned_moves.is_empty())
-        {
+        if !is_pending && self.other_stripes(tree).any(|it| !it.planned_moves.is_empty()) {
             return true;
         }
         let pause = match version == self.version {
@@ -228,8 +220,7 @@ impl Forest {
     /// The trees of the same track's other stripes. Their nodes share the peers' uploads.
     fn other_stripes(&self, tree: u8) -> impl Iterator<Item = &Tree> {
         let key = self.tree(tree).key;
-        self.trees()
-            .filter(move |it| it.key.track == key.track && it.key.stripe != key.stripe)
+        self.trees().filter(move |it| it.key.track == key.track && it.key.stripe != key.stripe)
     }
 
     /// The number of planned moves that have been earned and may be used now.
@@ -245,11 +236,7 @@ impl Forest {
         if !is_new {
             record.earned = record.earned.min(MAX_SAVED);
         }
-        if is_new || is_stable {
-            usize::try_from(record.earned / MOVE).unwrap_or(0)
-        } else {
-            0
-        }
+        if is_new || is_stable { usize::try_from(record.earned / MOVE).unwrap_or(0) } else { 0 }
     }
 
     fn small_tree(&self, tree: u8, now: Duration) -> SmallTree {
@@ -272,11 +259,7 @@ impl Forest {
         let serves = record.has_data()
             && record.flags.has(Flags::MAY_SERVE)
             && !record.flags.has(Flags::DISTRUSTED);
-        let expected = if serves {
-            self.expected_capacity(node)
-        } else {
-            0
-        };
+        let expected = if serves { self.expected_capacity(node) } else { 0 };
         let is_relay = self.peer(record.peer).role == PeerRole::Relay;
         Member {
             above,
@@ -293,11 +276,7 @@ impl Forest {
     /// Returns the parents that the moves that are left lead to, if they still make the tree
     /// shallower, are allowed and can be made.
     fn remaining(&self, tree: u8, small_tree: &SmallTree) -> Option<Vec<Above>> {
-        let now: Vec<Above> = small_tree
-            .members
-            .iter()
-            .map(|member| member.above)
-            .collect();
+        let now: Vec<Above> = small_tree.members.iter().map(|member| member.above).collect();
         let mut to = now.clone();
         for (node, place) in &self.tree(tree).planned_moves {
             to[small_tree.find(*node)?] = match place {
@@ -310,10 +289,7 @@ impl Forest {
             (roots, depths(above).into_iter().max())
         };
         let is_better = extent(&to) < extent(&now);
-        let capacities = small_tree
-            .members
-            .iter()
-            .map(|member| member.capacity as usize);
+        let capacities = small_tree.members.iter().map(|member| member.capacity as usize);
         let capacities: Vec<usize> = capacities.collect();
         // The policy, the sessions and the pairs that are kept apart may have changed.
         let may_move = |at: usize| {
@@ -339,11 +315,7 @@ impl Forest {
         }
         let plans_roots = self.plans_roots(tree);
         let aim = Aim {
-            surplus: if plans_roots {
-                roots.saturating_sub(target) as usize
-            } else {
-                0
-            },
+            surplus: if plans_roots { roots.saturating_sub(target) as usize } else { 0 },
             max_depth: self.deepest_in_time(tree) as usize,
         };
         let fits = |at: usize, above: Above| {
@@ -362,11 +334,7 @@ impl Forest {
 
     /// Returns the members that can move to their new parents now.
     fn next_step(&self, small_tree: &SmallTree, to: &[Above]) -> Vec<usize> {
-        let records: Vec<&Node> = small_tree
-            .nodes
-            .iter()
-            .map(|node| self.node(*node))
-            .collect();
+        let records: Vec<&Node> = small_tree.nodes.iter().map(|node| self.node(*node)).collect();
         let former = |node: &NodeRef| match self.former(*node)?.source {
             NodeSource::Parent(parent) => small_tree.find(parent),
             NodeSource::Cdn | NodeSource::None => None,
@@ -381,11 +349,7 @@ impl Forest {
         let free = |node: &NodeRef| self.reclaimable_slots(*node) as usize;
         let moves = Moves {
             to,
-            now: small_tree
-                .members
-                .iter()
-                .map(|member| member.above)
-                .collect(),
+            now: small_tree.members.iter().map(|member| member.above).collect(),
             former: small_tree.nodes.iter().map(former).collect(),
             free_slots: small_tree.nodes.iter().map(free).collect(),
             can_move: records.iter().map(can_move).collect(),

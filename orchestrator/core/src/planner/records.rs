@@ -16,17 +16,12 @@ impl Forest {
             source,
             moving_from: former.and_then(|former| self.source_at(former.source)),
             evicted: former.is_some_and(|former| former.evicted),
-            successor: record
-                .successor
-                .get()
-                .map(|successor| self.id_of(successor)),
+            successor: record.successor.get().map(|successor| self.id_of(successor)),
             has_data: record.has_data(),
             deadline: self.deadline(node),
             // An expired hold is gone from `holds`. The record keeps its old value, so that expiry
             // alone changes no record.
-            hold_until: held
-                .or(before.map(|before| before.hold_until))
-                .unwrap_or_default(),
+            hold_until: held.or(before.map(|before| before.hold_until)).unwrap_or_default(),
             root_since: match record.source() {
                 NodeSource::Cdn => self.root_since.get(&node).copied().unwrap_or_default(),
                 NodeSource::Parent(_) | NodeSource::None => 0,

@@ -174,19 +174,9 @@ impl Forest {
             }
             return;
         }
-        let slot = if reachable {
-            self.find_slot(node)
-        } else {
-            None
-        };
+        let slot = if reachable { self.find_slot(node) } else { None };
         if slot.is_some() && has_data {
-            self.set_former(
-                node,
-                FormerSource {
-                    source: NodeSource::Cdn,
-                    evicted: false,
-                },
-            );
+            self.set_former(node, FormerSource { source: NodeSource::Cdn, evicted: false });
         }
         self.take_slot(node, slot, now);
     }
@@ -231,9 +221,7 @@ impl Forest {
     }
 
     pub(super) fn evict(&mut self, child: NodeRef, now: Duration) {
-        let to = self
-            .find_slot(child)
-            .map_or(NodeSource::Cdn, NodeSource::Parent);
+        let to = self.find_slot(child).map_or(NodeSource::Cdn, NodeSource::Parent);
         self.move_to(child, to, true, now);
     }
 

@@ -153,13 +153,7 @@ impl Forest {
         if moving_from(&edge) == Some(Source::Cdn) {
             let place = NodeSource::Cdn;
             let evicted = edge.evicted;
-            self.former_sources.insert(
-                node,
-                FormerSource {
-                    source: place,
-                    evicted,
-                },
-            );
+            self.former_sources.insert(node, FormerSource { source: place, evicted });
             self.node_mut(node).flags.set(Flags::MOVING, true);
         }
     }
@@ -172,13 +166,7 @@ impl Forest {
             let (node, from) = (NodeRef(*node), NodeRef(*from));
             let evicted = self.decided(node).is_some_and(|edge| edge.evicted);
             let place = NodeSource::Parent(from);
-            self.former_sources.insert(
-                node,
-                FormerSource {
-                    source: place,
-                    evicted,
-                },
-            );
+            self.former_sources.insert(node, FormerSource { source: place, evicted });
             self.node_mut(node).flags.set(Flags::MOVING, true);
             self.leaving.insert((from, node));
             self.node_mut(from).leaving += 1;

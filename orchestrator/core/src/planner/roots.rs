@@ -77,9 +77,7 @@ impl Forest {
         };
         let turn: Vec<_> = turn.into_iter().map(|node| (node, stays(node))).collect();
         self.tree_mut(tree).demote_cursor = next.into();
-        let waiting = turn
-            .iter()
-            .any(|(node, stays)| !stays && !self.is_movable(*node, now))
+        let waiting = turn.iter().any(|(node, stays)| !stays && !self.is_movable(*node, now))
             || now < self.newest_root.1 + SETTLED;
         let mut moved = 0;
         for (node, stays) in turn {

@@ -99,10 +99,7 @@ struct ReportedEdge {
 
 impl ReportedEdge {
     const CDN: u32 = u32::MAX - 1;
-    const NOTHING: Self = Self {
-        source: u32::MAX,
-        standby: u32::MAX,
-    };
+    const NOTHING: Self = Self { source: u32::MAX, standby: u32::MAX };
 
     fn of(source: SourceSlot, standby: Option<SourceSlot>) -> Self {
         let packed = |source| match source {
@@ -138,24 +135,13 @@ impl Planner {
         let mut forest = Forest::new(policy);
         forest.set_tracks(tracks, now);
         drop(forest.take_changes());
-        Self {
-            forest,
-            reported: Vec::new(),
-            now,
-            work: Work::default(),
-        }
+        Self { forest, reported: Vec::new(), now, work: Work::default() }
     }
 
     /// Adds a peer. The planner must not have a peer with this id yet.
     pub fn join(&mut self, newcomer: Newcomer, now: Duration) -> PeerSlot {
         self.pass_time(now);
-        let Newcomer {
-            id,
-            role,
-            upload_bps,
-            profile,
-            wanted,
-        } = newcomer;
+        let Newcomer { id, role, upload_bps, profile, wanted } = newcomer;
         let planned = self.forest.upload_for_claim(id, role, upload_bps);
         let offered = (role, planned, profile);
         let peer = self.forest.add_peer(id, offered, self.now);
@@ -214,8 +200,7 @@ impl Planner {
         if let (Some(one), Some(other)) = (self.peer(child), self.peer(parent)) {
             self.forest.observe_link(one, other, false, self.now);
             let [child, parent] = [one, other].map(|peer| self.forest.peer(peer).id);
-            self.forest
-                .forbid_until(child, parent, self.now + AFTER_FAILURE);
+            self.forest.forbid_until(child, parent, self.now + AFTER_FAILURE);
             self.forest.break_pair(child, parent, self.now);
         }
         self.settle();
@@ -228,8 +213,7 @@ impl Planner {
         if let (Some(child), Some(parent)) = (self.id(child), self.id(parent)) {
             self.forest.learn_from_lateness(parent, child, self.now);
             if self.forest.relieve(child, parent, self.now) {
-                self.forest
-                    .forbid_until(child, parent, self.now + AFTER_FAILURE);
+                self.forest.forbid_until(child, parent, self.now + AFTER_FAILURE);
             }
         }
         self.settle();
@@ -309,10 +293,7 @@ impl Planner {
         if before == edge {
             return;
         }
-        let former = self
-            .forest
-            .former(node)
-            .map(|former| self.source_at(former.source));
+        let former = self.forest.former(node).map(|former| self.source_at(former.source));
         let before = before.source();
         into.push(EdgeChange {
             peer: record.peer,
@@ -378,11 +359,7 @@ impl Planner {
     /// Returns the memory that the planner uses.
     pub fn bytes(&self) -> Memory {
         let (trees, ids) = self.forest.bytes();
-        Memory {
-            trees,
-            records: self.forest.peer_count() * size_of::<Peer>(),
-            ids,
-        }
+        Memory { trees, records: self.forest.peer_count() * size_of::<Peer>(), ids }
     }
 
     /// Checks every invariant of the trees and returns the violations.
@@ -458,13 +435,7 @@ impl Planner {
 }
 
 fn left(peer: PeerSlot, tree: TreeId) -> EdgeChange {
-    EdgeChange {
-        peer,
-        tree,
-        source: None,
-        standby: None,
-        planned: false,
-    }
+    EdgeChange { peer, tree, source: None, standby: None, planned: false }
 }
 #[cfg(test)]
 mod tests;

@@ -90,11 +90,7 @@ struct Uplink {
 impl Striping {
     /// Continues with the number of the previous owner, which may have chosen it at this time.
     pub(super) fn inherited(changed_at: Option<Duration>) -> Self {
-        Self {
-            is_inherited: true,
-            changed_at,
-            ..Self::default()
-        }
+        Self { is_inherited: true, changed_at, ..Self::default() }
     }
 
     /// Whether the links between the viewers count as slow.
@@ -164,10 +160,7 @@ impl Forest {
         let current = self.policy.stripes();
         let least = self.least_stripes(current, now).unwrap_or(current);
         let best = self.fullest_stripes(current, least);
-        let before = self
-            .striping
-            .candidate
-            .filter(|(number, _)| *number == best);
+        let before = self.striping.candidate.filter(|(number, _)| *number == best);
         let since = before.map_or(now, |(_, since)| since);
         let (settled, pause) = match peers {
             ..=FEW_PEERS => (Duration::ZERO, SHORT_PAUSE),
@@ -180,10 +173,7 @@ impl Forest {
         } else if has_paused && now >= since + settled {
             self.striping.candidate = None;
             self.striping.changed_at = Some(now);
-            let policy = Policy {
-                stripes: best,
-                ..self.policy.clone()
-            };
+            let policy = Policy { stripes: best, ..self.policy.clone() };
             self.plan_with_policy(policy, now);
         } else {
             self.striping.candidate = Some((best, since));
@@ -212,9 +202,7 @@ impl Forest {
     /// The least number of stripes with which links carry each stripe and the trees are shallow;
     /// `None` if the rate is not known yet.
     fn least_stripes(&self, current: u8, now: Duration) -> Option<u8> {
-        let largest = self
-            .first_trees()
-            .max_by_key(|tree| self.tree(*tree).members)?;
+        let largest = self.first_trees().max_by_key(|tree| self.tree(*tree).members)?;
         let tree = self.tree(largest);
         if !tree.measured {
             return None;
@@ -240,11 +228,7 @@ impl Forest {
     fn fullest_stripes(&self, current: u8, least: u8) -> u8 {
         let gains =
             |tree| self.carried(tree, current, MAX_STRIPES) > self.carried(tree, current, least);
-        if self.first_trees().any(gains) {
-            MAX_STRIPES
-        } else {
-            least
-        }
+        if self.first_trees().any(gains) { MAX_STRIPES } else { least }
     }
 
     /// How many copies of a track its viewers can send to each other in so many stripes, in hundredths.
@@ -375,22 +359,11 @@ impl Forest {
         }
         for model in models {
             let node = self.node_in(self.node(model).peer, to);
-            if let (
-                Some(node),
-                Some(FormerSource {
-                    source: place,
-                    evicted,
-                }),
-            ) = (node, self.former(model))
+            if let (Some(node), Some(FormerSource { source: place, evicted })) =
+                (node, self.former(model))
             {
                 let place = self.same_place(place, to);
-                self.set_former(
-                    node,
-                    FormerSource {
-                        source: place,
-                        evicted,
-                    },
-                );
+                self.set_former(node, FormerSource { source: place, evicted });
             }
         }
     }

@@ -188,9 +188,7 @@ impl Forest {
             // If a search finds no successor for one node, there is hardly one for the next.
             record.protect_pause = match found {
                 Some(_) => 0,
-                None => (2 * record.protect_pause + 1)
-                    .min(LONGEST_PAUSE)
-                    .min(record.members / 64),
+                None => (2 * record.protect_pause + 1).min(LONGEST_PAUSE).min(record.members / 64),
             };
             record.protect_in = record.protect_pause;
             match found {
@@ -258,12 +256,8 @@ impl Forest {
         // The successor should be near the children, which can be in another region than the node.
         let nearest = record.first_child.get().unwrap_or(node);
         let own = region_of(self.node(nearest).area());
-        let mut search = SuccessorSearch {
-            node,
-            parent: record.parent(),
-            examined: 0,
-            use_reserved,
-        };
+        let mut search =
+            SuccessorSearch { node, parent: record.parent(), examined: 0, use_reserved };
         let reserved_classes = use_reserved.then_some([STRONG_RESERVED, RESERVED]);
         let mut found = None;
         for near in [true, false] {
@@ -352,18 +346,16 @@ impl Forest {
             // Children with subtrees need a slot here to keep their depth. Leaves find a slot
             // anywhere.
             true => u16::try_from(
-                self.children(search.node)
-                    .filter(|child| self.node(*child).children > 0)
-                    .count(),
+                self.children(search.node).filter(|child| self.node(*child).children > 0).count(),
             )
             .unwrap_or(u16::MAX),
         };
         let (least, low) = (idle_class(least), self.is_low(search.node));
         let all = [least..=STRONG - 1, least.max(STRONG)..=LAST_IDLE];
         match low {
-            true => all
-                .into_iter()
-                .find_map(|classes| self.best_of_classes(search, areas, classes)),
+            true => {
+                all.into_iter().find_map(|classes| self.best_of_classes(search, areas, classes))
+            }
             false => self.best_of_classes(search, areas, least..=LAST_IDLE),
         }
     }
@@ -467,10 +459,7 @@ impl Forest {
         if self.amid_mass_event {
             return;
         }
-        let lot = self
-            .now_tenths
-            .wrapping_add(node.0)
-            .wrapping_mul(0x9e37_79b9);
+        let lot = self.now_tenths.wrapping_add(node.0).wrapping_mul(0x9e37_79b9);
         let some = (lot as usize..).take(MAX_SKIPPED);
         let mut others = some.map(|at| &self.nodes[at % self.nodes.len()]);
         if let Some(other) = others.find(|other| other.flags.has(Flags::ALIVE)) {

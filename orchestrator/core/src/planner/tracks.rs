@@ -16,9 +16,7 @@ use crate::state::TrackRecord;
 const ASSUMED_RATE_BPS: u64 = 2_000_000;
 impl Forest {
     pub(crate) fn track_named(&self, name: &TrackName) -> Option<TrackIndex> {
-        self.trees()
-            .find(|tree| tree.name == *name)
-            .map(|tree| tree.key.track)
+        self.trees().find(|tree| tree.name == *name).map(|tree| tree.key.track)
     }
 
     /// Returns the tracks with their planned rates.
@@ -41,9 +39,7 @@ impl Forest {
         self.changes.tracks = true;
         let same =
             |tree: &Tree, info: &TrackInfo| tree.name == info.name && tree.key.track == info.index;
-        let gone = self
-            .trees()
-            .filter(|tree| !tracks.iter().any(|info| same(tree, info)));
+        let gone = self.trees().filter(|tree| !tracks.iter().any(|info| same(tree, info)));
         let gone: Vec<_> = gone.map(|tree| tree.key).collect();
         for key in gone {
             self.remove_tree(key);

@@ -244,16 +244,13 @@ impl Tree {
     /// The shallowest depth at which a node can take a child.
     pub(super) fn shallowest_open(&self) -> Option<u32> {
         let areas = self.index.open_areas();
-        areas
-            .filter_map(|area| self.index.shallowest_open(area, 1))
-            .min()
+        areas.filter_map(|area| self.index.shallowest_open(area, 1)).min()
     }
 
     /// Whether there is a slot above the parents of the deepest nodes.
     pub(crate) fn is_uneven(&self) -> bool {
         let deepest = self.deepest();
-        self.shallowest_open()
-            .is_some_and(|depth| depth + 2 <= deepest)
+        self.shallowest_open().is_some_and(|depth| depth + 2 <= deepest)
     }
 }
 
@@ -262,11 +259,7 @@ impl Forest {
     /// changes often. A root moves below stronger ones.
     pub(super) fn root_strength(&self, node: NodeRef) -> u32 {
         let peer = self.peer(self.node(node).peer);
-        let capacity = if peer.distrusted {
-            0
-        } else {
-            self.whole_capacity(node)
-        };
+        let capacity = if peer.distrusted { 0 } else { self.whole_capacity(node) };
         match peer.role {
             PeerRole::Relay if capacity > 0 => RELAY,
             PeerRole::Relay | PeerRole::Contributor | PeerRole::Consumer => {
@@ -320,11 +313,7 @@ impl Forest {
         if *oldest == Link::to(node) {
             *oldest = previous;
         }
-        for cursor in [
-            &mut tree.demote_cursor,
-            &mut tree.sample_cursor,
-            &mut tree.shed_cursor,
-        ] {
+        for cursor in [&mut tree.demote_cursor, &mut tree.sample_cursor, &mut tree.shed_cursor] {
             if *cursor == Link::to(node) {
                 *cursor = next;
             }

@@ -249,10 +249,7 @@ impl Upload {
     }
 
     fn lower(&mut self, to_bps: u64, costs: Costs, now: Duration) {
-        if self
-            .lowered_at
-            .is_some_and(|at| now < at + PAUSE_AFTER_LOWERING)
-        {
+        if self.lowered_at.is_some_and(|at| now < at + PAUSE_AFTER_LOWERING) {
             return;
         }
         let least = costs.slot_bps.min(self.budget_bps);
@@ -292,11 +289,7 @@ mod tests {
     use super::*;
 
     const CHILD: u64 = 2_400_000;
-    const COSTS: Costs = Costs {
-        child_bps: CHILD,
-        slot_bps: CHILD,
-        overhead_permille: 1200,
-    };
+    const COSTS: Costs = Costs { child_bps: CHILD, slot_bps: CHILD, overhead_permille: 1200 };
 
     fn newcomer(claim_bps: u64) -> Upload {
         Upload::resumed(claim_bps, CHILD)
@@ -346,12 +339,9 @@ mod tests {
 
     #[test]
     fn a_newcomer_has_one_child_whatever_it_claims() {
-        for (claim, planned) in [
-            (0, 0),
-            (CHILD - 1, CHILD - 1),
-            (CHILD, CHILD),
-            (100 * CHILD, CHILD),
-        ] {
+        for (claim, planned) in
+            [(0, 0), (CHILD - 1, CHILD - 1), (CHILD, CHILD), (100 * CHILD, CHILD)]
+        {
             let upload = newcomer(claim);
             assert_eq!(upload.planned_bps(COSTS), planned, "{claim}");
         }
@@ -406,11 +396,7 @@ mod tests {
         for second in 62..1000 {
             upload.late(PeerId(second % 2), COSTS, at(second));
         }
-        assert_eq!(
-            upload.planned_bps(COSTS),
-            CHILD,
-            "the floor for any number of liars"
-        );
+        assert_eq!(upload.planned_bps(COSTS), CHILD, "the floor for any number of liars");
     }
 
     #[test]

@@ -88,11 +88,7 @@ impl Forest {
         };
         if self.learns_from(self.peer(peer).role) {
             let one = self.costs(peer).slot_bps.max(MIN_START_BPS);
-            let start = if self.uploads.trusts_claims() {
-                claim
-            } else {
-                one
-            };
+            let start = if self.uploads.trusts_claims() { claim } else { one };
             let new = || Upload::resumed(claim, start);
             self.uploads.of.entry(id).or_insert_with(new);
             self.plan_upload(peer, now);

@@ -27,9 +27,7 @@ pub struct PolicyError {
 impl fmt::Display for PolicyError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mistakes = self.mistakes.iter();
-        let mistakes: Vec<_> = mistakes
-            .map(|it| format!("{} {}", it.key, it.problem))
-            .collect();
+        let mistakes: Vec<_> = mistakes.map(|it| format!("{} {}", it.key, it.problem)).collect();
         write!(f, "the policy has mistakes: {}", mistakes.join("; "))
     }
 }
@@ -61,10 +59,7 @@ pub(super) fn find(draft: &PolicyDraft) -> Vec<PolicyMistake> {
         mistakes.add(name, problem);
     }
     let target_roots = draft.target_roots();
-    if draft
-        .max_planned_roots
-        .is_some_and(|most| most < target_roots)
-    {
+    if draft.max_planned_roots.is_some_and(|most| most < target_roots) {
         let problem = format!("must be at least target_roots, {target_roots}");
         mistakes.add("max_planned_roots", problem);
     }
@@ -110,10 +105,7 @@ impl Mistakes {
                 self.add(KEY, format!("names {} twice", rule.subnet.trunc()));
             }
             if rule.site == 0 {
-                self.add(
-                    KEY,
-                    format!("gives {} the site 0, which is none", rule.subnet),
-                );
+                self.add(KEY, format!("gives {} the site 0, which is none", rule.subnet));
             }
         }
     }

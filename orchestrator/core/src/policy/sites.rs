@@ -20,10 +20,7 @@ pub struct SiteTable {
 impl SiteTable {
     /// Makes the table of these rules.
     pub fn new(rules: &[SiteRule]) -> Self {
-        let rules = rules.iter().map(|rule| SiteRule {
-            subnet: rule.subnet.trunc(),
-            ..*rule
-        });
+        let rules = rules.iter().map(|rule| SiteRule { subnet: rule.subnet.trunc(), ..*rule });
         let mut rules: Vec<_> = rules.collect();
         rules.sort_by_key(|rule| (Reverse(rule.subnet.prefix_len()), rule.subnet));
         Self { rules }
@@ -33,9 +30,7 @@ impl SiteTable {
     /// address is treated as the IPv4 address.
     pub fn find(&self, address: IpAddr) -> Option<&SiteRule> {
         let address = address.to_canonical();
-        self.rules
-            .iter()
-            .find(|rule| rule.subnet.contains(&address))
+        self.rules.iter().find(|rule| rule.subnet.contains(&address))
     }
 }
 
@@ -44,11 +39,7 @@ mod tests {
     use super::*;
 
     fn rule(subnet: &str, site: u32, region: u16) -> SiteRule {
-        SiteRule {
-            subnet: subnet.parse().unwrap(),
-            site,
-            region,
-        }
+        SiteRule { subnet: subnet.parse().unwrap(), site, region }
     }
 
     #[test]

@@ -4,10 +4,7 @@ use super::*;
 
 #[test]
 fn an_empty_draft_is_the_default() {
-    assert_eq!(
-        Policy::validate(&PolicyDraft::default()),
-        Ok(Policy::default())
-    );
+    assert_eq!(Policy::validate(&PolicyDraft::default()), Ok(Policy::default()));
 }
 
 fn keys(draft: &PolicyDraft) -> Vec<&'static str> {
@@ -20,11 +17,7 @@ fn budget(region: u16, roots: u32) -> RegionBudget {
 }
 
 fn site(subnet: &str, site: u32) -> SiteRule {
-    SiteRule {
-        subnet: subnet.parse().unwrap(),
-        site,
-        region: 1,
-    }
+    SiteRule { subnet: subnet.parse().unwrap(), site, region: 1 }
 }
 
 #[test]
@@ -60,20 +53,13 @@ fn every_mistake_is_reported_with_its_key() {
     ];
     assert_eq!(keys(&draft), all);
     let error = Policy::validate(&draft).unwrap_err();
-    assert!(
-        error
-            .to_string()
-            .contains("max_depth must be between 1 and 64")
-    );
+    assert!(error.to_string().contains("max_depth must be between 1 and 64"));
 }
 
 #[test]
 fn a_limit_of_planned_roots_below_the_target_is_a_mistake() {
-    let draft = PolicyDraft {
-        target_roots: Some(3),
-        max_planned_roots: Some(2),
-        ..PolicyDraft::default()
-    };
+    let draft =
+        PolicyDraft { target_roots: Some(3), max_planned_roots: Some(2), ..PolicyDraft::default() };
     assert_eq!(keys(&draft), ["max_planned_roots"]);
 }
 
@@ -118,24 +104,16 @@ fn the_limits_themselves_are_allowed() {
         assert_eq!(u32::from(policy.stripes()), stripes);
         assert_eq!(policy.max_planned_moves_per_viewer_hour(), moves);
     }
-    let none = PolicyDraft {
-        stripes: Some(0),
-        ..PolicyDraft::default()
-    };
+    let none = PolicyDraft { stripes: Some(0), ..PolicyDraft::default() };
     assert_eq!(keys(&none), ["stripes"]);
 }
 
 #[test]
 fn a_rollout_keeps_its_viewers_when_it_grows() {
     let members = |percent: Option<u32>| -> Vec<u64> {
-        let draft = PolicyDraft {
-            rollout_percent: percent,
-            ..PolicyDraft::default()
-        };
+        let draft = PolicyDraft { rollout_percent: percent, ..PolicyDraft::default() };
         let peers = (0..1000_u64).map(|n| n.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        peers
-            .filter(|peer| draft.rolls_out_to(PeerId(*peer)))
-            .collect()
+        peers.filter(|peer| draft.rolls_out_to(PeerId(*peer))).collect()
     };
     let (tenth, half) = (members(Some(10)), members(Some(50)));
     assert!((60..140).contains(&tenth.len()), "{}", tenth.len());
@@ -165,18 +143,9 @@ fn metered_battery_and_mobile_peers_serve_only_if_the_policy_allows_it() {
     })
     .unwrap();
     let plain = PeerProfile::default();
-    let metered = PeerProfile {
-        metered: true,
-        ..plain
-    };
-    let on_battery = PeerProfile {
-        on_battery: true,
-        ..plain
-    };
-    let mobile = PeerProfile {
-        device: DeviceClass::Mobile,
-        ..plain
-    };
+    let metered = PeerProfile { metered: true, ..plain };
+    let on_battery = PeerProfile { on_battery: true, ..plain };
+    let mobile = PeerProfile { device: DeviceClass::Mobile, ..plain };
     let contributor = PeerRole::Contributor;
     assert!(strict.may_serve(contributor, &plain));
     for profile in [metered, on_battery, mobile] {
@@ -197,10 +166,7 @@ fn an_edge_costs_its_rate_and_the_overhead_rounded_up() {
 
 #[test]
 fn max_children_also_applies_to_relays_if_it_is_set() {
-    let draft = PolicyDraft {
-        max_children: Some(3),
-        ..PolicyDraft::default()
-    };
+    let draft = PolicyDraft { max_children: Some(3), ..PolicyDraft::default() };
     let policy = Policy::validate(&draft).unwrap();
     assert_eq!(policy.max_children(PeerRole::Relay), 3);
     assert_eq!(Policy::default().max_children(PeerRole::Relay), 256);

@@ -202,11 +202,7 @@ impl ChannelState {
         if let Some(follows) = entry.previous_entries.filter(|follows| *follows != here) {
             return Err(Refusal::Gap { follows, here });
         }
-        if entry
-            .policy
-            .as_ref()
-            .is_some_and(|policy| !policy.is_workable())
-        {
+        if entry.policy.as_ref().is_some_and(|policy| !policy.is_workable()) {
             return Err(Refusal::Policy);
         }
         if let Some(tracks) = &entry.tracks {
@@ -221,10 +217,7 @@ impl ChannelState {
         for edge in &entry.edges {
             check_edge(edge, &members, tracks)?;
         }
-        let same = entry
-            .separated
-            .iter()
-            .find(|separated| separated.one == separated.other);
+        let same = entry.separated.iter().find(|separated| separated.one == separated.other);
         if let Some(separated) = same {
             return Err(Refusal::OwnNeighbour(separated.one));
         }
@@ -258,11 +251,8 @@ impl ChannelState {
         let linked = entry.edges.iter().map(|edge| edge.peer);
         let assignments = entry.assignments.iter().map(|record| record.peer);
         let left = entry.left.iter().copied();
-        let touched: BTreeSet<PeerId> = left
-            .chain(joined)
-            .chain(linked)
-            .chain(assignments)
-            .collect();
+        let touched: BTreeSet<PeerId> =
+            left.chain(joined).chain(linked).chain(assignments).collect();
         for peer in &touched {
             if let Some(record) = self.peers.get(peer) {
                 self.hash.remove(hash_of_peer(*peer, record));
@@ -296,11 +286,7 @@ impl ChannelState {
             record.offer.clone_from(offer);
             return;
         }
-        let record = PeerRecord {
-            offer: offer.clone(),
-            last_assignment: None,
-            edges: Vec::new(),
-        };
+        let record = PeerRecord { offer: offer.clone(), last_assignment: None, edges: Vec::new() };
         self.peers.insert(peer, record);
     }
 
@@ -368,8 +354,7 @@ impl ChannelState {
     fn change_suspect(&mut self, peer: PeerId, change: impl FnOnce(&mut Suspects)) {
         let suspects = Arc::make_mut(&mut self.suspects);
         if let Some(record) = suspects.record(peer) {
-            self.hash
-                .remove(StateHash::of(Kind::Suspect, &(peer, record)));
+            self.hash.remove(StateHash::of(Kind::Suspect, &(peer, record)));
         }
         change(suspects);
         if let Some(record) = suspects.record(peer) {
@@ -381,9 +366,7 @@ impl ChannelState {
 impl PeerRecord {
     fn note_edge(&mut self, decided: &DecidedEdgeChange, at: LogPosition) {
         let key = (decided.track, decided.stripe);
-        let found = self
-            .edges
-            .binary_search_by_key(&key, |known| (known.track, known.stripe));
+        let found = self.edges.binary_search_by_key(&key, |known| (known.track, known.stripe));
         let Some(edge) = decided.edge else {
             if let Ok(known) = found {
                 self.edges.remove(known);
@@ -391,12 +374,7 @@ impl PeerRecord {
             return;
         };
         let (track, stripe) = key;
-        let mut record = EdgeRecord {
-            track,
-            stripe,
-            edge,
-            since: at,
-        };
+        let mut record = EdgeRecord { track, stripe, edge, since: at };
         match found {
             Ok(known) => {
                 let known = &mut self.edges[known];
@@ -454,11 +432,7 @@ fn check_tracks(tracks: &[TrackRecord]) -> Result<(), Refusal> {
     let indices: BTreeSet<_> = tracks.iter().map(|track| track.index).collect();
     let names: BTreeSet<_> = tracks.iter().map(|track| &track.name).collect();
     let apart = indices.len() == tracks.len() && names.len() == tracks.len();
-    if apart && tracks.len() <= MAX_TRACKS {
-        Ok(())
-    } else {
-        Err(Refusal::Tracks)
-    }
+    if apart && tracks.len() <= MAX_TRACKS { Ok(()) } else { Err(Refusal::Tracks) }
 }
 
 fn hash_of_peer(peer: PeerId, record: &PeerRecord) -> StateHash {

@@ -38,19 +38,8 @@ pub fn create_channel(
     let known = meta.channels().get(channel);
     let mut steps = known.map_or_else(Vec::new, |known| remove_channel(channel, known));
     steps.extend([
-        ChannelStep::Meta(MetaOp::ReserveChannel {
-            channel: channel.clone(),
-            shard,
-            incarnation,
-        }),
-        ChannelStep::Shard(
-            shard,
-            ShardOp::Create {
-                channel: channel.clone(),
-                settings,
-                policy,
-            },
-        ),
+        ChannelStep::Meta(MetaOp::ReserveChannel { channel: channel.clone(), shard, incarnation }),
+        ChannelStep::Shard(shard, ShardOp::Create { channel: channel.clone(), settings, policy }),
         activate(channel, incarnation),
     ]);
     steps
@@ -59,37 +48,19 @@ pub fn create_channel(
 /// Returns the steps that delete a channel of this shard.
 #[must_use]
 pub fn delete_channel(channel: &ChannelId, shard: ShardId, incarnation: u64) -> Vec<ChannelStep> {
-    let retire = MetaOp::RetireChannel {
-        channel: channel.clone(),
-        incarnation,
-    };
-    let record = DirectoryRecord {
-        shard,
-        incarnation,
-        phase: ChannelPhase::Deleting,
-    };
+    let retire = MetaOp::RetireChannel { channel: channel.clone(), incarnation };
+    let record = DirectoryRecord { shard, incarnation, phase: ChannelPhase::Deleting };
     let rest = remove_channel(channel, &record);
-    std::iter::once(ChannelStep::Meta(retire))
-        .chain(rest)
-        .collect()
+    std::iter::once(ChannelStep::Meta(retire)).chain(rest).collect()
 }
 
 /// Returns the steps that free the name of a channel whose creation or deletion is unfinished.
 #[must_use]
 pub fn remove_channel(channel: &ChannelId, record: &DirectoryRecord) -> Vec<ChannelStep> {
     let (channel, incarnation) = (channel.clone(), record.incarnation);
-    let delete = ShardOp::Delete {
-        channel: channel.clone(),
-        incarnation,
-    };
-    let forget = MetaOp::ForgetChannel {
-        channel,
-        incarnation,
-    };
-    vec![
-        ChannelStep::Shard(record.shard, delete),
-        ChannelStep::Meta(forget),
-    ]
+    let delete = ShardOp::Delete { channel: channel.clone(), incarnation };
+    let forget = MetaOp::ForgetChannel { channel, incarnation };
+    vec![ChannelStep::Shard(record.shard, delete), ChannelStep::Meta(forget)]
 }
 
 /// Returns the missing steps for each channel of a shard whose creation or deletion is unfinished.
@@ -117,10 +88,7 @@ pub fn unfinished_channels(
 }
 
 fn activate(channel: &ChannelId, incarnation: u64) -> ChannelStep {
-    ChannelStep::Meta(MetaOp::ActivateChannel {
-        channel: channel.clone(),
-        incarnation,
-    })
+    ChannelStep::Meta(MetaOp::ActivateChannel { channel: channel.clone(), incarnation })
 }
 
 #[cfg(test)]
@@ -136,11 +104,7 @@ mod tests {
 
     impl Groups {
         fn new() -> Self {
-            let cluster = ClusterRecord {
-                id: "c".to_owned(),
-                version: 1,
-                shards: 1,
-            };
+            let cluster = ClusterRecord { id: "c".to_owned(), version: 1, shards: 1 };
             let mut groups = Self(MetaState::default(), ShardState::default());
             groups.take([ChannelStep::Meta(MetaOp::Initialise { cluster })]);
             groups

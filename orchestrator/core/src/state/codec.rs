@@ -153,11 +153,7 @@ impl<'a> Reader<'a> {
 
     /// Checks that no bytes are left.
     pub(super) fn finish(self) -> Result<(), DecodeError> {
-        if self.is_empty() {
-            Ok(())
-        } else {
-            Err(self.damaged())
-        }
+        if self.is_empty() { Ok(()) } else { Err(self.damaged()) }
     }
 }
 

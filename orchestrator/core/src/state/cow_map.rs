@@ -115,20 +115,14 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
 impl<K: Ord + Clone, V: Clone> Root<K, V> {
     /// Returns the only chunk that can contain the key; `None` if the key is lower than all others.
     fn chunk_of(&self, key: &K) -> Option<usize> {
-        self.firsts
-            .partition_point(|first| first <= key)
-            .checked_sub(1)
+        self.firsts.partition_point(|first| first <= key).checked_sub(1)
     }
 
     /// Splits a chunk that has grown too large by an insertion at `at`. If it grew at its end, the
     /// first part stays nearly full, so that filling a map in order produces full chunks.
     fn split(&mut self, which: usize, at: usize) {
         let chunk = Arc::make_mut(&mut self.chunks[which]);
-        let middle = if at + 1 == chunk.len() {
-            at
-        } else {
-            chunk.len() / 2
-        };
+        let middle = if at + 1 == chunk.len() { at } else { chunk.len() / 2 };
         let tail = chunk.split_off(middle);
         self.firsts.insert(which + 1, tail[0].0.clone());
         self.chunks.insert(which + 1, Arc::new(tail));

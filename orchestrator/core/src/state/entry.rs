@@ -173,12 +173,7 @@ pub struct Accusation {
 impl Entry {
     /// Makes an entry without any decisions.
     pub fn new(incarnation: u64, time: Duration) -> Self {
-        Self {
-            version: ENTRY_VERSION,
-            incarnation,
-            time,
-            ..Self::default()
-        }
+        Self { version: ENTRY_VERSION, incarnation, time, ..Self::default() }
     }
 
     /// Whether the entry contains no decisions.
@@ -224,13 +219,7 @@ pub(super) mod tests {
             metered: true,
             on_battery: true,
             nat: NatClass::Symmetric,
-            locality: Locality {
-                lan: u64::MAX,
-                site: 3,
-                asn: u32::MAX,
-                region: 2,
-                measured: true,
-            },
+            locality: Locality { lan: u64::MAX, site: 3, asn: u32::MAX, region: 2, measured: true },
         }
     }
 
@@ -238,25 +227,14 @@ pub(super) mod tests {
         PolicyDraft {
             stripes: Some(4),
             privacy: Some(Privacy::SameRegion),
-            cdn_budget_by_region: vec![RegionBudget {
-                region: 2,
-                roots: 9,
-            }],
-            sites: vec![SiteRule {
-                subnet: "2001:db8::/32".parse().unwrap(),
-                site: 3,
-                region: 2,
-            }],
+            cdn_budget_by_region: vec![RegionBudget { region: 2, roots: 9 }],
+            sites: vec![SiteRule { subnet: "2001:db8::/32".parse().unwrap(), site: 3, region: 2 }],
             ..PolicyDraft::default()
         }
     }
 
     fn policy() -> Policy {
-        Policy::validate(&PolicyDraft {
-            overhead_permille: Some(1200),
-            ..policy_draft()
-        })
-        .unwrap()
+        Policy::validate(&PolicyDraft { overhead_permille: Some(1200), ..policy_draft() }).unwrap()
     }
 
     /// Makes an entry with a value in every field.
@@ -293,48 +271,21 @@ pub(super) mod tests {
                 measured: true,
             }]),
             left: vec![other],
-            peers: vec![PeerChange {
-                peer: one,
-                record: offer,
-            }],
+            peers: vec![PeerChange { peer: one, record: offer }],
             edges: vec![
-                DecidedEdgeChange {
-                    peer: one,
-                    track,
-                    stripe,
-                    edge: Some(edge),
-                },
-                DecidedEdgeChange {
-                    peer: other,
-                    track,
-                    stripe,
-                    edge: None,
-                },
+                DecidedEdgeChange { peer: one, track, stripe, edge: Some(edge) },
+                DecidedEdgeChange { peer: other, track, stripe, edge: None },
             ],
-            separated: vec![Separation {
-                one: other,
-                other: one,
-                until: Duration::MAX,
-            }],
-            accusations: vec![Accusation {
-                accuser: one,
-                suspect: other,
-            }],
+            separated: vec![Separation { one: other, other: one, until: Duration::MAX }],
+            accusations: vec![Accusation { accuser: one, suspect: other }],
             forgotten: vec![one],
             nats: vec![NatRecord {
                 one: NatGroup::from(&PeerProfile::default()),
                 other: NatGroup::from(&profile()),
-                seen: Some(NatOutcomes {
-                    worked: u16::MAX,
-                    count: 16,
-                    paired: true,
-                }),
+                seen: Some(NatOutcomes { worked: u16::MAX, count: 16, paired: true }),
             }],
             churn: Some(Box::default()),
-            assignments: vec![AssignmentRecord {
-                peer: one,
-                digest: u64::MAX,
-            }],
+            assignments: vec![AssignmentRecord { peer: one, digest: u64::MAX }],
             previous_entries: Some(u64::MAX),
             ..Entry::new(u64::MAX, Duration::from_millis(42))
         }
@@ -355,10 +306,7 @@ pub(super) mod tests {
     fn another_version_is_told_apart_from_damage() {
         let mut bytes = full().encode().unwrap();
         bytes[0] += 1;
-        let error = DecodeError::UnknownVersion {
-            what: WHAT,
-            version: ENTRY_VERSION + 1,
-        };
+        let error = DecodeError::UnknownVersion { what: WHAT, version: ENTRY_VERSION + 1 };
         assert_eq!(Entry::decode(&bytes), Err(error));
     }
 
@@ -369,10 +317,7 @@ pub(super) mod tests {
             assert!(Entry::decode(&bytes[..end]).is_err(), "{end}");
         }
         let longer = [&bytes[..], &[0]].concat();
-        assert_eq!(
-            Entry::decode(&longer),
-            Err(DecodeError::Damaged { what: WHAT })
-        );
+        assert_eq!(Entry::decode(&longer), Err(DecodeError::Damaged { what: WHAT }));
         for at in 0..bytes.len() {
             for flip in [1, 0x80, 0xff] {
                 let mut garbled = bytes.clone();

@@ -19,10 +19,7 @@ use super::entry::tests::{full, policy_draft};
 use super::*;
 use crate::policy::{Policy, PolicyDraft};
 
-const AT: LogPosition = LogPosition {
-    term: 300,
-    index: 70_000,
-};
+const AT: LogPosition = LogPosition { term: 300, index: 70_000 };
 
 fn news() -> ChannelId {
     "news".parse().unwrap()
@@ -44,11 +41,8 @@ fn create() -> ShardOp {
     ShardOp::Create {
         channel: news(),
         settings: settings(),
-        policy: Policy::validate(&PolicyDraft {
-            overhead_permille: Some(1200),
-            ..policy_draft()
-        })
-        .unwrap(),
+        policy: Policy::validate(&PolicyDraft { overhead_permille: Some(1200), ..policy_draft() })
+            .unwrap(),
     }
 }
 
@@ -65,35 +59,10 @@ fn shard_ops() -> Vec<(&'static str, ShardOp)> {
                 settings: settings(),
             },
         ),
-        (
-            "retire",
-            ShardOp::Retire {
-                channel: news(),
-                incarnation,
-            },
-        ),
-        (
-            "delete",
-            ShardOp::Delete {
-                channel: news(),
-                incarnation,
-            },
-        ),
-        (
-            "decide",
-            ShardOp::Decide {
-                channel: news(),
-                entry: full(),
-            },
-        ),
-        (
-            "keep signer state",
-            ShardOp::KeepSignerState {
-                channel,
-                incarnation,
-                state,
-            },
-        ),
+        ("retire", ShardOp::Retire { channel: news(), incarnation }),
+        ("delete", ShardOp::Delete { channel: news(), incarnation }),
+        ("decide", ShardOp::Decide { channel: news(), entry: full() }),
+        ("keep signer state", ShardOp::KeepSignerState { channel, incarnation, state }),
     ]
 }
 
@@ -114,74 +83,26 @@ fn node(id: u64) -> (NodeId, NodeRecord) {
 /// The operations are in an order in which each can be applied.
 fn meta_ops() -> Vec<(&'static str, MetaOp)> {
     let (channel, incarnation) = (news(), 7);
-    let cluster = ClusterRecord {
-        id: "c0ffee".to_owned(),
-        version: FIRST_FORMAT,
-        shards: 16,
-    };
+    let cluster = ClusterRecord { id: "c0ffee".to_owned(), version: FIRST_FORMAT, shards: 16 };
     let (node, record) = node(1);
     let name = "ticket".to_owned();
     vec![
         ("initialise", MetaOp::Initialise { cluster }),
         ("raise version", MetaOp::RaiseVersion { version: 1 }),
-        (
-            "add node",
-            MetaOp::AddNode {
-                node,
-                record: record.clone(),
-            },
-        ),
-        (
-            "move node",
-            MetaOp::SetNodeAddresses {
-                node,
-                addresses: record.addresses,
-            },
-        ),
+        ("add node", MetaOp::AddNode { node, record: record.clone() }),
+        ("move node", MetaOp::SetNodeAddresses { node, addresses: record.addresses }),
         (
             "turn node",
-            MetaOp::SetNodePhase {
-                node,
-                from: NodePhase::Joining,
-                to: NodePhase::Active,
-            },
+            MetaOp::SetNodePhase { node, from: NodePhase::Joining, to: NodePhase::Active },
         ),
         (
             "reserve channel",
-            MetaOp::ReserveChannel {
-                channel: news(),
-                shard: ShardId(3),
-                incarnation,
-            },
+            MetaOp::ReserveChannel { channel: news(), shard: ShardId(3), incarnation },
         ),
-        (
-            "activate channel",
-            MetaOp::ActivateChannel {
-                channel: news(),
-                incarnation,
-            },
-        ),
-        (
-            "put secret",
-            MetaOp::PutSecret {
-                name: name.clone(),
-                secret: Sealed::new(vec![7; 3]),
-            },
-        ),
-        (
-            "retire channel",
-            MetaOp::RetireChannel {
-                channel: news(),
-                incarnation,
-            },
-        ),
-        (
-            "forget channel",
-            MetaOp::ForgetChannel {
-                channel,
-                incarnation,
-            },
-        ),
+        ("activate channel", MetaOp::ActivateChannel { channel: news(), incarnation }),
+        ("put secret", MetaOp::PutSecret { name: name.clone(), secret: Sealed::new(vec![7; 3]) }),
+        ("retire channel", MetaOp::RetireChannel { channel: news(), incarnation }),
+        ("forget channel", MetaOp::ForgetChannel { channel, incarnation }),
         ("drop secret", MetaOp::DropSecret { name }),
         ("remove node", MetaOp::RemoveNode { node }),
     ]
@@ -193,10 +114,7 @@ fn shard() -> ShardState {
     let (one, other) = (PeerId(7), PeerId(u64::MAX));
     let mut entry = full();
     let offer = entry.peers[0].record.clone();
-    let peers = [one, other].map(|peer| PeerChange {
-        peer,
-        record: offer.clone(),
-    });
+    let peers = [one, other].map(|peer| PeerChange { peer, record: offer.clone() });
     let edge = entry.edges[0].edge;
     let edges = [(one, Source::Cdn), (other, Source::Peer(one))];
     entry.edges = edges
@@ -204,25 +122,15 @@ fn shard() -> ShardState {
             peer,
             track: TrackIndex(1),
             stripe: 0,
-            edge: edge.map(|edge| Edge {
-                source,
-                successor: None,
-                ..edge
-            }),
+            edge: edge.map(|edge| Edge { source, successor: None, ..edge }),
         })
         .to_vec();
     entry.peers = peers.to_vec();
     entry.left.clear();
     entry.forgotten.clear();
     (entry.incarnation, entry.previous_entries) = (7, Some(0));
-    let ops = vec![
-        create(),
-        ShardOp::Decide {
-            channel: news(),
-            entry,
-        },
-        shard_ops().pop().unwrap().1,
-    ];
+    let ops =
+        vec![create(), ShardOp::Decide { channel: news(), entry }, shard_ops().pop().unwrap().1];
     let outcomes = shard.apply(&ShardEntry::new(AT.term, ops), AT);
     assert!(outcomes.iter().all(|it| it.is_ok()), "{outcomes:?}");
     shard
@@ -232,10 +140,7 @@ fn meta(more: Vec<MetaOp>) -> MetaState {
     let mut meta = MetaState::default();
     let mut ops: Vec<MetaOp> = meta_ops().into_iter().map(|(_, op)| op).take(8).collect();
     let (node, record) = node(2);
-    ops.extend([
-        MetaOp::AddNode { node, record },
-        MetaOp::RemoveNode { node },
-    ]);
+    ops.extend([MetaOp::AddNode { node, record }, MetaOp::RemoveNode { node }]);
     ops.extend(more);
     let outcomes = meta.apply(&MetaEntry::new(AT.term, ops), AT);
     assert!(outcomes.iter().all(|it| it.is_ok()), "{outcomes:?}");
@@ -243,16 +148,10 @@ fn meta(more: Vec<MetaOp>) -> MetaState {
 }
 
 fn programs() -> Vec<MetaOp> {
-    let program = Program {
-        release: "0.2.0".to_owned(),
-        format: PROGRAMS_FORMAT,
-    };
+    let program = Program { release: "0.2.0".to_owned(), format: PROGRAMS_FORMAT };
     let node = NodeId(1);
     let version = PROGRAMS_FORMAT;
-    vec![
-        MetaOp::RaiseVersion { version },
-        MetaOp::NoteProgram { node, program },
-    ]
+    vec![MetaOp::RaiseVersion { version }, MetaOp::NoteProgram { node, program }]
 }
 
 fn shard_entry(op: ShardOp) -> Vec<u8> {
@@ -335,10 +234,7 @@ fn the_bytes_of_format_2_never_change() {
     let note = programs().pop().unwrap();
     let found = vec![
         ("meta entry, note program".to_owned(), meta_entry(note)),
-        (
-            "meta snapshot with programs".to_owned(),
-            meta_snapshot(&meta(programs())),
-        ),
+        ("meta snapshot with programs".to_owned(), meta_snapshot(&meta(programs()))),
     ];
     check(2, found);
 }
@@ -348,38 +244,23 @@ fn the_bytes_of_format_3_never_change() {
     let event = NewEvent {
         id: 9,
         content: Sealed::new(b"{}".to_vec()),
-        change: Some(ConditionChange {
-            channel: news(),
-            incarnation: 7,
-            condition: 1,
-            value: 2,
-        }),
+        change: Some(ConditionChange { channel: news(), incarnation: 7, condition: 1, value: 2 }),
     };
     let add = MetaOp::AddEvent { event };
     let reserve = MetaOp::ReserveChannelWithin {
         channel: "sport-1".parse().unwrap(),
         shard: ShardId(3),
         incarnation: 8,
-        quotas: vec![Quota {
-            prefix: "sport-".to_owned(),
-            channels: 100,
-        }],
+        quotas: vec![Quota { prefix: "sport-".to_owned(), channels: 100 }],
     };
     let version = EVENTS_FORMAT;
-    let all = vec![
-        MetaOp::RaiseVersion { version },
-        add.clone(),
-        reserve.clone(),
-    ];
+    let all = vec![MetaOp::RaiseVersion { version }, add.clone(), reserve.clone()];
     let found = [
         ("meta entry, add event", meta_entry(add)),
         ("meta entry, reserve channel within", meta_entry(reserve)),
         ("meta snapshot with events", meta_snapshot(&meta(all))),
     ];
-    check(
-        3,
-        found.map(|(name, bytes)| (name.to_owned(), bytes)).into(),
-    );
+    check(3, found.map(|(name, bytes)| (name.to_owned(), bytes)).into());
 }
 
 #[test]
@@ -387,11 +268,7 @@ fn times_are_whole_milliseconds_and_the_highest_value_means_for_ever() {
     // Times are stored in milliseconds, and the highest value means for ever. Both are part of the
     // format.
     let entry = Entry {
-        separated: vec![Separation {
-            one: PeerId(1),
-            other: PeerId(2),
-            until: Duration::MAX,
-        }],
+        separated: vec![Separation { one: PeerId(1), other: PeerId(2), until: Duration::MAX }],
         ..Entry::new(1, Duration::from_micros(1_999))
     };
     let again = Entry::decode(&entry.encode().unwrap()).unwrap();

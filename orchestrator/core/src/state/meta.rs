@@ -237,25 +237,15 @@ impl Inner {
                 let gone = self.used.contains(node);
                 gone.then_some(()).ok_or(Refusal::UnknownNode)
             }
-            MetaOp::ReserveChannel {
-                channel,
-                shard,
-                incarnation,
-            } => self.reserve(channel, *shard, *incarnation),
-            MetaOp::ReserveChannelWithin {
-                channel,
-                shard,
-                incarnation,
-                quotas,
-            } => {
+            MetaOp::ReserveChannel { channel, shard, incarnation } => {
+                self.reserve(channel, *shard, *incarnation)
+            }
+            MetaOp::ReserveChannelWithin { channel, shard, incarnation, quotas } => {
                 self.expect_room(channel, quotas)?;
                 self.reserve(channel, *shard, *incarnation)
             }
             MetaOp::AddEvent { event } => self.add_event(event),
-            MetaOp::ActivateChannel {
-                channel,
-                incarnation,
-            } => {
+            MetaOp::ActivateChannel { channel, incarnation } => {
                 let known = self.channel_mut(channel, *incarnation)?;
                 if known.phase == ChannelPhase::Deleting {
                     return Err(Refusal::Deleting);
@@ -263,17 +253,11 @@ impl Inner {
                 known.phase = ChannelPhase::Active;
                 Ok(())
             }
-            MetaOp::RetireChannel {
-                channel,
-                incarnation,
-            } => {
+            MetaOp::RetireChannel { channel, incarnation } => {
                 self.channel_mut(channel, *incarnation)?.phase = ChannelPhase::Deleting;
                 Ok(())
             }
-            MetaOp::ForgetChannel {
-                channel,
-                incarnation,
-            } => self.forget(channel, *incarnation),
+            MetaOp::ForgetChannel { channel, incarnation } => self.forget(channel, *incarnation),
             MetaOp::PutSecret { name, secret } => self.put_secret(name, secret),
             MetaOp::DropSecret { name } => {
                 let dropped = self.secrets.remove(name);
@@ -419,11 +403,7 @@ impl Inner {
             Some(_) => Err(Refusal::AlreadyExists),
             None => {
                 let phase = ChannelPhase::Pending;
-                let record = DirectoryRecord {
-                    shard,
-                    incarnation,
-                    phase,
-                };
+                let record = DirectoryRecord { shard, incarnation, phase };
                 self.channels.insert(channel.clone(), record);
                 Ok(())
             }
@@ -448,15 +428,8 @@ impl Inner {
         channel: &ChannelId,
         incarnation: u64,
     ) -> Result<&mut DirectoryRecord, Refusal> {
-        let known = self
-            .channels
-            .get_mut(channel)
-            .ok_or(Refusal::UnknownChannel)?;
-        if known.incarnation == incarnation {
-            Ok(known)
-        } else {
-            Err(Refusal::Incarnation)
-        }
+        let known = self.channels.get_mut(channel).ok_or(Refusal::UnknownChannel)?;
+        if known.incarnation == incarnation { Ok(known) } else { Err(Refusal::Incarnation) }
     }
 
     fn put_secret(&mut self, name: &str, secret: &Sealed) -> Result<(), Refusal> {
@@ -472,11 +445,9 @@ impl Inner {
 
 impl NodeAddresses {
     fn is_too_much(&self) -> bool {
-        [&self.cluster, &self.public, &self.admin]
-            .into_iter()
-            .any(|kind| {
-                let long = kind.iter().any(|address| address.len() > MAX_TEXT_BYTES);
-                long || kind.len() > MAX_ADDRESSES
-            })
+        [&self.cluster, &self.public, &self.admin].into_iter().any(|kind| {
+            let long = kind.iter().any(|address| address.len() > MAX_TEXT_BYTES);
+            long || kind.len() > MAX_ADDRESSES
+        })
     }
 }

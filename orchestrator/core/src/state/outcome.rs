@@ -135,11 +135,7 @@ pub fn decode_outcomes(bytes: &[u8]) -> Result<Vec<Outcome>, DecodeError> {
 /// for one term only.
 pub(super) fn same_term(made: u64, at: LogPosition) -> Result<(), Refusal> {
     let written = at.term;
-    if made == written {
-        Ok(())
-    } else {
-        Err(Refusal::Term { made, written })
-    }
+    if made == written { Ok(()) } else { Err(Refusal::Term { made, written }) }
 }
 
 #[cfg(test)]
@@ -148,10 +144,7 @@ mod tests {
 
     #[test]
     fn outcomes_can_be_encoded_and_decoded() {
-        let refused = Err(Refusal::Term {
-            made: 3,
-            written: 4,
-        });
+        let refused = Err(Refusal::Term { made: 3, written: 4 });
         let outcomes = [Ok(()), refused];
         let bytes = encode_outcomes(&outcomes);
         assert_eq!(decode_outcomes(&bytes).unwrap(), outcomes);

@@ -148,9 +148,7 @@ impl ShardState {
 
     /// Returns all channels, ordered by id.
     pub fn channels(&self) -> impl Iterator<Item = (&ChannelId, &ShardChannel)> {
-        self.channels
-            .iter()
-            .map(|(id, channel)| (id, channel.as_ref()))
+        self.channels.iter().map(|(id, channel)| (id, channel.as_ref()))
     }
 
     /// Returns the channels that have an owner, ordered by id: all that are not being deleted.
@@ -202,27 +200,15 @@ impl ShardState {
     fn apply_op(&mut self, op: &ShardOp, at: LogPosition) -> Outcome {
         match op {
             ShardOp::Nothing => Ok(()),
-            ShardOp::Create {
-                channel,
-                settings,
-                policy,
-            } => self.create(channel, settings, policy),
-            ShardOp::Update {
-                channel,
-                expected_etag,
-                settings,
-            } => self.update(channel, expected_etag.as_deref(), settings),
-            ShardOp::Retire {
-                channel,
-                incarnation,
-            } => {
+            ShardOp::Create { channel, settings, policy } => self.create(channel, settings, policy),
+            ShardOp::Update { channel, expected_etag, settings } => {
+                self.update(channel, expected_etag.as_deref(), settings)
+            }
+            ShardOp::Retire { channel, incarnation } => {
                 self.of_incarnation(channel, *incarnation)?.lifecycle = Lifecycle::Retired;
                 Ok(())
             }
-            ShardOp::Delete {
-                channel,
-                incarnation,
-            } => self.delete(channel, *incarnation),
+            ShardOp::Delete { channel, incarnation } => self.delete(channel, *incarnation),
             ShardOp::Decide { channel, entry } => {
                 let known = self.of_incarnation(channel, entry.incarnation)?;
                 match known.lifecycle {
@@ -230,11 +216,9 @@ impl ShardState {
                     Lifecycle::Retired => Err(Refusal::Deleting),
                 }
             }
-            ShardOp::KeepSignerState {
-                channel,
-                incarnation,
-                state,
-            } => self.keep_signer_state(channel, *incarnation, state),
+            ShardOp::KeepSignerState { channel, incarnation, state } => {
+                self.keep_signer_state(channel, *incarnation, state)
+            }
         }
     }
 
@@ -286,10 +270,7 @@ impl ShardState {
             return Err(Refusal::Etag);
         }
         let create_time_ms = known.settings.create_time_ms;
-        known.settings = ChannelSettings {
-            create_time_ms,
-            ..settings.clone()
-        };
+        known.settings = ChannelSettings { create_time_ms, ..settings.clone() };
         Ok(())
     }
 

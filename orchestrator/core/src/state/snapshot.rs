@@ -73,8 +73,7 @@ impl<W: Write> SnapshotWriter<W> {
         let payload = &self.frame.bytes;
         let length = u32::try_from(payload.len()).map_err(io::Error::other)?;
         self.to.write_all(&length.to_le_bytes())?;
-        self.to
-            .write_all(&XxHash3_64::oneshot(payload).to_le_bytes())?;
+        self.to.write_all(&XxHash3_64::oneshot(payload).to_le_bytes())?;
         self.to.write_all(payload)?;
         self.frame.bytes.clear();
         Ok(())
@@ -86,8 +85,7 @@ impl<W: Write> SnapshotWriter<W> {
         }
         let hash = hash.0.to_le_bytes();
         self.to.write_all(&0_u32.to_le_bytes())?;
-        self.to
-            .write_all(&XxHash3_64::oneshot(&hash).to_le_bytes())?;
+        self.to.write_all(&XxHash3_64::oneshot(&hash).to_le_bytes())?;
         self.to.write_all(&hash)?;
         self.to.flush()
     }
@@ -118,12 +116,7 @@ impl<R: Read> SnapshotReader<R> {
             return Err(DecodeError::UnknownKind { what, kind }.into());
         }
         let (frame, at, hash) = (Vec::new(), 0, None);
-        Ok(Self {
-            from,
-            frame,
-            at,
-            hash,
-        })
+        Ok(Self { from, frame, at, hash })
     }
 
     /// Reads the next record; `None` after the last one.
@@ -169,20 +162,12 @@ impl<R: Read> SnapshotReader<R> {
 
     /// Checks that all records have been read, and that they give a state with this hash.
     pub(super) fn finish(self, hash: StateHash) -> Result<(), SnapshotError> {
-        if self.hash == Some(hash) {
-            Ok(())
-        } else {
-            Err(SnapshotError::Checksum)
-        }
+        if self.hash == Some(hash) { Ok(()) } else { Err(SnapshotError::Checksum) }
     }
 }
 
 fn verify(payload: &[u8], checksum: u64) -> Result<(), SnapshotError> {
-    if XxHash3_64::oneshot(payload) == checksum {
-        Ok(())
-    } else {
-        Err(SnapshotError::Checksum)
-    }
+    if XxHash3_64::oneshot(payload) == checksum { Ok(()) } else { Err(SnapshotError::Checksum) }
 }
 
 fn read_array<const N: usize>(from: &mut impl Read) -> io::Result<[u8; N]> {

@@ -72,12 +72,7 @@ fn edge(peer: u64, track: u32, source: Option<Source>) -> DecidedEdgeChange {
         hold_until: Duration::ZERO,
         root_since: 0,
     });
-    DecidedEdgeChange {
-        peer: PeerId(peer),
-        track: TrackIndex(track),
-        stripe: 0,
-        edge,
-    }
+    DecidedEdgeChange { peer: PeerId(peer), track: TrackIndex(track), stripe: 0, edge }
 }
 
 fn tells(peer: u64) -> AssignmentRecord {
@@ -106,108 +101,34 @@ fn two() -> ChannelState {
 #[test]
 fn a_bad_entry_changes_nothing() {
     let new = || Entry::new(7, Duration::from_secs(9));
-    let workless = Policy {
-        target_roots: 0,
-        ..Policy::default()
-    };
-    let own = Separation {
-        one: PeerId(1),
-        other: PeerId(1),
-        until: Duration::MAX,
-    };
+    let workless = Policy { target_roots: 0, ..Policy::default() };
+    let own = Separation { one: PeerId(1), other: PeerId(1), until: Duration::MAX };
     let unknown = Refusal::UnknownPeer(PeerId(5));
     let left = || vec![PeerId(1)];
     let edges = |edges: &[DecidedEdgeChange]| edges.to_vec();
     for (entry, refusal) in [
-        (
-            Entry {
-                version: ENTRY_VERSION + 1,
-                ..new()
-            },
-            Refusal::Version(ENTRY_VERSION + 1),
-        ),
+        (Entry { version: ENTRY_VERSION + 1, ..new() }, Refusal::Version(ENTRY_VERSION + 1)),
         (Entry::new(8, Duration::ZERO), Refusal::Incarnation),
+        (Entry { previous_entries: Some(2), ..new() }, Refusal::Gap { follows: 2, here: 1 }),
+        (Entry { policy: Some(Box::new(workless)), ..new() }, Refusal::Policy),
+        (Entry { tracks: Some(vec![track(0, "a"), track(0, "b")]), ..new() }, Refusal::Tracks),
+        (Entry { tracks: Some(vec![track(0, "a"), track(1, "a")]), ..new() }, Refusal::Tracks),
+        (Entry { edges: edges(&[edge(5, 0, Some(Source::Cdn))]), ..new() }, unknown),
+        (Entry { edges: edges(&[edge(1, 0, under(5))]), ..new() }, unknown),
         (
-            Entry {
-                previous_entries: Some(2),
-                ..new()
-            },
-            Refusal::Gap {
-                follows: 2,
-                here: 1,
-            },
-        ),
-        (
-            Entry {
-                policy: Some(Box::new(workless)),
-                ..new()
-            },
-            Refusal::Policy,
-        ),
-        (
-            Entry {
-                tracks: Some(vec![track(0, "a"), track(0, "b")]),
-                ..new()
-            },
-            Refusal::Tracks,
-        ),
-        (
-            Entry {
-                tracks: Some(vec![track(0, "a"), track(1, "a")]),
-                ..new()
-            },
-            Refusal::Tracks,
-        ),
-        (
-            Entry {
-                edges: edges(&[edge(5, 0, Some(Source::Cdn))]),
-                ..new()
-            },
-            unknown,
-        ),
-        (
-            Entry {
-                edges: edges(&[edge(1, 0, under(5))]),
-                ..new()
-            },
-            unknown,
-        ),
-        (
-            Entry {
-                edges: edges(&[edge(1, 0, under(1))]),
-                ..new()
-            },
+            Entry { edges: edges(&[edge(1, 0, under(1))]), ..new() },
             Refusal::OwnNeighbour(PeerId(1)),
         ),
         (
-            Entry {
-                edges: edges(&[edge(1, 4, under(2))]),
-                ..new()
-            },
+            Entry { edges: edges(&[edge(1, 4, under(2))]), ..new() },
             Refusal::UnknownTrack(TrackIndex(4)),
         ),
         (
-            Entry {
-                left: left(),
-                edges: edges(&[edge(2, 0, under(1))]),
-                ..new()
-            },
+            Entry { left: left(), edges: edges(&[edge(2, 0, under(1))]), ..new() },
             Refusal::UnknownPeer(PeerId(1)),
         ),
-        (
-            Entry {
-                assignments: vec![tells(5)],
-                ..new()
-            },
-            unknown,
-        ),
-        (
-            Entry {
-                separated: vec![own],
-                ..new()
-            },
-            Refusal::OwnNeighbour(PeerId(1)),
-        ),
+        (Entry { assignments: vec![tells(5)], ..new() }, unknown),
+        (Entry { separated: vec![own], ..new() }, Refusal::OwnNeighbour(PeerId(1))),
     ] {
         let mut state = two();
         let before = state.hash();
@@ -228,24 +149,10 @@ fn records_have_the_log_positions_of_the_source_and_the_last_assignment() {
     };
     assert!(state.apply(&moved, later).is_ok());
     let since = |peer| state.peer(PeerId(peer)).unwrap().edges[0].since;
-    assert_eq!(
-        (since(1), since(2)),
-        (AT, later),
-        "the source of 1 is what it was"
-    );
-    let assignments = |peer| {
-        state
-            .peer(PeerId(peer))
-            .unwrap()
-            .last_assignment
-            .map(|sent| sent.at)
-    };
+    assert_eq!((since(1), since(2)), (AT, later), "the source of 1 is what it was");
+    let assignments = |peer| state.peer(PeerId(peer)).unwrap().last_assignment.map(|sent| sent.at);
     assert_eq!((assignments(1), assignments(2)), (Some(later), Some(AT)));
-    assert_eq!(
-        state.time(),
-        Duration::from_millis(50),
-        "time never goes back"
-    );
+    assert_eq!(state.time(), Duration::from_millis(50), "time never goes back");
 }
 
 #[test]
@@ -287,11 +194,7 @@ fn shard_operations_have_the_expected_outcome_in_each_phase_of_a_channel() {
     let update = |etag: Option<&str>, new: &str| ShardOp::Update {
         channel: id(),
         expected_etag: etag.map(str::to_owned),
-        settings: ChannelSettings {
-            etag: new.to_owned(),
-            create_time_ms: 99,
-            ..settings(7)
-        },
+        settings: ChannelSettings { etag: new.to_owned(), create_time_ms: 99, ..settings(7) },
     };
     let decide = |incarnation| ShardOp::Decide {
         channel: id(),
@@ -302,14 +205,8 @@ fn shard_operations_have_the_expected_outcome_in_each_phase_of_a_channel() {
         incarnation,
         state: Sealed::new(vec![9; 100]),
     };
-    let retire = |incarnation| ShardOp::Retire {
-        channel: id(),
-        incarnation,
-    };
-    let delete = |incarnation| ShardOp::Delete {
-        channel: id(),
-        incarnation,
-    };
+    let retire = |incarnation| ShardOp::Retire { channel: id(), incarnation };
+    let delete = |incarnation| ShardOp::Delete { channel: id(), incarnation };
     let refused = Outcome::Err;
     for (op, outcome) in [
         (decide(7), refused(Refusal::UnknownChannel)),
@@ -339,10 +236,7 @@ fn shard_operations_have_the_expected_outcome_in_each_phase_of_a_channel() {
             assert_eq!(known.settings.create_time_ms, 5, "{op:?}");
         }
     }
-    assert_eq!(
-        (shard.channel_count(), shard.hash()),
-        (0, StateHash::default())
-    );
+    assert_eq!((shard.channel_count(), shard.hash()), (0, StateHash::default()));
 }
 
 #[test]
@@ -354,10 +248,7 @@ fn a_running_channel_ends_when_it_is_retired_or_replaced() {
         |shard: &ShardState, incarnation| !shard.ended_channels([(&id, incarnation)]).is_empty();
     assert!(!ended(&shard, 1));
     assert!(ended(&shard, 2));
-    let retire = ShardOp::Retire {
-        channel: id.clone(),
-        incarnation: 1,
-    };
+    let retire = ShardOp::Retire { channel: id.clone(), incarnation: 1 };
     assert_eq!(apply_one(&mut shard, retire), Ok(()));
     assert!(ended(&shard, 1));
     assert!(ended(&ShardState::default(), 1));
@@ -367,10 +258,7 @@ fn a_running_channel_ends_when_it_is_retired_or_replaced() {
 fn operations_of_another_term_change_nothing() {
     let mut shard = ShardState::default();
     let entry = ShardEntry::new(2, vec![create(7), create(7)]);
-    let refusal = Err(Refusal::Term {
-        made: 2,
-        written: 3,
-    });
+    let refusal = Err(Refusal::Term { made: 2, written: 3 });
     assert_eq!(shard.apply(&entry, AT), [refusal, refusal]);
     assert_eq!(shard.channel_count(), 0);
     let mut meta = MetaState::default();
@@ -381,15 +269,10 @@ fn operations_of_another_term_change_nothing() {
 #[test]
 fn settings_that_are_too_long_are_refused() {
     let mut shard = ShardState::default();
-    let long = ChannelSettings {
-        signing: Sealed::new(vec![0; MAX_SEALED_BYTES + 1]),
-        ..settings(7)
-    };
-    let create = ShardOp::Create {
-        channel: channel("news"),
-        settings: long,
-        policy: Policy::default(),
-    };
+    let long =
+        ChannelSettings { signing: Sealed::new(vec![0; MAX_SEALED_BYTES + 1]), ..settings(7) };
+    let create =
+        ShardOp::Create { channel: channel("news"), settings: long, policy: Policy::default() };
     assert_eq!(apply_one(&mut shard, create), Err(Refusal::LimitExceeded));
 }
 
@@ -414,39 +297,24 @@ fn unknown_versions_and_kinds_are_told_apart_from_damage() {
     let mut bytes = meta.encode().unwrap();
     bytes[3] = 99;
     let what = "the meta group's entry";
-    assert_eq!(
-        MetaEntry::decode(&bytes),
-        Err(DecodeError::UnknownKind { what, kind: 99 })
-    );
+    assert_eq!(MetaEntry::decode(&bytes), Err(DecodeError::UnknownKind { what, kind: 99 }));
 }
 
 fn node(address: &str) -> NodeRecord {
     NodeRecord {
-        addresses: NodeAddresses {
-            cluster: vec![address.to_owned()],
-            ..NodeAddresses::default()
-        },
+        addresses: NodeAddresses { cluster: vec![address.to_owned()], ..NodeAddresses::default() },
         membership: Membership::Voter,
         phase: NodePhase::Joining,
     }
 }
 
 fn program(release: &str) -> Program {
-    Program {
-        release: release.to_owned(),
-        format: NEWEST_FORMAT,
-    }
+    Program { release: release.to_owned(), format: NEWEST_FORMAT }
 }
 
 fn cluster(id: &str, shards: u32) -> MetaOp {
     let (id, version) = (id.to_owned(), 1);
-    MetaOp::Initialise {
-        cluster: ClusterRecord {
-            id,
-            version,
-            shards,
-        },
-    }
+    MetaOp::Initialise { cluster: ClusterRecord { id, version, shards } }
 }
 
 /// Applies operations to a meta state and checks the outcome of each.
@@ -469,44 +337,20 @@ fn some_meta() -> MetaState {
         shard: ShardId(shard),
         incarnation,
     };
-    let activate = |incarnation| MetaOp::ActivateChannel {
-        channel: news(),
-        incarnation,
-    };
-    let forget = |incarnation| MetaOp::ForgetChannel {
-        channel: news(),
-        incarnation,
-    };
-    let retire = MetaOp::RetireChannel {
-        channel: news(),
-        incarnation: 1,
-    };
-    let add = |id, address: &str| MetaOp::AddNode {
-        node: NodeId(id),
-        record: node(address),
-    };
+    let activate = |incarnation| MetaOp::ActivateChannel { channel: news(), incarnation };
+    let forget = |incarnation| MetaOp::ForgetChannel { channel: news(), incarnation };
+    let retire = MetaOp::RetireChannel { channel: news(), incarnation: 1 };
+    let add = |id, address: &str| MetaOp::AddNode { node: NodeId(id), record: node(address) };
     let remove = |id| MetaOp::RemoveNode { node: NodeId(id) };
     let shift = |id, address| MetaOp::SetNodeAddresses {
         node: NodeId(id),
         addresses: node(address).addresses,
     };
-    let turn = |id, from, to| MetaOp::SetNodePhase {
-        node: NodeId(id),
-        from,
-        to,
-    };
-    let put = MetaOp::PutSecret {
-        name: "ticket".to_owned(),
-        secret: Sealed::new(vec![7; 32]),
-    };
-    let drop_it = || MetaOp::DropSecret {
-        name: "ticket".to_owned(),
-    };
+    let turn = |id, from, to| MetaOp::SetNodePhase { node: NodeId(id), from, to };
+    let put = MetaOp::PutSecret { name: "ticket".to_owned(), secret: Sealed::new(vec![7; 32]) };
+    let drop_it = || MetaOp::DropSecret { name: "ticket".to_owned() };
     let raise = |version| MetaOp::RaiseVersion { version };
-    let note = |node| MetaOp::NoteProgram {
-        node: NodeId(node),
-        program: program("0.2.0"),
-    };
+    let note = |node| MetaOp::NoteProgram { node: NodeId(node), program: program("0.2.0") };
     meta(&[
         (raise(1), Err(Refusal::NotInitialised)),
         (reserve(1, 1), Err(Refusal::NotInitialised)),
@@ -573,11 +417,7 @@ fn meta_operations_have_the_expected_outcomes_and_state() {
 fn any_entry() -> impl Strategy<Value = Entry> {
     let peer = || (1_u64..30).prop_map(PeerId);
     let peers = || proptest::collection::vec(peer(), 0..3);
-    let source = prop_oneof![
-        Just(None),
-        Just(Some(Source::Cdn)),
-        (1..30_u64).prop_map(under),
-    ];
+    let source = prop_oneof![Just(None), Just(Some(Source::Cdn)), (1..30_u64).prop_map(under),];
     let edge = (1..30_u64, 0..3_u32, source).prop_map(|(peer, track, at)| edge(peer, track, at));
     let separation =
         (1..30_u64, 30..60_u64, 0..90_u64).prop_map(|(one, other, until)| Separation {
@@ -594,15 +434,7 @@ fn any_entry() -> impl Strategy<Value = Entry> {
     let edges = proptest::collection::vec(edge, 0..3);
     let separated = proptest::collection::vec(separation, 0..2);
     let accusations = proptest::collection::vec(accusation, 0..2);
-    let parts = (
-        joined,
-        edges,
-        separated,
-        accusations,
-        peers(),
-        peers(),
-        peers(),
-    );
+    let parts = (joined, edges, separated, accusations, peers(), peers(), peers());
     (0..99_u64, parts).prop_map(|(time, parts)| {
         let (joined, edges, separated, accusations, left, forgotten, assignments) = parts;
         let mut entry = Entry::new(7, Duration::from_secs(time));

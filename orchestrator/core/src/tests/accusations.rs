@@ -26,31 +26,13 @@ fn one_report_separates_the_pair_at_once_and_names_the_suspect() {
     world.report_link(2, 1, LinkState::Corrupt);
     let one = Some(Source::Peer(peer(1)));
     assert_ne!(parent(&world, 2), one);
-    assert!(
-        world
-            .assignment(1)
-            .children
-            .iter()
-            .all(|child| child.peer != peer(2))
-    );
+    assert!(world.assignment(1).children.iter().all(|child| child.peer != peer(2)));
     assert_eq!(parent(&world, 3), one, "the others stay");
     let suspects = world.engine.suspects();
     assert_eq!(suspects.len(), 1);
-    let Suspect {
-        peer: suspect,
-        accusers,
-        reports,
-        quarantined,
-        ..
-    } = suspects[0];
-    assert_eq!(
-        (suspect, accusers, reports, quarantined),
-        (peer(1), 1, 1, false)
-    );
-    let separated = Alarm::PairSeparated {
-        accuser: peer(2),
-        suspect: peer(1),
-    };
+    let Suspect { peer: suspect, accusers, reports, quarantined, .. } = suspects[0];
+    assert_eq!((suspect, accusers, reports, quarantined), (peer(1), 1, 1, false));
+    let separated = Alarm::PairSeparated { accuser: peer(2), suspect: peer(1) };
     assert_eq!(world.alarms, [separated]);
 }
 
@@ -78,20 +60,10 @@ fn a_third_accuser_quarantines_the_suspect() {
         assert_eq!(world.engine.suspects()[0].quarantined, quarantined);
     }
     assert!(world.row(1).children.is_empty());
-    assert!(world.alarms.contains(&Alarm::PeerQuarantined {
-        peer: peer(1),
-        accusers: 3
-    }));
+    assert!(world.alarms.contains(&Alarm::PeerQuarantined { peer: peer(1), accusers: 3 }));
     world.run(60);
-    assert_eq!(
-        world.roots().len(),
-        1,
-        "the others have a tree of their own"
-    );
-    assert!(
-        !world.roots().contains(&peer(1)),
-        "and the suspect is a leaf of it"
-    );
+    assert_eq!(world.roots().len(), 1, "the others have a tree of their own");
+    assert!(!world.roots().contains(&peer(1)), "and the suspect is a leaf of it");
     world.leave(1);
     world.join(1, Contributor, 40 * MBIT);
     world.join(10, Contributor, 4 * MBIT);
@@ -130,21 +102,8 @@ fn a_serial_accuser_is_not_believed_and_does_not_become_a_root() {
             None => panic!("2 has no source"),
         }
     }
-    assert!(
-        world
-            .alarms
-            .contains(&Alarm::SerialAccuser { peer: peer(2) })
-    );
-    assert!(
-        world
-            .engine
-            .suspects()
-            .iter()
-            .all(|suspect| !suspect.quarantined)
-    );
+    assert!(world.alarms.contains(&Alarm::SerialAccuser { peer: peer(2) }));
+    assert!(world.engine.suspects().iter().all(|suspect| !suspect.quarantined));
     world.run(60);
-    assert!(
-        !world.roots().contains(&peer(2)),
-        "it is nobody's first choice"
-    );
+    assert!(!world.roots().contains(&peer(2)), "it is nobody's first choice");
 }

@@ -122,17 +122,10 @@ fn a_peer_that_reports_each_parent_as_bad_breaks_no_edge() {
             }
         }
         println!("{state:?}: {reports} reports, {:?}", scenario.harm);
-        let Harm {
-            broken,
-            moved,
-            most_at_once,
-        } = scenario.harm;
+        let Harm { broken, moved, most_at_once } = scenario.harm;
         assert!(reports > 3, "{state:?}: {reports}");
         assert_eq!(broken, 0, "{state:?}");
-        assert!(
-            most_at_once <= PLANNED_PER_SECOND && moved <= reports,
-            "{state:?}: {moved}"
-        );
+        assert!(most_at_once <= PLANNED_PER_SECOND && moved <= reports, "{state:?}: {moved}");
         assert_eq!(scenario.quarantined(), 0, "{state:?}");
     }
 }
@@ -158,10 +151,7 @@ fn a_peer_that_keeps_leaving_breaks_only_the_edges_of_its_children() {
             }
             scenario.play(|world| world.run(1));
         }
-        println!(
-            "{times} times {stays} s: {children} children, {:?}",
-            scenario.harm
-        );
+        println!("{times} times {stays} s: {children} children, {:?}", scenario.harm);
         assert!(children > 0, "it served somebody");
         assert!(scenario.harm.broken <= children, "{:?}", scenario.harm);
         assert!(scenario.harm.moved <= PLANNED_PER_SECOND * SECONDS);
@@ -174,10 +164,7 @@ fn a_peer_that_keeps_leaving_breaks_only_the_edges_of_its_children() {
 #[test]
 fn a_peer_that_claims_too_much_upload_breaks_no_edge() {
     for learns in [false, true] {
-        let draft = PolicyDraft {
-            learn_upload: Some(learns),
-            ..PolicyDraft::default()
-        };
+        let draft = PolicyDraft { learn_upload: Some(learns), ..PolicyDraft::default() };
         let mut scenario = Scenario::new(draft, 1_000 * MBIT, JoinOrder::First);
         let mut most = scenario.children().len();
         for _ in 0..SECONDS {
@@ -192,11 +179,7 @@ fn a_peer_that_claims_too_much_upload_breaks_no_edge() {
         println!("learned: {learns}, children {most}, {:?}", scenario.harm);
         assert_eq!(scenario.harm.broken, 0, "learned: {learns}");
         if learns {
-            assert!(
-                most <= 1 && scenario.harm.moved == 0,
-                "{most}: {:?}",
-                scenario.harm
-            );
+            assert!(most <= 1 && scenario.harm.moved == 0, "{most}: {:?}", scenario.harm);
         } else {
             assert!(most > 1, "it is believed");
             assert!(scenario.harm.moved <= PLANNED_PER_SECOND * SECONDS);

@@ -15,10 +15,7 @@ const WIDE: u64 = 10 * MBIT;
 const PARTS: &[&str] = &[TrackName::IN_PARTS];
 
 fn draft(stripes: Option<u32>) -> PolicyDraft {
-    PolicyDraft {
-        stripes,
-        ..PolicyDraft::default()
-    }
+    PolicyDraft { stripes, ..PolicyDraft::default() }
 }
 
 fn world(draft: PolicyDraft) -> World {
@@ -94,13 +91,9 @@ fn the_typical_uplink_decides() {
     mixed[..5].fill(fast);
     let mut wide = [WIDE; 12];
     wide[..5].fill(MBIT);
-    for (uploads, expected) in [
-        ([WIDE; 12], 1),
-        (wide, 1),
-        (mixed, 2),
-        ([2 * MBIT; 12], 4),
-        ([0; 12], 1),
-    ] {
+    for (uploads, expected) in
+        [([WIDE; 12], 1), (wide, 1), (mixed, 2), ([2 * MBIT; 12], 4), ([0; 12], 1)]
+    {
         let mut world = viewers(draft(None), &uploads, 0);
         world.run(60);
         assert_eq!(stripes(&world), expected, "{uploads:?}");
@@ -138,10 +131,7 @@ fn viewers_of_whole_segments_get_stripes_too() {
         world.run(60);
         assert_eq!(stripes(&world), expected, "{upload}");
         let (copies, depth) = extent(&world);
-        assert!(
-            copies <= 2.2 && depth <= 5,
-            "{copies} copies, {depth} levels"
-        );
+        assert!(copies <= 2.2 && depth <= 5, "{copies} copies, {depth} levels");
     }
 }
 
@@ -238,10 +228,7 @@ fn uplinks_near_a_limit_do_not_change_the_number_again() {
 
 #[test]
 fn uplinks_that_turn_out_to_be_narrow_count_as_narrow() {
-    let draft = PolicyDraft {
-        learn_upload: Some(true),
-        ..draft(None)
-    };
+    let draft = PolicyDraft { learn_upload: Some(true), ..draft(None) };
     let mut world = viewers(draft, &[20 * MBIT; 12], 0);
     assert_eq!(stripes(&world), 1);
     let mut report = PeerReport::default();
@@ -252,10 +239,7 @@ fn uplinks_that_turn_out_to_be_narrow_count_as_narrow() {
         report.backlogged_bytes += NARROW / 8 * 1000 / 1200;
         report.bytes_to_peers = report.backlogged_bytes;
         for id in 1..=12 {
-            world.event(ChannelEvent::Report {
-                peer: peer(id),
-                report,
-            });
+            world.event(ChannelEvent::Report { peer: peer(id), report });
         }
     }
     assert_eq!(stripes(&world), 2);
@@ -286,10 +270,7 @@ fn another_number_takes_no_source_away() {
         world.run(300);
         let (copies, depth) = extent(&world);
         // Nine levels are in time.
-        assert!(
-            copies <= 1.2 && depth <= 9,
-            "{copies} copies, {depth} levels"
-        );
+        assert!(copies <= 1.2 && depth <= 9, "{copies} copies, {depth} levels");
     }
 }
 

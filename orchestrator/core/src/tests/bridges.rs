@@ -25,14 +25,8 @@ pub(super) fn in_parts(whole: &TrackInfo) -> TrackInfo {
 
 /// A video track and an audio track, both in whole segments and in parts.
 fn tracks() -> Vec<TrackInfo> {
-    let video = TrackInfo {
-        rendition: true,
-        ..info(0, 1_500_000)
-    };
-    let audio = TrackInfo {
-        default: true,
-        ..info(1, 100_000)
-    };
+    let video = TrackInfo { rendition: true, ..info(0, 1_500_000) };
+    let audio = TrackInfo { default: true, ..info(1, 100_000) };
     let parts = [in_parts(&video), in_parts(&audio)];
     [video, audio].into_iter().chain(parts).collect()
 }
@@ -134,11 +128,7 @@ fn a_bridge_causes_few_moves() {
         let rows = rows.filter(|row| row.track == track("v0-parts"));
         rows.map(|row| (row.peer, row.source)).collect::<Vec<_>>()
     };
-    assert_eq!(
-        tree(&world),
-        tree(&unmixed),
-        "the tree of parts is the same"
-    );
+    assert_eq!(tree(&world), tree(&unmixed), "the tree of parts is the same");
     assert!(changes.keys().any(|(_, index)| of_parts(index)));
 }
 
@@ -163,9 +153,7 @@ fn an_audience_of_one_kind_has_no_bridge() {
     without.run(60);
     let edges = |world: &World| {
         let entries = world.entries.iter();
-        entries
-            .flat_map(|entry| entry.edges.clone())
-            .collect::<Vec<_>>()
+        entries.flat_map(|entry| entry.edges.clone()).collect::<Vec<_>>()
     };
     assert_eq!(edges(&with), edges(&without));
 }
@@ -182,11 +170,7 @@ fn the_others_move_only_when_the_bridge_has_data() {
     world.flow(peer(bridge));
     world.run(1);
     assert_eq!(world.row(101).source, under(bridge));
-    assert_eq!(
-        world.row(101).state,
-        NodeState::Moving,
-        "the CDN feeds it, too"
-    );
+    assert_eq!(world.row(101).state, NodeState::Moving, "the CDN feeds it, too");
     world.flow(peer(101));
     assert_eq!(world.row(101).state, NodeState::Active);
 }
@@ -312,11 +296,7 @@ fn consumers_get_as_many_bridges_as_they_need() {
 
 #[test]
 fn each_stripe_and_each_root_that_the_policy_wants_has_a_bridge() {
-    let draft = PolicyDraft {
-        stripes: Some(3),
-        target_roots: Some(2),
-        ..PolicyDraft::default()
-    };
+    let draft = PolicyDraft { stripes: Some(3), target_roots: Some(2), ..PolicyDraft::default() };
     let mut world = mixed(draft, 6, 6);
     world.run(30);
     let bridges = bridges(&world, "v0");
@@ -332,10 +312,7 @@ fn each_stripe_and_each_root_that_the_policy_wants_has_a_bridge() {
 
 #[test]
 fn a_bridge_does_not_count_against_the_cdn_budget() {
-    let draft = PolicyDraft {
-        max_planned_roots: Some(1),
-        ..PolicyDraft::default()
-    };
+    let draft = PolicyDraft { max_planned_roots: Some(1), ..PolicyDraft::default() };
     let mut world = mixed(draft, 4, 4);
     world.run(8);
     assert_eq!(copies(&world, "v0"), 1);

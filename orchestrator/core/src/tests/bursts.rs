@@ -24,11 +24,7 @@ impl Slow {
     fn new(seed: u64) -> Self {
         let mut world = World::new(PolicyDraft::default());
         world.follows_assignments = false;
-        Self {
-            world,
-            waiting: BTreeMap::new(),
-            seed,
-        }
+        Self { world, waiting: BTreeMap::new(), seed }
     }
 
     /// Returns a delay between 0.2 and 2.2 s: a link opens at once, but the first data is the next
@@ -57,9 +53,7 @@ impl Slow {
     fn flow(&mut self) {
         let ids: Vec<_> = self.world.actors.keys().copied().collect();
         for id in ids {
-            let assigned = self
-                .assigned(id)
-                .filter(|assigned| self.flowing(id) != Some(*assigned));
+            let assigned = self.assigned(id).filter(|assigned| self.flowing(id) != Some(*assigned));
             let Some(assigned) = assigned else {
                 self.waiting.remove(&id);
                 continue;
@@ -135,9 +129,7 @@ fn after_a_burst_few_peers_move_and_only_one_at_a_time() {
         while slow.world.now < start + Duration::from_secs(20) {
             slow.run(STEP);
             let after = slow.world.edges();
-            let new = after
-                .iter()
-                .filter(|(of, source)| before.get(of) != Some(source));
+            let new = after.iter().filter(|(of, source)| before.get(of) != Some(source));
             for ((peer, _), _) in new {
                 assert!(slow.world.assignment(peer.0).tracks[0].make_before_break);
                 risen.push(slow.world.now);
@@ -164,21 +156,13 @@ fn peers_that_are_lost_together_are_removed_in_slices_unless_they_return() {
     world.now += grace;
     world.engine.handle(ChannelEvent::Tick, world.now);
     let left = world.edges().len();
-    assert_eq!(
-        left,
-        400 - crate::channel::absences::MAX_REMOVED_PER_EVENT,
-        "after a slice"
-    );
+    assert_eq!(left, 400 - crate::channel::absences::MAX_REMOVED_PER_EVENT, "after a slice");
     let due = world.engine.poll_timeout().expect("there is more to do");
     assert!(due <= world.now, "at once");
     let ids = world.edges().into_keys().map(|(peer, _)| peer.0);
     let back = ids.filter(|id| *id <= 300).max().expect("most are there");
     world.attach(back);
-    while world
-        .engine
-        .poll_timeout()
-        .is_some_and(|due| due <= world.now)
-    {
+    while world.engine.poll_timeout().is_some_and(|due| due <= world.now) {
         world.event(ChannelEvent::Tick);
         world.verify("a slice");
     }

@@ -14,20 +14,14 @@ const MBIT: u64 = 1_000_000;
 /// The hundreds digit of a peer's id is its region.
 fn by_hundreds(id: u64) -> PeerProfile {
     PeerProfile {
-        locality: Locality {
-            region: u16::try_from(id / 100).unwrap(),
-            ..Locality::default()
-        },
+        locality: Locality { region: u16::try_from(id / 100).unwrap(), ..Locality::default() },
         ..PeerProfile::default()
     }
 }
 
 /// A channel with two video renditions, of 3 and 1 Mbit/s, and an audio track.
 fn world(budgets: &[(u16, u32)], target_roots: u32) -> World {
-    let budget = |(region, roots): &(u16, u32)| RegionBudget {
-        region: *region,
-        roots: *roots,
-    };
+    let budget = |(region, roots): &(u16, u32)| RegionBudget { region: *region, roots: *roots };
     let mut world = World::new(PolicyDraft {
         target_roots: Some(target_roots),
         cdn_budget_by_region: budgets.iter().map(budget).collect(),
@@ -93,11 +87,7 @@ fn peers_over_the_budget_get_the_lowest_rendition() {
     // The lowest rendition cannot be lowered further: the CDN feeds these peers anyway, and the
     // engine reports it. Ten times 1.1 Mbit/s is more than three times 3.1.
     assert_eq!(roots(&world, "v1"), BTreeMap::from([(1, 10)]));
-    let exceeded = ExceededBudget {
-        region: Some(1),
-        roots: 4,
-        limit: 3,
-    };
+    let exceeded = ExceededBudget { region: Some(1), roots: 4, limit: 3 };
     assert_eq!(world.engine.exceeded_budgets(), [exceeded]);
     assert_eq!(world.engine.audience(world.now).lowered, 10);
     // Another owner continues with the same renditions.
@@ -230,9 +220,7 @@ fn strong_viewers_of_one_rendition_help_another_with_too_few_slots() {
     assert_eq!(fed(&world), 20, "nobody in its tree can serve");
     world.run(120);
     assert!(fed(&world) <= 5, "{} roots", fed(&world));
-    let helpers: Vec<_> = (0..40)
-        .filter(|id| watches(&world, *id).len() == 2)
-        .collect();
+    let helpers: Vec<_> = (0..40).filter(|id| watches(&world, *id).len() == 2).collect();
     assert!((3..=8).contains(&helpers.len()), "{helpers:?}");
     world.verify_rebuild("helpers have come");
     // When the viewers of the rendition leave, its helpers leave it too.
@@ -259,10 +247,7 @@ fn a_helper_keeps_its_own_rendition_when_a_budget_is_exceeded() {
 fn helpers_reduce_the_number_of_roots_with_stripes_too() {
     let mut world = world_with_a_short_tree(&[]);
     let policy = |stripes| {
-        let draft = PolicyDraft {
-            stripes: Some(stripes),
-            ..PolicyDraft::default()
-        };
+        let draft = PolicyDraft { stripes: Some(stripes), ..PolicyDraft::default() };
         with_known_uploads(&draft)
     };
     let policy = policy(4);

@@ -25,10 +25,7 @@ fn least_roots(audience: &BTreeMap<u64, u64>) -> usize {
 /// Returns the lowest possible depth of all peers under `roots` roots, with the strongest peers at
 /// the top.
 fn least_depth(audience: &BTreeMap<u64, u64>, roots: usize) -> u32 {
-    let mut slots: Vec<u64> = audience
-        .values()
-        .map(|upload| upload * MBIT / COST)
-        .collect();
+    let mut slots: Vec<u64> = audience.values().map(|upload| upload * MBIT / COST).collect();
     slots.sort_unstable_by(|one, other| other.cmp(one));
     let (mut placed, mut depth) = (roots, 1);
     while placed < audience.len() {
@@ -40,10 +37,7 @@ fn least_depth(audience: &BTreeMap<u64, u64>, roots: usize) -> u32 {
 }
 
 fn deep_policy() -> PolicyDraft {
-    PolicyDraft {
-        max_depth: Some(64),
-        ..PolicyDraft::default()
-    }
+    PolicyDraft { max_depth: Some(64), ..PolicyDraft::default() }
 }
 
 /// Kills one peer. Its children notice and switch to their standbys by themselves.
@@ -108,14 +102,9 @@ fn trees_are_not_much_deeper_than_they_must_be() {
         }
         world.run(30);
         assert_eq!(world.roots().len(), least_roots(&audience));
-        let (depth, least) = (
-            world.engine.audience(world.now).max_depth,
-            least_depth(&audience, 1),
-        );
-        assert!(
-            depth <= least + 2,
-            "{peers} peers with {uploads:?}: {depth}, {least} would do"
-        );
+        let (depth, least) =
+            (world.engine.audience(world.now).max_depth, least_depth(&audience, 1));
+        assert!(depth <= least + 2, "{peers} peers with {uploads:?}: {depth}, {least} would do");
     }
 }
 
@@ -128,22 +117,13 @@ fn the_death_of_an_interior_peer_moves_only_its_children() {
     world.run(10);
     for depth in [3, 4, 3, 4, 2] {
         let rows = world.engine.topology();
-        let dead = rows
-            .iter()
-            .find(|row| row.depth == depth && row.children.len() == 2)
-            .unwrap();
+        let dead = rows.iter().find(|row| row.depth == depth && row.children.len() == 2).unwrap();
         let before = world.edges();
         world.follows_assignments = false;
         kill(&mut world, dead.peer.0);
         let after = world.edges();
-        let moved = after
-            .iter()
-            .filter(|(id, source)| before.get(id) != Some(source))
-            .count();
-        assert!(
-            moved <= dead.children.len() + 1,
-            "{moved} moved: the children and the successor"
-        );
+        let moved = after.iter().filter(|(id, source)| before.get(id) != Some(source)).count();
+        assert!(moved <= dead.children.len() + 1, "{moved} moved: the children and the successor");
         assert_eq!(world.roots().len(), 1, "the CDN feeds nobody more");
         world.follows_assignments = true;
         let ids: Vec<_> = world.actors.keys().copied().collect();
@@ -173,8 +153,5 @@ fn the_work_of_an_event_does_not_grow_with_the_audience() {
         assert!(work.examined <= 600, "{work:?}");
         assert!(work.edges <= 24, "{work:?}");
     }
-    assert!(
-        large.examined <= (small.examined * 2).max(256),
-        "{small:?}, then {large:?}"
-    );
+    assert!(large.examined <= (small.examined * 2).max(256), "{small:?}, then {large:?}");
 }

@@ -32,10 +32,7 @@ fn engine() -> ChannelEngine {
         panic!("a new owner has to know the tracks")
     };
     assert_eq!(entry.tracks.unwrap()[0].rate_bps, 1_500_000);
-    let committed = ChannelEvent::Committed {
-        index: 1,
-        entries: 1,
-    };
+    let committed = ChannelEvent::Committed { index: 1, entries: 1 };
     engine.handle(committed, Duration::ZERO);
     assert_eq!(engine.poll_command(), None, "there is nobody to tell");
     engine
@@ -45,15 +42,10 @@ fn engine() -> ChannelEngine {
 fn assignments_are_sent_after_the_commit_with_its_generation() {
     let mut engine = engine();
     engine.handle(ChannelEvent::SessionOpened(opened(1, 1)), Duration::ZERO);
-    let Some(ChannelCommand::Commit { entry }) = engine.poll_command() else {
-        panic!("no entry")
-    };
+    let Some(ChannelCommand::Commit { entry }) = engine.poll_command() else { panic!("no entry") };
     assert_eq!(entry.version, state::ENTRY_VERSION);
     assert_eq!(entry.peers.len(), 1);
-    assert_eq!(
-        (entry.peers[0].peer, entry.peers[0].record.role),
-        (peer(1), Contributor)
-    );
+    assert_eq!((entry.peers[0].peer, entry.peers[0].record.role), (peer(1), Contributor));
     assert_eq!(entry.assignments.len(), 1);
     assert_eq!(entry.assignments[0].peer, peer(1));
     assert_eq!(entry.edges.len(), 1);
@@ -61,31 +53,16 @@ fn assignments_are_sent_after_the_commit_with_its_generation() {
     assert_eq!(engine.poll_command(), None, "not committed yet");
     let committed = |index| ChannelEvent::Committed { index, entries: 1 };
     engine.handle(committed(41), Duration::ZERO);
-    let Some(ChannelCommand::Assign {
-        peer: to,
-        assignment,
-    }) = engine.poll_command()
-    else {
+    let Some(ChannelCommand::Assign { peer: to, assignment }) = engine.poll_command() else {
         panic!("no peer gets an assignment")
     };
     assert_eq!(to, peer(1));
-    let generation = Generation {
-        incarnation: 7,
-        term: 3,
-        index: 41,
-    };
+    let generation = Generation { incarnation: 7, term: 3, index: 41 };
     assert_eq!(assignment.generation, generation);
     assert_eq!(engine.generation(), generation);
-    let lease = CdnLease {
-        rate_bps: 6 * MBIT,
-        burst_bytes: 3 * MBIT,
-        lifetime: Duration::from_secs(600),
-    };
-    assert_eq!(
-        assignment.cdn_lease,
-        Some(lease),
-        "four times the track's rate"
-    );
+    let lease =
+        CdnLease { rate_bps: 6 * MBIT, burst_bytes: 3 * MBIT, lifetime: Duration::from_secs(600) };
+    assert_eq!(assignment.cdn_lease, Some(lease), "four times the track's rate");
     assert_eq!(engine.poll_command(), None);
 }
 
@@ -106,10 +83,7 @@ fn an_unexpected_commit_changes_nothing() {
     let mut engine = engine();
     let (index, entries) = (9, 1);
     engine.handle(ChannelEvent::Committed { index, entries }, Duration::ZERO);
-    assert_eq!(
-        (engine.poll_command(), engine.generation().index),
-        (None, 1)
-    );
+    assert_eq!((engine.poll_command(), engine.generation().index), (None, 1));
 }
 
 #[test]
@@ -117,20 +91,11 @@ fn an_event_that_decides_nothing_makes_no_entry() {
     let mut world = World::new(PolicyDraft::default());
     world.join(1, Contributor, 4 * MBIT);
     let entries = world.entries.len();
-    world.event(ChannelEvent::Report {
-        peer: peer(1),
-        report: PeerReport::default(),
-    });
+    world.event(ChannelEvent::Report { peer: peer(1), report: PeerReport::default() });
     world.event(ChannelEvent::Left { peer: peer(99) });
     world.event(ChannelEvent::SessionLost { peer: peer(99) });
-    world.event(ChannelEvent::TrackRate {
-        track: TrackIndex(0),
-        rate_bps: 1_400_000,
-    });
-    world.event(ChannelEvent::TrackRate {
-        track: TrackIndex(9),
-        rate_bps: 1_400_000,
-    });
+    world.event(ChannelEvent::TrackRate { track: TrackIndex(0), rate_bps: 1_400_000 });
+    world.event(ChannelEvent::TrackRate { track: TrackIndex(9), rate_bps: 1_400_000 });
     world.report_link(99, 1, LinkState::Corrupt);
     world.report_link(1, 1, LinkState::Corrupt);
     world.run(30);
@@ -208,17 +173,10 @@ fn a_source_that_was_reported_before_it_was_planned_counts_as_flowing() {
     world.follows_assignments = false;
     world.join(2, Contributor, 4 * MBIT);
     world.report_source(peer(2), &track("v0"), Source::Cdn, SourceState::Flowing);
-    assert_eq!(
-        world.row(2).state,
-        NodeState::Joining,
-        "a newcomer's first objects"
-    );
+    assert_eq!(world.row(2).state, NodeState::Joining, "a newcomer's first objects");
     world.report_link(2, 1, LinkState::Failed);
     let row = world.row(2);
-    assert_eq!(
-        (row.source, row.state),
-        (Some(Source::Cdn), NodeState::Active)
-    );
+    assert_eq!((row.source, row.state), (Some(Source::Cdn), NodeState::Active));
 }
 
 #[test]
@@ -235,10 +193,7 @@ fn audience_totals_include_all_peers() {
             origin_mismatches: 2,
             ..PeerReport::default()
         };
-        world.event(ChannelEvent::Report {
-            peer: peer(id),
-            report,
-        });
+        world.event(ChannelEvent::Report { peer: peer(id), report });
     }
     let audience = world.engine.audience(world.now);
     let expect = Audience {
@@ -289,15 +244,10 @@ fn a_profile_that_changes_during_a_session_is_logged() {
     let mut engine = engine();
     engine.handle(ChannelEvent::SessionOpened(opened(1, 1)), Duration::ZERO);
     while engine.poll_command().is_some() {}
-    let profile = PeerProfile {
-        nat: NatClass::Symmetric,
-        ..PeerProfile::default()
-    };
+    let profile = PeerProfile { nat: NatClass::Symmetric, ..PeerProfile::default() };
     let changed = |peer| ChannelEvent::ProfileChanged { peer, profile };
     engine.handle(changed(peer(1)), Duration::ZERO);
-    let Some(ChannelCommand::Commit { entry }) = engine.poll_command() else {
-        panic!("no entry")
-    };
+    let Some(ChannelCommand::Commit { entry }) = engine.poll_command() else { panic!("no entry") };
     assert_eq!(entry.peers[0].record.profile, profile);
     assert_eq!(entry.peers[0].record.upload_bps, 8 * MBIT);
     assert_eq!(engine.profile(peer(1)), profile);

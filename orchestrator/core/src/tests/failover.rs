@@ -46,11 +46,7 @@ fn a_newcomer_finds_the_tree_as_soon_as_its_parents_are_attached() {
     let mut world = twelve();
     world.fail_over();
     world.join(50, Consumer, 0);
-    assert_eq!(
-        world.row(50).source,
-        Some(Source::Cdn),
-        "no peer has a session"
-    );
+    assert_eq!(world.row(50).source, Some(Source::Cdn), "no peer has a session");
     attach_all(&mut world);
     world.join(51, Consumer, 0);
     assert!(matches!(world.row(51).source, Some(Source::Peer(_))));
@@ -64,10 +60,7 @@ fn a_peer_with_an_older_assignment_is_sent_the_last_one_again() {
     let mut world = twelve();
     let assigned = world.assignment(3).clone();
     world.fail_over();
-    let held = Generation {
-        index: assigned.generation.index - 1,
-        ..assigned.generation
-    };
+    let held = Generation { index: assigned.generation.index - 1, ..assigned.generation };
     let actor = world.actors.get_mut(&peer(3)).unwrap();
     actor.assignment.as_mut().unwrap().generation = held;
     world.sent.clear();
@@ -185,11 +178,7 @@ fn a_new_owner_continues_an_unfinished_join() {
             assert_eq!(world.row(20).state, NodeState::Active);
         }
         world.run(4);
-        assert_eq!(
-            world.row(20).source,
-            planned,
-            "its fifteen seconds are not over"
-        );
+        assert_eq!(world.row(20).source, planned, "its fifteen seconds are not over");
         world.run(2);
         assert_eq!(world.row(20).source == planned, flows);
     }
@@ -240,10 +229,7 @@ fn the_channels_time_continues_if_the_new_owners_clock_is_behind() {
     assert_eq!(engine.channel_time(clock), time);
     engine.handle(ChannelEvent::AbsenceCounts, clock);
     let due = engine.poll_timeout().unwrap();
-    assert!(
-        due <= clock + Duration::from_secs(30),
-        "{due:?} is the shell's time"
-    );
+    assert!(due <= clock + Duration::from_secs(30), "{due:?} is the shell's time");
     let later = clock + Duration::from_secs(60);
     engine.handle(ChannelEvent::Tick, later);
     let entry = loop {
@@ -253,11 +239,7 @@ fn the_channels_time_continues_if_the_new_owners_clock_is_behind() {
             None => panic!("the absent are not given up"),
         }
     };
-    assert!(
-        entry.time >= time + Duration::from_secs(59),
-        "{:?}",
-        entry.time
-    );
+    assert!(entry.time >= time + Duration::from_secs(59), "{:?}", entry.time);
 }
 
 /// Makes records that no planner decides: a cycle, a parent in another tree, and a consumer with a
@@ -286,10 +268,7 @@ fn impossible() -> ChannelState {
             }),
         });
     }
-    let at = LogPosition {
-        term: 1,
-        index: 1000,
-    };
+    let at = LogPosition { term: 1, index: 1000 };
     assert!(world.state.apply(&entry, at).is_ok());
     world.state
 }
@@ -300,9 +279,7 @@ fn records_that_form_no_tree_are_repaired_and_the_repair_is_logged() {
     let mut engine = ChannelEngine::from_state(&state, 2, Duration::ZERO);
     let holds = |findings: &[Finding]| {
         let structural = ["acyclic", "source", "depth", "height", "index"];
-        let broken = findings
-            .iter()
-            .find(|one| structural.contains(&one.invariant));
+        let broken = findings.iter().find(|one| structural.contains(&one.invariant));
         assert_eq!(broken, None);
     };
     holds(&engine.check());
@@ -311,15 +288,9 @@ fn records_that_form_no_tree_are_repaired_and_the_repair_is_logged() {
     while let Some(command) = engine.poll_command() {
         if let ChannelCommand::Commit { entry } = command {
             assert!(entry.edges.iter().any(|edge| edge.peer == peer(2)));
-            let assigned = entry
-                .assignments
-                .iter()
-                .any(|telling| telling.peer == peer(2));
+            let assigned = entry.assignments.iter().any(|telling| telling.peer == peer(2));
             assert!(assigned, "it gets an assignment");
-            let at = LogPosition {
-                term: 2,
-                index: 1001,
-            };
+            let at = LogPosition { term: 2, index: 1001 };
             assert!(state.apply(&entry, at).is_ok());
         }
     }

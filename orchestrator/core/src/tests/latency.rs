@@ -12,18 +12,12 @@ const PARTS: &[&str] = &[TrackName::IN_PARTS];
 /// A target that allows a depth of three: 14 ms for a root, and 55 ms for each further level of a
 /// track with 1.6 Mbit/s.
 fn target() -> PolicyDraft {
-    PolicyDraft {
-        latency_target_ms: Some(150),
-        ..one_stripe()
-    }
+    PolicyDraft { latency_target_ms: Some(150), ..one_stripe() }
 }
 
 /// Without stripes, peers that can serve one other each form a chain.
 fn one_stripe() -> PolicyDraft {
-    PolicyDraft {
-        stripes: Some(1),
-        ..PolicyDraft::default()
-    }
+    PolicyDraft { stripes: Some(1), ..PolicyDraft::default() }
 }
 
 fn world(draft: &PolicyDraft) -> World {
@@ -66,10 +60,7 @@ fn peers_that_would_be_too_deep_are_fed_by_the_cdn() {
 
 #[test]
 fn the_budget_comes_before_the_target() {
-    let draft = PolicyDraft {
-        max_planned_roots: Some(2),
-        ..target()
-    };
+    let draft = PolicyDraft { max_planned_roots: Some(2), ..target() };
     let mut world = chain(&draft, PARTS);
     let (roots, depth, late) = extent(&world);
     assert_eq!((roots, late), (2, 3), "depth {depth}");
@@ -89,10 +80,7 @@ fn the_budget_comes_before_the_target() {
 #[test]
 fn a_strong_peer_at_the_greatest_depth_becomes_a_root_for_the_others() {
     // With stripes, strong and weak peers do not change places.
-    let draft = PolicyDraft {
-        stripes: Some(2),
-        ..target()
-    };
+    let draft = PolicyDraft { stripes: Some(2), ..target() };
     let mut world = world(&draft);
     for id in 1..=9 {
         let upload = if id == 3 { 20 * ONE } else { ONE };

@@ -17,14 +17,7 @@ fn by_hundreds(id: u64) -> PeerProfile {
         _ => NatClass::Symmetric,
     };
     let asn = u32::try_from(id / 100).unwrap() + 1;
-    PeerProfile {
-        nat,
-        locality: Locality {
-            asn,
-            ..Locality::default()
-        },
-        ..PeerProfile::default()
-    }
+    PeerProfile { nat, locality: Locality { asn, ..Locality::default() }, ..PeerProfile::default() }
 }
 
 fn parent_of(world: &World, id: u64) -> Option<u64> {
@@ -44,10 +37,7 @@ fn fail_all(world: &mut World, ids: impl Iterator<Item = u64>) {
 }
 
 fn world(roots: u32) -> World {
-    let mut world = World::new(PolicyDraft {
-        target_roots: Some(roots),
-        ..PolicyDraft::default()
-    });
+    let mut world = World::new(PolicyDraft { target_roots: Some(roots), ..PolicyDraft::default() });
     world.profile = by_hundreds;
     world
 }

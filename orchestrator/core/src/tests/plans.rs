@@ -9,11 +9,7 @@ use PeerRole::Contributor;
 const MBIT: u64 = 1_000_000;
 
 fn draft(max_children: Option<u32>, target_roots: Option<u32>) -> PolicyDraft {
-    PolicyDraft {
-        max_children,
-        target_roots,
-        ..PolicyDraft::default()
-    }
+    PolicyDraft { max_children, target_roots, ..PolicyDraft::default() }
 }
 
 fn policy(draft: &PolicyDraft) -> Policy {
@@ -47,10 +43,7 @@ fn the_current_policy_changes_nothing() {
     assert_eq!(plan.now, plan.then);
     assert_eq!((plan.moves, plan.peers_moved), (0, 0));
     assert_eq!(plan.now.peers, 20);
-    assert_eq!(
-        (plan.now.roots, plan.now.max_depth),
-        roots_and_depth(&world)
-    );
+    assert_eq!((plan.now.roots, plan.now.max_depth), roots_and_depth(&world));
     assert_eq!(plan.now.offload_permille, 950, "one of twenty is a root");
 }
 

@@ -12,11 +12,7 @@ use PeerRole::{Consumer, Contributor};
 const CHILD: u64 = 1_800_000;
 
 fn policy() -> PolicyDraft {
-    PolicyDraft {
-        overhead_permille: Some(1200),
-        stripes: Some(1),
-        ..PolicyDraft::default()
-    }
+    PolicyDraft { overhead_permille: Some(1200), stripes: Some(1), ..PolicyDraft::default() }
 }
 
 /// A viewer: its role, and its upload as a percentage of what a child costs.
@@ -53,55 +49,27 @@ fn plain(_: u64) -> PeerProfile {
 
 /// Even ids have this profile, and odd ones are ordinary.
 fn every_second(id: u64, profile: PeerProfile) -> PeerProfile {
-    if id.is_multiple_of(2) {
-        profile
-    } else {
-        PeerProfile::default()
-    }
+    if id.is_multiple_of(2) { profile } else { PeerProfile::default() }
 }
 
 fn metered(id: u64) -> PeerProfile {
     let metered = true;
-    every_second(
-        id,
-        PeerProfile {
-            metered,
-            ..PeerProfile::default()
-        },
-    )
+    every_second(id, PeerProfile { metered, ..PeerProfile::default() })
 }
 
 fn on_battery(id: u64) -> PeerProfile {
     let on_battery = true;
-    every_second(
-        id,
-        PeerProfile {
-            on_battery,
-            ..PeerProfile::default()
-        },
-    )
+    every_second(id, PeerProfile { on_battery, ..PeerProfile::default() })
 }
 
 fn mobile(id: u64) -> PeerProfile {
     let device = DeviceClass::Mobile;
-    every_second(
-        id,
-        PeerProfile {
-            device,
-            ..PeerProfile::default()
-        },
-    )
+    every_second(id, PeerProfile { device, ..PeerProfile::default() })
 }
 
 fn without_udp(id: u64) -> PeerProfile {
     let nat = NatClass::NoUdp;
-    every_second(
-        id,
-        PeerProfile {
-            nat,
-            ..PeerProfile::default()
-        },
-    )
+    every_second(id, PeerProfile { nat, ..PeerProfile::default() })
 }
 
 /// A row of the table: the policy, the profiles, the viewers, and what is expected.
@@ -148,10 +116,7 @@ fn the_possible_offload_follows_from_the_uplinks_and_each_loss_has_its_reason() 
 
 #[test]
 fn nothing_is_possible_without_peers() {
-    assert_eq!(
-        World::new(policy()).engine.possible_offload(Duration::ZERO),
-        None
-    );
+    assert_eq!(World::new(policy()).engine.possible_offload(Duration::ZERO), None);
 }
 
 #[test]
@@ -164,18 +129,12 @@ fn viewers_without_data_are_new() {
 
 #[test]
 fn uplinks_that_are_still_being_learned_are_untested() {
-    let learned = PolicyDraft {
-        learn_upload: Some(true),
-        ..policy()
-    };
+    let learned = PolicyDraft { learn_upload: Some(true), ..policy() };
     let viewers = [viewers(2, 1000), vec![(Consumer, 0); 6]].concat();
     let mut world = audience(learned, plain, &viewers);
     for id in 1..=2 {
         let report = PeerReport::default();
-        world.event(ChannelEvent::Report {
-            peer: peer(id),
-            report,
-        });
+        world.event(ChannelEvent::Report { peer: peer(id), report });
     }
     let losses = vec![(Why::UntestedUplink, 2, 625), (Why::OnlyReceives, 6, 0)];
     assert_eq!(outcome(&world), (875, losses));
@@ -200,10 +159,7 @@ fn data_that_peers_read_from_the_cdn_beside_their_parents_is_missing_data() {
 
 #[test]
 fn viewers_of_one_rendition_may_have_the_upload_that_those_of_another_lack() {
-    let rendition = |index, rate_bps| TrackInfo {
-        rendition: true,
-        ..info(index, rate_bps)
-    };
+    let rendition = |index, rate_bps| TrackInfo { rendition: true, ..info(index, rate_bps) };
     let mut world = World::new(policy());
     let tracks = vec![rendition(0, 1_500_000), rendition(1, 6_000_000)];
     world.event(ChannelEvent::TracksChanged { tracks });
@@ -220,10 +176,7 @@ fn viewers_of_one_rendition_may_have_the_upload_that_those_of_another_lack() {
 
 #[test]
 fn the_latency_target_can_keep_viewers_at_the_cdn() {
-    let mut world = World::new(PolicyDraft {
-        latency_target_ms: Some(150),
-        ..policy()
-    });
+    let mut world = World::new(PolicyDraft { latency_target_ms: Some(150), ..policy() });
     let whole = info(0, 1_600_000);
     let tracks = vec![in_parts(&whole), whole];
     world.event(ChannelEvent::TracksChanged { tracks });

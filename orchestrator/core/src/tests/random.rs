@@ -149,9 +149,7 @@ impl Run {
 
     fn set_tracks(&mut self, tracks: u32) {
         self.tracks = tracks;
-        let mut tracks: Vec<_> = (0..tracks)
-            .map(|i| info(i, 500_000 * u64::from(i + 1)))
-            .collect();
+        let mut tracks: Vec<_> = (0..tracks).map(|i| info(i, 500_000 * u64::from(i + 1))).collect();
         if self.parts {
             let parts = tracks.iter().map(super::bridges::in_parts);
             tracks.extend(parts.collect::<Vec<_>>());
@@ -187,13 +185,8 @@ impl Run {
     }
 
     fn wanted(&self, n: u32) -> Vec<&'static str> {
-        let mut wanted = [
-            vec![],
-            vec!["v0"],
-            vec!["v1"],
-            vec!["v0", "v2"],
-            vec!["v0", "v1", "v2"],
-        ][n as usize % 5]
+        let mut wanted = [vec![], vec!["v0"], vec!["v1"], vec!["v0", "v2"], vec!["v0", "v1", "v2"]]
+            [n as usize % 5]
             .clone();
         let in_parts = self.parts && (n / 5).is_multiple_of(2);
         wanted.extend(in_parts.then_some(TrackName::IN_PARTS));
@@ -217,8 +210,7 @@ impl Run {
         self.model.roles.insert(peer(id), role);
         let wanted = self.wanted(n / 8);
         self.set_wants(id, &wanted);
-        self.world
-            .join_for(id, role, (b % 12) * self.upload_bps, &wanted);
+        self.world.join_for(id, role, (b % 12) * self.upload_bps, &wanted);
     }
 
     /// Removes from the model exactly the peers that the engine presumes gone.
@@ -227,12 +219,7 @@ impl Run {
             if let Alarm::PeerPresumedGone { peer, .. } = alarm {
                 self.model.wants.remove(&peer);
                 self.model.roles.remove(&peer);
-                if self
-                    .world
-                    .actors
-                    .get(&peer)
-                    .is_some_and(|actor| !actor.session)
-                {
+                if self.world.actors.get(&peer).is_some_and(|actor| !actor.session) {
                     self.world.actors.remove(&peer);
                 }
             }
@@ -300,21 +287,14 @@ impl Run {
                 let world = &mut self.world;
                 let tracks: Vec<_> = names.iter().map(|name| track(name)).collect();
                 world.actors.get_mut(&peer(one)).unwrap().tracks = tracks.clone();
-                world.event(ChannelEvent::WantTracks {
-                    peer: peer(one),
-                    tracks,
-                });
+                world.event(ChannelEvent::WantTracks { peer: peer(one), tracks });
                 if self.model.wants.contains_key(&peer(one)) {
                     self.set_wants(one, &names);
                 }
             }
             78 if n.is_multiple_of(3) => {
-                let privacies = [
-                    Privacy::Any,
-                    Privacy::RelayOnly,
-                    Privacy::SameRegion,
-                    Privacy::SameSite,
-                ];
+                let privacies =
+                    [Privacy::Any, Privacy::RelayOnly, Privacy::SameRegion, Privacy::SameSite];
                 let draft = PolicyDraft {
                     target_roots: Some(n % 4 + 1),
                     max_planned_roots: Some(n % 8 + 4),
@@ -334,14 +314,8 @@ impl Run {
             }
             79 if n.is_multiple_of(20) => self.set_tracks(n / 20 % TRACKS + 1),
             81..=82 => {
-                let report = PeerReport {
-                    bytes_from_cdn: b % 1000,
-                    ..PeerReport::default()
-                };
-                world.event(ChannelEvent::Report {
-                    peer: peer(one),
-                    report,
-                });
+                let report = PeerReport { bytes_from_cdn: b % 1000, ..PeerReport::default() };
+                world.event(ChannelEvent::Report { peer: peer(one), report });
             }
             85..=86 if (n / 6).is_multiple_of(4) => self.fail_over(b, n),
             87..=90 if world.lags => world.commit(n as usize % 5),
@@ -357,11 +331,7 @@ impl Run {
             // not change before that.
             95 if !world.lags => {
                 // The peer has moved to another network.
-                let nats = [
-                    NatClass::Open,
-                    NatClass::PortRestricted,
-                    NatClass::Symmetric,
-                ];
+                let nats = [NatClass::Open, NatClass::PortRestricted, NatClass::Symmetric];
                 world.nats.insert(peer(one), nats[n as usize / 3 % 3]);
                 let (peer, profile) = (peer(one), world.profile_now(one));
                 world.event(ChannelEvent::ProfileChanged { peer, profile });
@@ -384,33 +354,22 @@ impl Run {
     }
 
     fn report_random_source(&mut self, one: u64, other: u64, n: u32) {
-        let source = if n.is_multiple_of(3) {
-            Source::Cdn
-        } else {
-            Source::Peer(peer(other))
-        };
-        let states = [
-            SourceState::Flowing,
-            SourceState::Repairing,
-            SourceState::Bypass,
-        ];
+        let source = if n.is_multiple_of(3) { Source::Cdn } else { Source::Peer(peer(other)) };
+        let states = [SourceState::Flowing, SourceState::Repairing, SourceState::Bypass];
         let suffix = match self.parts && (n / 9).is_multiple_of(2) {
             true => "-parts",
             false => "",
         };
         let name = track(&format!("v{}{suffix}", n % TRACKS));
-        self.world
-            .report_source(peer(one), &name, source, states[n as usize / 3 % 3]);
+        self.world.report_source(peer(one), &name, source, states[n as usize / 3 % 3]);
     }
 
     fn parent_of(&self, id: u64) -> Option<u64> {
         let rows = self.world.engine.topology();
-        rows.into_iter()
-            .filter(|row| row.peer == peer(id))
-            .find_map(|row| match row.source {
-                Some(Source::Peer(parent)) => Some(parent.0),
-                Some(Source::Cdn) | None => None,
-            })
+        rows.into_iter().filter(|row| row.peer == peer(id)).find_map(|row| match row.source {
+            Some(Source::Peer(parent)) => Some(parent.0),
+            Some(Source::Cdn) | None => None,
+        })
     }
 
     fn accuse_parent(&mut self, id: u64) {
@@ -427,9 +386,8 @@ impl Run {
         };
         let standbys: Vec<_> = self.world.engine.topology().into_iter().collect();
         let standbys = standbys.iter().filter(|row| row.peer == peer(id));
-        let standbys: Vec<_> = standbys
-            .filter_map(|row| Some((row.track.clone(), row.standby?)))
-            .collect();
+        let standbys: Vec<_> =
+            standbys.filter_map(|row| Some((row.track.clone(), row.standby?))).collect();
         let switch = |world: &mut World| {
             for (track, standby) in &standbys {
                 world.report_source(peer(id), track, *standby, SourceState::Flowing);
@@ -471,9 +429,7 @@ impl Run {
     /// the tracks again, and gateways report the peers that have left.
     fn go_back_to_records(&mut self) {
         let records = self.world.state.peers();
-        let records: Vec<_> = records
-            .map(|(id, record)| (id, record.offer.clone()))
-            .collect();
+        let records: Vec<_> = records.map(|(id, record)| (id, record.offer.clone())).collect();
         (self.model.wants, self.model.roles) = (BTreeMap::new(), BTreeMap::new());
         for (id, offer) in &records {
             let wanted: Vec<_> = offer.wanted.iter().map(TrackName::as_str).collect();
@@ -594,10 +550,7 @@ fn all_invariants_hold_under_a_narrow_policy() {
 
 #[test]
 fn all_invariants_hold_with_stripes() {
-    let draft = PolicyDraft {
-        stripes: Some(3),
-        ..PolicyDraft::default()
-    };
+    let draft = PolicyDraft { stripes: Some(3), ..PolicyDraft::default() };
     play(draft, Behaviour::Faulty, draw(7, 4000));
 }
 
@@ -609,10 +562,7 @@ fn all_invariants_hold_with_whole_segments_and_parts() {
         (11, 1, Behaviour::Lagging),
         (12, 1, Behaviour::Stable),
     ] {
-        let draft = PolicyDraft {
-            stripes: Some(stripes),
-            ..PolicyDraft::default()
-        };
+        let draft = PolicyDraft { stripes: Some(stripes), ..PolicyDraft::default() };
         play_in(Run::new(draft, behaviour, true), draw(seed, 4000));
     }
 }
@@ -628,10 +578,7 @@ fn all_invariants_hold_while_the_planner_chooses_the_number_of_stripes() {
 
 #[test]
 fn all_invariants_hold_if_peers_only_serve_their_own_region() {
-    let draft = PolicyDraft {
-        privacy: Some(Privacy::SameRegion),
-        ..PolicyDraft::default()
-    };
+    let draft = PolicyDraft { privacy: Some(Privacy::SameRegion), ..PolicyDraft::default() };
     play(draft, Behaviour::Stable, draw(8, 1000));
 }
 
@@ -648,14 +595,8 @@ fn all_invariants_hold_with_a_slow_log_that_loses_entries() {
 #[test]
 fn the_same_events_give_the_same_entries_and_assignments() {
     let once = play(PolicyDraft::default(), Behaviour::Faulty, draw(3, 1500));
-    assert_eq!(
-        once,
-        play(PolicyDraft::default(), Behaviour::Faulty, draw(3, 1500))
-    );
-    assert_ne!(
-        once,
-        play(PolicyDraft::default(), Behaviour::Faulty, draw(4, 1500))
-    );
+    assert_eq!(once, play(PolicyDraft::default(), Behaviour::Faulty, draw(3, 1500)));
+    assert_ne!(once, play(PolicyDraft::default(), Behaviour::Faulty, draw(4, 1500)));
 }
 
 proptest! {

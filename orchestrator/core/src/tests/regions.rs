@@ -13,11 +13,7 @@ fn by_hundreds(id: u64) -> PeerProfile {
 
 fn at(region: u16, measured: bool) -> PeerProfile {
     PeerProfile {
-        locality: Locality {
-            region,
-            measured,
-            ..Locality::default()
-        },
+        locality: Locality { region, measured, ..Locality::default() },
         ..PeerProfile::default()
     }
 }
@@ -40,10 +36,7 @@ fn world(privacy: Privacy) -> World {
 }
 
 fn measured(world: &mut World, region: u16) {
-    world.event(ChannelEvent::ProfileChanged {
-        peer: peer(900),
-        profile: at(region, true),
-    });
+    world.event(ChannelEvent::ProfileChanged { peer: peer(900), profile: at(region, true) });
     world.run(5);
 }
 
@@ -73,10 +66,7 @@ fn a_changed_privacy_policy_applies_to_existing_neighbours() {
     }
     world.run(5);
     let mut allow = |privacy| {
-        let draft = PolicyDraft {
-            privacy: Some(privacy),
-            ..PolicyDraft::default()
-        };
+        let draft = PolicyDraft { privacy: Some(privacy), ..PolicyDraft::default() };
         let policy = with_known_uploads(&draft);
         world.event(ChannelEvent::PolicyChanged { policy });
         world.run(30);
@@ -97,10 +87,7 @@ fn a_peer_that_switches_to_battery_loses_its_children() {
     world.join(101, Contributor, 0);
     world.run(5);
     assert!(serves(&world));
-    let profile = PeerProfile {
-        on_battery: true,
-        ..by_hundreds(100)
-    };
+    let profile = PeerProfile { on_battery: true, ..by_hundreds(100) };
     let peer = peer(100);
     world.event(ChannelEvent::ProfileChanged { peer, profile });
     assert!(!serves(&world));
@@ -108,15 +95,9 @@ fn a_peer_that_switches_to_battery_loses_its_children() {
 
 #[test]
 fn a_parent_at_the_same_provider_is_preferred_to_an_equal_one() {
-    let mut world = World::new(PolicyDraft {
-        target_roots: Some(4),
-        ..PolicyDraft::default()
-    });
+    let mut world = World::new(PolicyDraft { target_roots: Some(4), ..PolicyDraft::default() });
     world.profile = |id| PeerProfile {
-        locality: Locality {
-            asn: u32::try_from(id / 100).unwrap(),
-            ..Locality::default()
-        },
+        locality: Locality { asn: u32::try_from(id / 100).unwrap(), ..Locality::default() },
         ..PeerProfile::default()
     };
     for id in [100, 200, 300, 400] {
@@ -133,32 +114,15 @@ fn a_parent_at_the_same_provider_is_preferred_to_an_equal_one() {
 
 #[test]
 fn a_peer_without_a_parent_in_its_site_gets_one_in_the_region_around_it() {
-    let mut world = World::new(PolicyDraft {
-        target_roots: Some(3),
-        ..PolicyDraft::default()
-    });
+    let mut world = World::new(PolicyDraft { target_roots: Some(3), ..PolicyDraft::default() });
     // The hundreds digit selects a site or homes: 1 is a site and 3 the homes around it, 4 is a
     // distant site and 2 the homes around that. The homes and the distant site join first.
     world.profile = |id| PeerProfile {
         locality: match id / 100 {
-            1 => Locality {
-                site: 1,
-                region: 8,
-                ..Locality::default()
-            },
-            2 => Locality {
-                region: 9,
-                ..Locality::default()
-            },
-            3 => Locality {
-                region: 8,
-                ..Locality::default()
-            },
-            _ => Locality {
-                site: 4,
-                region: 9,
-                ..Locality::default()
-            },
+            1 => Locality { site: 1, region: 8, ..Locality::default() },
+            2 => Locality { region: 9, ..Locality::default() },
+            3 => Locality { region: 8, ..Locality::default() },
+            _ => Locality { site: 4, region: 9, ..Locality::default() },
         },
         ..PeerProfile::default()
     };
@@ -168,11 +132,7 @@ fn a_peer_without_a_parent_in_its_site_gets_one_in_the_region_around_it() {
     }
     for (id, parent) in [(101, 300), (401, 400), (201, 200), (102, 300)] {
         world.join(id, Consumer, 0);
-        assert_eq!(
-            world.row(id).source,
-            Some(Source::Peer(peer(parent))),
-            "{id}"
-        );
+        assert_eq!(world.row(id).source, Some(Source::Peer(peer(parent))), "{id}");
     }
 }
 
@@ -185,10 +145,8 @@ fn a_measured_region_does_not_count_for_privacy() {
 
 #[test]
 fn viewers_of_a_site_serve_only_each_other() {
-    let mut world = World::new(PolicyDraft {
-        privacy: Some(Privacy::SameSite),
-        ..PolicyDraft::default()
-    });
+    let mut world =
+        World::new(PolicyDraft { privacy: Some(Privacy::SameSite), ..PolicyDraft::default() });
     // The hundreds digit selects one of two sites, or viewers at home.
     world.profile = |id| PeerProfile {
         locality: Locality {
@@ -206,20 +164,15 @@ fn viewers_of_a_site_serve_only_each_other() {
         let (id, site) = (row.peer.0, row.peer.0 / 100);
         match row.source {
             Some(Source::Peer(parent)) => assert_eq!((parent.0 / 100, site < 3), (site, true)),
-            from => assert!(
-                from == CDN && (site == 3 || id % 100 == 0),
-                "{id}: {from:?}"
-            ),
+            from => assert!(from == CDN && (site == 3 || id % 100 == 0), "{id}: {from:?}"),
         }
     }
 }
 
 #[test]
 fn if_only_relays_may_serve_viewers_are_below_relays_or_the_cdn() {
-    let mut world = World::new(PolicyDraft {
-        privacy: Some(Privacy::RelayOnly),
-        ..PolicyDraft::default()
-    });
+    let mut world =
+        World::new(PolicyDraft { privacy: Some(Privacy::RelayOnly), ..PolicyDraft::default() });
     world.join(1, PeerRole::Relay, 6 * MBIT);
     world.run(5);
     for id in 2..=6 {
@@ -228,9 +181,5 @@ fn if_only_relays_may_serve_viewers_are_below_relays_or_the_cdn() {
     }
     let from: Vec<_> = (2..=6).map(|id| world.row(id).source).collect();
     let relay = Some(Source::Peer(peer(1)));
-    assert_eq!(
-        from,
-        [relay, relay, relay, CDN, CDN],
-        "it has room for three"
-    );
+    assert_eq!(from, [relay, relay, relay, CDN, CDN], "it has room for three");
 }

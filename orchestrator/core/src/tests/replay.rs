@@ -47,8 +47,7 @@ impl Show {
         for _ in 0..3 {
             let upload = [0, 2, 4, 8, 16][usize::try_from(self.rng.below(5)).unwrap()];
             let (id, upload_bps) = (self.next, upload * 1_000_000);
-            self.world
-                .join_quietly(id, PeerRole::Contributor, upload_bps);
+            self.world.join_quietly(id, PeerRole::Contributor, upload_bps);
             self.next += 1;
         }
         while self.world.actors.len() > 100 {
@@ -122,10 +121,7 @@ fn replica(entries: &[state::Entry]) -> ShardState {
         },
         policy: with_known_uploads(&PolicyDraft::default()),
     };
-    let at = LogPosition {
-        term: TERM,
-        index: 0,
-    };
+    let at = LogPosition { term: TERM, index: 0 };
     assert!(shard.apply(&ShardEntry::new(TERM, vec![create]), at)[0].is_ok());
     replay(&mut shard, entries, 1);
     shard
@@ -188,12 +184,6 @@ fn owners_that_take_over_at_the_same_moment_make_the_same_decisions() {
     // The trees are as good as those of an owner that was never replaced.
     let (_, known_depth, known_roots) = run(false);
     let seconds = u32::try_from(SECONDS / 2).unwrap();
-    assert!(
-        depth.abs_diff(known_depth) <= seconds,
-        "{depth} {known_depth}"
-    );
-    assert!(
-        roots.abs_diff(known_roots) <= seconds,
-        "{roots} {known_roots}"
-    );
+    assert!(depth.abs_diff(known_depth) <= seconds, "{depth} {known_depth}");
+    assert!(roots.abs_diff(known_roots) <= seconds, "{roots} {known_roots}");
 }

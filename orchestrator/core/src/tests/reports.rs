@@ -10,14 +10,9 @@ const MBIT: u64 = 1_000_000;
 fn a_dead_interior_peers_successor_takes_over_its_children_and_its_position() {
     let mut world = contributors(1..=12, 4 * MBIT);
     let dead = world.engine.topology().into_iter();
-    let dead = dead
-        .filter(|row| row.depth == 2 && row.children.len() == 2)
-        .last()
-        .unwrap();
+    let dead = dead.filter(|row| row.depth == 2 && row.children.len() == 2).last().unwrap();
     let heads = dead.children.clone();
-    let Some(Source::Peer(successor)) = world.row(heads[0].0).standby else {
-        panic!("no standby")
-    };
+    let Some(Source::Peer(successor)) = world.row(heads[0].0).standby else { panic!("no standby") };
     let before = world.edges();
     let depths: Vec<_> = heads.iter().map(|head| world.row(head.0).depth).collect();
     let entries = world.entries.len();
@@ -37,10 +32,7 @@ fn a_dead_interior_peers_successor_takes_over_its_children_and_its_position() {
     let moved = [dead.peer, heads[0], heads[1], successor];
     for ((id, track), source) in before {
         let now = world.edges().get(&(id, track)).copied();
-        assert!(
-            moved.contains(&id) || now == Some(source),
-            "{id} did not have to move"
-        );
+        assert!(moved.contains(&id) || now == Some(source), "{id} did not have to move");
     }
 }
 
@@ -65,16 +57,9 @@ fn a_substitute_for_a_silent_parent_is_adopted_only_if_the_parent_has_no_session
     world.follows_assignments = false;
     let rows = world.engine.topology().into_iter();
     let child = rows.filter(|row| row.depth == 3).last().unwrap();
-    let Some(Source::Peer(parent)) = child.source else {
-        panic!("it has a parent")
-    };
+    let Some(Source::Peer(parent)) = child.source else { panic!("it has a parent") };
     let repairs = |world: &mut World| {
-        world.report_source(
-            child.peer,
-            &track("v0"),
-            Source::Cdn,
-            SourceState::Repairing,
-        );
+        world.report_source(child.peer, &track("v0"), Source::Cdn, SourceState::Repairing);
         world.row(child.peer.0).source
     };
     assert_eq!(repairs(&mut world), child.source);
@@ -104,19 +89,9 @@ fn a_peer_that_switches_to_an_illegal_source_gets_another_one() {
     world.report_source(top.peer, &track("v0"), below, SourceState::Flowing);
     assert_ne!(world.row(top.peer.0).source, Some(below), "a cycle");
     world.join(99, Consumer, 40 * MBIT);
-    world.report_source(
-        top.peer,
-        &track("v0"),
-        Source::Peer(peer(99)),
-        SourceState::Flowing,
-    );
+    world.report_source(top.peer, &track("v0"), Source::Peer(peer(99)), SourceState::Flowing);
     assert_ne!(world.row(top.peer.0).source, under(99), "a consumer");
-    world.report_source(
-        top.peer,
-        &track("v0"),
-        Source::Peer(peer(777)),
-        SourceState::Flowing,
-    );
+    world.report_source(top.peer, &track("v0"), Source::Peer(peer(777)), SourceState::Flowing);
     assert_ne!(world.row(top.peer.0).source, under(777), "a stranger");
 }
 
@@ -127,10 +102,7 @@ fn a_newcomers_first_objects_from_the_cdn_do_not_make_it_a_root() {
     world.join(3, Contributor, 4 * MBIT);
     let planned = world.row(3).source;
     world.report_source(peer(3), &track("v0"), Source::Cdn, SourceState::Flowing);
-    assert_eq!(
-        (world.row(3).source, world.row(3).state),
-        (planned, NodeState::Joining)
-    );
+    assert_eq!((world.row(3).source, world.row(3).state), (planned, NodeState::Joining));
 }
 
 #[test]
@@ -140,9 +112,7 @@ fn a_report_from_before_the_last_decision_is_ignored() {
     let held = world.assignment(3).generation;
     let parent = world.row(3).source;
     assert!(matches!(parent, Some(Source::Peer(_))));
-    let Some(Source::Peer(lost)) = parent else {
-        unreachable!()
-    };
+    let Some(Source::Peer(lost)) = parent else { unreachable!() };
     world.leave(lost.0);
     let planned = world.row(3).source;
     let report = SourceReport {
@@ -186,10 +156,7 @@ fn a_peer_without_a_session_gets_no_new_children_and_is_removed_after_ten_second
     assert_eq!(world.row(2).source, under(1));
     assert!(!world.row(1).session);
     world.run(1);
-    let gone = Alarm::PeerPresumedGone {
-        peer: peer(1),
-        reported: false,
-    };
+    let gone = Alarm::PeerPresumedGone { peer: peer(1), reported: false };
     assert_eq!(world.alarms, [gone]);
     assert_eq!(world.row(2).source, CDN);
 }
@@ -201,30 +168,15 @@ fn a_peer_with_a_dead_link_and_a_lost_session_is_removed_in_either_order() {
         assert_eq!(world.row(3).source, under(2));
         if link_first {
             world.report_link(3, 2, LinkState::Dead);
-            assert!(
-                world
-                    .engine
-                    .topology()
-                    .iter()
-                    .any(|row| row.peer == peer(2))
-            );
+            assert!(world.engine.topology().iter().any(|row| row.peer == peer(2)));
             world.detach(2);
         } else {
             world.detach(2);
             world.report_link(3, 2, LinkState::Dead);
         }
-        let gone = Alarm::PeerPresumedGone {
-            peer: peer(2),
-            reported: true,
-        };
+        let gone = Alarm::PeerPresumedGone { peer: peer(2), reported: true };
         assert_eq!(world.alarms, [gone], "link first: {link_first}");
-        assert!(
-            world
-                .engine
-                .topology()
-                .iter()
-                .all(|row| row.peer != peer(2))
-        );
+        assert!(world.engine.topology().iter().all(|row| row.peer != peer(2)));
     }
 }
 
@@ -246,11 +198,7 @@ fn a_move_keeps_the_old_source_until_data_flows_from_the_new() {
     world.flow(peer(3));
     world.flow(peer(2));
     world.run(6);
-    let moving = world
-        .engine
-        .topology()
-        .into_iter()
-        .find(|row| row.state == NodeState::Moving);
+    let moving = world.engine.topology().into_iter().find(|row| row.state == NodeState::Moving);
     let moving = moving.expect("one of two roots goes under the other");
     let assigned = world.assignment(moving.peer.0).tracks[0].clone();
     assert!(assigned.make_before_break);
@@ -259,10 +207,7 @@ fn a_move_keeps_the_old_source_until_data_flows_from_the_new() {
     world.flow(moving.peer);
     let row = world.row(moving.peer.0);
     assert_eq!((row.state, row.source), (NodeState::Active, moving.source));
-    let again = world.sent[sent..]
-        .iter()
-        .filter(|(id, _)| *id == moving.peer)
-        .count();
+    let again = world.sent[sent..].iter().filter(|(id, _)| *id == moving.peer).count();
     assert_eq!(again, 0, "that it has arrived is its own news");
 }
 
@@ -307,10 +252,7 @@ fn a_peer_at_the_cdn_whose_move_fails_soon_gets_another_parent() {
     world.run(6);
     let next = world.row(fallen.0);
     assert_eq!(world.roots().len(), 1);
-    assert!(
-        next.source != CDN && next.source != first.source,
-        "{next:?}"
-    );
+    assert!(next.source != CDN && next.source != first.source, "{next:?}");
 }
 
 #[test]
@@ -318,22 +260,11 @@ fn a_newcomer_whose_link_fails_gets_another_parent() {
     let mut world = contributors(1..=3, 4 * MBIT);
     world.follows_assignments = false;
     world.join(4, Contributor, 4 * MBIT);
-    let Some(Source::Peer(parent)) = world.row(4).source else {
-        panic!("no parent")
-    };
+    let Some(Source::Peer(parent)) = world.row(4).source else { panic!("no parent") };
     world.report_link(4, parent.0, LinkState::Failed);
     let next = world.row(4).source;
-    assert!(
-        matches!(next, Some(Source::Peer(other)) if other != parent),
-        "{next:?}"
-    );
-    assert!(
-        world
-            .assignment(parent.0)
-            .children
-            .iter()
-            .all(|child| child.peer != peer(4))
-    );
+    assert!(matches!(next, Some(Source::Peer(other)) if other != parent), "{next:?}");
+    assert!(world.assignment(parent.0).children.iter().all(|child| child.peer != peer(4)));
 }
 
 #[test]
@@ -346,10 +277,7 @@ fn a_closed_link_removes_a_peer_without_a_session_only_if_the_link_is_planned() 
     assert_eq!(world.alarms, []);
     let child = world.row(1).children[0];
     world.report_link(child.0, 1, LinkState::Closed);
-    let gone = Alarm::PeerPresumedGone {
-        peer: peer(1),
-        reported: true,
-    };
+    let gone = Alarm::PeerPresumedGone { peer: peer(1), reported: true };
     assert_eq!(world.alarms, [gone]);
 }
 

@@ -18,13 +18,7 @@ fn a_peer_that_was_presumed_gone_keeps_its_edges_when_it_returns() {
     let before = before.expect("twelve peers are three levels deep");
     world.detach(before.peer.0);
     world.run(15);
-    assert!(
-        world
-            .engine
-            .topology()
-            .iter()
-            .all(|row| row.peer != before.peer)
-    );
+    assert!(world.engine.topology().iter().all(|row| row.peer != before.peer));
     world.attach(before.peer.0);
     assert_eq!(world.row(before.peer.0).source, before.source);
 }
@@ -46,11 +40,7 @@ fn reported_edges_that_are_illegal_are_not_adopted() {
             standby: None,
             children: Vec::new(),
         }],
-        generation: Some(Generation {
-            incarnation: 0,
-            term: 9,
-            index: 9,
-        }),
+        generation: Some(Generation { incarnation: 0, term: 9, index: 9 }),
     };
     let under = |id| Source::Peer(peer(id));
     // Two peers that name each other as parent, a consumer with a child, one child too many, and a
@@ -72,10 +62,7 @@ fn reported_edges_that_are_illegal_are_not_adopted() {
     let rows = world.engine.topology();
     assert_eq!(rows.len(), 9);
     assert!(rows.iter().all(|row| row.source.is_some()));
-    assert!(
-        world.row(5).children.len() <= 2,
-        "its upload carries two children"
-    );
+    assert!(world.row(5).children.len() <= 2, "its upload carries two children");
     assert!(world.row(3).children.is_empty());
     assert_eq!(world.engine.check(), []);
 }

@@ -18,17 +18,8 @@ fn the_first_peer_is_a_root_and_has_no_standby() {
 fn twelve_peers_with_two_slots_each_make_one_binary_tree() {
     let world = contributors(1..=12, 4 * MBIT);
     let audience = world.engine.audience(world.now);
-    assert_eq!(
-        (audience.peers, audience.roots, audience.max_depth),
-        (12, 1, 4)
-    );
-    assert!(
-        world
-            .engine
-            .topology()
-            .iter()
-            .all(|row| row.state == NodeState::Active)
-    );
+    assert_eq!((audience.peers, audience.roots, audience.max_depth), (12, 1, 4));
+    assert!(world.engine.topology().iter().all(|row| row.state == NodeState::Active));
 }
 
 #[test]
@@ -71,10 +62,7 @@ fn capacity_is_the_lesser_of_budget_and_policy() {
         (90, Relay, None, 50),
         (90, Relay, Some(5), 5),
     ] {
-        let mut world = World::new(PolicyDraft {
-            max_children: most,
-            ..PolicyDraft::default()
-        });
+        let mut world = World::new(PolicyDraft { max_children: most, ..PolicyDraft::default() });
         world.join(1, role, upload_mbit * MBIT);
         for id in 2..=61 {
             world.join(id, Consumer, 0);
@@ -133,10 +121,7 @@ fn a_relay_becomes_the_root() {
 
 #[test]
 fn a_policy_with_three_roots_gets_three() {
-    let mut world = World::new(PolicyDraft {
-        target_roots: Some(3),
-        ..PolicyDraft::default()
-    });
+    let mut world = World::new(PolicyDraft { target_roots: Some(3), ..PolicyDraft::default() });
     for id in 1..=9 {
         world.join(id, Contributor, 8 * MBIT);
     }
@@ -150,46 +135,29 @@ fn a_policy_with_three_roots_gets_three() {
 
 #[test]
 fn more_roots_than_planned_raise_an_alarm_but_no_peer_is_refused() {
-    let mut world = World::new(PolicyDraft {
-        max_planned_roots: Some(2),
-        ..PolicyDraft::default()
-    });
+    let mut world =
+        World::new(PolicyDraft { max_planned_roots: Some(2), ..PolicyDraft::default() });
     for id in 1..=3 {
         world.join(id, Consumer, 0);
     }
     assert_eq!(world.roots().len(), 3);
-    let over = Alarm::RootsOverPolicy(ExceededBudget {
-        region: None,
-        roots: 3,
-        limit: 2,
-    });
+    let over = Alarm::RootsOverPolicy(ExceededBudget { region: None, roots: 3, limit: 2 });
     assert_eq!(world.alarms, std::slice::from_ref(&over));
     world.leave(2);
-    assert_eq!(
-        world.alarms,
-        [over, Alarm::RootsWithinPolicy { region: None }]
-    );
+    assert_eq!(world.alarms, [over, Alarm::RootsWithinPolicy { region: None }]);
 }
 
 #[test]
 fn a_tree_is_never_deeper_than_the_policy_allows() {
-    let mut world = World::new(PolicyDraft {
-        max_depth: Some(3),
-        ..PolicyDraft::default()
-    });
+    let mut world = World::new(PolicyDraft { max_depth: Some(3), ..PolicyDraft::default() });
     for id in 1..=8 {
         world.join(id, Contributor, 2 * MBIT);
     }
     world.run(5);
     assert_eq!(world.engine.audience(world.now).max_depth, 3);
     assert_eq!(world.roots().len(), 3, "chains of three");
-    let policy = Policy::validate(&PolicyDraft {
-        max_depth: Some(2),
-        ..PolicyDraft::default()
-    });
-    world.event(ChannelEvent::PolicyChanged {
-        policy: policy.unwrap(),
-    });
+    let policy = Policy::validate(&PolicyDraft { max_depth: Some(2), ..PolicyDraft::default() });
+    world.event(ChannelEvent::PolicyChanged { policy: policy.unwrap() });
     world.run(5);
     assert_eq!(world.roots().len(), 4, "chains of two");
 }
@@ -202,19 +170,12 @@ fn interior_nodes_have_a_successor_outside_their_subtree_where_there_is_one() {
         let Some(Source::Peer(standby)) = row.standby else {
             panic!("{} has no peer to fall back to", row.peer);
         };
-        let waits = ChildAssignment {
-            track: track("v0"),
-            stripe: 0,
-            peer: row.peer,
-            standby: true,
-        };
+        let waits =
+            ChildAssignment { track: track("v0"), stripe: 0, peer: row.peer, standby: true };
         assert!(world.assignment(standby.0).children.contains(&waits));
     }
     let below_the_root = rows.iter().filter(|row| row.depth == 2);
-    assert!(
-        below_the_root.clone().all(|row| row.standby == CDN),
-        "all hangs on the one root"
-    );
+    assert!(below_the_root.clone().all(|row| row.standby == CDN), "all hangs on the one root");
 }
 
 #[test]
@@ -231,24 +192,12 @@ fn parents_lose_children_when_the_rate_rises() {
     let mut world = contributors(1..=7, 4 * MBIT);
     assert_eq!(world.roots().len(), 1);
     world.follows_assignments = false;
-    let rate = |rate_bps| ChannelEvent::TrackRate {
-        track: TrackIndex(0),
-        rate_bps,
-    };
+    let rate = |rate_bps| ChannelEvent::TrackRate { track: TrackIndex(0), rate_bps };
     world.event(rate(2_000_000));
     let moving = world.engine.topology();
-    let moving = moving
-        .iter()
-        .filter(|row| row.state == NodeState::Moving)
-        .count();
+    let moving = moving.iter().filter(|row| row.state == NodeState::Moving).count();
     assert!(moving >= 2, "two parents had two children each");
-    assert!(
-        world
-            .engine
-            .topology()
-            .iter()
-            .all(|row| row.children.len() <= 1)
-    );
+    assert!(world.engine.topology().iter().all(|row| row.children.len() <= 1));
     world.follows_assignments = true;
     for id in 1..=7 {
         world.flow(peer(id));
@@ -258,11 +207,7 @@ fn parents_lose_children_when_the_rate_rises() {
     let entries = world.entries.len();
     world.event(rate(1_900_000));
     world.event(rate(0));
-    assert_eq!(
-        world.entries.len(),
-        entries,
-        "a stream that breathes moves nobody"
-    );
+    assert_eq!(world.entries.len(), entries, "a stream that breathes moves nobody");
     assert_eq!(world.engine.audience(world.now).max_depth, 7);
 }
 
@@ -276,10 +221,7 @@ fn one_upload_budget_carries_all_tracks() {
         world.join_for(id, Consumer, 0, &["v0", "v1"]);
     }
     world.run(3);
-    let served = (
-        world.row_in(1, "v0").children.len(),
-        world.row_in(1, "v1").children.len(),
-    );
+    let served = (world.row_in(1, "v0").children.len(), world.row_in(1, "v1").children.len());
     let cost = served.0 * 1_800_000 + served.1 * 600_000;
     assert!(cost <= 4_200_000 && cost > 3_600_000, "{served:?}");
 }
@@ -292,26 +234,14 @@ fn tracks_are_joined_and_left_as_they_are_wanted() {
         tracks: tracks.iter().map(|name| track(name)).collect(),
     };
     world.event(want(&["v1"]));
-    assert!(
-        world
-            .engine
-            .topology()
-            .iter()
-            .all(|row| row.peer != peer(2)),
-        "v1 is not there yet"
-    );
+    assert!(world.engine.topology().iter().all(|row| row.peer != peer(2)), "v1 is not there yet");
     let tracks = vec![info(0, 1_500_000), info(1, 3_000_000)];
     world.event(ChannelEvent::TracksChanged { tracks });
     assert_eq!(world.row_in(2, "v1").source, CDN);
     world.event(want(&[]));
     assert_eq!(world.row_in(2, "v0").source, under(1), "the default");
-    world.event(ChannelEvent::TracksChanged {
-        tracks: vec![info(1, 3_000_000)],
-    });
-    assert!(
-        world.engine.topology().is_empty(),
-        "nobody wants what is left"
-    );
+    world.event(ChannelEvent::TracksChanged { tracks: vec![info(1, 3_000_000)] });
+    assert!(world.engine.topology().is_empty(), "nobody wants what is left");
     assert!(world.assignment(1).tracks.is_empty());
 }
 

@@ -64,10 +64,7 @@ const AUDIENCES: [Uplinks; 6] = [
 
 /// Joins the peers in this order, one every so many seconds, and checks their tree.
 fn check(uplinks: Uplinks, every: u64) {
-    let mut world = World::new(PolicyDraft {
-        learn_upload: Some(true),
-        ..PolicyDraft::default()
-    });
+    let mut world = World::new(PolicyDraft { learn_upload: Some(true), ..PolicyDraft::default() });
     let mut sent = BTreeMap::new();
     for (id, uplink) in (1..).zip(uplinks) {
         // The last peer joins at the end of the last pause.
@@ -125,16 +122,10 @@ fn the_same_holds_if_one_joins_every_three_seconds() {
 #[test]
 fn planned_moves_follow_a_changed_privacy_policy() {
     for seconds in 1..12 {
-        let draft = |privacy| PolicyDraft {
-            privacy: Some(privacy),
-            ..PolicyDraft::default()
-        };
+        let draft = |privacy| PolicyDraft { privacy: Some(privacy), ..PolicyDraft::default() };
         let mut world = World::new(draft(Privacy::Any));
         world.profile = |id| PeerProfile {
-            locality: Locality {
-                region: u16::from(id % 2 == 0) + 1,
-                ..Locality::default()
-            },
+            locality: Locality { region: u16::from(id % 2 == 0) + 1, ..Locality::default() },
             ..PeerProfile::default()
         };
         for (id, uplink) in (1..).zip([1, 1, 1, 1, 1, 1, 2, 2, 4, 4, 4, 4]) {

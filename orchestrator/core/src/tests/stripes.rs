@@ -10,10 +10,7 @@ use PeerRole::Contributor;
 const KBIT: u64 = 1000;
 
 fn policy(stripes: u32) -> PolicyDraft {
-    PolicyDraft {
-        stripes: Some(stripes),
-        ..PolicyDraft::default()
-    }
+    PolicyDraft { stripes: Some(stripes), ..PolicyDraft::default() }
 }
 
 /// Makes twelve peers, each with less upload than one child costs: 1.5 Mbit/s and a fifth of
@@ -30,9 +27,7 @@ fn twelve(stripes: u32) -> World {
 fn sources(world: &World, id: u64) -> BTreeMap<u8, Source> {
     let assigned = world.assignment(id);
     let tracks = assigned.tracks.iter();
-    tracks
-        .map(|assigned| (assigned.stripe, assigned.source.unwrap()))
-        .collect()
+    tracks.map(|assigned| (assigned.stripe, assigned.source.unwrap())).collect()
 }
 
 #[test]

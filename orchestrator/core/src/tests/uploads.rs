@@ -9,10 +9,7 @@ const MBIT: u64 = 1_000_000;
 const CHILD: u64 = 1_800_000;
 
 fn world() -> World {
-    World::new(PolicyDraft {
-        learn_upload: Some(true),
-        ..PolicyDraft::default()
-    })
+    World::new(PolicyDraft { learn_upload: Some(true), ..PolicyDraft::default() })
 }
 
 fn budget(world: &World, id: u64) -> u64 {
@@ -23,10 +20,7 @@ fn budget(world: &World, id: u64) -> u64 {
 fn send(world: &mut World, id: u64, report: &mut PeerReport, bps: u64) {
     world.run(2);
     report.bytes_to_peers += bps * 2 / 8 * 1000 / 1200;
-    world.event(ChannelEvent::Report {
-        peer: peer(id),
-        report: *report,
-    });
+    world.event(ChannelEvent::Report { peer: peer(id), report: *report });
 }
 
 #[test]
@@ -39,21 +33,13 @@ fn a_newcomer_starts_with_one_child_and_gets_more_as_it_proves_its_upload() {
         world.join(id, Contributor, 0);
     }
     world.run(5);
-    assert_eq!(
-        world.row(1).children.len(),
-        1,
-        "as many as it has shown to carry"
-    );
+    assert_eq!(world.row(1).children.len(), 1, "as many as it has shown to carry");
     let mut report = PeerReport::default();
     for _ in 0..10 {
         let bps = budget(&world, 1);
         send(&mut world, 1, &mut report, bps);
     }
-    assert_eq!(
-        budget(&world, 1),
-        11 * CHILD,
-        "whole children, and not above the claim"
-    );
+    assert_eq!(budget(&world, 1), 11 * CHILD, "whole children, and not above the claim");
     world.run(60);
     assert_eq!(world.row(1).children.len(), 8);
 }
@@ -129,17 +115,9 @@ fn two_late_children_lower_the_budget_and_one_does_not() {
     world.report_link(1, 3, LinkState::Late);
     world.report_link(2, 1, LinkState::Late);
     world.report_link(9, 1, LinkState::Late);
-    assert_eq!(
-        budget(&world, 1),
-        before,
-        "one child, a parent and a stranger"
-    );
+    assert_eq!(budget(&world, 1), before, "one child, a parent and a stranger");
     world.report_link(3, 1, LinkState::Late);
-    assert_eq!(
-        budget(&world, 1),
-        8 * CHILD,
-        "a quarter less, in whole children"
-    );
+    assert_eq!(budget(&world, 1), 8 * CHILD, "a quarter less, in whole children");
 }
 
 #[test]
@@ -148,10 +126,7 @@ fn slow_links_do_not_lower_the_budget_of_a_peer_that_measures_its_uplink() {
         let mut world = world();
         world.join(1, Contributor, 6 * MBIT);
         world.run(5);
-        let mut report = PeerReport {
-            upload_bps: measured,
-            ..PeerReport::default()
-        };
+        let mut report = PeerReport { upload_bps: measured, ..PeerReport::default() };
         (0..3).for_each(|_| send(&mut world, 1, &mut report, CHILD));
         (2..=7).for_each(|id| world.join(id, Contributor, 3 * MBIT));
         world.run(60);
@@ -177,10 +152,7 @@ fn learning_can_be_turned_on_and_off_while_peers_are_present() {
     }
     world.run(5);
     let learn = |world: &mut World, learn_upload| {
-        let draft = PolicyDraft {
-            learn_upload: Some(learn_upload),
-            ..PolicyDraft::default()
-        };
+        let draft = PolicyDraft { learn_upload: Some(learn_upload), ..PolicyDraft::default() };
         let policy = with_known_uploads(&draft);
         world.event(ChannelEvent::PolicyChanged { policy });
     };

@@ -13,12 +13,7 @@ pub(super) fn profile_of(id: u64) -> PeerProfile {
     if id.is_multiple_of(4) {
         return PeerProfile::default();
     }
-    let nats = [
-        NatClass::Open,
-        NatClass::Symmetric,
-        NatClass::PortRestricted,
-        NatClass::Unknown,
-    ];
+    let nats = [NatClass::Open, NatClass::Symmetric, NatClass::PortRestricted, NatClass::Unknown];
     PeerProfile {
         metered: id.is_multiple_of(13),
         nat: nats[usize::try_from(id / 4 % 4).unwrap()],
@@ -49,13 +44,7 @@ pub(super) fn under(id: u64) -> Option<Source> {
 
 pub(super) fn info(index: u32, rate_bps: u64) -> TrackInfo {
     let name = track(&format!("v{index}"));
-    TrackInfo {
-        index: TrackIndex(index),
-        name,
-        rate_bps,
-        default: index == 0,
-        rendition: false,
-    }
+    TrackInfo { index: TrackIndex(index), name, rate_bps, default: index == 0, rendition: false }
 }
 
 /// A stripe of a track.
@@ -129,14 +118,10 @@ pub(super) fn contributors(ids: core::ops::RangeInclusive<u64>, upload_bps: u64)
 impl World {
     /// Makes a world with one track. It has one stripe if the draft does not set another number.
     pub(super) fn new(draft: PolicyDraft) -> Self {
-        let policy = with_known_uploads(&PolicyDraft {
-            stripes: draft.stripes.or(Some(1)),
-            ..draft
-        });
+        let policy =
+            with_known_uploads(&PolicyDraft { stripes: draft.stripes.or(Some(1)), ..draft });
         let mut world = Self::empty(policy);
-        world.event(ChannelEvent::TracksChanged {
-            tracks: vec![info(0, 1_500_000)],
-        });
+        world.event(ChannelEvent::TracksChanged { tracks: vec![info(0, 1_500_000)] });
         world
     }
 
@@ -167,16 +152,11 @@ impl World {
     pub(super) fn profile_now(&self, id: u64) -> PeerProfile {
         let profile = (self.profile)(id);
         let nat = self.nats.get(&peer(id)).copied();
-        PeerProfile {
-            nat: nat.unwrap_or(profile.nat),
-            ..profile
-        }
+        PeerProfile { nat: nat.unwrap_or(profile.nat), ..profile }
     }
 
     fn lose_sessions(&mut self) {
-        self.actors
-            .values_mut()
-            .for_each(|actor| actor.session = false);
+        self.actors.values_mut().for_each(|actor| actor.session = false);
     }
 
     /// Replaces the owner. Uncommitted decisions are lost, and the new owner continues from the
@@ -253,12 +233,7 @@ impl World {
         }) {
             return;
         }
-        if let Some(Edge {
-            source: Source::Peer(parent),
-            moving_from,
-            ..
-        }) = edge
-        {
+        if let Some(Edge { source: Source::Peer(parent), moving_from, .. }) = edge {
             let [one, other] = [child, parent].map(|peer| self.profile_now(peer.0));
             let lan = one.locality.lan;
             let same_lan = lan != 0 && lan == other.locality.lan;
@@ -271,10 +246,7 @@ impl World {
             let [here, there] = [one, other].map(|profile| profile.locality.region);
             let in_other_region = here == 0 || here != there;
             let narrow = policy.privacy() == Privacy::SameRegion;
-            assert!(
-                same_lan || !narrow || !in_other_region,
-                "{child} serves abroad"
-            );
+            assert!(same_lan || !narrow || !in_other_region, "{child} serves abroad");
         }
     }
 
@@ -358,10 +330,7 @@ impl World {
         };
         assert!(actor.session, "{peer} gets an assignment without a session");
         if let Some(old) = &actor.assignment {
-            assert!(
-                old.generation <= assignment.generation,
-                "{peer} gets an older assignment"
-            );
+            assert!(old.generation <= assignment.generation, "{peer} gets an older assignment");
         }
         let generation = assignment.generation;
         actor.assignment = Some(assignment);
@@ -403,10 +372,7 @@ impl World {
 
     fn report_stripe(&mut self, peer: PeerId, stripe: Stripe, source: Source, state: SourceState) {
         let actor = &self.actors[&peer];
-        let generation = actor
-            .assignment
-            .as_ref()
-            .map(|assignment| assignment.generation);
+        let generation = actor.assignment.as_ref().map(|assignment| assignment.generation);
         let (track, stripe) = stripe;
         self.event(ChannelEvent::Source(SourceReport {
             peer,
@@ -420,11 +386,7 @@ impl World {
 
     pub(super) fn report_link(&mut self, of: u64, neighbour: u64, state: LinkState) {
         let (peer, neighbour) = (peer(of), peer(neighbour));
-        self.event(ChannelEvent::Link(LinkReport {
-            peer,
-            neighbour,
-            state,
-        }));
+        self.event(ChannelEvent::Link(LinkReport { peer, neighbour, state }));
     }
 
     pub(super) fn join(&mut self, id: u64, role: PeerRole, upload_bps: u64) {
@@ -473,18 +435,11 @@ impl World {
     pub(super) fn attach(&mut self, id: u64) {
         let served = |parent: PeerId, stripe: &Stripe| {
             let fed = |actor: &Actor| actor.flowing.get(stripe) == Some(&Source::Peer(parent));
-            self.actors
-                .iter()
-                .filter(|(_, a)| fed(a))
-                .map(|(id, _)| *id)
-                .collect::<Vec<_>>()
+            self.actors.iter().filter(|(_, a)| fed(a)).map(|(id, _)| *id).collect::<Vec<_>>()
         };
         let actor = &self.actors[&peer(id)];
         let standby = |(track, stripe): &Stripe| {
-            let tracks = actor
-                .assignment
-                .iter()
-                .flat_map(|assignment| &assignment.tracks);
+            let tracks = actor.assignment.iter().flat_map(|assignment| &assignment.tracks);
             tracks
                 .filter(|assigned| assigned.track == *track && assigned.stripe == *stripe)
                 .find_map(|assigned| assigned.standby)
@@ -504,10 +459,7 @@ impl World {
             profile: self.profile_now(id),
             tracks: actor.tracks.clone(),
             held: held.collect(),
-            generation: actor
-                .assignment
-                .as_ref()
-                .map(|assignment| assignment.generation),
+            generation: actor.assignment.as_ref().map(|assignment| assignment.generation),
         };
         let actor = self.actors.get_mut(&peer(id)).unwrap();
         actor.session = true;
@@ -537,10 +489,7 @@ impl World {
         loop {
             let next = self.engine.poll_timeout().unwrap_or(end).max(self.now);
             // A tick may cause another one at once, but not for ever.
-            self.now = next
-                .min(end)
-                .max(self.now + Duration::from_millis(1))
-                .min(end);
+            self.now = next.min(end).max(self.now + Duration::from_millis(1)).min(end);
             self.event(ChannelEvent::Tick);
             if self.now >= end {
                 return;
@@ -555,21 +504,17 @@ impl World {
     pub(super) fn row_in(&self, id: u64, name: &str) -> NodeView {
         let rows = self.engine.topology().into_iter();
         let mut rows = rows.filter(|row| row.peer == peer(id) && row.track == track(name));
-        rows.next()
-            .unwrap_or_else(|| panic!("{id} is not in {name}'s tree"))
+        rows.next().unwrap_or_else(|| panic!("{id} is not in {name}'s tree"))
     }
 
     pub(super) fn roots(&self) -> BTreeSet<PeerId> {
         let rows = self.engine.topology().into_iter();
-        rows.filter(|row| row.source == Some(Source::Cdn))
-            .map(|row| row.peer)
-            .collect()
+        rows.filter(|row| row.source == Some(Source::Cdn)).map(|row| row.peer).collect()
     }
 
     pub(super) fn edges(&self) -> BTreeMap<(PeerId, TrackName), Option<Source>> {
         let rows = self.engine.topology().into_iter();
-        rows.map(|row| ((row.peer, row.track), row.source))
-            .collect()
+        rows.map(|row| ((row.peer, row.track), row.source)).collect()
     }
 
     pub(super) fn assignment(&self, id: u64) -> &Assignment {

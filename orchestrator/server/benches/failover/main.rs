@@ -14,11 +14,7 @@
 //!
 //! `--beside PROGRAM` also measures another version of the node. It has a cluster of its own, whose
 //! owner is killed in turn with this one's.
-#![allow(
-    clippy::print_stdout,
-    clippy::print_stderr,
-    reason = "it reports to a terminal"
-)]
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "it reports to a terminal")]
 
 #[path = "../support/nodes.rs"]
 mod nodes;
@@ -47,10 +43,8 @@ struct Options {
 
 fn main() -> anyhow::Result<()> {
     let options = Options::parse();
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .enable_all()
-        .build()?;
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     runtime.block_on(run(&options))
 }
 

@@ -74,10 +74,7 @@ pub(crate) async fn leave(viewers: Vec<Viewer>) -> usize {
 
 /// Acknowledges assignments until the session ends.
 async fn stay(session: Session) {
-    let Session {
-        outgoing,
-        mut incoming,
-    } = session;
+    let Session { outgoing, mut incoming } = session;
     while let Ok(Some(message)) = incoming.message().await {
         if let Some(Kind::Assignment(assignment)) = message.kind {
             acknowledge(&outgoing, &assignment).await;

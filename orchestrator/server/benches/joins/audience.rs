@@ -96,32 +96,18 @@ impl Audience {
             let outgoing = session.outgoing.clone();
             tasks.push(tokio::spawn(watch(session, Arc::clone(&seen))));
             let track = track.clone();
-            opened.push(Viewer {
-                outgoing,
-                seen,
-                track,
-            });
+            opened.push(Viewer { outgoing, seen, track });
         }
         eprintln!("{contributors} contributors in the tree, {viewers} viewers beside it");
-        Ok(Self {
-            viewers: opened,
-            tasks,
-        })
+        Ok(Self { viewers: opened, tasks })
     }
 
     /// Lets one viewer join the tree and leave it again. Returns the duration of the join.
     pub(crate) async fn join(&self, viewer: usize) -> anyhow::Result<Duration> {
-        let Viewer {
-            outgoing,
-            seen,
-            track,
-        } = &self.viewers[viewer];
+        let Viewer { outgoing, seen, track } = &self.viewers[viewer];
         let want = |track: &str| {
             let tracks = vec![track.to_owned()];
-            let kind = Some(FromPeer::WantTracks(v1::WantTracks {
-                tracks,
-                parts: false,
-            }));
+            let kind = Some(FromPeer::WantTracks(v1::WantTracks { tracks, parts: false }));
             v1::PeerMessage { kind }
         };
         let begun = Instant::now();
@@ -144,9 +130,7 @@ impl Drop for Audience {
 
 async fn within(what: impl Future<Output = ()>) -> anyhow::Result<()> {
     let patience = Duration::from_secs(20);
-    tokio::time::timeout(patience, what)
-        .await
-        .context("took longer than 20 s")
+    tokio::time::timeout(patience, what).await.context("took longer than 20 s")
 }
 
 /// Connections to all nodes, which the sessions use in turn.
@@ -159,11 +143,7 @@ struct Lines<'a> {
 impl<'a> Lines<'a> {
     fn new(cluster: &'a Cluster) -> Self {
         let lines = cluster.endpoints.iter().map(|_| (None, 0)).collect();
-        Self {
-            cluster,
-            lines,
-            next: 0,
-        }
+        Self { cluster, lines, next: 0 }
     }
 
     async fn session(&mut self, open: v1::Open) -> anyhow::Result<Session> {
@@ -185,10 +165,7 @@ pub(crate) async fn join_cold(cluster: &Cluster, number: usize) -> anyhow::Resul
     let begun = Instant::now();
     let open = opening(2_000_000 + number, v1::PeerRole::Consumer, UPLOAD_BPS);
     let node = number % cluster.endpoints.len();
-    let Session {
-        outgoing,
-        mut incoming,
-    } = cluster.join(node, open).await?;
+    let Session { outgoing, mut incoming } = cluster.join(node, open).await?;
     let took = begun.elapsed();
     let kind = Some(FromPeer::Leave(v1::Leave {}));
     outgoing.send(v1::PeerMessage { kind }).await?;
@@ -205,10 +182,7 @@ fn id(number: usize) -> String {
 
 /// Runs a contributor, and records which viewers it is to serve.
 async fn contribute(session: Session, directory: Directory) {
-    let Session {
-        outgoing,
-        mut incoming,
-    } = session;
+    let Session { outgoing, mut incoming } = session;
     let mut serves: Vec<String> = Vec::new();
     while let Ok(Some(message)) = incoming.message().await {
         let Some(Kind::Assignment(assignment)) = message.kind else {
@@ -216,16 +190,8 @@ async fn contribute(session: Session, directory: Directory) {
         };
         let children = assignment.children.iter().filter(|child| !child.standby);
         let now: Vec<String> = children.map(|child| child.peer.clone()).collect();
-        note(
-            &directory,
-            serves.iter().filter(|it| !now.contains(it)),
-            false,
-        );
-        note(
-            &directory,
-            now.iter().filter(|it| !serves.contains(it)),
-            true,
-        );
+        note(&directory, serves.iter().filter(|it| !now.contains(it)), false);
+        note(&directory, now.iter().filter(|it| !serves.contains(it)), true);
         serves = now;
         acknowledge(&outgoing, &assignment).await;
     }
@@ -240,10 +206,7 @@ fn note<'a>(directory: &Directory, children: impl Iterator<Item = &'a String>, a
 
 /// Runs a viewer, and records whether it has a source.
 async fn watch(session: Session, seen: Arc<Seen>) {
-    let Session {
-        outgoing,
-        mut incoming,
-    } = session;
+    let Session { outgoing, mut incoming } = session;
     while let Ok(Some(message)) = incoming.message().await {
         if let Some(Kind::Assignment(assignment)) = message.kind {
             let generation = assignment.generation;

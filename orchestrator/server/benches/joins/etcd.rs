@@ -97,9 +97,7 @@ async fn put(line: Channel, key: &str) -> anyhow::Result<()> {
     let (key, value) = (key.into(), VALUE.to_vec());
     let path = PathAndQuery::from_static("/etcdserverpb.KV/Put");
     let codec = ProstCodec::<Put, Done>::default();
-    client
-        .unary(Request::new(Put { key, value }), path, codec)
-        .await?;
+    client.unary(Request::new(Put { key, value }), path, codec).await?;
     Ok(())
 }
 

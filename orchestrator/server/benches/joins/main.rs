@@ -19,11 +19,7 @@
 //!
 //! `--beside PROGRAM` also measures another version of the node, in turn with this one. Use an even
 //! number of `--runs`, so that each of them is the first of the two equally often.
-#![allow(
-    clippy::print_stdout,
-    clippy::print_stderr,
-    reason = "it reports to a terminal"
-)]
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "it reports to a terminal")]
 
 mod audience;
 mod etcd;
@@ -70,10 +66,8 @@ struct Options {
 
 fn main() -> anyhow::Result<()> {
     let options = Options::parse();
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .enable_all()
-        .build()?;
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     runtime.block_on(run(&options))
 }
 
@@ -82,10 +76,7 @@ async fn run(options: &Options) -> anyhow::Result<()> {
         length: Duration::from_secs(options.seconds),
         in_flight: options.in_flight.clone(),
     };
-    let cold = Rounds {
-        in_flight: options.cold_in_flight.clone(),
-        ..rounds.clone()
-    };
+    let cold = Rounds { in_flight: options.cold_in_flight.clone(), ..rounds.clone() };
     let measure = async |program: &Path| {
         let mut run = figures("joins", &joins(program, &rounds).await?);
         run.extend(figures("cold joins", &cold_joins(program, &cold).await?));

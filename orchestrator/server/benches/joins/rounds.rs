@@ -66,13 +66,7 @@ impl Round {
         };
         #[expect(clippy::cast_precision_loss, reason = "for people")]
         let per_second = took.len() as f64 / length.as_secs_f64();
-        Self {
-            in_flight,
-            per_second,
-            p50: at(0.5),
-            p99: at(0.99),
-            max: at(1.0),
-        }
+        Self { in_flight, per_second, p50: at(0.5), p99: at(0.99), max: at(1.0) }
     }
 
     /// Returns the round's figures by name. `what` is the name of the operation.
@@ -83,12 +77,8 @@ impl Round {
             ("p99 ms", millis(self.p99)),
             ("max ms", millis(self.max)),
         ];
-        let named = |(name, value)| {
-            (
-                format!("{what}, {} in flight, {name}", self.in_flight),
-                value,
-            )
-        };
+        let named =
+            |(name, value)| (format!("{what}, {} in flight, {name}", self.in_flight), value);
         figures.map(named).into()
     }
 }

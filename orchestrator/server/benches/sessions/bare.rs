@@ -82,9 +82,7 @@ pub(crate) async fn serve() -> anyhow::Result<()> {
 
 /// Starts the server as its own process.
 pub(crate) fn start() -> anyhow::Result<Served> {
-    let child = Command::new(std::env::current_exe()?)
-        .arg("bare")
-        .stdout(Stdio::piped())
-        .spawn()?;
+    let child =
+        Command::new(std::env::current_exe()?).arg("bare").stdout(Stdio::piped()).spawn()?;
     Served::new(child, "none".to_owned())
 }

@@ -75,9 +75,7 @@ fn open(number: usize) -> v1::Open {
 async fn notice(mut session: Session) -> Option<u64> {
     while let Ok(Some(message)) = session.incoming.message().await {
         match message.kind {
-            Some(Kind::Notice(v1::Notice {
-                kind: Some(notice::Kind::Drain(_)),
-            })) => {
+            Some(Kind::Notice(v1::Notice { kind: Some(notice::Kind::Drain(_)) })) => {
                 let at = micros(SystemTime::now());
                 // The session stays open until all peers have received the notice.
                 tokio::time::sleep(Duration::from_millis(1_500)).await;

@@ -15,11 +15,7 @@
 //!
 //! `--beside PROGRAM` also measures another version of the node, in turn with this one. Use
 //! an even number of `--runs`, so that each of them is the first of the two equally often.
-#![allow(
-    clippy::print_stdout,
-    clippy::print_stderr,
-    reason = "it reports to a terminal"
-)]
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "it reports to a terminal")]
 
 mod bare;
 mod clients;
@@ -73,10 +69,8 @@ enum Part {
 
 fn main() -> anyhow::Result<()> {
     let options = Options::parse();
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .enable_all()
-        .build()?;
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     runtime.block_on(async {
         match &options.part {
             Some(Part::Bare) => bare::serve().await,
@@ -102,7 +96,5 @@ async fn measure(options: &Options) -> anyhow::Result<()> {
 async fn measure_node(program: &Path, options: &Options) -> anyhow::Result<Run> {
     let dir = tempfile::tempdir()?;
     let node = node::start(program, dir.path(), options.sessions).await?;
-    served::measure(node, options)
-        .await
-        .with_context(|| program.display().to_string())
+    served::measure(node, options).await.with_context(|| program.display().to_string())
 }

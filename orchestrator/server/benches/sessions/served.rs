@@ -22,12 +22,7 @@ impl Served {
     /// Takes over a process. The first line of its output must contain its endpoint.
     pub(crate) fn new(mut child: Child, token: String) -> anyhow::Result<Self> {
         let out = child.stdout.take().context("the server has an output")?;
-        let mut served = Self {
-            child,
-            lines: BufReader::new(out),
-            endpoint: String::new(),
-            token,
-        };
+        let mut served = Self { child, lines: BufReader::new(out), endpoint: String::new(), token };
         served.endpoint = served.line("ESPALIER_ENDPOINT=")?;
         Ok(served)
     }
@@ -37,9 +32,7 @@ impl Served {
         let mut line = String::new();
         self.lines.read_line(&mut line)?;
         let rest = line.trim_end().strip_prefix(key);
-        Ok(rest
-            .with_context(|| format!("{key} expected: {line}"))?
-            .to_owned())
+        Ok(rest.with_context(|| format!("{key} expected: {line}"))?.to_owned())
     }
 
     fn resident_kib(&self) -> anyhow::Result<f64> {

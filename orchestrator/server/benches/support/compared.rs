@@ -73,9 +73,7 @@ impl Measured {
 
     fn json(&self) -> serde_json::Value {
         let run = |run: &Run| -> serde_json::Value {
-            let figures = run
-                .iter()
-                .map(|(name, value)| (name.clone(), (*value).into()));
+            let figures = run.iter().map(|(name, value)| (name.clone(), (*value).into()));
             serde_json::Value::Object(figures.collect())
         };
         self.runs.iter().map(run).collect()
@@ -131,10 +129,9 @@ fn ratio(of: &[f64], to: &[f64]) -> String {
 fn median(values: &[f64]) -> f64 {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);
-    let (Some(below), Some(above)) = (
-        sorted.get(sorted.len().saturating_sub(1) / 2),
-        sorted.get(sorted.len() / 2),
-    ) else {
+    let (Some(below), Some(above)) =
+        (sorted.get(sorted.len().saturating_sub(1) / 2), sorted.get(sorted.len() / 2))
+    else {
         return f64::NAN;
     };
     f64::midpoint(*below, *above)

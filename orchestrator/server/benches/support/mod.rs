@@ -33,14 +33,9 @@ pub(crate) async fn viewer_token(endpoints: &[Endpoint], token: &str) -> anyhow:
             },
         ));
     }
-    let channel = v1::Channel {
-        origin_uri: origin().await?,
-        ..v1::Channel::default()
-    };
-    let create = v1::CreateChannelRequest {
-        channel_id: CHANNEL.to_owned(),
-        channel: Some(channel),
-    };
+    let channel = v1::Channel { origin_uri: origin().await?, ..v1::Channel::default() };
+    let create =
+        v1::CreateChannelRequest { channel_id: CHANNEL.to_owned(), channel: Some(channel) };
     let first = &channels[0];
     until_done(async || first.clone().create_channel(create.clone()).await).await?;
     let name = format!("channels/{CHANNEL}");
@@ -53,15 +48,9 @@ pub(crate) async fn viewer_token(endpoints: &[Endpoint], token: &str) -> anyhow:
         })
         .await?;
     }
-    let ttl = Some(prost_types::Duration {
-        seconds: 3600,
-        nanos: 0,
-    });
-    let issue = v1::IssueViewerTokenRequest {
-        channel: name,
-        ttl,
-        role: v1::PeerRole::Relay.into(),
-    };
+    let ttl = Some(prost_types::Duration { seconds: 3600, nanos: 0 });
+    let issue =
+        v1::IssueViewerTokenRequest { channel: name, ttl, role: v1::PeerRole::Relay.into() };
     let issued = until_done(async || first.clone().issue_viewer_token(issue.clone()).await).await?;
     Ok(issued.into_inner().token)
 }
@@ -85,10 +74,7 @@ async fn origin() -> anyhow::Result<String> {
                     #EXTINF:2.0,\n1.ts\n#EXTINF:2.0,\n2.ts\n#EXTINF:2.0,\n3.ts\n#EXTINF:2.0,\n4.ts\n";
     let router = Router::new()
         .route("/live.m3u8", get(move || async move { playlist }))
-        .route(
-            "/{name}",
-            get(|| async { (StatusCode::OK, vec![0x47_u8; 25_000]) }),
-        );
+        .route("/{name}", get(|| async { (StatusCode::OK, vec![0x47_u8; 25_000]) }));
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?;
     tokio::spawn(async move { axum::serve(listener, router).await });

@@ -42,11 +42,8 @@ impl Cluster {
         let list: Vec<_> = between.iter().map(|it| format!("\"{it}\"")).collect();
         std::fs::write(dir.join("server.pem"), CERTIFICATE)?;
         std::fs::write(dir.join("server.key"), KEY)?;
-        let section = if tls {
-            "[tls]\ncertificate = \"server.pem\"\nkey = \"server.key\"\n"
-        } else {
-            ""
-        };
+        let section =
+            if tls { "[tls]\ncertificate = \"server.pem\"\nkey = \"server.key\"\n" } else { "" };
         let endpoints: anyhow::Result<_> = public.iter().map(|it| endpoint(*it, tls)).collect();
         let mut cluster = Self {
             nodes: Vec::new(),
@@ -116,10 +113,7 @@ impl Node {
         let mut line = String::new();
         let out = self.0.stdout.take().context("the node has an output")?;
         BufReader::new(out).read_line(&mut line)?;
-        ensure!(
-            line.starts_with("ESPALIER_ENDPOINT="),
-            "a node did not start"
-        );
+        ensure!(line.starts_with("ESPALIER_ENDPOINT="), "a node did not start");
         Ok(())
     }
 
@@ -150,17 +144,15 @@ fn endpoint(at: SocketAddr, tls: bool) -> anyhow::Result<Endpoint> {
     if !tls {
         return Ok(Endpoint::from_shared(format!("http://{at}"))?);
     }
-    let authority = ClientTlsConfig::new()
-        .ca_certificate(Certificate::from_pem(CA))
-        .domain_name("localhost");
+    let authority =
+        ClientTlsConfig::new().ca_certificate(Certificate::from_pem(CA)).domain_name("localhost");
     Ok(Endpoint::from_shared(format!("https://{at}"))?.tls_config(authority)?)
 }
 
 /// Returns local addresses with free ports.
 pub(crate) fn addresses(count: usize) -> anyhow::Result<Vec<SocketAddr>> {
-    let listeners: Result<Vec<_>, _> = (0..count)
-        .map(|_| TcpListener::bind("127.0.0.1:0"))
-        .collect();
+    let listeners: Result<Vec<_>, _> =
+        (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect();
     let addresses: Result<Vec<_>, _> = listeners?.iter().map(TcpListener::local_addr).collect();
     Ok(addresses?)
 }

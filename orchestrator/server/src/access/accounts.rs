@@ -166,12 +166,8 @@ impl Accounts {
     ) -> impl Iterator<Item = (&'a Issuer, VerifierKey)> {
         let issuers = self.stored.issuers.iter();
         let issuers = issuers.filter(|it| it.grant.reaches(channel));
-        issuers.filter_map(|it| {
-            Some((
-                it,
-                VerifierKey::from_pem(it.public_key_pem.as_bytes()).ok()?,
-            ))
-        })
+        issuers
+            .filter_map(|it| Some((it, VerifierKey::from_pem(it.public_key_pem.as_bytes()).ok()?)))
     }
 
     /// Whether a token without a customer is limited to some channels, and another such token

@@ -86,7 +86,6 @@ impl Caller {
 
     /// Returns the event for a change of a channel. `what` describes it, without the channel's id.
     pub(crate) fn event_in(&self, kind: &'static str, what: &str, channel: &ChannelId) -> Event {
-        self.event(kind, &format!("{what} {channel}"))
-            .of_channel(channel)
+        self.event(kind, &format!("{what} {channel}")).of_channel(channel)
     }
 }

@@ -98,11 +98,7 @@ mod tests {
         let read = signer.read(&headers).unwrap().unwrap();
         assert_eq!((read.token, read.address), (caller.token, caller.address));
         assert_eq!(read.grant, caller.grant);
-        assert!(
-            Arc::new(CallerSigner::new(&[2; 32]))
-                .read(&headers)
-                .is_none()
-        );
+        assert!(Arc::new(CallerSigner::new(&[2; 32])).read(&headers).is_none());
         let text = headers[HEADER].to_str().unwrap().to_owned();
         for at in [0, 40, 60, text.len() - 1] {
             let mut bytes = text.clone().into_bytes();

@@ -39,9 +39,7 @@ pub(crate) async fn authorize_public(
     let address = request.extensions().get::<ClientAddress>();
     let address = address.and_then(|address| address.0);
     let method = request.uri().path().rsplit('/').next().unwrap_or_default();
-    let is_stream = ["Watch", "Stream", "Backup"]
-        .iter()
-        .any(|it| method.starts_with(it));
+    let is_stream = ["Watch", "Stream", "Backup"].iter().any(|it| method.starts_with(it));
     // Operators need these two most when the cluster has no majority.
     let needs_news = !["GetCluster", "WatchCluster"].contains(&method);
     if needs_news && let Err(refused) = access.expect_news().await {
@@ -79,11 +77,7 @@ struct WhileValid {
 
 impl WhileValid {
     fn new(body: Body, ended: impl Future<Output = AccessError> + Send + 'static) -> Self {
-        Self {
-            body,
-            ended: ended.boxed(),
-            is_cut: false,
-        }
+        Self { body, ended: ended.boxed(), is_cut: false }
     }
 }
 

@@ -37,9 +37,7 @@ impl Keys {
         Ok(Self {
             tickets: TicketKey::new(secrets.ticket_key),
             issuer,
-            viewers: std::iter::once(own)
-                .chain(issuers.iter().cloned())
-                .collect(),
+            viewers: std::iter::once(own).chain(issuers.iter().cloned()).collect(),
         })
     }
 }

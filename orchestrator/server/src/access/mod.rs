@@ -112,11 +112,7 @@ impl Access {
     pub(crate) async fn revoked(&self, sha256: [u8; 32]) {
         let mut tokens = self.registry.follow_accounts();
         loop {
-            let known = tokens
-                .borrow_and_update()
-                .tokens
-                .with_hash(&sha256)
-                .cloned();
+            let known = tokens.borrow_and_update().tokens.with_hash(&sha256).cloned();
             let Some(known) = known else {
                 return;
             };
@@ -184,11 +180,7 @@ impl Access {
         resuming: bool,
     ) -> Result<Claims, AccessError> {
         let claims = self.claims(headers, resuming)?;
-        if claims.channel == channel {
-            Ok(claims)
-        } else {
-            Err(AccessError::OtherChannel)
-        }
+        if claims.channel == channel { Ok(claims) } else { Err(AccessError::OtherChannel) }
     }
 
     /// Verifies a viewer's token and returns its claims, whichever channel it is for.
@@ -199,11 +191,7 @@ impl Access {
     ) -> Result<Claims, AccessError> {
         let token = bearer(headers)?;
         let keys = Arc::clone(&self.keys.borrow());
-        let grace = if resuming {
-            RESUME_GRACE
-        } else {
-            Duration::ZERO
-        };
+        let grace = if resuming { RESUME_GRACE } else { Duration::ZERO };
         let claims = match verify_late(&keys.viewers, token, time(), grace) {
             Err(VerifyError::UnknownSigner) => self.verify_by_issuers(token, grace).map(|it| it.0),
             decided => decided,
@@ -231,9 +219,7 @@ impl Access {
     /// the token has no such issuer.
     pub(crate) fn issuer_deleted(&self, headers: &HeaderMap) -> Option<BoxFuture<'static, ()>> {
         let mut accounts = self.registry.follow_accounts();
-        let (_, issuer) = self
-            .verify_by_issuers(bearer(headers).ok()?, RESUME_GRACE)
-            .ok()?;
+        let (_, issuer) = self.verify_by_issuers(bearer(headers).ok()?, RESUME_GRACE).ok()?;
         let deleted = async move {
             let is_gone = |now: &Arc<Accounts>| !now.stored.issuers.contains(&issuer);
             drop(accounts.wait_for(is_gone).await);
@@ -246,9 +232,5 @@ fn bearer(headers: &HeaderMap) -> Result<&str, AccessError> {
     let value = headers.get(AUTHORIZATION).ok_or(AccessError::Missing)?;
     let text = value.to_str().map_err(|_| AccessError::Unknown)?;
     let (scheme, token) = text.split_once(' ').ok_or(AccessError::Missing)?;
-    if scheme.eq_ignore_ascii_case("bearer") {
-        Ok(token.trim())
-    } else {
-        Err(AccessError::Missing)
-    }
+    if scheme.eq_ignore_ascii_case("bearer") { Ok(token.trim()) } else { Err(AccessError::Missing) }
 }

@@ -57,10 +57,7 @@ impl CountedViewer {
         returns: bool,
     ) -> Result<Box<Self>, SessionError> {
         cluster.count_viewer(&customer.name, 1);
-        let counted = Box::new(Self {
-            cluster: cluster.clone(),
-            customer: customer.name.clone(),
-        });
+        let counted = Box::new(Self { cluster: cluster.clone(), customer: customer.name.clone() });
         let limit = customer.max_viewers;
         match returns || cluster.viewers(&customer.name) <= limit {
             true => Ok(counted),

@@ -104,11 +104,7 @@ pub(crate) struct Grant {
 impl Grant {
     /// Returns a grant with all scopes for all channels.
     pub(crate) fn all() -> Self {
-        Self {
-            can: Scope::ALL.into(),
-            channels: Vec::new(),
-            customer: None,
-        }
+        Self { can: Scope::ALL.into(), channels: Vec::new(), customer: None }
     }
 
     pub(crate) fn reaches(&self, channel: &ChannelId) -> bool {
@@ -205,11 +201,6 @@ mod tests {
         for scope in Scope::ALL {
             assert_eq!(scope.to_string().parse(), Ok(scope));
         }
-        assert!(
-            "channels"
-                .parse::<Scope>()
-                .unwrap_err()
-                .contains("auth:write")
-        );
+        assert!("channels".parse::<Scope>().unwrap_err().contains("auth:write"));
     }
 }

@@ -35,10 +35,7 @@ impl Sealer {
     /// If the secret is longer than the cipher allows. No secret of a cluster is.
     pub(crate) fn seal(&self, what: &str, secret: &[u8]) -> Result<Sealed, SealError> {
         let nonce = secret::random::<NONCE>();
-        let payload = Payload {
-            msg: secret,
-            aad: what.as_bytes(),
-        };
+        let payload = Payload { msg: secret, aad: what.as_bytes() };
         let sealed = self.0.encrypt(&XNonce::from(nonce), payload);
         let sealed = sealed.map_err(|_| failed(what))?;
         Ok(Sealed::new([&nonce[..], &sealed].concat()))
@@ -49,23 +46,16 @@ impl Sealer {
     /// # Errors
     /// If the secret is damaged, or was encrypted with another key or for another purpose.
     pub(crate) fn open(&self, what: &str, sealed: &Sealed) -> Result<Vec<u8>, SealError> {
-        let (nonce, sealed) = sealed
-            .as_bytes()
-            .split_first_chunk::<NONCE>()
-            .ok_or_else(|| failed(what))?;
-        let payload = Payload {
-            msg: sealed,
-            aad: what.as_bytes(),
-        };
+        let (nonce, sealed) =
+            sealed.as_bytes().split_first_chunk::<NONCE>().ok_or_else(|| failed(what))?;
+        let payload = Payload { msg: sealed, aad: what.as_bytes() };
         let opened = self.0.decrypt(&XNonce::from(*nonce), payload);
         opened.map_err(|_| failed(what))
     }
 }
 
 fn failed(what: &str) -> SealError {
-    SealError {
-        what: what.to_owned(),
-    }
+    SealError { what: what.to_owned() }
 }
 
 #[cfg(test)]

@@ -25,10 +25,7 @@ impl TokenHash {
     /// Hashes a token.
     #[must_use]
     pub fn of(name: &str, token: &str) -> Self {
-        Self {
-            name: name.to_owned(),
-            sha256: Sha256::digest(token.as_bytes()).into(),
-        }
+        Self { name: name.to_owned(), sha256: Sha256::digest(token.as_bytes()).into() }
     }
 }
 
@@ -62,15 +59,9 @@ pub(crate) fn read_token_file(path: &Path) -> Result<Vec<TokenHash>, Vec<String>
 fn parse_line(line: &str) -> Option<TokenHash> {
     let (name, hash) = line.split_once(char::is_whitespace)?;
     let hash = hash.trim();
-    let bytes = if hash.len() == 64 {
-        from_hex(hash)?
-    } else {
-        URL_SAFE_NO_PAD.decode(hash).ok()?
-    };
-    Some(TokenHash {
-        name: name.to_owned(),
-        sha256: bytes.try_into().ok()?,
-    })
+    let bytes =
+        if hash.len() == 64 { from_hex(hash)? } else { URL_SAFE_NO_PAD.decode(hash).ok()? };
+    Some(TokenHash { name: name.to_owned(), sha256: bytes.try_into().ok()? })
 }
 
 fn from_hex(text: &str) -> Option<Vec<u8>> {
@@ -89,21 +80,11 @@ mod tests {
     fn every_invalid_line_of_a_token_file_is_reported() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("tokens");
-        let hash: String = TokenHash::of("", "one")
-            .sha256
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect();
+        let hash: String =
+            TokenHash::of("", "one").sha256.iter().map(|byte| format!("{byte:02x}")).collect();
         fs::write(&path, format!("# ours\n\nci {hash}\n")).unwrap();
-        assert_eq!(
-            read_token_file(&path).unwrap(),
-            [TokenHash::of("ci", "one")]
-        );
-        fs::write(
-            &path,
-            format!("ci {hash}\nnonsense\nci 12\nci {}\n", "é".repeat(32)),
-        )
-        .unwrap();
+        assert_eq!(read_token_file(&path).unwrap(), [TokenHash::of("ci", "one")]);
+        fs::write(&path, format!("ci {hash}\nnonsense\nci 12\nci {}\n", "é".repeat(32))).unwrap();
         let problems = read_token_file(&path).unwrap_err();
         assert_eq!(problems.len(), 3, "{problems:?}");
         assert!(problems[0].contains("line 2"), "{problems:?}");

@@ -93,11 +93,7 @@ mod tests {
     }
 
     fn made(name: &str, text: &str, expires: Option<u64>) -> ApiToken {
-        ApiToken {
-            origin: TokenOrigin::Created,
-            expires,
-            ..own(name, text)
-        }
+        ApiToken { origin: TokenOrigin::Created, expires, ..own(name, text) }
     }
 
     #[test]

@@ -67,9 +67,7 @@ impl AccessService for AccessApi {
         // Expired tokens make room.
         let is_over = |it: &&ApiToken| it.has_expired() && it.key() != token.key();
         let expired = known.stored.made.iter().filter(is_over);
-        let drops = expired
-            .map(|it| MetaOp::DropSecret { name: it.key() })
-            .collect();
+        let drops = expired.map(|it| MetaOp::DropSecret { name: it.key() }).collect();
         let event = caller.event_about("api_token.created", "made API token", &token);
         self.registry().put_account(&token, drops, event).await?;
         Ok(Response::new(v1::CreateApiTokenResponse {
@@ -116,9 +114,7 @@ impl AccessService for AccessApi {
         request: Request<v1::CreateCustomerRequest>,
     ) -> Answer<v1::Customer> {
         let wanted = request.get_ref().customer.clone().unwrap_or_default();
-        self.new_customer(Caller::of(&request)?, wanted)
-            .await
-            .map(Response::new)
+        self.new_customer(Caller::of(&request)?, wanted).await.map(Response::new)
     }
 
     async fn list_customers(
@@ -134,23 +130,17 @@ impl AccessService for AccessApi {
         request: Request<v1::UpdateCustomerRequest>,
     ) -> Answer<v1::Customer> {
         let wanted = request.get_ref().customer.clone().unwrap_or_default();
-        self.change_customer(Caller::of(&request)?, wanted)
-            .await
-            .map(Response::new)
+        self.change_customer(Caller::of(&request)?, wanted).await.map(Response::new)
     }
 
     async fn delete_customer(&self, request: Request<v1::DeleteCustomerRequest>) -> Answer<()> {
         let name = &request.get_ref().name;
-        self.drop_customer(Caller::of(&request)?, name)
-            .await
-            .map(Response::new)
+        self.drop_customer(Caller::of(&request)?, name).await.map(Response::new)
     }
 
     async fn create_issuer(&self, request: Request<v1::CreateIssuerRequest>) -> Answer<v1::Issuer> {
         let wanted = request.get_ref().issuer.clone().unwrap_or_default();
-        self.new_issuer(Caller::of(&request)?, wanted)
-            .await
-            .map(Response::new)
+        self.new_issuer(Caller::of(&request)?, wanted).await.map(Response::new)
     }
 
     async fn list_issuers(
@@ -164,9 +154,7 @@ impl AccessService for AccessApi {
     }
 
     async fn delete_issuer(&self, request: Request<v1::DeleteIssuerRequest>) -> Answer<()> {
-        self.drop_issuer(Caller::of(&request)?, request.get_ref())
-            .await
-            .map(Response::new)
+        self.drop_issuer(Caller::of(&request)?, request.get_ref()).await.map(Response::new)
     }
 }
 
@@ -206,26 +194,19 @@ fn check(
             let problem = "is neither a channel id nor a pattern such as sport-*";
             faults.add(format!("channels[{row}]"), problem);
         } else if let Some(customer) = customer.filter(|it| !pattern.starts_with(&it.prefix)) {
-            let problem = format!(
-                "does not begin with the customer's prefix `{}`",
-                customer.prefix
-            );
+            let problem =
+                format!("does not begin with the customer's prefix `{}`", customer.prefix);
             faults.add(format!("channels[{row}]"), problem);
         }
     }
     let ttl = request.ttl.map(Duration::try_from);
-    if ttl
-        .as_ref()
-        .is_some_and(|ttl| !ttl.as_ref().is_ok_and(|ttl| ttl.as_secs() > 0))
-    {
+    if ttl.as_ref().is_some_and(|ttl| !ttl.as_ref().is_ok_and(|ttl| ttl.as_secs() > 0)) {
         faults.add("ttl", "is shorter than one second");
     }
     let name = faults.result(name).map_err(crate::api::status::invalid)?;
     let grant = Grant {
         can,
-        channels: Some(request.channels)
-            .filter(|it| !it.is_empty())
-            .unwrap_or(most.channels),
+        channels: Some(request.channels).filter(|it| !it.is_empty()).unwrap_or(most.channels),
         customer: most.customer,
     };
     Ok((name.to_string(), grant, ttl.and_then(Result::ok)))

@@ -53,9 +53,7 @@ pub(super) fn visible<'a, T: Granted>(
     caller: &Caller,
 ) -> Vec<&'a T> {
     let all = all.into_iter();
-    let mut seen: Vec<&T> = all
-        .filter(|it| it.grant().is_visible_to(&caller.grant))
-        .collect();
+    let mut seen: Vec<&T> = all.filter(|it| it.grant().is_visible_to(&caller.grant)).collect();
     seen.sort_by_key(|it| (it.owner(), it.name()));
     seen
 }
@@ -70,10 +68,7 @@ pub(super) fn check_new<'a, T: Granted + 'a>(
     if !new.grant().is_within(&caller.grant) {
         return Err(AccountError::ExceedsCaller(T::KIND));
     }
-    let of_owner: Vec<&T> = others
-        .into_iter()
-        .filter(|it| it.owner() == new.owner())
-        .collect();
+    let of_owner: Vec<&T> = others.into_iter().filter(|it| it.owner() == new.owner()).collect();
     match of_owner.iter().find(|it| it.name() == new.name()) {
         Some(known) if known.grant().is_visible_to(&caller.grant) => {
             Err(AccountError::Exists(T::KIND, new.name().to_owned()))
@@ -93,9 +88,7 @@ pub(super) fn find<'a, T: Granted>(
     caller: &Caller,
 ) -> Result<&'a T, AccountError> {
     let owner = owner.map(|customer| customer.name.as_str());
-    let found = all
-        .into_iter()
-        .find(|it| it.owner() == owner && it.name() == name);
+    let found = all.into_iter().find(|it| it.owner() == owner && it.name() == name);
     let found = found.ok_or_else(|| AccountError::NotFound(T::KIND, short(name)))?;
     match found.grant().is_within(&caller.grant) {
         true => Ok(found),

@@ -34,11 +34,7 @@ pub(super) enum PolicyMask {
 /// (AIP-134).
 pub(super) fn check_mask(paths: &[String], has_policy: bool) -> Result<PolicyMask, ChannelError> {
     if paths.is_empty() {
-        return Ok(if has_policy {
-            PolicyMask::Whole
-        } else {
-            PolicyMask::Nothing
-        });
+        return Ok(if has_policy { PolicyMask::Whole } else { PolicyMask::Nothing });
     }
     if paths.iter().any(|path| path == "policy" || path == "*") {
         return Ok(PolicyMask::Whole);
@@ -56,10 +52,7 @@ pub(super) fn check_mask(paths: &[String], has_policy: bool) -> Result<PolicyMas
         field
     });
     let fields = fields.collect();
-    faults
-        .result(Some(fields))
-        .map(PolicyMask::Fields)
-        .map_err(ChannelError::Invalid)
+    faults.result(Some(fields)).map(PolicyMask::Fields).map_err(ChannelError::Invalid)
 }
 
 impl PolicyMask {
@@ -69,10 +62,7 @@ impl PolicyMask {
                 // `rollout_percent` can switch peer-to-peer delivery off in an emergency. An update
                 // that omits the field must not switch it on again.
                 let rollout_percent = given.rollout_percent.or(old.rollout_percent);
-                return PolicyDraft {
-                    rollout_percent,
-                    ..given.clone()
-                };
+                return PolicyDraft { rollout_percent, ..given.clone() };
             }
             Self::Nothing => return old.clone(),
             Self::Fields(fields) => fields,
@@ -121,10 +111,9 @@ pub(super) fn check_update(
 }
 
 pub(super) fn headers_in(given: &[v1::OriginHeader]) -> Vec<HeaderRecord> {
-    let headers = given.iter().map(|header| HeaderRecord {
-        name: header.name.clone(),
-        value: header.value.clone(),
-    });
+    let headers = given
+        .iter()
+        .map(|header| HeaderRecord { name: header.name.clone(), value: header.value.clone() });
     headers.collect()
 }
 
@@ -147,13 +136,9 @@ impl ChannelUpdate {
             }
             (headers, kept)
         });
-        let moves = self
-            .origin_uri
-            .as_ref()
-            .is_some_and(|uri| !is_same_origin(uri, &record.origin_uri));
-        let keeps = headers
-            .as_ref()
-            .map_or(!record.origin_headers.is_empty(), |(_, kept)| *kept);
+        let moves =
+            self.origin_uri.as_ref().is_some_and(|uri| !is_same_origin(uri, &record.origin_uri));
+        let keeps = headers.as_ref().map_or(!record.origin_headers.is_empty(), |(_, kept)| *kept);
         if moves && keeps {
             return Err(invalid(
                 "channel.origin_headers",
@@ -222,41 +207,23 @@ mod tests {
 
     #[test]
     fn an_update_mask_replaces_only_the_named_fields() {
-        let old = PolicyDraft {
-            max_depth: Some(5),
-            target_roots: Some(2),
-            ..PolicyDraft::default()
-        };
-        let given = PolicyDraft {
-            max_depth: Some(9),
-            ..PolicyDraft::default()
-        };
+        let old =
+            PolicyDraft { max_depth: Some(5), target_roots: Some(2), ..PolicyDraft::default() };
+        let given = PolicyDraft { max_depth: Some(9), ..PolicyDraft::default() };
         let apply = |paths: &[&str]| {
             let paths: Vec<String> = paths.iter().map(|path| (*path).to_owned()).collect();
             check_mask(&paths, true).unwrap().apply(&old, &given)
         };
         assert_eq!(apply(&[]), given);
         assert_eq!(apply(&["policy"]), given);
-        let killed = PolicyDraft {
-            rollout_percent: Some(0),
-            ..PolicyDraft::default()
-        };
+        let killed = PolicyDraft { rollout_percent: Some(0), ..PolicyDraft::default() };
         let whole = check_mask(&[], true).unwrap();
         assert_eq!(whole.apply(&killed, &given).rollout_percent, Some(0));
         assert_eq!(whole.apply(&given, &killed).rollout_percent, Some(0));
-        assert_eq!(
-            apply(&["policy.max_depth"]),
-            PolicyDraft {
-                max_depth: Some(9),
-                ..old.clone()
-            }
-        );
+        assert_eq!(apply(&["policy.max_depth"]), PolicyDraft { max_depth: Some(9), ..old.clone() });
         assert_eq!(
             apply(&["policy.target_roots"]),
-            PolicyDraft {
-                target_roots: None,
-                ..old.clone()
-            }
+            PolicyDraft { target_roots: None, ..old.clone() }
         );
         assert_eq!(check_mask(&[], false).unwrap().apply(&old, &given), old);
         for wrong in ["signer_uri", "policy.", "policy.depth", "name", ""] {
@@ -282,10 +249,7 @@ mod tests {
         let asked = channel("https://b.example/live.m3u8", &[("cookie", "")]);
         assert!(update(&asked, &both).is_err());
         let given = channel("https://b.example/live.m3u8", &[("cookie", "new")]);
-        assert_eq!(
-            update(&given, &both).unwrap().origin_headers[0].value,
-            "new"
-        );
+        assert_eq!(update(&given, &both).unwrap().origin_headers[0].value, "new");
     }
 
     #[test]
@@ -296,10 +260,7 @@ mod tests {
             Ok::<_, ChannelError>(values.collect::<Vec<_>>())
         };
         let named = ["origin_headers"];
-        assert_eq!(
-            headers(&[("cookie", ""), ("X-Key", "1")], &named).unwrap(),
-            ["secret", "1"]
-        );
+        assert_eq!(headers(&[("cookie", ""), ("X-Key", "1")], &named).unwrap(), ["secret", "1"]);
         assert_eq!(headers(&[], &named).unwrap(), [""; 0]);
         assert_eq!(headers(&[], &[]).unwrap(), ["secret"]);
         assert!(headers(&[("X-Key", "")], &named).is_err());

@@ -33,23 +33,13 @@ pub(super) async fn page(
     request: &v1::ListChannelsRequest,
     is_forwarded: bool,
 ) -> Result<v1::ListChannelsResponse, Status> {
-    let most = if request.read_origins {
-        MAX_ORIGINS
-    } else {
-        usize::MAX
-    };
+    let most = if request.read_origins { MAX_ORIGINS } else { usize::MAX };
     let size = paging::size(request.page_size)?.min(most);
     let after = paging::after(&request.page_token)?;
     let is_wanted = |channel: &Channel| is_wanted(request, channel);
-    let (page, mut more) = directory
-        .page(after.as_ref(), size, &caller.grant, is_wanted)
-        .await?;
+    let (page, mut more) = directory.page(after.as_ref(), size, &caller.grant, is_wanted).await?;
     // With few channels, the origins are read for a while, which also shows those that are frozen.
-    let user = if directory.count() > MAX_ORIGINS {
-        User::Glance
-    } else {
-        User::Watcher
-    };
+    let user = if directory.count() > MAX_ORIGINS { User::Glance } else { User::Watcher };
     let reader = request.read_origins.then_some(user);
     let here = join_all(page.iter().map(|channel| describe_here(channel, reader)));
     let others = async {
@@ -80,9 +70,7 @@ pub(super) async fn page(
 fn is_wanted(request: &v1::ListChannelsRequest, channel: &Channel) -> bool {
     let labels = &channel.record.borrow().labels;
     let has = |(key, wanted): (&String, &String)| {
-        labels
-            .get(key)
-            .is_some_and(|value| wanted.is_empty() || value == wanted)
+        labels.get(key).is_some_and(|value| wanted.is_empty() || value == wanted)
     };
     let pattern = &request.id_pattern;
     request.labels.iter().all(has) && (pattern.is_empty() || matches(pattern, channel.id.as_str()))
@@ -91,10 +79,7 @@ fn is_wanted(request: &v1::ListChannelsRequest, channel: &Channel) -> bool {
 /// Describes a channel, without an audience unless this node owns it.
 async fn describe_here(channel: &Arc<Channel>, reader: Option<User>) -> v1::Channel {
     let Ok(actor) = channel.actor() else {
-        return v1::Channel {
-            audience: None,
-            ..describe(channel, &ChannelView::default())
-        };
+        return v1::Channel { audience: None, ..describe(channel, &ChannelView::default()) };
     };
     let _reading = match reader {
         Some(user) => Some(channel.look_at_origin(user, ORIGIN_TIMEOUT).await),
@@ -126,7 +111,5 @@ async fn ask_others(
     let answers = answers.filter_map(|answer| answer.ok()?.ok());
     let channels = answers.flat_map(|answer| answer.into_inner().channels);
     let owned = channels.filter(|channel| channel.audience.is_some());
-    owned
-        .map(|channel| (channel.name.clone(), channel))
-        .collect()
+    owned.map(|channel| (channel.name.clone(), channel)).collect()
 }

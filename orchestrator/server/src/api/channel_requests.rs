@@ -72,10 +72,7 @@ pub(super) fn check_create(request: v1::CreateChannelRequest) -> Result<NewChann
 
 pub(super) fn check_labels(faults: &mut Faults, labels: &BTreeMap<String, String>) {
     if labels.len() > MAX_LABELS {
-        return faults.add(
-            "channel.labels",
-            format!("has more than {MAX_LABELS} entries"),
-        );
+        return faults.add("channel.labels", format!("has more than {MAX_LABELS} entries"));
     }
     for (key, value) in labels {
         let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./".contains(&byte);
@@ -86,10 +83,7 @@ pub(super) fn check_labels(faults: &mut Faults, labels: &BTreeMap<String, String
         } else {
             continue;
         };
-        faults.add(
-            "channel.labels",
-            format!("cannot have `{}`: {problem}", short(key)),
-        );
+        faults.add("channel.labels", format!("cannot have `{}`: {problem}", short(key)));
     }
 }
 
@@ -123,9 +117,7 @@ pub(super) fn check_headers(
             "cannot be set for an external signer: start the signer with --origin-header",
         ));
     }
-    let pairs = headers
-        .iter()
-        .map(|header| (header.name.as_str(), header.value.as_str()));
+    let pairs = headers.iter().map(|header| (header.name.as_str(), header.value.as_str()));
     let checked = OriginHeaders::new(pairs);
     checked.map_err(|error| invalid("channel.origin_headers", &error.to_string()))?;
     Ok(())

@@ -89,10 +89,7 @@ impl ChannelService for ChannelApi {
             let event = caller.event_in("channel.created", "created channel", &channel.id);
             let incarnation = channel.record.borrow().incarnation;
             let created = Condition::Created.to(1, (&channel.id, incarnation));
-            self.directory
-                .registry()
-                .record_change(Some(event), created)
-                .await?;
+            self.directory.registry().record_change(Some(event), created).await?;
             Ok(Response::new(describe_now(&channel).await?))
         })
         .await
@@ -139,10 +136,7 @@ impl ChannelService for ChannelApi {
                 };
                 let page = channel_list::page(&directory, &caller, &wanted, false).await?;
                 wanted.page_token.clone_from(&page.next_page_token);
-                Ok(Some((
-                    page,
-                    Some(wanted).filter(|it| !it.page_token.is_empty()),
-                )))
+                Ok(Some((page, Some(wanted).filter(|it| !it.page_token.is_empty()))))
             }
         });
         Ok(Response::new(Box::pin(pages)))
@@ -181,14 +175,9 @@ impl ChannelService for ChannelApi {
             let known = registry.known_channels()?;
             let ids = known.after(None).filter(|id| grant.reaches(id));
             let names = ids.take(MAX_NAMES).map(|id| format!("channels/{id}"));
-            Ok(v1::WatchChannelsResponse {
-                names: names.collect(),
-            })
+            Ok(v1::WatchChannelsResponse { names: names.collect() })
         };
-        Ok(Response::new(Box::pin(watch::polled(
-            self.stopping.clone(),
-            read,
-        ))))
+        Ok(Response::new(Box::pin(watch::polled(self.stopping.clone(), read))))
     }
 
     async fn update_channel(
@@ -337,11 +326,8 @@ impl ChannelService for ChannelApi {
             return Err(ChannelError::NoViewer(peer.to_string()).into());
         }
         self.directory.refuse(&id, Refused::Peer(peer)).await?;
-        let event = caller.event_in(
-            "viewer.removed",
-            &format!("removed viewer {peer} from channel"),
-            &id,
-        );
+        let event =
+            caller.event_in("viewer.removed", &format!("removed viewer {peer} from channel"), &id);
         self.directory.registry().record(event.about(&peer)).await?;
         Ok(Response::new(()))
     }
@@ -360,11 +346,8 @@ impl ChannelService for ChannelApi {
         if let Some((owner, request)) = elsewhere(&self.directory, &id, &request).await? {
             return answer(Client::new(owner).revoke_viewer_token(request).await);
         }
-        let event = caller.event_in(
-            "viewer_token.revoked",
-            "revoked a viewer's token of channel",
-            &id,
-        );
+        let event =
+            caller.event_in("viewer_token.revoked", "revoked a viewer's token of channel", &id);
         let event = event.about(&token);
         self.directory.refuse(&id, Refused::Token(token)).await?;
         self.directory.registry().record(event).await?;

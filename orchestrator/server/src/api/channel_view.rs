@@ -61,19 +61,13 @@ pub(super) fn describe(channel: &Channel, view: &ChannelView) -> v1::Channel {
         experiment: record.experiment.as_ref().map(Into::into),
         prices: record.prices.clone().map(Into::into),
         stripes: view.stripes.into(),
-        possible_offload: view
-            .possible_offload
-            .as_ref()
-            .map(statistics::possible_offload_out),
+        possible_offload: view.possible_offload.as_ref().map(statistics::possible_offload_out),
     }
 }
 
 /// Omits the value, because it is secret.
 fn header_out(header: &HeaderRecord) -> v1::OriginHeader {
-    v1::OriginHeader {
-        name: header.name.clone(),
-        value: String::new(),
-    }
+    v1::OriginHeader { name: header.name.clone(), value: String::new() }
 }
 
 fn track_status(track: &espalier_signer::TrackStatus) -> v1::TrackStatus {

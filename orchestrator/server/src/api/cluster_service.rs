@@ -40,21 +40,13 @@ impl ClusterApi {
     async fn view(&self, local: bool) -> Result<ClusterView, Status> {
         let state = match local {
             true => self.cluster.meta().state().1,
-            false => self
-                .cluster
-                .current_meta()
-                .await
-                .map_err(ClusterError::from)?,
+            false => self.cluster.current_meta().await.map_err(ClusterError::from)?,
         };
         Ok(self.view_of(state))
     }
 
     fn view_of(&self, state: MetaState) -> ClusterView {
-        ClusterView {
-            state,
-            statuses: self.cluster.statuses(),
-            cluster: self.cluster.clone(),
-        }
+        ClusterView { state, statuses: self.cluster.statuses(), cluster: self.cluster.clone() }
     }
 
     /// Records a change of the cluster. `text` names the subject at its end.
@@ -64,9 +56,7 @@ impl ClusterApi {
         (kind, text): (&'static str, &str),
         subject: &str,
     ) -> Result<(), Status> {
-        let event = caller
-            .event(kind, &format!("{text} {subject}"))
-            .about(&subject);
+        let event = caller.event(kind, &format!("{text} {subject}")).about(&subject);
         Ok(self.directory.registry().record(event).await?)
     }
 
@@ -101,10 +91,7 @@ impl ClusterService for ClusterApi {
     ) -> Result<Response<Self::WatchClusterStream>, Status> {
         let api = self.clone();
         let read = move || Ok(api.view_of(api.cluster.meta().state().1).cluster());
-        Ok(Response::new(Box::pin(watch::polled(
-            self.stopping.clone(),
-            read,
-        ))))
+        Ok(Response::new(Box::pin(watch::polled(self.stopping.clone(), read))))
     }
 
     async fn add_node(
@@ -133,8 +120,7 @@ impl ClusterService for ClusterApi {
         let node = node_id("name", &request.get_ref().name)?;
         let before = self.view(false).await?.node(node);
         self.cluster.remove_node(node).await.map_err(ClusterError)?;
-        self.record(&caller, ("node.removed", "removed node"), &node.to_string())
-            .await?;
+        self.record(&caller, ("node.removed", "removed node"), &node.to_string()).await?;
         let leaving = before.map(|before| v1::ClusterNode {
             state: v1::ClusterNodeState::Leaving.into(),
             ..before
@@ -205,27 +191,20 @@ impl ClusterService for ClusterApi {
         let backup = self.directory.registry().backup().await?;
         // A cluster whose disks are full stores no event, and needs its backup most.
         drop(
-            self.record(
-                Caller::of(&request)?,
-                ("cluster.backed_up", "backed up cluster"),
-                cluster,
-            )
-            .await,
+            self.record(Caller::of(&request)?, ("cluster.backed_up", "backed up cluster"), cluster)
+                .await,
         );
         let all_channels = count(backup.channels());
         let mut parts = backup.parts().peekable();
         let parts = std::iter::from_fn(move || {
             let part = parts.next()?;
             let last = parts.peek().is_none();
-            Some(
-                part.map_err(Status::from)
-                    .map(|(sealed, channels)| v1::BackupPart {
-                        sealed: sealed.as_bytes().to_vec(),
-                        channels: count(channels),
-                        all_channels,
-                        last,
-                    }),
-            )
+            Some(part.map_err(Status::from).map(|(sealed, channels)| v1::BackupPart {
+                sealed: sealed.as_bytes().to_vec(),
+                channels: count(channels),
+                all_channels,
+                last,
+            }))
         });
         Ok(Response::new(Box::pin(futures::stream::iter(parts))))
     }
@@ -242,8 +221,7 @@ impl ClusterService for ClusterApi {
             Part::Keys { ticket, issuer } => {
                 registry.restore_keys(ticket, issuer).await?;
                 let what = ("cluster.restored", "restored a backup into cluster");
-                self.record(&caller, what, &self.cluster.identity().cluster)
-                    .await?;
+                self.record(&caller, what, &self.cluster.identity().cluster).await?;
                 return Ok(Response::new(v1::RestoreResponse::default()));
             }
             Part::ApiTokens(accounts) => {
@@ -259,9 +237,7 @@ impl ClusterService for ClusterApi {
             for node in restored.elsewhere {
                 let transport = self.cluster.transport(node.0);
                 let transport = transport.ok_or(HandleError::NoOwner)?;
-                let message = v1::RestoreRequest {
-                    sealed: sealed.clone(),
-                };
+                let message = v1::RestoreRequest { sealed: sealed.clone() };
                 let request = forwarded_for(&caller, message);
                 let answered = answer(ClusterServiceClient::new(transport).restore(request).await);
                 channels += answered?.into_inner().channels;
@@ -299,9 +275,7 @@ fn group_id(name: &str) -> Result<GroupId, Status> {
 
 fn check_address(address: &str) -> Result<(), Status> {
     let host_and_port = address.rsplit_once(':').is_some_and(|(host, port)| {
-        let bare = host
-            .strip_prefix('[')
-            .and_then(|host| host.strip_suffix(']'));
+        let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
         let host_is = match bare {
             Some(bare) => bare.parse::<std::net::Ipv6Addr>().is_ok(),
             None => !host.contains(':') && url::Host::parse(host).is_ok(),
@@ -324,15 +298,7 @@ mod tests {
     #[test]
     fn only_the_canonical_form_of_names_is_accepted() {
         assert_eq!(node_id("name", "nodes/7").unwrap(), 7);
-        for wrong in [
-            "",
-            "7",
-            "nodes/",
-            "nodes/+7",
-            "nodes/07",
-            "nodes/x",
-            "nodes/1/2",
-        ] {
+        for wrong in ["", "7", "nodes/", "nodes/+7", "nodes/07", "nodes/x", "nodes/1/2"] {
             assert!(node_id("name", wrong).is_err(), "{wrong}");
         }
         assert_eq!(group_id("shards/meta").unwrap(), GroupId(0));
@@ -343,17 +309,9 @@ mod tests {
         for good in ["10.0.0.4:7301", "node-4.example:1", "[::1]:7301"] {
             assert!(check_address(good).is_ok(), "{good}");
         }
-        for wrong in [
-            "",
-            "10.0.0.4",
-            ":7301",
-            "a:0",
-            "a:x",
-            "::1:7301",
-            "http://a:1",
-            "a b:1",
-            "[a]:1",
-        ] {
+        for wrong in
+            ["", "10.0.0.4", ":7301", "a:0", "a:x", "::1:7301", "http://a:1", "a b:1", "[a]:1"]
+        {
             assert!(check_address(wrong).is_err(), "{wrong}");
         }
     }

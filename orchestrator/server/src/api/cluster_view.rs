@@ -27,9 +27,7 @@ impl ClusterView {
         v1::Cluster {
             id: cluster.map(|it| it.id.clone()).unwrap_or_default(),
             version: cluster.map(|it| it.version).unwrap_or_default(),
-            nodes: nodes
-                .map(|(node, record)| self.of(node.0, record))
-                .collect(),
+            nodes: nodes.map(|(node, record)| self.of(node.0, record)).collect(),
             shards: self.statuses.iter().map(|it| self.shard(it)).collect(),
             answered_by: node_name(self.cluster.identity().node),
             script_integrity: crate::serving::pages::script_integrity().to_owned(),
@@ -72,11 +70,7 @@ impl ClusterView {
             format,
             certificate_expire_time: (reachable && expires > 0)
                 .then(|| timestamp(SystemTime::UNIX_EPOCH + Duration::from_secs(expires))),
-            problem: if reachable {
-                status.problem
-            } else {
-                String::new()
-            },
+            problem: if reachable { status.problem } else { String::new() },
             clock_error_seconds: self.cluster.clock_error(node),
             connection_problem,
         }
@@ -85,10 +79,7 @@ impl ClusterView {
     pub(super) fn shard(&self, status: &GroupStatus) -> v1::Shard {
         let names =
             |nodes: &mut dyn Iterator<Item = &RaftNodeId>| nodes.map(|it| node_name(*it)).collect();
-        let learners = status
-            .members
-            .keys()
-            .filter(|it| !status.voters.contains(it));
+        let learners = status.members.keys().filter(|it| !status.voters.contains(it));
         // This node's replica of the shard may be behind the directory.
         let channels = self.state.channels().values();
         let channels =

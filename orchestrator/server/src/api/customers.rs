@@ -25,10 +25,7 @@ fn bad(field: &str, problem: &str) -> Status {
 /// Replaces the limits that a request sets.
 fn with_limits(customer: Customer, wanted: &v1::Customer) -> Result<Customer, Status> {
     if wanted.max_requests_per_second == Some(0) {
-        return Err(bad(
-            "customer.max_requests_per_second",
-            "must be at least 1",
-        ));
+        return Err(bad("customer.max_requests_per_second", "must be at least 1"));
     }
     Ok(Customer {
         max_channels: wanted.max_channels.unwrap_or(customer.max_channels),
@@ -72,10 +69,7 @@ impl AccessApi {
             prefix => check_name("customer.channel_prefix", prefix)?,
         };
         if name.len() > MAX_NAME {
-            return Err(bad(
-                "customer.name",
-                &format!("is longer than {MAX_NAME} characters"),
-            ));
+            return Err(bad("customer.name", &format!("is longer than {MAX_NAME} characters")));
         }
         let accounts = self.registry().current_accounts().await?;
         let customers = &accounts.stored.customers;
@@ -97,12 +91,8 @@ impl AccessApi {
             max_viewers: 10_000,
             max_requests_per_second: 500,
         };
-        self.put_customer(
-            caller,
-            ("customer.created", "created"),
-            with_limits(customer, &wanted)?,
-        )
-        .await
+        self.put_customer(caller, ("customer.created", "created"), with_limits(customer, &wanted)?)
+            .await
     }
 
     pub(super) async fn change_customer(
@@ -115,12 +105,8 @@ impl AccessApi {
         if !wanted.channel_prefix.is_empty() && wanted.channel_prefix != customer.prefix {
             return Err(bad("customer.channel_prefix", "cannot be changed"));
         }
-        self.put_customer(
-            caller,
-            ("customer.updated", "changed"),
-            with_limits(customer, &wanted)?,
-        )
-        .await
+        self.put_customer(caller, ("customer.updated", "changed"), with_limits(customer, &wanted)?)
+            .await
     }
 
     async fn put_customer(
@@ -131,9 +117,7 @@ impl AccessApi {
     ) -> Result<v1::Customer, Status> {
         let event = caller.event(kind, &format!("{verb} customer {}", customer.name));
         let event = event.of_customer(Some(&customer.name));
-        self.registry()
-            .put_account(&customer, Vec::new(), event)
-            .await?;
+        self.registry().put_account(&customer, Vec::new(), event).await?;
         Ok(self.describe_customer(&customer))
     }
 
@@ -152,10 +136,7 @@ impl AccessApi {
             .chain(webhooks.flat_map(|it| [it.key(), delivery_key(it)]))
             .collect();
         let event = caller.event("customer.deleted", &format!("deleted customer {name}"));
-        Ok(self
-            .registry()
-            .drop_accounts(keys, event.of_customer(Some(name)))
-            .await?)
+        Ok(self.registry().drop_accounts(keys, event.of_customer(Some(name))).await?)
     }
 
     pub(super) async fn customers(&self, caller: &Caller) -> Result<Vec<v1::Customer>, Status> {
@@ -165,10 +146,7 @@ impl AccessApi {
             caller.grant.customer.as_ref() == Some(&it.name)
                 || it.grant().is_visible_to(&caller.grant)
         };
-        Ok(all
-            .filter(is_visible)
-            .map(|it| self.describe_customer(it))
-            .collect())
+        Ok(all.filter(is_visible).map(|it| self.describe_customer(it)).collect())
     }
 
     fn describe_customer(&self, customer: &Customer) -> v1::Customer {
@@ -212,9 +190,7 @@ impl AccessApi {
         };
         accounts::check_new(&accounts.stored.issuers, &issuer, caller, MAX_ISSUERS)?;
         let event = caller.event_about("issuer.created", "created issuer", &issuer);
-        self.registry()
-            .put_account(&issuer, Vec::new(), event)
-            .await?;
+        self.registry().put_account(&issuer, Vec::new(), event).await?;
         Ok(describe_issuer(&issuer))
     }
 
@@ -227,10 +203,7 @@ impl AccessApi {
         let owner = accounts::customer(&accounts, caller, &wanted.customer)?;
         let issuer = accounts::find(&accounts.stored.issuers, (owner, &wanted.name), caller)?;
         let event = caller.event_about("issuer.deleted", "deleted issuer", issuer);
-        Ok(self
-            .registry()
-            .drop_accounts(vec![issuer.key()], event)
-            .await?)
+        Ok(self.registry().drop_accounts(vec![issuer.key()], event).await?)
     }
 }
 

@@ -83,21 +83,12 @@ impl EventService for EventApi {
         check_types("webhook.types", &wanted.types)?;
         let accounts = self.registry.current_accounts().await?;
         let mut grant = accounts::inherited(&accounts, &caller, &wanted.customer)?;
-        grant
-            .can
-            .retain(|scope| matches!(scope, Scope::ChannelsRead | Scope::AuthRead));
-        let webhook = Webhook {
-            name,
-            uri: wanted.uri,
-            types: wanted.types,
-            secret: secret::random(),
-            grant,
-        };
+        grant.can.retain(|scope| matches!(scope, Scope::ChannelsRead | Scope::AuthRead));
+        let webhook =
+            Webhook { name, uri: wanted.uri, types: wanted.types, secret: secret::random(), grant };
         accounts::check_new(&accounts.stored.webhooks, &webhook, &caller, MAX_WEBHOOKS)?;
-        let delivery = Delivery {
-            position: self.registry.event_numbers().1,
-            problem: String::new(),
-        };
+        let delivery =
+            Delivery { position: self.registry.event_numbers().1, problem: String::new() };
         let begin = vec![self.registry.delivery_op(&webhook, &delivery)?];
         let event = caller.event_about("webhook.created", "created webhook", &webhook);
         self.registry.put_account(&webhook, begin, event).await?;
@@ -113,12 +104,8 @@ impl EventService for EventApi {
     ) -> Result<Response<v1::ListWebhooksResponse>, Status> {
         let accounts = self.registry.current_accounts().await?;
         let visible = accounts::visible(&accounts.stored.webhooks, Caller::of(&request)?);
-        let described = visible
-            .into_iter()
-            .map(|it| describe(it, self.registry.delivery(it)));
-        Ok(Response::new(v1::ListWebhooksResponse {
-            webhooks: described.collect(),
-        }))
+        let described = visible.into_iter().map(|it| describe(it, self.registry.delivery(it)));
+        Ok(Response::new(v1::ListWebhooksResponse { webhooks: described.collect() }))
     }
 
     async fn delete_webhook(
@@ -131,9 +118,7 @@ impl EventService for EventApi {
         let webhook = accounts::find(&accounts.stored.webhooks, (owner, &wanted.name), caller)?;
         let event = caller.event_about("webhook.deleted", "deleted webhook", webhook);
         let keys = vec![webhook.key(), delivery_key(webhook)];
-        Ok(Response::new(
-            self.registry.drop_accounts(keys, event).await?,
-        ))
+        Ok(Response::new(self.registry.drop_accounts(keys, event).await?))
     }
 }
 
@@ -157,9 +142,7 @@ impl EventWatch {
                 let waited = self.stopping.run_until_cancelled(news).await;
                 let _silent = waited.ok_or(ChannelError::Stopping)?;
             }
-            let page = self
-                .registry
-                .events(self.position, PAGE, &self.grant, &self.types);
+            let page = self.registry.events(self.position, PAGE, &self.grant, &self.types);
             if page.lost > 0 {
                 let (dropped, newest) = self.registry.event_numbers();
                 return Err(events_gone(dropped, newest));
@@ -192,9 +175,7 @@ fn event_out(event: Event) -> v1::Event {
     v1::Event {
         number: event.number,
         r#type: event.kind,
-        time: Some(timestamp_ms(
-            i64::try_from(event.time_ms).unwrap_or(i64::MAX),
-        )),
+        time: Some(timestamp_ms(i64::try_from(event.time_ms).unwrap_or(i64::MAX))),
         channel: event.channel,
         customer: event.customer,
         subject: event.subject,

@@ -79,9 +79,7 @@ pub(crate) fn forwarded_for<T>(caller: &Caller, message: T) -> Request<T> {
 /// Creates a forwarded call without a caller.
 pub(super) fn forwarded<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
-    request
-        .metadata_mut()
-        .insert(FORWARDED, MetadataValue::from_static("1"));
+    request.metadata_mut().insert(FORWARDED, MetadataValue::from_static("1"));
     request
 }
 

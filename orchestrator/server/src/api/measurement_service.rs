@@ -41,9 +41,7 @@ pub(crate) struct MeasurementApi {
 impl MeasurementApi {
     /// Returns the route for CMCD.
     pub(crate) fn cmcd_route(self) -> Router {
-        Router::new()
-            .route("/cmcd/{channel}", post(cmcd))
-            .with_state(self)
+        Router::new().route("/cmcd/{channel}", post(cmcd)).with_state(self)
     }
 
     /// Checks the viewer's token. Returns the channel, and a viewer with its place.
@@ -58,11 +56,7 @@ impl MeasurementApi {
         let claims = self.access.viewer(headers, channel, true)?;
         let not_found = || ChannelError::NotFound(channel.to_owned());
         let id = channel.parse().map_err(|_invalid| not_found())?;
-        let channel = self
-            .directory
-            .find_anywhere(&id)
-            .await?
-            .ok_or_else(not_found)?;
+        let channel = self.directory.find_anywhere(&id).await?.ok_or_else(not_found)?;
         let record = channel.record.borrow();
         record.admit(&claims, peer)?;
         if let Some(connection) = extensions.get::<ConnectionInfo>() {
@@ -90,9 +84,8 @@ impl MeasurementService for MeasurementApi {
             faults.add("measurements", format!("has more than {MAX_MEASUREMENTS}"));
         }
         let peer: PeerId = faults.result(peer).map_err(ChannelError::Invalid)?;
-        let (channel, placed) = self
-            .admit(metadata.as_ref(), &extensions, &sent.channel, Some(peer))
-            .await?;
+        let (channel, placed) =
+            self.admit(metadata.as_ref(), &extensions, &sent.channel, Some(peer)).await?;
         let viewer = Viewer {
             id: peer.0,
             client: sent.client(),
@@ -103,9 +96,7 @@ impl MeasurementService for MeasurementApi {
         let (record, now) = (channel.record.borrow(), now());
         if let Some(records) = &self.records {
             for measured in &sent.measurements {
-                records
-                    .recorder
-                    .measured(&viewer, measured, now, record.experiment.as_ref());
+                records.recorder.measured(&viewer, measured, now, record.experiment.as_ref());
             }
         }
         Ok(Response::new(v1::MeasureResponse {
@@ -126,47 +117,28 @@ async fn cmcd(
     let token = query
         .find(|(key, _)| key == "token")
         .and_then(|(_, token)| format!("Bearer {token}").parse().ok());
-    head.headers
-        .extend(token.map(|token| (AUTHORIZATION, token)));
-    let admitted = api
-        .admit(&head.headers, &head.extensions, &channel, None)
-        .await;
+    head.headers.extend(token.map(|token| (AUTHORIZATION, token)));
+    let admitted = api.admit(&head.headers, &head.extensions, &channel, None).await;
     let (_, placed) = admitted.map_err(|status| refusal(&status))?;
     // Players stop sending when they get this status.
-    let records = api
-        .records
-        .ok_or((StatusCode::GONE, ReportError::Off.to_string()))?;
-    let too_long = |_| {
-        (
-            StatusCode::PAYLOAD_TOO_LARGE,
-            format!("the body has more than {MAX_REQUEST} bytes"),
-        )
-    };
+    let records = api.records.ok_or((StatusCode::GONE, ReportError::Off.to_string()))?;
+    let too_long =
+        |_| (StatusCode::PAYLOAD_TOO_LARGE, format!("the body has more than {MAX_REQUEST} bytes"));
     let body = to_bytes(body, MAX_REQUEST).await.map_err(too_long)?;
     let agent = head.headers.get(USER_AGENT).and_then(|it| it.to_str().ok());
     let profile = v1::Profile {
         device: device_of(agent.unwrap_or_default()).into(),
         ..v1::Profile::default()
     };
-    let viewer = Viewer {
-        player: "cmcd".to_owned(),
-        profile,
-        ..placed
-    };
-    let added = lock(&records.cmcd).add(
-        &String::from_utf8_lossy(&body),
-        &viewer,
-        &records.recorder,
-        now(),
-    );
-    added
-        .map(|()| StatusCode::NO_CONTENT)
-        .map_err(|error| match error {
-            CmcdError::Full => (StatusCode::TOO_MANY_REQUESTS, error.to_string()),
-            CmcdError::Syntax(..) | CmcdError::Missing(..) => {
-                (StatusCode::BAD_REQUEST, error.to_string())
-            }
-        })
+    let viewer = Viewer { player: "cmcd".to_owned(), profile, ..placed };
+    let added =
+        lock(&records.cmcd).add(&String::from_utf8_lossy(&body), &viewer, &records.recorder, now());
+    added.map(|()| StatusCode::NO_CONTENT).map_err(|error| match error {
+        CmcdError::Full => (StatusCode::TOO_MANY_REQUESTS, error.to_string()),
+        CmcdError::Syntax(..) | CmcdError::Missing(..) => {
+            (StatusCode::BAD_REQUEST, error.to_string())
+        }
+    })
 }
 
 fn refusal(status: &Status) -> (StatusCode, String) {
@@ -176,27 +148,16 @@ fn refusal(status: &Status) -> (StatusCode, String) {
         (Code::NotFound, StatusCode::NOT_FOUND),
     ];
     let found = known.into_iter().find(|(code, _)| *code == status.code());
-    (
-        found.map_or(StatusCode::SERVICE_UNAVAILABLE, |(_, http)| http),
-        status.message().to_owned(),
-    )
+    (found.map_or(StatusCode::SERVICE_UNAVAILABLE, |(_, http)| http), status.message().to_owned())
 }
 
 /// Guesses the device from a user agent. Televisions also say "Android", so they come first.
 fn device_of(agent: &str) -> DeviceClass {
     let words = [
-        (
-            DeviceClass::Tv,
-            &["TV", "Tizen", "Web0S", "Roku", "AFT", "CrKey"][..],
-        ),
-        (
-            DeviceClass::Mobile,
-            &["Android", "Mobile", "iPhone", "iPad"],
-        ),
+        (DeviceClass::Tv, &["TV", "Tizen", "Web0S", "Roku", "AFT", "CrKey"][..]),
+        (DeviceClass::Mobile, &["Android", "Mobile", "iPhone", "iPad"]),
         (DeviceClass::Desktop, &["Windows", "Macintosh", "X11"]),
     ];
-    let found = words
-        .into_iter()
-        .find(|(_, words)| words.iter().any(|it| agent.contains(it)));
+    let found = words.into_iter().find(|(_, words)| words.iter().any(|it| agent.contains(it)));
     found.map_or(DeviceClass::Unspecified, |(device, _)| device)
 }

@@ -25,15 +25,9 @@ pub(super) fn after(token: &str) -> Result<Option<ChannelId>, ChannelError> {
     if token.is_empty() {
         return Ok(None);
     }
-    let text = URL_SAFE_NO_PAD
-        .decode(token)
-        .ok()
-        .and_then(|bytes| String::from_utf8(bytes).ok());
-    let id = text
-        .as_deref()
-        .and_then(|text| text.strip_prefix(PREFIX)?.parse().ok());
-    id.map(Some)
-        .ok_or_else(|| invalid("page_token", "was not returned by an earlier list call"))
+    let text = URL_SAFE_NO_PAD.decode(token).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+    let id = text.as_deref().and_then(|text| text.strip_prefix(PREFIX)?.parse().ok());
+    id.map(Some).ok_or_else(|| invalid("page_token", "was not returned by an earlier list call"))
 }
 
 /// Encodes the token of the page that begins after `id`.
@@ -58,12 +52,9 @@ mod tests {
         let id: ChannelId = "news".parse().unwrap();
         assert_eq!(after(&token(&id)).unwrap(), Some(id));
         assert_eq!(after("").unwrap(), None);
-        for wrong in [
-            "news",
-            "!",
-            &URL_SAFE_NO_PAD.encode("news"),
-            &URL_SAFE_NO_PAD.encode("after:X"),
-        ] {
+        for wrong in
+            ["news", "!", &URL_SAFE_NO_PAD.encode("news"), &URL_SAFE_NO_PAD.encode("after:X")]
+        {
             assert!(after(wrong).is_err(), "{wrong}");
         }
     }

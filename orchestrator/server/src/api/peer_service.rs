@@ -95,9 +95,7 @@ impl PeerService for PeerApi {
         let (mut admission, attach, outgoing) = self.receive(request)?;
         let (queue, messages) = self.queues.open();
         admission.attached = Some(queue);
-        let open = v1::PeerMessage {
-            kind: attach.open.map(peer_message::Kind::Open),
-        };
+        let open = v1::PeerMessage { kind: attach.open.map(peer_message::Kind::Open) };
         let incoming = futures::stream::iter([Ok(open)]);
         tokio::spawn(admission.run(incoming.chain(ReceiverStream::new(messages).map(Ok))));
         Ok(Response::new(outgoing))

@@ -149,11 +149,7 @@ impl Field<Vec<SiteRule>> for Vec<v1::SiteRule> {
                 let problem = "is not a subnet such as 203.0.113.0/24 or 2001:db8::/32";
                 faults.add(format_args!("{at}[{row}].subnet"), problem);
             }
-            Some(SiteRule {
-                subnet: subnet.ok()?,
-                site: rule.site,
-                region: region?,
-            })
+            Some(SiteRule { subnet: subnet.ok()?, site: rule.site, region: region? })
         });
         rules.collect()
     }
@@ -171,10 +167,7 @@ impl Field<Vec<SiteRule>> for Vec<v1::SiteRule> {
 fn region_in(faults: &mut Faults, field: &dyn Display, text: &str) -> Option<u16> {
     let region = region_from(text);
     if region.is_none() {
-        faults.add(
-            field,
-            "must be a two-letter country code, or a number from 1000 to 65535",
-        );
+        faults.add(field, "must be a two-letter country code, or a number from 1000 to 65535");
     }
     region
 }
@@ -198,10 +191,7 @@ mod tests {
             allow_mobile: Some(true),
             max_planned_moves_per_viewer_hour: Some(8),
             learn_upload: Some(true),
-            cdn_budget_by_region: vec![RegionBudget {
-                region: 83,
-                roots: 9,
-            }],
+            cdn_budget_by_region: vec![RegionBudget { region: 83, roots: 9 }],
             sites: vec![SiteRule {
                 subnet: "2001:db8::/32".parse().unwrap(),
                 site: 10,
@@ -227,10 +217,7 @@ mod tests {
     fn invalid_fields_are_reported() {
         let policy = v1::Policy {
             privacy: 77,
-            cdn_budget_by_region: vec![v1::RegionBudget {
-                region: "Europe".to_owned(),
-                roots: 1,
-            }],
+            cdn_budget_by_region: vec![v1::RegionBudget { region: "Europe".to_owned(), roots: 1 }],
             sites: vec![v1::SiteRule {
                 subnet: "10.0.0.0/33".to_owned(),
                 site: 1,
@@ -262,10 +249,7 @@ mod tests {
         let Err(ChannelError::Invalid(violations)) = check(&["a", "["]) else {
             panic!("the second expression must be refused");
         };
-        assert_eq!(
-            violations[0].field,
-            "channel.policy.viewer_address_parts[1]"
-        );
+        assert_eq!(violations[0].field, "channel.policy.viewer_address_parts[1]");
     }
 
     #[test]

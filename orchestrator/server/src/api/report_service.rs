@@ -105,10 +105,7 @@ impl ReportService for ReportApi {
         let time = check_time("time", request.get_ref().time, now())?;
         let begin = || TreeReading::new(time);
         let (reading, warnings) = records.read(&id, &begin().span(), begin).await?;
-        let tree = v1::PastTree {
-            warnings,
-            ..reading.tree()
-        };
+        let tree = v1::PastTree { warnings, ..reading.tree() };
         self.expect_known(&id, !tree.edges.is_empty()).await?;
         Ok(Response::new(tree))
     }
@@ -125,9 +122,7 @@ impl ReportService for ReportApi {
             ..channel.record.borrow().policy.clone()
         })?;
         let upload = Some(wanted.upload_bps).filter(|it| *it > 0);
-        Ok(Response::new(
-            records.forecast(&id, span, policy, upload).await?,
-        ))
+        Ok(Response::new(records.forecast(&id, span, policy, upload).await?))
     }
 
     async fn start_experiment(
@@ -147,13 +142,8 @@ impl ReportService for ReportApi {
                     Some(running) if running.end_ms.is_none() => Err(ChannelError::ExperimentRuns),
                     Some(_) | None => Ok(()),
                 };
-            self.change(
-                Caller::of(&request)?,
-                &id,
-                "started an experiment in channel",
-                start,
-            )
-            .await?;
+            self.change(Caller::of(&request)?, &id, "started an experiment in channel", start)
+                .await?;
             Ok(Response::new((&experiment).into()))
         })
         .await
@@ -169,29 +159,15 @@ impl ReportService for ReportApi {
                 return answer(Client::new(owner).stop_experiment(request).await);
             }
             let stop = |record: &mut ChannelRecord| {
-                let experiment = record
-                    .experiment
-                    .as_mut()
-                    .ok_or(ChannelError::NoExperiment)?;
+                let experiment = record.experiment.as_mut().ok_or(ChannelError::NoExperiment)?;
                 experiment.end_ms.get_or_insert_with(now);
                 experiment.trees_off = false;
                 Ok(())
             };
             let record = self
-                .change(
-                    Caller::of(&request)?,
-                    &id,
-                    "stopped the experiment in channel",
-                    stop,
-                )
+                .change(Caller::of(&request)?, &id, "stopped the experiment in channel", stop)
                 .await?;
-            Ok(Response::new(
-                record
-                    .experiment
-                    .as_ref()
-                    .map(Into::into)
-                    .unwrap_or_default(),
-            ))
+            Ok(Response::new(record.experiment.as_ref().map(Into::into).unwrap_or_default()))
         })
         .await
     }
@@ -199,14 +175,8 @@ impl ReportService for ReportApi {
     async fn set_prices(&self, request: Request<v1::SetPricesRequest>) -> Answer<v1::Prices> {
         retry_without_owner(request, |request| async move {
             let id = channel_id("channel", &request.get_ref().channel)?;
-            let checked = request
-                .get_ref()
-                .prices
-                .clone()
-                .map(|it| Prices::from(it).checked());
-            let prices = checked
-                .transpose()
-                .map_err(|problem| invalid("prices", &problem))?;
+            let checked = request.get_ref().prices.clone().map(|it| Prices::from(it).checked());
+            let prices = checked.transpose().map_err(|problem| invalid("prices", &problem))?;
             if let Some((owner, request)) = elsewhere(&self.directory, &id, &request).await? {
                 return answer(Client::new(owner).set_prices(request).await);
             }
@@ -215,16 +185,9 @@ impl ReportService for ReportApi {
                 Ok(())
             };
             let record = self
-                .change(
-                    Caller::of(&request)?,
-                    &id,
-                    "changed the prices of channel",
-                    set,
-                )
+                .change(Caller::of(&request)?, &id, "changed the prices of channel", set)
                 .await?;
-            Ok(Response::new(
-                record.prices.map(Into::into).unwrap_or_default(),
-            ))
+            Ok(Response::new(record.prices.map(Into::into).unwrap_or_default()))
         })
         .await
     }
@@ -244,10 +207,7 @@ fn check_span(
     if start >= end {
         Err(invalid("start_time", "is not before the end"))
     } else if end - start > MAX_DAYS * DAY {
-        Err(invalid(
-            "start_time",
-            &format!("is more than {MAX_DAYS} days before the end"),
-        ))
+        Err(invalid("start_time", &format!("is more than {MAX_DAYS} days before the end")))
     } else {
         Ok(start..end)
     }

@@ -10,14 +10,9 @@ use espalier_proto::convert::Faults;
 /// # Errors
 /// A violation of `field` if the name is invalid.
 pub(super) fn channel_id(field: &str, name: &str) -> Result<ChannelId, ChannelError> {
-    let id = name
-        .strip_prefix("channels/")
-        .and_then(|id| id.parse().ok());
+    let id = name.strip_prefix("channels/").and_then(|id| id.parse().ok());
     id.ok_or_else(|| {
-        let problem = format!(
-            "is not a channel name such as channels/news: `{}`",
-            short(name)
-        );
+        let problem = format!("is not a channel name such as channels/news: `{}`", short(name));
         ChannelError::Invalid(Faults::one(field, problem))
     })
 }
@@ -33,24 +28,12 @@ mod tests {
 
     #[test]
     fn only_names_of_channels_are_parsed() {
-        assert_eq!(
-            channel_id("name", "channels/news").unwrap().as_str(),
-            "news"
-        );
+        assert_eq!(channel_id("name", "channels/news").unwrap().as_str(), "news");
         let long = format!("channels/{}", "a".repeat(64));
-        for wrong in [
-            "",
-            "news",
-            "channels/",
-            "channels/News",
-            "channel/news",
-            "channels/a/b",
-            &long,
-        ] {
-            assert!(
-                matches!(channel_id("name", wrong), Err(ChannelError::Invalid(_))),
-                "{wrong}"
-            );
+        for wrong in
+            ["", "news", "channels/", "channels/News", "channel/news", "channels/a/b", &long]
+        {
+            assert!(matches!(channel_id("name", wrong), Err(ChannelError::Invalid(_))), "{wrong}");
         }
     }
 }

@@ -83,11 +83,7 @@ impl SignerApi {
     async fn find(&self, channel: &str) -> Result<Arc<Channel>, Status> {
         let absent = || ChannelError::NotFound(short(channel));
         let id = channel.parse().map_err(|_| absent())?;
-        Ok(self
-            .directory
-            .find_anywhere(&id)
-            .await?
-            .ok_or_else(absent)?)
+        Ok(self.directory.find_anywhere(&id).await?.ok_or_else(absent)?)
     }
 
     /// Waits until the reader has lost the right to read the channel's statements.
@@ -143,9 +139,6 @@ impl SignerService for SignerApi {
             let _user = &user;
         });
         let refused = self.refused(reader, channel).map(|error| Err(error.into()));
-        Ok(Response::new(Box::pin(futures::stream::select(
-            refused.into_stream(),
-            statements,
-        ))))
+        Ok(Response::new(Box::pin(futures::stream::select(refused.into_stream(), statements))))
     }
 }

@@ -35,10 +35,7 @@ pub(crate) fn possible_offload_out(possible: &PossibleOffload) -> v1::PossibleOf
         peers: loss.peers,
         offload: share(loss.permille),
     });
-    v1::PossibleOffload {
-        offload: share(possible.permille),
-        losses: losses.collect(),
-    }
+    v1::PossibleOffload { offload: share(possible.permille), losses: losses.collect() }
 }
 
 pub(crate) fn census_out(census: &Census) -> v1::Census {
@@ -100,22 +97,14 @@ fn states_out(states: PlayerStates) -> v1::PlayerStates {
 }
 
 fn quartiles_out(quartiles: Quartiles) -> v1::Quartiles {
-    v1::Quartiles {
-        lower: quartiles.lower,
-        median: quartiles.median,
-        upper: quartiles.upper,
-    }
+    v1::Quartiles { lower: quartiles.lower, median: quartiles.median, upper: quartiles.upper }
 }
 
 fn counts_out<T>(counts: &Counts<T>, value: impl Fn(&T) -> String) -> Vec<v1::Count> {
-    let named = counts.counts.iter().map(|(of, peers)| v1::Count {
-        value: value(of),
-        peers: *peers,
-    });
-    let other = (counts.other > 0).then(|| v1::Count {
-        value: "other".to_owned(),
-        peers: counts.other,
-    });
+    let named =
+        counts.counts.iter().map(|(of, peers)| v1::Count { value: value(of), peers: *peers });
+    let other =
+        (counts.other > 0).then(|| v1::Count { value: "other".to_owned(), peers: counts.other });
     named.chain(other).collect()
 }
 
@@ -130,10 +119,7 @@ mod tests {
                 counts: vec![(espalier_orchestrator_core::NatClass::PortRestricted, 3)],
                 other: 0,
             },
-            asns: Counts {
-                counts: vec![(64_496, 2), (0, 1)],
-                other: 7,
-            },
+            asns: Counts { counts: vec![(64_496, 2), (0, 1)], other: 7 },
             ..Census::default()
         };
         let out = census_out(&census);

@@ -203,12 +203,9 @@ impl From<ChannelError> for Status {
             ChannelError::NotFound(id) => {
                 resource(Code::NotFound, message, "CHANNEL_NOT_FOUND", &id)
             }
-            ChannelError::Stopping => later(
-                Code::Unavailable,
-                message,
-                "STOPPING",
-                Duration::from_secs(1),
-            ),
+            ChannelError::Stopping => {
+                later(Code::Unavailable, message, "STOPPING", Duration::from_secs(1))
+            }
             ChannelError::NoViewer(peer) => {
                 let details = info("VIEWER_NOT_FOUND", [("peer", peer)]);
                 failed(Code::NotFound, message, details)
@@ -361,13 +358,8 @@ pub(crate) fn invalid(violations: Vec<Violation>) -> Status {
 pub(crate) fn events_gone(dropped: u64, newest: u64) -> Status {
     let message =
         format!("the cluster has the events after number {dropped}, up to number {newest}");
-    let details = info(
-        "EVENTS_GONE",
-        [
-            ("dropped", dropped.to_string()),
-            ("newest", newest.to_string()),
-        ],
-    );
+    let details =
+        info("EVENTS_GONE", [("dropped", dropped.to_string()), ("newest", newest.to_string())]);
     failed(Code::OutOfRange, message, details)
 }
 
@@ -427,12 +419,7 @@ fn retry(
 
 fn resource(code: Code, message: String, reason: &str, id: &str) -> Status {
     let mut details = info(reason, [("channel", id.to_owned())]);
-    details.set_resource_info(
-        "espalier.v1/Channel",
-        format!("channels/{id}"),
-        "",
-        message.clone(),
-    );
+    details.set_resource_info("espalier.v1/Channel", format!("channels/{id}"), "", message.clone());
     failed(code, message, details)
 }
 

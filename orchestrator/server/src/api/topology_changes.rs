@@ -36,12 +36,7 @@ fn difference(before: &v1::Topology, now: &v1::Topology) -> v1::Topology {
         track: track.to_owned(),
         stripe,
     });
-    v1::Topology {
-        generation: now.generation,
-        nodes,
-        partial: true,
-        gone: gone.collect(),
-    }
+    v1::Topology { generation: now.generation, nodes, partial: true, gone: gone.collect() }
 }
 
 fn key(node: &v1::Node) -> (&str, &str, u32) {
@@ -59,10 +54,7 @@ mod tests {
             depth: *depth,
             ..v1::Node::default()
         });
-        v1::Topology {
-            nodes: nodes.collect(),
-            ..v1::Topology::default()
-        }
+        v1::Topology { nodes: nodes.collect(), ..v1::Topology::default() }
     }
 
     #[tokio::test]
@@ -77,17 +69,11 @@ mod tests {
         assert_eq!(sent[0], states[0]);
         let changed = v1::Topology {
             partial: true,
-            gone: vec![v1::Place {
-                peer: "b".to_owned(),
-                ..v1::Place::default()
-            }],
+            gone: vec![v1::Place { peer: "b".to_owned(), ..v1::Place::default() }],
             ..topology(&[("a", 1, 3), ("c", 0, 2)])
         };
         assert_eq!(sent[1], changed);
-        let nothing = v1::Topology {
-            partial: true,
-            ..v1::Topology::default()
-        };
+        let nothing = v1::Topology { partial: true, ..v1::Topology::default() };
         assert_eq!(sent[2], nothing);
     }
 }

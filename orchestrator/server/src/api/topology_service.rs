@@ -33,9 +33,7 @@ fn client(
 fn wanted_peer(text: &str) -> Result<Option<PeerId>, ChannelError> {
     let mut faults = Faults::default();
     let peer = (!text.is_empty()).then(|| faults.parse("peer", text));
-    faults
-        .result(Some(peer.flatten()))
-        .map_err(ChannelError::Invalid)
+    faults.result(Some(peer.flatten())).map_err(ChannelError::Invalid)
 }
 
 #[tonic::async_trait]
@@ -77,11 +75,7 @@ impl TopologyService for TopologyApi {
             }
             topology
         })?;
-        Ok(Response::new(if changes {
-            Box::pin(only_changes(states))
-        } else {
-            Box::pin(states)
-        }))
+        Ok(Response::new(if changes { Box::pin(only_changes(states)) } else { Box::pin(states) }))
     }
 
     async fn check_topology(
@@ -95,11 +89,7 @@ impl TopologyService for TopologyApi {
         let channel = self.directory.find_current(&id).await?;
         let report = channel.actor()?.check().await?;
         Ok(Response::new(v1::CheckTopologyResponse {
-            findings: report
-                .findings
-                .iter()
-                .map(topology_view::finding_out)
-                .collect(),
+            findings: report.findings.iter().map(topology_view::finding_out).collect(),
             peers_checked: u32::try_from(report.peers).unwrap_or(u32::MAX),
         }))
     }

@@ -83,15 +83,8 @@ pub(crate) fn suspect_out(suspect: &crate::owner::channel::SuspectView) -> v1::S
 pub(crate) fn finding_out(finding: &core_::Finding) -> v1::Finding {
     v1::Finding {
         invariant: finding.invariant.to_owned(),
-        peer: finding
-            .peer
-            .map(|peer| peer.to_string())
-            .unwrap_or_default(),
-        track: finding
-            .track
-            .as_ref()
-            .map(TrackName::to_string)
-            .unwrap_or_default(),
+        peer: finding.peer.map(|peer| peer.to_string()).unwrap_or_default(),
+        track: finding.track.as_ref().map(TrackName::to_string).unwrap_or_default(),
         detail: finding.detail.clone(),
     }
 }

@@ -71,21 +71,18 @@ pub(super) fn polled<T: Clone + PartialEq>(
 ) -> impl Stream<Item = Result<T, Status>> {
     let ticks = tokio::time::interval(POLL_INTERVAL);
     let start = (ticks, read, None, stopping);
-    futures::stream::try_unfold(
-        start,
-        |(mut ticks, mut read, mut last, stopping)| async move {
-            let begun = Instant::now();
-            loop {
-                let tick = stopping.run_until_cancelled(ticks.tick()).await;
-                tick.ok_or(ChannelError::Stopping)?;
-                let now = Some(read()?);
-                if now != last || begun.elapsed() >= KEEPALIVE {
-                    last.clone_from(&now);
-                    return Ok(now.map(|now| (now, (ticks, read, last, stopping))));
-                }
+    futures::stream::try_unfold(start, |(mut ticks, mut read, mut last, stopping)| async move {
+        let begun = Instant::now();
+        loop {
+            let tick = stopping.run_until_cancelled(ticks.tick()).await;
+            tick.ok_or(ChannelError::Stopping)?;
+            let now = Some(read()?);
+            if now != last || begun.elapsed() >= KEEPALIVE {
+                last.clone_from(&now);
+                return Ok(now.map(|now| (now, (ticks, read, last, stopping))));
             }
-        },
-    )
+        }
+    })
 }
 
 /// Everything that determines the state of a channel, watched for changes.

@@ -61,14 +61,8 @@ pub(crate) fn start(
             (None, keys.collect::<Result<_, _>>()?)
         }
     };
-    let config = SharedConfig {
-        channel: record.id.to_string(),
-        origin,
-        key,
-        keys,
-        client,
-        state: kept,
-    };
+    let config =
+        SharedConfig { channel: record.id.to_string(), origin, key, keys, client, state: kept };
     Ok(SharedSigner::start(config, sources)?)
 }
 
@@ -95,21 +89,13 @@ pub(crate) async fn pin(
     origin_uri: &str,
     client: &OriginClient,
 ) -> Result<Vec<PublicKeyRecord>, ChannelError> {
-    let info = RemoteSigner::describe(uri, channel, client)
-        .await
-        .map_err(|error| {
-            let problem = crate::error_chain(&error);
-            ChannelError::SignerUnreachable {
-                uri: uri.to_owned(),
-                problem,
-            }
-        })?;
+    let info = RemoteSigner::describe(uri, channel, client).await.map_err(|error| {
+        let problem = crate::error_chain(&error);
+        ChannelError::SignerUnreachable { uri: uri.to_owned(), problem }
+    })?;
     if info.keys.is_empty() {
         let problem = "has no key to sign with".to_owned();
-        return Err(ChannelError::SignerUnfit {
-            uri: uri.to_owned(),
-            problem,
-        });
+        return Err(ChannelError::SignerUnfit { uri: uri.to_owned(), problem });
     }
     // The signer reports its origin without the query, because the query may be secret.
     let known = origin_uri.split(['?', '#']).next().unwrap_or(origin_uri);
@@ -122,11 +108,7 @@ pub(crate) async fn pin(
             "the external signer reports another origin address than the channel's"
         );
     }
-    Ok(info
-        .keys
-        .into_iter()
-        .map(|key| PublicKeyRecord(key.to_bytes()))
-        .collect())
+    Ok(info.keys.into_iter().map(|key| PublicKeyRecord(key.to_bytes())).collect())
 }
 
 /// Reports the tracks and their bit rates to the engine whenever they change, until the signer
@@ -136,10 +118,7 @@ pub(crate) async fn feed_engine(signer: SignerHandle, channel: ChannelHandle) {
     let mut sent: Vec<TrackInfo> = Vec::new();
     loop {
         let now = status.borrow_and_update().clone();
-        let tracks = signer
-            .master()
-            .map(|master| track_infos(&master, &now))
-            .unwrap_or_default();
+        let tracks = signer.master().map(|master| track_infos(&master, &now)).unwrap_or_default();
         for event in changes(&sent, &tracks) {
             if channel.send(OwnerEvent::Channel(event)).await.is_err() {
                 return;
@@ -182,21 +161,14 @@ pub(crate) async fn keep_state(
 fn track_infos(master: &MasterHeader, status: &SignerStatus) -> Vec<TrackInfo> {
     let defaults = default_tracks(master);
     let info = |track: &Track| {
-        let measured = status
-            .tracks
-            .iter()
-            .find(|known| known.index == track.index);
+        let measured = status.tracks.iter().find(|known| known.index == track.index);
         let measured = measured.map_or(0, |known| known.rate_bps);
         Some(TrackInfo {
             index: TrackIndex(track.index.0),
             name: track.name.parse().ok()?,
             // Until three segments have been measured, the bandwidth that the origin declares is
             // the better estimate.
-            rate_bps: if measured == 0 {
-                track.bandwidth_bps
-            } else {
-                measured
-            },
+            rate_bps: if measured == 0 { track.bandwidth_bps } else { measured },
             default: defaults.contains(&track.index),
             rendition: track.kind == TrackKind::Variant,
         })
@@ -221,10 +193,7 @@ fn track_infos(master: &MasterHeader, status: &SignerStatus) -> Vec<TrackInfo> {
 /// Returns the first variant and, from each rendition group that it refers to, the default
 /// rendition, or the first one if there is no default.
 fn default_tracks(master: &MasterHeader) -> BTreeSet<espalier_media::TrackIndex> {
-    let variant = master
-        .tracks
-        .iter()
-        .find(|track| track.kind == TrackKind::Variant);
+    let variant = master.tracks.iter().find(|track| track.kind == TrackKind::Variant);
     let Some(variant) = variant.or(master.tracks.first()) else {
         return BTreeSet::new();
     };
@@ -235,15 +204,9 @@ fn default_tracks(master: &MasterHeader) -> BTreeSet<espalier_media::TrackIndex>
                 .iter()
                 .filter(move |track| track.kind != TrackKind::Variant && track.group == *group)
         };
-        of_group()
-            .find(|track| track.default_rendition)
-            .or_else(|| of_group().next())
+        of_group().find(|track| track.default_rendition).or_else(|| of_group().next())
     };
-    let beside = variant
-        .plays_with
-        .iter()
-        .filter_map(rendition)
-        .map(|track| track.index);
+    let beside = variant.plays_with.iter().filter_map(rendition).map(|track| track.index);
     std::iter::once(variant.index).chain(beside).collect()
 }
 
@@ -253,28 +216,17 @@ fn changes(before: &[TrackInfo], after: &[TrackInfo]) -> Vec<ChannelEvent> {
         return Vec::new();
     }
     let shape = |track: &TrackInfo| {
-        let TrackInfo {
-            index,
-            name,
-            default,
-            rendition,
-            ..
-        } = track;
+        let TrackInfo { index, name, default, rendition, .. } = track;
         (*index, name.clone(), *default, *rendition)
     };
     if !before.iter().map(shape).eq(after.iter().map(shape)) {
-        return vec![ChannelEvent::TracksChanged {
-            tracks: after.to_vec(),
-        }];
+        return vec![ChannelEvent::TracksChanged { tracks: after.to_vec() }];
     }
     before
         .iter()
         .zip(after)
         .filter(|(old, new)| old.rate_bps != new.rate_bps)
-        .map(|(_, new)| ChannelEvent::TrackRate {
-            track: new.index,
-            rate_bps: new.rate_bps,
-        })
+        .map(|(_, new)| ChannelEvent::TrackRate { track: new.index, rate_bps: new.rate_bps })
         .collect()
 }
 
@@ -299,17 +251,12 @@ mod tests {
         assert_eq!(changes(&before, &[]), []);
         assert_eq!(
             changes(&before, &[info(0, 1), info(1, 3)]),
-            [ChannelEvent::TrackRate {
-                track: TrackIndex(1),
-                rate_bps: 3
-            }]
+            [ChannelEvent::TrackRate { track: TrackIndex(1), rate_bps: 3 }]
         );
         for after in [vec![info(0, 1)], vec![info(0, 1), info(2, 2)]] {
             assert_eq!(
                 changes(&before, &after),
-                [ChannelEvent::TracksChanged {
-                    tracks: after.clone()
-                }]
+                [ChannelEvent::TracksChanged { tracks: after.clone() }]
             );
         }
     }

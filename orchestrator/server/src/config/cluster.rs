@@ -78,19 +78,13 @@ fn key(section: &mut Section<'_>) -> Option<ClusterKey> {
 }
 
 fn formation(section: &mut Section<'_>, advertise: Option<&str>) -> Formation {
-    let list: Vec<String> = section
-        .texts("bootstrap")
-        .into_iter()
-        .map(|(_, address)| address)
-        .collect();
+    let list: Vec<String> =
+        section.texts("bootstrap").into_iter().map(|(_, address)| address).collect();
     if list.is_empty() {
         return Formation::Join;
     }
     if advertise.is_some_and(|own| !list.iter().any(|address| address == own)) {
-        section.mistake(
-            "bootstrap",
-            "does not contain this node's own address, advertise",
-        );
+        section.mistake("bootstrap", "does not contain this node's own address, advertise");
     }
     Formation::Bootstrap(list)
 }
@@ -115,10 +109,7 @@ mod tests {
     fn a_certificate_that_cannot_be_read_is_not_called_a_missing_section() {
         let tls = "[cluster.tls]\nauthority = \"none\"\ncertificate = \"none\"\nkey = \"none\"\n";
         let mistakes = config(&GOOD.replace("between_nodes = \"plain\"\n", tls)).unwrap_err();
-        assert!(
-            mistakes.contains("contains no PEM CERTIFICATE"),
-            "{mistakes}"
-        );
+        assert!(mistakes.contains("contains no PEM CERTIFICATE"), "{mistakes}");
         assert!(!mistakes.contains("is missing"), "{mistakes}");
     }
 
@@ -142,20 +133,11 @@ mod tests {
             (GOOD.replace("advertise", "#"), "cluster.advertise"),
             (GOOD.replace("public_uri", "#"), "cluster.public_uri"),
             (GOOD.replace("between_nodes", "#"), "cluster.tls"),
-            (
-                GOOD.replace("\"plain\"", "\"fancy\""),
-                "cluster.between_nodes",
-            ),
-            (
-                format!("{GOOD}bootstrap = [\"b:7301\"]\n"),
-                "cluster.bootstrap",
-            ),
+            (GOOD.replace("\"plain\"", "\"fancy\""), "cluster.between_nodes"),
+            (format!("{GOOD}bootstrap = [\"b:7301\"]\n"), "cluster.bootstrap"),
             (format!("{GOOD}listen = \"x\"\n"), "cluster.listen"),
             (format!("{GOOD}more = 1\n"), "cluster.more"),
-            (
-                format!("{GOOD}election_timeout_ms = 50\n"),
-                "cluster.election_timeout_ms",
-            ),
+            (format!("{GOOD}election_timeout_ms = 50\n"), "cluster.election_timeout_ms"),
         ];
         for (text, key) in table {
             let mistakes = config(&text).unwrap_err();

@@ -110,11 +110,7 @@ pub(crate) mod tests {
         for level in 0..depth {
             let onwards = if level + 1 == depth { found } else { level + 1 };
             let one = bits >> (31 - level) & 1 == 1;
-            let (left, right) = if one {
-                (nothing, onwards)
-            } else {
-                (onwards, nothing)
-            };
+            let (left, right) = if one { (nothing, onwards) } else { (onwards, nothing) };
             for way in [left, right] {
                 out.extend_from_slice(&way.to_be_bytes()[1..]);
             }

@@ -29,15 +29,9 @@ pub(super) fn read(mut section: Section<'_>) -> LocalityConfig {
     let systems = database(&mut section, "asn_database");
     let own = region(&mut section);
     let proxies = section.texts("proxies");
-    let proxies = proxies
-        .iter()
-        .filter_map(|(key, text)| section.parse(key, text, SUBNET));
+    let proxies = proxies.iter().filter_map(|(key, text)| section.parse(key, text, SUBNET));
     let proxies = proxies.collect();
-    let rules: Vec<_> = section
-        .sections("sites")
-        .into_iter()
-        .filter_map(site)
-        .collect();
+    let rules: Vec<_> = section.sections("sites").into_iter().filter_map(site).collect();
     section.finish();
     LocalityConfig {
         sites: SiteTable::new(&rules),
@@ -65,11 +59,7 @@ fn site(mut section: Section<'_>) -> Option<SiteRule> {
     }
     let region = region(&mut section);
     section.finish();
-    Some(SiteRule {
-        subnet: subnet?,
-        site,
-        region: region?,
-    })
+    Some(SiteRule { subnet: subnet?, site, region: region? })
 }
 
 fn region(section: &mut Section<'_>) -> Option<u16> {

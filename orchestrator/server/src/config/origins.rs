@@ -5,10 +5,8 @@ use espalier_signer::{OriginPlace, OriginRules};
 use super::reader::Section;
 
 pub(super) fn read(mut section: Section<'_>) -> OriginRules {
-    let rules = OriginRules {
-        allow: places(&mut section, "allow"),
-        deny: places(&mut section, "deny"),
-    };
+    let rules =
+        OriginRules { allow: places(&mut section, "allow"), deny: places(&mut section, "deny") };
     section.finish();
     rules
 }
@@ -41,9 +39,7 @@ mod tests {
         let rules = read("[origins]\nallow = [\"10.0.0.0/8\", \"*.example.org\"]\ndeny = [\"*\"]");
         let rules = rules.unwrap().origins.unwrap();
         assert_eq!((rules.allow.len(), rules.deny.len()), (2, 1));
-        let wrong = read("[origins]\nallow = [\"http://x\"]")
-            .unwrap_err()
-            .to_string();
+        let wrong = read("[origins]\nallow = [\"http://x\"]").unwrap_err().to_string();
         assert!(wrong.contains("origins.allow[0]"), "{wrong}");
     }
 }

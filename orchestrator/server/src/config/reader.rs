@@ -45,20 +45,14 @@ pub(super) struct Section<'a> {
 
 impl<'a> Section<'a> {
     pub(super) fn root(table: Table, base: &'a Path, mistakes: &'a RefCell<Vec<Mistake>>) -> Self {
-        Self {
-            path: String::new(),
-            table,
-            base,
-            mistakes,
-        }
+        Self { path: String::new(), table, base, mistakes }
     }
 
     /// Adds a mistake about one of this section's keys.
     pub(super) fn mistake(&self, key: &str, problem: impl Into<String>) {
-        self.mistakes.borrow_mut().push(Mistake {
-            key: self.path_of(key),
-            problem: problem.into(),
-        });
+        self.mistakes
+            .borrow_mut()
+            .push(Mistake { key: self.path_of(key), problem: problem.into() });
     }
 
     pub(super) fn text(&mut self, key: &str) -> Option<String> {
@@ -186,12 +180,7 @@ impl<'a> Section<'a> {
             self.wrong_type(key, "a section", &value);
             return None;
         };
-        Some(Section {
-            path: self.path_of(key),
-            table,
-            base: self.base,
-            mistakes: self.mistakes,
-        })
+        Some(Section { path: self.path_of(key), table, base: self.base, mistakes: self.mistakes })
     }
 
     fn path_of(&self, key: &str) -> String {
@@ -204,10 +193,7 @@ impl<'a> Section<'a> {
     fn wrong_type(&self, key: &str, expected: &str, found: &Value) {
         self.mistake(
             key,
-            format!(
-                "expected {expected}, found a value of type {}",
-                found.type_str()
-            ),
+            format!("expected {expected}, found a value of type {}", found.type_str()),
         );
     }
 }

@@ -24,10 +24,7 @@ pub struct RecordsConfig {
 
 impl Default for RecordsConfig {
     fn default() -> Self {
-        Self {
-            target: None,
-            retention: DEFAULT_RETENTION,
-        }
+        Self { target: None, retention: DEFAULT_RETENTION }
     }
 }
 
@@ -46,40 +43,33 @@ pub(super) fn read(mut section: Section<'_>, base: &Path) -> Option<RecordsConfi
     });
     let options: Option<BTreeMap<String, String>> = section.deserialize("s3");
     let has_options = options.is_some();
-    let target = section
-        .text("target")
-        .map(|text| match text.split_once("://") {
-            None => Target::Folder(base.join(text)),
-            Some((scheme, rest)) => {
-                let (name, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-                if scheme != "s3" || name.is_empty() {
-                    section.mistake(
-                        "target",
-                        format!("`{text}` is neither a folder nor s3://BUCKET/PREFIX"),
-                    );
-                }
-                Target::Bucket {
-                    name: name.to_owned(),
-                    prefix: prefix.to_owned(),
-                    options: options.unwrap_or_default(),
-                }
+    let target = section.text("target").map(|text| match text.split_once("://") {
+        None => Target::Folder(base.join(text)),
+        Some((scheme, rest)) => {
+            let (name, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+            if scheme != "s3" || name.is_empty() {
+                section.mistake(
+                    "target",
+                    format!("`{text}` is neither a folder nor s3://BUCKET/PREFIX"),
+                );
             }
-        });
+            Target::Bucket {
+                name: name.to_owned(),
+                prefix: prefix.to_owned(),
+                options: options.unwrap_or_default(),
+            }
+        }
+    });
     if has_options && !matches!(target, Some(Target::Bucket { .. })) {
         section.mistake("s3", "needs a `target` that begins with s3://");
     }
     section.finish();
-    (!is_off).then(|| RecordsConfig {
-        target,
-        retention: retention.unwrap_or(DEFAULT_RETENTION),
-    })
+    (!is_off).then(|| RecordsConfig { target, retention: retention.unwrap_or(DEFAULT_RETENTION) })
 }
 
 pub(super) fn prices(root: &mut Section<'_>) -> Option<Prices> {
     let checked = root.deserialize::<Prices>("prices")?.checked();
-    checked
-        .map_err(|problem| root.mistake("prices", problem))
-        .ok()
+    checked.map_err(|problem| root.mistake("prices", problem)).ok()
 }
 
 #[cfg(test)]
@@ -101,10 +91,7 @@ mod tests {
             ("[records.s3]\nregion = 'a'", "records.s3"),
             ("[records]\nkeep = 1", "records.keep"),
             ("[prices]\ncurrency = 'EUR'\ncdn = []", "prices"),
-            (
-                "[prices]\ncurrency = 'EUR'\ncdn = [{ per_tb = 1 }]",
-                "prices",
-            ),
+            ("[prices]\ncurrency = 'EUR'\ncdn = [{ per_tb = 1 }]", "prices"),
         ] {
             let mistakes = parse(text).unwrap_err();
             assert_eq!(mistakes.0[0].key, key, "{mistakes}");
@@ -116,18 +103,12 @@ mod tests {
         assert_eq!(parse("").unwrap().records, Some(RecordsConfig::default()));
         assert_eq!(parse("[records]\noff = true").unwrap().records, None);
         let target = |text| parse(text).unwrap().records.unwrap().target.unwrap();
-        assert_eq!(
-            target("[records]\ntarget = 'r'"),
-            Target::Folder("/x/r".into())
-        );
+        assert_eq!(target("[records]\ntarget = 'r'"), Target::Folder("/x/r".into()));
         let bucket = Target::Bucket {
             name: "a".to_owned(),
             prefix: "b/c".to_owned(),
             options: [("region".to_owned(), "r".to_owned())].into(),
         };
-        assert_eq!(
-            target("[records]\ntarget = 's3://a/b/c'\ns3 = { region = 'r' }"),
-            bucket
-        );
+        assert_eq!(target("[records]\ntarget = 's3://a/b/c'\ns3 = { region = 'r' }"), bucket);
     }
 }

@@ -31,17 +31,10 @@ pub(super) fn read(mut section: Section<'_>) -> StunConfig {
     }
     let host = section.text("host").unwrap_or_default();
     if host.contains(['/', ' ', ':']) {
-        section.mistake(
-            "host",
-            format!("`{host}` is not a host name or an IPv4 address"),
-        );
+        section.mistake("host", format!("`{host}` is not a host name or an IPv4 address"));
     }
     section.finish();
-    StunConfig {
-        listen,
-        second_port,
-        host,
-    }
+    StunConfig { listen, second_port, host }
 }
 
 #[cfg(test)]

@@ -24,10 +24,7 @@ impl NodeConfig {
     pub fn from_toml_file(path: &Path) -> Result<Self, ConfigMistakes> {
         let text = fs::read_to_string(path).map_err(|error| {
             let problem = format!("cannot be read: {error}");
-            ConfigMistakes(vec![Mistake {
-                key: path.display().to_string(),
-                problem,
-            }])
+            ConfigMistakes(vec![Mistake { key: path.display().to_string(), problem }])
         })?;
         Self::from_toml(&text, path.parent().unwrap_or(Path::new(".")))
     }
@@ -39,21 +36,14 @@ impl NodeConfig {
     pub fn from_toml(text: &str, base: &Path) -> Result<Self, ConfigMistakes> {
         let table = text.parse::<toml::Table>().map_err(|error| {
             let problem = format!("is not TOML: {}", error.to_string().trim_end());
-            ConfigMistakes(vec![Mistake {
-                key: "the file".to_owned(),
-                problem,
-            }])
+            ConfigMistakes(vec![Mistake { key: "the file".to_owned(), problem }])
         })?;
         let mistakes = RefCell::new(Vec::new());
         let mut root = Section::root(table, base, &mistakes);
         let config = read(&mut root, base);
         root.finish();
         let mistakes = mistakes.into_inner();
-        if mistakes.is_empty() {
-            Ok(config)
-        } else {
-            Err(ConfigMistakes(mistakes))
-        }
+        if mistakes.is_empty() { Ok(config) } else { Err(ConfigMistakes(mistakes)) }
     }
 }
 
@@ -71,21 +61,14 @@ fn read(root: &mut Section<'_>, base: &Path) -> NodeConfig {
         listen,
         admin_listen: Some(admin_listen),
         tls: root.section("tls").and_then(|it| tls(it, false)),
-        issuers: root
-            .sections("issuers")
-            .into_iter()
-            .filter_map(issuer)
-            .collect(),
+        issuers: root.sections("issuers").into_iter().filter_map(issuer).collect(),
         api_tokens: api_tokens(root, base),
         origins: root.section("origins").map(origins::read),
         cut_segments: root.flag("cut_segments"),
         stun_uris: stun_uris(root),
         stun: root.section("stun").map(stun::read),
         web_origins: root.section("web").map_or(WebOrigins::Local, web::read),
-        locality: root
-            .section("locality")
-            .map(locality::read)
-            .unwrap_or_default(),
+        locality: root.section("locality").map(locality::read).unwrap_or_default(),
         cluster: root.section("cluster").and_then(cluster::read),
         limits: root.section("limits").map(Limits::read).unwrap_or_default(),
         records: match root.section("records") {
@@ -121,11 +104,7 @@ pub(super) fn tls(mut section: Section<'_>, authority: bool) -> Option<TlsConfig
             certificate: certificate_pem,
             key: key_pem,
         },
-        files: Some(CertificateFiles {
-            authority,
-            certificate,
-            key,
-        }),
+        files: Some(CertificateFiles { authority, certificate, key }),
     })
 }
 
@@ -150,12 +129,10 @@ fn issuer(mut section: Section<'_>) -> Option<VerifierKey> {
     let public = section.text("public_key");
     let secret = section.text("secret_file");
     let key = match (&public, &secret) {
-        (Some(path), None) => section.file("public_key", path, |path| {
-            described(path, VerifierKey::from_pem_file(path))
-        }),
-        (None, Some(path)) => section.file("secret_file", path, |path| {
-            described(path, VerifierKey::from_secret_file(path))
-        }),
+        (Some(path), None) => section
+            .file("public_key", path, |path| described(path, VerifierKey::from_pem_file(path))),
+        (None, Some(path)) => section
+            .file("secret_file", path, |path| described(path, VerifierKey::from_secret_file(path))),
         (None, None) => {
             section.mistake("public_key", "is missing (or secret_file, for HS256)");
             None
@@ -196,9 +173,7 @@ fn api_tokens(root: &mut Section<'_>, base: &Path) -> Vec<TokenHash> {
 fn stun_uris(root: &mut Section<'_>) -> Vec<String> {
     let uris = root.texts("stun_uris");
     for (key, uri) in &uris {
-        let host = uri
-            .strip_prefix("stun:")
-            .or_else(|| uri.strip_prefix("stuns:"));
+        let host = uri.strip_prefix("stun:").or_else(|| uri.strip_prefix("stuns:"));
         if !host.is_some_and(|host| !host.is_empty() && !host.contains(['/', ' '])) {
             root.mistake(
                 key,
@@ -239,15 +214,8 @@ mod tests {
         let (_, limits) = sample.split_once("# [limits]").unwrap();
         let limits = limits.replace("\n# ", "\n");
         let shown = format!("data_dir = \"d\"\n[limits]{limits}");
-        assert_eq!(
-            NodeConfig::from_toml(&shown, base).unwrap().limits,
-            config.limits
-        );
-        assert_eq!(
-            limits.matches(" = ").count(),
-            14,
-            "a limit is missing from the sample"
-        );
+        assert_eq!(NodeConfig::from_toml(&shown, base).unwrap().limits, config.limits);
+        assert_eq!(limits.matches(" = ").count(), 14, "a limit is missing from the sample");
     }
 
     #[test]
@@ -286,10 +254,7 @@ mod tests {
             let credentials = "/run/credentials/espalier-orchestrator.service/";
             for file in sample.split(credentials).skip(1) {
                 let file = file.split('"').next().unwrap();
-                assert!(
-                    drop_in.contains(&format!("LoadCredential={file}:")),
-                    "{file}"
-                );
+                assert!(drop_in.contains(&format!("LoadCredential={file}:")), "{file}");
             }
             let here = sample.replace(credentials, "");
             let config = NodeConfig::from_toml(&here, dir.path()).unwrap();
@@ -312,36 +277,18 @@ mod tests {
                 "data_dir = 1",
                 "data_dir: expected a string in quotes, found a value of type integer",
             ),
-            (
-                "data_dir = \"d\"\nlisten = \"7300\"",
-                "listen: `7300` is not an address",
-            ),
-            (
-                "data_dir = \"d\"\nlisten = true",
-                "listen: expected a string",
-            ),
-            (
-                "data_dir = \"d\"\nadmin_listen = \"x\"",
-                "admin_listen: `x` is not an address",
-            ),
+            ("data_dir = \"d\"\nlisten = \"7300\"", "listen: `7300` is not an address"),
+            ("data_dir = \"d\"\nlisten = true", "listen: expected a string"),
+            ("data_dir = \"d\"\nadmin_listen = \"x\"", "admin_listen: `x` is not an address"),
             (
                 "data_dir = \"d\"\nlisten = \"127.0.0.1:7302\"",
                 "admin_listen: is the same address as listen",
             ),
             ("data_dir = \"d\"\nlistne = \"x\"", "listne: is not a key"),
             ("data_dir = \"d\"\ntls = 1", "tls: expected a section"),
-            (
-                "data_dir = \"d\"\n[tls]\nkey = \"k\"",
-                "tls.certificate: is missing",
-            ),
-            (
-                "data_dir = \"d\"\n[tls]\ncertificate = \"c\"",
-                "tls.key: is missing",
-            ),
-            (
-                "data_dir = \"d\"\n[[issuers]]",
-                "issuers[0].public_key: is missing",
-            ),
+            ("data_dir = \"d\"\n[tls]\nkey = \"k\"", "tls.certificate: is missing"),
+            ("data_dir = \"d\"\n[tls]\ncertificate = \"c\"", "tls.key: is missing"),
+            ("data_dir = \"d\"\n[[issuers]]", "issuers[0].public_key: is missing"),
             (
                 "data_dir = \"d\"\n[[issuers]]\npublic_key = \"a\"\nsecret_file = \"b\"",
                 "issuers[0].secret_file: cannot be combined with public_key",
@@ -351,22 +298,13 @@ mod tests {
                 "issuers[0].public_key: cannot read",
             ),
             ("data_dir = \"d\"\nissuers = 1", "issuers: expected a list"),
-            (
-                "data_dir = \"d\"\nissuers = [1]",
-                "issuers[0]: expected a section",
-            ),
-            (
-                "data_dir = \"d\"\napi_tokens_file = \"t\"",
-                "api_tokens_file: cannot read",
-            ),
+            ("data_dir = \"d\"\nissuers = [1]", "issuers[0]: expected a section"),
+            ("data_dir = \"d\"\napi_tokens_file = \"t\"", "api_tokens_file: cannot read"),
             (
                 "data_dir = \"d\"\nstun_uris = [\"http://x\"]",
                 "stun_uris[0]: `http://x` is not a STUN",
             ),
-            (
-                "data_dir = \"d\"\nstun_uris = [3]",
-                "stun_uris[0]: expected a string",
-            ),
+            ("data_dir = \"d\"\nstun_uris = [3]", "stun_uris[0]: expected a string"),
             (
                 "data_dir = \"d\"\n[limits]\nmax_channels = 0",
                 "limits.max_channels: 0 is not between",
@@ -379,18 +317,12 @@ mod tests {
                 "data_dir = \"d\"\n[limits]\nmax_channels = \"1\"",
                 "limits.max_channels: expected a whole",
             ),
-            (
-                "data_dir = \"d\"\n[limits]\nmax = 0",
-                "limits.max: is not a key",
-            ),
+            ("data_dir = \"d\"\n[limits]\nmax = 0", "limits.max: is not a key"),
             ("data_dir = ", "the file: is not TOML"),
         ];
         for (text, expect) in table {
             let found = mistakes(text);
-            assert!(
-                found.iter().any(|line| line.starts_with(expect)),
-                "{text}: {found:?}"
-            );
+            assert!(found.iter().any(|line| line.starts_with(expect)), "{text}: {found:?}");
         }
     }
 
@@ -405,14 +337,8 @@ mod tests {
     fn the_files_in_a_configuration_are_checked() {
         let dir = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| fs::write(dir.path().join(name), text).unwrap();
-        write(
-            "pub.pem",
-            include_str!("../../../../token/tests/keys/p256.pub.pem"),
-        );
-        write(
-            "private.pem",
-            include_str!("../../../../token/tests/keys/p256.pem"),
-        );
+        write("pub.pem", include_str!("../../../../token/tests/keys/p256.pub.pem"));
+        write("private.pem", include_str!("../../../../token/tests/keys/p256.pem"));
         write("secret", &"s".repeat(32));
         write("short", "s");
         write("cert.pem", "-----BEGIN CERTIFICATE-----\n");
@@ -425,12 +351,8 @@ mod tests {
                    secret_file = \"short\"\n[tls]\ncertificate = \"pub.pem\"\nkey = \"pub.pem\"";
         let found = NodeConfig::from_toml(bad, dir.path()).unwrap_err();
         let keys: Vec<&str> = found.0.iter().map(|mistake| mistake.key.as_str()).collect();
-        let expect = [
-            "tls.certificate",
-            "tls.key",
-            "issuers[0].public_key",
-            "issuers[1].secret_file",
-        ];
+        let expect =
+            ["tls.certificate", "tls.key", "issuers[0].public_key", "issuers[1].secret_file"];
         assert_eq!(keys, expect, "{found}");
     }
 }

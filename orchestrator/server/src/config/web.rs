@@ -36,16 +36,12 @@ impl WebOrigins {
 /// Whether a listed origin is this one, or means the subdomains of a domain above it.
 fn includes(listed: &str, origin: &str) -> bool {
     let is_below = |scheme: &str, domain: &str| {
-        let host = origin
-            .strip_prefix(scheme)
-            .and_then(|rest| rest.strip_prefix("//"));
+        let host = origin.strip_prefix(scheme).and_then(|rest| rest.strip_prefix("//"));
         let name = host.and_then(|host| host.strip_suffix(domain));
         domain.starts_with('.') && name.is_some_and(|name| !name.is_empty())
     };
     listed == origin
-        || listed
-            .split_once("//*")
-            .is_some_and(|(scheme, domain)| is_below(scheme, domain))
+        || listed.split_once("//*").is_some_and(|(scheme, domain)| is_below(scheme, domain))
 }
 
 fn is_local(origin: &str) -> bool {
@@ -128,21 +124,9 @@ mod tests {
             ("", "null", false),
             ("", "file://localhost", false),
             ("[web]\norigins = [\"*\"]", "https://example.com", true),
-            (
-                "[web]\norigins = [\"https://example.com\"]",
-                "https://example.com",
-                true,
-            ),
-            (
-                "[web]\norigins = [\"https://example.com\"]",
-                "http://example.com",
-                false,
-            ),
-            (
-                "[web]\norigins = [\"https://example.com\"]",
-                "http://localhost",
-                false,
-            ),
+            ("[web]\norigins = [\"https://example.com\"]", "https://example.com", true),
+            ("[web]\norigins = [\"https://example.com\"]", "http://example.com", false),
+            ("[web]\norigins = [\"https://example.com\"]", "http://localhost", false),
         ];
         let listed =
             "[web]\norigins = [\"https://*.example.com\", \"capacitor://localhost\", \"null\"]";
@@ -166,18 +150,9 @@ mod tests {
     fn mistakes_are_named() {
         for (section, key) in [
             ("[web]\norigins = [\"example.com\"]", "web.origins[0]"),
-            (
-                "[web]\norigins = [\"*\", \"https://example.com/\"]",
-                "web.origins[1]",
-            ),
-            (
-                "[web]\norigins = [\"https://example.com:443\"]",
-                "web.origins[0]",
-            ),
-            (
-                "[web]\norigins = [\"capacitor://localhost/\"]",
-                "web.origins[0]",
-            ),
+            ("[web]\norigins = [\"*\", \"https://example.com/\"]", "web.origins[1]"),
+            ("[web]\norigins = [\"https://example.com:443\"]", "web.origins[0]"),
+            ("[web]\norigins = [\"capacitor://localhost/\"]", "web.origins[0]"),
             ("[web]\norigins = [\"file://\"]", "web.origins[0]"),
             ("[web]\norigins = \"*\"", "web.origins"),
             ("[web]\norigin = []", "web.origin"),

@@ -131,39 +131,22 @@ mod tests {
 
     #[test]
     fn callers_see_the_events_of_their_channels_and_auditors_who_made_them() {
-        let by = |token: &str, event| Event {
-            api_token: token.to_owned(),
-            ..event
-        };
+        let by = |token: &str, event| Event { api_token: token.to_owned(), ..event };
         let channel = Event::new("channel.updated", "").of_channel(&"sport-1".parse().unwrap());
         let events = [
             by("admin", channel.of_customer(Some("sport"))),
-            by(
-                "sport/app",
-                Event::new("api_token.created", "").of_customer(Some("sport")),
-            ),
+            by("sport/app", Event::new("api_token.created", "").of_customer(Some("sport"))),
             by("admin", Event::new("node.added", "")),
         ];
         let both = [Scope::ChannelsRead, Scope::AuthRead];
         for (grant, expect) in [
-            (
-                Grant::all(),
-                [Some("admin"), Some("sport/app"), Some("admin")],
-            ),
+            (Grant::all(), [Some("admin"), Some("sport/app"), Some("admin")]),
             (grant(&both[..1], &[], None), [Some(""), None, None]),
             (grant(&both, &["news"], None), [None, None, None]),
-            (
-                grant(&both, &["sport-*"], Some("sport")),
-                [Some(""), Some("sport/app"), None],
-            ),
-            (
-                grant(&both, &["sport-*"], Some("other")),
-                [None, None, None],
-            ),
+            (grant(&both, &["sport-*"], Some("sport")), [Some(""), Some("sport/app"), None]),
+            (grant(&both, &["sport-*"], Some("other")), [None, None, None]),
         ] {
-            let seen = events
-                .clone()
-                .map(|it| Some(it.seen_by(&grant, &[])?.api_token));
+            let seen = events.clone().map(|it| Some(it.seen_by(&grant, &[])?.api_token));
             assert_eq!(seen.each_ref().map(Option::as_deref), expect, "{grant:?}");
         }
         let types = ["node.*".to_owned()];

@@ -44,12 +44,7 @@ impl Condition {
         value: u8,
         (channel, incarnation): (&ChannelId, u64),
     ) -> ConditionChange {
-        ConditionChange {
-            channel: channel.clone(),
-            incarnation,
-            condition: self as u8,
-            value,
-        }
+        ConditionChange { channel: channel.clone(), incarnation, condition: self as u8, value }
     }
 }
 
@@ -71,12 +66,7 @@ impl Finding {
         kind: &'static str,
         text: String,
     ) -> Self {
-        Self {
-            condition,
-            value,
-            lasts,
-            event: Some((kind, text)),
-        }
+        Self { condition, value, lasts, event: Some((kind, text)) }
     }
 }
 
@@ -108,18 +98,12 @@ fn of_viewers(view: &ChannelView) -> Finding {
 fn of_offload(view: &ChannelView) -> Option<Finding> {
     let offload = view.audience.offload_permille;
     let possible = view.possible_offload.as_ref().map_or(0, |it| it.permille);
-    let text = format!(
-        "the offload is {} %, and the uplinks allow {} %",
-        offload / 10,
-        possible / 10
-    );
+    let text =
+        format!("the offload is {} %, and the uplinks allow {} %", offload / 10, possible / 10);
     let finding = |value, kind| Finding::new((Condition::Offload, value), 30, kind, text);
     if possible < MIN_POSSIBLE_PERMILLE {
         let event = None;
-        Some(Finding {
-            event,
-            ..finding(0, "")
-        })
+        Some(Finding { event, ..finding(0, "") })
     } else if offload * 2 < possible {
         Some(finding(1, "offload.fell"))
     } else {
@@ -134,11 +118,7 @@ fn of_budgets(view: &ChannelView) -> Finding {
             let text = format!("the CDN feeds {roots} streams, and the policy allows {limit}");
             (1, "budget.exceeded", text)
         }
-        None => (
-            0,
-            "budget.kept",
-            "the CDN feeds no more than the policy allows".to_owned(),
-        ),
+        None => (0, "budget.kept", "the CDN feeds no more than the policy allows".to_owned()),
     };
     Finding::new((Condition::Budget, value), 10, kind, text)
 }
@@ -232,9 +212,7 @@ impl Observer {
         let channel = &self.channel;
         let event = finding.event;
         let event = event.map(|(kind, text)| Event::new(kind, &text).of_channel(channel));
-        let change = finding
-            .condition
-            .to(finding.value, (channel, self.incarnation));
+        let change = finding.condition.to(finding.value, (channel, self.incarnation));
         if let Err(error) = self.registry.record_change(event, change).await {
             tracing::debug!(%channel, %error, "an event is not stored yet");
         }
@@ -257,10 +235,8 @@ mod tests {
         ] {
             let mut view = ChannelView::default();
             view.audience.offload_permille = offload;
-            view.possible_offload = Some(PossibleOffload {
-                permille: possible,
-                losses: Vec::new(),
-            });
+            view.possible_offload =
+                Some(PossibleOffload { permille: possible, losses: Vec::new() });
             let found = of_offload(&view).map(|it| (it.value, it.event.map(|event| event.0)));
             assert_eq!(found, expect, "{offload} of {possible}");
         }

@@ -54,11 +54,7 @@ pub(crate) async fn deliver_all(
     loop {
         let leads = leadership.borrow_and_update().leading_term().is_some();
         let known = Arc::clone(&accounts.borrow_and_update());
-        let wanted = if leads {
-            &known.stored.webhooks[..]
-        } else {
-            &[]
-        };
+        let wanted = if leads { &known.stored.webhooks[..] } else { &[] };
         running.retain(|(webhook, _)| wanted.contains(webhook));
         for webhook in wanted {
             if running.iter().all(|(other, _)| other != webhook) {
@@ -98,9 +94,7 @@ impl Sender {
         loop {
             self.registry.event_after(position).await;
             let (grant, types) = (&self.webhook.grant, &self.webhook.types);
-            let page = self
-                .registry
-                .events(position, DELIVERED_AT_ONCE, grant, types);
+            let page = self.registry.events(position, DELIVERED_AT_ONCE, grant, types);
             if page.lost > 0 {
                 let webhook = self.webhook.key();
                 tracing::warn!(
@@ -173,21 +167,13 @@ fn request(key: &[u8; 32], event: &Event, time: u64) -> (Vec<(&'static str, Stri
     // A cluster that is restored from a backup uses the numbers again.
     let id = format!("event_{}_{}", event.number, event.time_ms);
     let signed = format!("{id}.{time}.{body}");
-    let signature = secret::mac(key, &[signed.as_bytes()])
-        .finalize()
-        .into_bytes();
+    let signature = secret::mac(key, &[signed.as_bytes()]).finalize().into_bytes();
     let headers = vec![
         ("content-type", "application/json".to_owned()),
-        (
-            "user-agent",
-            concat!("espalier/", env!("CARGO_PKG_VERSION")).to_owned(),
-        ),
+        ("user-agent", concat!("espalier/", env!("CARGO_PKG_VERSION")).to_owned()),
         ("webhook-id", id),
         ("webhook-timestamp", time.to_string()),
-        (
-            "webhook-signature",
-            format!("v1,{}", STANDARD.encode(signature)),
-        ),
+        ("webhook-signature", format!("v1,{}", STANDARD.encode(signature))),
     ];
     (headers, body)
 }

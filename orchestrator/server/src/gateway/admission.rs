@@ -161,8 +161,7 @@ impl Admission {
         let id = channel_of(open)?;
         let proven = open.peer.parse().is_ok_and(|peer: PeerId| {
             let keys = Arc::clone(&self.node.access.keys.borrow());
-            keys.tickets
-                .admits(&open.ticket, id.as_str(), peer.0, crate::access::time())
+            keys.tickets.admits(&open.ticket, id.as_str(), peer.0, crate::access::time())
         });
         let headers = self.metadata.as_ref();
         let claims = self.node.access.viewer(headers, id.as_str(), proven)?;
@@ -178,9 +177,7 @@ impl Admission {
         let access = &self.node.access;
         let accounts = access.registry.accounts();
         let customer = accounts.customer_of(channel.as_str());
-        customer
-            .map(|it| CountedViewer::new(&access.cluster, it, returns))
-            .transpose()
+        customer.map(|it| CountedViewer::new(&access.cluster, it, returns)).transpose()
     }
 
     /// Checks that the channel accepts the peer, and applies the channel's settings to what the peer
@@ -222,17 +219,10 @@ impl Admission {
         let Some(records) = &self.node.records else {
             return;
         };
-        let player = if self.attached.is_some() {
-            "browser"
-        } else {
-            "native"
-        };
+        let player = if self.attached.is_some() { "browser" } else { "native" };
         let viewer = Viewer {
             player: player.to_owned(),
-            ..self
-                .node
-                .locator
-                .viewer(self.address.0, &channel.record.borrow())
+            ..self.node.locator.viewer(self.address.0, &channel.record.borrow())
         };
         self.sender.begin_record(PeerRecord::new(
             &records.recorder,
@@ -252,9 +242,7 @@ impl Admission {
     ) -> Result<Attachment, Status> {
         let welcome = self.welcome(channel, &claims.keys, opened.peer.0);
         let attached =
-            channel
-                .gateway()
-                .attach(&channel.id, (opened, proven), self.sender.clone(), welcome);
+            channel.gateway().attach(&channel.id, (opened, proven), self.sender.clone(), welcome);
         let (attachment, admitted) = attached.map_err(|error| {
             let is_absent = matches!(error, SessionError::NoChannel(_));
             match is_absent && self.node.directory.is_stopping() {
@@ -286,9 +274,7 @@ impl Admission {
         let record = channel.record.borrow();
         let lifetime = node.limits.ticket_lifetime;
         let keys = Arc::clone(&node.access.keys.borrow());
-        let ticket = keys
-            .tickets
-            .seal(record.id.as_str(), peer, crate::access::time(), lifetime);
+        let ticket = keys.tickets.seal(record.id.as_str(), peer, crate::access::time(), lifetime);
         // The external signer comes first, because its feed continues while all orchestrator nodes
         // are down. An empty string stands for this node.
         let elsewhere = record.signer_uri.clone();
@@ -304,11 +290,7 @@ impl Admission {
             endpoints: node.directory.ownership().endpoints(),
             stun_host: node.stun.0.clone(),
             stun_ports: node.stun.1.clone(),
-            session: self
-                .attached
-                .as_ref()
-                .map(QueueGuard::name)
-                .unwrap_or_default(),
+            session: self.attached.as_ref().map(QueueGuard::name).unwrap_or_default(),
             viewer_address_parts: record.policy.viewer_address_parts.clone(),
         }
     }
@@ -348,10 +330,7 @@ fn check_open(open: v1::Open, limits: &Limits) -> Result<SessionOpened, SessionE
     let tracks = convert::tracks(&mut faults, "open.tracks", &open.tracks);
     let held = convert::held(&mut faults, "open.held", &open.held);
     if open.upload_bps > limits.max_upload_bps {
-        faults.add(
-            "open.upload_bps",
-            format!("is more than {}", limits.max_upload_bps),
-        );
+        faults.add("open.upload_bps", format!("is more than {}", limits.max_upload_bps));
     }
     if open.ticket.len() > MAX_TICKET {
         faults.add("open.ticket", format!("is longer than {MAX_TICKET} bytes"));
@@ -360,29 +339,20 @@ fn check_open(open: v1::Open, limits: &Limits) -> Result<SessionOpened, SessionE
         faults.add("open.agent", format!("is longer than {MAX_AGENT} bytes"));
     }
     if open.min_version == 0 || open.min_version > open.max_version {
-        faults.add(
-            "open.min_version",
-            "must be at least 1 and at most max_version",
-        );
+        faults.add("open.min_version", "must be at least 1 and at most max_version");
     }
     let parts = (|| Some((peer?, role?, tracks?, held?)))();
     let (peer, role, tracks, held) = faults.result(parts).map_err(SessionError::Invalid)?;
     let (lowest, highest) = SUPPORTED_VERSIONS;
     if open.min_version > highest || open.max_version < lowest {
-        return Err(SessionError::Versions {
-            supported: format!("{lowest} to {highest}"),
-        });
+        return Err(SessionError::Versions { supported: format!("{lowest} to {highest}") });
     }
     Ok(SessionOpened {
         peer,
         attachment: open.attempt,
         role,
         // A consumer has no children, so its upload capacity must not enter the plan.
-        upload_bps: if role == PeerRole::Consumer {
-            0
-        } else {
-            open.upload_bps
-        },
+        upload_bps: if role == PeerRole::Consumer { 0 } else { open.upload_bps },
         profile: convert::profile(open.profile.as_ref(), Locality::default()),
         tracks,
         held,
@@ -409,12 +379,7 @@ pub(crate) struct TrackSelection {
 
 impl TrackSelection {
     pub(crate) fn new(names: Vec<TrackName>, parts: bool, access: &Arc<Access>) -> Self {
-        Self {
-            names,
-            parts,
-            is_kept_back: false,
-            access: Arc::clone(access),
-        }
+        Self { names, parts, is_kept_back: false, access: Arc::clone(access) }
     }
 
     /// Replaces the choice, and returns the tracks to request from the owner.

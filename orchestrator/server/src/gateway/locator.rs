@@ -62,20 +62,13 @@ impl Locator {
         let Some(client) = client.map(|address| address.to_canonical()) else {
             return Locality::default();
         };
-        let rules = [
-            SiteTable::new(sites).find(client).copied(),
-            self.own(client),
-        ];
+        let rules = [SiteTable::new(sites).find(client).copied(), self.own(client)];
         let rules = rules.into_iter().flatten();
         let region = rules.clone().map(|rule| rule.region).find(|it| *it != 0);
         Locality {
             lan: self.lan(client),
             site: rules.clone().next().map_or(0, |rule| rule.site),
-            asn: self
-                .config
-                .systems
-                .as_ref()
-                .map_or(0, |it| it.system(client)),
+            asn: self.config.systems.as_ref().map_or(0, |it| it.system(client)),
             region: region.unwrap_or_else(|| self.country(client)),
             measured: false,
         }
@@ -85,9 +78,7 @@ impl Locator {
     /// database, the country is the region of its subnet, if that is a country.
     pub(crate) fn viewer(&self, client: Option<IpAddr>, channel: &ChannelRecord) -> Viewer {
         let locality = self.locate(client, &channel.policy.sites);
-        let known = client
-            .map(|it| self.country(it.to_canonical()))
-            .filter(|it| *it != 0);
+        let known = client.map(|it| self.country(it.to_canonical())).filter(|it| *it != 0);
         let region = region_name(known.unwrap_or(locality.region));
         Viewer {
             channel: channel.id.to_string(),

@@ -34,10 +34,7 @@ impl MovePace {
 
     /// Returns how many peers may be asked to leave now.
     pub(crate) fn available(&mut self, now: Duration) -> usize {
-        let since = self
-            .last
-            .replace(now)
-            .map_or(BURST, |last| now.saturating_sub(last));
+        let since = self.last.replace(now).map_or(BURST, |last| now.saturating_sub(last));
         let earned = self.per_second * since.min(BURST * 2).as_secs_f64();
         let most = (self.per_second * BURST.as_secs_f64()).max(1.0);
         self.credit = (self.credit + earned).min(most);

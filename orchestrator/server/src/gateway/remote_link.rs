@@ -57,9 +57,7 @@ pub(super) async fn open(
         std::future::ready(message.is_ok())
     });
     let understood = |message: Result<_, _>| message.ok().and_then(link_wire::to_gateway_in);
-    Ok(incoming
-        .filter_map(move |message| std::future::ready(understood(message)))
-        .boxed())
+    Ok(incoming.filter_map(move |message| std::future::ready(understood(message))).boxed())
 }
 
 /// Implements the gRPC service `espalier.cluster.v1.GatewayLinkService`.
@@ -78,17 +76,14 @@ impl GatewayLinkService for LinkService {
         let mut incoming = request.into_inner();
         let first = incoming.message().await?.and_then(|message| message.kind);
         let Some(wire::to_owner::Kind::Open(open)) = first else {
-            return Err(Status::invalid_argument(
-                "the first message must be LinkOpen",
-            ));
+            return Err(Status::invalid_argument("the first message must be LinkOpen"));
         };
         let local = self.directory.local_shard(ShardId(open.shard));
         let local = local.ok_or_else(|| Status::not_found("there is no such shard"))?;
-        let messages = incoming
-            .take_while(|message| std::future::ready(message.is_ok()))
-            .filter_map(|message| {
-                std::future::ready(message.ok().and_then(link_wire::to_owner_in))
-            });
+        let messages =
+            incoming.take_while(|message| std::future::ready(message.is_ok())).filter_map(
+                |message| std::future::ready(message.ok().and_then(link_wire::to_owner_in)),
+            );
         let opening = (open.boot, open.opening);
         let outgoing = local
             .owner

@@ -45,20 +45,13 @@ mod tests {
 
     fn assignment(index: u64) -> v1::NodeMessage {
         let generation = convert::generation_out(generation(index));
-        let assignment = v1::Assignment {
-            generation: Some(generation),
-            ..v1::Assignment::default()
-        };
-        v1::NodeMessage {
-            kind: Some(Kind::Assignment(assignment)),
-        }
+        let assignment =
+            v1::Assignment { generation: Some(generation), ..v1::Assignment::default() };
+        v1::NodeMessage { kind: Some(Kind::Assignment(assignment)) }
     }
 
     fn generation(index: u64) -> Generation {
-        Generation {
-            index,
-            ..Generation::default()
-        }
+        Generation { index, ..Generation::default() }
     }
 
     #[test]

@@ -89,12 +89,8 @@ impl SendQueues {
             let problem = format!("has more than {MAX_PER_CALL} entries");
             return Err(SessionError::Invalid(Faults::one("messages", problem)));
         }
-        let name: Name = call.session[..]
-            .try_into()
-            .or(Err(SessionError::UnknownSession))?;
-        let (node, _) = name
-            .split_first_chunk()
-            .ok_or(SessionError::UnknownSession)?;
+        let name: Name = call.session[..].try_into().or(Err(SessionError::UnknownSession))?;
+        let (node, _) = name.split_first_chunk().ok_or(SessionError::UnknownSession)?;
         let node = NodeId(u64::from_be_bytes(*node));
         if node != self.this {
             return Ok(SendOutcome::There(node));
@@ -108,10 +104,7 @@ impl SendQueues {
 impl MessageQueue {
     fn take(&mut self, call: &v1::SendRequest) -> Result<u64, SessionError> {
         let next = self.next;
-        let gap = SessionError::SequenceGap {
-            next,
-            sequence: call.sequence,
-        };
+        let gap = SessionError::SequenceGap { next, sequence: call.sequence };
         let known = next.checked_sub(call.sequence).ok_or(gap)?;
         let known = usize::try_from(known).unwrap_or(usize::MAX);
         for message in call.messages.iter().skip(known) {
@@ -176,13 +169,7 @@ mod tests {
             assert_eq!(read, queued, "{sequence} {count}");
         }
         let gap = queues.enqueue(&call(&name, 6, 1));
-        assert!(matches!(
-            gap,
-            Err(SessionError::SequenceGap {
-                next: 5,
-                sequence: 6
-            })
-        ));
+        assert!(matches!(gap, Err(SessionError::SequenceGap { next: 5, sequence: 6 })));
         assert!(messages.try_recv().is_err());
     }
 
@@ -191,19 +178,10 @@ mod tests {
         let queues = SendQueues::new(NodeId(3));
         let (guard, mut messages) = queues.open();
         let name = guard.name();
-        assert_eq!(
-            queues.enqueue(&call(&name, 1, 64)).unwrap(),
-            SendOutcome::Here(65)
-        );
+        assert_eq!(queues.enqueue(&call(&name, 1, 64)).unwrap(), SendOutcome::Here(65));
         messages.try_recv().unwrap();
-        assert_eq!(
-            queues.enqueue(&call(&name, 65, 64)).unwrap(),
-            SendOutcome::Here(129)
-        );
-        assert_eq!(
-            queues.enqueue(&call(&name, 129, 64)).unwrap(),
-            SendOutcome::Here(130)
-        );
+        assert_eq!(queues.enqueue(&call(&name, 65, 64)).unwrap(), SendOutcome::Here(129));
+        assert_eq!(queues.enqueue(&call(&name, 129, 64)).unwrap(), SendOutcome::Here(130));
         let full = queues.enqueue(&call(&name, 130, 1));
         assert!(matches!(full, Err(SessionError::Backlog)));
         let many = queues.enqueue(&call(&name, 130, 65));
@@ -221,10 +199,7 @@ mod tests {
         elsewhere[7] = 4;
         for wrong in [&guess[..], &name[1..], b""] {
             let outcome = queues.enqueue(&call(wrong, 1, 1));
-            assert!(
-                matches!(outcome, Err(SessionError::UnknownSession)),
-                "{wrong:?}"
-            );
+            assert!(matches!(outcome, Err(SessionError::UnknownSession)), "{wrong:?}");
         }
         let outcome = queues.enqueue(&call(&elsewhere, 1, 1)).unwrap();
         assert_eq!(outcome, SendOutcome::There(NodeId(4)));

@@ -100,15 +100,13 @@ impl Session {
                 let generation = generation.ok_or_else(|| {
                     SessionError::Invalid(Faults::one("acknowledge.generation", "is missing"))
                 })?;
-                self.attachment
-                    .update(PeerUpdate::Acknowledged(generation))?;
+                self.attachment.update(PeerUpdate::Acknowledged(generation))?;
                 self.place_by_round_trip(&generation)?;
             }
             Kind::Signal(signal) => self.signal(signal)?,
             Kind::Report(report) => {
                 self.attachment.report(convert::report(&report));
-                self.sender
-                    .record(|record, now| record.report(&report, now));
+                self.sender.record(|record, now| record.report(&report, now));
             }
             Kind::WantTracks(mut wanted) => {
                 let parts = core::mem::take(&mut wanted.parts);

@@ -74,16 +74,9 @@ impl SessionSender {
     pub(crate) fn new(capacity: usize) -> (Self, Outgoing) {
         let (messages, queue) = mpsc::channel(capacity);
         let shared = Arc::new(Shared::default());
-        let sender = Self {
-            queue: messages,
-            shared: Arc::clone(&shared),
-        };
+        let sender = Self { queue: messages, shared: Arc::clone(&shared) };
         let ended = Box::pin(shared.end.clone().cancelled_owned()).fuse();
-        let outgoing = Outgoing {
-            queue,
-            ended,
-            shared,
-        };
+        let outgoing = Outgoing { queue, ended, shared };
         (sender, outgoing)
     }
 
@@ -136,9 +129,7 @@ impl SessionSender {
 
     /// Lets a record see all messages that are sent from now on.
     pub(super) fn begin_record(&self, record: PeerRecord) {
-        self.shared
-            .record
-            .get_or_init(|| Box::new(Mutex::new(record)));
+        self.shared.record.get_or_init(|| Box::new(Mutex::new(record)));
     }
 
     /// Passes the session's record and the time to `note`, if there is a record.
@@ -226,10 +217,7 @@ mod tests {
     #[tokio::test]
     async fn the_welcome_is_sent_first_and_the_newest_assignment_after_what_was_queued_before() {
         let assignment = |index| v1::Assignment {
-            generation: Some(v1::Generation {
-                index,
-                ..v1::Generation::default()
-            }),
+            generation: Some(v1::Generation { index, ..v1::Generation::default() }),
             ..v1::Assignment::default()
         };
         let (sender, mut outgoing) = SessionSender::new(2);
@@ -267,9 +255,7 @@ mod tests {
         sender.send(notice());
         sender.send(notice());
         sender.close(Closing::AfterQueue);
-        sender.close(Closing::Now(Box::new(Status::aborted(
-            "too late to say this",
-        ))));
+        sender.close(Closing::Now(Box::new(Status::aborted("too late to say this"))));
         sender.send(notice());
         assert!(outgoing.next().await.unwrap().is_ok());
         assert!(outgoing.next().await.unwrap().is_ok());

@@ -139,12 +139,8 @@ impl ShardGateway {
             AttachError::Superseded => SessionError::Superseded,
             AttachError::NoChannel => SessionError::NoChannel(channel.to_string()),
         })?;
-        let attachment = Attachment {
-            gateway: Arc::clone(self),
-            channel: channel.clone(),
-            peer,
-            number,
-        };
+        let attachment =
+            Attachment { gateway: Arc::clone(self), channel: channel.clone(), peer, number };
         Ok((attachment, admission))
     }
 
@@ -168,9 +164,7 @@ impl ShardGateway {
 
     /// Returns whether messages to a peer are still queued.
     pub(crate) fn is_behind(&self) -> bool {
-        lock(&self.sessions)
-            .welcomed()
-            .any(|session| session.sender.is_behind())
+        lock(&self.sessions).welcomed().any(|session| session.sender.is_behind())
     }
 
     /// Asks up to `most` peers to attach to another node. Returns how many it asked.
@@ -247,11 +241,7 @@ impl ShardGateway {
         let Some(ToOwner::Open { boot, opening, .. }) = first else {
             return;
         };
-        let messages = Changes {
-            gateway: Arc::clone(self),
-            opening,
-            due: None,
-        };
+        let messages = Changes { gateway: Arc::clone(self), opening, due: None };
         let key = (boot, opening);
         let opened = if node == self.this {
             let accepted = local.accept_local(self, key, messages.boxed()).await;
@@ -294,12 +284,7 @@ impl ShardGateway {
             GatewayCommand::Assign { to, assignment } => {
                 to.sender.assign(convert::assignment_out(&assignment));
             }
-            GatewayCommand::Signal {
-                to,
-                from,
-                signal,
-                optional,
-            } => {
+            GatewayCommand::Signal { to, from, signal, optional } => {
                 if !optional || to.sender.room() > 0 {
                     let peer = from.to_string();
                     to.sender.send(Kind::Signal(v1::Signal { peer, ..signal }));
@@ -353,15 +338,13 @@ impl Attachment {
 
     /// Reports that the peer has left permanently.
     pub(crate) fn leave(&self) {
-        self.gateway
-            .update(|sessions, _| sessions.leave(&self.channel, self.peer, self.number));
+        self.gateway.update(|sessions, _| sessions.leave(&self.channel, self.peer, self.number));
     }
 }
 
 impl Drop for Attachment {
     fn drop(&mut self) {
-        self.gateway
-            .update(|sessions, _| sessions.detach(&self.channel, self.peer, self.number));
+        self.gateway.update(|sessions, _| sessions.detach(&self.channel, self.peer, self.number));
     }
 }
 
@@ -375,8 +358,7 @@ impl SessionHandle {
     }
 
     fn notify(&self, kind: v1::notice::Kind) {
-        self.sender
-            .send(Kind::Notice(v1::Notice { kind: Some(kind) }));
+        self.sender.send(Kind::Notice(v1::Notice { kind: Some(kind) }));
     }
 
     fn end(&self, reason: EndReason) {
@@ -429,10 +411,7 @@ impl Stream for Changes {
             drop(sessions);
             let wait = due.map(|due| due.saturating_sub(gateway.started.elapsed()));
             self.due = wait.map(|wait| Box::pin(tokio::time::sleep(wait)));
-            let is_due = self
-                .due
-                .as_mut()
-                .is_some_and(|due| due.poll_unpin(context).is_ready());
+            let is_due = self.due.as_mut().is_some_and(|due| due.poll_unpin(context).is_ready());
             if !is_due {
                 return Poll::Pending;
             }

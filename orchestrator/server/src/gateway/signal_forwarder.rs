@@ -35,11 +35,7 @@ pub(crate) struct SignalForwarder {
 
 impl SignalForwarder {
     pub(crate) fn new(ownership: Arc<dyn Ownership>) -> Self {
-        Self {
-            ownership,
-            streams: Mutex::default(),
-            runtime: Handle::current(),
-        }
+        Self { ownership, streams: Mutex::default(), runtime: Handle::current() }
     }
 
     /// Sends a signal to a node.
@@ -89,10 +85,7 @@ fn signal_out(signal: ForwardedSignal<v1::Signal>, this: NodeId) -> wire::Forwar
         to: signal.to.0,
         gateway: this.0,
         knows_receiver: signal.knows_receiver,
-        signal: Some(v1::Signal {
-            peer: String::new(),
-            ..signal.signal
-        }),
+        signal: Some(v1::Signal { peer: String::new(), ..signal.signal }),
     }
 }
 

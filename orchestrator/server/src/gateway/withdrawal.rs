@@ -43,21 +43,17 @@ impl Admission {
                 let experiment = record.borrow().experiment;
                 let period = experiment.and_then(|it| it.next_period(now()));
                 let period = period.map(|at| {
-                    Box::pin(tokio::time::sleep(Duration::from_millis(
-                        at.abs_diff(now()),
-                    )))
+                    Box::pin(tokio::time::sleep(Duration::from_millis(at.abs_diff(now()))))
                 });
                 tokio::select! {
                     changed = record.changed() => changed.ok()?,
                     Some(()) = OptionFuture::from(period) => {}
                 }
             }
-            Some(
-                match record.borrow().refusals.refuse(&claims.id, Some(peer)) {
-                    true => Status::from(AccessError::Removed),
-                    false => SessionError::NotRolledOut.into(),
-                },
-            )
+            Some(match record.borrow().refusals.refuse(&claims.id, Some(peer)) {
+                true => Status::from(AccessError::Removed),
+                false => SessionError::NotRolledOut.into(),
+            })
         };
         let issuer = self.node.access.issuer_deleted(self.metadata.as_ref());
         let status = tokio::select! {

@@ -180,9 +180,7 @@ impl Node {
 
     async fn end(self) {
         let directory = &self.directory;
-        self.readiness
-            .set(Some("the node is stopping".to_owned()))
-            .await;
+        self.readiness.set(Some("the node is stopping".to_owned())).await;
         self.cluster.handle().hand_over().await;
         wait_until_peers_moved(directory, self.stop_grace).await;
         if !has_elsewhere(directory) {
@@ -248,10 +246,7 @@ mod tests {
 
     #[tokio::test]
     async fn temporary_data_are_removed_after_the_node_has_stopped() {
-        let config = NodeConfig {
-            listen: ([127, 0, 0, 1], 0).into(),
-            ..NodeConfig::dev()
-        };
+        let config = NodeConfig { listen: ([127, 0, 0, 1], 0).into(), ..NodeConfig::dev() };
         let node = Node::start(config).await.unwrap();
         let data = node._temporary.as_ref().unwrap().path().to_owned();
         let end = node.shutdown();

@@ -30,9 +30,7 @@ impl SelfCheck {
     }
 
     pub(super) async fn report(&mut self) {
-        let PeerDrain {
-            directory, cluster, ..
-        } = &self.drain;
+        let PeerDrain { directory, cluster, .. } = &self.drain;
         cluster.publish_sessions(u32::try_from(directory.sessions()).unwrap_or(u32::MAX));
         cluster.publish_expiry(self.expiry());
         cluster.publish_problem();
@@ -70,10 +68,7 @@ impl SelfCheck {
     /// Returns when the first of the node's certificates expires, in seconds since the Unix epoch;
     /// 0: it has none.
     fn expiry(&self) -> u64 {
-        let shown = [
-            self.certificates.as_ref(),
-            self.drain.cluster.certificates(),
-        ];
+        let shown = [self.certificates.as_ref(), self.drain.cluster.certificates()];
         let expires = shown.into_iter().flatten().map(Certificates::expires).min();
         expires.map_or(0, unix_seconds)
     }

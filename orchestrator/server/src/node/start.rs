@@ -66,11 +66,7 @@ pub(super) async fn start(
     let membership = membership(&config, &data, &key, &listening);
     let cluster = Cluster::start(membership, beside, stopping.clone()).await?;
     let place = cluster.handle();
-    let registry = Arc::new(Registry::new(
-        place.clone(),
-        &key.seal,
-        own_api_tokens(&config, &key),
-    ));
+    let registry = Arc::new(Registry::new(place.clone(), &key.seal, own_api_tokens(&config, &key)));
     let following = Arc::clone(&registry).follow_meta();
     tokio::spawn(stopping.clone().run_until_cancelled_owned(following));
     let secrets = registry.secrets().await?;
@@ -88,23 +84,13 @@ pub(super) async fn start(
     drop(listening.known.set((Arc::clone(&directory), place.clone())));
     wait_for_owners(&cluster, &directory, own_groups).await?;
     listening.waiting.set("");
-    let (registry, client) = (
-        Arc::clone(directory.registry()),
-        directory.origins().clone(),
-    );
+    let (registry, client) = (Arc::clone(directory.registry()), directory.origins().clone());
     let delivering = deliver_all(place.clone(), registry, client);
     tokio::spawn(stopping.clone().run_until_cancelled_owned(delivering));
 
     let records = config.records.as_ref().map(|wanted| {
         let (folder, prices) = (path.join("records"), config.prices.clone());
-        Records::open(
-            wanted,
-            folder,
-            prices,
-            &secrets.ticket_key,
-            &directory,
-            &place,
-        )
+        Records::open(wanted, folder, prices, &secrets.ticket_key, &directory, &place)
     });
     let records = records.transpose().map_err(StartError::Records)?;
     let shared = ServiceContext {
@@ -121,9 +107,7 @@ pub(super) async fn start(
     let servers = &mut listening.servers;
     servers.extend(nodes.map(|nodes| serve_nodes(served.nodes, nodes, &stopping)));
     servers.extend(stun.map(|stun| tokio::spawn(stun.serve(stopping.clone()))));
-    listening
-        .drain_peers(&directory, &place, &config, &stopping)
-        .await;
+    listening.drain_peers(&directory, &place, &config, &stopping).await;
     unfinished.disarm();
     Ok(Node {
         address: listening.address,

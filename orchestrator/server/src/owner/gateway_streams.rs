@@ -91,11 +91,7 @@ impl ShardOwner {
             .map_err(|_elapsed| LinkRefused::NotOwner)?;
         let opened = senders.open(gateway, opening, sender);
         let (key, cut) = opened.ok_or(LinkRefused::Stale)?;
-        let reader = GatewayReader {
-            owner: Arc::clone(self),
-            senders,
-            key,
-        };
+        let reader = GatewayReader { owner: Arc::clone(self), senders, key };
         tracing::debug!(shard = %self.shard(), %gateway, stream = key.stream, "a gateway's stream is open");
         let ended = cut.clone();
         tokio::spawn(async move {
@@ -129,11 +125,9 @@ impl GatewayReader {
                     future::join_all(to_channels.drain(..)).await;
                 }
                 match command {
-                    StreamCommand::ToChannel {
-                        channel,
-                        messages,
-                        refusals,
-                    } => to_channels.push(self.pass(channel, messages, refusals)),
+                    StreamCommand::ToChannel { channel, messages, refusals } => {
+                        to_channels.push(self.pass(channel, messages, refusals))
+                    }
                     StreamCommand::ToAll(message) => self.tell_all(message).await,
                     StreamCommand::Reply(message) => self.send(message),
                     StreamCommand::Close(gap) => {
@@ -167,9 +161,8 @@ impl GatewayReader {
 
     async fn tell_all(&self, from: FromGateway) {
         let channels = self.owner.channels();
-        let sent = channels
-            .iter()
-            .map(|actor| actor.send(OwnerEvent::Gateways(vec![from.clone()])));
+        let sent =
+            channels.iter().map(|actor| actor.send(OwnerEvent::Gateways(vec![from.clone()])));
         future::join_all(sent).await;
     }
 }
@@ -210,10 +203,7 @@ impl GatewaySenders {
         sender: GatewaySender,
     ) -> Option<(StreamKey, CancellationToken)> {
         let cut = CancellationToken::new();
-        let stream = GatewayStream {
-            sender,
-            cut: cut.clone(),
-        };
+        let stream = GatewayStream { sender, cut: cut.clone() };
         let (key, old) = lock(&self.streams).open(gateway, opening, stream)?;
         if let Some(old) = old {
             old.cut.cancel();
@@ -223,9 +213,7 @@ impl GatewaySenders {
 
     /// Ends every stream.
     pub(super) fn cut_all(&self) {
-        lock(&self.streams)
-            .close_all()
-            .for_each(|stream| stream.cut.cancel());
+        lock(&self.streams).close_all().for_each(|stream| stream.cut.cancel());
     }
 
     /// Sends a message to a gateway, or drops it if the gateway has no open stream. Never blocks,

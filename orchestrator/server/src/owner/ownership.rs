@@ -72,17 +72,11 @@ impl Clustered {
             let log = GroupLog::new(group.clone(), Arc::clone(&registry));
             (ShardId(group.id().0), Shard::follow(group, Arc::new(log)))
         };
-        Self {
-            shards: cluster.shards().iter().map(shard).collect(),
-            cluster,
-            registry,
-        }
+        Self { shards: cluster.shards().iter().map(shard).collect(), cluster, registry }
     }
 
     fn shard(&self, shard: ShardId) -> &Shard {
-        self.shards
-            .get(&shard)
-            .expect("invariant: callers only ask for existing shards")
+        self.shards.get(&shard).expect("invariant: callers only ask for existing shards")
     }
 }
 
@@ -102,11 +96,7 @@ impl Shard {
                 }
             }
         });
-        Self {
-            owner,
-            leading,
-            log,
-        }
+        Self { owner, leading, log }
     }
 }
 
@@ -185,9 +175,7 @@ impl Ownership for Clustered {
                 })
                 .collect()
         });
-        let serving = nodes
-            .into_iter()
-            .filter(|(node, _)| !self.cluster.is_stopping(node.0));
+        let serving = nodes.into_iter().filter(|(node, _)| !self.cluster.is_stopping(node.0));
         let (ids, endpoints): (Vec<_>, Vec<_>) = serving.unzip();
         // A peer needs no list that contains only the node that it is connected to.
         match ids.iter().any(|node| *node != self.this()) {

@@ -117,11 +117,8 @@ impl ShardOwner {
         let senders = Arc::new(GatewaySenders::default());
         let channels: Vec<_> = {
             let mut inner = lock(&self.inner);
-            inner.running = Some(Running {
-                term,
-                senders: Arc::clone(&senders),
-                actors: BTreeMap::new(),
-            });
+            inner.running =
+                Some(Running { term, senders: Arc::clone(&senders), actors: BTreeMap::new() });
             inner.channels.values().filter_map(Weak::upgrade).collect()
         };
         for channel in channels {
@@ -143,10 +140,7 @@ impl ShardOwner {
         for actor in running.actors.values() {
             actor.ended.cancel();
         }
-        let ends = running
-            .actors
-            .values()
-            .map(|actor| actor.handle.stop(false));
+        let ends = running.actors.values().map(|actor| actor.handle.stop(false));
         futures::future::join_all(ends).await;
         tracing::info!(
             shard = self.shard.0,
@@ -159,9 +153,7 @@ impl ShardOwner {
     pub(crate) async fn add(&self, channel: &Arc<Channel>) {
         let _changing = self.changing.lock().await;
         let id = channel.id.clone();
-        lock(&self.inner)
-            .channels
-            .insert(id, Arc::downgrade(channel));
+        lock(&self.inner).channels.insert(id, Arc::downgrade(channel));
         if self.term().is_some() {
             self.start(channel);
         }
@@ -232,9 +224,7 @@ impl ShardOwner {
         let ended = CancellationToken::new();
         channel.run_feeds(handle.clone(), ended.clone());
         if let Some(running) = &mut lock(&self.inner).running {
-            running
-                .actors
-                .insert(channel.id.clone(), Actor { handle, ended });
+            running.actors.insert(channel.id.clone(), Actor { handle, ended });
         }
     }
 

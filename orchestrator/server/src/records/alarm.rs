@@ -64,8 +64,6 @@ async fn look(
     records.directory.update(&channel.id, "", turn_off).await?;
     tracing::warn!(channel = %channel.id, result = result.summary, "the trees are off for new viewers, because they were worse in the experiment");
     let what = "an experiment turned the trees off for new viewers of channel";
-    let event = access
-        .this_node()
-        .event_in("channel.updated", what, &channel.id);
+    let event = access.this_node().event_in("channel.updated", what, &channel.id);
     Ok(records.directory.registry().record(event).await?)
 }

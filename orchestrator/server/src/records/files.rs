@@ -58,9 +58,7 @@ impl Records {
         let names = without_merged(&places.keys().cloned().collect());
         let fetch =
             |name: FileName| async { (self.fetch(&name, places[&name].clone()).await, name) };
-        let mut files = futures::stream::iter(names)
-            .map(fetch)
-            .buffered(FETCHED_AHEAD);
+        let mut files = futures::stream::iter(names).map(fetch).buffered(FETCHED_AHEAD);
         while let Some((content, name)) = files.next().await {
             let content = content?;
             let added =
@@ -84,10 +82,8 @@ impl Records {
         span: &Range<i64>,
     ) -> Result<(BTreeMap<FileName, Option<Client>>, Vec<String>), ReportError> {
         let this = self.directory.ownership().this();
-        let all: Vec<NodeId> = self
-            .cluster
-            .meta()
-            .read(|_, state| state.nodes().keys().copied().collect());
+        let all: Vec<NodeId> =
+            self.cluster.meta().read(|_, state| state.nodes().keys().copied().collect());
         let others = all.into_iter().filter(|node| *node != this);
         let request = nodes::ListRecordFilesRequest {
             table: table.name().to_owned(),
@@ -132,19 +128,14 @@ impl Records {
     ) -> Result<BTreeSet<FileName>, StoreError> {
         // If this fails, the report lacks the last seconds, and the log says why.
         self.flush().await;
-        self.recorder
-            .store()
-            .list(table, channel.as_str(), span.start, span.end)
-            .await
+        self.recorder.store().list(table, channel.as_str(), span.start, span.end).await
     }
 
     async fn fetch(&self, name: &FileName, place: Option<Client>) -> Result<Bytes, ReportError> {
         let Some(mut client) = place else {
             return Ok(self.recorder.store().get(name).await?);
         };
-        let request = nodes::ReadRecordFileRequest {
-            name: name.to_string(),
-        };
+        let request = nodes::ReadRecordFileRequest { name: name.to_string() };
         match client.read_record_file(request).await {
             Ok(answer) => Ok(answer.into_inner().content),
             Err(status) if status.code() == Code::NotFound => Err(StoreError::Missing.into()),
@@ -162,20 +153,11 @@ impl RecordFileService for FileService {
         &self,
         request: Request<nodes::ListRecordFilesRequest>,
     ) -> Result<Response<nodes::ListRecordFilesResponse>, Status> {
-        let (records, wanted) = (
-            self.0.as_ref().ok_or(ReportError::Off)?,
-            request.into_inner(),
-        );
+        let (records, wanted) = (self.0.as_ref().ok_or(ReportError::Off)?, request.into_inner());
         let named = Table::named(&wanted.table).zip(wanted.channel.parse().ok());
         let (table, channel) = named.ok_or(ReportError::Store(StoreError::Missing))?;
-        let listed = records
-            .list(table, &channel, &(wanted.start_ms..wanted.end_ms))
-            .await;
-        let names = listed
-            .map_err(ReportError::from)?
-            .iter()
-            .map(FileName::to_string)
-            .collect();
+        let listed = records.list(table, &channel, &(wanted.start_ms..wanted.end_ms)).await;
+        let names = listed.map_err(ReportError::from)?.iter().map(FileName::to_string).collect();
         Ok(Response::new(nodes::ListRecordFilesResponse { names }))
     }
 

@@ -26,20 +26,14 @@ impl Records {
         given_bps: Option<u64>,
     ) -> Result<v1::Forecast, ReportError> {
         let begin = || {
-            ReportReading::new(
-                span.clone(),
-                &["money".to_owned()],
-                self.prices(channel.as_str()),
-            )
+            ReportReading::new(span.clone(), &["money".to_owned()], self.prices(channel.as_str()))
         };
         let (usage, mut warnings) = self.read(channel, &span, begin).await?;
         let total = usage.report(channel.as_str(), 0).total;
         if total.as_ref().is_none_or(|it| it.bytes_received == 0) {
             return Err(ReportError::NoAudience);
         }
-        let (traffic, _) = self
-            .read(channel, &span, || Traffic::new(span.clone()))
-            .await?;
+        let (traffic, _) = self.read(channel, &span, || Traffic::new(span.clone())).await?;
         let (audiences, _) = self.read(channel, &span, || traffic.audiences()).await?;
         warnings.extend(audiences.assumptions(given_bps));
         let planned = self.compute(move || {
@@ -60,23 +54,15 @@ impl Records {
 
 fn offload(audiences: &Audiences, policy: &Policy, uploads: Uploads) -> f64 {
     let moments = audiences.each();
-    let each = moments
-        .iter()
-        .map(|viewers| offload_of(viewers, policy, uploads));
+    let each = moments.iter().map(|viewers| offload_of(viewers, policy, uploads));
     each.sum::<f64>() / moments.len().max(1) as f64 * (1.0 - audiences.joining())
 }
 
 /// Returns the offload of the viewers of one moment.
 fn offload_of(viewers: &[SampledViewer], policy: &Policy, uploads: Uploads) -> f64 {
     let mut renditions = BTreeMap::<_, Vec<_>>::new();
-    for viewer in viewers
-        .iter()
-        .filter(|it| it.consent != "off" && it.rate_bps > 0)
-    {
-        renditions
-            .entry(&viewer.rendition)
-            .or_default()
-            .push(viewer);
+    for viewer in viewers.iter().filter(|it| it.consent != "off" && it.rate_bps > 0) {
+        renditions.entry(&viewer.rendition).or_default().push(viewer);
     }
     let mut largest: Vec<_> = renditions.into_values().collect();
     largest.sort_by_key(|viewers| std::cmp::Reverse(viewers.len()));
@@ -85,9 +71,7 @@ fn offload_of(viewers: &[SampledViewer], policy: &Policy, uploads: Uploads) -> f
         viewers.sort_by_key(|it| it.rate_bps);
         let track = TrackInfo {
             index: TrackIndex(index),
-            name: format!("r{index}")
-                .parse()
-                .expect("invariant: this is the name of a track"),
+            name: format!("r{index}").parse().expect("invariant: this is the name of a track"),
             rate_bps: viewers[viewers.len() / 2].rate_bps,
             default: index == 0,
             rendition: true,

@@ -60,12 +60,7 @@ impl Records {
         let store = Store::open(config.target.as_ref().unwrap_or(&Target::Folder(folder)))?;
         let run = u32::from_le_bytes(secret::random());
         Ok(Arc::new(Self {
-            recorder: Arc::new(Recorder::new(
-                store,
-                directory.ownership().this().0,
-                run,
-                key,
-            )),
+            recorder: Arc::new(Recorder::new(store, directory.ownership().this().0, run, key)),
             cmcd: Mutex::default(),
             retention: config.retention,
             prices,
@@ -129,11 +124,8 @@ impl Records {
 
     /// Returns the prices of a channel, which may no longer exist.
     pub(crate) fn prices(&self, channel: &str) -> Option<Prices> {
-        let own = self
-            .directory
-            .find(channel)
-            .ok()
-            .and_then(|it| it.record.borrow().prices.clone());
+        let own =
+            self.directory.find(channel).ok().and_then(|it| it.record.borrow().prices.clone());
         own.or_else(|| self.prices.clone())
     }
 

@@ -56,11 +56,7 @@ impl PeerRecord {
             let source = source_of(Some(&convert::source_out(edge.source)));
             ((edge.track.to_string(), edge.stripe.into()), source)
         });
-        let consent = if opened.role == PeerRole::Consumer {
-            "receive"
-        } else {
-            "share"
-        };
+        let consent = if opened.role == PeerRole::Consumer { "receive" } else { "share" };
         let minute = Minute {
             measured: Measurement {
                 consent: consent.to_owned(),
@@ -131,13 +127,7 @@ impl PeerRecord {
     }
 
     fn write(&mut self, last: bool) {
-        let Some(Minute {
-            measured,
-            written,
-            heard,
-            ..
-        }) = &mut self.minute
-        else {
+        let Some(Minute { measured, written, heard, .. }) = &mut self.minute else {
             return;
         };
         if let Some((track, _)) = self.sources.keys().next() {
@@ -150,10 +140,8 @@ impl PeerRecord {
 
     fn change_sources(&mut self, sources: BTreeMap<(String, u32), Source>, now: i64) {
         let before = std::mem::replace(&mut self.sources, sources);
-        let ended = before
-            .keys()
-            .filter(|it| !self.sources.contains_key(it))
-            .map(|it| (it, &Source::None));
+        let ended =
+            before.keys().filter(|it| !self.sources.contains_key(it)).map(|it| (it, &Source::None));
         for (stripe, source) in self.sources.iter().chain(ended) {
             if self.is_open && before.get(stripe).unwrap_or(&Source::None) != source {
                 self.note(stripe, *source, true, now);
@@ -169,22 +157,17 @@ impl PeerRecord {
     }
 
     fn note(&self, (track, stripe): &(String, u32), source: Source, changed: bool, time: i64) {
-        let change = ParentChange {
-            connected: self.connected,
-            track,
-            stripe: *stripe,
-            source,
-            changed,
-        };
+        let change =
+            ParentChange { connected: self.connected, track, stripe: *stripe, source, changed };
         self.recorder.parent(&self.viewer, change, time);
     }
 }
 
 fn source_of(source: Option<&v1::Source>) -> Source {
     match source.and_then(|it| it.kind.as_ref()) {
-        Some(source::Kind::Peer(id)) => id
-            .parse()
-            .map_or(Source::None, |id: PeerId| Source::Peer(id.0)),
+        Some(source::Kind::Peer(id)) => {
+            id.parse().map_or(Source::None, |id: PeerId| Source::Peer(id.0))
+        }
         Some(source::Kind::Cdn(_)) => Source::Cdn,
         None => Source::None,
     }
@@ -199,9 +182,7 @@ fn totals(report: &v1::Report, first: &v1::Report, age_ms: u64) -> PlaybackTotal
         stalls: report.stalls.saturating_sub(first.stalls).into(),
         stall_ms,
         bytes_from_cdn: report.bytes_from_cdn.saturating_sub(first.bytes_from_cdn),
-        bytes_from_peers: report
-            .bytes_from_peers
-            .saturating_sub(first.bytes_from_peers),
+        bytes_from_peers: report.bytes_from_peers.saturating_sub(first.bytes_from_peers),
         bytes_to_peers: report.bytes_to_peers.saturating_sub(first.bytes_to_peers),
     }
 }

@@ -61,8 +61,5 @@ async fn scrape(State(admin): State<Admin>) -> impl IntoResponse {
         now.events(directory.registry());
     }
     admin.metrics.run_upkeep();
-    (
-        [(header::CONTENT_TYPE, "text/plain; version=0.0.4")],
-        admin.metrics.render() + &now.render(),
-    )
+    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], admin.metrics.render() + &now.render())
 }

@@ -82,12 +82,10 @@ impl Limiter {
         let Some(address) = client else {
             return Ok(());
         };
-        self.rates
-            .check_key(&network_of(address))
-            .map_err(|refused| {
-                metrics::call_refused("rate");
-                status::too_many_calls(refused.wait_time_from(self.clock.now()))
-            })
+        self.rates.check_key(&network_of(address)).map_err(|refused| {
+            metrics::call_refused("rate");
+            status::too_many_calls(refused.wait_time_from(self.clock.now()))
+        })
     }
 }
 
@@ -158,11 +156,7 @@ mod tests {
             proxies: vec!["10.0.0.0/8".parse().unwrap()],
             ..LocalityConfig::default()
         };
-        Arc::new(Limiter::new(
-            limits,
-            Arc::new(Locator::new(config, [0; 32])),
-            |_| false,
-        ))
+        Arc::new(Limiter::new(limits, Arc::new(Locator::new(config, [0; 32])), |_| false))
     }
 
     async fn answer(limiter: &Arc<Limiter>, work: Duration) -> Code {
@@ -181,59 +175,32 @@ mod tests {
         let mut request = Request::new(Body::empty());
         let connection = ConnectionInfo::from_address(from.parse().unwrap());
         request.extensions_mut().insert(connection);
-        request
-            .headers_mut()
-            .insert(FORWARDED, forwarded.parse().unwrap());
+        request.headers_mut().insert(FORWARDED, forwarded.parse().unwrap());
         let response = service.oneshot(request).await.unwrap();
         Status::from_header_map(response.headers()).map_or(Code::Ok, |status| status.code())
     }
 
     #[tokio::test]
     async fn calls_beyond_the_limits_of_rate_number_and_time_are_refused() {
-        let limits = Limits {
-            calls_per_second_per_address: 1,
-            ..Limits::default()
-        };
+        let limits = Limits { calls_per_second_per_address: 1, ..Limits::default() };
         let limiter = limiter_with(&limits);
         assert_eq!(answer(&limiter, Duration::ZERO).await, Code::Ok);
-        assert_eq!(
-            answer(&limiter, Duration::ZERO).await,
-            Code::Ok,
-            "a burst is allowed"
-        );
-        assert_eq!(
-            answer(&limiter, Duration::ZERO).await,
-            Code::ResourceExhausted
-        );
+        assert_eq!(answer(&limiter, Duration::ZERO).await, Code::Ok, "a burst is allowed");
+        assert_eq!(answer(&limiter, Duration::ZERO).await, Code::ResourceExhausted);
 
-        let limits = Limits {
-            call_timeout: Duration::from_millis(10),
-            ..Limits::default()
-        };
+        let limits = Limits { call_timeout: Duration::from_millis(10), ..Limits::default() };
         let slow = Duration::from_secs(3600);
-        assert_eq!(
-            answer(&limiter_with(&limits), slow).await,
-            Code::DeadlineExceeded
-        );
+        assert_eq!(answer(&limiter_with(&limits), slow).await, Code::DeadlineExceeded);
 
-        let limiter = limiter_with(&Limits {
-            max_concurrent_calls: 1,
-            ..Limits::default()
-        });
+        let limiter = limiter_with(&Limits { max_concurrent_calls: 1, ..Limits::default() });
         let held = limiter.calls.try_acquire().unwrap();
-        assert_eq!(
-            answer(&limiter, Duration::ZERO).await,
-            Code::ResourceExhausted
-        );
+        assert_eq!(answer(&limiter, Duration::ZERO).await, Code::ResourceExhausted);
         drop(held);
         assert_eq!(answer(&limiter, Duration::ZERO).await, Code::Ok);
     }
     #[tokio::test]
     async fn viewers_behind_a_proxy_have_separate_rate_limits() {
-        let limits = Limits {
-            calls_per_second_per_address: 1,
-            ..Limits::default()
-        };
+        let limits = Limits { calls_per_second_per_address: 1, ..Limits::default() };
         let limiter = limiter_with(&limits);
         let call = async |from: &str, forwarded: &str| {
             answer_to(&limiter, Duration::ZERO, from, forwarded).await

@@ -189,13 +189,8 @@ pub(crate) fn routes(
         origins: config.web_origins.clone(),
         cluster: shared.cluster.clone(),
     };
-    let public = web::public(
-        public,
-        measurements.cmcd_route(),
-        Arc::clone(access),
-        limiter,
-        allowed,
-    );
+    let public =
+        web::public(public, measurements.cmcd_route(), Arc::clone(access), limiter, allowed);
     let from_nodes = from_fn_with_state(Arc::clone(access), authorize_forwarded);
     Ok(ListenerRoutes {
         public: public.merge(pages::router()),
@@ -212,9 +207,7 @@ fn common_services(
 ) -> Routes {
     let directory = shared.directory;
     let channels = ChannelApi::new(directory, access, shared.stopping.clone());
-    let topology = TopologyApi {
-        directory: Arc::clone(directory),
-    };
+    let topology = TopologyApi { directory: Arc::clone(directory) };
     let cluster = ClusterApi {
         cluster: shared.cluster.clone(),
         directory: Arc::clone(directory),
@@ -229,10 +222,7 @@ fn common_services(
         locator: Arc::clone(locator),
         records: shared.records.clone(),
     });
-    let reports = ReportApi {
-        directory: Arc::clone(directory),
-        records: shared.records.clone(),
-    };
+    let reports = ReportApi { directory: Arc::clone(directory), records: shared.records.clone() };
     Routes::new(service!(ChannelServiceServer, channels, MAX_BATCH))
         .add_service(service!(TopologyServiceServer, topology, MAX_REQUEST))
         .add_service(service!(ReportServiceServer, reports, MAX_REQUEST))
@@ -245,14 +235,10 @@ fn common_services(
 /// Returns the services for other nodes.
 fn services_for_nodes(common: Routes, shared: &ServiceContext<'_>) -> Routes {
     let directory = shared.directory;
-    let links = LinkService {
-        directory: Arc::clone(directory),
-    };
+    let links = LinkService { directory: Arc::clone(directory) };
     common
         .add_service(SignerServiceServer::new(SignerApi::new(directory, None)))
-        .add_service(RecordFileServiceServer::new(FileService(
-            shared.records.clone(),
-        )))
+        .add_service(RecordFileServiceServer::new(FileService(shared.records.clone())))
         .add_service(GatewayLinkServiceServer::new(links))
 }
 
@@ -263,9 +249,7 @@ fn public_services(
     shared: &ServiceContext<'_>,
 ) -> Result<Routes, StartError> {
     let signer = SignerApi::new(shared.directory, Some(Arc::clone(access)));
-    let api_tokens = AccessApi {
-        access: Arc::clone(access),
-    };
+    let api_tokens = AccessApi { access: Arc::clone(access) };
     let events = EventApi {
         registry: Arc::clone(shared.directory.registry()),
         stopping: shared.stopping.clone(),

@@ -53,36 +53,22 @@ struct Pages {
     files: &'static [File],
 }
 
-const DASHBOARD: Pages = Pages {
-    policy: DASHBOARD_POLICY,
-    files: DASHBOARD_FILES,
-};
+const DASHBOARD: Pages = Pages { policy: DASHBOARD_POLICY, files: DASHBOARD_FILES };
 
-const PLAYER: Pages = Pages {
-    policy: PLAYER_POLICY,
-    files: PLAYER_FILES,
-};
+const PLAYER: Pages = Pages { policy: PLAYER_POLICY, files: PLAYER_FILES };
 
 /// Returns the routes `/` and `/watch/{channel}`, those of the assets that these pages load, and
 /// those of the script for any player.
 pub(crate) fn router() -> Router {
     let assets = |pages: &'static Pages| {
-        get(
-            move |Path(path): Path<String>, headers: HeaderMap| async move {
-                pages.asset(&format!("assets/{path}"), &headers)
-            },
-        )
+        get(move |Path(path): Path<String>, headers: HeaderMap| async move {
+            pages.asset(&format!("assets/{path}"), &headers)
+        })
     };
     Router::new()
-        .route(
-            "/",
-            get(async |headers: HeaderMap| DASHBOARD.page(&headers)),
-        )
+        .route("/", get(async |headers: HeaderMap| DASHBOARD.page(&headers)))
         .route("/assets/{*path}", assets(&DASHBOARD))
-        .route(
-            "/watch/{channel}",
-            get(async |headers: HeaderMap| PLAYER.page(&headers)),
-        )
+        .route("/watch/{channel}", get(async |headers: HeaderMap| PLAYER.page(&headers)))
         .route("/player/assets/{*path}", assets(&PLAYER))
         .route("/espalier.js", script(SCRIPT))
         .route("/espalier-worker.js", script("assets/espalier-worker.js"))
@@ -91,10 +77,8 @@ pub(crate) fn router() -> Router {
 
 /// Serves a script that pages of any origin may load, also with an integrity check.
 fn script(path: &'static str) -> MethodRouter {
-    let open = [
-        ("access-control-allow-origin", "*"),
-        ("cross-origin-resource-policy", "cross-origin"),
-    ];
+    let open =
+        [("access-control-allow-origin", "*"), ("cross-origin-resource-policy", "cross-origin")];
     get(move |headers: HeaderMap| async move { (open, PLAYER.asset(path, &headers)) })
 }
 
@@ -203,11 +187,7 @@ mod tests {
     #[test]
     fn both_pages_are_embedded_with_their_files() {
         for (pages, prefix) in [(&DASHBOARD, "/"), (&PLAYER, "/player/")] {
-            let (_, page) = pages
-                .files
-                .iter()
-                .find(|(path, _)| *path == "index.html")
-                .unwrap();
+            let (_, page) = pages.files.iter().find(|(path, _)| *path == "index.html").unwrap();
             let page = String::from_utf8(plain(page).unwrap()).unwrap();
             let loaded = page.split('"').filter_map(|it| it.strip_prefix(prefix));
             let loaded: Vec<&str> = loaded.filter(|it| it.starts_with("assets/")).collect();
@@ -242,10 +222,7 @@ mod tests {
         let (head, body) = response.await.unwrap().into_parts();
         assert_eq!(head.headers["access-control-allow-origin"], "*");
         let hash = Sha384::digest(axum::body::to_bytes(body, usize::MAX).await.unwrap());
-        assert_eq!(
-            script_integrity(),
-            format!("sha384-{}", STANDARD.encode(hash))
-        );
+        assert_eq!(script_integrity(), format!("sha384-{}", STANDARD.encode(hash)));
     }
 
     #[test]

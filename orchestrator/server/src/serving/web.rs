@@ -110,17 +110,9 @@ mod tests {
     fn the_origin_of_a_nodes_pages_follows_from_its_address() {
         let table = [
             ("https://node.example", "https://node.example:443", true),
-            (
-                "https://node.example:7300",
-                "https://node.example:7300/",
-                true,
-            ),
+            ("https://node.example:7300", "https://node.example:7300/", true),
             ("https://node.example", "http://node.example", false),
-            (
-                "https://node.example.evil.test",
-                "https://node.example",
-                false,
-            ),
+            ("https://node.example.evil.test", "https://node.example", false),
             ("null", "no address", false),
         ];
         for (origin, address, same) in table {

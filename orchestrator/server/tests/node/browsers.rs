@@ -54,10 +54,7 @@ impl Page {
             request = request.header("authorization", format!("Bearer {}", self.token));
         }
         let response = within(request.body(body).send()).await.unwrap();
-        Answers {
-            response,
-            bytes: Vec::new(),
-        }
+        Answers { response, bytes: Vec::new() }
     }
 
     pub(crate) async fn unary<T: Message + Default>(
@@ -72,14 +69,8 @@ impl Page {
     }
 
     pub(crate) async fn attach(&self, open: v1::Open) -> Attached {
-        let answers = self
-            .call(ATTACH, v1::AttachRequest { open: Some(open) })
-            .await;
-        let mut attached = Attached {
-            answers,
-            welcome: v1::Welcome::default(),
-            sequence: 1,
-        };
+        let answers = self.call(ATTACH, v1::AttachRequest { open: Some(open) }).await;
+        let mut attached = Attached { answers, welcome: v1::Welcome::default(), sequence: 1 };
         let Kind::Welcome(welcome) = attached.receive().await.unwrap() else {
             panic!("the first message is not Welcome")
         };
@@ -88,9 +79,7 @@ impl Page {
     }
 
     async fn send(&self, session: &Attached, messages: Vec<FromPeer>) -> Result<u64, Status> {
-        let messages = messages
-            .into_iter()
-            .map(|kind| v1::PeerMessage { kind: Some(kind) });
+        let messages = messages.into_iter().map(|kind| v1::PeerMessage { kind: Some(kind) });
         let call = v1::SendRequest {
             session: session.welcome.session.clone(),
             sequence: session.sequence,
@@ -120,11 +109,7 @@ impl Answers {
             Some((name.parse().ok()?, value.trim().parse().ok()?))
         });
         let status = Status::from_header_map(&trailers.collect()).unwrap();
-        if status.code() == Code::Ok {
-            Ok(None)
-        } else {
-            Err(status)
-        }
+        if status.code() == Code::Ok { Ok(None) } else { Err(status) }
     }
 
     async fn frame(&mut self) -> Option<(u8, Vec<u8>)> {
@@ -177,10 +162,7 @@ impl Attached {
 }
 
 fn report(bytes: u64) -> FromPeer {
-    FromPeer::Report(v1::Report {
-        bytes_from_cdn: bytes,
-        ..v1::Report::default()
-    })
+    FromPeer::Report(v1::Report { bytes_from_cdn: bytes, ..v1::Report::default() })
 }
 
 fn flowing(assignment: &v1::Assignment) -> Vec<FromPeer> {
@@ -203,20 +185,12 @@ async fn the_api_answers_pages_over_http_1() {
     let node = TestNode::dev().await;
     node.create("news", &no_origin()).await;
     let page = Page::of(&node, &node.token);
-    let get = v1::GetChannelRequest {
-        name: "channels/news".to_owned(),
-    };
-    let channel: v1::Channel = page
-        .unary("espalier.v1.ChannelService/GetChannel", get.clone())
-        .await
-        .unwrap();
+    let get = v1::GetChannelRequest { name: "channels/news".to_owned() };
+    let channel: v1::Channel =
+        page.unary("espalier.v1.ChannelService/GetChannel", get.clone()).await.unwrap();
     assert_eq!(channel.name, "channels/news");
-    let watch = v1::WatchChannelRequest {
-        name: "channels/news".to_owned(),
-    };
-    let mut states = page
-        .call("espalier.v1.ChannelService/WatchChannel", watch)
-        .await;
+    let watch = v1::WatchChannelRequest { name: "channels/news".to_owned() };
+    let mut states = page.call("espalier.v1.ChannelService/WatchChannel", watch).await;
     let headers = states.response.headers().clone();
     assert_eq!(headers["access-control-allow-origin"], PAGE);
     assert_eq!(headers["content-type"], "application/grpc-web+proto");
@@ -229,13 +203,9 @@ async fn the_api_answers_pages_over_http_1() {
         .await
         .unwrap_err();
     assert_refused(&refused, Code::Unauthenticated, "TOKEN_MISSING");
-    let none = v1::GetChannelRequest {
-        name: "channels/none".to_owned(),
-    };
-    let missing = page
-        .unary::<v1::Channel>("espalier.v1.ChannelService/GetChannel", none)
-        .await
-        .unwrap_err();
+    let none = v1::GetChannelRequest { name: "channels/none".to_owned() };
+    let missing =
+        page.unary::<v1::Channel>("espalier.v1.ChannelService/GetChannel", none).await.unwrap_err();
     assert_refused(&missing, Code::NotFound, "CHANNEL_NOT_FOUND");
     drop(states);
     node.node.shutdown().await;
@@ -244,10 +214,7 @@ async fn the_api_answers_pages_over_http_1() {
 #[tokio::test]
 async fn a_page_can_read_the_error_for_too_many_calls() {
     let node = TestNode::start(NodeConfig {
-        limits: Limits {
-            calls_per_second_per_address: 1,
-            ..Limits::default()
-        },
+        limits: Limits { calls_per_second_per_address: 1, ..Limits::default() },
         ..NodeConfig::dev()
     })
     .await;
@@ -255,9 +222,7 @@ async fn a_page_can_read_the_error_for_too_many_calls() {
     let page = Page::of(&node, "");
     let list = v1::ListChannelsRequest::default();
     let refused = until(|| async {
-        let mut answers = page
-            .call("espalier.v1.ChannelService/ListChannels", list.clone())
-            .await;
+        let mut answers = page.call("espalier.v1.ChannelService/ListChannels", list.clone()).await;
         let headers = answers.response.headers().clone();
         let refused = answers.next::<v1::ListChannelsResponse>().await.err()?;
         (refused.code() != Code::Unauthenticated).then_some((refused, headers))
@@ -282,11 +247,9 @@ async fn only_pages_of_allowed_origins_get_cors_headers() {
         (WebOrigins::Any, "https://evil.test", true),
     ];
     for (web_origins, origin, admitted) in table {
-        let node = TestNode::start(NodeConfig {
-            web_origins: web_origins.clone(),
-            ..NodeConfig::dev()
-        })
-        .await;
+        let node =
+            TestNode::start(NodeConfig { web_origins: web_origins.clone(), ..NodeConfig::dev() })
+                .await;
         let page = Page::of(&node, "");
         let asked = page
             .http
@@ -305,12 +268,7 @@ async fn only_pages_of_allowed_origins_get_cors_headers() {
         assert_eq!(given, admitted.then(|| origin.to_owned()), "{case}");
         let headers = answer.headers()["access-control-allow-headers"].to_str();
         let headers = headers.unwrap().to_owned();
-        for needed in [
-            "authorization",
-            "content-type",
-            "grpc-timeout",
-            "x-grpc-web",
-        ] {
+        for needed in ["authorization", "content-type", "grpc-timeout", "x-grpc-web"] {
             assert!(headers.contains(needed), "{headers}");
         }
         assert_eq!(answer.headers()["access-control-allow-methods"], "POST");
@@ -324,12 +282,8 @@ async fn only_pages_of_allowed_origins_get_cors_headers() {
 async fn a_cluster_is_watched_without_asking_twice() {
     let node = TestNode::dev().await;
     let page = Page::of(&node, &node.token);
-    let mut states = page
-        .call(
-            "espalier.v1.ClusterService/WatchCluster",
-            v1::WatchClusterRequest {},
-        )
-        .await;
+    let mut states =
+        page.call("espalier.v1.ClusterService/WatchCluster", v1::WatchClusterRequest {}).await;
     let first: v1::Cluster = states.next().await.unwrap().unwrap();
     assert_eq!(first.nodes.len(), 1);
     node.create("news", &no_origin()).await;
@@ -375,9 +329,7 @@ async fn a_page_and_a_native_peer_are_peers_of_one_tree() {
 
     let mut native = node.peer(open("news", 2)).await;
     assert!(native.welcome.session.is_empty(), "a stream has no name");
-    let theirs = native
-        .assigned(|assignment| !assignment.tracks.is_empty())
-        .await;
+    let theirs = native.assigned(|assignment| !assignment.tracks.is_empty()).await;
     let source = theirs.tracks[0].source.clone().and_then(|it| it.kind);
     assert_eq!(source, Some(v1::source::Kind::Peer(hex(1))));
 
@@ -396,10 +348,7 @@ async fn a_page_and_a_native_peer_are_peers_of_one_tree() {
         }
     };
     assert_eq!(received.peer, hex(2));
-    browser.sequence = page
-        .send(&browser, vec![signal(2, "from a page")])
-        .await
-        .unwrap();
+    browser.sequence = page.send(&browser, vec![signal(2, "from a page")]).await.unwrap();
     let received = loop {
         if let Kind::Signal(signal) = native.receive().await.unwrap() {
             break signal;
@@ -407,9 +356,7 @@ async fn a_page_and_a_native_peer_are_peers_of_one_tree() {
     };
     assert_eq!(received.peer, hex(1));
 
-    let left = page
-        .send(&browser, vec![FromPeer::Leave(v1::Leave {})])
-        .await;
+    let left = page.send(&browser, vec![FromPeer::Leave(v1::Leave {})]).await;
     assert_eq!(left.unwrap(), browser.sequence + 1);
     assert_eq!(browser.end().await.code(), Code::Ok);
     until(|| async { (!node.nodes("news").await.contains_key(&hex(1))).then_some(()) }).await;
@@ -425,15 +372,8 @@ async fn repeated_messages_are_handled_once() {
     let page = Page::of(&node, &token);
     let mut browser = page.attach(open("news", 1)).await;
     browser.assignment().await;
-    assert_eq!(
-        page.send(&browser, vec![report(1), report(2)])
-            .await
-            .unwrap(),
-        3
-    );
-    let again = page
-        .send(&browser, vec![report(1), report(2), report(3)])
-        .await;
+    assert_eq!(page.send(&browser, vec![report(1), report(2)]).await.unwrap(), 3);
+    let again = page.send(&browser, vec![report(1), report(2), report(3)]).await;
     assert_eq!(again.unwrap(), 4);
     let seen = |node: &v1::Node| node.health.is_some_and(|health| health.bytes_from_cdn == 3);
     node.node_when("news", 1, seen).await;
@@ -446,17 +386,9 @@ async fn repeated_messages_are_handled_once() {
     page.send(&browser, vec![wrong]).await.unwrap();
     let session = browser.welcome.session.clone();
     assert_invalid(&browser.end().await, &["acknowledge.generation"]);
-    let call = v1::SendRequest {
-        session,
-        sequence: 5,
-        messages: Vec::new(),
-    };
-    let gone = until(|| async {
-        page.unary::<v1::SendResponse>(SEND, call.clone())
-            .await
-            .err()
-    })
-    .await;
+    let call = v1::SendRequest { session, sequence: 5, messages: Vec::new() };
+    let gone =
+        until(|| async { page.unary::<v1::SendResponse>(SEND, call.clone()).await.err() }).await;
     assert_refused(&gone, Code::NotFound, "SESSION_ENDED");
     node.node.shutdown().await;
 }
@@ -471,8 +403,7 @@ async fn a_page_that_is_cut_off_resumes_with_its_ticket() {
     let mut first = page.attach(open("news", 1)).await;
     let assignment = first.assignment().await;
     first.sequence = page.send(&first, flowing(&assignment)).await.unwrap();
-    node.node_when("news", 1, |node| node.state() == v1::NodeState::Active)
-        .await;
+    node.node_when("news", 1, |node| node.state() == v1::NodeState::Active).await;
 
     let old = v1::SendRequest {
         session: first.welcome.session.clone(),
@@ -487,23 +418,14 @@ async fn a_page_that_is_cut_off_resumes_with_its_ticket() {
     assert_refused(&gone, Code::NotFound, "SESSION_ENDED");
 
     let refused = page
-        .call(
-            ATTACH,
-            v1::AttachRequest {
-                open: Some(open("news", 1)),
-            },
-        )
+        .call(ATTACH, v1::AttachRequest { open: Some(open("news", 1)) })
         .await
         .next::<v1::NodeMessage>()
         .await
         .unwrap_err();
     assert_refused(&refused, Code::AlreadyExists, "PEER_ATTACHED");
     let mut second = page
-        .attach(v1::Open {
-            ticket,
-            generation: assignment.generation,
-            ..open("news", 1)
-        })
+        .attach(v1::Open { ticket, generation: assignment.generation, ..open("news", 1) })
         .await;
     assert_ne!(second.welcome.session, Vec::<u8>::new());
     node.node_when("news", 1, |node| node.session).await;
@@ -542,10 +464,7 @@ async fn the_session_of_a_page_ends_when_the_rollout_is_reduced() {
     let goes = page.attach(open("news", high)).await;
     let native = node.peer(open("news", 99)).await;
     let rollout = async |percent| {
-        let policy = v1::Policy {
-            rollout_percent: Some(percent),
-            ..v1::Policy::default()
-        };
+        let policy = v1::Policy { rollout_percent: Some(percent), ..v1::Policy::default() };
         let request = v1::UpdateChannelRequest {
             channel: Some(v1::Channel {
                 name: "channels/news".to_owned(),
@@ -559,26 +478,16 @@ async fn the_session_of_a_page_ends_when_the_rollout_is_reduced() {
         node.channels().update_channel(request).await.unwrap();
     };
     rollout(50).await;
-    assert_refused(
-        &goes.end().await,
-        Code::FailedPrecondition,
-        "NOT_ROLLED_OUT",
-    );
+    assert_refused(&goes.end().await, Code::FailedPrecondition, "NOT_ROLLED_OUT");
     until(|| async { (!node.nodes("news").await.contains_key(&hex(high))).then_some(()) }).await;
-    let late = v1::AttachRequest {
-        open: Some(open("news", high)),
-    };
+    let late = v1::AttachRequest { open: Some(open("news", high)) };
     let mut late = page.call(ATTACH, late).await;
     let refused = late.next::<v1::NodeMessage>().await.unwrap_err();
     assert_refused(&refused, Code::FailedPrecondition, "NOT_ROLLED_OUT");
     stays.sequence = page.send(&stays, vec![report(1)]).await.unwrap();
 
     rollout(0).await;
-    assert_refused(
-        &stays.end().await,
-        Code::FailedPrecondition,
-        "NOT_ROLLED_OUT",
-    );
+    assert_refused(&stays.end().await, Code::FailedPrecondition, "NOT_ROLLED_OUT");
     until(|| async { (node.nodes("news").await.len() == 1).then_some(()) }).await;
     native.send(report(1)).await;
     let seen = |node: &v1::Node| node.health.is_some_and(|health| health.bytes_from_cdn == 1);

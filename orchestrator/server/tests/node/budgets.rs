@@ -15,30 +15,20 @@ async fn viewers_above_the_budget_get_the_lowest_rendition() {
     let node = TestNode::dev().await;
     let mut request = create_request("news", &ladder().await);
     let channel = request.channel.as_mut().unwrap();
-    channel.policy = Some(v1::Policy {
-        max_planned_roots: Some(2),
-        ..v1::Policy::default()
-    });
+    channel.policy = Some(v1::Policy { max_planned_roots: Some(2), ..v1::Policy::default() });
     node.channels().create_channel(request).await.unwrap();
     let tracks = node.tracks("news").await;
     let [high, low] = [0, 1].map(|index| tracks[index].track.as_str());
     let mut peers = Vec::new();
     for id in 1..=3 {
-        let open = v1::Open {
-            role: v1::PeerRole::Consumer.into(),
-            upload_bps: 0,
-            ..open("news", id)
-        };
+        let open =
+            v1::Open { role: v1::PeerRole::Consumer.into(), upload_bps: 0, ..open("news", id) };
         let mut peer = node.peer(open).await;
         let assignment = peer.assigned(|it| names(it) == [high]).await;
         peer.flows(&assignment).await;
         peers.push(peer);
     }
-    let exceeded = v1::ExceededBudget {
-        roots: 3,
-        limit: 2,
-        ..v1::ExceededBudget::default()
-    };
+    let exceeded = v1::ExceededBudget { roots: 3, limit: 2, ..v1::ExceededBudget::default() };
     assert_eq!(node.get("news").await.exceeded_budgets, [exceeded]);
     // It is not enough to lower one peer, because the lower rendition counts as well. Each peer
     // first gets both renditions and then only the lower one, so it always has a source.

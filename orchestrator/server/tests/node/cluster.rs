@@ -19,15 +19,9 @@ async fn a_killed_owner_is_replaced_and_the_tree_is_the_same() {
     for member in &members {
         until(|| async {
             let name = "channels/news".to_owned();
-            let found = member
-                .channels()
-                .get_channel(v1::GetChannelRequest { name })
-                .await;
+            let found = member.channels().get_channel(v1::GetChannelRequest { name }).await;
             let found = found.ok()?.into_inner();
-            assert_eq!(
-                (&found.etag, &found.public_keys),
-                (&made.etag, &made.public_keys)
-            );
+            assert_eq!((&found.etag, &found.public_keys), (&made.etag, &made.public_keys));
             let list = v1::ListChannelsRequest::default();
             let list = member.channels().list_channels(list).await.ok()?;
             let there = list.into_inner().channels.len() == 1;
@@ -39,9 +33,8 @@ async fn a_killed_owner_is_replaced_and_the_tree_is_the_same() {
     let viewer = members[0].viewer_token().await;
     let mut peers = Vec::new();
     for (number, member) in (1_u64..).zip(&members) {
-        let mut peer = FakePeer::attach(&member.transport, &viewer, open("news", number))
-            .await
-            .unwrap();
+        let mut peer =
+            FakePeer::attach(&member.transport, &viewer, open("news", number)).await.unwrap();
         let assignment = peer
             .assigned(|it| {
                 it.tracks.first().is_some_and(|track| match number {
@@ -56,10 +49,7 @@ async fn a_killed_owner_is_replaced_and_the_tree_is_the_same() {
     // Any node can change the policy.
     let mut changed = made;
     for (member, max_children) in members.iter().zip(5..) {
-        let policy = v1::Policy {
-            max_children: Some(max_children),
-            ..v1::Policy::default()
-        };
+        let policy = v1::Policy { max_children: Some(max_children), ..v1::Policy::default() };
         let request = v1::UpdateChannelRequest {
             channel: Some(v1::Channel {
                 name: "channels/news".to_owned(),
@@ -79,10 +69,7 @@ async fn a_killed_owner_is_replaced_and_the_tree_is_the_same() {
     // A page that one node serves may call all nodes.
     for member in &members {
         let page = format!("http://{}", members[0].place.public);
-        let call = format!(
-            "http://{}/espalier.v1.PeerService/Send",
-            member.place.public
-        );
+        let call = format!("http://{}/espalier.v1.PeerService/Send", member.place.public);
         let asked = reqwest::Client::new()
             .request(http::Method::OPTIONS, call)
             .header("origin", &page)
@@ -107,9 +94,8 @@ async fn a_killed_owner_is_replaced_and_the_tree_is_the_same() {
     let after = until(|| survivor.tree()).await;
     assert_eq!(after, before);
     // The sessions at the other nodes continue, and a new peer gets a place in the tree.
-    let mut joined = FakePeer::attach(&members[1].transport, &viewer, open("news", 9))
-        .await
-        .unwrap();
+    let mut joined =
+        FakePeer::attach(&members[1].transport, &viewer, open("news", 9)).await.unwrap();
     joined.assigned(|it| !it.tracks.is_empty()).await;
     let tree = survivor.tree().await.unwrap();
     assert!(tree.iter().any(|(peer, ..)| *peer == hex(9)), "{tree:?}");

@@ -35,10 +35,7 @@ async fn drain(at: &Member, node: &str, undo: bool) -> Result<v1::ClusterNode, S
 }
 
 async fn transfer(at: &Member, shard: &str, to: &str) -> Result<v1::Shard, Status> {
-    let request = v1::TransferShardRequest {
-        name: shard.to_owned(),
-        node: to.to_owned(),
-    };
+    let request = v1::TransferShardRequest { name: shard.to_owned(), node: to.to_owned() };
     let moved = at.clusters().transfer_shard(request).await;
     moved.map(tonic::Response::into_inner)
 }
@@ -48,10 +45,7 @@ fn assert_unavailable(status: &Status) {
     assert_eq!(status.code(), Code::Unavailable, "{status:?}");
     let details = status.get_error_details();
     let delay = details.retry_info().and_then(|retry| retry.retry_delay);
-    assert!(
-        delay.is_some_and(|delay| delay > Duration::ZERO),
-        "{status:?}"
-    );
+    assert!(delay.is_some_and(|delay| delay > Duration::ZERO), "{status:?}");
 }
 
 #[tokio::test]
@@ -63,11 +57,8 @@ async fn nodes_come_and_go_while_sessions_are_open() {
     let viewer = members[0].viewer_token().await;
     let mut peers = Vec::new();
     for (number, member) in (1_u64..).zip(&members) {
-        let peer = async || {
-            FakePeer::attach(&member.transport, &viewer, open("news", number))
-                .await
-                .ok()
-        };
+        let peer =
+            async || FakePeer::attach(&member.transport, &viewer, open("news", number)).await.ok();
         let mut peer = until(peer).await;
         peer.assigned(|it| !it.tracks.is_empty()).await;
         peers.push(peer);
@@ -76,9 +67,7 @@ async fn nodes_come_and_go_while_sessions_are_open() {
     for member in &members {
         for node in 1..=3 {
             member
-                .sees(node, |it| {
-                    it.is_some_and(|it| it.sessions == 1 && !it.public_uri.is_empty())
-                })
+                .sees(node, |it| it.is_some_and(|it| it.sessions == 1 && !it.public_uri.is_empty()))
                 .await;
         }
         let shown = member.cluster().await.unwrap();
@@ -98,14 +87,8 @@ async fn nodes_come_and_go_while_sessions_are_open() {
         members[0].transport.clone(),
         Bearer::new(&viewer),
     );
-    let refused = { stranger }
-        .get_cluster(v1::GetClusterRequest::default())
-        .await;
-    assert_refused(
-        &refused.unwrap_err(),
-        Code::Unauthenticated,
-        "TOKEN_UNKNOWN",
-    );
+    let refused = { stranger }.get_cluster(v1::GetClusterRequest::default()).await;
+    assert_refused(&refused.unwrap_err(), Code::Unauthenticated, "TOKEN_UNKNOWN");
 
     // A fourth node joins.
     let (between, nobody) = (loopback(), loopback());
@@ -113,16 +96,9 @@ async fn nodes_come_and_go_while_sessions_are_open() {
     let address = between.to_string();
     let child = fourth.spawn();
     let added = until(async || add(&members[1], &address).await.ok()).await;
-    assert_eq!(
-        (added.name.as_str(), added.cluster_address.as_str()),
-        ("nodes/4", &*address)
-    );
+    assert_eq!((added.name.as_str(), added.cluster_address.as_str()), ("nodes/4", &*address));
     let fourth = cluster.ready(child, fourth);
-    members[0]
-        .sees(4, |it| {
-            it.is_some_and(|it| it.state() == ClusterNodeState::Active)
-        })
-        .await;
+    members[0].sees(4, |it| it.is_some_and(|it| it.state() == ClusterNodeState::Active)).await;
     let shown = members[2].cluster().await.unwrap();
     let everywhere = |shard: &v1::Shard| shard.voters.contains(&name(4));
     assert!(shown.shards.iter().all(everywhere), "{shown:?}");
@@ -131,10 +107,7 @@ async fn nodes_come_and_go_while_sessions_are_open() {
         Code::AlreadyExists,
         "NODE_PRESENT",
     );
-    assert_invalid(
-        &add(&members[0], "nowhere").await.unwrap_err(),
-        &["cluster_address"],
-    );
+    assert_invalid(&add(&members[0], "nowhere").await.unwrap_err(), &["cluster_address"]);
     let nobody = add(&members[0], &nobody.to_string()).await.unwrap_err();
     assert_refused(&nobody, Code::Unavailable, "NODE_UNANSWERED");
     assert_unavailable(&nobody);
@@ -142,11 +115,7 @@ async fn nodes_come_and_go_while_sessions_are_open() {
     // The third node is removed for good. Its process exits with a code that tells the service
     // manager not to restart it.
     assert_invalid(&remove(&members[0], "4").await.unwrap_err(), &["name"]);
-    assert_refused(
-        &remove(&members[0], "nodes/9").await.unwrap_err(),
-        Code::NotFound,
-        "NOT_FOUND",
-    );
+    assert_refused(&remove(&members[0], "nodes/9").await.unwrap_err(), Code::NotFound, "NOT_FOUND");
     let leaving = remove(&fourth, "nodes/3").await.unwrap();
     assert_eq!(leaving.state(), ClusterNodeState::Leaving);
     members[0].sees(3, |it| it.is_none()).await;
@@ -157,15 +126,10 @@ async fn nodes_come_and_go_while_sessions_are_open() {
     drop(gone);
     let (code, text) = place.fails();
     assert_eq!(code, Some(64), "{text}");
-    assert!(
-        text.contains("was removed") && text.contains("espalier cluster add"),
-        "{text}"
-    );
+    assert!(text.contains("was removed") && text.contains("espalier cluster add"), "{text}");
 
     // The sessions at the other nodes continue, and the tree accepts new peers.
-    let mut joined = FakePeer::attach(&fourth.transport, &viewer, open("news", 9))
-        .await
-        .unwrap();
+    let mut joined = FakePeer::attach(&fourth.transport, &viewer, open("news", 9)).await.unwrap();
     joined.assigned(|it| !it.tracks.is_empty()).await;
     let tree = until(|| fourth.tree()).await;
     for peer in [1, 2, 9] {
@@ -203,9 +167,7 @@ async fn leadership_can_be_transferred() {
         assert_eq!(refused.code(), code, "{shard} {node}: {refused:?}");
     }
     drain(&members[0], "nodes/2", false).await.unwrap();
-    members[0]
-        .sees(2, |it| it.is_some_and(|it| it.leads == 0))
-        .await;
+    members[0].sees(2, |it| it.is_some_and(|it| it.leads == 0)).await;
     for member in &members {
         let refused = until(async || {
             let refused = transfer(member, "shards/7", "nodes/2").await.unwrap_err();
@@ -229,9 +191,7 @@ async fn a_drained_node_leads_no_group_and_moves_its_peers_at_a_limited_rate() {
     let attach = async |member: &Member, number| {
         let peer = async || {
             let open = open("news", number);
-            FakePeer::attach(&member.transport, &viewer, open)
-                .await
-                .ok()
+            FakePeer::attach(&member.transport, &viewer, open).await.ok()
         };
         until(peer).await
     };
@@ -239,9 +199,7 @@ async fn a_drained_node_leads_no_group_and_moves_its_peers_at_a_limited_rate() {
     for number in 1..=PEERS {
         peers.push(attach(&members[0], number).await);
     }
-    members[1]
-        .sees(1, |it| it.is_some_and(|it| u64::from(it.sessions) == PEERS))
-        .await;
+    members[1].sees(1, |it| it.is_some_and(|it| u64::from(it.sessions) == PEERS)).await;
     let drained = drain(&members[2], "nodes/1", false).await.unwrap();
     assert_eq!(drained.state(), ClusterNodeState::Draining);
     // Peers are notified one after the other, at a limited rate.
@@ -265,16 +223,10 @@ async fn a_drained_node_leads_no_group_and_moves_its_peers_at_a_limited_rate() {
     turns.sort();
     let second = Duration::from_secs(1);
     for first in &turns {
-        let more = turns
-            .iter()
-            .filter(|at| *at >= first && **at < *first + second);
+        let more = turns.iter().filter(|at| *at >= first && **at < *first + second);
         assert!(more.count() <= BOUND, "{turns:?}");
     }
-    members[1]
-        .sees(1, |it| {
-            it.is_some_and(|it| it.sessions == 0 && it.leads == 0)
-        })
-        .await;
+    members[1].sees(1, |it| it.is_some_and(|it| it.sessions == 0 && it.leads == 0)).await;
     // No peer is directed to the draining node. It admits peers that attach anyway, and tells them
     // the addresses of the other nodes.
     let excluded = |welcome: &v1::Welcome, at: &Member| {
@@ -294,20 +246,13 @@ async fn a_drained_node_leads_no_group_and_moves_its_peers_at_a_limited_rate() {
     assert_eq!(first.ended().await.code(), Some(0));
     let first = cluster.start(&first.place.clone());
     members[0]
-        .sees(1, |it| {
-            it.is_some_and(|it| it.reachable && it.state() == ClusterNodeState::Draining)
-        })
+        .sees(1, |it| it.is_some_and(|it| it.reachable && it.state() == ClusterNodeState::Draining))
         .await;
     let drained = until(|| first.nodes()).await.remove(&1).unwrap();
-    assert_eq!(
-        (drained.state(), drained.leads),
-        (ClusterNodeState::Draining, 0)
-    );
+    assert_eq!((drained.state(), drained.leads), (ClusterNodeState::Draining, 0));
     let back = drain(&first, "nodes/1", true).await.unwrap();
     assert_eq!(back.state(), ClusterNodeState::Active);
-    members[1]
-        .sees(1, |it| it.is_some_and(|it| it.leads > 0))
-        .await;
+    members[1].sees(1, |it| it.is_some_and(|it| it.leads > 0)).await;
     let welcome = attach(&members[1], 200).await.welcome;
     assert_eq!(welcome.endpoints.len(), 3, "{welcome:?}");
     let unknown = drain(&first, "nodes/9", false).await.unwrap_err();
@@ -332,28 +277,16 @@ async fn a_stopping_node_hands_over_and_then_moves_its_peers() {
     .await;
     let mut owner = members.remove(owner);
     let id = owner.place.number as u64;
-    let mut peer = until(async || {
-        FakePeer::attach(&owner.transport, &viewer, open("news", 1))
-            .await
-            .ok()
-    })
-    .await;
+    let mut peer =
+        until(async || FakePeer::attach(&owner.transport, &viewer, open("news", 1)).await.ok())
+            .await;
     peer.assigned(|it| !it.tracks.is_empty()).await;
     let before = until(|| members[0].tree()).await;
     owner.ask_to_end();
     while !matches!(peer.receive().await.unwrap(), Kind::Notice(_)) {}
     // Other nodes now lead all shards, and the channel's new owner keeps the tree.
     let led = |shard: &v1::Shard| !shard.leader.is_empty() && shard.leader != name(id);
-    until(async || {
-        members[0]
-            .cluster()
-            .await?
-            .shards
-            .iter()
-            .all(led)
-            .then_some(())
-    })
-    .await;
+    until(async || members[0].cluster().await?.shards.iter().all(led).then_some(())).await;
     let after = until(|| members[0].tree()).await;
     assert_eq!(after, before);
     // The peer moves to another node, and the stopping node waits for that.
@@ -368,10 +301,8 @@ async fn a_stopping_node_hands_over_and_then_moves_its_peers() {
     assert_eq!(owner.ended().await.code(), Some(0));
     // The node was stopped and not drained, so it is active again after a restart.
     let back = cluster.start(&owner.place.clone());
-    back.sees(id, |it| {
-        it.is_some_and(|it| it.state() == ClusterNodeState::Active && it.leads > 0)
-    })
-    .await;
+    back.sees(id, |it| it.is_some_and(|it| it.state() == ClusterNodeState::Active && it.leads > 0))
+        .await;
 }
 
 #[tokio::test]
@@ -383,11 +314,8 @@ async fn nodes_that_stop_at_the_same_time_do_not_wait() {
     let viewer = members[0].viewer_token().await;
     let mut peers = Vec::new();
     for (number, member) in (1_u64..).zip(&members) {
-        let peer = async || {
-            FakePeer::attach(&member.transport, &viewer, open("news", number))
-                .await
-                .ok()
-        };
+        let peer =
+            async || FakePeer::attach(&member.transport, &viewer, open("news", number)).await.ok();
         peers.push(until(peer).await);
     }
     for member in &members {
@@ -404,19 +332,10 @@ async fn three_of_five_nodes_continue_and_two_of_five_refuse_calls() {
     let origin = origin().await;
     drop(members.split_off(3));
     let request = create_request("news", &origin);
-    until(async || {
-        members[0]
-            .channels()
-            .create_channel(request.clone())
-            .await
-            .ok()
-    })
-    .await;
+    until(async || members[0].channels().create_channel(request.clone()).await.ok()).await;
     let viewer = members[1].viewer_token().await;
     let mut peer = until(async || {
-        FakePeer::attach(&members[1].transport, &viewer, open("news", 1))
-            .await
-            .ok()
+        FakePeer::attach(&members[1].transport, &viewer, open("news", 1)).await.ok()
     })
     .await;
     peer.assigned(|it| !it.tracks.is_empty()).await;
@@ -439,26 +358,17 @@ async fn three_of_five_nodes_continue_and_two_of_five_refuse_calls() {
     let refused = until(async || channels.clone().get_channel(get.clone()).await.err()).await;
     assert_unavailable(&refused);
     let create = create_request("more", &origin);
-    let delete = v1::DeleteChannelRequest {
-        name: name_of(),
-        etag: String::new(),
-    };
+    let delete = v1::DeleteChannelRequest { name: name_of(), etag: String::new() };
     let update = v1::UpdateChannelRequest {
         channel: Some(v1::Channel {
             name: name_of(),
-            policy: Some(v1::Policy {
-                max_children: Some(3),
-                ..v1::Policy::default()
-            }),
+            policy: Some(v1::Policy { max_children: Some(3), ..v1::Policy::default() }),
             ..v1::Channel::default()
         }),
         update_mask: None,
     };
     let topology = v1::GetTopologyRequest { channel: name_of() };
-    let (list, cluster) = (
-        v1::ListChannelsRequest::default(),
-        v1::GetClusterRequest::default(),
-    );
+    let (list, cluster) = (v1::ListChannelsRequest::default(), v1::GetClusterRequest::default());
     // Each call waits five seconds for a leader.
     let refusals = tokio::join!(
         async { survivor.channels().create_channel(create).await.err() },
@@ -502,12 +412,7 @@ async fn a_node_without_its_data_is_refused_and_comes_back_under_a_new_id() {
     std::fs::write(&database, &good[..half]).unwrap();
     let (code, text) = place.fails();
     assert_eq!(code, Some(64), "{text}");
-    for word in [
-        "damaged",
-        "espalier cluster remove",
-        "espalier cluster add",
-        "mv ",
-    ] {
+    for word in ["damaged", "espalier cluster remove", "espalier cluster add", "mv "] {
         assert!(text.contains(word), "{word}: {text}");
     }
     let (code, text) = place.fails();
@@ -531,10 +436,7 @@ async fn a_node_without_its_data_is_refused_and_comes_back_under_a_new_id() {
     let added = until(async || add(&members[1], &address).await.ok()).await;
     assert_eq!(added.name, name(4));
     let back = cluster.ready(child, place);
-    back.sees(4, |it| {
-        it.is_some_and(|it| it.state() == ClusterNodeState::Active)
-    })
-    .await;
+    back.sees(4, |it| it.is_some_and(|it| it.state() == ClusterNodeState::Active)).await;
 }
 
 /// Returns the file with the Raft log and the votes.

@@ -9,10 +9,7 @@ use crate::restart::{Process, channels, connect};
 use crate::support::{create_request, no_origin, until, within};
 
 fn run(arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_espalier-orchestrator"))
-        .args(arguments)
-        .output()
-        .unwrap()
+    Command::new(env!("CARGO_BIN_EXE_espalier-orchestrator")).args(arguments).output().unwrap()
 }
 
 #[test]
@@ -36,29 +33,19 @@ fn bad_usage_ends_with_64_and_help_with_0() {
     );
     assert_eq!(version, shown);
     let help = String::from_utf8(run(&["--help"]).stdout).unwrap();
-    assert!(
-        help.contains("Examples:") && help.contains("--config"),
-        "{help}"
-    );
+    assert!(help.contains("Examples:") && help.contains("--config"), "{help}");
 }
 
 #[test]
 fn every_mistake_in_a_configuration_is_printed_with_its_key() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("node.toml");
-    std::fs::write(
-        &path,
-        "listen = 7300\nfoo = 1\n[limits]\nmax_channels = 0\n",
-    )
-    .unwrap();
+    std::fs::write(&path, "listen = 7300\nfoo = 1\n[limits]\nmax_channels = 0\n").unwrap();
     let output = run(&["--config", path.to_str().unwrap()]);
     assert_eq!(output.status.code(), Some(64));
     let text = String::from_utf8(output.stderr).unwrap();
     for key in ["data_dir", "listen", "foo", "limits.max_channels"] {
-        assert!(
-            text.contains(&format!("{key}:")),
-            "{key} is missing: {text}"
-        );
+        assert!(text.contains(&format!("{key}:")), "{key} is missing: {text}");
     }
 }
 
@@ -76,33 +63,18 @@ fn an_address_in_use_ends_the_program_with_1_and_advice() {
 async fn sigterm_ends_it_with_0_and_temporary_data_is_removed() {
     let temporary = tempfile::tempdir().unwrap();
     let mut process = Process::start_in(temporary.path(), &["--dev", "--listen", "127.0.0.1:0"]);
-    assert_eq!(
-        std::fs::read_dir(temporary.path()).unwrap().count(),
-        1,
-        "its data"
-    );
+    assert_eq!(std::fs::read_dir(temporary.path()).unwrap().count(), 1, "its data");
     let id = process.id().to_string();
-    assert!(
-        Command::new("kill")
-            .args(["-TERM", &id])
-            .status()
-            .unwrap()
-            .success()
-    );
-    let code = within(tokio::task::spawn_blocking(move || process.wait()))
-        .await
-        .unwrap();
+    assert!(Command::new("kill").args(["-TERM", &id]).status().unwrap().success());
+    let code = within(tokio::task::spawn_blocking(move || process.wait())).await.unwrap();
     assert_eq!(code, Some(0));
     assert_eq!(std::fs::read_dir(temporary.path()).unwrap().count(), 0);
 }
 
 #[tokio::test]
 async fn the_admin_listener_serves_probes_and_metrics() {
-    let admin = std::net::TcpListener::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap()
-        .to_string();
+    let admin =
+        std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
     // The process is killed at the end and cannot remove its temporary files. They are removed with
     // this directory.
     let temporary = tempfile::tempdir().unwrap();
@@ -115,10 +87,7 @@ async fn the_admin_listener_serves_probes_and_metrics() {
     assert!(until(|| get("/ready")).await.starts_with("HTTP/1.1 200"));
     assert!(until(|| get("/live")).await.starts_with("HTTP/1.1 200"));
     let metrics = until(|| get("/metrics")).await;
-    assert!(
-        metrics.contains("espalier_orchestrator_channels 0"),
-        "{metrics}"
-    );
+    assert!(metrics.contains("espalier_orchestrator_channels 0"), "{metrics}");
 }
 
 pub(crate) async fn http_get(address: &str, path: &str) -> Option<String> {
@@ -148,17 +117,14 @@ async fn a_full_disk_ends_the_program_with_1_and_the_reason() {
     let mut values = output.map(|line| line.unwrap().split_once('=').unwrap().1.to_owned());
     let (endpoint, token) = (values.next().unwrap(), values.next().unwrap());
     let mut channels = channels(&connect(&endpoint).await, &token);
-    let limited = Command::new("prlimit")
-        .args(["--pid", &child.id().to_string(), "--fsize=4096"])
-        .status();
+    let limited =
+        Command::new("prlimit").args(["--pid", &child.id().to_string(), "--fsize=4096"]).status();
     assert!(limited.unwrap().success());
     let request = create_request("news", &no_origin());
     let refused = within(channels.create_channel(request)).await;
     assert!(refused.is_err(), "{refused:?}");
-    let output = within(tokio::task::spawn_blocking(|| child.wait_with_output()))
-        .await
-        .unwrap()
-        .unwrap();
+    let output =
+        within(tokio::task::spawn_blocking(|| child.wait_with_output())).await.unwrap().unwrap();
     let text = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(1), "{text}");
     assert!(text.contains("the node has ended"), "{text}");

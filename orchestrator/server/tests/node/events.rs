@@ -28,10 +28,7 @@ fn client(transport: &Channel, token: &str) -> EventServiceClient<Authed> {
 }
 
 fn after(number: u64) -> v1::WatchEventsRequest {
-    v1::WatchEventsRequest {
-        after: Some(number),
-        types: Vec::new(),
-    }
+    v1::WatchEventsRequest { after: Some(number), types: Vec::new() }
 }
 
 /// Reads events up to the message that has one of this type.
@@ -71,60 +68,37 @@ async fn the_life_of_a_channel_is_a_numbered_stream_that_can_be_continued() {
     assert_eq!(numbers, (1..=numbers.len() as u64).collect::<Vec<_>>());
     events.retain(|event| event.r#type != "channel.down");
     events[..2].sort_by(|one, other| one.r#type.cmp(&other.r#type));
-    let expect = [
-        "channel.created",
-        "channel.live",
-        "viewer.first",
-        "viewer.last",
-        "viewer_token.revoked",
-    ];
+    let expect =
+        ["channel.created", "channel.live", "viewer.first", "viewer.last", "viewer_token.revoked"];
     assert_eq!(kinds(&events), expect);
     let revoked = &events[4];
     let who = (&*revoked.subject, &*revoked.api_token, &*revoked.address);
-    assert_eq!(
-        (&*revoked.channel, who),
-        ("news", ("stolen", "admin", "127.0.0.1"))
-    );
+    assert_eq!((&*revoked.channel, who), ("news", ("stolen", "admin", "127.0.0.1")));
 
     let again = client.watch_events(after(events[3].number - 1)).await;
     let again = up_to(&mut again.unwrap().into_inner(), "viewer.last").await;
     assert_eq!(again[0], events[3]);
     let ahead = client.watch_events(after(1_000)).await.unwrap_err();
     assert_refused(&ahead, Code::OutOfRange, "EVENTS_GONE");
-    let misspelt = v1::WatchEventsRequest {
-        after: None,
-        types: vec!["chanel.*".to_owned()],
-    };
-    assert_invalid(
-        &client.watch_events(misspelt).await.unwrap_err(),
-        &["types"],
-    );
+    let misspelt = v1::WatchEventsRequest { after: None, types: vec!["chanel.*".to_owned()] };
+    assert_invalid(&client.watch_events(misspelt).await.unwrap_err(), &["types"]);
     node.node.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_dead_origin_and_an_exceeded_budget_are_events() {
     let node = TestNode::dev().await;
-    let stream = client(&node.transport, &node.token)
-        .watch_events(after(0))
-        .await;
+    let stream = client(&node.transport, &node.token).watch_events(after(0)).await;
     let mut stream = stream.unwrap().into_inner();
     node.create("dead", &no_origin()).await;
     let mut request = create_request("news", &origin().await);
-    request.channel.as_mut().unwrap().policy = Some(v1::Policy {
-        max_planned_roots: Some(1),
-        ..v1::Policy::default()
-    });
+    request.channel.as_mut().unwrap().policy =
+        Some(v1::Policy { max_planned_roots: Some(1), ..v1::Policy::default() });
     node.channels().create_channel(request).await.unwrap();
-    let consumer = |id| v1::Open {
-        role: v1::PeerRole::Consumer.into(),
-        ..open("news", id)
-    };
+    let consumer = |id| v1::Open { role: v1::PeerRole::Consumer.into(), ..open("news", id) };
     let _peers = (node.peer(consumer(1)).await, node.peer(consumer(2)).await);
     let events = up_to(&mut stream, "budget.exceeded").await;
-    let down = events
-        .iter()
-        .find(|it| it.r#type == "channel.down" && it.channel == "dead");
+    let down = events.iter().find(|it| it.r#type == "channel.down" && it.channel == "dead");
     assert!(down.unwrap().text.contains("unreachable"), "{events:?}");
     node.node.shutdown().await;
 }
@@ -150,28 +124,16 @@ impl Receiver {
         };
         let address = serve(Router::new().fallback(receive)).await;
         let uri = format!("http://{address}/hook?key=private");
-        Self {
-            uri,
-            accepts,
-            received,
-        }
+        Self { uri, accepts, received }
     }
 
     /// Returns the next event, after it has checked the signature.
     async fn next(&mut self, secret: &str) -> Value {
         let (headers, body) = within(self.received.recv()).await.unwrap();
         let header = |name: &str| headers[name].to_str().unwrap().to_owned();
-        let key = STANDARD
-            .decode(secret.strip_prefix("whsec_").unwrap())
-            .unwrap();
-        let signed = format!(
-            "{}.{}.{body}",
-            header("webhook-id"),
-            header("webhook-timestamp")
-        );
-        let mac = Hmac::<sha2::Sha256>::new_from_slice(&key)
-            .unwrap()
-            .chain_update(signed);
+        let key = STANDARD.decode(secret.strip_prefix("whsec_").unwrap()).unwrap();
+        let signed = format!("{}.{}.{body}", header("webhook-id"), header("webhook-timestamp"));
+        let mac = Hmac::<sha2::Sha256>::new_from_slice(&key).unwrap().chain_update(signed);
         let expect = format!("v1,{}", STANDARD.encode(mac.finalize().into_bytes()));
         assert_eq!(header("webhook-signature"), expect);
         serde_json::from_str(&body).unwrap()
@@ -189,37 +151,20 @@ async fn a_webhook_gets_every_event_although_it_fails_and_the_delivering_node_is
         ..Default::default()
     });
     let mut events = client(&members[0].transport, &cluster.token);
-    let created = events
-        .create_webhook(v1::CreateWebhookRequest { webhook })
-        .await;
+    let created = events.create_webhook(v1::CreateWebhookRequest { webhook }).await;
     let secret = created.unwrap().into_inner().secret;
     let mut wanted = BTreeSet::new();
     for number in 0..10 {
         let request = create_request(&format!("c-{number}"), &no_origin());
         wanted.insert(request.channel_id.clone());
-        members[number % 3]
-            .channels()
-            .create_channel(request)
-            .await
-            .unwrap();
+        members[number % 3].channels().create_channel(request).await.unwrap();
     }
     let failing = until(|| async {
-        let listed = events
-            .clone()
-            .list_webhooks(v1::ListWebhooksRequest {})
-            .await;
-        listed
-            .ok()?
-            .into_inner()
-            .webhooks
-            .pop()
-            .filter(|it| !it.problem.is_empty())
+        let listed = events.clone().list_webhooks(v1::ListWebhooksRequest {}).await;
+        listed.ok()?.into_inner().webhooks.pop().filter(|it| !it.problem.is_empty())
     })
     .await;
-    assert!(
-        failing.problem == "HTTP 502" && !failing.uri.contains("private"),
-        "{failing:?}"
-    );
+    assert!(failing.problem == "HTTP 502" && !failing.uri.contains("private"), "{failing:?}");
 
     let leader = &members[0].cluster().await.unwrap().shards[0].leader;
     let leader: usize = leader.strip_prefix("nodes/").unwrap().parse().unwrap();
@@ -242,9 +187,7 @@ async fn a_node_without_a_majority_answers_nothing_that_may_be_out_of_date() {
     let (cluster, mut members) = ClusterDir::founded::<3>("").await;
     let request = create_request("news", &no_origin());
     members[0].channels().create_channel(request).await.unwrap();
-    let stream = client(&members[0].transport, &cluster.token)
-        .watch_events(after(0))
-        .await;
+    let stream = client(&members[0].transport, &cluster.token).watch_events(after(0)).await;
     let mut stream = stream.unwrap().into_inner();
     members.truncate(1);
     let ended = loop {

@@ -28,18 +28,10 @@ async fn works(mut client: Command) {
         output.status.success(),
         "{errors}\n`cargo xtask test --only tools` installs what the clients need"
     );
-    for part in [
-        "created channels/",
-        "a viewer's token",
-        "with 0 viewers",
-        "deleted",
-    ] {
+    for part in ["created channels/", "a viewer's token", "with 0 viewers", "deleted"] {
         assert!(stdout.contains(part), "{stdout}");
     }
-    let left = node
-        .channels()
-        .list_channels(v1::ListChannelsRequest::default())
-        .await;
+    let left = node.channels().list_channels(v1::ListChannelsRequest::default()).await;
     assert!(left.unwrap().into_inner().channels.is_empty());
     node.node.shutdown().await;
 }
@@ -56,11 +48,7 @@ async fn the_client_in_python_works() {
 #[tokio::test]
 async fn the_client_in_node_js_works() {
     let own = workspace().join("target/tools/bin/node");
-    let program = if own.exists() {
-        own
-    } else {
-        PathBuf::from("node")
-    };
+    let program = if own.exists() { own } else { PathBuf::from("node") };
     let mut client = Command::new(program);
     client
         .arg(workspace().join("examples/node/client.js"))

@@ -68,12 +68,7 @@ impl ClusterDir {
         let dir = tempfile::tempdir().unwrap();
         let (key, token) = ClusterKey::generate();
         std::fs::write(dir.path().join("cluster.key"), key.to_text()).unwrap();
-        Self {
-            dir,
-            token,
-            limits: limits.to_owned(),
-            founders: Vec::new(),
-        }
+        Self { dir, token, limits: limits.to_owned(), founders: Vec::new() }
     }
 
     /// Starts a cluster of `N` nodes, and waits until all of them are in service.
@@ -101,26 +96,14 @@ impl ClusterDir {
     pub(crate) fn place(&self, number: usize, between: SocketAddr, founds: bool) -> Place {
         let (public, admin) = (loopback(), loopback());
         let config = self.dir.path().join(format!("node-{number}.toml"));
-        let place = Place {
-            number,
-            public,
-            admin,
-            between,
-            config,
-        };
+        let place = Place { number, public, admin, between, config };
         self.configure(&place, founds);
         place
     }
 
     /// Writes the configuration of a node.
     pub(crate) fn configure(&self, place: &Place, founds: bool) {
-        let Place {
-            number,
-            public,
-            admin,
-            between,
-            ..
-        } = place;
+        let Place { number, public, admin, between, .. } = place;
         let list: Vec<_> = self.founders.iter().map(|it| format!("\"{it}\"")).collect();
         let bootstrap = match founds {
             true => format!("bootstrap = [{}]\n", list.join(", ")),
@@ -200,16 +183,9 @@ impl Member {
     /// has no owner.
     pub(crate) async fn tree(&self) -> Option<Vec<(String, Option<v1::Source>, u32)>> {
         let channel = "channels/news".to_owned();
-        let topology = self
-            .topologies()
-            .get_topology(v1::GetTopologyRequest { channel })
-            .await;
+        let topology = self.topologies().get_topology(v1::GetTopologyRequest { channel }).await;
         let nodes = topology.ok()?.into_inner().nodes.into_iter();
-        Some(
-            nodes
-                .map(|node| (node.peer, node.source, node.depth))
-                .collect(),
-        )
+        Some(nodes.map(|node| (node.peer, node.source, node.depth)).collect())
     }
 
     pub(crate) async fn owns_a_channel(&self) -> bool {
@@ -255,10 +231,7 @@ impl Member {
     pub(crate) async fn viewer_token(&self) -> String {
         let request = v1::IssueViewerTokenRequest {
             channel: "channels/news".to_owned(),
-            ttl: Some(prost_types::Duration {
-                seconds: 3600,
-                nanos: 0,
-            }),
+            ttl: Some(prost_types::Duration { seconds: 3600, nanos: 0 }),
             role: 0,
         };
         let issued = self.channels().issue_viewer_token(request).await;

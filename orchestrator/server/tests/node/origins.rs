@@ -11,10 +11,7 @@ use crate::support::{
 const SECRET: &str = "a-cookie-that-nobody-else-sees";
 
 fn header(value: &str) -> v1::OriginHeader {
-    v1::OriginHeader {
-        name: "Cookie".to_owned(),
-        value: value.to_owned(),
-    }
+    v1::OriginHeader { name: "Cookie".to_owned(), value: value.to_owned() }
 }
 
 /// Updates the fields in `paths` of the channel's origin.
@@ -41,10 +38,7 @@ async fn change(
 #[tokio::test]
 async fn origin_headers_survive_a_restart_and_are_never_returned() {
     let folder = tempfile::tempdir().unwrap();
-    let config = || NodeConfig {
-        data_dir: Some(folder.path().to_owned()),
-        ..NodeConfig::dev()
-    };
+    let config = || NodeConfig { data_dir: Some(folder.path().to_owned()), ..NodeConfig::dev() };
     let node = TestNode::start(config()).await;
     let uri = guarded_origin(SECRET).await;
     let mut request = create_request("news", &uri);
@@ -52,18 +46,14 @@ async fn origin_headers_survive_a_restart_and_are_never_returned() {
     let made = node.channels().create_channel(request).await.unwrap();
     assert_eq!(made.into_inner().origin_headers, [header("")]);
     assert_eq!(node.tracks("news").await[0].track, "main");
-    let wrong = change(&node, "", &["wrong"], &["origin_headers"])
-        .await
-        .unwrap();
+    let wrong = change(&node, "", &["wrong"], &["origin_headers"]).await.unwrap();
     assert_eq!(wrong.origin_headers, [header("")]);
     until(|| async {
         let problem = node.get("news").await.origin_problem;
         problem.contains("HTTP 403").then_some(())
     })
     .await;
-    change(&node, "", &[SECRET], &["origin_headers"])
-        .await
-        .unwrap();
+    change(&node, "", &[SECRET], &["origin_headers"]).await.unwrap();
     node.node.shutdown().await;
 
     let again = TestNode::of(Node::start(config()).await.unwrap()).await;
@@ -71,17 +61,13 @@ async fn origin_headers_survive_a_restart_and_are_never_returned() {
     again.node.shutdown().await;
     for entry in walk(folder.path()) {
         let bytes = std::fs::read(&entry).unwrap();
-        let found = bytes
-            .windows(SECRET.len())
-            .any(|part| part == SECRET.as_bytes());
+        let found = bytes.windows(SECRET.len()).any(|part| part == SECRET.as_bytes());
         assert!(!found, "{} has the secret", entry.display());
     }
 }
 
 fn walk(folder: &std::path::Path) -> Vec<std::path::PathBuf> {
-    let entries = std::fs::read_dir(folder)
-        .unwrap()
-        .map(|entry| entry.unwrap().path());
+    let entries = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
     let files = entries.flat_map(|path| match path.is_dir() {
         true => walk(&path),
         false => vec![path],
@@ -102,17 +88,10 @@ async fn a_new_origin_address_does_not_get_the_stored_headers() {
     };
     let epoch = until(read).await;
     let second = origin().await;
-    let refused = change(&node, &second, &[], &["origin_uri"])
-        .await
-        .unwrap_err();
+    let refused = change(&node, &second, &[], &["origin_uri"]).await.unwrap_err();
     assert_invalid(&refused, &["channel.origin_headers"]);
-    let moved = change(&node, &second, &[], &["origin_uri", "origin_headers"])
-        .await
-        .unwrap();
-    assert_eq!(
-        (moved.origin_uri, moved.origin_headers),
-        (second, Vec::new())
-    );
+    let moved = change(&node, &second, &[], &["origin_uri", "origin_headers"]).await.unwrap();
+    assert_eq!((moved.origin_uri, moved.origin_headers), (second, Vec::new()));
     assert_eq!(until(read).await, epoch);
     // An external signer reads the origin itself, so the node must not be given headers for it.
     let mut request = create_request("sport", &first);

@@ -48,10 +48,8 @@ async fn profiles_have_device_and_region_but_no_address() {
     node.tracks("news").await;
     let mut peers = Vec::new();
     for id in [1, 2] {
-        let open = v1::Open {
-            profile: Some(profile(v1::NatClass::Unspecified)),
-            ..open("news", id)
-        };
+        let open =
+            v1::Open { profile: Some(profile(v1::NatClass::Unspecified)), ..open("news", id) };
         peers.push(node.peer(open).await);
     }
     let known = |nat| {
@@ -67,9 +65,7 @@ async fn profiles_have_device_and_region_but_no_address() {
     assert!(one.lan != 0 && one.lan == other.lan, "one address");
     let symmetric = profile(v1::NatClass::Symmetric);
     peers[0].send(FromPeer::Profile(symmetric)).await;
-    let now = node
-        .node_when("news", 1, known(v1::NatClass::Symmetric))
-        .await;
+    let now = node.node_when("news", 1, known(v1::NatClass::Symmetric)).await;
     assert_eq!(now.locality, Some(one), "it is where it was");
     node.node.shutdown().await;
 }
@@ -81,11 +77,7 @@ async fn a_node_announces_its_stun_service_and_answers() {
         second_port: 0,
         host: "127.0.0.1".to_owned(),
     };
-    let node = TestNode::start(NodeConfig {
-        stun: Some(stun),
-        ..NodeConfig::dev()
-    })
-    .await;
+    let node = TestNode::start(NodeConfig { stun: Some(stun), ..NodeConfig::dev() }).await;
     node.create("news", &origin().await).await;
     let peer = node.peer(open("news", 1)).await;
     let (host, ports) = (&peer.welcome.stun_host, &peer.welcome.stun_ports);
@@ -93,9 +85,7 @@ async fn a_node_announces_its_stun_service_and_answers() {
     assert_ne!(ports[0], ports[1]);
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     for port in ports {
-        let request = [
-            0, 1, 0, 0, 0x21, 0x12, 0xa4, 0x42, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12,
-        ];
+        let request = [0, 1, 0, 0, 0x21, 0x12, 0xa4, 0x42, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12];
         let to = SocketAddr::from(([127, 0, 0, 1], u16::try_from(*port).unwrap()));
         socket.send_to(&request, to).await.unwrap();
         let mut response = [0; 64];
@@ -132,10 +122,7 @@ async fn a_predicted_policy_changes_nothing() {
         update_mask: None,
     };
     let before = node.nodes("news").await;
-    let two_roots = v1::Policy {
-        target_roots: Some(2),
-        ..v1::Policy::default()
-    };
+    let two_roots = v1::Policy { target_roots: Some(2), ..v1::Policy::default() };
     let planned = node.channels().plan_channel(plan(two_roots)).await;
     let planned = planned.unwrap().into_inner();
     let (now, then) = (planned.now.unwrap(), planned.then.unwrap());
@@ -170,11 +157,7 @@ async fn a_predicted_policy_changes_nothing() {
 async fn a_peer_with_a_short_round_trip_gets_the_nodes_location() {
     let text = "data_dir = \"data\"\n[locality]\nregion = \"DE\"";
     let config = NodeConfig::from_toml(text, std::env::temp_dir().as_path()).unwrap();
-    let node = TestNode::start(NodeConfig {
-        locality: config.locality,
-        ..NodeConfig::dev()
-    })
-    .await;
+    let node = TestNode::start(NodeConfig { locality: config.locality, ..NodeConfig::dev() }).await;
     node.create("news", &origin().await).await;
     node.tracks("news").await;
     let token = node.viewer_token("news").await;
@@ -186,8 +169,7 @@ async fn a_peer_with_a_short_round_trip_gets_the_nodes_location() {
         }
     };
     tokio::time::sleep(Duration::from_millis(60)).await;
-    far.send(FromPeer::Acknowledge(v1::Acknowledge { generation }))
-        .await;
+    far.send(FromPeer::Acknowledge(v1::Acknowledge { generation })).await;
     // On a busy machine, a peer's acknowledgement can be too late to count as near. Then the next
     // peer tries.
     let mut near = Vec::new();
@@ -196,15 +178,10 @@ async fn a_peer_with_a_short_round_trip_gets_the_nodes_location() {
         let peer = FakePeer::join(&node, &token, open("news", id));
         let mut peer = peer.await.unwrap();
         peer.assigned(|_| true).await;
-        peer.send(FromPeer::Profile(profile(v1::NatClass::Open)))
-            .await;
+        peer.send(FromPeer::Profile(profile(v1::NatClass::Open))).await;
         near.push(peer);
         let has_profile = |node: &v1::Node| node.profile == Some(profile(v1::NatClass::Open));
-        let there = node
-            .node_when("news", id, has_profile)
-            .await
-            .locality
-            .unwrap();
+        let there = node.node_when("news", id, has_profile).await.locality.unwrap();
         if there.measured {
             break there;
         }

@@ -29,18 +29,11 @@ fn reports(node: &TestNode) -> ReportServiceClient<Authed> {
 }
 
 fn asked() -> v1::GetReportRequest {
-    v1::GetReportRequest {
-        channel: NEWS.to_owned(),
-        ..Default::default()
-    }
+    v1::GetReportRequest { channel: NEWS.to_owned(), ..Default::default() }
 }
 
 async fn report(node: &TestNode) -> v1::ChannelReport {
-    reports(node)
-        .get_report(asked())
-        .await
-        .unwrap()
-        .into_inner()
+    reports(node).get_report(asked()).await.unwrap().into_inner()
 }
 
 /// Sends a viewer's measurement that ends now, and whose session began before it.
@@ -49,14 +42,8 @@ async fn measure(
     peer: u64,
     after: v1::PlaybackTotals,
 ) -> Result<v1::MeasureResponse, Status> {
-    let before = v1::PlaybackTotals {
-        age_ms: 1,
-        ..Default::default()
-    };
-    let after = v1::PlaybackTotals {
-        age_ms: after.age_ms + 1,
-        ..after
-    };
+    let before = v1::PlaybackTotals { age_ms: 1, ..Default::default() };
+    let after = v1::PlaybackTotals { age_ms: after.age_ms + 1, ..after };
     let request = v1::MeasureRequest {
         channel: "news".to_owned(),
         peer: hex(peer),
@@ -71,44 +58,26 @@ async fn measure(
 }
 
 async fn is_admitted(page: &Page, peer: u64) -> bool {
-    measure(page, peer, v1::PlaybackTotals::default())
-        .await
-        .unwrap()
-        .admitted
+    measure(page, peer, v1::PlaybackTotals::default()).await.unwrap().admitted
 }
 
 async fn start(node: &TestNode, experiment: v1::Experiment) -> Result<v1::Experiment, Status> {
-    let request = v1::StartExperimentRequest {
-        channel: NEWS.to_owned(),
-        experiment: Some(experiment),
-    };
-    reports(node)
-        .start_experiment(request)
-        .await
-        .map(tonic::Response::into_inner)
+    let request =
+        v1::StartExperimentRequest { channel: NEWS.to_owned(), experiment: Some(experiment) };
+    reports(node).start_experiment(request).await.map(tonic::Response::into_inner)
 }
 
 async fn stop(node: &TestNode) -> Result<v1::Experiment, Status> {
-    let request = v1::StopExperimentRequest {
-        channel: NEWS.to_owned(),
-    };
-    reports(node)
-        .stop_experiment(request)
-        .await
-        .map(tonic::Response::into_inner)
+    let request = v1::StopExperimentRequest { channel: NEWS.to_owned() };
+    reports(node).stop_experiment(request).await.map(tonic::Response::into_inner)
 }
 
 fn measured(peer: u64) -> v1::Open {
-    v1::Open {
-        measured: true,
-        ..open("news", peer)
-    }
+    v1::Open { measured: true, ..open("news", peer) }
 }
 
 async fn assert_turned_away(page: &Page, open: v1::Open) {
-    let mut answers = page
-        .call(ATTACH, v1::AttachRequest { open: Some(open) })
-        .await;
+    let mut answers = page.call(ATTACH, v1::AttachRequest { open: Some(open) }).await;
     let refused = answers.next::<v1::NodeMessage>().await.unwrap_err();
     assert_refused(&refused, Code::FailedPrecondition, "NOT_ROLLED_OUT");
 }
@@ -127,66 +96,34 @@ async fn wrong_requests_are_refused() {
     let (node, token) = with_channel(NodeConfig::dev()).await;
     let refused = async |request| reports(&node).get_report(request).await.unwrap_err();
     assert_invalid(
-        &refused(v1::GetReportRequest {
-            parts: vec!["city".to_owned()],
-            ..asked()
-        })
-        .await,
+        &refused(v1::GetReportRequest { parts: vec!["city".to_owned()], ..asked() }).await,
         &["parts"],
     );
     assert_invalid(
-        &refused(v1::GetReportRequest {
-            start_time: Some(timestamp(0)),
-            ..asked()
-        })
-        .await,
+        &refused(v1::GetReportRequest { start_time: Some(timestamp(0)), ..asked() }).await,
         &["start_time"],
     );
     assert_invalid(
-        &refused(v1::GetReportRequest {
-            end_time: Some(timestamp(i64::MAX)),
-            ..asked()
-        })
-        .await,
+        &refused(v1::GetReportRequest { end_time: Some(timestamp(i64::MAX)), ..asked() }).await,
         &["end_time"],
     );
-    let mistyped = refused(v1::GetReportRequest {
-        channel: "channels/new".to_owned(),
-        ..asked()
-    })
-    .await;
+    let mistyped =
+        refused(v1::GetReportRequest { channel: "channels/new".to_owned(), ..asked() }).await;
     assert_refused(&mistyped, Code::NotFound, "CHANNEL_NOT_FOUND");
     assert_invalid(
         &start(&node, v1::Experiment::default()).await.unwrap_err(),
         &["experiment.share_percent"],
     );
-    assert_refused(
-        &stop(&node).await.unwrap_err(),
-        Code::FailedPrecondition,
-        "NO_EXPERIMENT",
-    );
+    assert_refused(&stop(&node).await.unwrap_err(), Code::FailedPrecondition, "NO_EXPERIMENT");
     let forecast = reports(&node)
-        .get_forecast(v1::GetForecastRequest {
-            channel: NEWS.to_owned(),
-            ..Default::default()
-        })
+        .get_forecast(v1::GetForecastRequest { channel: NEWS.to_owned(), ..Default::default() })
         .await;
-    assert_refused(
-        &forecast.unwrap_err(),
-        Code::FailedPrecondition,
-        "NO_AUDIENCE",
-    );
+    assert_refused(&forecast.unwrap_err(), Code::FailedPrecondition, "NO_AUDIENCE");
 
     let stranger = Page::of(&node, "");
-    stranger
-        .unary::<v1::MeasureResponse>(MEASURE, v1::MeasureRequest::default())
-        .await
-        .unwrap();
+    stranger.unary::<v1::MeasureResponse>(MEASURE, v1::MeasureRequest::default()).await.unwrap();
     assert_eq!(
-        measure(&stranger, 1, Default::default())
-            .await
-            .unwrap_err()
-            .code(),
+        measure(&stranger, 1, Default::default()).await.unwrap_err().code(),
         Code::Unauthenticated
     );
     let as_viewer = Page::of(&node, &token)
@@ -208,36 +145,16 @@ async fn wrong_requests_are_refused() {
         .into_inner();
     let mut elsewhere =
         ReportServiceClient::with_interceptor(node.transport.clone(), Bearer::new(&other.token));
-    assert_eq!(
-        elsewhere.get_report(asked()).await.unwrap_err().code(),
-        Code::PermissionDenied
-    );
+    assert_eq!(elsewhere.get_report(asked()).await.unwrap_err().code(), Code::PermissionDenied);
     node.node.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_node_without_records_tells_viewers_to_stop() {
-    let (node, token) = with_channel(NodeConfig {
-        records: None,
-        ..NodeConfig::dev()
-    })
-    .await;
-    assert!(
-        !measure(&Page::of(&node, &token), 1, Default::default())
-            .await
-            .unwrap()
-            .recording
-    );
+    let (node, token) = with_channel(NodeConfig { records: None, ..NodeConfig::dev() }).await;
+    assert!(!measure(&Page::of(&node, &token), 1, Default::default()).await.unwrap().recording);
     let url = format!("{}/cmcd/news?token={token}", node.node.endpoint());
-    assert_eq!(
-        reqwest::Client::new()
-            .post(url)
-            .send()
-            .await
-            .unwrap()
-            .status(),
-        StatusCode::GONE
-    );
+    assert_eq!(reqwest::Client::new().post(url).send().await.unwrap().status(), StatusCode::GONE);
     let refused = reports(&node).get_report(asked()).await.unwrap_err();
     assert_refused(&refused, Code::FailedPrecondition, "RECORDS_OFF");
     node.node.shutdown().await;
@@ -246,32 +163,20 @@ async fn a_node_without_records_tells_viewers_to_stop() {
 #[tokio::test]
 async fn the_bytes_of_a_peer_count_once_over_its_sessions_and_its_tree_can_be_seen_later() {
     let (node, _) = with_channel(NodeConfig::dev()).await;
-    let counted = |bytes_from_cdn| {
-        FromPeer::Report(v1::Report {
-            bytes_from_cdn,
-            ..Default::default()
-        })
-    };
+    let counted =
+        |bytes_from_cdn| FromPeer::Report(v1::Report { bytes_from_cdn, ..Default::default() });
     let has_reported = async |peer, bytes| {
         node.node_when("news", peer, |it| {
-            it.health
-                .is_some_and(|health| health.bytes_from_cdn == bytes)
+            it.health.is_some_and(|health| health.bytes_from_cdn == bytes)
         })
         .await;
     };
     let mut root = node.peer(open("news", 1)).await;
-    let assignment = root
-        .assigned(|it| {
-            it.tracks
-                .first()
-                .is_some_and(|it| is_cdn(it.source.as_ref()))
-        })
-        .await;
+    let assignment =
+        root.assigned(|it| it.tracks.first().is_some_and(|it| is_cdn(it.source.as_ref()))).await;
     root.flows(&assignment).await;
     let mut child = node.peer(measured(2)).await;
-    child
-        .assigned(|it| it.tracks.first().is_some_and(|it| it.source.is_some()))
-        .await;
+    child.assigned(|it| it.tracks.first().is_some_and(|it| it.source.is_some())).await;
     child.send(counted(70_000)).await;
     root.send(counted(1000)).await;
     has_reported(1, 1000).await;
@@ -291,32 +196,16 @@ async fn the_bytes_of_a_peer_count_once_over_its_sessions_and_its_tree_can_be_se
         peer.send(counted(1500)).await;
         peer.send(FromPeer::Leave(v1::Leave {})).await;
     }
-    let total = until(|| async {
-        report(&node)
-            .await
-            .total
-            .filter(|it| it.bytes_from_cdn >= 1300)
-    })
-    .await;
+    let total =
+        until(|| async { report(&node).await.total.filter(|it| it.bytes_from_cdn >= 1300) }).await;
     assert_eq!((total.sessions, total.bytes_from_cdn), (1, 1000 + 300));
     let edges = async |time| {
-        let request = v1::GetPastTreeRequest {
-            channel: NEWS.to_owned(),
-            time,
-        };
-        reports(&node)
-            .get_past_tree(request)
-            .await
-            .unwrap()
-            .into_inner()
-            .edges
+        let request = v1::GetPastTreeRequest { channel: NEWS.to_owned(), time };
+        reports(&node).get_past_tree(request).await.unwrap().into_inner().edges
     };
     until(|| async { edges(None).await.is_empty().then_some(()) }).await;
     let past = edges(both).await;
-    assert_eq!(
-        past.iter().map(|it| it.parent).collect::<Vec<_>>(),
-        [None, Some(past[0].session)]
-    );
+    assert_eq!(past.iter().map(|it| it.parent).collect::<Vec<_>>(), [None, Some(past[0].session)]);
     node.node.shutdown().await;
 }
 
@@ -329,12 +218,8 @@ async fn a_player_without_our_code_sends_cmcd() {
         let page = request
             .header("origin", "http://localhost:5173")
             .header("user-agent", "Mozilla/5.0 (Linux; Android 14; Smart TV)");
-        let answer = page
-            .header("content-type", "application/cmcd")
-            .body(body)
-            .send()
-            .await
-            .unwrap();
+        let answer =
+            page.header("content-type", "application/cmcd").body(body).send().await.unwrap();
         assert!(answer.headers().contains_key("access-control-allow-origin"));
         answer.status()
     };
@@ -343,11 +228,7 @@ async fn a_player_without_our_code_sends_cmcd() {
     assert_eq!(post(&token, "{}").await, StatusCode::BAD_REQUEST);
     assert_eq!(post(&token, events).await, StatusCode::NO_CONTENT);
     let report = report(&node).await;
-    let keys: Vec<_> = report
-        .breakdowns
-        .iter()
-        .map(|it| it.groups[0].key.as_str())
-        .collect();
+    let keys: Vec<_> = report.breakdowns.iter().map(|it| it.groups[0].key.as_str()).collect();
     assert_eq!(keys, ["", "", "tv", "cmcd", "4000 kbit/s"]);
     assert_eq!(report.total.unwrap().bytes_from_cdn, 30_000_000);
     assert!(report.warnings[0].starts_with("100.0 % of the CDN's bytes are estimates"));
@@ -370,19 +251,10 @@ async fn an_experiment_keeps_its_control_group_out_and_turns_worse_trees_off() {
     );
     let (mut tree, mut control) = (Vec::new(), Vec::new());
     for peer in 0..300 {
-        if is_admitted(&page, peer).await {
-            &mut tree
-        } else {
-            &mut control
-        }
-        .push(peer);
+        if is_admitted(&page, peer).await { &mut tree } else { &mut control }.push(peer);
     }
     let leaves = before.remove(usize::try_from(control[0]).unwrap());
-    assert_refused(
-        &leaves.end().await,
-        Code::FailedPrecondition,
-        "NOT_ROLLED_OUT",
-    );
+    assert_refused(&leaves.end().await, Code::FailedPrecondition, "NOT_ROLLED_OUT");
     let [newcomer, excluded] = [&tree, &control].map(|it| it[it.len() - 1]);
     assert_turned_away(&page, measured(excluded)).await;
     // A client that does not measure takes no part in the experiment.
@@ -402,10 +274,7 @@ async fn an_experiment_keeps_its_control_group_out_and_turns_worse_trees_off() {
         }
     }
     let result = report(&node).await.experiment.unwrap();
-    assert_eq!(
-        (result.tree_size, result.cdn_size),
-        (tree.len() as u64, control.len() as u64)
-    );
+    assert_eq!((result.tree_size, result.cdn_size), (tree.len() as u64, control.len() as u64));
     assert!(
         result.summary.starts_with("More viewers stall")
             && result.summary.ends_with("75 % less CDN traffic."),
@@ -417,9 +286,7 @@ async fn an_experiment_keeps_its_control_group_out_and_turns_worse_trees_off() {
             tokio::time::sleep(std::time::Duration::from_millis(200)).await
         }
     };
-    tokio::time::timeout(std::time::Duration::from_secs(120), is_off)
-        .await
-        .unwrap();
+    tokio::time::timeout(std::time::Duration::from_secs(120), is_off).await.unwrap();
     assert!(!is_admitted(&page, newcomer).await);
     assert_turned_away(&page, measured(newcomer)).await;
     page.attach(v1::Open {
@@ -429,10 +296,7 @@ async fn an_experiment_keeps_its_control_group_out_and_turns_worse_trees_off() {
     .await;
 
     let stopped = stop(&node).await.unwrap();
-    assert_eq!(
-        (stopped.start_time, stopped.trees_off),
-        (started.start_time, false)
-    );
+    assert_eq!((stopped.start_time, stopped.trees_off), (started.start_time, false));
     assert!(is_admitted(&page, excluded).await);
     page.attach(measured(newcomer)).await;
     node.node.shutdown().await;
@@ -452,27 +316,18 @@ async fn a_forecast_follows_from_the_uplinks() {
         };
         measure(&page, peer, totals).await.unwrap();
     }
-    let end_time = report(&node)
-        .await
-        .end_time
-        .map(|it| timestamp(milliseconds(it) + 1));
+    let end_time = report(&node).await.end_time.map(|it| timestamp(milliseconds(it) + 1));
     // With headers, each copy of 6 Mbit/s takes 6.6.
-    for (upload_bps, expected) in [
-        (20_000_000, 0.95..=0.95),
-        (4_000_000, 0.45..=0.61),
-        (1000, 0.0..=0.0),
-    ] {
+    for (upload_bps, expected) in
+        [(20_000_000, 0.95..=0.95), (4_000_000, 0.45..=0.61), (1000, 0.0..=0.0)]
+    {
         let request = v1::GetForecastRequest {
             channel: NEWS.to_owned(),
             upload_bps,
             end_time,
             start_time: None,
         };
-        let forecast = reports(&node)
-            .get_forecast(request)
-            .await
-            .unwrap()
-            .into_inner();
+        let forecast = reports(&node).get_forecast(request).await.unwrap().into_inner();
         assert!(
             expected.contains(&((forecast.offload * 1000.0).round() / 1000.0)),
             "{upload_bps}: {forecast:?}"

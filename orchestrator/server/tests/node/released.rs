@@ -47,19 +47,13 @@ async fn a_recorded_session_of_a_released_peer_still_works() {
                 assignment = peer.assigned(|it| !it.tracks.is_empty()).await;
             }
             FromPeer::Acknowledge(_) => {
-                child = FakePeer::join(&node, &token, open("live", CHILD))
-                    .await
-                    .ok();
+                child = FakePeer::join(&node, &token, open("live", CHILD)).await.ok();
                 assignment = peer.assigned(|it| !it.children.is_empty()).await;
             }
             // The recorded generation belongs to another cluster, so it is replaced.
             FromPeer::SourceEvent(event) => {
                 let generation = assignment.generation;
-                peer.send(FromPeer::SourceEvent(v1::SourceEvent {
-                    generation,
-                    ..event
-                }))
-                .await;
+                peer.send(FromPeer::SourceEvent(v1::SourceEvent { generation, ..event })).await;
             }
             FromPeer::Leave(leave) => {
                 let there = until(async || {

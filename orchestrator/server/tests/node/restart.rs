@@ -14,11 +14,7 @@ use crate::support::{
 };
 
 fn kept(path: &Path) -> NodeConfig {
-    NodeConfig {
-        data_dir: Some(path.to_owned()),
-        limits: Limits::default(),
-        ..NodeConfig::dev()
-    }
+    NodeConfig { data_dir: Some(path.to_owned()), limits: Limits::default(), ..NodeConfig::dev() }
 }
 
 /// A running node. Its process is killed when this is dropped.
@@ -45,17 +41,11 @@ impl Process {
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
         let mut value = |key: &str| {
             let line = lines.next().expect("a line").unwrap();
-            line.strip_prefix(key)
-                .unwrap_or_else(|| panic!("{key} expected: {line}"))
-                .to_owned()
+            line.strip_prefix(key).unwrap_or_else(|| panic!("{key} expected: {line}")).to_owned()
         };
         let endpoint = value("ESPALIER_ENDPOINT=");
         let token = value("ESPALIER_TOKEN=");
-        Self {
-            child,
-            endpoint,
-            token,
-        }
+        Self { child, endpoint, token }
     }
 
     pub(crate) fn id(&self) -> u32 {
@@ -87,28 +77,17 @@ async fn a_killed_node_keeps_its_data_and_continues_the_tree() {
     let transport = connect(&before.endpoint).await;
     let mut channels = channels(&transport, &before.token);
     let origin = origin().await;
-    let channel = channels
-        .create_channel(create_request("news", &origin))
-        .await
-        .unwrap()
-        .into_inner();
+    let channel =
+        channels.create_channel(create_request("news", &origin)).await.unwrap().into_inner();
     let viewer = viewer_token(&mut channels).await;
     until(|| async { track(&transport, &before.token).await }).await;
-    let mut root = FakePeer::attach(&transport, &viewer, open("news", 1))
-        .await
-        .unwrap();
+    let mut root = FakePeer::attach(&transport, &viewer, open("news", 1)).await.unwrap();
     let assignment = root
-        .assigned(|it| {
-            it.tracks
-                .first()
-                .is_some_and(|track| is_cdn(track.source.as_ref()))
-        })
+        .assigned(|it| it.tracks.first().is_some_and(|track| is_cdn(track.source.as_ref())))
         .await;
     root.flows(&assignment).await;
     let track_name = assignment.tracks[0].track.clone();
-    let mut child = FakePeer::attach(&transport, &viewer, open("news", 2))
-        .await
-        .unwrap();
+    let mut child = FakePeer::attach(&transport, &viewer, open("news", 2)).await.unwrap();
     let held = child
         .assigned(|it| {
             it.tracks
@@ -125,23 +104,16 @@ async fn a_killed_node_keeps_its_data_and_continues_the_tree() {
     let transport = connect(&after.endpoint).await;
     let mut channels = self::channels(&transport, &after.token);
     let found = channels
-        .get_channel(v1::GetChannelRequest {
-            name: "channels/news".to_owned(),
-        })
+        .get_channel(v1::GetChannelRequest { name: "channels/news".to_owned() })
         .await
         .unwrap()
         .into_inner();
-    assert_eq!(
-        (found.public_keys, found.etag),
-        (channel.public_keys, channel.etag)
-    );
+    assert_eq!((found.public_keys, found.etag), (channel.public_keys, channel.etag));
 
     // The tree exists before any peer has reattached.
     let parents = |topology: &v1::Topology| -> Vec<_> {
         let nodes = topology.nodes.iter();
-        nodes
-            .map(|node| (node.peer.clone(), node.depth, node.source.clone()))
-            .collect()
+        nodes.map(|node| (node.peer.clone(), node.depth, node.source.clone())).collect()
     };
     let kept = topology(&transport, &after.token).await;
     assert_eq!(parents(&kept), parents(&planned));
@@ -161,20 +133,13 @@ async fn a_killed_node_keeps_its_data_and_continues_the_tree() {
     };
     let cdn = v1::source::Kind::Cdn(v1::Cdn {});
     let root_open = back(1, &root.welcome.ticket, cdn, vec![hex(2)]);
-    let root_again = FakePeer::attach(&transport, &viewer, root_open.clone())
-        .await
-        .unwrap();
+    let root_again = FakePeer::attach(&transport, &viewer, root_open.clone()).await.unwrap();
     assert_eq!(root_again.welcome.incarnation, root.welcome.incarnation);
     let parent = v1::source::Kind::Peer(hex(1));
     let child_open = back(2, &child.welcome.ticket, parent, Vec::new());
-    let _child_again = FakePeer::attach(&transport, &viewer, child_open)
-        .await
-        .unwrap();
+    let _child_again = FakePeer::attach(&transport, &viewer, child_open).await.unwrap();
     let taken_over = FakePeer::attach(&transport, &viewer, root_open).await;
-    assert!(
-        taken_over.is_ok(),
-        "a ticket from before the restart proves whose the id is"
-    );
+    assert!(taken_over.is_ok(), "a ticket from before the restart proves whose the id is");
 
     let topology = until(|| async {
         let topology = topology(&transport, &after.token).await;
@@ -182,14 +147,8 @@ async fn a_killed_node_keeps_its_data_and_continues_the_tree() {
         (placed == 2).then_some(topology)
     })
     .await;
-    let depth = |peer: u64| {
-        topology
-            .nodes
-            .iter()
-            .find(|node| node.peer == hex(peer))
-            .unwrap()
-            .depth
-    };
+    let depth =
+        |peer: u64| topology.nodes.iter().find(|node| node.peer == hex(peer)).unwrap().depth;
     assert_eq!((depth(1), depth(2)), (1, 2));
     let (old, new) = (held.generation.unwrap(), topology.generation.unwrap());
     assert_eq!(old.incarnation, new.incarnation);
@@ -197,11 +156,7 @@ async fn a_killed_node_keeps_its_data_and_continues_the_tree() {
 }
 
 pub(crate) async fn connect(endpoint: &str) -> Channel {
-    Channel::from_shared(endpoint.to_owned())
-        .unwrap()
-        .connect()
-        .await
-        .unwrap()
+    Channel::from_shared(endpoint.to_owned()).unwrap().connect().await.unwrap()
 }
 
 async fn topology(transport: &Channel, token: &str) -> v1::Topology {
@@ -210,9 +165,7 @@ async fn topology(transport: &Channel, token: &str) -> v1::Topology {
         transport.clone(),
         bearer,
     );
-    let request = v1::GetTopologyRequest {
-        channel: "channels/news".to_owned(),
-    };
+    let request = v1::GetTopologyRequest { channel: "channels/news".to_owned() };
     client.get_topology(request).await.unwrap().into_inner()
 }
 
@@ -230,29 +183,15 @@ pub(crate) fn channels(transport: &Channel, token: &str) -> Channels {
 async fn viewer_token(channels: &mut Channels) -> String {
     let request = v1::IssueViewerTokenRequest {
         channel: "channels/news".to_owned(),
-        ttl: Some(prost_types::Duration {
-            seconds: 3600,
-            nanos: 0,
-        }),
+        ttl: Some(prost_types::Duration { seconds: 3600, nanos: 0 }),
         role: 0,
     };
-    channels
-        .issue_viewer_token(request)
-        .await
-        .unwrap()
-        .into_inner()
-        .token
+    channels.issue_viewer_token(request).await.unwrap().into_inner().token
 }
 
 async fn track(transport: &Channel, token: &str) -> Option<v1::TrackStatus> {
-    let request = v1::GetChannelRequest {
-        name: "channels/news".to_owned(),
-    };
-    let channel = channels(transport, token)
-        .get_channel(request)
-        .await
-        .unwrap()
-        .into_inner();
+    let request = v1::GetChannelRequest { name: "channels/news".to_owned() };
+    let channel = channels(transport, token).get_channel(request).await.unwrap().into_inner();
     channel.tracks.into_iter().next()
 }
 
@@ -262,15 +201,9 @@ async fn a_deleted_channel_stays_deleted_and_a_changed_policy_stays_changed() {
     let first = TestNode::start(kept(dir.path())).await;
     first.create("old", &no_origin()).await;
     first.create("new", &no_origin()).await;
-    let delete = v1::DeleteChannelRequest {
-        name: "channels/old".to_owned(),
-        etag: String::new(),
-    };
+    let delete = v1::DeleteChannelRequest { name: "channels/old".to_owned(), etag: String::new() };
     first.channels().delete_channel(delete).await.unwrap();
-    let policy = v1::Policy {
-        max_children: Some(3),
-        ..v1::Policy::default()
-    };
+    let policy = v1::Policy { max_children: Some(3), ..v1::Policy::default() };
     let update = v1::UpdateChannelRequest {
         channel: Some(v1::Channel {
             name: "channels/new".to_owned(),
@@ -287,13 +220,7 @@ async fn a_deleted_channel_stays_deleted_and_a_changed_policy_stays_changed() {
     let second = TestNode::start(kept(dir.path())).await;
     assert_eq!(second.token, token);
     let list = v1::ListChannelsRequest::default();
-    let list = second
-        .channels()
-        .list_channels(list)
-        .await
-        .unwrap()
-        .into_inner()
-        .channels;
+    let list = second.channels().list_channels(list).await.unwrap().into_inner().channels;
     assert_eq!(list.len(), 1);
     assert_eq!(list[0].policy, Some(policy));
     second.node.shutdown().await;
@@ -304,14 +231,8 @@ async fn a_data_directory_is_locked_and_a_damaged_one_prevents_the_start() {
     let dir = tempfile::tempdir().unwrap();
     let first = TestNode::start(kept(dir.path())).await;
     first.create("news", &no_origin()).await;
-    let free = NodeConfig {
-        listen: ([127, 0, 0, 1], 0).into(),
-        ..kept(dir.path())
-    };
-    let error = within(Node::start(free.clone()))
-        .await
-        .err()
-        .expect("the directory is in use");
+    let free = NodeConfig { listen: ([127, 0, 0, 1], 0).into(), ..kept(dir.path()) };
+    let error = within(Node::start(free.clone())).await.err().expect("the directory is in use");
     assert!(matches!(error, StartError::Store(_)), "{error}");
     drop(first.transport);
     first.node.shutdown().await;
@@ -322,10 +243,7 @@ async fn a_data_directory_is_locked_and_a_damaged_one_prevents_the_start() {
     // remove used bytes.
     let used = good.iter().rposition(|byte| *byte != 0).unwrap();
     std::fs::write(&file, &good[..used / 2]).unwrap();
-    let error = within(Node::start(free))
-        .await
-        .err()
-        .expect("the file is damaged");
+    let error = within(Node::start(free)).await.err().expect("the file is damaged");
     assert!(matches!(error, StartError::Cluster(_)), "{error}");
     let source = std::error::Error::source(&error).unwrap().to_string();
     assert!(source.contains("damaged"), "{source}");
@@ -366,9 +284,7 @@ async fn a_stopping_node_lists_all_channels_or_refuses() {
     let first = within(names.message()).await.unwrap().unwrap();
     assert_eq!(first.names.len(), 20);
     let mut list = async move || {
-        let listed = channels
-            .list_channels(v1::ListChannelsRequest::default())
-            .await?;
+        let listed = channels.list_channels(v1::ListChannelsRequest::default()).await?;
         assert_eq!(listed.into_inner().channels.len(), 20);
         Ok::<(), tonic::Status>(())
     };

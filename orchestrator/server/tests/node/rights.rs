@@ -88,20 +88,10 @@ const METHODS: &[(&str, &[(&str, &str)])] = &[
             ("CheckTopology", "channels:read"),
         ],
     ),
-    (
-        "PeerService",
-        &[
-            ("Session", "viewer"),
-            ("Attach", "viewer"),
-            ("Send", "session"),
-        ],
-    ),
+    ("PeerService", &[("Session", "viewer"), ("Attach", "viewer"), ("Send", "session")]),
     (
         "SignerService",
-        &[
-            ("GetSigner", "viewer or channels:read"),
-            ("WatchStatements", "viewer or channels:read"),
-        ],
+        &[("GetSigner", "viewer or channels:read"), ("WatchStatements", "viewer or channels:read")],
     ),
 ];
 
@@ -126,10 +116,7 @@ async fn api_token(node: &TestNode, name: &str, can: &[&str], channels: &[&str])
     };
     // The cluster accepts new API tokens only when it knows that all its nodes support them.
     until(|| async {
-        let made = node
-            .access_as(Bearer::new(&node.token))
-            .create_api_token(request.clone())
-            .await;
+        let made = node.access_as(Bearer::new(&node.token)).create_api_token(request.clone()).await;
         made.ok().map(|made| made.into_inner().token)
     })
     .await
@@ -164,28 +151,18 @@ async fn call(transport: &Channel, path: &str, token: Option<&str>) -> Code {
 #[tokio::test]
 async fn every_method_accepts_only_authorized_callers() {
     let described = FileDescriptorSet::decode(espalier_proto::FILE_DESCRIPTOR_SET).unwrap();
-    let public = described
-        .file
-        .iter()
-        .filter(|file| file.package() == "espalier.v1");
+    let public = described.file.iter().filter(|file| file.package() == "espalier.v1");
     let methods = public.flat_map(|file| &file.service).flat_map(|service| {
         let methods = service.method.iter();
         methods.map(|method| (service.name().to_owned(), method.name().to_owned()))
     });
     let table = METHODS.iter().flat_map(|(service, methods)| {
-        methods
-            .iter()
-            .map(|(method, need)| ((*service, *method), *need))
+        methods.iter().map(|(method, need)| ((*service, *method), *need))
     });
     let table: BTreeMap<(&str, &str), &str> = table.collect();
-    let listed = table
-        .keys()
-        .map(|(service, method)| ((*service).to_owned(), (*method).to_owned()));
-    assert_eq!(
-        listed.collect::<BTreeSet<_>>(),
-        methods.collect(),
-        "the table lacks a method"
-    );
+    let listed =
+        table.keys().map(|(service, method)| ((*service).to_owned(), (*method).to_owned()));
+    assert_eq!(listed.collect::<BTreeSet<_>>(), methods.collect(), "the table lacks a method");
 
     let node = TestNode::dev().await;
     node.create("news", &no_origin()).await;
@@ -194,10 +171,7 @@ async fn every_method_accepts_only_authorized_callers() {
     callers.push(("a made-up token".to_owned(), Some("x".to_owned())));
     for scope in SCOPES {
         let name = scope.replace(':', "-");
-        callers.push((
-            scope.to_owned(),
-            Some(api_token(&node, &name, &[scope], &[]).await),
-        ));
+        callers.push((scope.to_owned(), Some(api_token(&node, &name, &[scope], &[]).await)));
     }
     for ((service, method), need) in table {
         for (caller, token) in &callers {
@@ -215,11 +189,7 @@ async fn every_method_accepts_only_authorized_callers() {
             assert_eq!(refused, expect, "{path} by {caller}: {code:?}");
             let known = SCOPES.contains(&caller.as_str());
             if refused && SCOPES.contains(&need) {
-                let expect = if known {
-                    Code::PermissionDenied
-                } else {
-                    Code::Unauthenticated
-                };
+                let expect = if known { Code::PermissionDenied } else { Code::Unauthenticated };
                 assert_eq!(code, expect, "{path} by {caller}");
             }
         }
@@ -236,30 +206,14 @@ async fn a_token_is_for_its_channels_and_gives_no_more_than_it_has() {
     let can = ["channels:read", "channels:write", "auth:write", "auth:read"];
     let sport = api_token(&node, "sport", &can, &["sport-*"]).await;
     let mut channels = node.channels_as(Bearer::new(&sport));
-    let list = channels
-        .list_channels(v1::ListChannelsRequest::default())
-        .await
-        .unwrap();
-    let names: Vec<_> = list
-        .into_inner()
-        .channels
-        .into_iter()
-        .map(|it| it.name)
-        .collect();
+    let list = channels.list_channels(v1::ListChannelsRequest::default()).await.unwrap();
+    let names: Vec<_> = list.into_inner().channels.into_iter().map(|it| it.name).collect();
     assert_eq!(names, ["channels/sport-1", "channels/sport-2"]);
-    let get = |name: &str| v1::GetChannelRequest {
-        name: name.to_owned(),
-    };
+    let get = |name: &str| v1::GetChannelRequest { name: name.to_owned() };
     channels.get_channel(get("channels/sport-1")).await.unwrap();
-    let refused = channels
-        .get_channel(get("channels/news"))
-        .await
-        .unwrap_err();
+    let refused = channels.get_channel(get("channels/news")).await.unwrap_err();
     assert_refused(&refused, Code::PermissionDenied, "TOKEN_CHANNELS");
-    let other = channels
-        .create_channel(create_request("film", &no_origin()))
-        .await
-        .unwrap_err();
+    let other = channels.create_channel(create_request("film", &no_origin())).await.unwrap_err();
     assert_refused(&other, Code::PermissionDenied, "TOKEN_CHANNELS");
 
     let create = |name: &str, can: &str, channels: &str| v1::CreateApiTokenRequest {
@@ -269,25 +223,13 @@ async fn a_token_is_for_its_channels_and_gives_no_more_than_it_has() {
         ..Default::default()
     };
     let mut own = node.access_as(Bearer::new(&sport));
-    let more = own
-        .create_api_token(create("a", "tokens:issue", "sport-1"))
-        .await
-        .unwrap_err();
+    let more = own.create_api_token(create("a", "tokens:issue", "sport-1")).await.unwrap_err();
     assert_refused(&more, Code::PermissionDenied, "TOKEN_SCOPE");
-    let wider = own
-        .create_api_token(create("a", "channels:read", "*"))
-        .await
-        .unwrap_err();
+    let wider = own.create_api_token(create("a", "channels:read", "*")).await.unwrap_err();
     assert_refused(&wider, Code::PermissionDenied, "TOKEN_SCOPE");
-    let less = own
-        .create_api_token(create("a", "channels:read", "sport-1"))
-        .await
-        .unwrap();
+    let less = own.create_api_token(create("a", "channels:read", "sport-1")).await.unwrap();
     let less = less.into_inner().token;
-    let taken = own
-        .create_api_token(create("a", "channels:read", "sport-1"))
-        .await
-        .unwrap_err();
+    let taken = own.create_api_token(create("a", "channels:read", "sport-1")).await.unwrap_err();
     assert_refused(&taken, Code::AlreadyExists, "API_TOKEN_EXISTS");
     for (field, request) in [
         ("name", create("A", "all", "sport-1")),
@@ -296,10 +238,8 @@ async fn a_token_is_for_its_channels_and_gives_no_more_than_it_has() {
     ] {
         assert_invalid(&own.create_api_token(request).await.unwrap_err(), &[field]);
     }
-    let admin = |name: &str| v1::RevokeApiTokenRequest {
-        name: name.to_owned(),
-        customer: String::new(),
-    };
+    let admin =
+        |name: &str| v1::RevokeApiTokenRequest { name: name.to_owned(), customer: String::new() };
     let refused = own.revoke_api_token(admin("admin")).await.unwrap_err();
     assert_refused(&refused, Code::PermissionDenied, "TOKEN_SCOPE");
     own.revoke_api_token(admin("a")).await.unwrap();
@@ -329,12 +269,7 @@ async fn a_token_is_for_its_channels_and_gives_no_more_than_it_has() {
         .list_api_tokens(v1::ListApiTokensRequest {})
         .await
         .unwrap();
-    let left: Vec<_> = left
-        .into_inner()
-        .api_tokens
-        .into_iter()
-        .map(|it| it.name)
-        .collect();
+    let left: Vec<_> = left.into_inner().api_tokens.into_iter().map(|it| it.name).collect();
     assert_eq!(left, ["second", "sport"]);
     node.node.shutdown().await;
 }
@@ -356,69 +291,38 @@ async fn ended(peer: &mut FakePeer) -> Status {
 async fn a_removed_viewer_cannot_return_under_another_id() {
     let node = TestNode::dev().await;
     node.create("news", &no_origin()).await;
-    let (token, other) = (
-        node.viewer_token("news").await,
-        node.viewer_token("news").await,
-    );
-    let mut removed = FakePeer::join(&node, &token, open("news", 1))
-        .await
-        .unwrap();
-    let stays = FakePeer::join(&node, &other, open("news", 2))
-        .await
-        .unwrap();
+    let (token, other) = (node.viewer_token("news").await, node.viewer_token("news").await);
+    let mut removed = FakePeer::join(&node, &token, open("news", 1)).await.unwrap();
+    let stays = FakePeer::join(&node, &other, open("news", 2)).await.unwrap();
     let remove = |peer: &str| v1::RemoveViewerRequest {
         channel: "channels/news".to_owned(),
         peer: peer.to_owned(),
     };
-    let unknown = node
-        .channels()
-        .remove_viewer(remove("00000000000000ff"))
-        .await
-        .unwrap_err();
+    let unknown = node.channels().remove_viewer(remove("00000000000000ff")).await.unwrap_err();
     assert_refused(&unknown, Code::NotFound, "VIEWER_NOT_FOUND");
     let peer = open("news", 1).peer;
     until(|| async { node.channels().remove_viewer(remove(&peer)).await.ok() }).await;
-    assert_refused(
-        &ended(&mut removed).await,
-        Code::PermissionDenied,
-        "VIEWER_REMOVED",
-    );
+    assert_refused(&ended(&mut removed).await, Code::PermissionDenied, "VIEWER_REMOVED");
     let again =
         until(|| async { FakePeer::join(&node, &token, open("news", 3)).await.err() }).await;
     assert_refused(&again, Code::PermissionDenied, "VIEWER_REMOVED");
     // The other viewer is not affected until its token is revoked.
     let issued = v1::IssueViewerTokenRequest {
         channel: "channels/news".to_owned(),
-        ttl: Some(prost_types::Duration {
-            seconds: 60,
-            nanos: 0,
-        }),
+        ttl: Some(prost_types::Duration { seconds: 60, nanos: 0 }),
         role: 0,
     };
-    let third = node
-        .channels()
-        .issue_viewer_token(issued)
-        .await
-        .unwrap()
-        .into_inner();
-    let mut revoked = FakePeer::join(&node, &third.token, open("news", 4))
-        .await
-        .unwrap();
+    let third = node.channels().issue_viewer_token(issued).await.unwrap().into_inner();
+    let mut revoked = FakePeer::join(&node, &third.token, open("news", 4)).await.unwrap();
     let revoke = v1::RevokeViewerTokenRequest {
         channel: "channels/news".to_owned(),
         token_id: third.token_id,
     };
     node.channels().revoke_viewer_token(revoke).await.unwrap();
-    assert_refused(
-        &ended(&mut revoked).await,
-        Code::PermissionDenied,
-        "VIEWER_REMOVED",
-    );
+    assert_refused(&ended(&mut revoked).await, Code::PermissionDenied, "VIEWER_REMOVED");
     stays
         .outgoing
-        .send(v1::PeerMessage {
-            kind: Some(FromPeer::Report(v1::Report::default())),
-        })
+        .send(v1::PeerMessage { kind: Some(FromPeer::Report(v1::Report::default())) })
         .await
         .unwrap();
     assert!(!stays.outgoing.is_closed());
@@ -430,21 +334,13 @@ async fn a_token_of_a_deleted_channel_is_not_valid_for_a_new_one() {
     let node = TestNode::dev().await;
     node.create("news", &no_origin()).await;
     let token = node.viewer_token("news").await;
-    let delete = v1::DeleteChannelRequest {
-        name: "channels/news".to_owned(),
-        etag: String::new(),
-    };
+    let delete = v1::DeleteChannelRequest { name: "channels/news".to_owned(), etag: String::new() };
     node.channels().delete_channel(delete).await.unwrap();
     node.create("news", &no_origin()).await;
-    let refused = FakePeer::join(&node, &token, open("news", 1))
-        .await
-        .err()
-        .unwrap();
+    let refused = FakePeer::join(&node, &token, open("news", 1)).await.err().unwrap();
     assert_refused(&refused, Code::PermissionDenied, "TOKEN_OF_OTHER_CHANNEL");
     let token = node.viewer_token("news").await;
-    FakePeer::join(&node, &token, open("news", 1))
-        .await
-        .unwrap();
+    FakePeer::join(&node, &token, open("news", 1)).await.unwrap();
     node.node.shutdown().await;
 }
 
@@ -454,22 +350,11 @@ async fn a_session_ends_with_its_token_if_the_policy_says_so() {
     node.create("news", &no_origin()).await;
     let issue = v1::IssueViewerTokenRequest {
         channel: "channels/news".to_owned(),
-        ttl: Some(prost_types::Duration {
-            seconds: 1,
-            nanos: 0,
-        }),
+        ttl: Some(prost_types::Duration { seconds: 1, nanos: 0 }),
         role: 0,
     };
-    let token = node
-        .channels()
-        .issue_viewer_token(issue)
-        .await
-        .unwrap()
-        .into_inner()
-        .token;
-    let mut peer = FakePeer::join(&node, &token, open("news", 1))
-        .await
-        .unwrap();
+    let token = node.channels().issue_viewer_token(issue).await.unwrap().into_inner().token;
+    let mut peer = FakePeer::join(&node, &token, open("news", 1)).await.unwrap();
     let update = v1::UpdateChannelRequest {
         channel: Some(v1::Channel {
             name: "channels/news".to_owned(),
@@ -485,11 +370,7 @@ async fn a_session_ends_with_its_token_if_the_policy_says_so() {
         until(|| async { node.channels().update_channel(update.clone()).await.ok() }).await;
     let policy = changed.into_inner().policy.unwrap();
     assert_eq!(policy.end_sessions_with_token, Some(true));
-    assert_refused(
-        &ended(&mut peer).await,
-        Code::Unauthenticated,
-        "TOKEN_EXPIRED",
-    );
+    assert_refused(&ended(&mut peer).await, Code::Unauthenticated, "TOKEN_EXPIRED");
     node.node.shutdown().await;
 }
 
@@ -505,18 +386,10 @@ async fn only_a_relay_token_makes_a_relay() {
     let token = async |role: v1::PeerRole| {
         let issue = v1::IssueViewerTokenRequest {
             channel: "channels/news".to_owned(),
-            ttl: Some(prost_types::Duration {
-                seconds: 60,
-                nanos: 0,
-            }),
+            ttl: Some(prost_types::Duration { seconds: 60, nanos: 0 }),
             role: role.into(),
         };
-        node.channels()
-            .issue_viewer_token(issue)
-            .await
-            .unwrap()
-            .into_inner()
-            .token
+        node.channels().issue_viewer_token(issue).await.unwrap().into_inner().token
     };
     let plain = token(v1::PeerRole::Contributor).await;
     let _plain = FakePeer::join(&node, &plain, relay(1)).await.unwrap();
@@ -524,10 +397,7 @@ async fn only_a_relay_token_makes_a_relay() {
     let _real = FakePeer::join(&node, &real, relay(2)).await.unwrap();
     let roles = until(|| async {
         let census = node.get("news").await.census?;
-        let roles = census
-            .roles
-            .into_iter()
-            .map(|count| (count.value, count.peers));
+        let roles = census.roles.into_iter().map(|count| (count.value, count.peers));
         let roles: BTreeMap<String, u32> = roles.collect();
         (roles.values().sum::<u32>() == 2).then_some(roles)
     })
@@ -544,10 +414,7 @@ async fn immutable_fields_are_reported_and_the_rollout_stays_off() {
     let update = async |change: fn(&mut v1::Channel)| {
         let mut channel = node.get("news").await;
         change(&mut channel);
-        let request = v1::UpdateChannelRequest {
-            channel: Some(channel),
-            update_mask: None,
-        };
+        let request = v1::UpdateChannelRequest { channel: Some(channel), update_mask: None };
         node.channels().update_channel(request).await
     };
     let before = node.get("news").await.origin_uri;
@@ -557,33 +424,17 @@ async fn immutable_fields_are_reported_and_the_rollout_stays_off() {
     assert_eq!(moved, node.get("news").await.origin_uri);
     let signer = update(|channel| channel.signer_uri = nowhere()).await;
     assert_invalid(&signer.unwrap_err(), &["channel.signer_uri"]);
-    update(|channel| channel.policy.as_mut().unwrap().rollout_percent = Some(0))
-        .await
-        .unwrap();
-    let other = v1::Policy {
-        max_depth: Some(5),
-        ..v1::Policy::default()
-    };
+    update(|channel| channel.policy.as_mut().unwrap().rollout_percent = Some(0)).await.unwrap();
+    let other = v1::Policy { max_depth: Some(5), ..v1::Policy::default() };
     let channel = v1::Channel {
         name: "channels/news".to_owned(),
         policy: Some(other),
         ..v1::Channel::default()
     };
-    let request = v1::UpdateChannelRequest {
-        channel: Some(channel),
-        update_mask: None,
-    };
-    let changed = node
-        .channels()
-        .update_channel(request)
-        .await
-        .unwrap()
-        .into_inner();
+    let request = v1::UpdateChannelRequest { channel: Some(channel), update_mask: None };
+    let changed = node.channels().update_channel(request).await.unwrap().into_inner();
     let policy = changed.policy.unwrap();
-    assert_eq!(
-        (policy.max_depth, policy.rollout_percent),
-        (Some(5), Some(0))
-    );
+    assert_eq!((policy.max_depth, policy.rollout_percent), (Some(5), Some(0)));
     node.node.shutdown().await;
 }
 
@@ -595,11 +446,7 @@ async fn the_port_for_other_nodes_gives_no_rights_over_the_api() {
     // their caller, because nodes of the first release send such calls.
     until(|| async { member.cluster().await.filter(|it| it.version >= 2) }).await;
     let between = format!("http://{}", member.place.between);
-    let transport = Channel::from_shared(between)
-        .unwrap()
-        .connect()
-        .await
-        .unwrap();
+    let transport = Channel::from_shared(between).unwrap().connect().await.unwrap();
     for (service, methods) in METHODS {
         for (method, need) in *methods {
             if SCOPES.contains(need) {
@@ -617,18 +464,13 @@ async fn a_revoked_api_token_ends_its_open_streams() {
     node.create("news", &nowhere()).await;
     let token = api_token(&node, "watcher", &["channels:read"], &[]).await;
     let mut watcher = node.channels_as(Bearer::new(&token));
-    let request = v1::WatchChannelRequest {
-        name: "channels/news".to_owned(),
-    };
+    let request = v1::WatchChannelRequest { name: "channels/news".to_owned() };
     let mut channel = watcher.watch_channel(request).await.unwrap().into_inner();
     let names = watcher.watch_channels(v1::WatchChannelsRequest {}).await;
     let mut names = names.unwrap().into_inner();
     assert!(within(channel.message()).await.unwrap().is_some());
     assert!(within(names.message()).await.unwrap().is_some());
-    let revoke = v1::RevokeApiTokenRequest {
-        name: "watcher".to_owned(),
-        customer: String::new(),
-    };
+    let revoke = v1::RevokeApiTokenRequest { name: "watcher".to_owned(), customer: String::new() };
     let mut admin = node.access_as(Bearer::new(&node.token));
     admin.revoke_api_token(revoke).await.unwrap();
     let refused = within(async {
@@ -656,10 +498,7 @@ async fn a_revoked_viewer_token_does_not_change_the_channel() {
         node.channels().revoke_viewer_token(revoke).await.unwrap();
         assert_eq!(node.get("news").await.etag, made.etag);
     }
-    let delete = v1::DeleteChannelRequest {
-        name: "channels/news".to_owned(),
-        etag: made.etag,
-    };
+    let delete = v1::DeleteChannelRequest { name: "channels/news".to_owned(), etag: made.etag };
     node.channels().delete_channel(delete).await.unwrap();
     node.node.shutdown().await;
 }
@@ -674,9 +513,7 @@ async fn a_backup_is_refused_by_a_cluster_that_is_in_use() {
     let parts: Vec<v1::BackupPart> = parts.into_inner().try_collect().await.unwrap();
     assert!(parts.len() > 1);
     for part in parts {
-        let restore = v1::RestoreRequest {
-            sealed: part.sealed,
-        };
+        let restore = v1::RestoreRequest { sealed: part.sealed };
         let refused = clusters.restore(restore).await.unwrap_err();
         assert_refused(&refused, Code::FailedPrecondition, "BACKUP_UNFIT");
     }

@@ -21,10 +21,7 @@ async fn refused(node: &TestNode, bearer: Bearer, first: Vec<FromPeer>) -> Statu
         Ok((_outgoing, mut incoming)) => loop {
             match within(incoming.message()).await {
                 Ok(Some(message)) => {
-                    assert!(
-                        !matches!(message.kind, Some(Kind::Welcome(_))),
-                        "it was welcomed"
-                    );
+                    assert!(!matches!(message.kind, Some(Kind::Welcome(_))), "it was welcomed");
                 }
                 Ok(None) => panic!("the stream ended without a reason"),
                 Err(status) => break status,
@@ -35,10 +32,8 @@ async fn refused(node: &TestNode, bearer: Bearer, first: Vec<FromPeer>) -> Statu
 
 #[tokio::test]
 async fn the_welcome_contains_everything_that_a_peer_needs() {
-    let config = NodeConfig {
-        stun_uris: vec!["stun:192.0.2.1:3478".to_owned()],
-        ..NodeConfig::dev()
-    };
+    let config =
+        NodeConfig { stun_uris: vec!["stun:192.0.2.1:3478".to_owned()], ..NodeConfig::dev() };
     let node = TestNode::start(config).await;
     let channel = node.create("news", &no_origin()).await;
     let peer = node.peer(open("news", 1)).await;
@@ -57,11 +52,7 @@ async fn the_welcome_contains_everything_that_a_peer_needs() {
 async fn peers_without_permission_are_refused() {
     let secret = b"0123456789abcdef0123456789abcdef";
     let issuers = vec![VerifierKey::from_secret(secret).unwrap()];
-    let node = TestNode::start(NodeConfig {
-        issuers,
-        ..NodeConfig::dev()
-    })
-    .await;
+    let node = TestNode::start(NodeConfig { issuers, ..NodeConfig::dev() }).await;
     node.create("news", &no_origin()).await;
     node.create("sport", &no_origin()).await;
     let first = || vec![FromPeer::Open(open("news", 1))];
@@ -78,36 +69,18 @@ async fn peers_without_permission_are_refused() {
     for (bearer, code, reason) in [
         (Bearer::nothing(), Code::Unauthenticated, "TOKEN_MISSING"),
         (Bearer::new("x"), Code::Unauthenticated, "TOKEN_INVALID"),
-        (
-            Bearer::new(&node.token),
-            Code::Unauthenticated,
-            "TOKEN_INVALID",
-        ),
-        (
-            Bearer::new(&expired),
-            Code::Unauthenticated,
-            "TOKEN_EXPIRED",
-        ),
+        (Bearer::new(&node.token), Code::Unauthenticated, "TOKEN_INVALID"),
+        (Bearer::new(&expired), Code::Unauthenticated, "TOKEN_EXPIRED"),
         (Bearer::new(&forged), Code::Unauthenticated, "TOKEN_INVALID"),
-        (
-            Bearer::new(&other),
-            Code::PermissionDenied,
-            "TOKEN_OF_OTHER_CHANNEL",
-        ),
+        (Bearer::new(&other), Code::PermissionDenied, "TOKEN_OF_OTHER_CHANNEL"),
     ] {
         assert_refused(&refused(&node, bearer, first()).await, code, reason);
     }
     let theirs = signed(&Claims::new("news", now, hour));
-    FakePeer::join(&node, &theirs, open("news", 1))
-        .await
-        .unwrap();
+    FakePeer::join(&node, &theirs, open("news", 1)).await.unwrap();
     let nowhere = signed(&Claims::new("none", now, hour));
-    let missing = refused(
-        &node,
-        Bearer::new(&nowhere),
-        vec![FromPeer::Open(open("none", 1))],
-    )
-    .await;
+    let missing =
+        refused(&node, Bearer::new(&nowhere), vec![FromPeer::Open(open("none", 1))]).await;
     assert_refused(&missing, Code::NotFound, "CHANNEL_NOT_FOUND");
     node.node.shutdown().await;
 }
@@ -116,26 +89,13 @@ async fn peers_without_permission_are_refused() {
 async fn a_token_may_pin_keys() {
     let secret = b"0123456789abcdef0123456789abcdef";
     let issuers = vec![VerifierKey::from_secret(secret).unwrap()];
-    let node = TestNode::start(NodeConfig {
-        issuers,
-        ..NodeConfig::dev()
-    })
-    .await;
+    let node = TestNode::start(NodeConfig { issuers, ..NodeConfig::dev() }).await;
     node.create("news", &no_origin()).await;
-    let mut claims = Claims::new(
-        "news",
-        std::time::SystemTime::now(),
-        Duration::from_secs(60),
-    );
+    let mut claims = Claims::new("news", std::time::SystemTime::now(), Duration::from_secs(60));
     claims.keys = vec!["ab".repeat(32)];
     let token = issue(&IssuerKey::from_secret(secret).unwrap(), &claims).unwrap();
-    let peer = FakePeer::join(&node, &token, open("news", 1))
-        .await
-        .unwrap();
-    assert!(
-        peer.welcome.public_keys.is_empty(),
-        "the channel's key is not the pinned one"
-    );
+    let peer = FakePeer::join(&node, &token, open("news", 1)).await.unwrap();
+    assert!(peer.welcome.public_keys.is_empty(), "the channel's key is not the pinned one");
     node.node.shutdown().await;
 }
 
@@ -157,12 +117,7 @@ async fn a_bad_first_message_is_refused_with_details() {
     });
     let status = refused(&node, bearer(), bad).await;
     assert_invalid(&status, &["open.peer", "open.role", "open.upload_bps"]);
-    let status = refused(
-        &node,
-        bearer(),
-        with(|open| open.channel = "NEWS".to_owned()),
-    )
-    .await;
+    let status = refused(&node, bearer(), with(|open| open.channel = "NEWS".to_owned())).await;
     assert_invalid(&status, &["open.channel"]);
     let newer = with(|open| (open.min_version, open.max_version) = (7, 9));
     let status = refused(&node, bearer(), newer).await;
@@ -179,15 +134,9 @@ async fn bad_messages_end_the_session_with_details() {
     // The peer that sends the third message has the id 102, so that message names its own sender.
     let itself = hex(102);
     let table: Vec<(FromPeer, &[&str])> = vec![
+        (FromPeer::Acknowledge(v1::Acknowledge { generation: None }), &["acknowledge.generation"]),
         (
-            FromPeer::Acknowledge(v1::Acknowledge { generation: None }),
-            &["acknowledge.generation"],
-        ),
-        (
-            FromPeer::LinkEvent(v1::LinkEvent {
-                neighbour: "x".to_owned(),
-                ..Default::default()
-            }),
+            FromPeer::LinkEvent(v1::LinkEvent { neighbour: "x".to_owned(), ..Default::default() }),
             &["link_event.neighbour", "link_event.state"],
         ),
         (
@@ -199,11 +148,7 @@ async fn bad_messages_end_the_session_with_details() {
             &["link_event.neighbour"],
         ),
         (
-            FromPeer::SourceEvent(v1::SourceEvent {
-                state: 77,
-                stripe: 8,
-                ..Default::default()
-            }),
+            FromPeer::SourceEvent(v1::SourceEvent { state: 77, stripe: 8, ..Default::default() }),
             &[
                 "source_event.track",
                 "source_event.stripe",
@@ -219,11 +164,7 @@ async fn bad_messages_end_the_session_with_details() {
             &["want_tracks.tracks[0]"],
         ),
         (
-            FromPeer::Signal(v1::Signal {
-                peer: "you".to_owned(),
-                attempt: 1,
-                kind: None,
-            }),
+            FromPeer::Signal(v1::Signal { peer: "you".to_owned(), attempt: 1, kind: None }),
             &["signal.peer", "signal.kind"],
         ),
         (
@@ -251,62 +192,32 @@ async fn an_id_is_taken_over_only_with_its_ticket() {
     let node = TestNode::dev().await;
     node.create("news", &no_origin()).await;
     let token = node.viewer_token("news").await;
-    let mut first = FakePeer::join(&node, &token, open("news", 7))
-        .await
-        .unwrap();
-    let other = FakePeer::join(&node, &token, open("news", 8))
-        .await
-        .unwrap();
+    let mut first = FakePeer::join(&node, &token, open("news", 7)).await.unwrap();
+    let other = FakePeer::join(&node, &token, open("news", 8)).await.unwrap();
 
-    let with = |ticket: &[u8]| v1::Open {
-        ticket: ticket.to_vec(),
-        ..open("news", 7)
-    };
+    let with = |ticket: &[u8]| v1::Open { ticket: ticket.to_vec(), ..open("news", 7) };
     for ticket in [&[][..], b"guess", &other.welcome.ticket[..]] {
-        let theft = refused(
-            &node,
-            Bearer::new(&token),
-            vec![FromPeer::Open(with(ticket))],
-        )
-        .await;
+        let theft = refused(&node, Bearer::new(&token), vec![FromPeer::Open(with(ticket))]).await;
         assert_refused(&theft, Code::AlreadyExists, "PEER_ATTACHED");
     }
-    let again = FakePeer::join(&node, &token, with(&first.welcome.ticket))
-        .await
-        .unwrap();
+    let again = FakePeer::join(&node, &token, with(&first.welcome.ticket)).await.unwrap();
     assert_refused(&first.end().await, Code::Aborted, "SUPERSEDED");
 
     // A peer that lost its session keeps its id. A peer that left releases it.
     drop(again);
-    let theft = refused(
-        &node,
-        Bearer::new(&token),
-        vec![FromPeer::Open(open("news", 7))],
-    )
-    .await;
+    let theft = refused(&node, Bearer::new(&token), vec![FromPeer::Open(open("news", 7))]).await;
     assert_refused(&theft, Code::AlreadyExists, "PEER_ATTACHED");
-    let mut back = FakePeer::join(&node, &token, with(&first.welcome.ticket))
-        .await
-        .unwrap();
+    let mut back = FakePeer::join(&node, &token, with(&first.welcome.ticket)).await.unwrap();
     back.send(FromPeer::Leave(v1::Leave {})).await;
     assert_eq!(back.end().await.code(), Code::Ok);
-    FakePeer::join(&node, &token, open("news", 7))
-        .await
-        .unwrap();
+    FakePeer::join(&node, &token, open("news", 7)).await.unwrap();
     node.node.shutdown().await;
 }
 
 #[tokio::test]
 async fn the_number_of_sessions_is_limited() {
-    let limits = Limits {
-        max_sessions: 1,
-        ..Limits::default()
-    };
-    let node = TestNode::start(NodeConfig {
-        limits,
-        ..NodeConfig::dev()
-    })
-    .await;
+    let limits = Limits { max_sessions: 1, ..Limits::default() };
+    let node = TestNode::start(NodeConfig { limits, ..NodeConfig::dev() }).await;
     node.create("news", &no_origin()).await;
     let token = node.viewer_token("news").await;
     // Streams without a token do not count as sessions.
@@ -318,12 +229,7 @@ async fn the_number_of_sessions_is_limited() {
         .collect();
     tokio::time::sleep(Duration::from_millis(300)).await;
     let _first = node.peer(open("news", 1)).await;
-    let second = refused(
-        &node,
-        Bearer::new(&token),
-        vec![FromPeer::Open(open("news", 2))],
-    )
-    .await;
+    let second = refused(&node, Bearer::new(&token), vec![FromPeer::Open(open("news", 2))]).await;
     assert_refused(&second, Code::ResourceExhausted, "LIMIT");
     for connection in untrusted {
         connection.abort();
@@ -336,20 +242,14 @@ async fn deleting_a_channel_tells_its_peers_and_ends_their_sessions() {
     let node = TestNode::dev().await;
     node.create("news", &no_origin()).await;
     let mut peer = node.peer(open("news", 1)).await;
-    let delete = v1::DeleteChannelRequest {
-        name: "channels/news".to_owned(),
-        etag: String::new(),
-    };
+    let delete = v1::DeleteChannelRequest { name: "channels/news".to_owned(), etag: String::new() };
     node.channels().delete_channel(delete).await.unwrap();
     let notice = loop {
         if let Kind::Notice(notice) = peer.receive().await.unwrap() {
             break notice;
         }
     };
-    assert!(matches!(
-        notice.kind,
-        Some(v1::notice::Kind::ChannelDeleted(_))
-    ));
+    assert!(matches!(notice.kind, Some(v1::notice::Kind::ChannelDeleted(_))));
     assert_eq!(peer.end().await.code(), Code::Ok);
     node.node.shutdown().await;
 }
@@ -369,12 +269,8 @@ async fn a_node_announces_that_it_stops() {
     };
     assert!(matches!(notice.kind, Some(v1::notice::Kind::Drain(_))));
     // A peer that reattaches immediately must not be told that the channel does not exist.
-    let again = session(
-        &transport,
-        Bearer::new(&token),
-        vec![FromPeer::Open(open("news", 2))],
-    )
-    .await;
+    let again =
+        session(&transport, Bearer::new(&token), vec![FromPeer::Open(open("news", 2))]).await;
     let refused = match again {
         Err(status) => status,
         Ok((_outgoing, mut incoming)) => within(incoming.message()).await.unwrap_err(),
@@ -385,16 +281,9 @@ async fn a_node_announces_that_it_stops() {
 
 #[tokio::test]
 async fn only_the_session_of_a_peer_that_does_not_read_ends() {
-    let limits = Limits {
-        session_queue: 4,
-        messages_per_second_per_session: 100_000,
-        ..Limits::default()
-    };
-    let node = TestNode::start(NodeConfig {
-        limits,
-        ..NodeConfig::dev()
-    })
-    .await;
+    let limits =
+        Limits { session_queue: 4, messages_per_second_per_session: 100_000, ..Limits::default() };
+    let node = TestNode::start(NodeConfig { limits, ..NodeConfig::dev() }).await;
     node.create("news", &origin().await).await;
     node.tracks("news").await;
     let mut slow_reader = node.peer(open("news", 1)).await;
@@ -409,11 +298,7 @@ async fn only_the_session_of_a_peer_that_does_not_read_ends() {
     let sdp = "x".repeat(60_000);
     for attempt in 0..60 {
         let kind = Some(signal::Kind::OfferSdp(sdp.clone()));
-        let signal = v1::Signal {
-            peer: hex(1),
-            attempt,
-            kind,
-        };
+        let signal = v1::Signal { peer: hex(1), attempt, kind };
         sender.send(FromPeer::Signal(signal)).await;
     }
     sender.signal_refused().await;
@@ -421,18 +306,11 @@ async fn only_the_session_of_a_peer_that_does_not_read_ends() {
     let ticket = slow_reader.welcome.ticket.clone();
     // The node has processed all signals. Those that it could not deliver are still waiting, and
     // must not end the peer's next session.
-    let last = v1::Profile {
-        metered: true,
-        ..v1::Profile::default()
-    };
+    let last = v1::Profile { metered: true, ..v1::Profile::default() };
     sender.send(FromPeer::Profile(last)).await;
     let has_profile = |node: &v1::Node| node.profile == Some(last);
     node.node_when("news", 2, has_profile).await;
-    node.peer(v1::Open {
-        ticket,
-        ..open("news", 1)
-    })
-    .await;
+    node.peer(v1::Open { ticket, ..open("news", 1) }).await;
     sender.send(FromPeer::Report(v1::Report::default())).await;
     assert!(!sender.outgoing.is_closed());
     node.node.shutdown().await;

@@ -28,39 +28,17 @@ async fn its_keys_are_pinned_and_its_statements_mirrored() {
 
     let node = TestNode::dev().await;
     let mut request = create_request("news", &origin_uri);
-    request
-        .channel
-        .as_mut()
-        .unwrap()
-        .signer_uri
-        .clone_from(&signer_uri);
-    let channel = node
-        .channels()
-        .create_channel(request)
-        .await
-        .unwrap()
-        .into_inner();
-    assert_eq!(
-        (channel.signer_uri, channel.public_keys),
-        (signer_uri.clone(), vec![public])
-    );
+    request.channel.as_mut().unwrap().signer_uri.clone_from(&signer_uri);
+    let channel = node.channels().create_channel(request).await.unwrap().into_inner();
+    assert_eq!((channel.signer_uri, channel.public_keys), (signer_uri.clone(), vec![public]));
     assert_eq!(node.tracks("news").await[0].track, "main");
 
     let token = node.viewer_token("news").await;
-    let peer = FakePeer::join(&node, &token, open("news", 1))
-        .await
-        .unwrap();
+    let peer = FakePeer::join(&node, &token, open("news", 1)).await.unwrap();
     assert_eq!(peer.welcome.signer_uris, [signer_uri, String::new()]);
-    let watch = v1::WatchStatementsRequest {
-        parts: false,
-        channel: "news".to_owned(),
-    };
+    let watch = v1::WatchStatementsRequest { parts: false, channel: "news".to_owned() };
     let mut signer_client = node.signer_as(Bearer::new(&token));
-    let mut feed = signer_client
-        .watch_statements(watch)
-        .await
-        .unwrap()
-        .into_inner();
+    let mut feed = signer_client.watch_statements(watch).await.unwrap().into_inner();
     let statement = loop {
         let message = within(feed.message()).await.unwrap().unwrap();
         if let Some(FromFeed::Statement(statement)) = message.kind {

@@ -34,9 +34,7 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Waits for a future, up to [`TIMEOUT`].
 pub(crate) async fn within<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(TIMEOUT, future)
-        .await
-        .expect("it took too long")
+    tokio::time::timeout(TIMEOUT, future).await.expect("it took too long")
 }
 
 /// Repeats a request until it returns a result, up to [`TIMEOUT`].
@@ -69,9 +67,7 @@ impl Bearer {
 impl tonic::service::Interceptor for Bearer {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         if let Some(value) = &self.0 {
-            request
-                .metadata_mut()
-                .insert("authorization", value.clone());
+            request.metadata_mut().insert("authorization", value.clone());
         }
         Ok(request)
     }
@@ -97,17 +93,9 @@ impl TestNode {
     }
 
     pub(crate) async fn of(node: Node) -> Self {
-        let transport = Channel::from_shared(node.endpoint())
-            .unwrap()
-            .connect()
-            .await
-            .unwrap();
+        let transport = Channel::from_shared(node.endpoint()).unwrap().connect().await.unwrap();
         let token = node.admin_token().unwrap().to_owned();
-        Self {
-            node,
-            transport,
-            token,
-        }
+        Self { node, transport, token }
     }
 
     pub(crate) fn channels(&self) -> ChannelServiceClient<Authed> {
@@ -133,20 +121,12 @@ impl TestNode {
 
     pub(crate) async fn create(&self, id: &str, origin_uri: &str) -> v1::Channel {
         let request = create_request(id, origin_uri);
-        self.channels()
-            .create_channel(request)
-            .await
-            .unwrap()
-            .into_inner()
+        self.channels().create_channel(request).await.unwrap().into_inner()
     }
 
     pub(crate) async fn get(&self, id: &str) -> v1::Channel {
         let name = format!("channels/{id}");
-        self.channels()
-            .get_channel(v1::GetChannelRequest { name })
-            .await
-            .unwrap()
-            .into_inner()
+        self.channels().get_channel(v1::GetChannelRequest { name }).await.unwrap().into_inner()
     }
 
     /// Waits until the channel's signer has reported its tracks.
@@ -161,18 +141,10 @@ impl TestNode {
     pub(crate) async fn viewer_token(&self, id: &str) -> String {
         let request = v1::IssueViewerTokenRequest {
             channel: format!("channels/{id}"),
-            ttl: Some(prost_types::Duration {
-                seconds: 3600,
-                nanos: 0,
-            }),
+            ttl: Some(prost_types::Duration { seconds: 3600, nanos: 0 }),
             role: v1::PeerRole::Relay.into(),
         };
-        self.channels()
-            .issue_viewer_token(request)
-            .await
-            .unwrap()
-            .into_inner()
-            .token
+        self.channels().issue_viewer_token(request).await.unwrap().into_inner().token
     }
 
     /// Joins a channel with a new token, as a peer that the node admits.
@@ -182,20 +154,9 @@ impl TestNode {
     }
 
     pub(crate) async fn nodes(&self, id: &str) -> HashMap<String, v1::Node> {
-        let request = v1::GetTopologyRequest {
-            channel: format!("channels/{id}"),
-        };
-        let topology = self
-            .topology()
-            .get_topology(request)
-            .await
-            .unwrap()
-            .into_inner();
-        topology
-            .nodes
-            .into_iter()
-            .map(|node| (node.peer.clone(), node))
-            .collect()
+        let request = v1::GetTopologyRequest { channel: format!("channels/{id}") };
+        let topology = self.topology().get_topology(request).await.unwrap().into_inner();
+        topology.nodes.into_iter().map(|node| (node.peer.clone(), node)).collect()
     }
 
     /// Waits until the peer's place in the tree is in the wanted state.
@@ -205,32 +166,21 @@ impl TestNode {
         peer: u64,
         wanted: impl Fn(&v1::Node) -> bool,
     ) -> v1::Node {
-        until(|| async {
-            self.nodes(id)
-                .await
-                .remove(&hex(peer))
-                .filter(|node| wanted(node))
-        })
-        .await
+        until(|| async { self.nodes(id).await.remove(&hex(peer)).filter(|node| wanted(node)) })
+            .await
     }
 }
 
 pub(crate) fn create_request(id: &str, origin_uri: &str) -> v1::CreateChannelRequest {
     v1::CreateChannelRequest {
         channel_id: id.to_owned(),
-        channel: Some(v1::Channel {
-            origin_uri: origin_uri.to_owned(),
-            ..v1::Channel::default()
-        }),
+        channel: Some(v1::Channel { origin_uri: origin_uri.to_owned(), ..v1::Channel::default() }),
     }
 }
 
 /// Returns a URI with a port of this machine at which no process listens.
 pub(crate) fn nowhere() -> String {
-    format!(
-        "http://{}",
-        free_address(Ipv4Addr::LOCALHOST.into()).unwrap()
-    )
+    format!("http://{}", free_address(Ipv4Addr::LOCALHOST.into()).unwrap())
 }
 
 /// Returns the URI of an origin that does not answer.
@@ -277,19 +227,13 @@ const PLAYLIST: &str = "#EXTM3U\n#EXT-X-VERSION:3\n#EXT-X-TARGETDURATION:2\n#EXT
 fn routes() -> Router {
     let segment = |axum::extract::Path(name): axum::extract::Path<String>| async move {
         if name.ends_with(".ts") {
-            let length = if name.starts_with("low") {
-                5_000
-            } else {
-                25_000
-            };
+            let length = if name.starts_with("low") { 5_000 } else { 25_000 };
             (StatusCode::OK, vec![1_u8; length])
         } else {
             (StatusCode::NOT_FOUND, Vec::new())
         }
     };
-    Router::new()
-        .route("/live.m3u8", get(|| async { PLAYLIST }))
-        .route("/{name}", get(segment))
+    Router::new().route("/live.m3u8", get(|| async { PLAYLIST })).route("/{name}", get(segment))
 }
 
 pub(crate) async fn serve(router: Router) -> SocketAddr {
@@ -327,15 +271,10 @@ pub(crate) async fn session(
 ) -> Result<(mpsc::Sender<v1::PeerMessage>, Streaming<v1::NodeMessage>), Status> {
     let (outgoing, messages) = mpsc::channel(256);
     for kind in first {
-        outgoing
-            .send(v1::PeerMessage { kind: Some(kind) })
-            .await
-            .unwrap();
+        outgoing.send(v1::PeerMessage { kind: Some(kind) }).await.unwrap();
     }
     let mut client = PeerServiceClient::with_interceptor(transport.clone(), bearer);
-    let incoming = within(client.session(ReceiverStream::new(messages)))
-        .await?
-        .into_inner();
+    let incoming = within(client.session(ReceiverStream::new(messages))).await?.into_inner();
     Ok((outgoing, incoming))
 }
 
@@ -351,30 +290,19 @@ impl FakePeer {
     ) -> Result<Self, Status> {
         let (outgoing, mut incoming) =
             session(transport, Bearer::new(token), vec![FromPeer::Open(open)]).await?;
-        match within(incoming.message())
-            .await?
-            .and_then(|message| message.kind)
-        {
-            Some(Kind::Welcome(welcome)) => Ok(Self {
-                outgoing,
-                incoming,
-                welcome,
-            }),
+        match within(incoming.message()).await?.and_then(|message| message.kind) {
+            Some(Kind::Welcome(welcome)) => Ok(Self { outgoing, incoming, welcome }),
             other => panic!("expected Welcome, got {other:?}"),
         }
     }
 
     pub(crate) async fn send(&self, kind: FromPeer) {
-        within(self.outgoing.send(v1::PeerMessage { kind: Some(kind) }))
-            .await
-            .unwrap();
+        within(self.outgoing.send(v1::PeerMessage { kind: Some(kind) })).await.unwrap();
     }
 
     pub(crate) async fn receive(&mut self) -> Result<Kind, Status> {
         let message = within(self.incoming.message()).await?;
-        Ok(message
-            .and_then(|message| message.kind)
-            .expect("the stream ended in order"))
+        Ok(message.and_then(|message| message.kind).expect("the stream ended in order"))
     }
 
     /// Reads and acknowledges assignments until one meets the condition.
@@ -385,8 +313,7 @@ impl FakePeer {
         loop {
             if let Kind::Assignment(assignment) = self.receive().await.unwrap() {
                 let generation = assignment.generation;
-                self.send(FromPeer::Acknowledge(v1::Acknowledge { generation }))
-                    .await;
+                self.send(FromPeer::Acknowledge(v1::Acknowledge { generation })).await;
                 if wanted(&assignment) {
                     return assignment;
                 }
@@ -451,26 +378,15 @@ pub(crate) fn parts(status: &Status) -> (Code, String, Vec<String>) {
         assert_eq!(info.domain, espalier_orchestrator::ERROR_DOMAIN);
         info.reason.clone()
     });
-    let fields = details.bad_request().map(|bad| {
-        bad.field_violations
-            .iter()
-            .map(|violation| violation.field.clone())
-            .collect()
-    });
-    (
-        status.code(),
-        reason.unwrap_or_default(),
-        fields.unwrap_or_default(),
-    )
+    let fields = details
+        .bad_request()
+        .map(|bad| bad.field_violations.iter().map(|violation| violation.field.clone()).collect());
+    (status.code(), reason.unwrap_or_default(), fields.unwrap_or_default())
 }
 
 pub(crate) fn assert_refused(status: &Status, code: Code, reason: &str) {
     let (found_code, found_reason, _) = parts(status);
-    assert_eq!(
-        (found_code, found_reason.as_str()),
-        (code, reason),
-        "{status:?}"
-    );
+    assert_eq!((found_code, found_reason.as_str()), (code, reason), "{status:?}");
 }
 
 pub(crate) fn assert_invalid(status: &Status, fields: &[&str]) {

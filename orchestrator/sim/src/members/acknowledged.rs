@@ -117,8 +117,7 @@ impl Acknowledged {
                 let detail = format!(
                     "node {node}: {channel} ({incarnation}) was made; the directory has {record:?}"
                 );
-                self.audit
-                    .violated("acknowledged channels are there", detail);
+                self.audit.violated("acknowledged channels are there", detail);
             }
         }
         let still = before.phases.iter();
@@ -129,8 +128,7 @@ impl Acknowledged {
             let gone = seen.is_none() && *phase == NodePhase::Leaving;
             if seen != Some(*phase) && !gone {
                 let detail = format!("node {node}: node {id} was turned to {phase:?}, is {seen:?}");
-                self.audit
-                    .violated("nodes keep the phase that an operator set", detail);
+                self.audit.violated("nodes keep the phase that an operator set", detail);
             }
         }
     }

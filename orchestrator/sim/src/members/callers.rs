@@ -58,8 +58,7 @@ async fn create(site: &Arc<Site>, rng: &mut SimRng, channel: &ChannelId) -> bool
         if let Some(node) = owner(site, rng, channel)
             && let Some(Ok(made)) = at(node, ask).await
         {
-            site.audit
-                .note(made, || format!("{channel} ({made}) is made"));
+            site.audit.note(made, || format!("{channel} ({made}) is made"));
             site.acknowledged.created(channel, made);
             return true;
         }
@@ -76,14 +75,12 @@ async fn delete(site: &Arc<Site>, rng: &mut SimRng, channel: &ChannelId) -> bool
         let ask = move |node: Arc<Node>| async move { node.delete(&name).await };
         if let Some(node) = owner(site, rng, channel) {
             let deleted = at(node, ask).await;
-            site.audit
-                .note(1, || format!("{channel} is deleted: {deleted:?}"));
+            site.audit.note(1, || format!("{channel} is deleted: {deleted:?}"));
             match deleted {
                 Some(Ok(())) => return true,
                 Some(Err(MetaError::Refused(Refusal::UnknownChannel))) if !asked => {
                     let detail = format!("{channel} was made and is not there to be deleted");
-                    site.audit
-                        .violated("acknowledged channels are there", detail);
+                    site.audit.violated("acknowledged channels are there", detail);
                 }
                 Some(Err(_)) | None => asked = true,
             }

@@ -21,10 +21,7 @@ use crate::runtime::NodeRuntime;
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The number and the group of a shard.
-type Shard<'a> = (
-    ShardId,
-    &'a GroupOf<espalier_orchestrator_core::state::ShardState>,
-);
+type Shard<'a> = (ShardId, &'a GroupOf<espalier_orchestrator_core::state::ShardState>);
 
 impl Node {
     /// Returns the shard of a channel, which is determined by a hash of the channel's id.

@@ -133,8 +133,7 @@ impl Site {
     /// The meta group's leader stays where it is. It cannot commit the new addresses without the
     /// moved nodes, so they must report them to the others directly.
     pub(super) fn move_majority(self: &Arc<Self>) {
-        self.audit
-            .note(0x304e, || "a majority of the nodes moves".to_owned());
+        self.audit.note(0x304e, || "a majority of the nodes moves".to_owned());
         let nodes = self.nodes();
         let leads = |node: &Node| node.meta().current_leadership().leading_term().is_some();
         let others = nodes.iter().filter(|node| !leads(node));
@@ -220,8 +219,7 @@ impl Site {
     }
 
     fn heal(self: &Arc<Self>) {
-        self.audit
-            .note(0x4ea1, || "everything works from now on".to_owned());
+        self.audit.note(0x4ea1, || "everything works from now on".to_owned());
         self.set_healed(now());
         self.network.heal();
         self.network.set_quality(self.plan.quality.good());

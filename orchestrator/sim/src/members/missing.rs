@@ -105,8 +105,6 @@ impl Site {
             record.is_some_and(|record| record.phase == NodePhase::Draining)
         };
         let drained = nodes.iter().filter(|node| drained(node));
-        drained
-            .map(|node| (node.network.life.node, node.id))
-            .collect()
+        drained.map(|node| (node.network.life.node, node.id)).collect()
     }
 }

@@ -76,10 +76,7 @@ pub(crate) async fn play(
         let rng = seed.stream("caller", caller);
         spawn_in(None, callers::call(Arc::clone(&site), caller, rng));
     }
-    spawn_in(
-        None,
-        fault_injection::run(Arc::clone(&site), seed.stream("faults", 0)),
-    );
+    spawn_in(None, fault_injection::run(Arc::clone(&site), seed.stream("faults", 0)));
     settle(&site).await;
     if audit.violation().is_none() {
         site.move_majority();
@@ -98,12 +95,9 @@ async fn settle(site: &Site) {
 }
 
 fn is_over(site: &Site) -> bool {
-    let healed = site
-        .healed_at()
-        .filter(|at| now() >= *at + ACTIVE_AFTER_HEAL);
+    let healed = site.healed_at().filter(|at| now() >= *at + ACTIVE_AFTER_HEAL);
     let Some(healed) = healed else { return false };
     site.calm();
     let unsettled_reason = state_checks::unsettled_reason(site);
-    site.audit
-        .is_settled(unsettled_reason, healed + SETTLE_TIMEOUT)
+    site.audit.is_settled(unsettled_reason, healed + SETTLE_TIMEOUT)
 }

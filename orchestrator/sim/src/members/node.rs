@@ -53,11 +53,7 @@ struct Starter<'a> {
 impl Starter<'_> {
     /// Starts a group, reports its leaders to the audit and makes it reachable.
     async fn group<R: Replica + Default>(&self, group: GroupId) -> Result<GroupOf<R>, StartError> {
-        let placement = Placement {
-            node: self.node,
-            group,
-            settings: self.site.plan.settings,
-        };
+        let placement = Placement { node: self.node, group, settings: self.site.plan.settings };
         let (node, audit) = (self.node, self.site.audit.clone());
         let started = start_group(placement, &self.lines, &self.disk, &audit).await?;
         follow_leadership(&started, &self.listener.life, move |now| {
@@ -124,12 +120,7 @@ impl Node {
         member.status.send_modify(|own| own.format = NEWEST_FORMAT);
         let begun = member.begin().await;
         let (handle, tasks) = begun.map_err(|error| failed(&error)).ok()?;
-        let node = Self {
-            id,
-            network,
-            changing: futures::lock::Mutex::new(()),
-            handle,
-        };
+        let node = Self { id, network, changing: futures::lock::Mutex::new(()), handle };
         Some((node, tasks))
     }
 
@@ -177,8 +168,5 @@ where
     let life = Arc::clone(&node.network.life);
     let asking = ask(node);
     spawn_in(Some(life), async move { drop(sender.send(asking.await)) });
-    NodeRuntime::timeout(ANSWER_TIMEOUT, receiver)
-        .await
-        .ok()?
-        .ok()
+    NodeRuntime::timeout(ANSWER_TIMEOUT, receiver).await.ok()?.ok()
 }

@@ -173,9 +173,9 @@ impl ClusterNetwork for NodeNetwork {
         let me = identity.node;
         let question = move |there: Arc<Process>| ready(there.founder_answer(node, me)).boxed();
         let answer = self.ask(address.to_owned(), question).await;
-        self.site.audit.note(me, || {
-            format!("node {me} asks node {node} whether it may begin: {answer:?}")
-        });
+        self.site
+            .audit
+            .note(me, || format!("node {me} asks node {node} whether it may begin: {answer:?}"));
         let consent = self.site.bug == Some(Bug::SilentConsent);
         let answer = answer.or(consent.then_some(FounderAnswer::New));
         let answer = answer.ok_or("it does not answer")?;
@@ -201,10 +201,7 @@ impl ClusterNetwork for NodeNetwork {
         if site.bug != Some(Bug::UnheardMove) {
             lock(&there.network.book).learn(me, self.address.clone());
         }
-        Ok(Opened {
-            boot: there.network.life.boot,
-            reports: self.reports(me, there),
-        })
+        Ok(Opened { boot: there.network.life.boot, reports: self.reports(me, there) })
     }
 
     fn applies(&self, group: &GroupStatus, step: &Step) -> bool {

@@ -40,8 +40,7 @@ pub(super) async fn add(site: &Arc<Site>, machine: MachineId) {
         if let Some(address) = site.address(machine) {
             let adding = |node: Arc<Node>| async move { node.add_node(&address).await };
             let added = through(site, adding).await;
-            site.audit
-                .note(machine, || format!("machine {machine} is added: {added:?}"));
+            site.audit.note(machine, || format!("machine {machine} is added: {added:?}"));
         }
         NodeRuntime::sleep(RETRY_INTERVAL).await;
     }
@@ -53,8 +52,7 @@ pub(super) async fn remove(site: &Arc<Site>, id: RaftNodeId) {
     loop {
         let removing = |node: Arc<Node>| async move { node.remove_node(id).await };
         let removed = through(site, removing).await;
-        site.audit
-            .note(id, || format!("node {id} is to leave: {removed:?}"));
+        site.audit.note(id, || format!("node {id} is to leave: {removed:?}"));
         match removed {
             Some(Ok(())) => site.acknowledged.turned(id, NodePhase::Leaving),
             Some(Err(ChangeError::UnknownNode(_))) => return,
@@ -68,8 +66,7 @@ pub(super) async fn remove(site: &Arc<Site>, id: RaftNodeId) {
 pub(super) async fn drain(site: Arc<Site>, id: RaftNodeId, lasts: Duration) {
     let draining = |node: Arc<Node>| async move { node.drain_node(id, false).await };
     let drained = through(&site, draining).await;
-    site.audit
-        .note(id, || format!("node {id} is drained: {drained:?}"));
+    site.audit.note(id, || format!("node {id} is drained: {drained:?}"));
     if matches!(drained, Some(Ok(()))) {
         site.acknowledged.turned(id, NodePhase::Draining);
         NodeRuntime::sleep(lasts).await;

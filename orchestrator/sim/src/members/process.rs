@@ -107,10 +107,7 @@ pub(super) async fn run(site: Arc<Site>, life: Arc<ProcessLife>) {
         (None, Formation::Founder(node)) => NodeStatus::Asking(node),
         (None, Formation::Join) => NodeStatus::Waiting(invite),
     };
-    let process = Arc::new(Process {
-        life: Arc::clone(&life),
-        standing: Mutex::new(standing),
-    });
+    let process = Arc::new(Process { life: Arc::clone(&life), standing: Mutex::new(standing) });
     let listener = site.network.listen(&found.address, Arc::clone(&life));
     site.opened(&process);
     let Some(identity) = identify(&site, &life, &found, invited).await else {
@@ -136,10 +133,7 @@ pub(super) async fn run(site: Arc<Site>, life: Arc<ProcessLife>) {
         }
     }
     process.set(NodeStatus::Starting(identity.node));
-    let identity = Identity {
-        has_data: true,
-        ..identity
-    };
+    let identity = Identity { has_data: true, ..identity };
     site.keep(&life, identity.clone());
     let started = Node::start(network, identity, founders, &listener, &disk).await;
     let Some((node, tasks)) = started else {
@@ -192,11 +186,8 @@ async fn write_record(node: Arc<Node>) {
         let (state, node_id) = (node.meta_state(), NodeId(node.id));
         if let Some(record) = state.nodes().get(&node_id) {
             let phases = [Joining, Active, Draining, Leaving].into_iter();
-            let ops = phases.map(|from| MetaOp::SetNodePhase {
-                node: node_id,
-                from,
-                to: record.phase,
-            });
+            let ops =
+                phases.map(|from| MetaOp::SetNodePhase { node: node_id, from, to: record.phase });
             // Most of these are refused, whatever the phase is.
             let _refused = node.change(ops.collect()).await;
         }

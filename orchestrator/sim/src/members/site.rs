@@ -90,9 +90,7 @@ impl Site {
             machine.life = Some(Arc::clone(&life));
             life
         };
-        self.audit.note(id << 8, || {
-            format!("machine {id} starts, process {}", life.boot)
-        });
+        self.audit.note(id << 8, || format!("machine {id} starts, process {}", life.boot));
         spawn_in(Some(Arc::clone(&life)), run(Arc::clone(self), life));
     }
 
@@ -121,9 +119,8 @@ impl Site {
         let Some(lost) = ended.flatten() else {
             return false;
         };
-        self.audit.note(id << 16 ^ lost as u64, || {
-            format!("machine {id} dies, {lost} writes are lost")
-        });
+        self.audit
+            .note(id << 16 ^ lost as u64, || format!("machine {id} dies, {lost} writes are lost"));
         true
     }
 
@@ -140,8 +137,7 @@ impl Site {
         if let Some(Some(node)) = had {
             self.acknowledged.emptied(node);
         }
-        self.audit
-            .note(id << 20, || format!("machine {id} has an empty disk"));
+        self.audit.note(id << 20, || format!("machine {id} has an empty disk"));
     }
 
     /// Gives a machine a different address, which may have belonged to another machine before.
@@ -160,8 +156,7 @@ impl Site {
         let free: Vec<String> = free.filter(|address| !taken.contains(address)).collect();
         let again = self.rng(|rng| rng.chance(400).then(|| rng.pick(&free).cloned()));
         let address = again.flatten().unwrap_or_else(|| format!("a{given}"));
-        self.audit
-            .note(id << 24, || format!("machine {id} is at {address} now"));
+        self.audit.note(id << 24, || format!("machine {id} is at {address} now"));
         self.change(id, |machine| machine.address = address);
     }
 
@@ -210,9 +205,7 @@ impl Site {
 
     /// Ends a process whose node may not run.
     pub(super) fn refuse(&self, life: &ProcessLife, why: &str) {
-        self.audit.note(life.node << 28, || {
-            format!("machine {} ends its node: {why}", life.node)
-        });
+        self.audit.note(life.node << 28, || format!("machine {} ends its node: {why}", life.node));
         self.change(life.node, |machine| machine.refused = true);
         self.crash(life.node, false);
     }
@@ -257,8 +250,7 @@ impl Site {
     pub(super) fn occupied(&self) -> Vec<(MachineId, Work)> {
         let machines = self.lock();
         let busy = machines.iter();
-        busy.filter_map(|(id, machine)| Some((*id, machine.work?)))
-            .collect()
+        busy.filter_map(|(id, machine)| Some((*id, machine.work?))).collect()
     }
 
     /// Returns the time since which everything works.

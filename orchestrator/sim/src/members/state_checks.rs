@@ -101,22 +101,15 @@ fn unlisted(state: &MetaState, nodes: &[Arc<Node>]) -> Option<String> {
         return Some(format!("the cluster has {:?}", state.nodes().keys()));
     }
     let right = |node: &&Arc<Node>| {
-        let record = state
-            .nodes()
-            .get(&espalier_orchestrator_core::NodeId(node.id));
+        let record = state.nodes().get(&espalier_orchestrator_core::NodeId(node.id));
         record.is_some_and(|record| {
             record.phase == NodePhase::Active
                 && record.addresses.cluster.first() == Some(&node.network.address)
         })
     };
     let wrong = nodes.iter().find(|node| !right(node))?;
-    let record = state
-        .nodes()
-        .get(&espalier_orchestrator_core::NodeId(wrong.id));
-    Some(format!(
-        "node {} at {} is {record:?}",
-        wrong.id, wrong.network.address
-    ))
+    let record = state.nodes().get(&espalier_orchestrator_core::NodeId(wrong.id));
+    Some(format!("node {} at {} is {record:?}", wrong.id, wrong.network.address))
 }
 
 /// Returns why a group has not settled yet. All of these nodes must be voters in it.
@@ -141,9 +134,7 @@ pub(super) fn describe(site: &Site) {
     for node in site.nodes() {
         for status in node.statuses() {
             let machine = node.network.life.node;
-            site.audit.note(0, || {
-                format!("machine {machine} node {}: {status:?}", node.id)
-            });
+            site.audit.note(0, || format!("machine {machine} node {}: {status:?}", node.id));
         }
     }
 }

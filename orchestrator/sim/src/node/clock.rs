@@ -12,11 +12,7 @@ pub(crate) struct Clock {
 
 impl Clock {
     pub(crate) fn new(started: Duration, offset: Duration, rate: u64) -> Self {
-        Self {
-            started,
-            offset,
-            rate,
-        }
+        Self { started, offset, rate }
     }
 
     /// Returns the time that the clock shows at `now`.

@@ -74,9 +74,7 @@ impl Gateway {
         let (to, down) = match command {
             GatewayCommand::Welcome { to } => (to, Down::Welcome),
             GatewayCommand::Assign { to, assignment } => (to, Down::Assign(assignment)),
-            GatewayCommand::Signal {
-                to, from, signal, ..
-            } => (to, Down::Signal(from, signal)),
+            GatewayCommand::Signal { to, from, signal, .. } => (to, Down::Signal(from, signal)),
             GatewayCommand::Forward { node, signal } => {
                 let connection = self.forwards.entry(node.0);
                 let dial = || context.dial(self.me.end(), node.0);
@@ -138,22 +136,14 @@ impl Gateway {
         up: Up,
         context: &mut Context,
     ) {
-        if let Up::Open {
-            channel,
-            opened,
-            proven,
-        } = up
-        {
+        if let Up::Open { channel, opened, proven } = up {
             self.attach(connection, &channel, (opened, proven), context);
         } else if let Some((channel, peer, attachment)) = self.peers.get(&connection).cloned() {
             let sessions = &mut self.sessions;
             match up {
                 Up::Open { .. } => {}
                 Up::Update(update) => {
-                    if sessions
-                        .update_peer(&channel, peer, attachment, update)
-                        .is_err()
-                    {
+                    if sessions.update_peer(&channel, peer, attachment, update).is_err() {
                         self.lose(connection);
                         context.close(connection, Side::Called);
                     }
@@ -185,16 +175,10 @@ impl Gateway {
             self.sessions.add_channel(channel);
         }
         let peer = opened.peer;
-        let new_session = NewSession {
-            handle: connection,
-            opened,
-            proven,
-            clock_ms: 0,
-        };
+        let new_session = NewSession { handle: connection, opened, proven, clock_ms: 0 };
         match self.sessions.attach(channel, new_session) {
             Ok(attachment) => {
-                self.peers
-                    .insert(connection, (channel.clone(), peer, attachment));
+                self.peers.insert(connection, (channel.clone(), peer, attachment));
             }
             Err(_refused) => context.close(connection, Side::Called),
         }

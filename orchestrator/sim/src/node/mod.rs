@@ -161,9 +161,7 @@ impl Node {
 
     fn lead(&mut self, leadership: Leadership, context: &mut Context) {
         let node = self.me.life.node;
-        context
-            .audit
-            .note(node, || format!("node {node} is {leadership:?}"));
+        context.audit.note(node, || format!("node {node} is {leadership:?}"));
         self.leadership = leadership;
         let owner = context.audit.leadership(SHARD, node, leadership);
         self.owner.set_leading(leadership.leading_term(), context);
@@ -179,8 +177,7 @@ impl Node {
     ) {
         match (side, payload) {
             (Side::Called, Payload::ToOwner(message)) => {
-                self.owner
-                    .handle_gateway_message(connection, message, context);
+                self.owner.handle_gateway_message(connection, message, context);
             }
             (Side::Called, Payload::Up(up)) => {
                 self.gateway.handle_peer_message(connection, up, context)
@@ -194,8 +191,7 @@ impl Node {
                 self.owner.stream_closed(connection, context);
             }
             (Side::Caller, Payload::ToGateway(message)) => {
-                self.gateway
-                    .handle_owner_message(connection, message, context);
+                self.gateway.handle_owner_message(connection, message, context);
             }
             (Side::Caller, Payload::Closed) => {
                 context.close(connection, Side::Caller);
@@ -203,9 +199,7 @@ impl Node {
             }
             (side, payload) => {
                 let detail = format!("{payload:?} came to {side:?}");
-                context
-                    .audit
-                    .violated("messages reach the right receiver", detail);
+                context.audit.violated("messages reach the right receiver", detail);
             }
         }
     }

@@ -31,13 +31,7 @@ pub(super) struct Owner {
 
 impl Owner {
     pub(super) fn new(me: NodeContext) -> Self {
-        Self {
-            me,
-            running: None,
-            shard: ShardTerm::default(),
-            runs: 0,
-            waiting: BTreeMap::new(),
-        }
+        Self { me, running: None, shard: ShardTerm::default(), runs: 0, waiting: BTreeMap::new() }
     }
 
     /// Sets the term in which this node leads, or `None`.
@@ -148,12 +142,7 @@ impl Owner {
         let Some(running) = &mut self.running else {
             return;
         };
-        if let ToOwner::Open {
-            gateway,
-            boot,
-            opening,
-        } = message
-        {
+        if let ToOwner::Open { gateway, boot, opening } = message {
             return running.open(connection, gateway, (boot, opening), context);
         }
         running.handle_message(connection, message, context);

@@ -73,11 +73,7 @@ impl Running {
     /// Starts a channel's actor.
     pub(super) fn start(&mut self, id: ChannelId, incarnation: u64, context: &mut Context) {
         let now = self.me.now(context);
-        let config = OwnerConfig {
-            channel: id.clone(),
-            incarnation,
-            term: self.term,
-        };
+        let config = OwnerConfig { channel: id.clone(), incarnation, term: self.term };
         let (group, of) = (self.me.group.clone(), id.clone());
         let read_state = move || group.read(|_, replica| replica.state.channel(&of).cloned());
         let actor = Actor {
@@ -127,11 +123,7 @@ impl Running {
         let gateway = router.key().gateway;
         for command in router.receive([message]) {
             match command {
-                StreamCommand::ToChannel {
-                    channel,
-                    messages,
-                    refusals,
-                } => {
+                StreamCommand::ToChannel { channel, messages, refusals } => {
                     if self.actors.contains_key(&channel) {
                         self.handle(&channel, OwnerEvent::Gateways(messages), context);
                     } else {
@@ -183,11 +175,9 @@ impl Running {
             return;
         };
         let node = self.me.life.node;
-        context
-            .audit
-            .note(channel.as_str().len() as u64 ^ node, || {
-                format!("node {node} {channel}: {event:?}")
-            });
+        context.audit.note(channel.as_str().len() as u64 ^ node, || {
+            format!("node {node} {channel}: {event:?}")
+        });
         actor.touched = true;
         actor.owner.handle(event, self.me.now(context));
         self.execute_commands(channel, context);
@@ -195,10 +185,8 @@ impl Running {
 
     /// Executes the commands of an owner.
     pub(super) fn execute_commands(&mut self, channel: &ChannelId, context: &mut Context) {
-        while let Some(command) = self
-            .actors
-            .get_mut(channel)
-            .and_then(|actor| actor.owner.poll_command())
+        while let Some(command) =
+            self.actors.get_mut(channel).and_then(|actor| actor.owner.poll_command())
         {
             match command {
                 OwnerCommand::Send(gateway, message) => {
@@ -219,18 +207,10 @@ impl Running {
     }
 
     fn audit(&self, message: &ToGateway, context: &mut Context) {
-        let ToGateway::Assigned {
-            channel,
-            peer,
-            assignment,
-            ..
-        } = message
-        else {
+        let ToGateway::Assigned { channel, peer, assignment, .. } = message else {
             return;
         };
-        context
-            .audit
-            .assigned((&self.me.life, self.term), channel, *peer, assignment);
+        context.audit.assigned((&self.me.life, self.term), channel, *peer, assignment);
         let generation = assignment.generation;
         context.audit.note(peer.0 ^ generation.index << 8, || {
             format!(

@@ -39,10 +39,7 @@ fn one_shard(seeds: std::ops::Range<u64>) {
 }
 
 fn of_members() -> Run {
-    Run {
-        kind: Kind::Members,
-        ..Run::of(0)
-    }
+    Run { kind: Kind::Members, ..Run::of(0) }
 }
 
 fn members(seeds: std::ops::Range<u64>) {
@@ -84,39 +81,23 @@ fn a_cluster_settles_after_its_majority_has_moved() {
     // Each run ends with such a move. Of four nodes, only the leader of the meta group stays. Of
     // five, one that follows it stays too. So no moved node can be elected, and the leader must learn
     // the new addresses.
-    let of = |nodes| Run {
-        nodes: Some(nodes),
-        ..of_members()
-    };
+    let of = |nodes| Run { nodes: Some(nodes), ..of_members() };
     nothing_is_violated(1..6, of(4), (50, 10));
     let five = of(5);
     nothing_is_violated(1..6, five, (50, 10));
-    let deaf = Run {
-        bug: Some(Bug::UnheardMove),
-        ..five
-    };
+    let deaf = Run { bug: Some(Bug::UnheardMove), ..five };
     let summary = play(1..2, deaf);
-    assert_eq!(
-        summary.failures[0].rule,
-        "the cluster settles after the faults"
-    );
+    assert_eq!(summary.failures[0].rule, "the cluster settles after the faults");
 }
 
 #[test]
 fn the_same_seed_always_gives_the_same_history() {
-    for (seed, kind) in [3, 57, 140]
-        .into_iter()
-        .flat_map(|seed| [(seed, Kind::Shard), (seed, Kind::Members)])
+    for (seed, kind) in
+        [3, 57, 140].into_iter().flat_map(|seed| [(seed, Kind::Shard), (seed, Kind::Members)])
     {
-        let run = Run {
-            kind,
-            ..Run::of(seed)
-        };
+        let run = Run { kind, ..Run::of(seed) };
         let once = run.play();
-        let recorded = Run {
-            recording: true,
-            ..run
-        };
+        let recorded = Run { recording: true, ..run };
         let elsewhere = std::thread::spawn(move || recorded.play());
         let elsewhere = elsewhere.join().unwrap();
         assert!(once.virtual_time > Duration::from_secs(5));
@@ -132,11 +113,7 @@ fn is_found(bug: Bug, within: u64, rules: &[&str]) {
 }
 
 fn is_found_among(bug: Bug, seeds: std::ops::Range<u64>, rules: &[&str]) {
-    let run = Run {
-        kind: bug.kind(),
-        bug: Some(bug),
-        ..Run::of(0)
-    };
+    let run = Run { kind: bug.kind(), bug: Some(bug), ..Run::of(0) };
     let summary = play(seeds, run);
     let found = summary.failures.first();
     let rule = found.map(|found| found.rule.as_str());
@@ -199,11 +176,7 @@ fn reads_under_a_lease_are_found() {
 fn a_vote_that_is_answered_before_it_is_on_the_disk_is_found() {
     // This needs a crash between the vote and its sync, and another election in the same term,
     // which is rare.
-    is_found_among(
-        Bug::UnsyncedVote,
-        600..620,
-        &["one leader a term", "committed entries stay"],
-    );
+    is_found_among(Bug::UnsyncedVote, 600..620, &["one leader a term", "committed entries stay"]);
 }
 
 #[test]
@@ -213,11 +186,7 @@ fn a_founder_that_takes_silence_for_consent_is_found() {
 
 #[test]
 fn an_address_that_is_kept_with_a_connection_is_found() {
-    is_found(
-        Bug::KeptAddress,
-        200,
-        &["the cluster settles after the faults"],
-    );
+    is_found(Bug::KeptAddress, 200, &["the cluster settles after the faults"]);
 }
 
 #[test]
@@ -225,10 +194,7 @@ fn a_node_that_writes_its_whole_record_back_is_found() {
     is_found(
         Bug::WholeRecord,
         300,
-        &[
-            "nodes keep the phase that an operator set",
-            "the cluster settles after the faults",
-        ],
+        &["nodes keep the phase that an operator set", "the cluster settles after the faults"],
     );
 }
 
@@ -236,18 +202,10 @@ fn a_node_that_writes_its_whole_record_back_is_found() {
 fn a_change_of_voters_that_stays_half_done_is_found() {
     // This needs a leader that is lost between the two halves of the change, which happens about
     // once in a hundred seeds.
-    is_found_among(
-        Bug::HalfChange,
-        1..101,
-        &["the cluster settles after the faults"],
-    );
+    is_found_among(Bug::HalfChange, 1..101, &["the cluster settles after the faults"]);
 }
 
 #[test]
 fn a_moved_node_that_waits_to_hear_of_a_leader_is_found() {
-    is_found(
-        Bug::UnheardMove,
-        50,
-        &["the cluster settles after the faults"],
-    );
+    is_found(Bug::UnheardMove, 50, &["the cluster settles after the faults"]);
 }

@@ -52,11 +52,7 @@ impl PeerConnectionEventHandler for Handler {
     async fn on_ice_candidate(&self, event: RTCPeerConnectionIceEvent) {
         let init = event.candidate.to_json().expect("a candidate");
         let signal = Signal::Candidate(serde_json::to_string(&init).expect("JSON"));
-        drop(self.signals.send(Envelope {
-            from: self.me,
-            to: self.peer,
-            signal,
-        }));
+        drop(self.signals.send(Envelope { from: self.me, to: self.peer, signal }));
     }
 }
 
@@ -85,18 +81,9 @@ impl BareLink {
             protocol: String::new(),
             negotiated: Some(0),
         };
-        let channel = connection
-            .create_data_channel("data", Some(init))
-            .await
-            .expect("a channel");
+        let channel = connection.create_data_channel("data", Some(init)).await.expect("a channel");
         let connection: Arc<dyn PeerConnection> = Arc::new(connection);
-        Self {
-            peer,
-            channel,
-            connection,
-            early: Vec::new(),
-            described: false,
-        }
+        Self { peer, channel, connection, early: Vec::new(), described: false }
     }
 
     pub(crate) async fn offer(
@@ -107,15 +94,8 @@ impl BareLink {
         let link = Self::new(me, peer, signals.clone()).await;
         let offer = link.connection.create_offer(None).await.expect("an offer");
         let signal = Signal::Offer(offer.sdp.clone());
-        drop(signals.send(Envelope {
-            from: me,
-            to: peer,
-            signal,
-        }));
-        link.connection
-            .set_local_description(offer)
-            .await
-            .expect("a local description");
+        drop(signals.send(Envelope { from: me, to: peer, signal }));
+        link.connection.set_local_description(offer).await.expect("a local description");
         link
     }
 
@@ -127,26 +107,12 @@ impl BareLink {
     ) -> Self {
         let mut link = Self::new(me, peer, signals.clone()).await;
         let offer = RTCSessionDescription::offer(offer).expect("an offer");
-        link.connection
-            .set_remote_description(offer)
-            .await
-            .expect("a remote description");
+        link.connection.set_remote_description(offer).await.expect("a remote description");
         link.described = true;
-        let answer = link
-            .connection
-            .create_answer(None)
-            .await
-            .expect("an answer");
+        let answer = link.connection.create_answer(None).await.expect("an answer");
         let signal = Signal::Answer(answer.sdp.clone());
-        drop(signals.send(Envelope {
-            from: me,
-            to: peer,
-            signal,
-        }));
-        link.connection
-            .set_local_description(answer)
-            .await
-            .expect("a local description");
+        drop(signals.send(Envelope { from: me, to: peer, signal }));
+        link.connection.set_local_description(answer).await.expect("a local description");
         link
     }
 
@@ -155,25 +121,16 @@ impl BareLink {
             Signal::Offer(_) => {}
             Signal::Answer(sdp) => {
                 let answer = RTCSessionDescription::answer(sdp).expect("an answer");
-                self.connection
-                    .set_remote_description(answer)
-                    .await
-                    .expect("a description");
+                self.connection.set_remote_description(answer).await.expect("a description");
                 self.described = true;
                 for candidate in std::mem::take(&mut self.early) {
-                    self.connection
-                        .add_ice_candidate(candidate)
-                        .await
-                        .expect("a candidate");
+                    self.connection.add_ice_candidate(candidate).await.expect("a candidate");
                 }
             }
             Signal::Candidate(json) => {
                 let candidate = serde_json::from_str(&json).expect("a candidate");
                 if self.described {
-                    self.connection
-                        .add_ice_candidate(candidate)
-                        .await
-                        .expect("a candidate");
+                    self.connection.add_ice_candidate(candidate).await.expect("a candidate");
                 } else {
                     self.early.push(candidate);
                 }

@@ -101,10 +101,7 @@ impl Run {
                 }
             }
         });
-        Ok(Process {
-            _child: child,
-            stdin,
-        })
+        Ok(Process { _child: child, stdin })
     }
 
     /// Performs the run.
@@ -128,9 +125,7 @@ impl Run {
             }
             Ok(())
         };
-        timeout(READY_LIMIT, opening)
-            .await
-            .context("the links do not open in time")??;
+        timeout(READY_LIMIT, opening).await.context("the links do not open in time")??;
         tell_all(&mut processes, &Line::Begin).await?;
         sleep(Duration::from_secs(self.seconds) + Duration::from_millis(500)).await;
         tell_all(&mut processes, &Line::Finish).await?;
@@ -142,10 +137,7 @@ impl Run {
                 None => bail!("a process did not report"),
             }
         }
-        let (relay, children) = (
-            &reports[&(Part::Relay as u8)],
-            &reports[&(Part::Children as u8)],
-        );
+        let (relay, children) = (&reports[&(Part::Relay as u8)], &reports[&(Part::Children as u8)]);
         Ok(self.cell(relay, children))
     }
 
@@ -185,9 +177,7 @@ async fn route(processes: &mut BTreeMap<u8, Process>, line: Line) -> anyhow::Res
         FIRST_CHILD.. => Part::Children,
         stranger => bail!("a signal to {stranger}"),
     };
-    let process = processes
-        .get_mut(&(part as u8))
-        .context("a running process")?;
+    let process = processes.get_mut(&(part as u8)).context("a running process")?;
     tell(process, &line).await
 }
 

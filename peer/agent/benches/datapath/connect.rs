@@ -30,34 +30,19 @@ impl Times {
         times.sort_unstable();
         let at = |per_cent: usize| {
             let rank = (times.len() * per_cent).div_ceil(100).max(1) - 1;
-            times
-                .get(rank)
-                .map_or(f64::NAN, |time| time.as_secs_f64() * 1e3)
+            times.get(rank).map_or(f64::NAN, |time| time.as_secs_f64() * 1e3)
         };
-        Self {
-            stack,
-            links: times.len(),
-            p50_ms: at(50),
-            p95_ms: at(95),
-            max_ms: at(100),
-        }
+        Self { stack, links: times.len(), p50_ms: at(50), p95_ms: at(95), max_ms: at(100) }
     }
 }
 
 /// Opens links of this crate's transport, one after the other.
 pub(crate) async fn ours(bind: IpAddr, links: usize) -> anyhow::Result<Times> {
-    let config = TransportConfig {
-        bind: vec![bind],
-        ..TransportConfig::default()
-    };
+    let config = TransportConfig { bind: vec![bind], ..TransportConfig::default() };
     let transport = WebRtcTransport::new(config).ok().context("a transport")?;
     let mut times = Vec::new();
     for _ in 0..links {
-        times.push(
-            timeout(LIMIT, ours_once(&transport))
-                .await
-                .context("a link opens")?,
-        );
+        times.push(timeout(LIMIT, ours_once(&transport)).await.context("a link opens")?);
     }
     transport.shutdown().await;
     Ok(Times::of("ours", times))
@@ -72,24 +57,15 @@ async fn ours_once(transport: &WebRtcTransport) -> Duration {
     let mut open = 0;
     while open < 2 {
         match events.recv().await.expect("an event") {
-            TransportEvent::Signal {
-                signal: Signal::Offer(sdp),
-                ..
-            } => {
-                let link = transport
-                    .accept(parent, sdp, sender.clone())
-                    .expect("a link");
+            TransportEvent::Signal { signal: Signal::Offer(sdp), .. } => {
+                let link = transport.accept(parent, sdp, sender.clone()).expect("a link");
                 accepting = Some(link);
             }
             TransportEvent::Signal { link, signal } if link == parent => {
                 offering.signal(signal).expect("a signal");
             }
             TransportEvent::Signal { signal, .. } => {
-                accepting
-                    .as_ref()
-                    .expect("the offer came first")
-                    .signal(signal)
-                    .expect("a signal");
+                accepting.as_ref().expect("the offer came first").signal(signal).expect("a signal");
             }
             TransportEvent::Open { .. } => open += 1,
             other => panic!("unexpected {other:?}"),
@@ -102,11 +78,7 @@ async fn ours_once(transport: &WebRtcTransport) -> Duration {
 pub(crate) async fn bare(links: usize) -> anyhow::Result<Times> {
     let mut times = Vec::new();
     for _ in 0..links {
-        times.push(
-            timeout(LIMIT, bare_once())
-                .await
-                .context("a bare link opens")?,
-        );
+        times.push(timeout(LIMIT, bare_once()).await.context("a bare link opens")?);
     }
     Ok(Times::of("bare", times))
 }
@@ -117,12 +89,7 @@ async fn bare_once() -> Duration {
     let (opened, mut openings) = mpsc::unbounded_channel();
     let (nothing, _) = mpsc::channel(1);
     let mut offering = BareLink::offer(1, 2, signals.clone()).await;
-    tokio::spawn(bare::receive(
-        offering.channel.clone(),
-        opened.clone(),
-        1,
-        nothing.clone(),
-    ));
+    tokio::spawn(bare::receive(offering.channel.clone(), opened.clone(), 1, nothing.clone()));
     let mut accepting: Option<BareLink> = None;
     let mut open = 0;
     while open < 2 {

@@ -56,23 +56,13 @@ pub(crate) async fn engine(
     standby_loss: f64,
 ) -> anyhow::Result<Outcome> {
     let stream = Stream::new(bits_per_second);
-    let config = TransportConfig {
-        bind: vec!["127.0.0.1".parse()?],
-        ..TransportConfig::default()
-    };
+    let config = TransportConfig { bind: vec!["127.0.0.1".parse()?], ..TransportConfig::default() };
     let transport = Arc::new(WebRtcTransport::new(config).ok().context("a transport")?);
     let (signals, envelopes) = mpsc::unbounded_channel();
     let (opened, mut openings) = mpsc::unbounded_channel();
     let mut proxies = Proxies::default();
     proxies.set(PARENT, CHILD, Path { delay: DELAY, loss });
-    proxies.set(
-        STANDBY,
-        CHILD,
-        Path {
-            delay: DELAY,
-            loss: standby_loss,
-        },
-    );
+    proxies.set(STANDBY, CHILD, Path { delay: DELAY, loss: standby_loss });
     let root = |me, standby| Place {
         me,
         source: Source::Cdn,
@@ -91,15 +81,8 @@ pub(crate) async fn engine(
     };
     let mut shells = HashMap::new();
     for place in [root(PARENT, false), root(STANDBY, true), child] {
-        let latency = if place.me == CHILD {
-            DELAY * 2
-        } else {
-            Duration::from_millis(10)
-        };
-        let cdn = Cdn {
-            latency,
-            bits_per_second: 50_000_000,
-        };
+        let latency = if place.me == CHILD { DELAY * 2 } else { Duration::from_millis(10) };
+        let cdn = Cdn { latency, bits_per_second: 50_000_000 };
         let inputs = Shell::start(
             &place,
             stream.clone(),
@@ -112,9 +95,7 @@ pub(crate) async fn engine(
     }
     tokio::spawn(route(shells.clone(), envelopes, proxies));
     for _ in 0..4 {
-        timeout(OPEN_LIMIT, openings.recv())
-            .await
-            .context("a link does not open")?;
+        timeout(OPEN_LIMIT, openings.recv()).await.context("a link does not open")?;
     }
     shells[&CHILD].send(Input::Measure).await?;
     let roots = [shells[&PARENT].clone(), shells[&STANDBY].clone()];
@@ -123,11 +104,7 @@ pub(crate) async fn engine(
     let seen = shell::report(&shells[&CHILD]).await;
     let (counters, playout) = (seen.snapshot.counters, seen.snapshot.playout);
     Ok(Outcome {
-        case: format!(
-            "parent {} %, standby {} % lost",
-            loss * 100.0,
-            standby_loss * 100.0
-        ),
+        case: format!("parent {} %, standby {} % lost", loss * 100.0, standby_loss * 100.0),
         seconds,
         objects: counters.objects_completed,
         objects_missed: counters.objects_missed,
@@ -186,9 +163,7 @@ pub(crate) async fn bare_link(seconds: u64, loss: f64) -> anyhow::Result<f64> {
             }
         }
     };
-    timeout(OPEN_LIMIT, opening)
-        .await
-        .context("the bare link does not open")?;
+    timeout(OPEN_LIMIT, opening).await.context("the bare link does not open")?;
     let (queue, queued) = mpsc::channel::<Bytes>(4);
     tokio::spawn(bare::send(links[&PARENT].channel.clone(), queued));
     let chunk = Bytes::from(vec![0; CHUNK]);

@@ -6,14 +6,8 @@
 //! (source, relay, all children), so that the relay's CPU time is measured separately. `--help`
 //! describes the options.
 
-#![expect(
-    clippy::print_stdout,
-    reason = "a benchmark's result goes to standard output"
-)]
-#![expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "what is not expected fails the run"
-)]
+#![expect(clippy::print_stdout, reason = "a benchmark's result goes to standard output")]
+#![expect(clippy::wildcard_enum_match_arm, reason = "what is not expected fails the run")]
 
 mod bare;
 mod conductor;
@@ -129,9 +123,7 @@ fn main() -> anyhow::Result<()> {
         .with_writer(std::io::stderr)
         .init();
     let runtime = match args.workers {
-        0 => tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()?,
+        0 => tokio::runtime::Builder::new_current_thread().enable_all().build()?,
         workers => tokio::runtime::Builder::new_multi_thread()
             .worker_threads(workers)
             .enable_all()
@@ -199,14 +191,7 @@ async fn measure_stacks(args: &RelayArgs, run: Run) -> anyhow::Result<Vec<Cell>>
     let mut runs = vec![Vec::new(); stacks.len()];
     for _ in 0..args.repeat.max(1) {
         for (stack, cells) in stacks.iter().zip(&mut runs) {
-            cells.push(
-                Run {
-                    stack: *stack,
-                    ..run
-                }
-                .measure()
-                .await?,
-            );
+            cells.push(Run { stack: *stack, ..run }.measure().await?);
         }
     }
     Ok(runs.into_iter().filter_map(Cell::median).collect())
@@ -231,15 +216,9 @@ fn print_cell(cell: &Cell) {
 }
 
 async fn measure_loss(args: &LossArgs, figures: &mut Figures) -> anyhow::Result<()> {
-    println!(
-        "\nloss, {} Mbit/s over 40 ms round trip, {} s a run",
-        args.mbit, args.seconds
-    );
+    println!("\nloss, {} Mbit/s over 40 ms round trip, {} s a run", args.mbit, args.seconds);
     let bare = loss::bare_link(args.seconds.min(20), args.loss).await?;
-    println!(
-        "a bare link carries {bare:.1} Mbit/s with {} % lost each way",
-        args.loss * 100.0
-    );
+    println!("a bare link carries {bare:.1} Mbit/s with {} % lost each way", args.loss * 100.0);
     figures.bare_link_under_loss_mbit_per_second = Some(bare);
     println!(
         "{:<32} objects missed stalls stalled-ms  parent-MB standby-MB cdn-MB dup-MB  longest-ms",
@@ -268,14 +247,8 @@ async fn measure_loss(args: &LossArgs, figures: &mut Figures) -> anyhow::Result<
 }
 
 async fn measure_connect(args: &ConnectArgs, figures: &mut Figures) -> anyhow::Result<()> {
-    println!(
-        "\noffer to open, both ends, {} links\nstack   p50 ms   p95 ms   max ms",
-        args.links
-    );
-    for times in [
-        connect::bare(args.links).await?,
-        connect::ours(args.bind, args.links).await?,
-    ] {
+    println!("\noffer to open, both ends, {} links\nstack   p50 ms   p95 ms   max ms", args.links);
+    for times in [connect::bare(args.links).await?, connect::ours(args.bind, args.links).await?] {
         println!(
             "{:<5} {:>8.1} {:>8.1} {:>8.1}",
             times.stack, times.p50_ms, times.p95_ms, times.max_ms

@@ -20,13 +20,7 @@ pub(crate) struct Gaps {
 
 impl Gaps {
     pub(crate) fn new(rhythm: Duration) -> Self {
-        Self {
-            rhythm,
-            last: None,
-            bytes: 0,
-            count: 0,
-            longest: Duration::ZERO,
-        }
+        Self { rhythm, last: None, bytes: 0, count: 0, longest: Duration::ZERO }
     }
 
     pub(crate) fn arrived(&mut self, bytes: usize) {
@@ -51,12 +45,6 @@ pub(crate) fn cpu_seconds() -> f64 {
 /// that started this one.
 pub(crate) fn peak_rss_kib() -> i64 {
     let status = std::fs::read_to_string("/proc/self/status").expect("this process's status");
-    let line = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmHWM:"))
-        .expect("its peak");
-    line.trim()
-        .trim_end_matches(" kB")
-        .parse()
-        .expect("a number")
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("its peak");
+    line.trim().trim_end_matches(" kB").parse().expect("a number")
 }

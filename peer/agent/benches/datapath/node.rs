@@ -103,11 +103,7 @@ pub(crate) async fn run(args: NodeArgs) -> anyhow::Result<()> {
         say(&Line::Ready);
         while openings.recv().await.is_some() {}
     });
-    let pipes = Pipes {
-        lines,
-        signals,
-        opened,
-    };
+    let pipes = Pipes { lines, signals, opened };
     let report = match args.stack {
         Stack::Ours => ours(args, pipes).await,
         Stack::Bare | Stack::BareVerifying => bare(args, pipes).await,
@@ -122,10 +118,7 @@ fn say(line: &Line) {
 
 async fn ours(args: NodeArgs, mut pipes: Pipes) -> NodeReport {
     let stream = Stream::new(args.bits_per_second);
-    let cdn = Cdn {
-        latency: Duration::ZERO,
-        bits_per_second: args.bits_per_second,
-    };
+    let cdn = Cdn { latency: Duration::ZERO, bits_per_second: args.bits_per_second };
     let config = TransportConfig {
         bind: vec!["127.0.0.1".parse().expect("an address")],
         ..TransportConfig::default()
@@ -148,12 +141,7 @@ async fn ours(args: NodeArgs, mut pipes: Pipes) -> NodeReport {
     let mut cpu = cpu_seconds();
     while let Some(line) = pipes.lines.recv().await {
         match line {
-            Line::Signal {
-                from,
-                to,
-                kind,
-                text,
-            } => {
+            Line::Signal { from, to, kind, text } => {
                 let input = Input::Signal(from, kind.signal(text));
                 shells[&to].send(input).await.expect("a live shell");
             }
@@ -201,26 +189,14 @@ fn places(args: NodeArgs) -> Vec<Place> {
         role,
     };
     match args.part {
-        Part::Source => vec![place(
-            SOURCE,
-            Source::Cdn,
-            vec![(RELAY, false)],
-            PeerRole::Relay,
-        )],
+        Part::Source => vec![place(SOURCE, Source::Cdn, vec![(RELAY, false)], PeerRole::Relay)],
         Part::Relay => {
             let children = args.children().map(|child| (child, false)).collect();
-            vec![place(
-                RELAY,
-                Source::Peer(PeerId(SOURCE)),
-                children,
-                PeerRole::Relay,
-            )]
+            vec![place(RELAY, Source::Peer(PeerId(SOURCE)), children, PeerRole::Relay)]
         }
         Part::Children => {
             let source = Source::Peer(PeerId(RELAY));
-            args.children()
-                .map(|me| place(me, source, Vec::new(), PeerRole::Consumer))
-                .collect()
+            args.children().map(|me| place(me, source, Vec::new(), PeerRole::Consumer)).collect()
         }
     }
 }
@@ -240,12 +216,7 @@ async fn bare(args: NodeArgs, mut pipes: Pipes) -> NodeReport {
     for me in args.children().filter(|_| args.part == Part::Children) {
         let link = BareLink::offer(me, RELAY, pipes.signals.clone()).await;
         let (messages, mut arrive) = mpsc::channel(64);
-        tokio::spawn(bare::receive(
-            link.channel.clone(),
-            pipes.opened.clone(),
-            me,
-            messages,
-        ));
+        tokio::spawn(bare::receive(link.channel.clone(), pipes.opened.clone(), me, messages));
         links.insert((me, RELAY), link);
         let verdicts = verdicts.clone();
         tokio::spawn(async move {
@@ -258,35 +229,19 @@ async fn bare(args: NodeArgs, mut pipes: Pipes) -> NodeReport {
     }
     if args.part == Part::Relay {
         let link = BareLink::offer(RELAY, SOURCE, pipes.signals.clone()).await;
-        tokio::spawn(bare::receive(
-            link.channel.clone(),
-            pipes.opened.clone(),
-            SOURCE,
-            down,
-        ));
+        tokio::spawn(bare::receive(link.channel.clone(), pipes.opened.clone(), SOURCE, down));
         links.insert((RELAY, SOURCE), link);
     }
     let mut cpu = cpu_seconds();
     while let Some(line) = pipes.lines.recv().await {
         match line {
-            Line::Signal {
-                from,
-                to,
-                kind,
-                text,
-            } => match kind.signal(text) {
+            Line::Signal { from, to, kind, text } => match kind.signal(text) {
                 Signal::Offer(offer) => {
                     let link = BareLink::accept(to, from, offer, pipes.signals.clone()).await;
                     below.push(spawn_child(&link, pipes.opened.clone()));
                     links.insert((to, from), link);
                 }
-                other => {
-                    links
-                        .get_mut(&(to, from))
-                        .expect("a link")
-                        .signal(other)
-                        .await
-                }
+                other => links.get_mut(&(to, from)).expect("a link").signal(other).await,
             },
             Line::Begin => {
                 cpu = cpu_seconds();
@@ -336,12 +291,7 @@ async fn bare(args: NodeArgs, mut pipes: Pipes) -> NodeReport {
 fn spawn_child(link: &BareLink, opened: mpsc::UnboundedSender<u64>) -> mpsc::Sender<bytes::Bytes> {
     let (messages, queue) = mpsc::channel(64);
     let (nothing, _) = mpsc::channel(1);
-    tokio::spawn(bare::receive(
-        link.channel.clone(),
-        opened,
-        link.peer,
-        nothing,
-    ));
+    tokio::spawn(bare::receive(link.channel.clone(), opened, link.peer, nothing));
     tokio::spawn(bare::send(link.channel.clone(), queue));
     messages
 }

@@ -54,10 +54,7 @@ impl Proxies {
 
     /// Returns the envelope as the receiver is to see it.
     pub(crate) async fn rewrite(&mut self, envelope: Envelope) -> Envelope {
-        let pair = (
-            envelope.from.min(envelope.to),
-            envelope.from.max(envelope.to),
-        );
+        let pair = (envelope.from.min(envelope.to), envelope.from.max(envelope.to));
         let (Some(&path), Signal::Candidate(json)) = (self.paths.get(&pair), &envelope.signal)
         else {
             return envelope;
@@ -73,10 +70,7 @@ impl Proxies {
         let port = socket.local_addr().expect("a bound socket").port();
         let (text, address) = with_port(json, port);
         *real.lock().unwrap_or_else(PoisonError::into_inner) = Some(address);
-        Envelope {
-            signal: Signal::Candidate(text),
-            ..envelope
-        }
+        Envelope { signal: Signal::Candidate(text), ..envelope }
     }
 }
 
@@ -84,14 +78,9 @@ impl Proxies {
 /// before.
 fn with_port(json: &str, port: u16) -> (String, SocketAddr) {
     let mut value: serde_json::Value = serde_json::from_str(json).expect("a candidate");
-    let line = value["candidate"]
-        .as_str()
-        .expect("a candidate's line")
-        .to_owned();
+    let line = value["candidate"].as_str().expect("a candidate's line").to_owned();
     let mut words: Vec<String> = line.split(' ').map(str::to_owned).collect();
-    let address = format!("{}:{}", words[4], words[5])
-        .parse()
-        .expect("an address");
+    let address = format!("{}:{}", words[4], words[5]).parse().expect("an address");
     words[5] = port.to_string();
     value["candidate"] = words.join(" ").into();
     (value.to_string(), address)
@@ -101,24 +90,13 @@ impl Proxy {
     async fn start(pair: (u64, u64), path: Path) -> Self {
         let mut ends = HashMap::new();
         for end in [pair.0, pair.1] {
-            let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))
-                .await
-                .expect("a socket");
-            ends.insert(
-                end,
-                StandIn {
-                    socket: Arc::new(socket),
-                    real: Arc::default(),
-                },
-            );
+            let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a socket");
+            ends.insert(end, StandIn { socket: Arc::new(socket), real: Arc::default() });
         }
         for (from, to) in [pair, (pair.1, pair.0)] {
             // Datagrams that arrive at the socket for `to` come from `from`. They leave through the
             // socket for `from`.
-            let StandIn {
-                socket: arrives,
-                real,
-            } = ends[&to].clone();
+            let StandIn { socket: arrives, real } = ends[&to].clone();
             let leaves = Arc::clone(&ends[&from].socket);
             tokio::spawn(carry(arrives, leaves, real, path, from + 1));
         }

@@ -119,10 +119,7 @@ impl Shell {
         mut inputs: mpsc::Receiver<Input>,
         mut events: mpsc::Receiver<TransportEvent>,
     ) {
-        self.handle(Event::SessionWelcomed(Welcome {
-            incarnation: 1,
-            keys: self.stream.keys(),
-        }));
+        self.handle(Event::SessionWelcomed(Welcome { incarnation: 1, keys: self.stream.keys() }));
         self.handle(Event::Assignment {
             assignment: assignment(&place),
             upload_bps: place.upload_bps,
@@ -186,8 +183,7 @@ impl Shell {
                 }
             }
             Command::Fetch(request) => {
-                self.cdn
-                    .answer(self.stream.clone(), request, self.inputs.clone());
+                self.cdn.answer(self.stream.clone(), request, self.inputs.clone());
             }
             Command::Publish(Publication::Chunk { bytes, .. }) => self.gaps.arrived(bytes.len()),
             Command::CancelFetch { .. }
@@ -206,22 +202,12 @@ impl Shell {
 
     fn connect(&mut self, peer: PeerId, side: LinkSide) {
         self.disconnect(peer);
-        let slot = Slot {
-            link: None,
-            open: false,
-            greeted: false,
-            queue: VecDeque::new(),
-        };
+        let slot = Slot { link: None, open: false, greeted: false, queue: VecDeque::new() };
         self.slots.insert(peer, slot);
         if side == LinkSide::Offer {
             let id = self.new_link(peer);
-            let link = self
-                .transport
-                .offer(id, self.events.clone())
-                .expect("a link");
-            self.slots
-                .entry(peer)
-                .and_modify(|slot| slot.link = Some(link));
+            let link = self.transport.offer(id, self.events.clone()).expect("a link");
+            self.slots.entry(peer).and_modify(|slot| slot.link = Some(link));
         }
         for (from, signal) in std::mem::take(&mut self.early) {
             self.signalled(from, signal);
@@ -250,13 +236,8 @@ impl Shell {
         }
         if let Signal::Offer(sdp) = signal {
             let id = self.new_link(peer);
-            let link = self
-                .transport
-                .accept(id, sdp, self.events.clone())
-                .expect("a link");
-            self.slots
-                .entry(peer)
-                .and_modify(|slot| slot.link = Some(link));
+            let link = self.transport.accept(id, sdp, self.events.clone()).expect("a link");
+            self.slots.entry(peer).and_modify(|slot| slot.link = Some(link));
         } else if let Some(link) = self.slots.get(&peer).and_then(|slot| slot.link.as_ref())
             && let Err(error) = link.signal(signal)
         {
@@ -270,11 +251,7 @@ impl Shell {
         };
         match event {
             TransportEvent::Signal { signal, .. } => {
-                drop(self.signals.send(Envelope {
-                    from: self.me,
-                    to: peer.0,
-                    signal,
-                }));
+                drop(self.signals.send(Envelope { from: self.me, to: peer.0, signal }));
             }
             TransportEvent::Open { .. } => {
                 if let Some(slot) = self.slots.get_mut(&peer) {
@@ -303,10 +280,7 @@ impl Shell {
             TransportEvent::Closed { reason, .. } => {
                 tracing::warn!(me = self.me, %peer, %reason, "closed");
                 self.disconnect(peer);
-                self.handle(Event::LinkDown {
-                    peer,
-                    reason: LinkDown::Lost,
-                });
+                self.handle(Event::LinkDown { peer, reason: LinkDown::Lost });
             }
         }
     }
@@ -339,11 +313,7 @@ fn track_name() -> TrackName {
 
 fn assignment(place: &Place) -> Assignment {
     Assignment {
-        generation: Generation {
-            incarnation: 1,
-            term: 1,
-            index: 1,
-        },
+        generation: Generation { incarnation: 1, term: 1, index: 1 },
         tracks: vec![TrackAssignment {
             track: track_name(),
             stripe: 0,
@@ -386,10 +356,7 @@ pub(crate) async fn feed(stream: &Stream, to: &[mpsc::Sender<Input>], length: Du
 
 async fn tell_all(to: &[mpsc::Sender<Input>], event: FeedEvent) {
     for inputs in to {
-        inputs
-            .send(Input::Feed(event.clone()))
-            .await
-            .expect("a live shell");
+        inputs.send(Input::Feed(event.clone())).await.expect("a live shell");
     }
 }
 

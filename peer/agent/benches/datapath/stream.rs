@@ -28,10 +28,7 @@ pub(crate) struct Stream {
 
 impl Stream {
     pub(crate) fn new(bits_per_second: u64) -> Self {
-        Self {
-            key: StatementKey::from_seed(&[7; 32]),
-            bits_per_second,
-        }
+        Self { key: StatementKey::from_seed(&[7; 32]), bits_per_second }
     }
 
     pub(crate) fn keys(&self) -> TrustedKeys {
@@ -87,17 +84,12 @@ impl Stream {
             window_segments: 6,
             end_sequence: None,
         };
-        [
-            self.signed(Statement::Master(master)),
-            self.signed(Statement::Track(track)),
-        ]
+        [self.signed(Statement::Master(master)), self.signed(Statement::Track(track))]
     }
 
     pub(crate) fn descriptor(&self, sequence: u64) -> Bytes {
         let mut hasher = ObjectHasher::new();
-        hasher
-            .push(&self.segment(sequence))
-            .expect("a short segment");
+        hasher.push(&self.segment(sequence)).expect("a short segment");
         let hashed = hasher.finish();
         self.signed(Statement::Object(Descriptor {
             key: ObjectKey::segment(TrackIndex(0), 0, sequence),

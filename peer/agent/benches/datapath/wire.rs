@@ -58,12 +58,7 @@ impl From<Envelope> for Line {
             Signal::Answer(text) => (Kind::Answer, text),
             Signal::Candidate(text) => (Kind::Candidate, text),
         };
-        Self::Signal {
-            from,
-            to,
-            kind,
-            text,
-        }
+        Self::Signal { from, to, kind, text }
     }
 }
 

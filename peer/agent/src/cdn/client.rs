@@ -23,10 +23,7 @@ pub(crate) struct Permitted<'a> {
 
 impl CdnClient {
     pub(super) fn new(http: reqwest::Client) -> Self {
-        Self {
-            http,
-            retry_limiter: Arc::default(),
-        }
+        Self { http, retry_limiter: Arc::default() }
     }
 
     /// Waits until the server may be asked. Reads of parts are urgent.

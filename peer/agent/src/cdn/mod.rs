@@ -45,10 +45,7 @@ impl Cdn {
     /// # Errors
     /// The TLS back end does not start, or `peer` is not a valid header value.
     pub(crate) fn new(peer: &str, events: mpsc::Sender<Event>) -> anyhow::Result<Self> {
-        Ok(Self {
-            reader: Reader::new(peer, events)?,
-            running: HashMap::new(),
-        })
+        Ok(Self { reader: Reader::new(peer, events)?, running: HashMap::new() })
     }
 
     /// Returns the HTTP client for other reads from the CDN. They send the same headers and have
@@ -102,9 +99,7 @@ impl Cdn {
                     None
                 }
             };
-            reader
-                .tell(Event::PlaylistFetched { track, playlist })
-                .await;
+            reader.tell(Event::PlaylistFetched { track, playlist }).await;
         });
     }
 

@@ -93,11 +93,7 @@ impl Reader {
         for _ in 0..OWN_TRIES {
             let own = entry.object(&request.object, request.range).await;
             let Some((uri, range)) = own else { break };
-            let own = FetchRequest {
-                uri,
-                range,
-                ..request.clone()
-            };
+            let own = FetchRequest { uri, range, ..request.clone() };
             match self.resource(&own).await {
                 Err(CdnError::Status(status)) if has_expired(status) => entry.expired().await,
                 outcome => return outcome,
@@ -124,8 +120,7 @@ impl Reader {
         if length.is_some_and(|length| length > MAX_BODY) {
             return Err(CdnError::TooLong(MAX_BODY));
         }
-        self.update(request.id, FetchUpdate::Started { partial, length })
-            .await;
+        self.update(request.id, FetchUpdate::Started { partial, length }).await;
         let mut read: u64 = 0;
         while let Some(bytes) = response.chunk().await? {
             read = read.saturating_add(u64::try_from(bytes.len()).unwrap_or(u64::MAX));

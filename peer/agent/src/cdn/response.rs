@@ -36,10 +36,7 @@ impl CdnError {
             Self::Status(status) => Some(status.as_u16()),
             Self::ContentRange(_) | Self::TooLong(_) | Self::NoPlaylist(_) | Self::Http(_) => None,
         };
-        FetchUpdate::Failed {
-            status,
-            reason: error_chain(&self),
-        }
+        FetchUpdate::Failed { status, reason: error_chain(&self) }
     }
 }
 
@@ -56,10 +53,7 @@ pub(super) fn is_partial(
     match (status, range) {
         (StatusCode::OK, _) => Ok(false),
         (StatusCode::PARTIAL_CONTENT, Some(range)) => {
-            let text = headers
-                .get(CONTENT_RANGE)
-                .and_then(|v| v.to_str().ok())
-                .unwrap_or_default();
+            let text = headers.get(CONTENT_RANGE).and_then(|v| v.to_str().ok()).unwrap_or_default();
             let first = text
                 .strip_prefix("bytes ")
                 .and_then(|rest| rest.split_once('-'))

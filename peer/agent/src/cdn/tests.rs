@@ -18,14 +18,8 @@ const BODY: &[u8] = b"0123456789";
 
 /// An origin that behaves differently at each path.
 async fn mood(request: Request) -> Response {
-    let peer = request
-        .headers()
-        .get(PEER_HEADER)
-        .map(|v| v.to_str().unwrap().to_owned());
-    let range = request
-        .headers()
-        .get(RANGE)
-        .map(|v| v.to_str().unwrap().to_owned());
+    let peer = request.headers().get(PEER_HEADER).map(|v| v.to_str().unwrap().to_owned());
+    let range = request.headers().get(RANGE).map(|v| v.to_str().unwrap().to_owned());
     let partial = |range: &'static str, body: &'static [u8]| {
         (StatusCode::PARTIAL_CONTENT, [(CONTENT_RANGE, range)], body).into_response()
     };
@@ -39,10 +33,7 @@ async fn mood(request: Request) -> Response {
         ("/moved", _) => (StatusCode::FOUND, [(LOCATION, "/whole")]).into_response(),
         ("/loop", _) => (StatusCode::FOUND, [(LOCATION, "/loop")]).into_response(),
         ("/cut", _) => {
-            let parts = [
-                Ok(Bytes::from_static(b"0123")),
-                Err(std::io::Error::other("cut")),
-            ];
+            let parts = [Ok(Bytes::from_static(b"0123")), Err(std::io::Error::other("cut"))];
             Response::new(Body::from_stream(futures::stream::iter(parts)))
         }
         ("/silent", _) => {
@@ -72,38 +63,24 @@ impl Scene {
         let base = format!("http://{}", listener.local_addr().unwrap());
         tokio::spawn(async move { axum::serve(listener, Router::new().fallback(mood)).await });
         let (sender, events) = mpsc::channel(64);
-        Self {
-            base,
-            cdn: Cdn::new("00000000000000aa", sender).unwrap(),
-            events,
-        }
+        Self { base, cdn: Cdn::new("00000000000000aa", sender).unwrap(), events }
     }
 
     fn fetch(&mut self, path: &str, range: Option<ByteRange>) {
         let object = ObjectKey::segment(TrackIndex(0), 0, 7);
         let uri = format!("{}{path}", self.base);
-        self.cdn.fetch(FetchRequest {
-            id: FetchId(1),
-            object,
-            uri,
-            range,
-        });
+        self.cdn.fetch(FetchRequest { id: FetchId(1), object, uri, range });
     }
 
     async fn next(&mut self) -> Event {
-        tokio::time::timeout(DEADLINE, self.events.recv())
-            .await
-            .unwrap()
-            .unwrap()
+        tokio::time::timeout(DEADLINE, self.events.recv()).await.unwrap().unwrap()
     }
 
     /// Returns how the response began, its bytes, and how it ended.
     async fn outcome(&mut self) -> (Option<(bool, Option<u64>)>, Vec<u8>, FetchUpdate) {
         let (mut begun, mut body) = (None, Vec::new());
         loop {
-            let Event::Fetch { update, .. } = self.next().await else {
-                panic!("no update")
-            };
+            let Event::Fetch { update, .. } = self.next().await else { panic!("no update") };
             match update {
                 FetchUpdate::Sent => assert_eq!(begun, None),
                 FetchUpdate::Started { partial, length } => begun = Some((partial, length)),
@@ -116,10 +93,7 @@ impl Scene {
     }
 }
 
-const PART: Option<ByteRange> = Some(ByteRange {
-    offset: 2,
-    length: 3,
-});
+const PART: Option<ByteRange> = Some(ByteRange { offset: 2, length: 3 });
 
 #[tokio::test]
 async fn answers_with_and_without_a_range_are_distinguished() {
@@ -151,10 +125,7 @@ async fn only_a_long_read_tells_how_fast_the_connection_is() {
     scene.fetch("/long", None);
     scene.outcome().await;
     assert!(scene.cdn.fastest_bps() >= fastest);
-    assert_eq!(
-        bits_per_second(125_000, Duration::from_millis(500)),
-        2_000_000
-    );
+    assert_eq!(bits_per_second(125_000, Duration::from_millis(500)), 2_000_000);
 }
 
 #[tokio::test]
@@ -181,9 +152,7 @@ async fn errors_contain_the_status() {
 async fn a_cancelled_read_is_not_expected_any_more() {
     let mut scene = Scene::new().await;
     scene.fetch("/silent", None);
-    let Event::Fetch { id, update } = scene.next().await else {
-        panic!("no update")
-    };
+    let Event::Fetch { id, update } = scene.next().await else { panic!("no update") };
     assert!(scene.cdn.expects(id, &update));
     scene.cdn.cancel(id);
     assert!(!scene.cdn.expects(id, &update));
@@ -201,16 +170,8 @@ async fn only_playlists_are_parsed_as_playlists() {
         ("/none", None),
     ] {
         let track: TrackName = "v0".parse().unwrap();
-        scene.cdn.fetch_playlist(
-            track.clone(),
-            format!("{}{path}", scene.base),
-            variables.clone(),
-        );
-        let Event::PlaylistFetched {
-            track: told,
-            playlist,
-        } = scene.next().await
-        else {
+        scene.cdn.fetch_playlist(track.clone(), format!("{}{path}", scene.base), variables.clone());
+        let Event::PlaylistFetched { track: told, playlist } = scene.next().await else {
             panic!("another event")
         };
         assert_eq!(told, track);

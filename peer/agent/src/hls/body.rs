@@ -23,11 +23,7 @@ pub(super) struct Reading {
 
 impl Reading {
     pub(super) fn new(served: Arc<Served>, object: Arc<PlayerObject>, range: Range<u64>) -> Self {
-        Self {
-            served,
-            object,
-            range,
-        }
+        Self { served, object, range }
     }
 
     /// Waits for the next bytes. Returns `false` if they did not arrive in time or will never
@@ -55,9 +51,7 @@ impl Reading {
                 continue;
             }
             if let Some(descriptor) = self.object.descriptor().filter(|_| !asked) {
-                self.served.engine.tell(Event::PlayerWants {
-                    object: descriptor.key,
-                });
+                self.served.engine.tell(Event::PlayerWants { object: descriptor.key });
                 asked = true;
             }
             let is_gone = self.object.is_gone();
@@ -100,9 +94,8 @@ impl Reading {
             if !reading.ready().await {
                 return Err(io::Error::other("the object's bytes did not arrive"));
             }
-            let bytes = reading
-                .take()
-                .ok_or_else(|| io::Error::other("the object is no longer stored"))?;
+            let bytes =
+                reading.take().ok_or_else(|| io::Error::other("the object is no longer stored"))?;
             Ok(Some((bytes, reading)))
         })
     }

@@ -107,9 +107,7 @@ pub(crate) fn router(served: Arc<Served>, player: bool) -> Router {
     } else {
         router
     };
-    router
-        .layer(middleware::from_fn(allow_all_origins))
-        .with_state(served)
+    router.layer(middleware::from_fn(allow_all_origins)).with_state(served)
 }
 
 async fn healthz(State(served): State<Arc<Served>>) -> Response {

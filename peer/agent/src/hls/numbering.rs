@@ -73,13 +73,7 @@ impl Numbering {
     ) -> Option<Numbered<'a>> {
         let header = view.header()?;
         objects.sort_by_key(|it| {
-            let ObjectKey {
-                track,
-                epoch,
-                kind,
-                sequence,
-                part,
-            } = it.key;
+            let ObjectKey { track, epoch, kind, sequence, part } = it.key;
             (epoch, sequence, kind, part, track)
         });
         let media = objects.iter().filter(|it| it.key.kind != ObjectKind::Init);
@@ -118,8 +112,7 @@ impl Numbering {
             run.number_of(key.sequence)
         });
         let sent = numbers.and_then(|numbers| numbers.sent);
-        sent.zip(number)
-            .is_some_and(|((first, last), number)| (first..=last).contains(&number))
+        sent.zip(number).is_some_and(|((first, last), number)| (first..=last).contains(&number))
     }
 
     /// No code panics while it holds the lock, so the data behind a poisoned lock is consistent.
@@ -138,10 +131,7 @@ fn learn(runs: &mut Vec<Run>, models: &[Run], media: &[&Descriptor]) {
         if runs.last().is_none_or(|run| run.epoch < epoch) {
             let model = models.iter().find(|model| model.epoch == epoch);
             let run = match (model, runs.last()) {
-                (Some(model), _) => Run {
-                    last: (0, 0),
-                    ..*model
-                },
+                (Some(model), _) => Run { last: (0, 0), ..*model },
                 (None, Some(before)) => before.next(first),
                 (None, None) => Run::first(epoch),
             };
@@ -173,14 +163,7 @@ impl Numbers {
 impl Run {
     /// Returns the first run of a playlist, which has the origin's numbers.
     const fn first(epoch: u32) -> Self {
-        Self {
-            epoch,
-            from: 0,
-            number: 0,
-            discontinuities: 0,
-            follows: false,
-            last: (0, 0),
-        }
+        Self { epoch, from: 0, number: 0, discontinuities: 0, follows: false, last: (0, 0) }
     }
 
     /// Returns the run that begins with the segment `first`.
@@ -247,11 +230,7 @@ impl<'a> Numbered<'a> {
 
     /// Adapts the header to the playlist's numbers and to the earlier epochs that it lists.
     fn head(&mut self, view: &TrackView) {
-        let newest = self
-            .numbers
-            .runs
-            .iter()
-            .find(|run| run.epoch == self.header.epoch);
+        let newest = self.numbers.runs.iter().find(|run| run.epoch == self.header.epoch);
         let end = self.header.end_sequence;
         self.header.end_sequence = end.and_then(|end| newest?.number_of(end));
         // Segments are removed from the playlist, so it is no longer that of an event.
@@ -260,10 +239,9 @@ impl<'a> Numbered<'a> {
         if view.headers().count() > 1 {
             // The view has as many segments as may be listed.
             self.header.window_segments = u32::MAX;
-            for (tag, value) in [
-                ("#EXT-X-TARGETDURATION:", ""),
-                ("#EXT-X-PART-INF:", "PART-TARGET="),
-            ] {
+            for (tag, value) in
+                [("#EXT-X-TARGETDURATION:", ""), ("#EXT-X-PART-INF:", "PART-TARGET=")]
+            {
                 let lines = view.headers().flat_map(|header| &header.lines);
                 let lines = lines.filter(|line| line.starts_with(tag));
                 let longest = lines.max_by(|a, b| {
@@ -272,19 +250,14 @@ impl<'a> Numbered<'a> {
                 });
                 let own = self.header.lines.iter_mut();
                 let own = own.filter(|line| line.starts_with(tag));
-                own.zip(longest)
-                    .for_each(|(own, longest)| own.clone_from(longest));
+                own.zip(longest).for_each(|(own, longest)| own.clone_from(longest));
             }
         }
     }
 
     /// Returns an object with the playlist's numbers, or `None` if the playlist cannot list it.
     fn renumbered(&mut self, object: &Descriptor) -> Option<Descriptor> {
-        let at = self
-            .numbers
-            .runs
-            .iter()
-            .position(|run| run.epoch == object.key.epoch)?;
+        let at = self.numbers.runs.iter().position(|run| run.epoch == object.key.epoch)?;
         let (run, next) = (self.numbers.runs[at], self.numbers.runs.get(at + 1));
         let mut renumbered = object.clone();
         let key = &mut renumbered.key;
@@ -337,11 +310,7 @@ impl<'a> Numbered<'a> {
                 (run.epoch, run.from + (key.sequence - run.number))
             })
         };
-        ObjectKey {
-            epoch,
-            sequence,
-            ..*key
-        }
+        ObjectKey { epoch, sequence, ..*key }
     }
 }
 

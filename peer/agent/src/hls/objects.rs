@@ -55,9 +55,7 @@ pub(super) async fn object(
         return plain;
     }
     let length = pieces.iter().map(|piece| piece.length()).sum();
-    let asked = headers
-        .get(header::RANGE)
-        .and_then(|value| value.to_str().ok());
+    let asked = headers.get(header::RANGE).and_then(|value| value.to_str().ok());
     let (status, range) = match requested_range(asked, length) {
         RequestedRange::Whole => (StatusCode::OK, 0..length),
         RequestedRange::Part(range) => (StatusCode::PARTIAL_CONTENT, range),
@@ -90,20 +88,14 @@ pub(super) async fn object(
         }
     };
     set(header::CONTENT_TYPE, content_type(ext).to_owned());
-    set(
-        header::CONTENT_LENGTH,
-        (range.end - range.start).to_string(),
-    );
+    set(header::CONTENT_LENGTH, (range.end - range.start).to_string());
     set(header::ACCEPT_RANGES, "bytes".to_owned());
     // The peer already has the bytes on this machine. And if a channel is created anew, it has
     // other bytes at the same URL.
     set(header::CACHE_CONTROL, "no-store".to_owned());
     if status == StatusCode::PARTIAL_CONTENT {
         let last = range.end.saturating_sub(1);
-        set(
-            header::CONTENT_RANGE,
-            format!("bytes {}-{last}/{length}", range.start),
-        );
+        set(header::CONTENT_RANGE, format!("bytes {}-{last}/{length}", range.start));
     }
     response
 }
@@ -261,30 +253,19 @@ fn left_behind(served: &Served, pieces: &[Arc<PlayerObject>]) -> Option<Descript
     };
     let gone = pieces.iter().find(is_left);
     // The origin can lack a part (`GAP=YES`) although it has the whole segment.
-    let gap = || {
-        pieces
-            .iter()
-            .find(|piece| pieces.len() > 1 && piece.length() == 0)
-    };
+    let gap = || pieces.iter().find(|piece| pieces.len() > 1 && piece.length() == 0);
     let descriptor = gone.or_else(gap)?.descriptor()?;
     let key = descriptor.key;
     if pieces.len() == 1 {
         return Some(descriptor.clone());
     }
     // The CDN also has the whole segment. If that is a range of a file, a tag says so.
-    let object = store.object(&ObjectKey {
-        kind: ObjectKind::Segment,
-        part: 0,
-        ..key
-    })?;
+    let object = store.object(&ObjectKey { kind: ObjectKind::Segment, part: 0, ..key })?;
     let mut whole = object.descriptor()?.clone();
     let mut tags = whole.lines.iter();
     whole.byte_range = tags.find_map(|line| {
         let (length, offset) = line.strip_prefix("#EXT-X-BYTERANGE:")?.split_once('@')?;
-        Some(ByteRange {
-            offset: offset.trim().parse().ok()?,
-            length: length.trim().parse().ok()?,
-        })
+        Some(ByteRange { offset: offset.trim().parse().ok()?, length: length.trim().parse().ok()? })
     });
     Some(whole)
 }

@@ -70,12 +70,7 @@ struct Known {
 
 impl Past {
     pub(super) fn new(http: CdnClient, store: Arc<Store>) -> Self {
-        Self {
-            http,
-            store,
-            tracks: Mutex::default(),
-            reading: tokio::sync::Mutex::default(),
-        }
+        Self { http, store, tracks: Mutex::default(), reading: tokio::sync::Mutex::default() }
     }
 
     /// Reads the CDN's playlist if the origin lists more segments than the peer has, and those
@@ -250,12 +245,7 @@ impl Listed {
         }
         let end = playlist.last_sequence().map_or(0, |last| last + 1);
         let first = playlist.segments.first().map_or(end, |it| it.sequence);
-        let mut listed = Self {
-            epoch,
-            objects,
-            first,
-            end,
-        };
+        let mut listed = Self { epoch, objects, first, end };
         if let Some(earlier) = &known.earlier {
             listed.keep(earlier);
         }
@@ -287,11 +277,7 @@ impl Listed {
         // A segment that the peer has in parts is the same segment.
         let place = |key: &ObjectKey| {
             let is_segment = key.kind == ObjectKind::Segment;
-            let track = if is_segment {
-                key.track.whole()
-            } else {
-                key.track
-            };
+            let track = if is_segment { key.track.whole() } else { key.track };
             ObjectKey { track, ..*key }
         };
         let own: BTreeSet<ObjectKey> = own.map(|descriptor| place(&descriptor.key)).collect();

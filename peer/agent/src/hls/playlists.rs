@@ -57,9 +57,7 @@ pub(super) async fn media(
     let linger = demand::linger(served.store.current(index).as_ref());
     served.viewer.reloads(now, linger);
     if served.demand.is_first() {
-        served
-            .demand
-            .assume(received_with(&served, index).await, now);
+        served.demand.assume(received_with(&served, index).await, now);
     }
     let (is_new, wanted) = served.demand.asked(&track, now, linger);
     if let Some(tracks) = wanted {
@@ -193,9 +191,7 @@ fn origin_of(
         {
             return (own, entry.variables().await);
         }
-        let uri = served
-            .store
-            .master(|master| Some(master.track(track)?.uri.clone()));
+        let uri = served.store.master(|master| Some(master.track(track)?.uri.clone()));
         (uri.flatten().unwrap_or_default(), served.store.variables())
     }
 }
@@ -263,10 +259,5 @@ pub(super) fn not_found(why: &'static str) -> Response {
 /// Answers that nothing has arrived yet, and that the client may ask again after two seconds.
 pub(super) fn not_yet() -> Response {
     let retry = (header::RETRY_AFTER, "2");
-    (
-        StatusCode::SERVICE_UNAVAILABLE,
-        [retry],
-        "nothing has arrived yet\n",
-    )
-        .into_response()
+    (StatusCode::SERVICE_UNAVAILABLE, [retry], "nothing has arrived yet\n").into_response()
 }

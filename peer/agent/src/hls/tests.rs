@@ -61,10 +61,7 @@ impl Scene {
             started: Instant::now(),
             milestones: Arc::new(Milestones::default()),
         };
-        let handle = EngineHandle {
-            events: tell,
-            queries,
-        };
+        let handle = EngineHandle { events: tell, queries };
         let mut served = Served::new(
             "demo".to_owned(),
             Arc::clone(&store),
@@ -77,12 +74,7 @@ impl Scene {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let base = format!("http://{}", listener.local_addr().unwrap());
         tokio::spawn(async move { axum::serve(listener, router(Arc::new(served), player)).await });
-        Self {
-            store,
-            events,
-            base,
-            http: Client::new(),
-        }
+        Self { store, events, base, http: Client::new() }
     }
 
     fn headers(&self) {
@@ -105,19 +97,10 @@ impl Scene {
             plays_with: Vec::new(),
             default_rendition: false,
         };
-        let other = Track {
-            index: TrackIndex(1),
-            name: "v1".to_owned(),
-            ..track.clone()
-        };
+        let other = Track { index: TrackIndex(1), name: "v1".to_owned(), ..track.clone() };
         let playlist = playlist.to_owned();
-        let master = MasterHeader {
-            revision: 1,
-            tracks: vec![track, other],
-            playlist,
-        };
-        self.store
-            .apply(Publication::Header(Arc::new(Statement::Master(master))));
+        let master = MasterHeader { revision: 1, tracks: vec![track, other], playlist };
+        self.store.apply(Publication::Header(Arc::new(Statement::Master(master))));
         let header = Arc::new(Statement::Track(header));
         self.store.apply(Publication::Header(header));
     }
@@ -127,19 +110,13 @@ impl Scene {
         let body = bytes_of(sequence, length);
         let statement = Statement::Object(descriptor(sequence, &body));
         self.store.apply(Publication::Listed(Arc::new(statement)));
-        body.chunks(CHUNK_SIZE)
-            .map(Bytes::copy_from_slice)
-            .collect()
+        body.chunks(CHUNK_SIZE).map(Bytes::copy_from_slice).collect()
     }
 
     fn chunk(&self, sequence: u64, index: u32, bytes: &Bytes) {
         let object = ObjectKey::segment(TRACK, 0, sequence);
         let (index, bytes) = (ChunkIndex(index), bytes.clone());
-        self.store.apply(Publication::Chunk {
-            object,
-            index,
-            bytes,
-        });
+        self.store.apply(Publication::Chunk { object, index, bytes });
     }
 
     /// Lists a segment and adds all of its chunks.
@@ -148,15 +125,8 @@ impl Scene {
             self.chunk(sequence, index, &chunk);
         }
         let object = ObjectKey::segment(TRACK, 0, sequence);
-        let from = Provenance {
-            parent_bytes: length as u64,
-            ..Provenance::default()
-        };
-        self.store.apply(Publication::Complete {
-            object,
-            at: Duration::ZERO,
-            from,
-        });
+        let from = Provenance { parent_bytes: length as u64, ..Provenance::default() };
+        self.store.apply(Publication::Complete { object, at: Duration::ZERO, from });
     }
 
     fn url(&self, path: &str) -> String {
@@ -164,19 +134,11 @@ impl Scene {
     }
 
     async fn get(&self, path: &str) -> reqwest::Response {
-        self.http
-            .get(self.url(path))
-            .timeout(DEADLINE)
-            .send()
-            .await
-            .unwrap()
+        self.http.get(self.url(path)).timeout(DEADLINE).send().await.unwrap()
     }
 
     async fn next_event(&mut self) -> Event {
-        tokio::time::timeout(DEADLINE, self.events.recv())
-            .await
-            .unwrap()
-            .unwrap()
+        tokio::time::timeout(DEADLINE, self.events.recv()).await.unwrap().unwrap()
     }
 }
 
@@ -186,19 +148,14 @@ fn track_header() -> TrackHeader {
         epoch: 0,
         from_sequence: 0,
         target_duration: Duration::from_millis(400),
-        lines: vec![
-            "#EXT-X-VERSION:3".to_owned(),
-            "#EXT-X-TARGETDURATION:1".to_owned(),
-        ],
+        lines: vec!["#EXT-X-VERSION:3".to_owned(), "#EXT-X-TARGETDURATION:1".to_owned()],
         window_segments: 3,
         end_sequence: None,
     }
 }
 
 fn bytes_of(sequence: u64, length: usize) -> Bytes {
-    (0..length)
-        .map(|i| (i as u64 * 31 + sequence).to_le_bytes()[0])
-        .collect()
+    (0..length).map(|i| (i as u64 * 31 + sequence).to_le_bytes()[0]).collect()
 }
 
 fn descriptor(sequence: u64, body: &[u8]) -> Descriptor {

@@ -60,10 +60,7 @@ impl Viewer {
     /// Records a request for media.
     pub(super) fn reads(&self, kind: TrackKind, place: TimelinePosition, now: Instant) {
         let mut watching = self.watching(now, LINGER);
-        let end = End {
-            behind: place.behind.saturating_sub(place.duration),
-            at: now,
-        };
+        let end = End { behind: place.behind.saturating_sub(place.duration), at: now };
         let before = watching.ends.insert(kind, end);
         // The tolerance is two segments, because live moves on by whole segments.
         let jumps = before.is_some_and(|before| {
@@ -121,10 +118,8 @@ impl TimelinePosition {
         };
         let count = |segments: u64| u32::try_from(segments).unwrap_or(u32::MAX);
         // If the origin has restarted its numbering, there are segments of two epochs.
-        let mut segments: Vec<_> = played
-            .iter()
-            .map(|it| (it.key.epoch, it.key.sequence))
-            .collect();
+        let mut segments: Vec<_> =
+            played.iter().map(|it| (it.key.epoch, it.key.sequence)).collect();
         segments.dedup();
         let average = sum(&|_| true) / count(segments.len() as u64);
         let place = |key: &ObjectKey| (key.epoch, key.sequence, key.part);
@@ -182,11 +177,7 @@ mod tests {
         let start = [(0, Variant, 6), (0, Variant, 4), (0, Variant, 2)];
         let after = |more: &[_]| estimate(&[&start[..], more].concat());
         assert_eq!(after(&[(20, Variant, 20)]), Some(20), "a pause");
-        assert_eq!(
-            after(&[(2, Variant, 60), (4, Variant, 60)]),
-            Some(60),
-            "back"
-        );
+        assert_eq!(after(&[(2, Variant, 60), (4, Variant, 60)]), Some(60), "back");
         let and_to_live = [(2, Variant, 60), (4, Variant, 60), (9, Variant, 6)];
         assert_eq!(after(&and_to_live), Some(6));
         // The origin was silent, and so the player played all that it had.
@@ -198,10 +189,7 @@ mod tests {
         let (viewer, start) = (Viewer::default(), Instant::now());
         viewer.reloads(start, LINGER);
         assert_eq!(viewer.behind_live(start), None, "it has not read anything");
-        let place = TimelinePosition {
-            behind: S * 6,
-            duration: S * 2,
-        };
+        let place = TimelinePosition { behind: S * 6, duration: S * 2 };
         viewer.reads(TrackKind::Variant, place, start);
         viewer.reloads(start + LINGER / 2, LINGER);
         assert_eq!(viewer.behind_live(start + LINGER), Some(S * 6));

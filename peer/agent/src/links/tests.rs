@@ -23,19 +23,11 @@ struct Side {
 impl Side {
     fn new(me: PeerId) -> Self {
         let (events, from_transport) = mpsc::channel(64);
-        let config = TransportConfig {
-            bind: vec![[127, 0, 0, 1].into()],
-            ..TransportConfig::default()
-        };
+        let config =
+            TransportConfig { bind: vec![[127, 0, 0, 1].into()], ..TransportConfig::default() };
         let transport = WebRtcTransport::new(config).unwrap();
         let links = Links::new(me, Arc::new(transport), events);
-        Self {
-            me,
-            links,
-            from_transport,
-            told: Vec::new(),
-            said: VecDeque::new(),
-        }
+        Self { me, links, from_transport, told: Vec::new(), said: VecDeque::new() }
     }
 
     fn collect(&mut self) {
@@ -48,28 +40,18 @@ impl Side {
     }
 
     fn is_up(&self) -> bool {
-        self.told
-            .iter()
-            .any(|event| matches!(event, Event::LinkUp { .. }))
+        self.told.iter().any(|event| matches!(event, Event::LinkUp { .. }))
     }
 
     fn down(&self) -> Option<LinkDown> {
         self.told.iter().find_map(|event| {
-            if let Event::LinkDown { reason, .. } = event {
-                Some(*reason)
-            } else {
-                None
-            }
+            if let Event::LinkDown { reason, .. } = event { Some(*reason) } else { None }
         })
     }
 
     fn failure(&self) -> Option<&str> {
         self.told.iter().find_map(|event| {
-            if let Event::LinkFailed { reason, .. } = event {
-                Some(reason.as_str())
-            } else {
-                None
-            }
+            if let Event::LinkFailed { reason, .. } = event { Some(reason.as_str()) } else { None }
         })
     }
 }
@@ -114,10 +96,7 @@ fn both_up(low: &Side, high: &Side) -> bool {
 }
 
 fn bye(reason: &str) -> OutgoingFrame {
-    Frame::Bye {
-        reason: reason.to_owned(),
-    }
-    .encode()
+    Frame::Bye { reason: reason.to_owned() }.encode()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -133,11 +112,7 @@ async fn a_link_opens_and_carries_frames_in_order() {
     }
     let frames = |side: &Side| -> Vec<Bytes> {
         let frame = |event: &Event| {
-            if let Event::Frame { bytes, .. } = event {
-                Some(bytes.clone())
-            } else {
-                None
-            }
+            if let Event::Frame { bytes, .. } = event { Some(bytes.clone()) } else { None }
         };
         side.told.iter().filter_map(frame).collect()
     };
@@ -214,11 +189,7 @@ async fn an_offer_for_an_open_link_says_that_the_other_end_lost_it() {
 async fn garbage_from_the_control_plane_changes_nothing() {
     let (mut low, _high) = sides();
     low.links.connect(HIGH, LinkSide::Await);
-    let signal = |peer: &str, kind| v1::Signal {
-        peer: peer.to_owned(),
-        attempt: 7,
-        kind,
-    };
+    let signal = |peer: &str, kind| v1::Signal { peer: peer.to_owned(), attempt: 7, kind };
     let high = HIGH.to_string();
     for signal in [
         signal("nobody", Some(Kind::OfferSdp("x".to_owned()))),
@@ -232,10 +203,7 @@ async fn garbage_from_the_control_plane_changes_nothing() {
     low.collect();
     assert!(low.told.is_empty() && low.said.is_empty());
     for _ in 0..2 * MAX_WAITING {
-        low.links.signal(signal(
-            "00000000000000ff",
-            Some(Kind::Candidate(String::new())),
-        ));
+        low.links.signal(signal("00000000000000ff", Some(Kind::Candidate(String::new()))));
     }
     assert_eq!(low.links.waiting.len(), MAX_WAITING);
 }

@@ -40,11 +40,7 @@ impl Session {
             return Outcome::Left;
         };
         let open = self.open_message(held);
-        let connecting = connect(
-            self.nodes.current().clone(),
-            self.config.token.clone(),
-            open,
-        );
+        let connecting = connect(self.nodes.current().clone(), self.config.token.clone(), open);
         let connecting = tokio::time::timeout(NODE_TIMEOUT, connecting);
         let (streams, welcome) = match self.absorbing(connecting).await {
             None => return Outcome::Left,
@@ -235,10 +231,7 @@ impl Session {
 
     /// Leaves the channel. The node then ends the stream. One that does not gets half a second.
     async fn leave(&mut self, streams: Streams) -> Outcome {
-        let Streams {
-            outgoing,
-            mut incoming,
-        } = streams;
+        let Streams { outgoing, mut incoming } = streams;
         // The node's records count up to the last report.
         self.report(&outgoing);
         let sent = self.pass_on(SessionRequest::Leave, &outgoing).await;
@@ -320,25 +313,17 @@ async fn connect(
     token: String,
     open: v1::Open,
 ) -> Result<(Streams, v1::Welcome), Outcome> {
-    let channel = endpoint
-        .connect()
-        .await
-        .map_err(|error| lost(error_chain(&error), false))?;
+    let channel = endpoint.connect().await.map_err(|error| lost(error_chain(&error), false))?;
     let mut client = PeerServiceClient::new(channel).max_decoding_message_size(MAX_MESSAGE);
     let (outgoing, messages) = mpsc::channel(OUTGOING);
-    let first = v1::PeerMessage {
-        kind: Some(Kind::Open(open)),
-    };
+    let first = v1::PeerMessage { kind: Some(Kind::Open(open)) };
     let messages = ReceiverStream::new(messages);
     let mut request = Request::new(futures::stream::iter([first]).chain(messages));
     let bearer: AsciiMetadataValue =
-        format!("Bearer {token}")
-            .parse()
-            .map_err(|_| Outcome::Refused {
-                code: Code::InvalidArgument,
-                message: "the token contains characters that are not allowed in a header"
-                    .to_owned(),
-            })?;
+        format!("Bearer {token}").parse().map_err(|_| Outcome::Refused {
+            code: Code::InvalidArgument,
+            message: "the token contains characters that are not allowed in a header".to_owned(),
+        })?;
     request.metadata_mut().insert("authorization", bearer);
     let mut incoming = client.session(request).await.map_err(refusal)?.into_inner();
     let first = incoming.message().await.map_err(refusal)?;

@@ -72,11 +72,7 @@ impl CurrentState {
         let acknowledged = self.acknowledged.map(acknowledge);
         let sources = self.sources.values().cloned().map(Kind::SourceEvent);
         let links = self.links.values().cloned().map(Kind::LinkEvent);
-        acknowledged
-            .into_iter()
-            .chain(sources)
-            .chain(links)
-            .collect()
+        acknowledged.into_iter().chain(sources).chain(links).collect()
     }
 
     /// Returns the tracks that the player last asked for. `None`: it has not asked for any.
@@ -86,9 +82,7 @@ impl CurrentState {
 }
 
 fn acknowledge(generation: v1::Generation) -> Kind {
-    Kind::Acknowledge(v1::Acknowledge {
-        generation: Some(generation),
-    })
+    Kind::Acknowledge(v1::Acknowledge { generation: Some(generation) })
 }
 
 #[cfg(test)]
@@ -135,10 +129,7 @@ mod tests {
     #[test]
     fn acknowledgements_during_the_opening_are_reported() {
         let mut state = CurrentState::default();
-        let generation = |index| v1::Generation {
-            index,
-            ..v1::Generation::default()
-        };
+        let generation = |index| v1::Generation { index, ..v1::Generation::default() };
         drop(state.absorb(SessionRequest::Acknowledge(generation(1))));
         state.opening();
         assert!(state.messages().is_empty());
@@ -153,11 +144,7 @@ mod tests {
         drop(state.absorb(link("gone", v1::LinkState::Dead)));
         drop(state.absorb(link("up", v1::LinkState::Up)));
         drop(state.absorb(link("named", v1::LinkState::Failed)));
-        assert!(
-            state
-                .absorb(SessionRequest::Neighbours(vec!["named".to_owned()]))
-                .is_none()
-        );
+        assert!(state.absorb(SessionRequest::Neighbours(vec!["named".to_owned()])).is_none());
         let neighbours: Vec<_> = state
             .messages()
             .into_iter()
@@ -179,11 +166,7 @@ mod tests {
     #[test]
     fn signals_are_sent_and_not_kept() {
         let mut state = CurrentState::default();
-        assert!(
-            state
-                .absorb(SessionRequest::Signal(Box::default()))
-                .is_some()
-        );
+        assert!(state.absorb(SessionRequest::Signal(Box::default())).is_some());
         assert!(state.messages().is_empty());
     }
 

@@ -216,9 +216,7 @@ impl Session {
             tracing::debug!(problem, "trying again");
             let pause = match self.attached_once {
                 true => backoff.wait(),
-                false => backoff
-                    .wait()
-                    .min(self.config.first_contact.saturating_sub(waited)),
+                false => backoff.wait().min(self.config.first_contact.saturating_sub(waited)),
             };
             if self.absorbing(tokio::time::sleep(pause)).await.is_none() {
                 return SessionEnd::Left;

@@ -26,10 +26,7 @@ struct Attachment {
 
 impl Attachment {
     async fn next(&mut self) -> Kind {
-        let message = within(self.from_peer.message())
-            .await
-            .unwrap()
-            .expect("the stream ended");
+        let message = within(self.from_peer.message()).await.unwrap().expect("the stream ended");
         message.kind.expect("a kind")
     }
 
@@ -44,10 +41,7 @@ impl Attachment {
     }
 
     async fn say(&self, kind: node_message::Kind) {
-        self.to_peer
-            .send(Ok(v1::NodeMessage { kind: Some(kind) }))
-            .await
-            .unwrap();
+        self.to_peer.send(Ok(v1::NodeMessage { kind: Some(kind) })).await.unwrap();
     }
 
     async fn open_and_welcome(&mut self, ticket: &[u8]) -> v1::Open {
@@ -56,9 +50,7 @@ impl Attachment {
 
     /// Welcomes the peer and names the cluster's nodes. Returns the peer's Open.
     async fn open_and_name(&mut self, ticket: &[u8], nodes: &[&Node]) -> v1::Open {
-        let Kind::Open(open) = self.next().await else {
-            panic!("the first message is not Open")
-        };
+        let Kind::Open(open) = self.next().await else { panic!("the first message is not Open") };
         let welcome = v1::Welcome {
             ticket: ticket.to_vec(),
             incarnation: 9,
@@ -81,27 +73,14 @@ impl PeerService for NodeService {
         &self,
         request: Request<Streaming<v1::PeerMessage>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
-        let header = request
-            .metadata()
-            .get("authorization")
-            .map(|value| value.to_str().unwrap());
-        let token = header
-            .unwrap_or_default()
-            .trim_start_matches("Bearer ")
-            .to_owned();
+        let header = request.metadata().get("authorization").map(|value| value.to_str().unwrap());
+        let token = header.unwrap_or_default().trim_start_matches("Bearer ").to_owned();
         if token == "bad" {
             return Err(Status::unauthenticated("the token has expired"));
         }
         let (to_peer, stream) = mpsc::channel(16);
-        let attachment = Attachment {
-            token,
-            from_peer: request.into_inner(),
-            to_peer,
-        };
-        self.0
-            .send(attachment)
-            .await
-            .map_err(|_| Status::unavailable("the test is over"))?;
+        let attachment = Attachment { token, from_peer: request.into_inner(), to_peer };
+        self.0.send(attachment).await.map_err(|_| Status::unavailable("the test is over"))?;
         Ok(Response::new(ReceiverStream::new(stream)))
     }
 
@@ -150,28 +129,18 @@ impl Node {
             .enable_all()
             .build()
             .unwrap();
-        let listener = runtime
-            .spawn(TcpListener::bind(address))
-            .await
-            .unwrap()
-            .unwrap();
+        let listener = runtime.spawn(TcpListener::bind(address)).await.unwrap().unwrap();
         let address = listener.local_addr().unwrap();
         runtime.spawn(
             tonic::transport::Server::builder()
                 .add_service(PeerServiceServer::new(NodeService(sender)))
                 .serve_with_incoming(TcpListenerStream::new(listener)),
         );
-        Self {
-            address,
-            attachments,
-            runtime: Some(runtime),
-        }
+        Self { address, attachments, runtime: Some(runtime) }
     }
 
     async fn attachment(&mut self) -> Attachment {
-        within(self.attachments.recv())
-            .await
-            .expect("the node ended")
+        within(self.attachments.recv()).await.expect("the node ended")
     }
 }
 
@@ -203,13 +172,7 @@ impl Peer {
         let nodes = crate::endpoints::Endpoints::new(&uris, None).unwrap();
         let (attached, attached_to) = watch::channel(nodes.nearest());
         let session = Session::new(config, (nodes, attached), sender, taken, reported);
-        Self {
-            attached_to,
-            events,
-            requests,
-            reports,
-            end: tokio::spawn(session.run()),
-        }
+        Self { attached_to, events, requests, reports, end: tokio::spawn(session.run()) }
     }
 
     async fn event(&mut self) -> SessionEvent {
@@ -233,9 +196,7 @@ impl Peer {
 }
 
 async fn within<T>(work: impl Future<Output = T>) -> T {
-    tokio::time::timeout(DEADLINE, work)
-        .await
-        .expect("it took too long")
+    tokio::time::timeout(DEADLINE, work).await.expect("it took too long")
 }
 
 fn any_port() -> SocketAddr {
@@ -260,39 +221,22 @@ async fn a_session_opens_reports_and_carries_both_directions() {
     let mut attachment = node.attachment().await;
     assert_eq!(attachment.token, "good");
     let open = attachment.open_and_welcome(b"ticket").await;
-    assert_eq!(
-        (open.peer.as_str(), open.channel.as_str()),
-        ("00000000000000aa", "demo")
-    );
+    assert_eq!((open.peer.as_str(), open.channel.as_str()), ("00000000000000aa", "demo"));
     assert_eq!((open.upload_bps, open.tracks), (5, vec!["v0".to_owned()]));
     assert!(open.ticket.is_empty() && open.held.is_empty());
     assert!(matches!(peer.event().await, SessionEvent::Welcomed(w) if w.incarnation == 9));
 
-    attachment
-        .say(node_message::Kind::Assignment(v1::Assignment::default()))
-        .await;
+    attachment.say(node_message::Kind::Assignment(v1::Assignment::default())).await;
     assert!(matches!(peer.event().await, SessionEvent::Assigned(_)));
-    attachment
-        .say(node_message::Kind::Signal(v1::Signal::default()))
-        .await;
+    attachment.say(node_message::Kind::Signal(v1::Signal::default())).await;
     assert!(matches!(peer.event().await, SessionEvent::Signal(_)));
 
-    let generation = v1::Generation {
-        incarnation: 9,
-        term: 1,
-        index: 4,
-    };
-    peer.requests
-        .send(SessionRequest::Acknowledge(generation))
-        .await
-        .unwrap();
+    let generation = v1::Generation { incarnation: 9, term: 1, index: 4 };
+    peer.requests.send(SessionRequest::Acknowledge(generation)).await.unwrap();
     let said = attachment.next_said().await;
     assert!(matches!(said, Kind::Acknowledge(a) if a.generation == Some(generation)));
 
-    peer.reports.send_replace(v1::Report {
-        stalls: 3,
-        ..v1::Report::default()
-    });
+    peer.reports.send_replace(v1::Report { stalls: 3, ..v1::Report::default() });
     loop {
         if let Kind::Report(report) = attachment.next().await
             && report.stalls == 3
@@ -310,23 +254,14 @@ async fn a_returning_peer_brings_its_ticket_its_edges_and_its_current_states() {
     let mut attachment = node.attachment().await;
     attachment.open_and_welcome(b"ticket").await;
     assert!(matches!(peer.event().await, SessionEvent::Welcomed(_)));
-    peer.requests
-        .send(source_event(v1::SourceState::Flowing))
-        .await
-        .unwrap();
+    peer.requests.send(source_event(v1::SourceState::Flowing)).await.unwrap();
     assert!(matches!(attachment.next_said().await, Kind::SourceEvent(_)));
 
     drop(attachment);
     assert!(matches!(peer.event().await, SessionEvent::Detached));
     // Of the changes in the meantime, only the last state is sent.
-    peer.requests
-        .send(source_event(v1::SourceState::Repairing))
-        .await
-        .unwrap();
-    peer.requests
-        .send(source_event(v1::SourceState::Bypass))
-        .await
-        .unwrap();
+    peer.requests.send(source_event(v1::SourceState::Repairing)).await.unwrap();
+    peer.requests.send(source_event(v1::SourceState::Bypass)).await.unwrap();
     let edge = HeldEdge {
         track: "v0".parse().unwrap(),
         stripe: 1,
@@ -336,11 +271,7 @@ async fn a_returning_peer_brings_its_ticket_its_edges_and_its_current_states() {
     };
     peer.opening(Held {
         edges: vec![edge],
-        generation: Some(Generation {
-            incarnation: 9,
-            term: 1,
-            index: 4,
-        }),
+        generation: Some(Generation { incarnation: 9, term: 1, index: 4 }),
     })
     .await;
     let mut attachment = node.attachment().await;
@@ -418,10 +349,7 @@ async fn a_refused_first_attachment_ends_the_session_with_the_nodes_message() {
     peer.opening(Held::default()).await;
     match peer.end().await {
         SessionEnd::Refused { code, message } => {
-            assert_eq!(
-                (code, message.as_str()),
-                (Code::Unauthenticated, "the token has expired")
-            );
+            assert_eq!((code, message.as_str()), (Code::Unauthenticated, "the token has expired"));
         }
         other
         @ (SessionEnd::Left | SessionEnd::ChannelDeleted | SessionEnd::Unreachable { .. }) => {
@@ -435,29 +363,14 @@ async fn a_token_that_no_header_may_carry_is_refused_without_asking() {
     let node = Node::start(any_port()).await;
     let mut peer = Peer::start(node.address, "line\nbreak", DEADLINE);
     peer.opening(Held::default()).await;
-    assert!(matches!(
-        peer.end().await,
-        SessionEnd::Refused {
-            code: Code::InvalidArgument,
-            ..
-        }
-    ));
+    assert!(matches!(peer.end().await, SessionEnd::Refused { code: Code::InvalidArgument, .. }));
 }
 
 #[tokio::test]
 async fn an_orchestrator_that_was_never_reached_is_given_up() {
-    let address = TcpListener::bind(any_port())
-        .await
-        .unwrap()
-        .local_addr()
-        .unwrap();
+    let address = TcpListener::bind(any_port()).await.unwrap().local_addr().unwrap();
     let peer = Peer::start(address, "good", Duration::from_millis(300));
-    let Peer {
-        mut events,
-        end,
-        requests: _requests,
-        ..
-    } = peer;
+    let Peer { mut events, end, requests: _requests, .. } = peer;
     // Each attempt asks what the peer has.
     let answering = async {
         while let Some(SessionEvent::Opening(answer)) = events.recv().await {
@@ -490,11 +403,7 @@ async fn a_deleted_channel_ends_the_session() {
     let mut attachment = node.attachment().await;
     attachment.open_and_welcome(b"ticket").await;
     let deleted = v1::notice::Kind::ChannelDeleted(v1::ChannelDeleted {});
-    attachment
-        .say(node_message::Kind::Notice(v1::Notice {
-            kind: Some(deleted),
-        }))
-        .await;
+    attachment.say(node_message::Kind::Notice(v1::Notice { kind: Some(deleted) })).await;
     assert!(matches!(peer.event().await, SessionEvent::Welcomed(_)));
     assert!(matches!(peer.end().await, SessionEnd::ChannelDeleted));
 }
@@ -515,13 +424,8 @@ async fn a_slow_engine_never_stops_the_session_from_taking_its_requests() {
         while flood.send(Ok(message.clone())).await.is_ok() {}
     });
     for index in 0..500 {
-        let generation = v1::Generation {
-            index,
-            ..v1::Generation::default()
-        };
-        within(peer.requests.send(SessionRequest::Acknowledge(generation)))
-            .await
-            .unwrap();
+        let generation = v1::Generation { index, ..v1::Generation::default() };
+        within(peer.requests.send(SessionRequest::Acknowledge(generation))).await.unwrap();
     }
     for index in 0..500 {
         let said = attachment.next_said().await;
@@ -546,10 +450,7 @@ async fn a_peer_whose_node_is_lost_goes_on_to_one_that_the_node_named() {
     let mut attachment = second.attachment().await;
     let other = attachment.open_and_welcome(b"other").await;
     assert_eq!(&other.ticket[..], b"ticket");
-    assert!(
-        other.attempt > one.attempt,
-        "of its sessions the later wins"
-    );
+    assert!(other.attempt > one.attempt, "of its sessions the later wins");
     assert!(matches!(peer.event().await, SessionEvent::Welcomed(_)));
     let uri = peer.attached_to.borrow()[0].uri().to_string();
     assert_eq!(uri.trim_end_matches('/'), second.uri());
@@ -573,9 +474,7 @@ async fn a_peer_goes_away_from_a_node_that_is_about_to_stop_without_being_detach
     let mut peer = Peer::start(first.address, "good", DEADLINE);
     peer.opening(Held::default()).await;
     let mut attachment = first.attachment().await;
-    attachment
-        .open_and_name(b"ticket", &[&first, &second])
-        .await;
+    attachment.open_and_name(b"ticket", &[&first, &second]).await;
     assert!(matches!(peer.event().await, SessionEvent::Welcomed(_)));
 
     let drain = v1::notice::Kind::Drain(v1::Drain { within_ms: 200 });
@@ -612,22 +511,16 @@ async fn a_peer_that_knows_no_other_node_stays_to_the_end() {
 async fn a_peer_observes_its_network_and_says_so_now_and_when_it_returns() {
     let port = || crate::nat::tests::port(|from| vec![from]);
     let ports = [port().await, port().await];
-    let welcome = v1::Welcome {
-        stun_ports: ports.map(u32::from).to_vec(),
-        ..v1::Welcome::default()
-    };
+    let welcome =
+        v1::Welcome { stun_ports: ports.map(u32::from).to_vec(), ..v1::Welcome::default() };
     let mut node = Node::start(any_port()).await;
     let mut peer = Peer::start(node.address, "good", DEADLINE);
     peer.opening(Held::default()).await;
     let mut attachment = node.attachment().await;
-    let Kind::Open(open) = attachment.next().await else {
-        panic!("the first message is not Open")
-    };
+    let Kind::Open(open) = attachment.next().await else { panic!("the first message is not Open") };
     assert_eq!(open.profile.unwrap().nat(), v1::NatClass::Unspecified);
     attachment.say(node_message::Kind::Welcome(welcome)).await;
-    let SessionEvent::Welcomed(heard) = peer.event().await else {
-        panic!("not welcomed")
-    };
+    let SessionEvent::Welcomed(heard) = peer.event().await else { panic!("not welcomed") };
     let uri = format!("stun:127.0.0.1:{}", ports[0]);
     assert_eq!(heard.stun_uris, [uri], "links use it too");
     let Kind::Profile(profile) = attachment.next_said().await else {

@@ -63,12 +63,7 @@ impl CompletedObjects {
         from: Provenance,
         at_unix_ms: u64,
     ) {
-        let completed = Completed {
-            key,
-            object,
-            from,
-            at_unix_ms,
-        };
+        let completed = Completed { key, object, from, at_unix_ms };
         if self.waiting.try_send(completed).is_err() {
             tracing::debug!(%key, "too many objects are waiting to be hashed; one is not recorded");
         }
@@ -85,13 +80,7 @@ async fn hash_all(
     mut completed: mpsc::Receiver<Completed>,
     entries: Arc<Mutex<VecDeque<CompletedObject>>>,
 ) {
-    while let Some(Completed {
-        key,
-        object,
-        from,
-        at_unix_ms,
-    }) = completed.recv().await
-    {
+    while let Some(Completed { key, object, from, at_unix_ms }) = completed.recv().await {
         let mut hasher = Sha256::new();
         for chunk in object.contiguous() {
             hasher.update(chunk);
@@ -101,16 +90,9 @@ async fn hash_all(
         let entry = CompletedObject {
             key,
             length: object.length(),
-            uri: object
-                .descriptor()
-                .map(|descriptor| descriptor.uri.clone())
-                .unwrap_or_default(),
+            uri: object.descriptor().map(|descriptor| descriptor.uri.clone()).unwrap_or_default(),
             sha256: format!("{:x}", hasher.finalize()),
-            first_chunk_unix_ms: object
-                .progress()
-                .borrow()
-                .first_unix_ms
-                .unwrap_or(at_unix_ms),
+            first_chunk_unix_ms: object.progress().borrow().first_unix_ms.unwrap_or(at_unix_ms),
             completed_unix_ms: at_unix_ms,
             from,
             verified: object.is_verified(),

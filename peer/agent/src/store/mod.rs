@@ -75,25 +75,13 @@ impl Store {
         match publication {
             Publication::Header(statement) => self.header(statement),
             Publication::Listed(statement) => self.listed(statement),
-            Publication::Chunk {
-                object,
-                index,
-                bytes,
-            } => {
+            Publication::Chunk { object, index, bytes } => {
                 if let Some(object) = self.object(&object) {
                     object.add(index, bytes, unix_ms());
                 }
             }
-            Publication::Complete {
-                object,
-                at: _,
-                from,
-            } => self.complete(&object, from),
-            Publication::Unverified {
-                object,
-                descriptor,
-                body,
-            } => {
+            Publication::Complete { object, at: _, from } => self.complete(&object, from),
+            Publication::Unverified { object, descriptor, body } => {
                 self.unverified(object, descriptor, body);
             }
             Publication::Evicted { object } => self.evicted(&object),
@@ -140,12 +128,7 @@ impl Store {
     }
 
     pub(crate) fn object(&self, key: &ObjectKey) -> Option<Arc<PlayerObject>> {
-        self.read()
-            .tracks
-            .get(&key.track)?
-            .objects
-            .get(key)
-            .cloned()
+        self.read().tracks.get(&key.track)?.objects.get(key).cloned()
     }
 
     /// Calls `read` with the master header, if it has arrived.
@@ -294,10 +277,7 @@ impl Store {
         let (length, now) = (u64::try_from(body.len()).unwrap_or(u64::MAX), unix_ms());
         let mut contents = self.write();
         let track = contents.tracks.entry(key.track).or_default();
-        let known = track
-            .objects
-            .get(&key)
-            .map(|object| Arc::clone(object.statement()));
+        let known = track.objects.get(&key).map(|object| Arc::clone(object.statement()));
         let statement = match (known, descriptor) {
             (Some(statement), _) => statement,
             (None, Some(descriptor)) => {
@@ -311,10 +291,7 @@ impl Store {
         }
         track.prune();
         drop(contents);
-        let from = Provenance {
-            cdn_bytes: length,
-            ..Provenance::default()
-        };
+        let from = Provenance { cdn_bytes: length, ..Provenance::default() };
         self.record(key, object, from);
         self.changed();
     }
@@ -346,11 +323,7 @@ impl Store {
         let Some(track) = contents.tracks.get_mut(&key.track) else {
             return;
         };
-        let Some(old) = track
-            .objects
-            .get_mut(key)
-            .filter(|object| object.is_verified())
-        else {
+        let Some(old) = track.objects.get_mut(key).filter(|object| object.is_verified()) else {
             return;
         };
         if let Some(empty) = old.without_bytes(unix_ms()) {
@@ -370,9 +343,7 @@ impl Store {
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, Contents> {
-        self.contents
-            .write()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.contents.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -392,8 +363,6 @@ fn joined(mut body: Vec<Bytes>) -> Bytes {
 /// Returns the system clock's time, in milliseconds since the Unix epoch. It is used for statistics
 /// and for the ages of segments.
 pub(crate) fn unix_ms() -> u64 {
-    let since = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }

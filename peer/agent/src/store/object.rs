@@ -44,10 +44,7 @@ impl PlayerObject {
     /// Creates a listed object without any bytes. `statement` is its descriptor.
     pub(crate) fn listed(statement: Arc<Statement>, now_unix_ms: u64) -> Option<Self> {
         let descriptor = statement.as_object()?;
-        let (length, count) = (
-            descriptor.length,
-            usize::try_from(descriptor.chunk_count()).ok()?,
-        );
+        let (length, count) = (descriptor.length, usize::try_from(descriptor.chunk_count()).ok()?);
         let chunks = (0..count).map(|_| OnceLock::new()).collect();
         Some(Self {
             listed_unix_ms: now_unix_ms,
@@ -63,11 +60,8 @@ impl PlayerObject {
 
     /// Creates a complete object that was not verified against any hash.
     pub(crate) fn unverified(statement: Arc<Statement>, body: Bytes, now_unix_ms: u64) -> Self {
-        let progress = Progress {
-            chunks: 1,
-            first_unix_ms: Some(now_unix_ms),
-            ..Progress::default()
-        };
+        let progress =
+            Progress { chunks: 1, first_unix_ms: Some(now_unix_ms), ..Progress::default() };
         Self {
             listed_unix_ms: now_unix_ms,
             length: u64::try_from(body.len()).unwrap_or(u64::MAX),
@@ -97,10 +91,7 @@ impl PlayerObject {
     /// Returns the object as it is after its bytes were evicted.
     pub(crate) fn without_bytes(&self, now_unix_ms: u64) -> Option<Self> {
         let empty = Self::listed(Arc::clone(&self.statement), now_unix_ms)?;
-        Some(Self {
-            evicted: true,
-            ..empty
-        })
+        Some(Self { evicted: true, ..empty })
     }
 
     /// Returns whether the object's bytes were evicted and none have arrived since.
@@ -110,9 +101,7 @@ impl PlayerObject {
 
     /// Adds a chunk, unless it is there already. Returns whether this completed the object.
     pub(crate) fn add(&self, index: ChunkIndex, bytes: Bytes, now_unix_ms: u64) -> bool {
-        let slot = usize::try_from(index.0)
-            .ok()
-            .and_then(|index| self.chunks.get(index));
+        let slot = usize::try_from(index.0).ok().and_then(|index| self.chunks.get(index));
         let Some(slot) = slot else { return false };
         if slot.set(bytes).is_err() {
             return false;
@@ -126,8 +115,7 @@ impl PlayerObject {
 
     /// Informs readers that this instance gets no more chunks.
     pub(crate) fn withdraw(&self) {
-        self.progress
-            .send_modify(|progress| progress.withdrawn = true);
+        self.progress.send_modify(|progress| progress.withdrawn = true);
     }
 
     /// Informs readers that the missing chunks will never arrive.
@@ -173,12 +161,8 @@ impl PlayerObject {
     /// program date-time, by this machine's clock, or from its listing here if the origin writes no
     /// dates.
     pub(crate) fn age_ms(&self, at_unix_ms: u64) -> u64 {
-        let dated = self
-            .descriptor()
-            .and_then(|descriptor| descriptor.program_date_time_ms);
-        let since = dated
-            .and_then(|ms| u64::try_from(ms).ok())
-            .unwrap_or(self.listed_unix_ms);
+        let dated = self.descriptor().and_then(|descriptor| descriptor.program_date_time_ms);
+        let since = dated.and_then(|ms| u64::try_from(ms).ok()).unwrap_or(self.listed_unix_ms);
         at_unix_ms.saturating_sub(since)
     }
 

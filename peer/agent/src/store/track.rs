@@ -129,10 +129,8 @@ impl TrackContents {
         let header = header.or_else(|| self.headers.values().next_back())?;
         let oldest = listed.last()?.0.epoch;
         let earlier = self.headers.range(oldest..epoch);
-        let inits: BTreeSet<ObjectKey> = listed
-            .iter()
-            .filter_map(|(_, object)| object.descriptor()?.init_key())
-            .collect();
+        let inits: BTreeSet<ObjectKey> =
+            listed.iter().filter_map(|(_, object)| object.descriptor()?.init_key()).collect();
         let inits = inits.iter().filter_map(|key| self.objects.get(key));
         let listed = listed.iter().map(|(_, object)| *object);
         let mut objects: Vec<_> = listed.chain(inits).cloned().collect();
@@ -210,11 +208,8 @@ impl TrackContents {
         };
         let kept = self.objects.split_off(&oldest_kept);
         let gone = std::mem::replace(&mut self.objects, kept);
-        let needed: BTreeSet<ObjectKey> = self
-            .objects
-            .values()
-            .filter_map(|object| object.descriptor()?.init_key())
-            .collect();
+        let needed: BTreeSet<ObjectKey> =
+            self.objects.values().filter_map(|object| object.descriptor()?.init_key()).collect();
         for (key, object) in gone {
             if needed.contains(&key) {
                 self.objects.insert(key, object);

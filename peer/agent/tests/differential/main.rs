@@ -26,9 +26,7 @@ const SEGMENTS: usize = 10;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_player_sees_through_a_peer_what_the_origin_has() {
-    let streams: Vec<Arc<Stream>> = (0..STREAMS)
-        .map(|seed| Arc::new(Stream::new(seed)))
-        .collect();
+    let streams: Vec<Arc<Stream>> = (0..STREAMS).map(|seed| Arc::new(Stream::new(seed))).collect();
     let base = serve(streams.clone()).await;
     let compared = streams.into_iter().map(|stream| {
         let uri = format!("{base}/{}/{}", stream.seed, stream.entry());
@@ -49,10 +47,8 @@ async fn play(stream: Arc<Stream>, uri: String) {
         compare(&stream, uri, format!("{local}/main/index.m3u8")).await;
     } else {
         let here = format!("{local}/master.m3u8");
-        let (lines, here) = wait_for("a master playlist", || async {
-            read_master(&here).await.ok()
-        })
-        .await;
+        let (lines, here) =
+            wait_for("a master playlist", || async { read_master(&here).await.ok() }).await;
         let (expected, there) = read_master(&uri).await.unwrap();
         assert_eq!(lines, expected, "{stream:?}");
         let tracks = there.into_iter().zip(here);
@@ -64,10 +60,7 @@ async fn play(stream: Arc<Stream>, uri: String) {
 
 /// Compares each segment that a peer lists with the same segment at the origin.
 async fn compare(stream: &Stream, uri: String, local: String) {
-    wait_for(&format!("a playlist of {stream:?}"), || async {
-        read(&local).await.ok()
-    })
-    .await;
+    wait_for(&format!("a playlist of {stream:?}"), || async { read(&local).await.ok() }).await;
     let (mut seen, mut expected) = (BTreeMap::new(), BTreeMap::new());
     let mut dates = 0;
     while seen.len() < SEGMENTS {
@@ -77,12 +70,7 @@ async fn compare(stream: &Stream, uri: String, local: String) {
             let known = there.ranges.contains(range) || stream.has_range(range);
             assert!(known, "{stream:?}: nobody wrote {range}");
         }
-        expected.extend(
-            there
-                .segments
-                .into_iter()
-                .map(|segment| (segment.sequence, segment)),
-        );
+        expected.extend(there.segments.into_iter().map(|segment| (segment.sequence, segment)));
         for segment in here.segments {
             // One side may still list a segment that the other has already removed.
             if let Some(expected) = expected.get(&segment.sequence) {

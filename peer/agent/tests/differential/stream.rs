@@ -100,19 +100,11 @@ impl Stream {
             cues: dice.random(),
             ranges: one_of(
                 dice,
-                &[
-                    Ranges::None,
-                    Ranges::BeforeSegments,
-                    Ranges::InHead,
-                    Ranges::Last,
-                ],
+                &[Ranges::None, Ranges::BeforeSegments, Ranges::InHead, Ranges::Last],
             ),
             addresses: one_of(dice, &[Relative, Rooted, Upwards, Signed, Variable]),
             untidy: dice.random(),
-            tracks: one_of(
-                dice,
-                &[Tracks::Alone, Tracks::Renditions, Tracks::Languages],
-            ),
+            tracks: one_of(dice, &[Tracks::Alone, Tracks::Renditions, Tracks::Languages]),
         }
     }
 
@@ -190,11 +182,7 @@ impl Stream {
         if self.addresses == Addresses::Variable {
             text += "#EXT-X-DEFINE:NAME=\"folder\",VALUE=\"media\"\n";
         }
-        writeln!(
-            text,
-            "#EXT-X-TARGETDURATION:1\n#EXT-X-MEDIA-SEQUENCE:{first}"
-        )
-        .unwrap();
+        writeln!(text, "#EXT-X-TARGETDURATION:1\n#EXT-X-MEDIA-SEQUENCE:{first}").unwrap();
         if self.discontinuities {
             writeln!(text, "#EXT-X-DISCONTINUITY-SEQUENCE:{}", first.div_ceil(5)).unwrap();
         }
@@ -259,12 +247,7 @@ impl Stream {
             *text += &range_line(number);
         }
         if self.byte_ranges {
-            writeln!(
-                text,
-                "#EXT-X-BYTERANGE:{LENGTH}@{}",
-                number % TOGETHER * LENGTH
-            )
-            .unwrap();
+            writeln!(text, "#EXT-X-BYTERANGE:{LENGTH}@{}", number % TOGETHER * LENGTH).unwrap();
         }
         let space = if self.untidy { " " } else { "" };
         writeln!(
@@ -329,10 +312,7 @@ pub(crate) async fn serve(streams: Vec<Arc<Stream>>) -> String {
 
 fn answer(streams: &[Arc<Stream>], request: &Request) -> Response {
     let path = request.uri().path();
-    let seed = path
-        .split('/')
-        .nth(1)
-        .and_then(|seed| seed.parse::<u64>().ok());
+    let seed = path.split('/').nth(1).and_then(|seed| seed.parse::<u64>().ok());
     let Some(stream) = streams.iter().find(|stream| Some(stream.seed) == seed) else {
         return StatusCode::NOT_FOUND.into_response();
     };
@@ -351,14 +331,6 @@ fn answer(streams: &[Arc<Stream>], request: &Request) -> Response {
         return body.into_response();
     };
     let (first, last): (usize, usize) = (first.parse().unwrap(), last.parse().unwrap());
-    let place = [(
-        header::CONTENT_RANGE,
-        format!("bytes {first}-{last}/{}", body.len()),
-    )];
-    (
-        StatusCode::PARTIAL_CONTENT,
-        place,
-        body[first..=last].to_vec(),
-    )
-        .into_response()
+    let place = [(header::CONTENT_RANGE, format!("bytes {first}-{last}/{}", body.len()))];
+    (StatusCode::PARTIAL_CONTENT, place, body[first..=last].to_vec()).into_response()
 }

@@ -40,9 +40,7 @@ pub(crate) async fn read_master(uri: &str) -> Result<(Vec<String>, Vec<String>),
     let (mut lines, mut uris) = (Vec::new(), Vec::new());
     for line in text.lines().map(str::trim).filter(|line| !line.is_empty()) {
         let own = attribute(line, "URI");
-        let uri = own
-            .as_deref()
-            .or_else(|| (!line.starts_with('#')).then_some(line));
+        let uri = own.as_deref().or_else(|| (!line.starts_with('#')).then_some(line));
         lines.push(uri.map_or_else(|| line.to_owned(), |uri| line.replace(uri, "")));
         uris.extend(uri.map(|uri| base.join(uri).unwrap().to_string()));
     }
@@ -70,10 +68,7 @@ struct Reader {
 pub(crate) async fn read(uri: &str) -> Result<View, reqwest::Error> {
     let client = client();
     let answer = client.get(uri).send().await?.error_for_status()?;
-    let mut reader = Reader {
-        base: Some(answer.url().clone()),
-        ..Reader::default()
-    };
+    let mut reader = Reader { base: Some(answer.url().clone()), ..Reader::default() };
     let text = answer.text().await?;
     let (mut segments, mut ranges) = (Vec::new(), BTreeSet::new());
     for line in text.lines().map(str::trim).filter(|line| !line.is_empty()) {
@@ -134,10 +129,7 @@ impl Reader {
         let Some(uri) = attribute(line, "URI") else {
             return line.to_owned();
         };
-        line.replace(
-            &format!("\"{uri}\""),
-            &format!("\"{}\"", self.absolute(&uri)),
-        )
+        line.replace(&format!("\"{uri}\""), &format!("\"{}\"", self.absolute(&uri)))
     }
 
     fn tag(&mut self, name: &str, value: &str, line: &str, ranges: &mut BTreeSet<String>) {

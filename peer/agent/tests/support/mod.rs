@@ -44,27 +44,19 @@ pub(crate) async fn wait_for<T, F: Future<Output = Option<T>>>(
         if let Some(found) = look().await {
             return found;
         }
-        assert!(
-            tokio::time::Instant::now() < deadline,
-            "never happened: {what}"
-        );
+        assert!(tokio::time::Instant::now() < deadline, "never happened: {what}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
 /// Returns the bytes of a segment of the origin.
 pub(crate) fn segment(sequence: u64) -> Vec<u8> {
-    (0..SEGMENT_LENGTH as u64)
-        .map(|i| (i * 7 + sequence * 13).to_le_bytes()[0])
-        .collect()
+    (0..SEGMENT_LENGTH as u64).map(|i| (i * 7 + sequence * 13).to_le_bytes()[0]).collect()
 }
 
 /// Returns the hash of a segment of the origin, in the format of `/stats`.
 pub(crate) fn segment_hash(sequence: u64) -> String {
-    Sha256::digest(segment(sequence))
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    Sha256::digest(segment(sequence)).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// The path of a request, and the first and last byte of its range if it has one.
@@ -90,9 +82,7 @@ impl Origin {
             asked: Arc::default(),
             uri,
         };
-        let router = Router::new()
-            .fallback(Self::answer)
-            .with_state(origin.clone());
+        let router = Router::new().fallback(Self::answer).with_state(origin.clone());
         tokio::spawn(async move { axum::serve(listener, router).await });
         origin
     }
@@ -118,18 +108,13 @@ impl Origin {
         let asked = self.asked_by(peer).into_iter();
         let asked = asked.filter(|(path, _)| sequence_in(path) > Some(behind));
         let chunks = |(first, last): (usize, usize)| first / CHUNK..=last / CHUNK;
-        asked
-            .flat_map(|(_, range)| chunks(range.unwrap_or((0, SEGMENT_LENGTH - 1))))
-            .collect()
+        asked.flat_map(|(_, range)| chunks(range.unwrap_or((0, SEGMENT_LENGTH - 1)))).collect()
     }
 
     fn asked_by(&self, peer: &str) -> Vec<Asked> {
         let asked = self.asked.lock().unwrap();
         let of_peer = asked.get(peer).cloned().unwrap_or_default();
-        of_peer
-            .into_iter()
-            .filter(|(path, _)| sequence_in(path).is_some())
-            .collect()
+        of_peer.into_iter().filter(|(path, _)| sequence_in(path).is_some()).collect()
     }
 
     /// Restarts the packager, which counts from 0 again and reuses its names.
@@ -152,28 +137,17 @@ impl Origin {
 
     /// Returns whether a path is a viewer's own URL that has expired.
     fn has_expired(&self, path: &str) -> bool {
-        let ticket = path
-            .strip_prefix("/own/")
-            .and_then(|rest| rest.split('/').next());
+        let ticket = path.strip_prefix("/own/").and_then(|rest| rest.split('/').next());
         ticket.is_some_and(|ticket| ticket.parse::<u64>().unwrap() + 1 < self.ticket())
     }
 
     async fn answer(State(origin): State<Self>, request: Request) -> Response {
         let path = request.uri().path().to_owned();
-        let peer = request
-            .headers()
-            .get("x-peer-id")
-            .expect("every request names its peer");
+        let peer = request.headers().get("x-peer-id").expect("every request names its peer");
         let peer = peer.to_str().unwrap().to_owned();
         let range = range_of(&request);
         let asked = (path.clone(), range);
-        origin
-            .asked
-            .lock()
-            .unwrap()
-            .entry(peer)
-            .or_default()
-            .push(asked);
+        origin.asked.lock().unwrap().entry(peer).or_default().push(asked);
         let newest = origin.newest();
         if path == "/entry" {
             let place = format!("/own/{}/live.m3u8", origin.ticket());
@@ -266,9 +240,7 @@ impl PeerService for NodeService {
         };
         let (to_peer, stream) = mpsc::channel(64);
         let welcome = node_message::Kind::Welcome(self.welcome.clone());
-        drop(to_peer.try_send(Ok(v1::NodeMessage {
-            kind: Some(welcome),
-        })));
+        drop(to_peer.try_send(Ok(v1::NodeMessage { kind: Some(welcome) })));
         let (book, peer) = (Arc::clone(&self.book), open.peer.clone());
         {
             let mut peers = book.peers.lock().unwrap();
@@ -340,11 +312,7 @@ impl Drop for Node {
 
 /// Creates a separate runtime. Everything that runs on it ends with it, including connections.
 pub(crate) fn own_runtime() -> tokio::runtime::Runtime {
-    tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(1)
-        .enable_all()
-        .build()
-        .unwrap()
+    tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap()
 }
 
 /// Starts a signer. All signers of an origin have the same key.
@@ -368,11 +336,7 @@ impl OwnSigner {
     pub(crate) async fn start(origin: &Origin) -> Self {
         let runtime = own_runtime();
         let any: SocketAddr = ([127, 0, 0, 1], 0).into();
-        let listener = runtime
-            .spawn(TcpListener::bind(any))
-            .await
-            .unwrap()
-            .unwrap();
+        let listener = runtime.spawn(TcpListener::bind(any)).await.unwrap().unwrap();
         let uri = format!("http://{}", listener.local_addr().unwrap());
         let origin = origin.clone();
         runtime.spawn(async move {
@@ -382,10 +346,7 @@ impl OwnSigner {
                 .serve_with_incoming(TcpListenerStream::new(listener))
                 .await
         });
-        Self {
-            uri,
-            runtime: Some(runtime),
-        }
+        Self { uri, runtime: Some(runtime) }
     }
 }
 
@@ -410,28 +371,17 @@ impl Node {
         let welcome = v1::Welcome {
             incarnation: 1,
             report_interval_ms: 100,
-            public_keys: signer
-                .public_keys()
-                .iter()
-                .map(|key| key.to_bytes().to_vec())
-                .collect(),
+            public_keys: signer.public_keys().iter().map(|key| key.to_bytes().to_vec()).collect(),
             signer_uris,
             origin_uri: origin.uri.clone(),
             ..v1::Welcome::default()
         };
         let book = Arc::new(Book::default());
-        let service = NodeService {
-            book: Arc::clone(&book),
-            welcome,
-        };
+        let service = NodeService { book: Arc::clone(&book), welcome };
         let statements = StatementService::new(signer, ServiceLimits::default());
         let runtime = own_runtime();
         let any: SocketAddr = ([127, 0, 0, 1], 0).into();
-        let listener = runtime
-            .spawn(TcpListener::bind(any))
-            .await
-            .unwrap()
-            .unwrap();
+        let listener = runtime.spawn(TcpListener::bind(any)).await.unwrap().unwrap();
         let uri = format!("http://{}", listener.local_addr().unwrap());
         runtime.spawn(
             tonic::transport::Server::builder()
@@ -439,12 +389,7 @@ impl Node {
                 .add_service(statements.into_server())
                 .serve_with_incoming(TcpListenerStream::new(listener)),
         );
-        Self {
-            uri,
-            book,
-            index: Mutex::new(0),
-            runtime: Some(runtime),
-        }
+        Self { uri, book, index: Mutex::new(0), runtime: Some(runtime) }
     }
 
     /// Assigns a peer its source and its children. `source` is a peer's id, or `None` for the CDN.
@@ -452,10 +397,7 @@ impl Node {
         let place = Place {
             source: source.map(str::to_owned),
             standby: None,
-            children: children
-                .iter()
-                .map(|id| ((*id).to_owned(), false))
-                .collect(),
+            children: children.iter().map(|id| ((*id).to_owned(), false)).collect(),
         };
         self.assign_striped(peer, &[place]);
     }
@@ -494,9 +436,7 @@ impl Node {
         let cdn = v1::source::Kind::Cdn(v1::Cdn {});
         let track = |track: &&str| v1::TrackAssignment {
             track: (*track).to_owned(),
-            source: Some(v1::Source {
-                kind: Some(cdn.clone()),
-            }),
+            source: Some(v1::Source { kind: Some(cdn.clone()) }),
             ..v1::TrackAssignment::default()
         };
         self.send(peer, tracks.iter().map(track).collect(), Vec::new());
@@ -512,11 +452,7 @@ impl Node {
         let mut index = self.index.lock().unwrap();
         *index += 1;
         let assignment = v1::Assignment {
-            generation: Some(v1::Generation {
-                incarnation: 1,
-                term: 1,
-                index: *index,
-            }),
+            generation: Some(v1::Generation { incarnation: 1, term: 1, index: *index }),
             tracks,
             children,
             cdn_lease: None,
@@ -534,10 +470,7 @@ impl Node {
     pub(crate) async fn hears(&self, peer: &str, what: &str, wanted: impl Fn(&Kind) -> bool) {
         wait_for(what, || async {
             let peers = self.book.peers.lock().unwrap();
-            peers
-                .get(peer)
-                .filter(|known| known.said.iter().any(&wanted))
-                .map(|_| ())
+            peers.get(peer).filter(|known| known.said.iter().any(&wanted)).map(|_| ())
         })
         .await;
     }

@@ -34,19 +34,12 @@ impl Peer {
         let id = config.peer.to_string();
         let start = Agent::start(config, Arc::new(transport.unwrap()));
         let agent = runtime.spawn(start).await.unwrap().unwrap();
-        Self {
-            id,
-            agent,
-            http: reqwest::Client::new(),
-        }
+        Self { id, agent, http: reqwest::Client::new() }
     }
 
     pub(crate) async fn get(&self, path: &str) -> reqwest::Response {
         let address = self.agent.local_address().unwrap();
-        let request = self
-            .http
-            .get(format!("http://{address}{path}"))
-            .timeout(DEADLINE);
+        let request = self.http.get(format!("http://{address}{path}")).timeout(DEADLINE);
         request.send().await.unwrap()
     }
 
@@ -58,16 +51,11 @@ impl Peer {
     pub(crate) async fn taken_from_parent(&self) -> Vec<Value> {
         let stats = self.stats().await;
         let objects = stats["objects"].as_array().unwrap().iter();
-        objects
-            .filter(|object| object["from"]["parent"] == object["length"])
-            .cloned()
-            .collect()
+        objects.filter(|object| object["from"]["parent"] == object["length"]).cloned().collect()
     }
 
     pub(crate) async fn newest(&self) -> u64 {
-        self.stats().await["tracks"][0]["newest"]
-            .as_u64()
-            .unwrap_or_default()
+        self.stats().await["tracks"][0]["newest"].as_u64().unwrap_or_default()
     }
 }
 

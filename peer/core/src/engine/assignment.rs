@@ -32,19 +32,14 @@ impl RelayEngine {
     /// Drops all media, because the name now belongs to another channel with other signing keys.
     fn forget_media(&mut self) {
         let assigned = |track: &Track| track.stripes.iter().map(|stripe| stripe.assigned).collect();
-        let assignments: Vec<(TrackName, Vec<Assigned>)> = self
-            .tracks
-            .iter()
-            .map(|track| (track.name.clone(), assigned(track)))
-            .collect();
+        let assignments: Vec<(TrackName, Vec<Assigned>)> =
+            self.tracks.iter().map(|track| (track.name.clone(), assigned(track))).collect();
         while !self.tracks.is_empty() {
             self.drop_track(0);
         }
         self.master = None;
         self.spare.clear();
-        assignments
-            .into_iter()
-            .for_each(|(name, stripes)| self.add_track(name, stripes));
+        assignments.into_iter().for_each(|(name, stripes)| self.add_track(name, stripes));
     }
 
     pub(super) fn on_assignment(&mut self, assignment: Assignment, upload_bps: u64) {
@@ -72,11 +67,7 @@ impl RelayEngine {
             .map(|child| (child.track, child.stripe, child.peer))
             .collect();
         let wanted = by_track(&assignment.tracks);
-        while let Some(t) = self
-            .tracks
-            .iter()
-            .position(|track| !wanted.contains_key(&track.name))
-        {
+        while let Some(t) = self.tracks.iter().position(|track| !wanted.contains_key(&track.name)) {
             self.drop_track(t);
         }
         for (name, stripes) in wanted {
@@ -114,9 +105,7 @@ impl RelayEngine {
             let mut stripe = Stripe::new(assigned, now);
             let new = assigned.source.and_then(Source::peer);
             let active = track.stripes[number % count].decision.active;
-            let active = active
-                .and_then(Source::peer)
-                .filter(|_| assigned.make_before_break);
+            let active = active.and_then(Source::peer).filter(|_| assigned.make_before_break);
             stripe.previous = active.filter(|peer| Some(*peer) != new);
             stripe.previous_root = root && new.is_some();
             if root {

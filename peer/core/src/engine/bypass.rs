@@ -47,8 +47,7 @@ impl RelayEngine {
         if track.bypass.active && !track.bypass.asked && now >= track.bypass.poll_at {
             track.bypass.asked = true;
             let (track, uri) = (track.name.clone(), track.uri.clone());
-            self.commands
-                .push_back(Command::FetchPlaylist { track, uri });
+            self.commands.push_back(Command::FetchPlaylist { track, uri });
         }
     }
 
@@ -64,11 +63,7 @@ impl RelayEngine {
         }
         let found = playlist.is_some_and(|playlist| self.follow(t, playlist));
         let target = self.tracks[t].target();
-        let idle = if found {
-            0
-        } else {
-            self.tracks[t].bypass.idle.saturating_add(1)
-        };
+        let idle = if found { 0 } else { self.tracks[t].bypass.idle.saturating_add(1) };
         // The pause grows while the origin publishes nothing new, so that its whole audience does
         // not overload it.
         let pause = (target / 2 * (1 + idle)).min(target * MAX_PAUSE);
@@ -93,11 +88,8 @@ impl RelayEngine {
         let is_new = playlist.last_sequence() > track.newest.map(|newest| newest.sequence);
         let waits = is_new && track.bypass.is_origin_late && !track.is_in_parts();
         if waits {
-            track.bypass = Bypass {
-                active: true,
-                poll_at: self.now + track.grace(),
-                ..Bypass::default()
-            };
+            track.bypass =
+                Bypass { active: true, poll_at: self.now + track.grace(), ..Bypass::default() };
         }
         waits
     }
@@ -113,15 +105,10 @@ impl RelayEngine {
             return self.follow_parts(t, index, epoch, playlist);
         }
         let from = match track.newest {
-            Some(newest) => playlist
-                .segments
-                .partition_point(|s| s.sequence <= newest.sequence),
+            Some(newest) => playlist.segments.partition_point(|s| s.sequence <= newest.sequence),
             None => playlist.segments.len().saturating_sub(BEGIN_WITH),
         };
-        let new: Vec<&Segment> = playlist.segments[from..]
-            .iter()
-            .take(MAX_SEGMENTS)
-            .collect();
+        let new: Vec<&Segment> = playlist.segments[from..].iter().take(MAX_SEGMENTS).collect();
         let found = !new.is_empty();
         for segment in new {
             let key = ObjectKey::segment(index, epoch, segment.sequence);
@@ -199,20 +186,15 @@ impl RelayEngine {
         }
         let unsigned = || {
             let same = |u: &Unsigned| u.uri == init.uri && u.byte_range == init.byte_range;
-            let found = self.tracks[t]
-                .unsigned
-                .iter()
-                .find(|(k, u)| k.kind == ObjectKind::Init && same(u));
+            let found =
+                self.tracks[t].unsigned.iter().find(|(k, u)| k.kind == ObjectKind::Init && same(u));
             found.map(|(key, _)| key.sequence)
         };
         if let Some(sequence) = signed.or_else(unsigned) {
             return sequence;
         }
         let key = ObjectKey::init(key.track, key.epoch, key.sequence);
-        self.bypass_object(
-            t,
-            init.descriptor(key.track, key.epoch, key.sequence, unread()),
-        );
+        self.bypass_object(t, init.descriptor(key.track, key.epoch, key.sequence, unread()));
         key.sequence
     }
 
@@ -223,15 +205,8 @@ impl RelayEngine {
                 && descriptor.uri == init.uri
                 && descriptor.byte_range == init.byte_range
         };
-        let known = self
-            .ring
-            .of_track(track)
-            .rev()
-            .map(|(_, object)| object.descriptor());
-        known
-            .into_iter()
-            .find(|descriptor| same(descriptor))
-            .map(|d| d.key.sequence)
+        let known = self.ring.of_track(track).rev().map(|(_, object)| object.descriptor());
+        known.into_iter().find(|descriptor| same(descriptor)).map(|d| d.key.sequence)
     }
 
     fn bypass_object(&mut self, t: usize, descriptor: Descriptor) {
@@ -250,8 +225,5 @@ impl RelayEngine {
 
 /// Returns a placeholder for an object of which only the playlist's description is known.
 fn unread() -> HashedObject {
-    HashedObject {
-        length: 0,
-        chunk_hashes: ChunkHashes::default(),
-    }
+    HashedObject { length: 0, chunk_hashes: ChunkHashes::default() }
 }

@@ -56,11 +56,7 @@ impl RelayEngine {
         } else {
             descriptor.resource_range(ChunkIndex(first), count)
         };
-        let body = Body::run(
-            key.kind,
-            (descriptor.byte_range, descriptor.length),
-            (first, count),
-        );
+        let body = Body::run(key.kind, (descriptor.byte_range, descriptor.length), (first, count));
         let uri = descriptor.uri.clone();
         let id = self.fetch(key, uri, range, Purpose::Verified, body);
         if let Some(object) = self.ring.get_mut(&key) {
@@ -75,13 +71,7 @@ impl RelayEngine {
         };
         unsigned.chunks.clear();
         let (uri, range) = (unsigned.uri.clone(), unsigned.byte_range);
-        let id = self.fetch(
-            key,
-            uri,
-            range,
-            Purpose::Unsigned,
-            Body::whole(key.kind, range, None),
-        );
+        let id = self.fetch(key, uri, range, Purpose::Unsigned, Body::whole(key.kind, range, None));
         if let Some(unsigned) = self.tracks[t].unsigned.get_mut(&key) {
             unsigned.fetch = Some(id);
         }
@@ -97,23 +87,10 @@ impl RelayEngine {
     ) -> FetchId {
         self.next_fetch += 1;
         let id = FetchId(self.next_fetch);
-        self.fetches.insert(
-            id,
-            Fetch {
-                object,
-                purpose,
-                body,
-                ranged: range.is_some(),
-                active: None,
-            },
-        );
+        self.fetches
+            .insert(id, Fetch { object, purpose, body, ranged: range.is_some(), active: None });
         self.counters.cdn_requests += 1;
-        self.commands.push_back(Command::Fetch(FetchRequest {
-            id,
-            object,
-            uri,
-            range,
-        }));
+        self.commands.push_back(Command::Fetch(FetchRequest { id, object, uri, range }));
         id
     }
 
@@ -132,9 +109,7 @@ impl RelayEngine {
         if !reads || !new || behind || !self.can_fetch(key.track) {
             return;
         }
-        self.tracks[t]
-            .unsigned
-            .insert(key, Unsigned::new(uri, range));
+        self.tracks[t].unsigned.insert(key, Unsigned::new(uri, range));
         self.fetch_unsigned(t, key);
         self.bound_unsigned(t);
     }
@@ -184,10 +159,7 @@ impl RelayEngine {
             return;
         };
         let mut chunks = Vec::new();
-        match fetch
-            .body
-            .push(bytes, |index, bytes| chunks.push((index, bytes)))
-        {
+        match fetch.body.push(bytes, |index, bytes| chunks.push((index, bytes))) {
             Ok(()) => self.take_chunks(id, chunks),
             Err(TooLong) => {
                 self.commands.push_back(Command::CancelFetch { id });
@@ -244,9 +216,7 @@ impl RelayEngine {
             return;
         }
         self.take_chunks(id, last);
-        let Some(t) = self
-            .track_of(key.track)
-            .filter(|_| self.fetches.remove(&id).is_some())
+        let Some(t) = self.track_of(key.track).filter(|_| self.fetches.remove(&id).is_some())
         else {
             return;
         };
@@ -296,11 +266,7 @@ impl RelayEngine {
     /// Cancels a request that is no longer needed, without counting it as a failure. If all of its
     /// bytes have arrived, it may end normally, so that its connection can be reused.
     pub(super) fn cancel_fetch(&mut self, id: FetchId) {
-        if self
-            .fetches
-            .get(&id)
-            .is_some_and(|fetch| !fetch.body.is_done())
-        {
+        if self.fetches.get(&id).is_some_and(|fetch| !fetch.body.is_done()) {
             self.fetches.remove(&id);
             self.commands.push_back(Command::CancelFetch { id });
         }
@@ -354,9 +320,8 @@ impl RelayEngine {
         let unsigned = self.tracks[t].unsigned.iter();
         let unplayed =
             unsigned.filter(|(_, u)| !u.published && (u.bypass.is_some() || u.mismatched));
-        let unplayed: Vec<(ObjectKey, bool, bool)> = unplayed
-            .map(|(key, u)| (*key, u.whole, u.mismatched))
-            .collect();
+        let unplayed: Vec<(ObjectKey, bool, bool)> =
+            unplayed.map(|(key, u)| (*key, u.whole, u.mismatched)).collect();
         let newest_whole = unplayed.iter().rfind(|(_, whole, _)| *whole);
         let newest_whole = newest_whole.map(|(key, _, _)| *key);
         let mut held_up = false;
@@ -412,11 +377,7 @@ impl RelayEngine {
             self.counters.bypassed_objects += 1;
         }
         track.playout.make_available(&key, self.now);
-        self.publish(Publication::Unverified {
-            object: key,
-            descriptor,
-            body,
-        });
+        self.publish(Publication::Unverified { object: key, descriptor, body });
     }
 
     /// Cancels requests without progress, repeats failed requests for unsigned objects, and drops
@@ -424,11 +385,7 @@ impl RelayEngine {
     pub(super) fn tend_fetches(&mut self) {
         let now = self.now;
         let late = now.saturating_sub(self.next_tick);
-        let suspended = if late > SUSPENDED {
-            late
-        } else {
-            Duration::ZERO
-        };
+        let suspended = if late > SUSPENDED { late } else { Duration::ZERO };
         let mut hanging = Vec::new();
         for (id, fetch) in &mut self.fetches {
             let Some(active) = &mut fetch.active else {

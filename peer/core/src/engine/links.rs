@@ -35,12 +35,8 @@ impl RelayEngine {
     /// Opens the links that are needed and closes all others.
     pub(super) fn sync_links(&mut self) {
         let wanted = self.wanted_links();
-        let surplus: Vec<PeerId> = self
-            .links
-            .keys()
-            .filter(|peer| !wanted.contains_key(peer))
-            .copied()
-            .collect();
+        let surplus: Vec<PeerId> =
+            self.links.keys().filter(|peer| !wanted.contains_key(peer)).copied().collect();
         for peer in surplus {
             self.close_unwanted(peer);
         }
@@ -59,19 +55,12 @@ impl RelayEngine {
     }
 
     fn wanted_links(&self) -> BTreeMap<PeerId, LinkSide> {
-        let mut wanted: BTreeMap<PeerId, LinkSide> = self
-            .children
-            .iter()
-            .map(|peer| (*peer, LinkSide::Await))
-            .collect();
+        let mut wanted: BTreeMap<PeerId, LinkSide> =
+            self.children.iter().map(|peer| (*peer, LinkSide::Await)).collect();
         for track in &self.tracks {
             for peer in track.stripes.iter().flat_map(Stripe::peers) {
                 let lower = !self.children.contains(&peer) || self.config.peer < peer;
-                let side = if lower {
-                    LinkSide::Offer
-                } else {
-                    LinkSide::Await
-                };
+                let side = if lower { LinkSide::Offer } else { LinkSide::Await };
                 wanted.insert(peer, side);
             }
         }
@@ -91,9 +80,7 @@ impl RelayEngine {
             return;
         };
         let in_use = !link.downstream.subscriptions().is_empty();
-        let at = *link
-            .closing_at
-            .get_or_insert(if in_use { now + CLOSING_GRACE } else { now });
+        let at = *link.closing_at.get_or_insert(if in_use { now + CLOSING_GRACE } else { now });
         if in_use && now < at {
             return;
         }
@@ -119,11 +106,7 @@ impl RelayEngine {
             };
             match link.phase {
                 Phase::Up if link.health(now) == Health::Dead => {
-                    self.fail_link(
-                        peer,
-                        LinkState::Dead,
-                        "nothing was received for four seconds",
-                    );
+                    self.fail_link(peer, LinkState::Dead, "nothing was received for four seconds");
                 }
                 // No other frame is allowed before Hello, so a link on which Hello was lost is
                 // useless.
@@ -227,10 +210,7 @@ impl RelayEngine {
             // Waiting for an offer costs nothing, so it starts again at once.
             LinkSide::Await => {
                 link.reset(Phase::Opening, now);
-                self.commands.push_back(Command::Connect {
-                    peer,
-                    side: LinkSide::Await,
-                });
+                self.commands.push_back(Command::Connect { peer, side: LinkSide::Await });
             }
         }
         self.dirty = true;
@@ -249,25 +229,14 @@ impl RelayEngine {
     }
 
     pub(super) fn report_link(&mut self, peer: PeerId, state: LinkState, detail: &str) {
-        let report = LinkReport {
-            peer: self.config.peer,
-            neighbour: peer,
-            state,
-        };
-        self.commands.push_back(Command::ReportLink {
-            report,
-            detail: detail.to_owned(),
-        });
+        let report = LinkReport { peer: self.config.peer, neighbour: peer, state };
+        self.commands.push_back(Command::ReportLink { report, detail: detail.to_owned() });
     }
 
     pub(super) fn on_hello(&mut self, peer: PeerId, hello: &Hello) {
         let overlap = hello.min_version <= VERSIONS.1 && hello.max_version >= VERSIONS.0;
         if hello.peer != peer || hello.channel != self.config.channel {
-            self.fail_link(
-                peer,
-                LinkState::Invalid,
-                "its Hello names another peer or channel",
-            );
+            self.fail_link(peer, LinkState::Invalid, "its Hello names another peer or channel");
         } else if !overlap {
             self.send_bye(peer, "no common protocol version");
             self.fail_link(peer, LinkState::Invalid, "no common protocol version");
@@ -334,11 +303,7 @@ impl RelayEngine {
             }
         };
         if full {
-            self.fail_link(
-                peer,
-                LinkState::Dead,
-                "too many frames are waiting to be sent",
-            );
+            self.fail_link(peer, LinkState::Dead, "too many frames are waiting to be sent");
         } else {
             self.flush_outbox(peer);
         }
@@ -357,9 +322,7 @@ impl RelayEngine {
             link.in_flight += frame.length();
             ready.extend(link.outbox.pop_front());
         }
-        let sends = ready
-            .into_iter()
-            .map(|frame| Command::SendFrame { peer, frame });
+        let sends = ready.into_iter().map(|frame| Command::SendFrame { peer, frame });
         self.commands.extend(sends);
     }
 }

@@ -158,10 +158,9 @@ impl RelayEngine {
         self.now = self.now.max(now);
         match event {
             Event::SessionWelcomed(welcome) => self.on_welcome(welcome),
-            Event::Assignment {
-                assignment,
-                upload_bps,
-            } => self.on_assignment(assignment, upload_bps),
+            Event::Assignment { assignment, upload_bps } => {
+                self.on_assignment(assignment, upload_bps)
+            }
             Event::LinkUp { peer } => self.on_link_up(peer),
             Event::LinkFailed { peer, reason } => self.on_link_failed(peer, reason),
             Event::LinkDown { peer, reason } => self.on_link_down(peer, reason),
@@ -175,8 +174,7 @@ impl RelayEngine {
             }
             Event::PlayerWants { object } => self.on_player_wants(object),
             Event::TracksWanted { tracks } => {
-                self.commands
-                    .push_back(Command::ReportTracksWanted { tracks });
+                self.commands.push_back(Command::ReportTracksWanted { tracks });
             }
             Event::Timeout => {}
         }
@@ -244,12 +242,7 @@ impl RelayEngine {
 
     /// Evicts old objects.
     fn make_room(&mut self) {
-        let target = self
-            .tracks
-            .iter()
-            .map(Track::target)
-            .max()
-            .unwrap_or_default();
+        let target = self.tracks.iter().map(Track::target).max().unwrap_or_default();
         let mut evicted = self.ring.evict(self.now.saturating_sub(target * 4));
         for track in self.tracks.iter().filter_map(|track| track.index) {
             evicted.extend(self.ring.prune(track));
@@ -265,9 +258,7 @@ impl RelayEngine {
 
     /// Returns the position in `tracks` of the track with this index.
     fn track_of(&self, index: TrackIndex) -> Option<usize> {
-        self.tracks
-            .iter()
-            .position(|track| track.index == Some(index))
+        self.tracks.iter().position(|track| track.index == Some(index))
     }
 
     /// Returns a pseudo-random number for jitter and nonces, which depends only on the seed. It is
@@ -330,11 +321,7 @@ impl RelayEngine {
             counters: self.counters,
             playout: self.playout(now),
             tracks: self.tracks.iter().flat_map(snapshot_track).collect(),
-            links: self
-                .links
-                .iter()
-                .map(|(peer, link)| self.snapshot_link(*peer, link))
-                .collect(),
+            links: self.links.iter().map(|(peer, link)| self.snapshot_link(*peer, link)).collect(),
             ring_bytes: self.ring.bytes(),
             upload_bps: self.uplink.spare_bps(),
             first_tree_byte: self.first_tree_byte,
@@ -352,23 +339,14 @@ impl RelayEngine {
             let played = self.tracks.iter().filter(is_played);
             played.map(|track| &track.playout)
         };
-        let worst = players()
-            .map(|playout| playout.stalls(now))
-            .max()
-            .unwrap_or_default();
+        let worst = players().map(|playout| playout.stalls(now)).max().unwrap_or_default();
         let (stalls, stalled) = match self.config.role {
             PeerRole::Relay => (0, Duration::ZERO),
             PeerRole::Contributor | PeerRole::Consumer => worst,
         };
         PlayoutStatistics {
-            buffer: players()
-                .map(|playout| playout.buffer(now))
-                .min()
-                .unwrap_or_default(),
-            latency: players()
-                .map(|playout| playout.latency(now))
-                .max()
-                .unwrap_or_default(),
+            buffer: players().map(|playout| playout.buffer(now)).min().unwrap_or_default(),
+            latency: players().map(|playout| playout.latency(now)).max().unwrap_or_default(),
             stalls,
             stalled,
         }

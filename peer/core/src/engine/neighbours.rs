@@ -33,9 +33,8 @@ impl RelayEngine {
             self.send_statement(peer, &header);
         }
         let stripe = self.tracks[t].stripes.get(usize::from(subscribe.stripe));
-        if let Some(sent) = stripe
-            .map(|stripe| stripe.sent)
-            .filter(|sent| *sent != SentUpstream::default())
+        if let Some(sent) =
+            stripe.map(|stripe| stripe.sent).filter(|sent| *sent != SentUpstream::default())
         {
             self.send_upstream(peer, subscribe.track, subscribe.stripe, sent);
         }

@@ -66,9 +66,7 @@ impl RelayEngine {
         let Some(descriptor) = statement.as_object() else {
             return false;
         };
-        let missing = runs
-            .into_iter()
-            .flat_map(|(first, count)| first..first + count);
+        let missing = runs.into_iter().flat_map(|(first, count)| first..first + count);
         for index in missing.map(ChunkIndex) {
             let Some(bytes) = self.assemble(descriptor, index) else {
                 continue;

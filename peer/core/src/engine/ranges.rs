@@ -79,9 +79,5 @@ fn as_one(runs: &[(u32, u32)]) -> Option<(u32, u32)> {
     let ((first, count), last) = (*runs.first()?, runs.last()?);
     let missing: u32 = runs.iter().map(|(_, count)| count).sum();
     let span = last.0 + last.1 - first;
-    if span <= missing.saturating_mul(2) {
-        Some((first, span))
-    } else {
-        Some((first, count))
-    }
+    if span <= missing.saturating_mul(2) { Some((first, span)) } else { Some((first, count)) }
 }

@@ -76,11 +76,7 @@ impl RelayEngine {
             },
             Frame::Subscribe(subscribe) => self.on_subscribe(peer, &subscribe),
             Frame::Unsubscribe { track, stripe } => link.downstream.unsubscribe(track, stripe),
-            Frame::Cancel {
-                object,
-                first,
-                count,
-            } => link.cancel(object, first, count),
+            Frame::Cancel { object, first, count } => link.cancel(object, first, count),
             Frame::Request { object, ranges } => {
                 let room = link.downstream.request(object, &ranges, now);
                 if !room || self.asks_for_itself(object, &ranges) {
@@ -88,13 +84,7 @@ impl RelayEngine {
                 }
             }
             Frame::Unavailable { object } => self.on_unavailable(peer, object),
-            Frame::Upstream {
-                track,
-                stripe,
-                repairing,
-                expected_ms,
-                depth,
-            } => {
+            Frame::Upstream { track, stripe, repairing, expected_ms, depth } => {
                 let expected = Duration::from_millis(u64::from(expected_ms)).min(MAX_REPAIR);
                 let expected = repairing.then_some(expected);
                 self.on_upstream(peer, track, usize::from(stripe), expected, depth);
@@ -132,19 +122,11 @@ impl RelayEngine {
             return;
         };
         let Some(whole) = object.descriptor().chunk_len(header.chunk) else {
-            self.fail_link(
-                peer,
-                LinkState::Invalid,
-                "a chunk beyond the end of its object",
-            );
+            self.fail_link(peer, LinkState::Invalid, "a chunk beyond the end of its object");
             return;
         };
         if header.offset as usize + bytes.len() > whole {
-            self.fail_link(
-                peer,
-                LinkState::Invalid,
-                "a fragment beyond the end of its chunk",
-            );
+            self.fail_link(peer, LinkState::Invalid, "a fragment beyond the end of its chunk");
             return;
         }
         if object.status() != Status::Wanted || object.chunk(header.chunk).is_some() {
@@ -167,11 +149,7 @@ impl RelayEngine {
         if self.tracks[t].start.is_some() {
             return;
         }
-        let start = if key.is_played() {
-            Some(key)
-        } else {
-            self.tracks[t].newest
-        };
+        let start = if key.is_played() { Some(key) } else { self.tracks[t].newest };
         if let Some(start) = start.filter(|start| self.ring.get(start).is_some()) {
             self.start_at(t, start);
         }
@@ -194,11 +172,7 @@ impl RelayEngine {
         if let Some(link) = self.links.get_mut(&peer)
             && !link.unexpected_allowance.try_take(length, now)
         {
-            self.fail_link(
-                peer,
-                LinkState::Invalid,
-                "it sends data that was not requested",
-            );
+            self.fail_link(peer, LinkState::Invalid, "it sends data that was not requested");
         }
     }
 
@@ -262,11 +236,7 @@ impl RelayEngine {
             self.dirty = true;
         }
         if !silent {
-            self.publish(Publication::Chunk {
-                object: key,
-                index,
-                bytes,
-            });
+            self.publish(Publication::Chunk { object: key, index, bytes });
         }
         self.cancel_elsewhere(t, key, index, via);
         if share_complete {
@@ -335,11 +305,7 @@ impl RelayEngine {
             self.cancel_fetch(id);
         }
         if !silent {
-            self.publish(Publication::Complete {
-                object: key,
-                at: now,
-                from,
-            });
+            self.publish(Publication::Complete { object: key, at: now, from });
         }
         if key.is_played() {
             self.tracks[t].playout.make_available(&key, now);

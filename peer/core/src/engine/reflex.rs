@@ -62,9 +62,7 @@ impl RelayEngine {
         let track = &self.tracks[t];
         let stripe = &track.stripes[number];
         let candidate = |source: Option<Source>| {
-            source
-                .and_then(Source::peer)
-                .map(|peer| self.candidate(stripe, peer))
+            source.and_then(Source::peer).map(|peer| self.candidate(stripe, peer))
         };
         Facts {
             assigned: stripe.assigned.source,
@@ -88,9 +86,7 @@ impl RelayEngine {
             let object = self.ring.get(key);
             object.is_some_and(|object| object.share(number).missing() > 0)
         };
-        let idle = track
-            .index
-            .is_some_and(|index| !self.ring.wanted_of(index).any(misses));
+        let idle = track.index.is_some_and(|index| !self.ring.wanted_of(index).any(misses));
         made.is_some_and(|at| self.now >= at + SETTLING) && idle && !track.is_overdue(self.now)
     }
 
@@ -99,18 +95,13 @@ impl RelayEngine {
             peer,
             condition: self.condition(stripe, peer),
             repairing: stripe.repairing_peers.contains_key(&peer),
-            flowed: stripe
-                .subscribed
-                .get(&peer)
-                .is_some_and(|subscribed| subscribed.flowed),
+            flowed: stripe.subscribed.get(&peer).is_some_and(|subscribed| subscribed.flowed),
         }
     }
 
     fn condition(&self, stripe: &Stripe, peer: PeerId) -> Condition {
-        let repairs_too_long = stripe
-            .repairing_peers
-            .get(&peer)
-            .is_some_and(|(_, until)| self.now >= *until);
+        let repairs_too_long =
+            stripe.repairing_peers.get(&peer).is_some_and(|(_, until)| self.now >= *until);
         if stripe.refused.contains_key(&peer) || repairs_too_long {
             return Condition::Gone;
         }
@@ -212,10 +203,7 @@ impl RelayEngine {
         number: usize,
         peer: PeerId,
     ) {
-        let before = self.tracks[t].stripes[number]
-            .subscribed
-            .get(&peer)
-            .copied();
+        let before = self.tracks[t].stripes[number].subscribed.get(&peer).copied();
         self.subscribe(t, track, number, peer);
         let subscribed = self.tracks[t].stripes[number].subscribed.get_mut(&peer);
         if let (Some(before), Some(subscribed)) = (before, subscribed) {
@@ -243,9 +231,7 @@ impl RelayEngine {
         };
         for number in 0..self.tracks[t].stripes.len() {
             let subscribed = &self.tracks[t].stripes[number].subscribed;
-            let again = subscribed
-                .iter()
-                .filter(|(_, subscribed)| which(subscribed));
+            let again = subscribed.iter().filter(|(_, subscribed)| which(subscribed));
             let again: Vec<PeerId> = again.map(|(peer, _)| *peer).collect();
             for peer in again {
                 self.subscribe(t, index, number, peer);
@@ -283,11 +269,7 @@ impl RelayEngine {
         cursor: &Cursor,
     ) -> Vec<(ObjectKey, ChunkRun)> {
         let mut had = Vec::new();
-        for (key, object) in self
-            .ring
-            .of_track(track)
-            .filter(|(key, _)| **key >= cursor.object)
-        {
+        for (key, object) in self.ring.of_track(track).filter(|(key, _)| **key >= cursor.object) {
             let runs = object.had_runs(stripe);
             had.extend(runs.into_iter().map(|run| (*key, run.into())));
             if had.len() >= MAX_CANCELS {
@@ -299,11 +281,7 @@ impl RelayEngine {
 
     pub(super) fn send_cancel(&mut self, peer: PeerId, object: ObjectKey, run: ChunkRun) {
         let ChunkRun { first, count } = run;
-        let cancel = Frame::Cancel {
-            object,
-            first,
-            count,
-        };
+        let cancel = Frame::Cancel { object, first, count };
         self.send(peer, &cancel);
     }
 
@@ -352,16 +330,7 @@ impl RelayEngine {
         SentUpstream { repairing, depth }: SentUpstream,
     ) {
         let expected_ms = if repairing { EXPECTED_REPAIR_MS } else { 0 };
-        self.send(
-            peer,
-            &Frame::Upstream {
-                track,
-                stripe,
-                repairing,
-                expected_ms,
-                depth,
-            },
-        );
+        self.send(peer, &Frame::Upstream { track, stripe, repairing, expected_ms, depth });
     }
 
     /// Opens the feed while a track comes from the CDN or no peer delivers its statements, and
@@ -380,10 +349,7 @@ impl RelayEngine {
         if wanted == self.feed.wanted {
             return;
         }
-        self.feed = super::Feed {
-            wanted,
-            ..super::Feed::default()
-        };
+        self.feed = super::Feed { wanted, ..super::Feed::default() };
         if wanted {
             self.commands.push_back(Command::OpenFeed);
         } else {

@@ -118,12 +118,8 @@ impl RelayEngine {
         let Some(index) = self.tracks[t].index else {
             return;
         };
-        let wanted: Vec<ObjectKey> = self
-            .ring
-            .wanted_of(index)
-            .take(MAX_OBJECTS)
-            .copied()
-            .collect();
+        let wanted: Vec<ObjectKey> =
+            self.ring.wanted_of(index).take(MAX_OBJECTS).copied().collect();
         // For each stripe, the number of chunks that its source must deliver before an object is
         // complete.
         let mut backlogs = [0; MAX_STRIPES as usize];
@@ -228,9 +224,9 @@ impl RelayEngine {
         match self.helper(stripe, share) {
             Some(helper) if late => Remedy::Ask(helper),
             None if share.refusers().any(is_awaited) => Remedy::Cdn,
-            None if behind => self
-                .other_parent(track, stripe, share)
-                .map_or(Remedy::Wait, Remedy::Ask),
+            None if behind => {
+                self.other_parent(track, stripe, share).map_or(Remedy::Wait, Remedy::Ask)
+            }
             Some(_) | None => Remedy::Wait,
         }
     }
@@ -249,13 +245,9 @@ impl RelayEngine {
         // Wait while chunks of the object arrive, but no longer than a target duration.
         let moving = share.last_chunk.min(since + track.target());
         let waited = self.now.saturating_sub(since.max(moving));
-        let parent = stripe
-            .decision
-            .active
-            .and_then(Source::peer)
-            .filter(|parent| {
-                !stripe.decision.repairing && !share.is_refused_by(*parent) && self.can_ask(*parent)
-            });
+        let parent = stripe.decision.active.and_then(Source::peer).filter(|parent| {
+            !stripe.decision.repairing && !share.is_refused_by(*parent) && self.can_ask(*parent)
+        });
         match (parent, share.asked) {
             (Some(_), Some(_)) if waited < PLAYER_TIMEOUT => Remedy::Wait,
             (Some(parent), None) if waited < PLAYER_TIMEOUT => Remedy::Ask(parent),
@@ -343,11 +335,7 @@ impl RelayEngine {
         let now = self.now;
         let subscribed = &self.tracks[t].stripes[number].subscribed;
         let others = !subscribed.is_empty() && !subscribed.contains_key(&peer);
-        let under_way = if others {
-            self.under_way(t, number, object)
-        } else {
-            0
-        };
+        let under_way = if others { self.under_way(t, number, object) } else { 0 };
         let mut runs = self.missing_of(object, number);
         if let Some(found) = self.ring.get_mut(&object) {
             found.share_mut(number).asked = Some((peer, now));
@@ -363,9 +351,7 @@ impl RelayEngine {
 
     fn missing_of(&self, object: ObjectKey, stripe: usize) -> Vec<ChunkRun> {
         let found = self.ring.get(&object);
-        let runs = found.map_or(Vec::new(), |found| {
-            found.missing_runs(StripeSet::of(stripe))
-        });
+        let runs = found.map_or(Vec::new(), |found| found.missing_runs(StripeSet::of(stripe)));
         runs.into_iter().map(ChunkRun::from).collect()
     }
 
@@ -459,16 +445,12 @@ impl RelayEngine {
     /// Returns whether an object is unavailable and the origin itself no longer lists it.
     fn is_hopeless(&self, t: usize, key: ObjectKey, object: &Object) -> bool {
         let track = &self.tracks[t];
-        let window = track
-            .header()
-            .map_or(0, |header| u64::from(header.window_segments));
+        let window = track.header().map_or(0, |header| u64::from(header.window_segments));
         let listed = match track.newest.filter(|newest| newest.epoch == key.epoch) {
             Some(newest) if window > 0 => key.sequence + window > newest.sequence,
             Some(_) | None => self.now < object.arrived + track.target() * UNLISTED_AFTER,
         };
-        let waits = object
-            .player_waits
-            .is_some_and(|at| self.now < at + track.target() * 4);
+        let waits = object.player_waits.is_some_and(|at| self.now < at + track.target() * 4);
         object.failed_fetches >= MAX_FAILURES
             && !listed
             && !waits

@@ -51,11 +51,7 @@ impl RelayEngine {
     ) {
         let now = self.now;
         let target = self.tracks[t].target();
-        let most = if self.tracks[t].is_in_parts() {
-            LATE_PARTS
-        } else {
-            LATE_OBJECTS
-        };
+        let most = if self.tracks[t].is_in_parts() { LATE_PARTS } else { LATE_OBJECTS };
         let stripe = &mut self.tracks[t].stripes[number];
         let Some(Source::Peer(peer)) = stripe.decision.active else {
             return;
@@ -70,9 +66,7 @@ impl RelayEngine {
             return;
         }
         stripe.late_objects += 1;
-        let quiet = stripe
-            .late_reported
-            .is_none_or(|at| now >= at + LATE_REPORT_INTERVAL);
+        let quiet = stripe.late_reported.is_none_or(|at| now >= at + LATE_REPORT_INTERVAL);
         if stripe.late_objects >= most && quiet {
             stripe.late_reported = Some(now);
             self.report_link(

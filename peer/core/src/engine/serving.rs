@@ -51,9 +51,7 @@ impl RelayEngine {
     /// that the others do not use.
     fn rank(&self, peer: PeerId) -> usize {
         let link = self.links.get(&peer);
-        let mut subscriptions = link
-            .into_iter()
-            .flat_map(|link| link.downstream.subscriptions());
+        let mut subscriptions = link.into_iter().flat_map(|link| link.downstream.subscriptions());
         if subscriptions.any(|subscription| subscription.track.is_parts()) {
             // Players of parts are near live. A whole segment that was assembled from parts is sent
             // all at once, and would delay the next parts.
@@ -107,13 +105,8 @@ impl RelayEngine {
     /// Returns whether a child receives a track from this peer, by assignment or by subscription.
     /// Otherwise this peer is only its standby.
     fn depends(&self, peer: PeerId) -> bool {
-        self.active_children
-            .iter()
-            .any(|(_, _, child)| *child == peer)
-            || self
-                .links
-                .get(&peer)
-                .is_some_and(|link| !link.downstream.subscriptions().is_empty())
+        self.active_children.iter().any(|(_, _, child)| *child == peer)
+            || self.links.get(&peer).is_some_and(|link| !link.downstream.subscriptions().is_empty())
     }
 
     /// Returns whether a peer may receive chunks from this peer. It must be an assigned child, or
@@ -134,10 +127,7 @@ impl RelayEngine {
                 return false;
             };
             if let Some(sending) = &link.sending {
-                let length = sending
-                    .bytes
-                    .len()
-                    .saturating_sub(sending.header.offset as usize);
+                let length = sending.bytes.len().saturating_sub(sending.header.offset as usize);
                 let frame = (length.min(fragment) + DATA_HEADER_LENGTH) as u64;
                 return link.in_flight == 0 || link.in_flight + frame <= limit;
             }
@@ -158,17 +148,8 @@ impl RelayEngine {
                     let Some(bytes) = held.cloned() else {
                         return false;
                     };
-                    let header = DataHeader {
-                        object,
-                        chunk,
-                        offset: 0,
-                        stripe,
-                    };
-                    link.sending = Some(Sending {
-                        next,
-                        header,
-                        bytes,
-                    });
+                    let header = DataHeader { object, chunk, offset: 0, stripe };
+                    link.sending = Some(Sending { next, header, bytes });
                 }
                 Next::Statement(object) => {
                     let statement = self.ring.get(&object).map(|held| held.statement().clone());
@@ -327,16 +308,9 @@ impl RelayEngine {
 fn statement_frames(statement: &SignedStatement) -> impl Iterator<Item = OutgoingFrame> {
     let encoded: Bytes = statement.encoded().clone();
     let total = u32::try_from(encoded.len()).unwrap_or(u32::MAX);
-    (0..encoded.len())
-        .step_by(STATEMENT_PART)
-        .map(move |start| {
-            let bytes = encoded.slice(start..encoded.len().min(start + STATEMENT_PART));
-            let offset = u32::try_from(start).unwrap_or(u32::MAX);
-            Frame::Statement(StatementPart {
-                offset,
-                total,
-                bytes,
-            })
-            .encode()
-        })
+    (0..encoded.len()).step_by(STATEMENT_PART).map(move |start| {
+        let bytes = encoded.slice(start..encoded.len().min(start + STATEMENT_PART));
+        let offset = u32::try_from(start).unwrap_or(u32::MAX);
+        Frame::Statement(StatementPart { offset, total, bytes }).encode()
+    })
 }

@@ -58,11 +58,7 @@ impl RelayEngine {
                 self.feed.caught_up = false;
             }
             FeedEvent::Statement(encoded) => self.on_statement(encoded, None),
-            FeedEvent::Announce {
-                object,
-                uri,
-                byte_range,
-            } => {
+            FeedEvent::Announce { object, uri, byte_range } => {
                 self.on_announce(object, uri, byte_range);
             }
             FeedEvent::CaughtUp => {
@@ -84,10 +80,8 @@ impl RelayEngine {
         }
         match SignedStatement::decode(encoded, &self.keys) {
             Ok(statement) => {
-                let taken = statement
-                    .statement()
-                    .track()
-                    .is_none_or(|t| self.track_of(t).is_some());
+                let taken =
+                    statement.statement().track().is_none_or(|t| self.track_of(t).is_some());
                 let about = statement.statement().as_object().map(|object| object.key);
                 if taken {
                     self.remember(hash, about);
@@ -175,18 +169,13 @@ impl RelayEngine {
     }
 
     fn take_master(&mut self, statement: SignedStatement, revision: u32) {
-        if self
-            .master_header()
-            .is_some_and(|known| known.revision >= revision)
-        {
+        if self.master_header().is_some_and(|known| known.revision >= revision) {
             return;
         }
         self.publish(Publication::Header(statement.shared_statement()));
         self.master = Some(statement.clone());
         if let Statement::Master(master) = statement.statement() {
-            self.tracks
-                .iter_mut()
-                .for_each(|track| track.resolve(master));
+            self.tracks.iter_mut().for_each(|track| track.resolve(master));
         }
         // Also send it to peers whose Hello has not arrived yet. This peer has already sent its
         // own.
@@ -230,8 +219,7 @@ impl RelayEngine {
             let objects = inits.chain(recent.iter().copied());
             kept.extend(objects.map(|object| object.statement().clone()));
         }
-        kept.into_iter()
-            .for_each(|statement| self.keep_spare(statement));
+        kept.into_iter().for_each(|statement| self.keep_spare(statement));
     }
 
     /// Returns whether a kept statement is no longer needed, because a later one says the same
@@ -264,10 +252,7 @@ impl RelayEngine {
         let Statement::Track(header) = statement.statement() else {
             return;
         };
-        if track
-            .header()
-            .is_some_and(|known| !header.supersedes(known))
-        {
+        if track.header().is_some_and(|known| !header.supersedes(known)) {
             return;
         }
         track.differs = false;
@@ -301,10 +286,7 @@ impl RelayEngine {
                     subscribed.resumed = now;
                 }
             }
-            let duration = self
-                .ring
-                .get(&key)
-                .map(|object| object.descriptor().duration);
+            let duration = self.ring.get(&key).map(|object| object.descriptor().duration);
             track.rhythm.note(duration.unwrap_or_default(), now);
         }
         if self.tracks[t].is_wanted(&key) {
@@ -374,10 +356,7 @@ impl RelayEngine {
 
     /// Starts the track at the newest segment, unless it has already started.
     pub(super) fn start_at_newest(&mut self, t: usize) {
-        let Some(newest) = self.tracks[t]
-            .newest
-            .filter(|_| self.tracks[t].start.is_none())
-        else {
+        let Some(newest) = self.tracks[t].newest.filter(|_| self.tracks[t].start.is_none()) else {
             return;
         };
         // A player cannot start with a part in the middle of a segment.
@@ -446,16 +425,11 @@ impl RelayEngine {
                 bytes,
             }));
             if object.status() == Status::Complete {
-                held.push(Publication::Complete {
-                    object: key,
-                    at: self.now,
-                    from: object.from(),
-                });
+                held.push(Publication::Complete { object: key, at: self.now, from: object.from() });
             }
         }
         self.publish(Publication::Listed(statement));
-        held.into_iter()
-            .for_each(|publication| self.publish(publication));
+        held.into_iter().for_each(|publication| self.publish(publication));
     }
 
     pub(super) fn on_player_wants(&mut self, key: ObjectKey) {
@@ -498,13 +472,7 @@ impl RelayEngine {
             .all(|(index, (bytes, hash))| agrees(descriptor, index, bytes, hash));
         let count = unsigned.chunks.len();
         if !agrees || (unsigned.whole && count != descriptor.chunk_count() as usize) {
-            self.on_mismatch(
-                t,
-                key,
-                unsigned
-                    .whole
-                    .then(|| core::mem::take(&mut unsigned.chunks)),
-            );
+            self.on_mismatch(t, key, unsigned.whole.then(|| core::mem::take(&mut unsigned.chunks)));
             return;
         }
         if let Some(fetch) = unsigned.fetch.and_then(|id| self.fetches.get_mut(&id)) {
@@ -512,13 +480,7 @@ impl RelayEngine {
             fetch.body.limit(length);
         }
         for (index, (bytes, _)) in (0_u32..).zip(unsigned.chunks) {
-            self.accept(
-                t,
-                key,
-                espalier_media::ChunkIndex(index),
-                bytes,
-                super::receive::Via::Cdn,
-            );
+            self.accept(t, key, espalier_media::ChunkIndex(index), bytes, super::receive::Via::Cdn);
         }
     }
 }

@@ -54,21 +54,12 @@ fn body<M: Message + Default>(bytes: Bytes) -> Result<M, FrameError> {
 }
 
 fn hello(message: wire::Hello) -> Result<Frame, FrameError> {
-    check(
-        message.min_version > 0 && message.min_version <= message.max_version,
-        "versions",
-    )?;
-    check(
-        (1..=MAX_CHANNEL).contains(&message.channel.len()),
-        "channel",
-    )?;
+    check(message.min_version > 0 && message.min_version <= message.max_version, "versions")?;
+    check((1..=MAX_CHANNEL).contains(&message.channel.len()), "channel")?;
     Ok(Frame::Hello(Hello {
         min_version: message.min_version,
         max_version: message.max_version,
-        peer: message
-            .peer
-            .parse()
-            .map_err(|_| FrameError::Field("peer"))?,
+        peer: message.peer.parse().map_err(|_| FrameError::Field("peer"))?,
         channel: message.channel,
     }))
 }
@@ -82,11 +73,7 @@ fn statement(mut message: Bytes) -> Result<Frame, FrameError> {
     if u64::from(offset) + length > u64::from(total) || total as usize > MAX_SIGNED_LEN {
         return Err(FrameError::Field("length"));
     }
-    Ok(Frame::Statement(StatementPart {
-        offset,
-        total,
-        bytes: message,
-    }))
+    Ok(Frame::Statement(StatementPart { offset, total, bytes: message }))
 }
 
 fn data(mut message: Bytes) -> Result<Frame, FrameError> {
@@ -108,15 +95,7 @@ fn data(mut message: Bytes) -> Result<Frame, FrameError> {
     check(stripe < MAX_STRIPES, "stripe")?;
     let end = (offset as usize).saturating_add(message.len());
     check(end <= CHUNK_SIZE, "offset")?;
-    Ok(Frame::Data(
-        DataHeader {
-            object: object(Some(key))?,
-            chunk,
-            offset,
-            stripe,
-        },
-        message,
-    ))
+    Ok(Frame::Data(DataHeader { object: object(Some(key))?, chunk, offset, stripe }, message))
 }
 
 fn subscribe(message: wire::Subscribe) -> Result<Frame, FrameError> {
@@ -125,33 +104,18 @@ fn subscribe(message: wire::Subscribe) -> Result<Frame, FrameError> {
     check(stripes <= MAX_STRIPES && stripe < stripes, "stripes")?;
     let track = track(message.track)?;
     let cursor = message.cursor.map(cursor).transpose()?;
-    check(
-        cursor.is_none_or(|cursor| cursor.object.track == track),
-        "cursor",
-    )?;
-    Ok(Frame::Subscribe(Subscribe {
-        track,
-        stripe,
-        stripes,
-        cursor,
-    }))
+    check(cursor.is_none_or(|cursor| cursor.object.track == track), "cursor")?;
+    Ok(Frame::Subscribe(Subscribe { track, stripe, stripes, cursor }))
 }
 
 fn unsubscribe(message: wire::Unsubscribe) -> Result<Frame, FrameError> {
-    Ok(Frame::Unsubscribe {
-        track: track(message.track)?,
-        stripe: stripe(message.stripe)?,
-    })
+    Ok(Frame::Unsubscribe { track: track(message.track)?, stripe: stripe(message.stripe)? })
 }
 
 fn cancel(message: wire::Cancel) -> Result<Frame, FrameError> {
     let first = chunk(message.first_chunk)?;
     check(message.chunks <= MAX_CHUNKS, "chunks")?;
-    Ok(Frame::Cancel {
-        object: object(message.object)?,
-        first,
-        count: message.chunks,
-    })
+    Ok(Frame::Cancel { object: object(message.object)?, first, count: message.chunks })
 }
 
 fn request(message: wire::Request) -> Result<Frame, FrameError> {
@@ -162,30 +126,16 @@ fn request(message: wire::Request) -> Result<Frame, FrameError> {
         check(count > 0 && count <= MAX_CHUNKS - first.0, "ranges")?;
         Ok(ChunkRun { first, count })
     };
-    let ranges = message
-        .ranges
-        .into_iter()
-        .map(run)
-        .collect::<Result<_, _>>()?;
-    Ok(Frame::Request {
-        object: object(message.object)?,
-        ranges,
-    })
+    let ranges = message.ranges.into_iter().map(run).collect::<Result<_, _>>()?;
+    Ok(Frame::Request { object: object(message.object)?, ranges })
 }
 
 fn unavailable(message: wire::Unavailable) -> Result<Frame, FrameError> {
-    Ok(Frame::Unavailable {
-        object: object(message.object)?,
-    })
+    Ok(Frame::Unavailable { object: object(message.object)? })
 }
 
 fn upstream(message: wire::Upstream) -> Result<Frame, FrameError> {
-    let wire::Upstream {
-        repairing,
-        expected_ms,
-        depth,
-        ..
-    } = message;
+    let wire::Upstream { repairing, expected_ms, depth, .. } = message;
     Ok(Frame::Upstream {
         track: track(message.track)?,
         stripe: stripe(message.stripe)?,
@@ -197,9 +147,7 @@ fn upstream(message: wire::Upstream) -> Result<Frame, FrameError> {
 
 fn bye(message: wire::Bye) -> Result<Frame, FrameError> {
     check(message.reason.len() <= MAX_REASON, "reason")?;
-    Ok(Frame::Bye {
-        reason: message.reason,
-    })
+    Ok(Frame::Bye { reason: message.reason })
 }
 
 fn track(index: u32) -> Result<TrackIndex, FrameError> {
@@ -219,10 +167,7 @@ fn chunk(index: u32) -> Result<ChunkIndex, FrameError> {
 }
 
 fn cursor(cursor: wire::Cursor) -> Result<Cursor, FrameError> {
-    Ok(Cursor {
-        object: object(cursor.object)?,
-        chunk: chunk(cursor.chunk)?,
-    })
+    Ok(Cursor { object: object(cursor.object)?, chunk: chunk(cursor.chunk)? })
 }
 
 fn object(key: Option<wire::ObjectKey>) -> Result<ObjectKey, FrameError> {
@@ -235,13 +180,7 @@ fn object(key: Option<wire::ObjectKey>) -> Result<ObjectKey, FrameError> {
     };
     check(key.part == 0 || kind == ObjectKind::Part, "part")?;
     let (epoch, sequence, part) = (key.epoch, key.sequence, key.part);
-    Ok(ObjectKey {
-        track: track(key.track)?,
-        epoch,
-        kind,
-        sequence,
-        part,
-    })
+    Ok(ObjectKey { track: track(key.track)?, epoch, kind, sequence, part })
 }
 
 pub(super) fn encode(frame: &Frame) -> OutgoingFrame {
@@ -278,22 +217,11 @@ pub(super) fn encode(frame: &Frame) -> OutgoingFrame {
         ),
         Frame::Unsubscribe { track, stripe } => control(
             FrameKind::Unsubscribe,
-            &wire::Unsubscribe {
-                track: track.0,
-                stripe: u32::from(*stripe),
-            },
+            &wire::Unsubscribe { track: track.0, stripe: u32::from(*stripe) },
         ),
-        Frame::Cancel {
-            object,
-            first,
-            count,
-        } => control(
+        Frame::Cancel { object, first, count } => control(
             FrameKind::Cancel,
-            &wire::Cancel {
-                object: Some(wire_key(object)),
-                first_chunk: first.0,
-                chunks: *count,
-            },
+            &wire::Cancel { object: Some(wire_key(object)), first_chunk: first.0, chunks: *count },
         ),
         Frame::Request { object, ranges } => control(
             FrameKind::Request,
@@ -301,26 +229,14 @@ pub(super) fn encode(frame: &Frame) -> OutgoingFrame {
                 object: Some(wire_key(object)),
                 ranges: ranges
                     .iter()
-                    .map(|run| wire::ChunkRange {
-                        first: run.first.0,
-                        count: run.count,
-                    })
+                    .map(|run| wire::ChunkRange { first: run.first.0, count: run.count })
                     .collect(),
             },
         ),
-        Frame::Unavailable { object } => control(
-            FrameKind::Unavailable,
-            &wire::Unavailable {
-                object: Some(wire_key(object)),
-            },
-        ),
-        Frame::Upstream {
-            track,
-            stripe,
-            repairing,
-            expected_ms,
-            depth,
-        } => control(
+        Frame::Unavailable { object } => {
+            control(FrameKind::Unavailable, &wire::Unavailable { object: Some(wire_key(object)) })
+        }
+        Frame::Upstream { track, stripe, repairing, expected_ms, depth } => control(
             FrameKind::Upstream,
             &wire::Upstream {
                 track: track.0,
@@ -330,12 +246,7 @@ pub(super) fn encode(frame: &Frame) -> OutgoingFrame {
                 depth: depth.get().unwrap_or(0),
             },
         ),
-        Frame::Bye { reason } => control(
-            FrameKind::Bye,
-            &wire::Bye {
-                reason: reason.clone(),
-            },
-        ),
+        Frame::Bye { reason } => control(FrameKind::Bye, &wire::Bye { reason: reason.clone() }),
     }
 }
 

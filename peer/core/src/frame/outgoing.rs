@@ -24,11 +24,7 @@ impl OutgoingFrame {
         let length = rest.len().min(DATA_HEADER_LENGTH - 1);
         header[1..=length].copy_from_slice(&rest[..length]);
         let header_length = u8::try_from(length + 1).unwrap_or(u8::MAX);
-        Self {
-            header,
-            header_length,
-            payload,
-        }
+        Self { header, header_length, payload }
     }
 
     /// Returns the first bytes of the message, including the kind byte.

@@ -30,28 +30,16 @@ fn statement(sequence: u64, chunks: usize) -> SignedStatement {
         uri: "http://cdn/x.ts".into(),
         byte_range: None,
     };
-    SignedStatement::sign(
-        Statement::Object(descriptor),
-        &StatementKey::from_seed(&[1; 32]),
-    )
-    .expect("valid")
+    SignedStatement::sign(Statement::Object(descriptor), &StatementKey::from_seed(&[1; 32]))
+        .expect("valid")
 }
 
 #[test]
 fn the_first_statement_about_an_object_stays() {
     let mut ring = Ring::new(LIMIT);
-    assert_eq!(
-        ring.insert(key(1), statement(1, 1), 1, Duration::ZERO),
-        Inserted::New
-    );
-    assert_eq!(
-        ring.insert(key(1), statement(1, 1), 1, Duration::ZERO),
-        Inserted::Known
-    );
-    assert_eq!(
-        ring.insert(key(1), statement(1, 2), 1, Duration::ZERO),
-        Inserted::Conflict
-    );
+    assert_eq!(ring.insert(key(1), statement(1, 1), 1, Duration::ZERO), Inserted::New);
+    assert_eq!(ring.insert(key(1), statement(1, 1), 1, Duration::ZERO), Inserted::Known);
+    assert_eq!(ring.insert(key(1), statement(1, 2), 1, Duration::ZERO), Inserted::Conflict);
     assert_eq!(ring.get(&key(1)).map(Object::chunk_count), Some(1));
 }
 
@@ -60,10 +48,7 @@ fn an_object_without_bytes_is_complete_as_soon_as_it_is_wanted() {
     let mut ring = Ring::new(LIMIT);
     ring.insert(key(1), statement(1, 0), 1, Duration::ZERO);
     assert!(ring.want(&key(1)));
-    assert_eq!(
-        ring.get(&key(1)).map(Object::status),
-        Some(Status::Complete)
-    );
+    assert_eq!(ring.get(&key(1)).map(Object::status), Some(Status::Complete));
 }
 
 #[test]
@@ -73,15 +58,9 @@ fn runs_name_what_is_missing_and_what_is_held() {
     ring.want(&key(1));
     for index in [1, 2, 5] {
         assert!(ring.store(&key(1), ChunkIndex(index), Bytes::from_static(b"x")));
-        assert!(
-            !ring.store(&key(1), ChunkIndex(index), Bytes::from_static(b"x")),
-            "held"
-        );
+        assert!(!ring.store(&key(1), ChunkIndex(index), Bytes::from_static(b"x")), "held");
     }
-    assert!(
-        !ring.store(&key(1), ChunkIndex(6), Bytes::from_static(b"x")),
-        "there is none"
-    );
+    assert!(!ring.store(&key(1), ChunkIndex(6), Bytes::from_static(b"x")), "there is none");
     let object = ring.get(&key(1)).expect("known");
     assert_eq!(object.missing_runs(StripeSet::of(0)), [(0, 1), (3, 2)]);
     assert_eq!(object.had_runs(0), [(1, 2), (5, 1)]);
@@ -99,10 +78,7 @@ fn each_stripe_misses_its_own_chunks() {
     let object = ring.get_mut(&key(1)).expect("known");
     let missing = |object: &Object| [0, 1, 2].map(|stripe| object.share(stripe).missing());
     assert_eq!(missing(object), [3, 0, 1]);
-    assert_eq!(
-        object.missing_runs(StripeSet::of(0)),
-        [(0, 1), (3, 1), (6, 1)]
-    );
+    assert_eq!(object.missing_runs(StripeSet::of(0)), [(0, 1), (3, 1), (6, 1)]);
     assert_eq!(object.missing_runs(StripeSet::of(1)), []);
     assert_eq!(object.first_missing(2), Some(ChunkIndex(5)));
     assert_eq!(object.had_runs(0), [], "no run has a chunk of it");

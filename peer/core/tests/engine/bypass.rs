@@ -21,12 +21,7 @@ fn without_a_signer_all_peers_use_bypass_until_it_returns() {
         assert!(node.player.unverified.len() > 8, "peer {id}");
     }
     let duplicates = |network: &Network, id| {
-        network
-            .node(peer(id))
-            .engine
-            .snapshot(network.now)
-            .counters
-            .duplicate_bytes
+        network.node(peer(id)).engine.snapshot(network.now).counters.duplicate_bytes
     };
     let before: Vec<u64> = (1..=12).map(|id| duplicates(&network, id)).collect();
     network.resume_signing();
@@ -35,10 +30,7 @@ fn without_a_signer_all_peers_use_bypass_until_it_returns() {
     for (id, before) in (1..=12).zip(before) {
         let again = duplicates(&network, id) - before;
         // Parents send until the peer has the statements of all that it played: two segments at most.
-        assert!(
-            again <= 300_000,
-            "peer {id} got {again} bytes that it had played"
-        );
+        assert!(again <= 300_000, "peer {id} got {again} bytes that it had played");
     }
     network.assert_gapless(2);
     for id in 1..=12 {
@@ -46,11 +38,7 @@ fn without_a_signer_all_peers_use_bypass_until_it_returns() {
         let last = node.reports.last().map(|(at, report)| (*at, report.state));
         let (at, state) = last.expect("reports");
         assert_eq!(state, SourceState::Flowing, "peer {id}");
-        assert!(
-            at < back + Duration::from_secs(10),
-            "peer {id}: {:?}",
-            at - back
-        );
+        assert!(at < back + Duration::from_secs(10), "peer {id}: {:?}", at - back);
         let snapshot = node.engine.snapshot(network.now);
         assert_eq!(snapshot.playout.stalls, 0, "peer {id}");
         let mut reports = node.link_reports.iter();
@@ -60,11 +48,7 @@ fn without_a_signer_all_peers_use_bypass_until_it_returns() {
     let quiet = network.now;
     network.run_for(TARGET * 6);
     for id in 2..=12 {
-        assert_eq!(
-            network.requests_since(peer(id), quiet),
-            0,
-            "peer {id} is in the tree again"
-        );
+        assert_eq!(network.requests_since(peer(id), quiet), 0, "peer {id} is in the tree again");
     }
 }
 
@@ -80,13 +64,7 @@ fn a_bypass_may_end_while_segments_are_being_read() {
         network.resume_signing();
         network.run_for(20 * MS);
         // The last peer gets a new source, which knows newer objects than the peer itself.
-        network.assign(
-            peer(1),
-            Source::Cdn,
-            None,
-            &[(peer(2), false), (peer(3), false)],
-            false,
-        );
+        network.assign(peer(1), Source::Cdn, None, &[(peer(2), false), (peer(3), false)], false);
         network.assign(peer(3), from(peer(1)), Some(Source::Cdn), &[], false);
         network.run_for(TARGET * 5);
         network.assert_gapless(2);
@@ -106,9 +84,7 @@ fn a_bypass_goes_on_behind_a_segment_that_the_cdn_does_not_have() {
         let node = network.node(peer(id));
         let had = node.player.had();
         let newest = network.origin.next_sequence() - 1;
-        let missed: Vec<u64> = (lost - 4..newest - 1)
-            .filter(|n| !had.contains(n))
-            .collect();
+        let missed: Vec<u64> = (lost - 4..newest - 1).filter(|n| !had.contains(n)).collect();
         assert_eq!(missed, [lost], "peer {id}");
         assert_eq!(node.engine.snapshot(network.now).counters.objects_missed, 1);
     }

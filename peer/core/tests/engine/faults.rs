@@ -61,11 +61,7 @@ fn place_of(id: u64, stripe: usize) -> u64 {
 }
 
 fn source(place: u64, stripe: usize) -> Source {
-    if place == 0 {
-        Source::Cdn
-    } else {
-        Source::Peer(peer(at(place, stripe)))
-    }
+    if place == 0 { Source::Cdn } else { Source::Peer(peer(at(place, stripe))) }
 }
 
 struct Forest {
@@ -84,13 +80,8 @@ impl Forest {
             (1..).zip(edges).map(edge).collect()
         };
         let stripes = usize::from(self.stripes);
-        let trees: Vec<Vec<Edge>> = self
-            .shapes
-            .iter()
-            .enumerate()
-            .take(stripes)
-            .map(tree)
-            .collect();
+        let trees: Vec<Vec<Edge>> =
+            self.shapes.iter().enumerate().take(stripes).map(tree).collect();
         self.network.plant_striped(&trees, make_before_break);
     }
 

@@ -31,10 +31,7 @@ fn keys() -> TrustedKeys {
 }
 
 fn assigned(assignment: Assignment) -> Event {
-    Event::Assignment {
-        assignment,
-        upload_bps: 20_000_000,
-    }
+    Event::Assignment { assignment, upload_bps: 20_000_000 }
 }
 
 #[expect(clippy::unwrap_used, reason = "the names in tests are valid")]
@@ -45,11 +42,7 @@ fn track_name(name: &str) -> TrackName {
 fn assignment(index: u64, source: Source, children: &[PeerId]) -> Assignment {
     let track = track_name("main");
     Assignment {
-        generation: Generation {
-            incarnation: 1,
-            term: 1,
-            index,
-        },
+        generation: Generation { incarnation: 1, term: 1, index },
         tracks: vec![TrackAssignment {
             track: track.clone(),
             stripe: 0,
@@ -79,14 +72,8 @@ struct Peer {
 impl Peer {
     fn new() -> Self {
         let engine = RelayEngine::new(EngineConfig::new(ME, "demo"));
-        let mut peer = Self {
-            engine,
-            now: Duration::ZERO,
-        };
-        peer.tell(Event::SessionWelcomed(Welcome {
-            incarnation: 1,
-            keys: keys(),
-        }));
+        let mut peer = Self { engine, now: Duration::ZERO };
+        peer.tell(Event::SessionWelcomed(Welcome { incarnation: 1, keys: keys() }));
         peer
     }
 
@@ -109,33 +96,18 @@ impl Peer {
     }
 
     fn hear(&mut self, from: PeerId, frame: &Frame) -> Vec<Command> {
-        self.tell(Event::Frame {
-            peer: from,
-            bytes: frame.encode().to_bytes(),
-        })
+        self.tell(Event::Frame { peer: from, bytes: frame.encode().to_bytes() })
     }
 }
 
 fn hello(peer: PeerId) -> Frame {
-    Frame::Hello(Hello {
-        min_version: 1,
-        max_version: 1,
-        peer,
-        channel: "demo".into(),
-    })
+    Frame::Hello(Hello { min_version: 1, max_version: 1, peer, channel: "demo".into() })
 }
 
 fn statement(statement: Statement, key: &StatementKey) -> Frame {
-    let bytes = SignedStatement::sign(statement, key)
-        .expect("valid")
-        .encoded()
-        .clone();
+    let bytes = SignedStatement::sign(statement, key).expect("valid").encoded().clone();
     let total = u32::try_from(bytes.len()).expect("short");
-    Frame::Statement(StatementPart {
-        offset: 0,
-        total,
-        bytes,
-    })
+    Frame::Statement(StatementPart { offset: 0, total, bytes })
 }
 
 fn master() -> Statement {
@@ -188,19 +160,13 @@ fn descriptor(sequence: u64, body: &[u8]) -> Statement {
 
 fn data(sequence: u64, chunk: u32, offset: u32, bytes: &'static [u8]) -> Frame {
     let object = ObjectKey::segment(TRACK, 0, sequence);
-    let header = DataHeader {
-        object,
-        chunk: ChunkIndex(chunk),
-        offset,
-        stripe: 0,
-    };
+    let header = DataHeader { object, chunk: ChunkIndex(chunk), offset, stripe: 0 };
     Frame::Data(header, Bytes::from_static(bytes))
 }
 
 fn ended(commands: &[Command], peer: PeerId) -> Option<LinkState> {
-    let closed = commands
-        .iter()
-        .any(|c| matches!(c, Command::Disconnect { peer: p } if *p == peer));
+    let closed =
+        commands.iter().any(|c| matches!(c, Command::Disconnect { peer: p } if *p == peer));
     commands.iter().find_map(|command| {
         if let Command::ReportLink { report, .. } = command
             && report.neighbour == peer
@@ -228,34 +194,13 @@ fn violations_end_a_link_and_are_reported() {
         part.bytes = bytes.into();
     }
     let named = |peer, channel: &str| {
-        Frame::Hello(Hello {
-            min_version: 1,
-            max_version: 1,
-            peer,
-            channel: channel.into(),
-        })
+        Frame::Hello(Hello { min_version: 1, max_version: 1, peer, channel: channel.into() })
     };
     let cases: Vec<(&str, Vec<Frame>, Option<LinkState>)> = vec![
-        (
-            "a second Hello",
-            vec![hello(PARENT)],
-            Some(LinkState::Invalid),
-        ),
-        (
-            "a statement with a changed byte",
-            vec![forged],
-            Some(LinkState::Corrupt),
-        ),
-        (
-            "a statement with an unknown key",
-            vec![statement(header(), &other_key)],
-            None,
-        ),
-        (
-            "good statements",
-            vec![statement(master(), &key()), statement(header(), &key())],
-            None,
-        ),
+        ("a second Hello", vec![hello(PARENT)], Some(LinkState::Invalid)),
+        ("a statement with a changed byte", vec![forged], Some(LinkState::Corrupt)),
+        ("a statement with an unknown key", vec![statement(header(), &other_key)], None),
+        ("good statements", vec![statement(master(), &key()), statement(header(), &key())], None),
         (
             "a wrong chunk",
             vec![
@@ -283,11 +228,7 @@ fn violations_end_a_link_and_are_reported() {
             ],
             Some(LinkState::Invalid),
         ),
-        (
-            "data about nothing known",
-            vec![data(1, 0, 0, b"right")],
-            None,
-        ),
+        ("data about nothing known", vec![data(1, 0, 0, b"right")], None),
         (
             "half a statement, then another half",
             vec![
@@ -304,13 +245,7 @@ fn violations_end_a_link_and_are_reported() {
             ],
             Some(LinkState::Invalid),
         ),
-        (
-            "a Bye",
-            vec![Frame::Bye {
-                reason: "enough".into(),
-            }],
-            Some(LinkState::Closed),
-        ),
+        ("a Bye", vec![Frame::Bye { reason: "enough".into() }], Some(LinkState::Closed)),
     ];
     for (name, frames, expected) in cases {
         let mut peer = Peer::linked();
@@ -330,13 +265,7 @@ fn violations_end_a_link_and_are_reported() {
                 channel: "demo".into(),
             }),
         ),
-        (
-            "no Hello",
-            Frame::Unsubscribe {
-                track: TRACK,
-                stripe: 0,
-            },
-        ),
+        ("no Hello", Frame::Unsubscribe { track: TRACK, stripe: 0 }),
     ] {
         let mut peer = Peer::new();
         peer.tell(assigned(assignment(1, Source::Peer(PARENT), &[])));
@@ -357,10 +286,7 @@ fn a_peer_that_sent_false_data_is_not_connected_again() {
     let connects = |c: &Command| matches!(c, Command::Connect { peer, .. } if *peer == PARENT);
     assert!(!again.iter().any(connects));
     peer.now += Duration::from_secs(61);
-    assert!(
-        peer.tell(Event::Timeout).iter().any(connects),
-        "a minute later it may try again"
-    );
+    assert!(peer.tell(Event::Timeout).iter().any(connects), "a minute later it may try again");
 }
 
 #[test]
@@ -369,12 +295,8 @@ fn a_verified_chunk_is_published_and_passed_on_at_once() {
     for said in [master(), header(), descriptor(1, b"right")] {
         peer.hear(PARENT, &statement(said, &key()));
     }
-    let subscribe = espalier_peer_core::frame::Subscribe {
-        track: TRACK,
-        stripe: 0,
-        stripes: 1,
-        cursor: None,
-    };
+    let subscribe =
+        espalier_peer_core::frame::Subscribe { track: TRACK, stripe: 0, stripes: 1, cursor: None };
     peer.hear(CHILD, &Frame::Subscribe(subscribe));
     let half = peer.hear(PARENT, &data(1, 0, 0, b"ri"));
     assert_eq!(published(&half), 0);
@@ -421,10 +343,7 @@ fn a_player_that_started_without_statements_gets_the_signed_init_section() {
     };
     while !asks(&peer.tell(Event::Timeout)) {
         peer.now += 100 * MS;
-        assert!(
-            peer.now < Duration::from_secs(60),
-            "the peer never reads the playlist"
-        );
+        assert!(peer.now < Duration::from_secs(60), "the peer never reads the playlist");
     }
     let text = "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:1\n#EXT-X-MAP:URI=\"i\"\n";
     let segments: String = (1..=5).map(|n| format!("#EXTINF:2,\n{n}.ts\n")).collect();
@@ -475,10 +394,7 @@ fn a_link_whose_hello_was_lost_is_replaced() {
         let mut ping = vec![1; 9];
         ping[0] = 0x10;
         ping[8] = nonce;
-        commands.extend(peer.tell(Event::Ping {
-            peer: PARENT,
-            bytes: ping.into(),
-        }));
+        commands.extend(peer.tell(Event::Ping { peer: PARENT, bytes: ping.into() }));
         commands.extend(peer.tell(Event::Timeout));
     }
     assert_eq!(ended(&commands, PARENT), Some(LinkState::Dead));
@@ -506,16 +422,8 @@ fn acknowledgements_prove_that_a_child_is_alive_but_not_a_source() {
         let is_ping = |c: &&Command| matches!(c, Command::SendPing { peer, .. } if *peer == to);
         commands.iter().filter(is_ping).count()
     };
-    assert!(
-        pings(PARENT) >= 12,
-        "{} pings to a silent source",
-        pings(PARENT)
-    );
-    assert!(
-        pings(CHILD) <= 2,
-        "{} pings to a child that lives",
-        pings(CHILD)
-    );
+    assert!(pings(PARENT) >= 12, "{} pings to a silent source", pings(PARENT));
+    assert!(pings(CHILD) <= 2, "{} pings to a child that lives", pings(CHILD));
 }
 
 #[test]
@@ -547,11 +455,7 @@ fn a_fast_uplink_serves_all_children_without_waiting_for_a_timer() {
         peer.now += 1_000 * MS;
         let commands = peer.hear(PARENT, &data(1, 0, 0, &CHUNK));
         let chunk = |c: &&Command| matches!(c, Command::SendFrame { frame, .. } if frame.payload()[..] == CHUNK);
-        assert_eq!(
-            commands.iter().filter(chunk).count(),
-            at_once,
-            "{upload_bps}"
-        );
+        assert_eq!(commands.iter().filter(chunk).count(), at_once, "{upload_bps}");
     }
 }
 
@@ -561,12 +465,8 @@ fn only_children_are_served() {
     for said in [master(), header(), descriptor(1, b"right")] {
         peer.hear(PARENT, &statement(said, &key()));
     }
-    let subscribe = espalier_peer_core::frame::Subscribe {
-        track: TRACK,
-        stripe: 0,
-        stripes: 1,
-        cursor: None,
-    };
+    let subscribe =
+        espalier_peer_core::frame::Subscribe { track: TRACK, stripe: 0, stripes: 1, cursor: None };
     peer.hear(PARENT, &Frame::Subscribe(subscribe));
     let commands = peer.hear(PARENT, &data(1, 0, 0, b"right"));
     let payload = |c: &Command| matches!(c, Command::SendFrame { frame, .. } if frame.payload()[..] == *b"right");
@@ -592,24 +492,13 @@ fn only_newer_assignments_of_the_sessions_incarnation_count() {
     assert_eq!(said(&mut peer, 1, 5), Some(5));
     assert_eq!(said(&mut peer, 1, 4), None, "older");
     assert_eq!(said(&mut peer, 1, 5), Some(5), "told again");
-    assert_eq!(
-        said(&mut peer, 2, 9),
-        None,
-        "of an incarnation that no session introduced"
-    );
-    peer.tell(Event::SessionWelcomed(Welcome {
-        incarnation: 2,
-        keys: keys(),
-    }));
+    assert_eq!(said(&mut peer, 2, 9), None, "of an incarnation that no session introduced");
+    peer.tell(Event::SessionWelcomed(Welcome { incarnation: 2, keys: keys() }));
     assert_eq!(said(&mut peer, 1, 99), None, "of the incarnation before");
     assert_eq!(said(&mut peer, 2, 1), Some(1));
     assert_eq!(
         peer.engine.held().generation,
-        Some(Generation {
-            incarnation: 2,
-            term: 1,
-            index: 1
-        })
+        Some(Generation { incarnation: 2, term: 1, index: 1 })
     );
 }
 
@@ -628,10 +517,7 @@ fn the_child_offers_and_in_doubt_the_lower_id() {
         let mut peer = Peer::new();
         sides(peer.tell(assigned(assignment(1, Source::Peer(source), children))))
     };
-    assert_eq!(
-        connects(PARENT, &[CHILD]),
-        [(PARENT, LinkSide::Offer), (CHILD, LinkSide::Await)]
-    );
+    assert_eq!(connects(PARENT, &[CHILD]), [(PARENT, LinkSide::Offer), (CHILD, LinkSide::Await)]);
     assert_eq!(connects(PARENT, &[PARENT]), [(PARENT, LinkSide::Await)]);
     assert_eq!(connects(CHILD, &[CHILD]), [(CHILD, LinkSide::Offer)]);
     assert_eq!(connects(ME, &[ME]), [], "never to itself");
@@ -653,11 +539,7 @@ fn mangled() -> impl Strategy<Value = Bytes> {
             stripes: 2,
             cursor: None,
         }),
-        Frame::Cancel {
-            object: ObjectKey::segment(TRACK, 0, 2),
-            first: ChunkIndex(0),
-            count: 0,
-        },
+        Frame::Cancel { object: ObjectKey::segment(TRACK, 0, 2), first: ChunkIndex(0), count: 0 },
         Frame::Request {
             object: ObjectKey::segment(TRACK, 0, 1),
             ranges: vec![espalier_peer_core::frame::ChunkRun {
@@ -665,9 +547,7 @@ fn mangled() -> impl Strategy<Value = Bytes> {
                 count: 1_093,
             }],
         },
-        Frame::Unavailable {
-            object: ObjectKey::segment(TRACK, 0, 2),
-        },
+        Frame::Unavailable { object: ObjectKey::segment(TRACK, 0, 2) },
         Frame::Upstream {
             track: TRACK,
             stripe: 0,
@@ -680,11 +560,8 @@ fn mangled() -> impl Strategy<Value = Bytes> {
     .map(|frame| frame.encode().to_bytes())
     .collect();
     let chosen = prop::sample::select(frames);
-    (
-        chosen,
-        prop::option::weighted(0.15, (any::<prop::sample::Index>(), any::<u8>())),
-    )
-        .prop_map(|(frame, change)| match change {
+    (chosen, prop::option::weighted(0.15, (any::<prop::sample::Index>(), any::<u8>()))).prop_map(
+        |(frame, change)| match change {
             None => frame,
             Some((at, byte)) => {
                 let mut bytes = frame.to_vec();
@@ -692,7 +569,8 @@ fn mangled() -> impl Strategy<Value = Bytes> {
                 bytes[at] = byte;
                 bytes.into()
             }
-        })
+        },
+    )
 }
 
 proptest! {

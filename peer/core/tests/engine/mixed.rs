@@ -77,12 +77,7 @@ fn published_since(world: &World, first: u64) -> u64 {
     let origin = &world.planned.network.origin;
     let part = |number| {
         let track = plan::TrackIndex(0).parts();
-        ObjectKey::part(
-            track,
-            0,
-            number / 4,
-            u32::try_from(number % 4).expect("small"),
-        )
+        ObjectKey::part(track, 0, number / 4, u32::try_from(number % 4).expect("small"))
     };
     let parts = (first..origin.next_sequence()).map(part);
     parts.map(|key| origin.bytes(&key).len() as u64).sum()

@@ -25,10 +25,7 @@ impl World {
     }
 
     fn with(stripes: u32, segment: usize) -> Self {
-        let draft = plan::PolicyDraft {
-            stripes: Some(stripes),
-            ..plan::PolicyDraft::default()
-        };
+        let draft = plan::PolicyDraft { stripes: Some(stripes), ..plan::PolicyDraft::default() };
         Self::under(&draft, segment)
     }
 
@@ -57,10 +54,7 @@ impl World {
             ..draft.clone()
         };
         let policy = plan::Policy::validate(&draft).expect("a policy");
-        Self {
-            planned: Planned::new(network, policy, tracks, Some(1)),
-            alive: BTreeSet::new(),
-        }
+        Self { planned: Planned::new(network, policy, tracks, Some(1)), alive: BTreeSet::new() }
     }
 
     fn join(&mut self, id: u64, upload_bps: u64) {
@@ -88,9 +82,7 @@ impl World {
     pub(super) fn kill(&mut self, id: PeerId) {
         self.planned.network.kill(id);
         self.alive.remove(&id);
-        self.planned.event(ChannelEvent::SessionLost {
-            peer: plan::PeerId(id.0),
-        });
+        self.planned.event(ChannelEvent::SessionLost { peer: plan::PeerId(id.0) });
     }
 
     pub(super) fn run(&mut self, time: Duration) {
@@ -186,15 +178,9 @@ fn kill_an_interior_peer(gap: Duration, moment: Duration) {
     let on_their_own = rows.iter().filter(without_standby);
     let on_their_own: BTreeSet<_> = on_their_own.map(|row| PeerId(row.peer.0)).collect();
     assert!(below.len() >= 3, "{rows:#?}");
-    let (killed, next) = (
-        world.planned.network.now,
-        world.planned.network.origin.next_sequence(),
-    );
+    let (killed, next) = (world.planned.network.now, world.planned.network.origin.next_sequence());
     let worst = |world: &World, id, from| world.planned.network.worst_delay(id, from);
-    let usual: Vec<_> = below
-        .iter()
-        .map(|id| worst(&world, *id, next - 4))
-        .collect();
+    let usual: Vec<_> = below.iter().map(|id| worst(&world, *id, next - 4)).collect();
 
     let mut moves = 0;
     world.kill(PeerId(victim.peer.0));
@@ -208,17 +194,11 @@ fn kill_an_interior_peer(gap: Duration, moment: Duration) {
             let mut same = rows.iter().filter(|row| row.peer == of.peer);
             same.next().and_then(|row| row.source)
         };
-        moves += after
-            .iter()
-            .filter(|row| source(&before, row) != row.source)
-            .count();
+        moves += after.iter().filter(|row| source(&before, row) != row.source).count();
         before = after;
     }
     assert_eq!(world.roots(), roots, "everybody is back in the tree");
-    assert!(
-        moves <= heads.len() + on_their_own.len() + 1,
-        "{moves} moves, {gap:?}, {moment:?}"
-    );
+    assert!(moves <= heads.len() + on_their_own.len() + 1, "{moves} moves, {gap:?}, {moment:?}");
     world.planned.network.assert_gapless(2);
     for (id, usual) in below.iter().zip(usual) {
         let lateness = worst(&world, *id, next - 1).saturating_sub(usual);
@@ -284,11 +264,7 @@ fn a_lost_peer_stops_no_playback_with_stripes() {
             let of_stripe = || rows.iter().filter(|row| row.stripe == stripe);
             let fed = |row: &&NodeView| row.source == Some(plan::Source::Cdn);
             assert_eq!(of_stripe().count(), 12, "stripe {stripe} of {stripes}");
-            assert_eq!(
-                of_stripe().filter(fed).count(),
-                1,
-                "{stripe} of {stripes}: {rows:#?}"
-            );
+            assert_eq!(of_stripe().filter(fed).count(), 1, "{stripe} of {stripes}: {rows:#?}");
         }
         let (since, taken) = (world.planned.network.now, world.roots());
         world.run(Duration::from_secs(10));
@@ -305,12 +281,7 @@ fn a_lost_peer_stops_no_playback_with_stripes() {
             let node = world.planned.network.node(*id);
             let snapshot = node.engine.snapshot(world.planned.network.now);
             assert_eq!(snapshot.playout.stalls, 0, "{id} of {stripes} stripes");
-            assert!(
-                snapshot
-                    .tracks
-                    .iter()
-                    .all(|track| track.state == SourceState::Flowing)
-            );
+            assert!(snapshot.tracks.iter().all(|track| track.state == SourceState::Flowing));
         }
     }
 }
@@ -340,10 +311,7 @@ fn eight_at_home_take_one_copy_from_the_cdn_and_share_the_work() {
             };
             (1..=8).map(snapshot).collect::<Vec<_>>()
         };
-        let (before, first) = (
-            snapshots(&world),
-            world.planned.network.origin.next_sequence(),
-        );
+        let (before, first) = (snapshots(&world), world.planned.network.origin.next_sequence());
         world.run(Duration::from_secs(60));
         let after = snapshots(&world);
         let since = |count: fn(&Counters) -> u64| {
@@ -356,29 +324,17 @@ fn eight_at_home_take_one_copy_from_the_cdn_and_share_the_work() {
         let from_peers = since(|counters| counters.bytes_from_peers);
         let to_peers = since(|counters| counters.bytes_to_peers);
         let copies = from_cdn.iter().sum::<f64>() / copy;
-        assert!(
-            copies < 1.05,
-            "{copies} copies from the CDN, {gap} ms apart"
-        );
+        assert!(copies < 1.05, "{copies} copies from the CDN, {gap} ms apart");
         let taken = copies + from_peers.iter().sum::<f64>() / copy;
-        assert!(
-            taken < 8.0 * 1.03,
-            "{taken} copies for eight, {gap} ms apart"
-        );
+        assert!(taken < 8.0 * 1.03, "{taken} copies for eight, {gap} ms apart");
         let mean = to_peers.iter().sum::<f64>() / 8.0;
         let most = to_peers.iter().copied().fold(0.0, f64::max);
-        assert!(
-            most < mean * 1.5,
-            "one sends {most} of {mean}, {gap} ms apart"
-        );
+        assert!(most < mean * 1.5, "one sends {most} of {mean}, {gap} ms apart");
         for (id, snapshot) in (1..=8).zip(&after) {
             assert_eq!(snapshot.playout.stalls, 0, "{id}, {gap} ms apart");
             // A player three segments behind the live edge needs the segment within four seconds.
             let delay = world.planned.network.worst_delay(peer(id), first);
-            assert!(
-                delay < Duration::from_secs(3),
-                "{id}: {delay:?}, {gap} ms apart"
-            );
+            assert!(delay < Duration::from_secs(3), "{id}: {delay:?}, {gap} ms apart");
         }
     }
 }

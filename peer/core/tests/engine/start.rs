@@ -26,43 +26,16 @@ fn a_newcomer_plays_before_any_link_is_up_and_takes_little_from_the_cdn() {
         let mut network = pair_of_peers(Origin::new(375_000, false));
         network.run_for(TARGET * 3 + 97 * MS * moment);
         let (joined, id) = (network.now, network.add(3, 20 * MBIT));
-        network.assign(
-            peer(2),
-            Source::Peer(peer(1)),
-            Some(Source::Cdn),
-            &[(id, false)],
-            false,
-        );
-        network.assign(
-            id,
-            Source::Peer(peer(2)),
-            Some(Source::Peer(peer(1))),
-            &[],
-            false,
-        );
+        network.assign(peer(2), Source::Peer(peer(1)), Some(Source::Cdn), &[(id, false)], false);
+        network.assign(id, Source::Peer(peer(2)), Some(Source::Peer(peer(1))), &[], false);
         network.run_for(140 * MS);
         let node = network.node(id);
         assert!(!network.is_linked(id, peer(2)), "a link takes 150 ms here");
-        assert_eq!(
-            node.player.completed.len(),
-            1,
-            "the newest object is there already"
-        );
+        assert_eq!(node.player.completed.len(), 1, "the newest object is there already");
         // Like other HLS players, this one starts with the third segment from the end.
-        let newest = node
-            .player
-            .listed
-            .iter()
-            .next_back()
-            .copied()
-            .expect("listed");
+        let newest = node.player.listed.iter().next_back().copied().expect("listed");
         let sequence = newest.sequence - 2;
-        network.tell(
-            id,
-            Event::PlayerWants {
-                object: ObjectKey { sequence, ..newest },
-            },
-        );
+        network.tell(id, Event::PlayerWants { object: ObjectKey { sequence, ..newest } });
         network.run_for(400 * MS);
         assert!(network.node(id).player.completed.contains_key(&sequence));
         network.run_for(TARGET * 6);
@@ -83,34 +56,15 @@ fn earlier_segments_come_from_the_parent() {
     let mut network = pair_of_peers(Origin::new(150_000, false));
     network.run_for(TARGET * 5);
     let id = network.add(3, 20 * MBIT);
-    network.assign(
-        peer(2),
-        Source::Peer(peer(1)),
-        Some(Source::Cdn),
-        &[(id, false)],
-        false,
-    );
+    network.assign(peer(2), Source::Peer(peer(1)), Some(Source::Cdn), &[(id, false)], false);
     network.assign(id, Source::Peer(peer(2)), None, &[], false);
     network.run_for(TARGET * 3);
-    let start = network
-        .node(id)
-        .player
-        .completed
-        .keys()
-        .next()
-        .copied()
-        .expect("played");
+    let start = network.node(id).player.completed.keys().next().copied().expect("played");
     let before = network.now;
     let object = ObjectKey::segment(Network::track(), 0, start - 1);
     network.tell(id, Event::PlayerWants { object });
     network.run_for(500 * MS);
-    let from = network
-        .node(id)
-        .player
-        .from
-        .get(&(start - 1))
-        .copied()
-        .expect("it came");
+    let from = network.node(id).player.from.get(&(start - 1)).copied().expect("it came");
     assert_eq!(from.parent_bytes, from.total());
     assert_eq!(network.requests_since(id, before), 0);
 }
@@ -142,16 +96,9 @@ fn an_origin_that_stands_still_is_not_stormed_and_goes_on_without_a_gap() {
     network.run_for(TARGET * 30);
     for id in 1..=2 {
         let node = network.node(peer(id));
-        assert!(
-            node.playlists.iter().filter(|at| **at >= since).count() <= 15,
-            "peer {id}"
-        );
+        assert!(node.playlists.iter().filter(|at| **at >= since).count() <= 15, "peer {id}");
         assert_eq!(network.requests_since(peer(id), since), 0, "peer {id}");
-        assert!(
-            node.reports
-                .iter()
-                .all(|(_, report)| report.state != SourceState::Bypass)
-        );
+        assert!(node.reports.iter().all(|(_, report)| report.state != SourceState::Bypass));
     }
     network.publishing = true;
     network.run_for(TARGET * 6);

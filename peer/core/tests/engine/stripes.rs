@@ -72,9 +72,7 @@ fn stripes_read(network: &Network, id: PeerId, stripes: u64, since: Duration) ->
         Some(range) => chunks_of(range).map(|chunk| chunk % stripes).collect(),
         None => (0..stripes).collect::<Vec<_>>(),
     };
-    requests
-        .flat_map(|(_, request)| read(request.range))
-        .collect()
+    requests.flat_map(|(_, request)| read(request.range)).collect()
 }
 
 fn stalls(network: &Network, id: PeerId) -> u32 {
@@ -107,9 +105,7 @@ fn each_stripe_flows_down_its_own_tree_and_only_its_root_reads_it_from_the_cdn()
                 assert_eq!(now, (Some(planned), SourceState::Flowing), "{id}");
                 let said = node.reports.iter().rev();
                 let mut said = said.filter(|(_, report)| usize::from(report.stripe) == stripe);
-                let last = said
-                    .next()
-                    .map(|(_, report)| (Some(report.source), report.state));
+                let last = said.next().map(|(_, report)| (Some(report.source), report.state));
                 assert_eq!(last, Some(now), "{id} says so of stripe {stripe}");
             }
             // The first objects may arrive both from the CDN and from the parents.
@@ -132,10 +128,7 @@ fn a_root_of_one_stripe_takes_its_share_of_the_bytes() {
     network.run_for(TARGET * 10);
     let segments = network.origin.next_sequence() - first;
     let had = (taken(&network) - before) as f64 / (segments * SEGMENT as u64) as f64;
-    assert!(
-        (0.95..1.1).contains(&had),
-        "each byte once, not {had} times"
-    );
+    assert!((0.95..1.1).contains(&had), "each byte once, not {had} times");
 }
 
 #[test]
@@ -146,20 +139,9 @@ fn a_peer_with_all_stripes_from_the_cdn_reads_whole_objects() {
     network.run_for(TARGET * 10);
     network.assert_gapless(1);
     let node = network.node(peer(1));
-    assert!(
-        node.requests
-            .iter()
-            .all(|(_, request)| request.range.is_none())
-    );
-    assert_eq!(
-        node.requests.len(),
-        node.fetched.len(),
-        "an object was read twice"
-    );
-    assert!(
-        network.worst_delay(peer(1), 4) < 50 * MS,
-        "prefetching hides the CDN"
-    );
+    assert!(node.requests.iter().all(|(_, request)| request.range.is_none()));
+    assert_eq!(node.requests.len(), node.fetched.len(), "an object was read twice");
+    assert!(network.worst_delay(peer(1), 4) < 50 * MS, "prefetching hides the CDN");
 }
 
 #[test]
@@ -179,10 +161,7 @@ fn a_lost_parent_only_affects_its_stripe() {
         for id in (1..=12).map(peer).filter(|id| *id != victim) {
             assert_eq!(stalls(&network, id), 0, "{id}, moment {moment}");
             let worst = network.worst_delay(id, next - 1);
-            assert!(
-                worst < Duration::from_millis(2_500),
-                "{id}, moment {moment}: {worst:?}"
-            );
+            assert!(worst < Duration::from_millis(2_500), "{id}, moment {moment}: {worst:?}");
             let struck: BTreeSet<u64> = (0..4)
                 .filter(|stripe| {
                     let stripe = usize::try_from(*stripe).expect("small");
@@ -191,10 +170,7 @@ fn a_lost_parent_only_affects_its_stripe() {
                 })
                 .collect();
             let read = stripes_read(&network, id, 4, killed);
-            assert!(
-                read.is_subset(&struck),
-                "{id} reads {read:?}, lost {struck:?}"
-            );
+            assert!(read.is_subset(&struck), "{id} reads {read:?}, lost {struck:?}");
             for (stripe, track) in
                 (0_usize..).zip(network.node(id).engine.snapshot(network.now).tracks)
             {
@@ -231,14 +207,8 @@ fn descriptors_arrive_while_one_parent_is_left() {
         assert!(network.worst_delay(peer(5), next + 1) < Duration::from_millis(900));
     }
     let node = network.node(peer(5));
-    assert!(
-        node.player.unverified.is_empty(),
-        "nothing was played unverified"
-    );
-    assert!(
-        node.feed_opened > opened,
-        "who reads from the CDN hears the signer as well"
-    );
+    assert!(node.player.unverified.is_empty(), "nothing was played unverified");
+    assert!(node.feed_opened > opened, "who reads from the CDN hears the signer as well");
 }
 
 #[test]
@@ -257,10 +227,7 @@ fn without_a_standby_only_the_lost_stripe_comes_from_the_cdn() {
     network.run_for(TARGET * 8);
     network.assert_gapless(1);
     assert_eq!(stalls(&network, peer(5)), 0);
-    assert_eq!(
-        stripes_read(&network, peer(5), 4, since),
-        BTreeSet::from([2])
-    );
+    assert_eq!(stripes_read(&network, peer(5), 4, since), BTreeSet::from([2]));
 }
 
 #[test]
@@ -279,15 +246,9 @@ fn an_answer_that_is_whole_although_a_part_was_asked_for_is_used_whole() {
     network.assert_gapless(1);
     let segments = network.origin.next_sequence() - first;
     let requests = u64::try_from(network.requests_since(peer(1), since)).expect("few");
-    assert!(
-        requests <= segments + 2,
-        "{requests} requests for {segments} segments"
-    );
+    assert!(requests <= segments + 2, "{requests} requests for {segments} segments");
     let taken = counters(&network) - before;
-    assert!(
-        taken < (segments + 2) * (SEGMENT as u64 + 7_000),
-        "{taken} bytes"
-    );
+    assert!(taken < (segments + 2) * (SEGMENT as u64 + 7_000), "{taken} bytes");
     assert_eq!(stalls(&network, peer(1)), 0);
 }
 
@@ -302,10 +263,8 @@ fn uploads_below_the_bitrate_carry_the_stream_together() {
     let tree = |stripe: u64| {
         let own = [1 + stripe * 2, 2 + stripe * 2];
         let others: Vec<u64> = (1..=8).filter(|id| !own.contains(id)).collect();
-        let mut tree: Vec<Edge> = vec![
-            (peer(own[0]), Source::Cdn, None),
-            (peer(own[1]), Source::Cdn, None),
-        ];
+        let mut tree: Vec<Edge> =
+            vec![(peer(own[0]), Source::Cdn, None), (peer(own[1]), Source::Cdn, None)];
         for (place, id) in others.into_iter().enumerate() {
             tree.push((peer(id), from(own[place % 2]), Some(Source::Cdn)));
         }
@@ -328,14 +287,8 @@ fn uploads_below_the_bitrate_carry_the_stream_together() {
         let own = BTreeSet::from([(id - 1) / 2]);
         assert_eq!(stripes_read(&network, peer(id), 4, since), own, "peer {id}");
         let rate = (sent(&network, id) - before) as f64 * 8.0 / seconds;
-        assert!(
-            rate > 1_300_000.0,
-            "peer {id} serves three with a quarter each: {rate}"
-        );
-        assert!(
-            rate < upload as f64 * 0.93,
-            "one budget for all children: {rate}"
-        );
+        assert!(rate > 1_300_000.0, "peer {id} serves three with a quarter each: {rate}");
+        assert!(rate < upload as f64 * 0.93, "one budget for all children: {rate}");
     }
 }
 
@@ -343,14 +296,8 @@ fn uploads_below_the_bitrate_carry_the_stream_together() {
 fn two_peers_may_take_different_stripes_from_each_other() {
     let mut network = network(2, 30 * MBIT, SEGMENT);
     let trees = [
-        vec![
-            (peer(1), Source::Cdn, None),
-            (peer(2), from(1), Some(Source::Cdn)),
-        ],
-        vec![
-            (peer(2), Source::Cdn, None),
-            (peer(1), from(2), Some(Source::Cdn)),
-        ],
+        vec![(peer(1), Source::Cdn, None), (peer(2), from(1), Some(Source::Cdn))],
+        vec![(peer(2), Source::Cdn, None), (peer(1), from(2), Some(Source::Cdn))],
     ];
     network.plant_striped(&trees, false);
     network.run_for(TARGET * 6);
@@ -392,10 +339,7 @@ fn a_statement_goes_once_to_a_child_that_takes_all_stripes_from_one_parent() {
     let statements = |stripes| {
         let mut network = network(2, 30 * MBIT, SEGMENT);
         network.stripes = stripes;
-        network.plant(&[
-            (peer(1), Source::Cdn, None),
-            (peer(2), from(1), Some(Source::Cdn)),
-        ]);
+        network.plant(&[(peer(1), Source::Cdn, None), (peer(2), from(1), Some(Source::Cdn))]);
         network.run_for(TARGET * 8);
         let before = network.statements;
         network.run_for(TARGET * 8);
@@ -489,15 +433,9 @@ fn a_change_of_stripes_does_not_hide_a_lost_parent() {
 fn a_stripe_that_is_not_named_comes_from_the_cdn() {
     let mut network = network(2, 30 * MBIT, SEGMENT);
     let nowhere = Place::default();
-    let served = Place {
-        source: Some(Source::Cdn),
-        standby: None,
-        children: vec![(peer(2), false)],
-    };
-    let fed = Place {
-        source: Some(from(1)),
-        ..Place::default()
-    };
+    let served =
+        Place { source: Some(Source::Cdn), standby: None, children: vec![(peer(2), false)] };
+    let fed = Place { source: Some(from(1)), ..Place::default() };
     network.assign_striped(peer(1), &[served, nowhere.clone()], false);
     network.assign_striped(peer(2), &[fed, nowhere], false);
     network.run_for(TARGET * 12);

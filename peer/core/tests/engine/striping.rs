@@ -17,11 +17,7 @@ fn name(name: &str) -> TrackName {
 }
 
 fn draft(stripes: Option<u32>) -> plan::PolicyDraft {
-    plan::PolicyDraft {
-        stripes,
-        learn_upload: Some(false),
-        ..plan::PolicyDraft::default()
-    }
+    plan::PolicyDraft { stripes, learn_upload: Some(false), ..plan::PolicyDraft::default() }
 }
 
 /// Creates a world in which viewers of parts with these uplinks join.
@@ -59,10 +55,7 @@ fn counters(world: &World, id: u64) -> Counters {
 
 fn stripes(world: &World) -> usize {
     let rows = world.tree();
-    rows.iter()
-        .map(|row| usize::from(row.stripe) + 1)
-        .max()
-        .unwrap_or(0)
+    rows.iter().map(|row| usize::from(row.stripe) + 1).max().unwrap_or(0)
 }
 
 #[test]
@@ -78,10 +71,7 @@ fn narrow_uplinks_carry_one_copy_to_all_viewers() {
         let before = from_cdn(&world);
         world.run(TARGET * 15);
         let copies = (from_cdn(&world) - before) * 100 / (PART as u64 * 4 * 15);
-        assert!(
-            copies <= 110,
-            "{copies} % of the stream at {upload_bps} bit/s"
-        );
+        assert!(copies <= 110, "{copies} % of the stream at {upload_bps} bit/s");
         let depth = world.tree().iter().map(|row| row.depth).max();
         assert!(depth <= Some(5), "{depth:?} at {upload_bps} bit/s");
     }
@@ -98,10 +88,7 @@ fn another_number_of_stripes_neither_stops_viewers_nor_sends_them_much_twice() {
         world.run(TARGET);
         for (id, before) in (1..).zip(before) {
             let twice = counters(&world, id).duplicate_bytes - before.duplicate_bytes;
-            assert!(
-                twice <= 2 * PART as u64,
-                "peer {id}, {number} stripes: {twice} bytes"
-            );
+            assert!(twice <= 2 * PART as u64, "peer {id}, {number} stripes: {twice} bytes");
         }
         world.run(TARGET * 8);
         assert_eq!(stripes(&world), number as usize);

@@ -26,11 +26,7 @@ pub(super) fn chain(count: u64, upload_bps: u64, segment_bytes: usize) -> Networ
     let mut network = network(count, upload_bps, segment_bytes);
     let tree: Vec<_> = (1..=count)
         .map(|id| {
-            let source = if id == 1 {
-                Source::Cdn
-            } else {
-                from(peer(id - 1))
-            };
+            let source = if id == 1 { Source::Cdn } else { from(peer(id - 1)) };
             (peer(id), source, Some(Source::Cdn))
         })
         .collect();
@@ -43,11 +39,7 @@ pub(super) fn chain(count: u64, upload_bps: u64, segment_bytes: usize) -> Networ
 pub(super) fn tree() -> Network {
     let mut network = network(12, 30 * MBIT, 150_000);
     let edge = |id: u64, source: u64, standby: Option<u64>| {
-        (
-            peer(id),
-            from(peer(source)),
-            standby.map_or(Some(Source::Cdn), |s| Some(from(peer(s)))),
-        )
+        (peer(id), from(peer(source)), standby.map_or(Some(Source::Cdn), |s| Some(from(peer(s)))))
     };
     network.plant(&[
         (peer(1), Source::Cdn, None),
@@ -73,16 +65,9 @@ fn a_lone_root_plays_without_a_gap_and_reads_each_object_once() {
     network.run_for(TARGET * 15);
     network.assert_gapless(1);
     let node = network.node(peer(1));
-    assert_eq!(
-        node.requests.len(),
-        node.fetched.len(),
-        "an object was read twice"
-    );
+    assert_eq!(node.requests.len(), node.fetched.len(), "an object was read twice");
     assert_eq!(node.engine.snapshot(network.now).playout.stalls, 0);
-    assert!(
-        network.worst_delay(peer(1), 4) < 50 * MS,
-        "prefetching hides the CDN"
-    );
+    assert!(network.worst_delay(peer(1), 4) < 50 * MS, "prefetching hides the CDN");
 }
 
 #[test]
@@ -92,20 +77,13 @@ fn a_chain_of_eight_flows_with_one_root_on_slow_uplinks() {
     network.assert_gapless(2);
     for id in 1..=8 {
         let node = network.node(peer(id));
-        assert_eq!(
-            node.engine.snapshot(network.now).playout.stalls,
-            0,
-            "peer {id}"
-        );
+        assert_eq!(node.engine.snapshot(network.now).playout.stalls, 0, "peer {id}");
         if id > 1 {
             assert!(node.fetched.len() <= 3, "peer {id} took {:?}", node.fetched);
             assert_eq!(network.requests_since(peer(id), TARGET * 6), 0, "peer {id}");
         }
     }
-    let (first, last) = (
-        network.worst_delay(peer(1), 6),
-        network.worst_delay(peer(8), 6),
-    );
+    let (first, last) = (network.worst_delay(peer(1), 6), network.worst_delay(peer(8), 6));
     assert!(last - first < Duration::from_secs(4), "{first:?} {last:?}");
     // Chunks are relayed before their segment is complete. The delay is therefore far less than
     // eight times the transfer time of a segment (1.1 s).
@@ -135,15 +113,8 @@ fn a_tree_of_twelve_flows_and_only_the_root_touches_the_cdn() {
         assert_eq!(network.requests_since(peer(id), TARGET * 6), 0, "peer {id}");
         let snapshot = node.engine.snapshot(network.now);
         assert_eq!(snapshot.counters.duplicate_bytes, 0, "peer {id}");
-        let last = node
-            .reports
-            .last()
-            .map(|(_, report)| (Some(report.source), report.state));
-        assert_eq!(
-            last,
-            Some((snapshot.tracks[0].source, SourceState::Flowing)),
-            "peer {id}"
-        );
+        let last = node.reports.last().map(|(_, report)| (Some(report.source), report.state));
+        assert_eq!(last, Some((snapshot.tracks[0].source, SourceState::Flowing)), "peer {id}");
     }
 }
 
@@ -166,11 +137,7 @@ fn a_deep_tree_on_slow_uplinks_paces_and_does_not_run_to_the_cdn() {
         let snapshot = network.node(peer(id)).engine.snapshot(network.now);
         assert_eq!(snapshot.playout.stalls, 0, "peer {id}");
         // The first objects may arrive both from the CDN and from the parent.
-        assert!(
-            snapshot.counters.duplicate_bytes < 400_000,
-            "{id}: {:?}",
-            snapshot.counters
-        );
+        assert!(snapshot.counters.duplicate_bytes < 400_000, "{id}: {:?}", snapshot.counters);
     }
 }
 
@@ -194,11 +161,7 @@ fn a_killed_interior_peer_is_replaced_by_the_standby_in_time() {
             assert_eq!(snapshot.playout.stalls, 0, "peer {id}");
         }
         for id in [11, 12, 7, 8, 9, 10, 3, 4] {
-            assert_eq!(
-                network.requests_since(peer(id), killed),
-                0,
-                "peer {id} is no orphan head"
-            );
+            assert_eq!(network.requests_since(peer(id), killed), 0, "peer {id} is no orphan head");
         }
         for id in [5, 6] {
             let node = network.node(peer(id));
@@ -207,10 +170,7 @@ fn a_killed_interior_peer_is_replaced_by_the_standby_in_time() {
                 .iter()
                 .any(|(_, peer, state)| *peer == PeerId(2) && *state == LinkState::Dead);
             assert!(dead, "peer {id} reports its dead parent");
-            let last = node
-                .reports
-                .last()
-                .map(|(_, report)| (report.source, report.state));
+            let last = node.reports.last().map(|(_, report)| (report.source, report.state));
             assert_eq!(last, Some((from(peer(3)), SourceState::Flowing)));
         }
     }
@@ -248,15 +208,10 @@ fn standbys_that_lack_the_same_do_not_keep_the_parent_from_bringing_it() {
             assert_eq!(network.requests_since(peer(id), killed), 0, "peer {id}");
         }
         for id in [4, 5, 8, 9, 10, 11] {
-            let late = network
-                .worst_delay(peer(id), next - 1)
-                .saturating_sub(usual);
+            let late = network.worst_delay(peer(id), next - 1).saturating_sub(usual);
             // It takes a second to detect the loss. The chunks then pass two hops with busy
             // uplinks.
-            assert!(
-                late < Duration::from_millis(2_500),
-                "peer {id}, moment {moment}: {late:?}"
-            );
+            assert!(late < Duration::from_millis(2_500), "peer {id}, moment {moment}: {late:?}");
         }
     }
 }
@@ -272,10 +227,7 @@ fn an_orphan_head_without_a_standby_takes_over_from_the_cdn_and_its_subtree_wait
         network.assert_gapless(1);
         for id in 3..=6 {
             let worst = network.worst_delay(peer(id), next - 1);
-            assert!(
-                worst < Duration::from_millis(1_600),
-                "peer {id}, moment {moment}: {worst:?}"
-            );
+            assert!(worst < Duration::from_millis(1_600), "peer {id}, moment {moment}: {worst:?}");
             if id > 3 {
                 assert_eq!(network.requests_since(peer(id), killed), 0, "peer {id}");
             }
@@ -297,10 +249,7 @@ fn a_corrupting_parent_is_separated_and_no_bad_byte_is_played_or_relayed() {
             *peer == PeerId(2) && *state == LinkState::Corrupt && *at >= since
         });
         assert!(named, "peer {id} names the offender");
-        assert!(
-            !network.is_linked(peer(id), peer(2)),
-            "the pair is separated"
-        );
+        assert!(!network.is_linked(peer(id), peer(2)), "the pair is separated");
         assert_eq!(node.engine.snapshot(network.now).counters.corrupt_chunks, 1);
     }
 }
@@ -333,13 +282,7 @@ fn a_child_moves_to_another_parent_without_a_gap() {
         peer(4),
         from(peer(1)),
         Some(Source::Cdn),
-        &[
-            (peer(9), false),
-            (peer(10), false),
-            (peer(6), false),
-            (peer(7), true),
-            (peer(8), true),
-        ],
+        &[(peer(9), false), (peer(10), false), (peer(6), false), (peer(7), true), (peer(8), true)],
         false,
     );
     network.assign(peer(6), from(peer(4)), Some(from(peer(3))), &[], true);
@@ -355,10 +298,7 @@ fn a_child_moves_to_another_parent_without_a_gap() {
     assert!(!network.is_linked(peer(6), peer(2)));
     assert_eq!(network.requests_since(peer(6), since), 0);
     let node = network.node(peer(6));
-    let last = node
-        .reports
-        .last()
-        .map(|(_, report)| (report.source, report.state));
+    let last = node.reports.last().map(|(_, report)| (report.source, report.state));
     assert_eq!(last, Some((from(peer(4)), SourceState::Flowing)));
     assert!(network.worst_delay(peer(6), 6) < 250 * MS);
     assert_eq!(Some(node.acknowledged), node.engine.held().generation);
@@ -367,9 +307,7 @@ fn a_child_moves_to_another_parent_without_a_gap() {
 /// Returns the source and state that a peer last reported.
 fn reported(network: &Network, id: PeerId) -> Option<(Source, SourceState)> {
     let reports = &network.node(id).reports;
-    reports
-        .last()
-        .map(|(_, report)| (report.source, report.state))
+    reports.last().map(|(_, report)| (report.source, report.state))
 }
 
 #[test]
@@ -425,15 +363,9 @@ fn a_parent_that_is_too_slow_is_helped_out_and_reported() {
     let node = network.node(peer(3));
     let snapshot = node.engine.snapshot(network.now);
     assert_eq!(snapshot.playout.stalls, 0);
-    assert!(
-        snapshot.counters.bytes_from_standby > 1_000_000,
-        "{:?}",
-        snapshot.counters
-    );
-    let late = node
-        .link_reports
-        .iter()
-        .any(|(_, id, state)| (*id, *state) == (peer(4), LinkState::Late));
+    assert!(snapshot.counters.bytes_from_standby > 1_000_000, "{:?}", snapshot.counters);
+    let late =
+        node.link_reports.iter().any(|(_, id, state)| (*id, *state) == (peer(4), LinkState::Late));
     assert!(late, "{:?}", node.link_reports);
 }
 
@@ -491,15 +423,7 @@ fn playback_recovers_with_the_cdn() {
         network.run_for(TARGET * 5);
         network.assert_gapless(1);
         for id in 1..=3 {
-            assert_eq!(
-                network
-                    .node(peer(id))
-                    .engine
-                    .snapshot(network.now)
-                    .playout
-                    .stalls,
-                0
-            );
+            assert_eq!(network.node(peer(id)).engine.snapshot(network.now).playout.stalls, 0);
         }
     }
 }
@@ -517,20 +441,12 @@ fn unsigned_bytes_of_the_cdn_are_played_and_not_relayed() {
     network.run_for(TARGET * 5);
     network.assert_gapless(1);
     let snapshot = network.node(peer(1)).engine.snapshot(network.now);
-    assert!(
-        snapshot.counters.origin_mismatches >= 2,
-        "{:?}",
-        snapshot.counters
-    );
+    assert!(snapshot.counters.origin_mismatches >= 2, "{:?}", snapshot.counters);
     for id in 1..=2 {
         let node = network.node(peer(id));
         assert!(node.player.unverified.len() >= 2, "peer {id}");
         assert_eq!(node.engine.snapshot(network.now).counters.corrupt_chunks, 0);
-        assert!(
-            node.link_reports
-                .iter()
-                .all(|(_, _, state)| *state == LinkState::Up)
-        );
+        assert!(node.link_reports.iter().all(|(_, _, state)| *state == LinkState::Up));
     }
 }
 

@@ -58,16 +58,8 @@ fn object(value: &Value) -> ObjectKey {
 }
 
 fn run(range: &Value) -> ChunkRun {
-    let value = |i: usize| {
-        range[i]
-            .as_u64()
-            .and_then(|n| u32::try_from(n).ok())
-            .expect("a number")
-    };
-    ChunkRun {
-        first: ChunkIndex(value(0)),
-        count: value(1),
-    }
+    let value = |i: usize| range[i].as_u64().and_then(|n| u32::try_from(n).ok()).expect("a number");
+    ChunkRun { first: ChunkIndex(value(0)), count: value(1) }
 }
 
 fn frame(value: &Value) -> Frame {
@@ -114,9 +106,7 @@ fn frame(value: &Value) -> Frame {
             object: object(&value["object"]),
             ranges: list(value, "ranges").iter().map(run).collect(),
         },
-        "unavailable" => Frame::Unavailable {
-            object: object(&value["object"]),
-        },
+        "unavailable" => Frame::Unavailable { object: object(&value["object"]) },
         "upstream" => Frame::Upstream {
             track: TrackIndex(number(value, "track")),
             stripe: number(value, "stripe"),
@@ -124,9 +114,7 @@ fn frame(value: &Value) -> Frame {
             expected_ms: number(value, "expected_ms"),
             depth: Depth::new(number(value, "depth")),
         },
-        "bye" => Frame::Bye {
-            reason: text(value, "reason"),
-        },
+        "bye" => Frame::Bye { reason: text(value, "reason") },
         other => panic!("frame type {other}"),
     }
 }
@@ -136,11 +124,7 @@ fn valid_frames_are_decoded_and_encoded_again() {
     let vectors = vectors();
     for vector in list(&vectors, "valid") {
         let (name, expected) = (text(vector, "name"), frame(&vector["frame"]));
-        assert_eq!(
-            Frame::decode(message(vector)),
-            Ok(expected.clone()),
-            "{name}"
-        );
+        assert_eq!(Frame::decode(message(vector)), Ok(expected.clone()), "{name}");
         assert_eq!(expected.encode().to_bytes(), message(vector), "{name}");
     }
 }
@@ -168,10 +152,6 @@ fn pings_are_read_and_written() {
         assert_eq!(ping.encode()[..], message(vector)[..]);
     }
     for vector in list(&vectors["pings"], "invalid") {
-        assert!(
-            Ping::decode(&message(vector)).is_err(),
-            "{}",
-            text(vector, "name")
-        );
+        assert!(Ping::decode(&message(vector)).is_err(), "{}", text(vector, "name"));
     }
 }

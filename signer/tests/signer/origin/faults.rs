@@ -14,24 +14,15 @@ async fn redirects_are_followed_and_resolved_against_but_not_forever() {
     let mut live = Live::new(&origin, "/real/");
     live.publish([1]);
     origin.put("/entry.m3u8", Resource::Redirect("/hop.m3u8".to_owned()));
-    origin.put(
-        "/hop.m3u8",
-        Resource::Redirect("/real/index.m3u8".to_owned()),
-    );
+    origin.put("/hop.m3u8", Resource::Redirect("/real/index.m3u8".to_owned()));
     let signer = start(origin.url("/entry.m3u8"));
     let mut reader = Reader::new(&signer);
     reader.until_segment(0, 1).await;
-    let uri = segments(&reader.events)
-        .next()
-        .map(|descriptor| descriptor.uri.clone());
+    let uri = segments(&reader.events).next().map(|descriptor| descriptor.uri.clone());
     assert_eq!(uri, Some(origin.url("/real/seg1.ts")));
     origin.put("/loop.m3u8", Resource::Redirect("/loop.m3u8".to_owned()));
     let lost = start(origin.url("/loop.m3u8"));
-    assert!(
-        until_state(&lost, OriginState::Unreachable)
-            .await
-            .contains("redirects")
-    );
+    assert!(until_state(&lost, OriginState::Unreachable).await.contains("redirects"));
 }
 
 #[tokio::test]
@@ -102,11 +93,7 @@ async fn errors_and_invalid_data_are_reported_until_they_end() {
     let faults = [
         (Resource::Status(404), OriginState::Unreachable, "HTTP 404"),
         (Resource::Status(503), OriginState::Unreachable, "HTTP 503"),
-        (
-            Resource::Bytes("<html>".into()),
-            OriginState::Invalid,
-            "#EXTM3U",
-        ),
+        (Resource::Bytes("<html>".into()), OriginState::Invalid, "#EXTM3U"),
         (
             Resource::Bytes("#EXTM3U\n#EXT-X-TARGETDURATION:1\nx.ts\n".into()),
             OriginState::Invalid,
@@ -133,21 +120,14 @@ async fn an_origin_that_is_not_there_yet_is_waited_for() {
     let origin = Origin::start().await;
     let mut live = Live::new(&origin, "/live/");
     let signer = start(live.url());
-    assert_eq!(
-        until_state(&signer, OriginState::Unreachable).await,
-        "HTTP 404"
-    );
+    assert_eq!(until_state(&signer, OriginState::Unreachable).await, "HTTP 404");
     live.publish([1]);
     let mut reader = Reader::new(&signer);
     reader.until_segment(0, 1).await;
     until_state(&signer, OriginState::Live).await;
     let (_refusing, nowhere) = refusing_port();
     let nowhere = start(format!("{nowhere}/index.m3u8"));
-    assert!(
-        until_state(&nowhere, OriginState::Unreachable)
-            .await
-            .contains("cannot connect")
-    );
+    assert!(until_state(&nowhere, OriginState::Unreachable).await.contains("cannot connect"));
 }
 
 #[tokio::test]
@@ -194,10 +174,7 @@ async fn segments_wait_for_their_init_section() {
     );
     live.publish([8]);
     let (before, segment) = (origin.hits(late), live.segment_path(8));
-    wait_for("segment 8 is read", || {
-        (origin.hits(&segment) == 1).then_some(())
-    })
-    .await;
+    wait_for("segment 8 is read", || (origin.hits(&segment) == 1).then_some(())).await;
     requests(before + 1).await;
     origin.put_text(late, "another init section");
     reader.until_segment(0, 8).await;
@@ -253,23 +230,16 @@ async fn an_object_beyond_the_limit_is_refused_at_once() {
 
 #[test]
 fn invalid_origins_are_refused() {
-    for uri in [
-        "",
-        "origin.example/live",
-        "ftp://origin.example/live",
-        "file:///etc/passwd",
-        "http://",
-    ] {
+    for uri in
+        ["", "origin.example/live", "ftp://origin.example/live", "file:///etc/passwd", "http://"]
+    {
         let config = SignerConfig {
             origin: espalier_signer::Origin::open(uri),
             key: key(),
             state: SignerState::default(),
             client: espalier_signer::OriginClient::new(None).expect("a client"),
         };
-        assert!(
-            matches!(Signer::start(config), Err(StartError::Origin(_))),
-            "{uri}"
-        );
+        assert!(matches!(Signer::start(config), Err(StartError::Origin(_))), "{uri}");
     }
 }
 
@@ -282,9 +252,7 @@ async fn a_changed_master_playlist_is_read_again_when_a_track_is_gone() {
     }
     let signer = start(origin.url("/cmaf/master.m3u8"));
     let mut reader = Reader::new(&signer);
-    reader
-        .until("three tracks", |events| segments(events).count() == 3)
-        .await;
+    reader.until("three tracks", |events| segments(events).count() == 3).await;
     let mut moved = Live::new(&origin, "/cmaf/elsewhere/");
     moved.publish([5]);
     origin.put_text(
@@ -293,15 +261,11 @@ async fn a_changed_master_playlist_is_read_again_when_a_track_is_gone() {
          #EXT-X-STREAM-INF:BANDWIDTH=2\nelsewhere/index.m3u8\n",
     );
     origin.put("/cmaf/hi/index.m3u8", Resource::Status(410));
-    let master = wait_for("another master header", || {
-        signer.master().filter(|master| master.revision == 2)
-    })
-    .await;
-    let names: Vec<(u32, &str)> = master
-        .tracks
-        .iter()
-        .map(|track| (track.index.0, track.name.as_str()))
-        .collect();
+    let master =
+        wait_for("another master header", || signer.master().filter(|master| master.revision == 2))
+            .await;
+    let names: Vec<(u32, &str)> =
+        master.tracks.iter().map(|track| (track.index.0, track.name.as_str())).collect();
     assert_eq!(names, [(1, "v1"), (3, "v2")]);
     reader
         .until("a segment of the new track", |events| {

@@ -26,10 +26,7 @@ async fn an_init_section_is_read_until_it_has_a_whole_movie() {
         let signer = start(live.url());
         let mut reader = Reader::new(&signer);
         let problem = until_state(&signer, OriginState::Unreachable).await;
-        assert_eq!(
-            problem,
-            "the init section of segment 1: the file is incomplete"
-        );
+        assert_eq!(problem, "the init section of segment 1: the file is incomplete");
         origin.put("/live/init.mp4", Resource::Bytes(whole.clone()));
         reader.until_segment(0, 3).await;
         let inits = descriptors(&reader.events).filter(|it| it.key.kind == ObjectKind::Init);
@@ -66,10 +63,7 @@ async fn nothing_is_requested_before_the_time_in_retry_after() {
     reader.until_segment(0, 1).await;
     origin.put(&live.path(), Resource::TooMany { retry_after: 6 });
     let problem = until_state(&signer, OriginState::Unreachable).await;
-    assert_eq!(
-        problem,
-        "HTTP 429: the origin limits the number of requests"
-    );
+    assert_eq!(problem, "HTTP 429: the origin limits the number of requests");
     let refused = origin.log().len();
     live.publish([2]);
     reader.until_segment(0, 2).await;
@@ -113,8 +107,5 @@ async fn the_track_continues_when_a_master_playlist_comes_and_goes() {
     reader.until_segment(2, 4).await;
     assert!(segments(&reader.events).all(|it| it.key.track.0 == 0));
     let master = signer.master().expect("a master header");
-    assert_eq!(
-        (master.revision, master.tracks[0].name.as_str()),
-        (3, "main")
-    );
+    assert_eq!((master.revision, master.tracks[0].name.as_str()), (3, "main"));
 }

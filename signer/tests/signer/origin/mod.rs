@@ -48,10 +48,7 @@ fn cmaf(origin: &Origin) -> Vec<Live> {
     );
     let track = |name: &str| {
         let folder = format!("/cmaf/{name}/");
-        origin.put(
-            &format!("{folder}init.mp4"),
-            Resource::Bytes(whole_init(name)),
-        );
+        origin.put(&format!("{folder}init.mp4"), Resource::Bytes(whole_init(name)));
         let mut live = Live::new(origin, &folder);
         live.head += "#EXT-X-MAP:URI=\"init.mp4\"\n";
         live

@@ -29,10 +29,7 @@ async fn a_restarted_numbering_is_a_new_epoch() {
         .snapshot()
         .iter()
         .filter_map(|statement| {
-            statement
-                .statement()
-                .as_object()
-                .map(|descriptor| descriptor.key.epoch)
+            statement.statement().as_object().map(|descriptor| descriptor.key.epoch)
         })
         .collect();
     assert_eq!(epochs, [1, 1]);
@@ -98,20 +95,13 @@ async fn the_end_of_the_stream_is_published_and_withdrawn() {
     reader.until_segment(0, 2).await;
     live.end();
     reader
-        .until("the end", |events| {
-            headers(events).any(|header| header.end_sequence == Some(2))
-        })
+        .until("the end", |events| headers(events).any(|header| header.end_sequence == Some(2)))
         .await;
     until_state(&signer, OriginState::Ended).await;
     live.ended = false;
     live.publish([3]);
     reader.until_segment(0, 3).await;
-    assert_eq!(
-        headers(&reader.events)
-            .last()
-            .map(|header| header.end_sequence),
-        Some(None)
-    );
+    assert_eq!(headers(&reader.events).last().map(|header| header.end_sequence), Some(None));
 }
 
 #[tokio::test]
@@ -143,10 +133,7 @@ async fn a_restarted_signer_continues_with_equal_bytes() {
     let newest =
         |events: &[FeedEvent]| segments(events).filter(|d| d.key.sequence == 7).count() == 3;
     reader.until("three tracks", newest).await;
-    let before: Vec<_> = reader
-        .statements()
-        .map(|signed| signed.encoded().clone())
-        .collect();
+    let before: Vec<_> = reader.statements().map(|signed| signed.encoded().clone()).collect();
     first.shutdown().await;
     let state = first.watch_state().borrow().clone();
     let json = serde_json::to_vec(&state).expect("JSON");

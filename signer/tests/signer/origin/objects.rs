@@ -32,26 +32,14 @@ async fn a_media_playlist_is_signed_object_by_object() {
         }
     }
     let master = signer.master().expect("a master header");
-    assert_eq!(
-        (master.tracks.len(), master.tracks[0].name.as_str()),
-        (1, "main")
-    );
+    assert_eq!((master.tracks.len(), master.tracks[0].name.as_str()), (1, "main"));
     assert!(master.playlist.is_empty());
-    assert_eq!(
-        headers(&reader.events)
-            .next()
-            .map(|header| header.window_segments),
-        Some(4)
-    );
+    assert_eq!(headers(&reader.events).next().map(|header| header.window_segments), Some(4));
     let status = signer.status();
     assert_eq!(status.origin.state, OriginState::Live);
     assert_eq!(status.tracks[0].newest_sequence, Some(14));
     assert_eq!(status.tracks[0].target_duration, Duration::from_secs(1));
-    assert!(
-        status.tracks[0].rate_bps > 8 * 70_000,
-        "{:?}",
-        status.tracks
-    );
+    assert!(status.tracks[0].rate_bps > 8 * 70_000, "{:?}", status.tracks);
     // The first new segments are read twice, and one of them once more in a trial.
     let reads = [10, 11, 12, 13, 14].map(|number| origin.hits(&live.segment_path(number)));
     assert_eq!(reads, [1, 1, 1, 3, 2]);
@@ -85,16 +73,10 @@ async fn statements_leave_in_order_though_a_download_is_slow() {
     let mut live = Live::new(&origin, "/live/");
     let gate = Arc::new(Semaphore::new(0));
     live.publish([1, 2, 3]);
-    origin.put(
-        "/live/seg2.ts",
-        Resource::Gated(live.segment_bytes(2), Arc::clone(&gate)),
-    );
+    origin.put("/live/seg2.ts", Resource::Gated(live.segment_bytes(2), Arc::clone(&gate)));
     let signer = start(live.url());
     let mut reader = Reader::new(&signer);
-    wait_for("segment 3 read", || {
-        (origin.hits("/live/seg3.ts") == 1).then_some(())
-    })
-    .await;
+    wait_for("segment 3 read", || (origin.hits("/live/seg3.ts") == 1).then_some(())).await;
     reader.until_segment(0, 1).await;
     assert_eq!(reader.segment_numbers(0), [1]);
     gate.add_permits(1);
@@ -106,15 +88,9 @@ async fn statements_leave_in_order_though_a_download_is_slow() {
 async fn byte_ranges_are_objects_of_their_own() {
     for whole in [false, true] {
         let origin = Origin::start().await;
-        let bytes: Bytes = (0..200_000u32)
-            .map(|i| (i % 251) as u8)
-            .collect::<Vec<_>>()
-            .into();
-        let all = if whole {
-            Resource::Whole(bytes.clone())
-        } else {
-            Resource::Bytes(bytes.clone())
-        };
+        let bytes: Bytes = (0..200_000u32).map(|i| (i % 251) as u8).collect::<Vec<_>>().into();
+        let all =
+            if whole { Resource::Whole(bytes.clone()) } else { Resource::Bytes(bytes.clone()) };
         origin.put("/live/all.mp4", all);
         origin.put_text(
             "/live/index.m3u8",
@@ -128,15 +104,9 @@ async fn byte_ranges_are_objects_of_their_own() {
         let objects: Vec<_> = descriptors(&reader.events).collect();
         let ranges: Vec<_> = objects.iter().filter_map(|d| d.byte_range).collect();
         let range = |offset, length| ByteRange { offset, length };
-        assert_eq!(
-            ranges,
-            [range(0, 500), range(500, 100_000), range(100_500, 99_000)]
-        );
+        assert_eq!(ranges, [range(0, 500), range(500, 100_000), range(100_500, 99_000)]);
         let first = &bytes[500..500 + espalier_media::CHUNK_SIZE];
-        assert_eq!(
-            objects[1].verify_chunk(espalier_media::ChunkIndex(0), first),
-            Ok(())
-        );
+        assert_eq!(objects[1].verify_chunk(espalier_media::ChunkIndex(0), first), Ok(()));
         // The init section and the newest segment are read twice.
         assert_eq!(origin.hits("/live/all.mp4"), 5);
     }
@@ -166,10 +136,7 @@ async fn encrypted_segments_are_untouched_and_keys_never_asked_for() {
     reader.until_segment(0, 1).await;
     let descriptor = segments(&reader.events).next().expect("a segment");
     let uri = origin.url("/live/key/1");
-    assert_eq!(
-        descriptor.key_lines,
-        [format!("#EXT-X-KEY:METHOD=AES-128,URI=\"{uri}\"")]
-    );
+    assert_eq!(descriptor.key_lines, [format!("#EXT-X-KEY:METHOD=AES-128,URI=\"{uri}\"")]);
     assert_eq!(descriptor.length, live.segment_bytes(1).len() as u64);
     assert_eq!(origin.hits("/live/key/1"), 0);
 }
@@ -187,9 +154,8 @@ async fn cues_and_late_date_ranges_arrive() {
     live.listed[0].1 += &format!("{date_range}\n");
     live.publish([2]);
     reader.until_segment(0, 2).await;
-    let lines: Vec<_> = segments(&reader.events)
-        .map(|descriptor| descriptor.lines.clone())
-        .collect();
+    let lines: Vec<_> =
+        segments(&reader.events).map(|descriptor| descriptor.lines.clone()).collect();
     assert_eq!(lines[0], ["#EXT-X-CUE-OUT:DURATION=30", "#EXTINF:1.000,"]);
     assert_eq!(lines[1], ["#EXTINF:1.000,"]);
     let last = headers(&reader.events).last().expect("a header");
@@ -206,12 +172,7 @@ async fn gaps_are_described_and_not_read() {
     let mut reader = Reader::new(&signer);
     reader.until_segment(0, 2).await;
     assert_eq!(origin.hits("/live/seg2.ts"), 0);
-    assert_eq!(
-        segments(&reader.events)
-            .last()
-            .map(|descriptor| descriptor.length),
-        Some(0)
-    );
+    assert_eq!(segments(&reader.events).last().map(|descriptor| descriptor.length), Some(0));
 }
 
 #[tokio::test]
@@ -225,29 +186,14 @@ async fn cmaf_with_renditions_and_init_sections() {
     let mut reader = Reader::new(&signer);
     reader
         .until("segment 6 of three tracks", |events| {
-            segments(events)
-                .filter(|descriptor| descriptor.key.sequence == 6)
-                .count()
-                == 3
+            segments(events).filter(|descriptor| descriptor.key.sequence == 6).count() == 3
         })
         .await;
     let master = signer.master().expect("a master header");
-    let names: Vec<&str> = master
-        .tracks
-        .iter()
-        .map(|track| track.name.as_str())
-        .collect();
+    let names: Vec<&str> = master.tracks.iter().map(|track| track.name.as_str()).collect();
     assert_eq!(names, ["v0", "v1", "a0"]);
-    assert!(
-        master.playlist.contains("URI=\"a0/index.m3u8\""),
-        "{}",
-        master.playlist
-    );
-    assert!(
-        master.playlist.contains("\nv0/index.m3u8\n"),
-        "{}",
-        master.playlist
-    );
+    assert!(master.playlist.contains("URI=\"a0/index.m3u8\""), "{}", master.playlist);
+    assert!(master.playlist.contains("\nv0/index.m3u8\n"), "{}", master.playlist);
     for track in &master.tracks {
         let keys: Vec<ObjectKey> = descriptors(&reader.events)
             .map(|descriptor| descriptor.key)

@@ -17,18 +17,11 @@ async fn polls_are_conditional_and_within_their_budget() {
     let mut reader = Reader::new(&signer);
     reader.until_segment(0, 2).await;
     until_state(&signer, OriginState::Frozen).await;
-    let polls: Vec<_> = origin
-        .log()
-        .into_iter()
-        .filter(|hit| hit.path == live.path())
-        .collect();
+    let polls: Vec<_> = origin.log().into_iter().filter(|hit| hit.path == live.path()).collect();
     assert!(polls.iter().all(|poll| poll.peer == "signer"));
     for start in &polls {
         let end = start.at + Duration::from_millis(1900);
-        let count = polls
-            .iter()
-            .filter(|poll| poll.at >= start.at && poll.at < end)
-            .count();
+        let count = polls.iter().filter(|poll| poll.at >= start.at && poll.at < end).count();
         assert!(count <= 5, "{count} polls in one target duration");
     }
 }
@@ -47,10 +40,7 @@ async fn an_origin_that_holds_requests_is_asked_for_the_next_segment() {
         live.publish([number]);
         reader.until_segment(0, number).await;
     }
-    let polls = origin
-        .log()
-        .into_iter()
-        .filter(|hit| hit.path == live.path());
+    let polls = origin.log().into_iter().filter(|hit| hit.path == live.path());
     let waited: Vec<_> = polls.map(|hit| hit.waits_for).collect();
     assert_eq!(waited, [None, Some(2), Some(3), Some(4), Some(5)]);
 }
@@ -70,10 +60,7 @@ async fn an_origin_that_does_not_hold_requests_is_asked_three_times() {
             let log = origin.log().into_iter();
             log.filter(|hit| hit.waits_for.is_some()).count()
         };
-        wait_for("three requests for what comes", || {
-            (directives() == 3).then_some(())
-        })
-        .await;
+        wait_for("three requests for what comes", || (directives() == 3).then_some(())).await;
         for number in [2, 3] {
             live.publish([number]);
             reader.until_segment(0, number).await;

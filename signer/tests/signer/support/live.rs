@@ -78,8 +78,7 @@ impl Live {
     /// Publishes a segment, with these lines before its `EXTINF`.
     pub(crate) fn publish_with(&mut self, number: u64, lines: &str) {
         let path = self.segment_path(number);
-        self.origin
-            .put(&path, Resource::Bytes(self.segment_bytes(number)));
+        self.origin.put(&path, Resource::Bytes(self.segment_bytes(number)));
         self.list(number, lines);
     }
 

@@ -31,26 +31,18 @@ pub(crate) struct Reader {
 impl Reader {
     /// Subscribes to the signer's feed.
     pub(crate) fn new(signer: &SignerHandle) -> Self {
-        Self {
-            subscription: signer.subscribe(true),
-            events: Vec::new(),
-        }
+        Self { subscription: signer.subscribe(true), events: Vec::new() }
     }
 
     /// Reads events until the condition holds.
     pub(crate) async fn until(&mut self, what: &str, condition: impl Fn(&[FeedEvent]) -> bool) {
         let reading = async {
             while !condition(&self.events) {
-                self.events
-                    .push(self.subscription.next().await.expect("the feed goes on"));
+                self.events.push(self.subscription.next().await.expect("the feed goes on"));
             }
         };
         let read = tokio::time::timeout(DEADLINE, reading).await;
-        assert!(
-            read.is_ok(),
-            "not in time: {what}; events: {:#?}",
-            self.events
-        );
+        assert!(read.is_ok(), "not in time: {what}; events: {:#?}", self.events);
     }
 
     /// Reads events until the descriptor of this segment arrives.

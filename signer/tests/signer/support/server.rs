@@ -80,9 +80,7 @@ impl Origin {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let shared = Arc::new(Shared::default());
-        let router = Router::new()
-            .fallback(answer)
-            .with_state(Arc::clone(&shared));
+        let router = Router::new().fallback(answer).with_state(Arc::clone(&shared));
         tokio::spawn(async move {
             axum::serve(listener, router).await.expect("the origin");
         });
@@ -102,10 +100,7 @@ impl Origin {
 
     /// Sets a text as the response to requests for a path.
     pub(crate) fn put_text(&self, path: &str, text: &str) {
-        self.put(
-            path,
-            Resource::Bytes(Bytes::copy_from_slice(text.as_bytes())),
-        );
+        self.put(path, Resource::Bytes(Bytes::copy_from_slice(text.as_bytes())));
     }
 
     /// Returns all answered requests so far.
@@ -168,11 +163,7 @@ async fn answer(State(shared): State<Arc<Shared>>, request: Request) -> Response
     }
     let response = respond(resource, request.headers()).await;
     let text = |name: &str| {
-        request
-            .headers()
-            .get(name)
-            .and_then(|value| value.to_str().ok())
-            .map(str::to_owned)
+        request.headers().get(name).and_then(|value| value.to_str().ok()).map(str::to_owned)
     };
     let hit = Hit {
         path,
@@ -213,9 +204,9 @@ fn without_known(text: &Bytes) -> Bytes {
 async fn respond(resource: Option<Resource>, headers: &HeaderMap) -> Response {
     match resource {
         None => StatusCode::NOT_FOUND.into_response(),
-        Some(Resource::Status(status)) => StatusCode::from_u16(status)
-            .expect("a status")
-            .into_response(),
+        Some(Resource::Status(status)) => {
+            StatusCode::from_u16(status).expect("a status").into_response()
+        }
         Some(Resource::TooMany { retry_after }) => {
             let wait = [(header::RETRY_AFTER, retry_after.to_string())];
             (StatusCode::TOO_MANY_REQUESTS, wait).into_response()
@@ -271,21 +262,12 @@ fn growing(bytes: watch::Receiver<Bytes>, headers: &HeaderMap) -> Response {
 }
 
 fn part(bytes: Bytes, headers: &HeaderMap) -> Response {
-    let etag = format!(
-        "\"{:x}\"",
-        bytes
-            .iter()
-            .fold(7u64, |h, b| h.wrapping_mul(31) ^ u64::from(*b))
-    );
-    if headers
-        .get(header::IF_NONE_MATCH)
-        .is_some_and(|asked| asked == etag.as_str())
-    {
+    let etag =
+        format!("\"{:x}\"", bytes.iter().fold(7u64, |h, b| h.wrapping_mul(31) ^ u64::from(*b)));
+    if headers.get(header::IF_NONE_MATCH).is_some_and(|asked| asked == etag.as_str()) {
         return StatusCode::NOT_MODIFIED.into_response();
     }
-    let range = headers
-        .get(header::RANGE)
-        .and_then(|range| range.to_str().ok());
+    let range = headers.get(header::RANGE).and_then(|range| range.to_str().ok());
     let Some(range) = range.and_then(|range| range.strip_prefix("bytes=")) else {
         return ([(header::ETAG, etag)], bytes).into_response();
     };

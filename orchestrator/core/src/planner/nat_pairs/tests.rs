@@ -75,11 +75,7 @@ fn outcomes_that_match_the_classes_are_not_stored() {
     assert_eq!(pairs.iter().count(), 1);
     observe(&mut pairs, here, there, &[true; 16], 300);
     assert_eq!(pairs.iter().count(), 0);
-    let forgotten = NatRecord {
-        one: here,
-        other: there,
-        seen: None,
-    };
+    let forgotten = NatRecord { one: here, other: there, seen: None };
     assert_eq!(pairs.take_changed(), [forgotten]);
 }
 

@@ -25,22 +25,13 @@ impl Planner {
     /// Returns the channel's replicated state as if all of the planner's decisions were in the log.
     pub fn records(&self) -> ShardState {
         let policy = self.forest.policy.clone();
-        let create = ShardOp::Create {
-            channel: channel(),
-            settings: settings(),
-            policy,
-        };
+        let create = ShardOp::Create { channel: channel(), settings: settings(), policy };
         let (channel, entry) = (channel(), self.entry());
         let mut shard = ShardState::default();
-        for (index, op) in [create, ShardOp::Decide { channel, entry }]
-            .into_iter()
-            .enumerate()
-        {
+        for (index, op) in [create, ShardOp::Decide { channel, entry }].into_iter().enumerate() {
             let index = index as u64;
-            let outcomes = shard.apply(
-                &ShardEntry::new(TERM, vec![op]),
-                LogPosition { term: TERM, index },
-            );
+            let outcomes =
+                shard.apply(&ShardEntry::new(TERM, vec![op]), LogPosition { term: TERM, index });
             let taken = outcomes.iter().all(|outcome| outcome.is_ok());
             assert!(taken, "invariant: what was planned can be recorded");
         }
@@ -76,12 +67,7 @@ impl Planner {
         for peer in peers {
             forest.set_session(peer, Session::Open);
         }
-        let mut planner = Self {
-            forest,
-            reported: Vec::new(),
-            now,
-            work: Work::default(),
-        };
+        let mut planner = Self { forest, reported: Vec::new(), now, work: Work::default() };
         planner.mark_reported();
         planner
     }
@@ -115,12 +101,7 @@ impl Planner {
             for node in forest.nodes_of(peer) {
                 let TreeKey { track, stripe } = forest.tree_of(node).key;
                 let edge = forest.edge_of(node);
-                entry.edges.push(DecidedEdgeChange {
-                    peer: id,
-                    track,
-                    stripe,
-                    edge,
-                });
+                entry.edges.push(DecidedEdgeChange { peer: id, track, stripe, edge });
             }
         }
         let separated = forest.pairs.iter();
@@ -154,9 +135,7 @@ impl Planner {
 }
 
 fn channel() -> ChannelId {
-    "planner"
-        .parse()
-        .expect("invariant: a channel's id has letters")
+    "planner".parse().expect("invariant: a channel's id has letters")
 }
 
 fn settings() -> ChannelSettings {

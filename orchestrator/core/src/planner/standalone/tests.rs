@@ -3,10 +3,7 @@ use espalier_protocol::TrackIndex;
 
 use crate::policy::PolicyDraft;
 
-const TREE: TreeId = TreeId {
-    track: TrackIndex(0),
-    stripe: 0,
-};
+const TREE: TreeId = TreeId { track: TrackIndex(0), stripe: 0 };
 
 fn planner() -> Planner {
     let track = TrackInfo {
@@ -27,11 +24,7 @@ fn planner() -> Planner {
 }
 
 fn newcomer(id: u64, upload_bps: u64) -> Newcomer {
-    let role = if upload_bps > 0 {
-        PeerRole::Contributor
-    } else {
-        PeerRole::Consumer
-    };
+    let role = if upload_bps > 0 { PeerRole::Contributor } else { PeerRole::Consumer };
     Newcomer {
         id: PeerId(id),
         role,
@@ -58,20 +51,14 @@ fn changes_contain_every_source_and_slots_are_reused() {
     assert!(sources.contains(&(root, Some(SourceSlot::Cdn))));
     assert!(sources.contains(&(child, Some(SourceSlot::Peer(root)))));
     assert_eq!(planner.children(root, TREE).collect::<Vec<_>>(), [child]);
-    assert_eq!(
-        (planner.depth(child, TREE), planner.root_count(TREE)),
-        (2, 1)
-    );
+    assert_eq!((planner.depth(child, TREE), planner.root_count(TREE)), (2, 1));
     assert_eq!(planner.levels(TREE), [0, 1, 1]);
 
     planner.leave(&[root], at(4));
     changes.clear();
     planner.take_changes(&mut changes);
     let moved = changes.iter().find(|change| change.peer == child).unwrap();
-    assert_eq!(
-        (moved.source, moved.planned),
-        (Some(SourceSlot::Cdn), false)
-    );
+    assert_eq!((moved.source, moved.planned), (Some(SourceSlot::Cdn), false));
     let left = |change: &EdgeChange| change.peer == root && change.source.is_none();
     assert!(changes.iter().any(left));
     assert_eq!(planner.join(newcomer(3, 0), at(5)), root);
@@ -105,10 +92,7 @@ struct TestRng(u64);
 
 impl TestRng {
     fn below(&mut self, limit: u64) -> u64 {
-        self.0 = self
-            .0
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1);
+        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         (self.0 >> 33) % limit
     }
 }

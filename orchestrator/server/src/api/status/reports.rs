@@ -39,10 +39,7 @@ impl From<ReportError> for Status {
                 plain(Code::NotFound, error.to_string(), "NO_FILE")
             }
             ReportError::Store(error) => {
-                tracing::error!(
-                    error = crate::error_chain(&error),
-                    "the records cannot be read"
-                );
+                tracing::error!(error = crate::error_chain(&error), "the records cannot be read");
                 plain(Code::Internal, message, "STORAGE")
             }
             ReportError::NodeLost => later(Code::Unavailable, message, "NODE_LOST", soon),

@@ -149,9 +149,7 @@ impl SourceSelector {
                 !same
             });
             let changed = if users.are_there() {
-                tokio::time::timeout(CHECK_INTERVAL, demand.changed())
-                    .await
-                    .unwrap_or(Ok(()))
+                tokio::time::timeout(CHECK_INTERVAL, demand.changed()).await.unwrap_or(Ok(()))
             } else {
                 demand.changed().await
             };
@@ -170,28 +168,20 @@ impl SourceSelector {
         };
         if let Some(signer) = &self.external_signer {
             let mirrors = (here || watched).then(|| (0, signer.clone()));
-            return Sources {
-                work: None,
-                mirrors: mirrors.into_iter().collect(),
-            };
+            return Sources { work: None, mirrors: mirrors.into_iter().collect() };
         }
         let this = self.ownership.this();
         let Some(able) = self.ownership.signers() else {
             // While a node runs the first release, each node signs for itself: that release does
             // not let others mirror its signer.
-            return Sources {
-                work: work(here || nodes),
-                mirrors: BTreeMap::new(),
-            };
+            return Sources { work: work(here || nodes), mirrors: BTreeMap::new() };
         };
         let owner = *self.ownership.owner(self.shard).borrow();
         let signers = signers(&self.channel, owner, &able);
         let others = signers.iter().filter(|node| here && **node != this);
         Sources {
             work: work(nodes || (here && signers.contains(&this))),
-            mirrors: others
-                .filter_map(|node| self.ownership.versioned_transport(*node))
-                .collect(),
+            mirrors: others.filter_map(|node| self.ownership.versioned_transport(*node)).collect(),
         }
     }
 }
@@ -204,11 +194,8 @@ fn signers(channel: &ChannelId, owner: Option<NodeId>, able: &[NodeId]) -> Vec<N
         let text = format!("{channel}/{node}", node = node.0);
         <[u8; 32]>::from(Sha256::digest(text))
     };
-    let mut others: Vec<NodeId> = able
-        .iter()
-        .copied()
-        .filter(|node| Some(*node) != owner)
-        .collect();
+    let mut others: Vec<NodeId> =
+        able.iter().copied().filter(|node| Some(*node) != owner).collect();
     others.sort_by_key(rank);
     owner.into_iter().chain(others).take(2).collect()
 }
@@ -233,10 +220,7 @@ mod tests {
             let fewer: Vec<_> = nodes.iter().copied().filter(|node| *node != gone).collect();
             assert_eq!(signers(&channel, Some(NodeId(1)), &fewer), chosen);
         }
-        assert!(
-            second.values().all(|count| (60..140).contains(count)),
-            "{second:?}"
-        );
+        assert!(second.values().all(|count| (60..140).contains(count)), "{second:?}");
         let channel: ChannelId = "news".parse().unwrap();
         assert_eq!(signers(&channel, None, &nodes).len(), 2);
         assert_eq!(signers(&channel, Some(NodeId(1)), &nodes[..1]), [NodeId(1)]);

@@ -121,10 +121,7 @@ impl Directory {
         Self {
             channels: RwLock::default(),
             changing: tokio::sync::RwLock::default(),
-            turns: (
-                (0..CHANGED_AT_ONCE).map(|_| Mutex::default()).collect(),
-                RandomState::new(),
-            ),
+            turns: ((0..CHANGED_AT_ONCE).map(|_| Mutex::default()).collect(), RandomState::new()),
             probes: RateLimiter::direct(Quota::per_minute(PROBES_PER_MINUTE)),
             stopping: AtomicBool::new(false),
             registry,
@@ -448,17 +445,13 @@ impl Directory {
     }
 
     fn write(&self) -> std::sync::RwLockWriteGuard<'_, BTreeMap<ChannelId, Arc<Channel>>> {
-        self.channels
-            .write()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.channels.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl SignerLookup for Directory {
     fn signer(&self, channel: &str) -> Option<SignerHandle> {
-        self.find(channel)
-            .ok()
-            .map(|channel| channel.signer.clone())
+        self.find(channel).ok().map(|channel| channel.signer.clone())
     }
 }
 
@@ -482,11 +475,7 @@ fn same_or_conflict(
             && record.origin_headers == wanted.origin_headers
             && record.labels == wanted.labels
     };
-    if same {
-        Ok(existing)
-    } else {
-        Err(ChannelError::Exists(wanted.id.to_string()))
-    }
+    if same { Ok(existing) } else { Err(ChannelError::Exists(wanted.id.to_string())) }
 }
 
 fn check_etag(record: &ChannelRecord, etag: &str) -> Result<(), ChannelError> {

@@ -18,13 +18,7 @@ use crate::events::Event;
 
 /// The kind of the records that revoke a token. A token's hash follows it in their names.
 const REVOKED: &str = "revoked api token";
-const KINDS: [&str; 5] = [
-    ApiToken::KIND,
-    Customer::KIND,
-    Issuer::KIND,
-    REVOKED,
-    Webhook::KIND,
-];
+const KINDS: [&str; 5] = [ApiToken::KIND, Customer::KIND, Issuer::KIND, REVOKED, Webhook::KIND];
 
 /// The names and sealed contents of the records from which the accounts were read.
 pub(super) type SealedAccounts = Option<Vec<(String, Sealed)>>;
@@ -35,10 +29,7 @@ fn records<'a>(
     kind: &'a str,
 ) -> impl Iterator<Item = (&'a String, &'a Sealed)> {
     let from = state.secrets().range(format!("{kind} ")..);
-    from.take_while(move |(name, _)| {
-        name.strip_prefix(kind)
-            .is_some_and(|it| it.starts_with(' '))
-    })
+    from.take_while(move |(name, _)| name.strip_prefix(kind).is_some_and(|it| it.starts_with(' ')))
 }
 
 impl Registry {
@@ -129,11 +120,7 @@ impl Registry {
         event: Event,
     ) -> Result<(), RegistryError> {
         let is_plain_token = T::KIND == ApiToken::KIND && account.owner().is_none();
-        let format = if is_plain_token {
-            PROGRAMS_FORMAT
-        } else {
-            EVENTS_FORMAT
-        };
+        let format = if is_plain_token { PROGRAMS_FORMAT } else { EVENTS_FORMAT };
         self.require_format(format).await?;
         let ops = std::iter::once(self.account_op(account)?).chain(more);
         self.change_accounts(ops.collect(), event).await
@@ -150,8 +137,7 @@ impl Registry {
     ) -> Result<(), RegistryError> {
         let end = self.end_restores(&self.current_meta().await?)?;
         let drops = names.into_iter().map(|name| MetaOp::DropSecret { name });
-        self.change_accounts(drops.chain(end).collect(), event)
-            .await
+        self.change_accounts(drops.chain(end).collect(), event).await
     }
 
     /// Makes all nodes refuse a token that the cluster's key or a configuration file defines.

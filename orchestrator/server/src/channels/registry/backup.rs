@@ -83,12 +83,7 @@ impl Registry {
             let current = self.cluster.current_shard(shard).await;
             shards.push(current.map_err(|_unavailable| RegistryError::NoMajority)?);
         }
-        Ok(Backup {
-            registry: Arc::clone(self),
-            secrets,
-            accounts,
-            shards,
-        })
+        Ok(Backup { registry: Arc::clone(self), secrets, accounts, shards })
     }
 
     fn seal_part(&self, part: &Part) -> Result<Sealed, RegistryError> {
@@ -127,10 +122,8 @@ impl Registry {
         ticket: [u8; 32],
         issuer: [u8; 32],
     ) -> Result<(), RegistryError> {
-        let secrets = NodeSecrets {
-            ticket_key: ticket,
-            issuer_key: SigningKey::from_bytes(&issuer),
-        };
+        let secrets =
+            NodeSecrets { ticket_key: ticket, issuer_key: SigningKey::from_bytes(&issuer) };
         let meta = self.current_meta().await?;
         let begin = self.begin_restore(&meta)?;
         let known = self.secrets().await;
@@ -158,11 +151,7 @@ impl Registry {
         self.expect_restore(&self.current_meta().await?)?;
         let only_tokens =
             accounts.customers.len() + accounts.issuers.len() + accounts.webhooks.len() == 0;
-        let format = if only_tokens {
-            PROGRAMS_FORMAT
-        } else {
-            EVENTS_FORMAT
-        };
+        let format = if only_tokens { PROGRAMS_FORMAT } else { EVENTS_FORMAT };
         self.require_format(format).await?;
         for ops in self.account_ops(accounts)?.chunks(ACCOUNTS_AT_ONCE) {
             self.cluster.change(ops.to_vec()).await?;
@@ -193,20 +182,11 @@ impl Registry {
             }
             if let Some(known) = meta.channels().get(&channel) {
                 // This record is left from an attempt that was interrupted.
-                self.cluster
-                    .apply_steps(remove_channel(&channel, known))
-                    .await?;
+                self.cluster.apply_steps(remove_channel(&channel, known)).await?;
             }
             let incarnation = secret::random_id();
-            let record = ChannelRecord {
-                incarnation,
-                ..stored.record.with(stored.newer)
-            };
-            reserve.push(MetaOp::ReserveChannel {
-                channel: channel.clone(),
-                shard,
-                incarnation,
-            });
+            let record = ChannelRecord { incarnation, ..stored.record.with(stored.newer) };
+            reserve.push(MetaOp::ReserveChannel { channel: channel.clone(), shard, incarnation });
             make.push(ShardOp::Create {
                 channel: channel.clone(),
                 settings: self.settings(&record).await?,
@@ -217,10 +197,7 @@ impl Registry {
                 incarnation,
                 state: signer_state_out(&stored.signer_state).map_err(super::RecordError::from)?,
             });
-            activate.push(MetaOp::ActivateChannel {
-                channel,
-                incarnation,
-            });
+            activate.push(MetaOp::ActivateChannel { channel, incarnation });
         }
         if make.is_empty() {
             return Ok(());
@@ -251,10 +228,7 @@ impl Registry {
 impl Backup {
     /// Returns the number of channels in the backup.
     pub(crate) fn channels(&self) -> usize {
-        self.shards
-            .iter()
-            .map(|shard| shard.active_channels().count())
-            .sum()
+        self.shards.iter().map(|shard| shard.active_channels().count()).sum()
     }
 
     /// Returns the parts of the backup: first the keys, then the accounts, then the channels.
@@ -292,11 +266,9 @@ impl Registry {
             let record = ChannelRecord::open(id.clone(), channel.settings.clone(), &self.sealer);
             let state = signer_state_in(&channel.signer_state);
             let stored = match (record, state) {
-                (Ok(record), Ok(signer_state)) => BackupChannel {
-                    newer: record.newer_settings(),
-                    record,
-                    signer_state,
-                },
+                (Ok(record), Ok(signer_state)) => {
+                    BackupChannel { newer: record.newer_settings(), record, signer_state }
+                }
                 (Err(error), _) => return Some(Err(error.into())),
                 (_, Err(error)) => return Some(Err(super::RecordError::from(error).into())),
             };
@@ -336,9 +308,6 @@ mod tests {
         assert_eq!(channels[0].record.signing, SigningRecord::Own([0; 32]));
         let again = serde_json::to_value(Part::Channels(channels)).unwrap();
         let stored: serde_json::Value = serde_json::from_str(text).unwrap();
-        assert_eq!(
-            again, stored,
-            "what is written is what this release wrote first"
-        );
+        assert_eq!(again, stored, "what is written is what this release wrote first");
     }
 }

@@ -30,10 +30,7 @@ impl KnownChannels {
     /// Returns the ids of the active channels after this one, in order.
     pub(crate) fn after(&self, id: Option<&ChannelId>) -> impl Iterator<Item = &ChannelId> {
         let from = id.map_or(Bound::Unbounded, Bound::Excluded);
-        let channels = self
-            .0
-            .channels()
-            .range::<ChannelId, _>((from, Bound::Unbounded));
+        let channels = self.0.channels().range::<ChannelId, _>((from, Bound::Unbounded));
         let active = channels.filter(|(_, record)| record.phase == ChannelPhase::Active);
         active.map(|(id, _)| id)
     }
@@ -97,12 +94,9 @@ impl Registry {
                 let now = (channel.settings.incarnation, channel.settings.etag.as_str());
                 known.get(*id).map(|(known, etag)| (*known, etag.as_str())) != Some(now)
             });
-            let changed: Vec<_> = changed
-                .map(|(id, channel)| (id.clone(), channel.settings.clone()))
-                .collect();
-            let known = known
-                .iter()
-                .map(|(id, (incarnation, _))| (id, *incarnation));
+            let changed: Vec<_> =
+                changed.map(|(id, channel)| (id.clone(), channel.settings.clone())).collect();
+            let known = known.iter().map(|(id, (incarnation, _))| (id, *incarnation));
             (changed, state.ended_channels(known))
         });
         let changed = changed.into_iter().map(|(id, settings)| Changed {
@@ -110,10 +104,7 @@ impl Registry {
             record: ChannelRecord::open(id.clone(), settings, &self.sealer),
             id,
         });
-        Differences {
-            changed: changed.collect(),
-            gone,
-        }
+        Differences { changed: changed.collect(), gone }
     }
 
     /// Returns the policy of these settings, including the fields that are stored in sealed form. If
@@ -146,16 +137,9 @@ impl Registry {
             if self.format() >= EVENTS_FORMAT {
                 steps.iter_mut().for_each(|step| add_quotas(step, &quotas));
             }
-            let reserves = self
-                .cluster
-                .apply_steps(steps)
-                .await
-                .map_err(RegistryError::from);
+            let reserves = self.cluster.apply_steps(steps).await.map_err(RegistryError::from);
             // If another channel has taken the last place, the next check names the limit.
-            let is_full = matches!(
-                reserves,
-                Err(RegistryError::Refused(Refusal::LimitExceeded))
-            );
+            let is_full = matches!(reserves, Err(RegistryError::Refused(Refusal::LimitExceeded)));
             if !is_full || self.phase(&record.id).await?.is_some() {
                 return reserves;
             }
@@ -181,18 +165,12 @@ impl Registry {
             let prefix = prefix.to_owned();
             Ok(Quota { prefix, channels })
         };
-        of_customer
-            .into_iter()
-            .chain([(None, "", limit)])
-            .map(quota)
-            .collect()
+        of_customer.into_iter().chain([(None, "", limit)]).map(quota).collect()
     }
 
     /// Returns the number of channels whose ids begin with a prefix, as far as this node knows.
     pub(crate) fn count_channels(&self, prefix: &str) -> u64 {
-        self.cluster
-            .meta()
-            .read(|_, state| state.count_channels(prefix))
+        self.cluster.meta().read(|_, state| state.count_channels(prefix))
     }
 
     /// Returns a channel's settings in the form that its shard stores.
@@ -227,9 +205,7 @@ impl Registry {
             unreachable!("invariant: a deletion begins in the meta group");
         };
         let first = [Some(retire), end, self.event_op(Some(event), None)];
-        self.cluster
-            .change(first.into_iter().flatten().collect())
-            .await?;
+        self.cluster.change(first.into_iter().flatten().collect()).await?;
         event.log();
         Ok(self.cluster.apply_steps(steps).await?)
     }
@@ -282,12 +258,7 @@ impl Registry {
 /// Lets the step that reserves a channel's name check the quotas, so that they also hold for channels
 /// that are created at the same time.
 fn add_quotas(step: &mut ChannelStep, quotas: &[Quota]) {
-    if let ChannelStep::Meta(MetaOp::ReserveChannel {
-        channel,
-        shard,
-        incarnation,
-    }) = step
-    {
+    if let ChannelStep::Meta(MetaOp::ReserveChannel { channel, shard, incarnation }) = step {
         *step = ChannelStep::Meta(MetaOp::ReserveChannelWithin {
             channel: channel.clone(),
             shard: *shard,

@@ -198,9 +198,6 @@ mod tests {
             assert_eq!(shard, hashed(&channel, 16));
             counts[shard.0 as usize - 1] += 1;
         }
-        assert!(
-            counts.iter().all(|count| (50..150).contains(count)),
-            "{counts:?}"
-        );
+        assert!(counts.iter().all(|count| (50..150).contains(count)), "{counts:?}");
     }
 }

@@ -155,11 +155,7 @@ impl ChannelRecord {
     /// Whether the two records differ in more than whom the channel refuses.
     pub(crate) fn differs_in_settings(&self, other: &Self) -> bool {
         let refusals = self.refusals.clone();
-        let other = Self {
-            refusals,
-            etag: self.etag.clone(),
-            ..other.clone()
-        };
+        let other = Self { refusals, etag: self.etag.clone(), ..other.clone() };
         *self != other
     }
 
@@ -167,19 +163,12 @@ impl ChannelRecord {
     pub(crate) fn next_revision(&self) -> String {
         let revision = self.etag.split(REVISION).nth(1);
         let revision: u64 = revision.and_then(|it| it.parse().ok()).unwrap_or(0);
-        format!(
-            "{}{REVISION}{}",
-            public_etag(&self.etag),
-            revision.wrapping_add(1)
-        )
+        format!("{}{REVISION}{}", public_etag(&self.etag), revision.wrapping_add(1))
     }
 
     /// Returns the settings in the form that the shard stores.
     pub(super) fn settings(&self, sealer: &Sealer) -> Result<ChannelSettings, RecordError> {
-        let stored = SealedSettings {
-            signing: self.signing.clone(),
-            newer: self.newer_settings(),
-        };
+        let stored = SealedSettings { signing: self.signing.clone(), newer: self.newer_settings() };
         let signing = serde_json::to_vec(&stored)?;
         Ok(ChannelSettings {
             incarnation: self.incarnation,
@@ -272,10 +261,7 @@ impl ChannelRecord {
             tracing::error!(channel = %self.id, %error, "the channel's headers are not sent to its origin");
             OriginHeaders::default()
         });
-        Origin {
-            uri: self.origin_uri.clone(),
-            headers,
-        }
+        Origin { uri: self.origin_uri.clone(), headers }
     }
 }
 
@@ -308,10 +294,9 @@ mod tests {
     #[test]
     fn a_record_can_only_be_read_for_its_own_channel() {
         let sealer = Sealer::new(&[1; 32]);
-        for signing in [
-            SigningRecord::Own([7; 32]),
-            SigningRecord::Remote(vec![PublicKeyRecord([9; 32])]),
-        ] {
+        for signing in
+            [SigningRecord::Own([7; 32]), SigningRecord::Remote(vec![PublicKeyRecord([9; 32])])]
+        {
             let record = ChannelRecord {
                 id: "news".parse().unwrap(),
                 origin_uri: "http://127.0.0.1/live.m3u8".to_owned(),
@@ -356,10 +341,7 @@ mod tests {
         let stored = |refusals| {
             let stored = SealedSettings {
                 signing: SigningRecord::Own([0; 32]),
-                newer: NewerSettings {
-                    refusals,
-                    ..NewerSettings::default()
-                },
+                newer: NewerSettings { refusals, ..NewerSettings::default() },
             };
             serde_json::to_string(&stored).unwrap()
         };

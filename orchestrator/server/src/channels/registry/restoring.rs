@@ -69,9 +69,7 @@ impl Registry {
     /// Whatever deletes or revokes something has to apply it first.
     pub(super) fn end_restores(&self, meta: &MetaState) -> Result<Option<MetaOp>, RegistryError> {
         let is_known = self.phase_of_restore(meta) == Some(Phase::Ended);
-        (!is_known)
-            .then(|| self.set_phase(Phase::Ended))
-            .transpose()
+        (!is_known).then(|| self.set_phase(Phase::Ended)).transpose()
     }
 }
 

@@ -68,17 +68,11 @@ impl Registry {
             return Ok(None);
         };
         let issuer_key = SigningKey::from_bytes(&issuer);
-        Ok(Some(NodeSecrets {
-            ticket_key,
-            issuer_key,
-        }))
+        Ok(Some(NodeSecrets { ticket_key, issuer_key }))
     }
 
     fn secret(&self, name: &'static str) -> Result<Option<[u8; 32]>, SecretsError> {
-        let sealed = self
-            .cluster
-            .meta()
-            .read(|_, state| state.secrets().get(name).cloned());
+        let sealed = self.cluster.meta().read(|_, state| state.secrets().get(name).cloned());
         let Some(sealed) = sealed else {
             return Ok(None);
         };

@@ -32,20 +32,14 @@ pub(crate) fn to_owner_in(message: wire::ToOwner) -> Option<ToOwner> {
 
 fn read_to_owner(message: wire::ToOwner) -> Result<ToOwner, Unreadable> {
     Ok(match message.kind.ok_or(Unreadable("an empty message"))? {
-        to_owner::Kind::Open(open) => ToOwner::Open {
-            gateway: NodeId(open.gateway),
-            boot: open.boot,
-            opening: open.opening,
-        },
+        to_owner::Kind::Open(open) => {
+            ToOwner::Open { gateway: NodeId(open.gateway), boot: open.boot, opening: open.opening }
+        }
         to_owner::Kind::Change(change) => {
             let channel = channel_in(&change.channel)?;
             let seq = change.seq;
             let change = change_in(change)?;
-            ToOwner::Change {
-                seq,
-                channel,
-                change,
-            }
+            ToOwner::Change { seq, channel, change }
         }
         to_owner::Kind::Synced(wire::Synced {}) => ToOwner::Synced,
         to_owner::Kind::Reports(reports) => {
@@ -54,10 +48,7 @@ fn read_to_owner(message: wire::ToOwner) -> Result<ToOwner, Unreadable> {
                 let peer = PeerId(of.peer);
                 (peer, convert::report(&of.report.unwrap_or_default()))
             });
-            ToOwner::Reports {
-                channel,
-                reports: reports.collect(),
-            }
+            ToOwner::Reports { channel, reports: reports.collect() }
         }
     })
 }
@@ -91,11 +82,7 @@ fn change_in(change: wire::Change) -> Result<Change, Unreadable> {
             PeerUpdate::Source(report.map_err(|_violations| Unreadable("a report about a source"))?)
         }
     };
-    Ok(Change::Update {
-        peer,
-        attachment,
-        update,
-    })
+    Ok(Change::Update { peer, attachment, update })
 }
 
 fn attached_in(
@@ -122,11 +109,7 @@ fn attached_in(
         held,
         generation: open.generation.map(convert::generation),
     };
-    Ok(Attached {
-        session,
-        proven: attached.proven,
-        sent_to_owner: attached.sent_to_owner,
-    })
+    Ok(Attached { session, proven: attached.proven, sent_to_owner: attached.sent_to_owner })
 }
 
 fn profile_in(profile: Option<&wire::PeerProfile>) -> Option<core_::PeerProfile> {
@@ -149,9 +132,7 @@ pub(crate) fn to_gateway_in(message: wire::ToGateway) -> Option<ToGateway> {
 
 fn read_to_gateway(message: wire::ToGateway) -> Result<ToGateway, Unreadable> {
     Ok(match message.kind.ok_or(Unreadable("an empty message"))? {
-        to_gateway::Kind::Acked(acked) => ToGateway::Acked {
-            through: acked.through,
-        },
+        to_gateway::Kind::Acked(acked) => ToGateway::Acked { through: acked.through },
         to_gateway::Kind::AdmissionResult(result) => admission_result_in(&result)?,
         to_gateway::Kind::Superseded(superseded) => ToGateway::Superseded {
             channel: channel_in(&superseded.channel)?,
@@ -174,9 +155,9 @@ fn read_to_gateway(message: wire::ToGateway) -> Result<ToGateway, Unreadable> {
             channel: channel_in(&locations.channel)?,
             locations: locations_in(&locations.locations),
         },
-        to_gateway::Kind::ChannelDeleted(channel) => ToGateway::ChannelDeleted {
-            channel: channel_in(&channel)?,
-        },
+        to_gateway::Kind::ChannelDeleted(channel) => {
+            ToGateway::ChannelDeleted { channel: channel_in(&channel)? }
+        }
     })
 }
 
@@ -185,11 +166,7 @@ fn admission_result_in(result: &wire::AdmissionResult) -> Result<ToGateway, Unre
     let (peer, attachment) = (PeerId(result.peer), result.attachment);
     let refusal = match wire::Refusal::try_from(result.refusal) {
         Ok(wire::Refusal::Unspecified) => {
-            return Ok(ToGateway::Admitted {
-                channel,
-                peer,
-                attachment,
-            });
+            return Ok(ToGateway::Admitted { channel, peer, attachment });
         }
         Ok(wire::Refusal::Taken) => Refusal::Taken,
         Ok(wire::Refusal::NoChannel) => Refusal::NoChannel,
@@ -197,12 +174,7 @@ fn admission_result_in(result: &wire::AdmissionResult) -> Result<ToGateway, Unre
         // attaches again, as if the channel had no owner.
         Err(_unknown) => Refusal::NoChannel,
     };
-    Ok(ToGateway::Refused {
-        channel,
-        peer,
-        attachment,
-        refusal,
-    })
+    Ok(ToGateway::Refused { channel, peer, attachment, refusal })
 }
 
 fn locations_in(locations: &[wire::PeerLocation]) -> Vec<PeerLocation> {

@@ -35,11 +35,7 @@ mod tests {
     }
 
     fn generation() -> Generation {
-        Generation {
-            incarnation: 3,
-            term: 2,
-            index: 1,
-        }
+        Generation { incarnation: 3, term: 2, index: 1 }
     }
 
     fn profile() -> core_::PeerProfile {
@@ -75,23 +71,11 @@ mod tests {
             generation: Some(generation()),
         };
         let (peer, attachment) = (PEER, 77);
-        let update = |update| Change::Update {
-            peer,
-            attachment,
-            update,
-        };
+        let update = |update| Change::Update { peer, attachment, update };
         let attached = |proven, sent_to_owner| {
-            Change::Attached(Attached {
-                session: session.clone(),
-                proven,
-                sent_to_owner,
-            })
+            Change::Attached(Attached { session: session.clone(), proven, sent_to_owner })
         };
-        let link = core_::LinkReport {
-            peer,
-            neighbour: PeerId(4),
-            state: core_::LinkState::Late,
-        };
+        let link = core_::LinkReport { peer, neighbour: PeerId(4), state: core_::LinkState::Late };
         let source = core_::SourceReport {
             peer,
             track: "v0".parse().unwrap(),
@@ -139,16 +123,9 @@ mod tests {
             client: core_::ClientKind::Firefox,
             upload_bps: 15,
         };
-        messages.push(ToOwner::Reports {
-            channel,
-            reports: vec![(PEER, report)],
-        });
+        messages.push(ToOwner::Reports { channel, reports: vec![(PEER, report)] });
         messages.push(ToOwner::Unknown { seq: 4 });
-        messages.push(ToOwner::Open {
-            gateway: NodeId(1),
-            boot: 2,
-            opening: 3,
-        });
+        messages.push(ToOwner::Open { gateway: NodeId(1), boot: 2, opening: 3 });
         for message in messages {
             let there = to_owner_in(to_owner_out(message.clone())).unwrap();
             assert_eq!(there, message);
@@ -184,17 +161,8 @@ mod tests {
         let locations = vec![PeerLocation { peer, gateway }];
         let mut messages = vec![
             ToGateway::Acked { through: 8 },
-            ToGateway::Admitted {
-                channel: channel.clone(),
-                peer,
-                attachment,
-            },
-            ToGateway::Superseded {
-                channel: channel.clone(),
-                peer,
-                by: 6,
-                gateway,
-            },
+            ToGateway::Admitted { channel: channel.clone(), peer, attachment },
+            ToGateway::Superseded { channel: channel.clone(), peer, by: 6, gateway },
             ToGateway::Assigned {
                 channel: channel.clone(),
                 peer,
@@ -202,22 +170,15 @@ mod tests {
                 assignment,
                 locations: locations.clone(),
             },
-            ToGateway::Located {
-                channel: channel.clone(),
-                locations,
-            },
-            ToGateway::ChannelDeleted {
-                channel: channel.clone(),
-            },
+            ToGateway::Located { channel: channel.clone(), locations },
+            ToGateway::ChannelDeleted { channel: channel.clone() },
         ];
-        messages.extend(
-            [Refusal::Taken, Refusal::NoChannel].map(|refusal| ToGateway::Refused {
-                channel: channel.clone(),
-                peer,
-                attachment,
-                refusal,
-            }),
-        );
+        messages.extend([Refusal::Taken, Refusal::NoChannel].map(|refusal| ToGateway::Refused {
+            channel: channel.clone(),
+            peer,
+            attachment,
+            refusal,
+        }));
         for message in messages {
             let there = to_gateway_in(to_gateway_out(message.clone())).unwrap();
             assert_eq!(there, message);
@@ -241,20 +202,14 @@ mod tests {
         for message in [
             change(None, "news"),
             change(Some(change::Kind::Detached(())), "News"),
-            change(
-                Some(change::Kind::Attached(wire::Attached::default())),
-                "news",
-            ),
+            change(Some(change::Kind::Attached(wire::Attached::default())), "news"),
             change(Some(change::Kind::Acknowledge(Default::default())), "news"),
             change(Some(change::Kind::SourceEvent(Default::default())), "news"),
         ] {
             let skipped = Some(ToOwner::Unknown { seq: 1 });
             assert_eq!(to_owner_in(message.clone()), skipped, "{message:?}");
         }
-        let assigned = wire::Assigned {
-            channel: "news".to_owned(),
-            ..wire::Assigned::default()
-        };
+        let assigned = wire::Assigned { channel: "news".to_owned(), ..wire::Assigned::default() };
         for kind in [None, Some(to_gateway::Kind::Assigned(assigned))] {
             let message = wire::ToGateway { kind };
             assert_eq!(to_gateway_in(message.clone()), None, "{message:?}");

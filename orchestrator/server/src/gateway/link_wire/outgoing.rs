@@ -12,25 +12,15 @@ use espalier_proto::v1;
 
 pub(crate) fn to_owner_out(message: ToOwner) -> wire::ToOwner {
     let kind = match message {
-        ToOwner::Open {
-            gateway,
-            boot,
-            opening,
-        } => to_owner::Kind::Open(wire::LinkOpen {
-            gateway: gateway.0,
-            boot,
-            opening,
-            shard: 0,
-        }),
-        ToOwner::Change {
-            seq,
-            channel,
-            change,
-        } => to_owner::Kind::Change(change_out(seq, &channel, change)),
-        ToOwner::Unknown { seq } => to_owner::Kind::Change(wire::Change {
-            seq,
-            ..wire::Change::default()
-        }),
+        ToOwner::Open { gateway, boot, opening } => {
+            to_owner::Kind::Open(wire::LinkOpen { gateway: gateway.0, boot, opening, shard: 0 })
+        }
+        ToOwner::Change { seq, channel, change } => {
+            to_owner::Kind::Change(change_out(seq, &channel, change))
+        }
+        ToOwner::Unknown { seq } => {
+            to_owner::Kind::Change(wire::Change { seq, ..wire::Change::default() })
+        }
         ToOwner::Synced => to_owner::Kind::Synced(wire::Synced {}),
         ToOwner::Reports { channel, reports } => to_owner::Kind::Reports(wire::Reports {
             channel: channel.to_string(),
@@ -49,19 +39,9 @@ fn change_out(seq: u64, channel: &core_::ChannelId, change: Change) -> wire::Cha
         }
         Change::Detached { peer, attachment } => (peer, attachment, change::Kind::Detached(())),
         Change::Left { peer, attachment } => (peer, attachment, change::Kind::Left(())),
-        Change::Update {
-            peer,
-            attachment,
-            update,
-        } => (peer, attachment, update_out(&update)),
+        Change::Update { peer, attachment, update } => (peer, attachment, update_out(&update)),
     };
-    wire::Change {
-        seq,
-        channel: channel.to_string(),
-        peer: peer.0,
-        attachment,
-        kind: Some(kind),
-    }
+    wire::Change { seq, channel: channel.to_string(), peer: peer.0, attachment, kind: Some(kind) }
 }
 
 fn attached_out(attached: &Attached) -> wire::Attached {
@@ -107,10 +87,7 @@ fn update_out(update: &PeerUpdate) -> change::Kind {
 }
 
 fn report_out((peer, report): &(PeerId, core_::PeerReport)) -> wire::PeerReport {
-    wire::PeerReport {
-        peer: peer.0,
-        report: Some(convert::report_out(report)),
-    }
+    wire::PeerReport { peer: peer.0, report: Some(convert::report_out(report)) }
 }
 
 pub(crate) fn to_gateway_out(message: ToGateway) -> wire::ToGateway {
@@ -124,47 +101,33 @@ pub(crate) fn to_gateway_out(message: ToGateway) -> wire::ToGateway {
     };
     let kind = match message {
         ToGateway::Acked { through } => to_gateway::Kind::Acked(wire::Acked { through }),
-        ToGateway::Admitted {
-            channel,
-            peer,
-            attachment,
-        } => result(channel, peer, attachment, wire::Refusal::Unspecified),
-        ToGateway::Refused {
-            channel,
-            peer,
-            attachment,
-            refusal,
-        } => {
+        ToGateway::Admitted { channel, peer, attachment } => {
+            result(channel, peer, attachment, wire::Refusal::Unspecified)
+        }
+        ToGateway::Refused { channel, peer, attachment, refusal } => {
             let refusal = match refusal {
                 Refusal::Taken => wire::Refusal::Taken,
                 Refusal::NoChannel => wire::Refusal::NoChannel,
             };
             result(channel, peer, attachment, refusal)
         }
-        ToGateway::Superseded {
-            channel,
-            peer,
-            by,
-            gateway,
-        } => to_gateway::Kind::Superseded(wire::Superseded {
-            channel: channel.to_string(),
-            peer: peer.0,
-            by,
-            gateway: gateway.0,
-        }),
-        ToGateway::Assigned {
-            channel,
-            peer,
-            attachment,
-            assignment,
-            locations,
-        } => to_gateway::Kind::Assigned(wire::Assigned {
-            channel: channel.to_string(),
-            peer: peer.0,
-            attachment,
-            assignment: Some(convert::assignment_out(&assignment)),
-            locations: locations_out(&locations),
-        }),
+        ToGateway::Superseded { channel, peer, by, gateway } => {
+            to_gateway::Kind::Superseded(wire::Superseded {
+                channel: channel.to_string(),
+                peer: peer.0,
+                by,
+                gateway: gateway.0,
+            })
+        }
+        ToGateway::Assigned { channel, peer, attachment, assignment, locations } => {
+            to_gateway::Kind::Assigned(wire::Assigned {
+                channel: channel.to_string(),
+                peer: peer.0,
+                attachment,
+                assignment: Some(convert::assignment_out(&assignment)),
+                locations: locations_out(&locations),
+            })
+        }
         ToGateway::Located { channel, locations } => {
             to_gateway::Kind::PeerLocations(wire::PeerLocations {
                 channel: channel.to_string(),

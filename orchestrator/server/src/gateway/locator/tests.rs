@@ -8,11 +8,7 @@ use super::*;
 use crate::config::geo::tests::{Value, database};
 
 fn rule(subnet: &str, site: u32, region: &str) -> SiteRule {
-    SiteRule {
-        subnet: subnet.parse().unwrap(),
-        site,
-        region: region_from(region).unwrap(),
-    }
+    SiteRule { subnet: subnet.parse().unwrap(), site, region: region_from(region).unwrap() }
 }
 
 fn ip(text: &str) -> Option<IpAddr> {
@@ -24,10 +20,7 @@ fn locator() -> Locator {
     let country = Value::Map(vec![("country", Value::Map(vec![("iso_code", iso)]))]);
     let system = Value::Map(vec![("autonomous_system_number", Value::Number(64_496))]);
     let config = LocalityConfig {
-        sites: SiteTable::new(&[
-            rule("203.0.113.0/24", 1, "FR"),
-            rule("2001:db8:5::/48", 5, ""),
-        ]),
+        sites: SiteTable::new(&[rule("203.0.113.0/24", 1, "FR"), rule("2001:db8:5::/48", 5, "")]),
         proxies: vec!["10.0.0.0/8".parse().unwrap(), "::1/128".parse().unwrap()],
         countries: Some(Arc::new(database("203.0.112.0/20", &country))),
         systems: Some(Arc::new(database("203.0.112.0/20", &system))),
@@ -38,10 +31,7 @@ fn locator() -> Locator {
 
 #[test]
 fn the_location_comes_from_the_policy_then_the_node_then_the_database() {
-    let policy = [
-        rule("203.0.113.128/25", 2, ""),
-        rule("198.51.100.0/24", 3, "1000"),
-    ];
+    let policy = [rule("203.0.113.128/25", 2, ""), rule("198.51.100.0/24", 3, "1000")];
     let locator = locator();
     for (address, site, region, asn) in [
         // The site comes from the policy, the region from the node's configuration.
@@ -87,11 +77,7 @@ fn only_trusted_proxies_can_name_the_client() {
         ("10.1.2.3", &["198.51.100.9"], Some("198.51.100.9")),
         // The client's own, possibly forged entry comes first. Another trusted proxy may come
         // last.
-        (
-            "10.1.2.3",
-            &["6.6.6.6, 198.51.100.9, 10.0.0.7"],
-            Some("198.51.100.9"),
-        ),
+        ("10.1.2.3", &["6.6.6.6, 198.51.100.9, 10.0.0.7"], Some("198.51.100.9")),
         ("10.1.2.3", &["6.6.6.6", "2001:db8::1"], Some("2001:db8::1")),
         ("10.1.2.3", &["198.51.100.9, unknown"], None),
         ("::1", &["10.0.0.7"], None),

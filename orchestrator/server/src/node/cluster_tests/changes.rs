@@ -17,9 +17,8 @@ async fn a_cancelled_call_leaves_no_incomplete_channel() {
     let node = TestNode::dev().await;
     let directory = node.node.directory();
     let origin_uri = origin().await;
-    let ids: Vec<ChannelId> = (0..12)
-        .map(|number| format!("short-{number}").parse().unwrap())
-        .collect();
+    let ids: Vec<ChannelId> =
+        (0..12).map(|number| format!("short-{number}").parse().unwrap()).collect();
     // Each call is cancelled a quarter of a millisecond later than the previous one, so that
     // cancellations fall between all steps.
     let patience = |number: usize| Duration::from_micros(250 * number as u64);
@@ -73,8 +72,7 @@ async fn a_new_policy_and_its_assignments_are_one_log_entry() {
                 Ok(())
             };
             directory.update(&id, "", change).await.unwrap();
-            peer.assigned(|it| it.cdn_lease.is_some_and(|it| it.rate_bps == lease))
-                .await;
+            peer.assigned(|it| it.cdn_lease.is_some_and(|it| it.rate_bps == lease)).await;
             if index() == before + 1 {
                 break;
             }
@@ -90,11 +88,8 @@ async fn a_new_owner_gets_the_whole_configured_policy() {
     let directory = node.node.directory();
     let id: ChannelId = "news".parse().unwrap();
     // The shard stores the latency target only in sealed form.
-    let policy = PolicyDraft {
-        max_depth: Some(5),
-        latency_target_ms: Some(200),
-        ..PolicyDraft::default()
-    };
+    let policy =
+        PolicyDraft { max_depth: Some(5), latency_target_ms: Some(200), ..PolicyDraft::default() };
     let wanted = NewChannel {
         id: id.clone(),
         origin_uri: origin().await,

@@ -163,11 +163,7 @@ fn create(op: &ShardOp) -> Option<ShardOp> {
         etag: String::new(),
         signing: Sealed::default(),
     };
-    Some(ShardOp::Create {
-        channel: channel.clone(),
-        settings,
-        policy: Policy::default(),
-    })
+    Some(ShardOp::Create { channel: channel.clone(), settings, policy: Policy::default() })
 }
 
 /// Two nodes that know the channel `news` and the same secrets.
@@ -195,10 +191,7 @@ impl Cluster {
         let addresses = addresses.map(|(id, it)| (*id, it.local_addr().unwrap()));
         let shared = Arc::new(Shared {
             owner: watch::Sender::new(None),
-            leading: ids
-                .iter()
-                .map(|id| (*id, watch::Sender::new(None)))
-                .collect(),
+            leading: ids.iter().map(|id| (*id, watch::Sender::new(None))).collect(),
             addresses: addresses.collect(),
             endpoints: Mutex::default(),
             state: Mutex::default(),
@@ -207,22 +200,14 @@ impl Cluster {
         for (this, listener) in ids.into_iter().zip(listeners) {
             let shared = Arc::clone(&shared);
             let ownership: Arc<dyn Ownership> = Arc::new(View { this, shared });
-            let membership = TestOwnership {
-                ownership,
-                listener: Some(listener),
-            };
+            let membership = TestOwnership { ownership, listener: Some(listener) };
             let config = config(&data.path().join(this.to_string()));
             let node = Node::start_with(config, membership).await.unwrap();
             nodes.push(TestNode::of(node).await);
         }
         let endpoints = nodes.iter().map(|node| node.node.endpoint());
         *shared.endpoints.lock().unwrap() = endpoints.collect();
-        Self {
-            shared,
-            nodes,
-            token,
-            _data: data,
-        }
+        Self { shared, nodes, token, _data: data }
     }
 
     /// Connects a peer to node 1 or 2.

@@ -48,10 +48,8 @@ async fn pair(cluster: &Cluster) -> (FakePeer, FakePeer) {
 /// Returns the edges that a node reports: child and parent.
 async fn edges(node: &TestNode) -> Vec<(String, Option<String>)> {
     let nodes = node.nodes("news").await;
-    let mut edges: Vec<_> = nodes
-        .into_values()
-        .map(|node| (node.peer, source_peer(node.source.as_ref())))
-        .collect();
+    let mut edges: Vec<_> =
+        nodes.into_values().map(|node| (node.peer, source_peer(node.source.as_ref()))).collect();
     edges.sort();
     edges
 }
@@ -59,11 +57,7 @@ async fn edges(node: &TestNode) -> Vec<(String, Option<String>)> {
 async fn offer(from: &FakePeer, to: u64, attempt: u64) {
     let kind = Some(signal::Kind::OfferSdp("v=0".to_owned()));
     let peer = hex(to);
-    let signal = v1::Signal {
-        peer,
-        attempt,
-        kind,
-    };
+    let signal = v1::Signal { peer, attempt, kind };
     from.send(FromPeer::Signal(signal)).await;
 }
 
@@ -90,10 +84,7 @@ async fn peers_at_two_gateways_are_in_one_tree_and_signal_to_each_other() {
 
     // A peer can signal only its neighbours, at whichever node they are. Otherwise it gets a
     // refusal.
-    let unlinked = v1::Open {
-        role: v1::PeerRole::Consumer.into(),
-        ..open("news", 3)
-    };
+    let unlinked = v1::Open { role: v1::PeerRole::Consumer.into(), ..open("news", 3) };
     let mut unlinked = cluster.join(2, unlinked).await;
     let assignment = unlinked.assigned(|it| !it.tracks.is_empty()).await;
     let parent = source_peer(assignment.tracks[0].source.as_ref());
@@ -120,10 +111,7 @@ async fn sessions_and_edges_stay_when_the_owner_changes() {
         let node = usize::try_from(3 - owner).unwrap();
         let at = &cluster.nodes[node - 1];
         // The newcomer connects to the gateway that does not own the shard.
-        let newcomer = v1::Open {
-            role: v1::PeerRole::Consumer.into(),
-            ..open("news", id)
-        };
+        let newcomer = v1::Open { role: v1::PeerRole::Consumer.into(), ..open("news", id) };
         let mut newcomer = cluster.join(node, newcomer).await;
         newcomer.assigned(|it| !it.tracks.is_empty()).await;
         for peer in [1, 2] {
@@ -132,9 +120,7 @@ async fn sessions_and_edges_stay_when_the_owner_changes() {
         newcomer.send(FromPeer::Leave(v1::Leave {})).await;
         assert_eq!(newcomer.end().await.code(), Code::Ok);
         until(|| async { (edges(at).await == before).then_some(()) }).await;
-        let check = v1::CheckTopologyRequest {
-            channel: "channels/news".to_owned(),
-        };
+        let check = v1::CheckTopologyRequest { channel: "channels/news".to_owned() };
         let check = at.topology().check_topology(check).await.unwrap();
         assert_eq!(check.into_inner().findings, []);
     }
@@ -157,9 +143,7 @@ async fn a_peer_that_changes_its_gateway_keeps_its_place() {
 
     let held = v1::HeldEdge {
         track: cluster.nodes[0].nodes("news").await[&hex(2)].track.clone(),
-        source: Some(v1::Source {
-            kind: Some(v1::source::Kind::Peer(hex(1))),
-        }),
+        source: Some(v1::Source { kind: Some(v1::source::Kind::Peer(hex(1))) }),
         ..v1::HeldEdge::default()
     };
     let back = v1::Open {
@@ -174,11 +158,7 @@ async fn a_peer_that_changes_its_gateway_keeps_its_place() {
     assert_eq!(signal(&mut moved).await.peer, hex(1));
     offer(&moved, 1, 6).await;
     assert_eq!(signal(&mut root).await.attempt, 6);
-    let node = cluster.nodes[1]
-        .nodes("news")
-        .await
-        .remove(&hex(2))
-        .unwrap();
+    let node = cluster.nodes[1].nodes("news").await.remove(&hex(2)).unwrap();
     assert!(node.session && source_peer(node.source.as_ref()) == Some(hex(1)));
     cluster.end().await;
 }
@@ -189,30 +169,18 @@ async fn without_an_owner_calls_can_be_retried_and_new_peers_wait() {
     cluster.shared.elect(Some(2));
     let (mut root, mut child) = pair(&cluster).await;
     cluster.shared.elect(None);
-    let ask = || v1::GetTopologyRequest {
-        channel: "channels/news".to_owned(),
-    };
+    let ask = || v1::GetTopologyRequest { channel: "channels/news".to_owned() };
     for node in &cluster.nodes {
         let refused = node.topology().get_topology(ask()).await.unwrap_err();
         assert_refused(&refused, Code::Unavailable, "NO_OWNER");
-        let after = refused
-            .get_error_details()
-            .retry_info()
-            .unwrap()
-            .retry_delay;
+        let after = refused.get_error_details().retry_info().unwrap().retry_delay;
         assert!(after.is_some_and(|after| after > Duration::ZERO));
     }
     // A peer that can prove that its id is its own is welcomed even without an owner.
-    let back = v1::Open {
-        ticket: child.welcome.ticket.clone(),
-        ..open("news", 2)
-    };
+    let back = v1::Open { ticket: child.welcome.ticket.clone(), ..open("news", 2) };
     let mut again = cluster.join(2, back).await;
     assert_refused(&child.end().await, Code::Aborted, "SUPERSEDED");
-    let consumer = v1::Open {
-        role: v1::PeerRole::Consumer.into(),
-        ..open("news", 3)
-    };
+    let consumer = v1::Open { role: v1::PeerRole::Consumer.into(), ..open("news", 3) };
     let newcomer = cluster.join(1, consumer);
     let elect = async {
         tokio::task::yield_now().await;
@@ -251,15 +219,8 @@ async fn any_node_can_delete_a_channel() {
     let cluster = Cluster::start(&origin().await).await;
     cluster.shared.elect(Some(1));
     let (_root, mut child) = pair(&cluster).await;
-    let delete = v1::DeleteChannelRequest {
-        name: "channels/news".to_owned(),
-        etag: String::new(),
-    };
-    cluster.nodes[1]
-        .channels()
-        .delete_channel(delete)
-        .await
-        .unwrap();
+    let delete = v1::DeleteChannelRequest { name: "channels/news".to_owned(), etag: String::new() };
+    cluster.nodes[1].channels().delete_channel(delete).await.unwrap();
     // The owner informs every gateway.
     let notice = loop {
         if let Kind::Notice(notice) = child.receive().await.unwrap() {
@@ -281,22 +242,15 @@ async fn signals_reach_a_session_from_any_node() {
         let transport = cluster.nodes[node].transport.clone();
         PeerServiceClient::with_interceptor(transport, Bearer::new(&token))
     };
-    let attach = v1::AttachRequest {
-        open: Some(open("news", 1)),
-    };
+    let attach = v1::AttachRequest { open: Some(open("news", 1)) };
     let mut stream = client(0).attach(attach).await.unwrap().into_inner();
     let first = within(stream.message()).await.unwrap().unwrap();
     let Some(Kind::Welcome(welcome)) = first.kind else {
         panic!("the first message is not Welcome")
     };
     let report = |bytes_from_cdn| {
-        let report = v1::Report {
-            bytes_from_cdn,
-            ..v1::Report::default()
-        };
-        v1::PeerMessage {
-            kind: Some(FromPeer::Report(report)),
-        }
+        let report = v1::Report { bytes_from_cdn, ..v1::Report::default() };
+        v1::PeerMessage { kind: Some(FromPeer::Report(report)) }
     };
     for (sequence, node) in (1..).zip([1, 1, 0, 1]) {
         let call = v1::SendRequest {
@@ -310,20 +264,13 @@ async fn signals_reach_a_session_from_any_node() {
     let all = |node: &v1::Node| node.health.is_some_and(|it| it.bytes_from_cdn == 4);
     cluster.nodes[1].node_when("news", 1, all).await;
     // When a call is forwarded to the session's node, the caller gets that node's refusal.
-    let gap = v1::SendRequest {
-        session: welcome.session.clone(),
-        sequence: 9,
-        messages: Vec::new(),
-    };
+    let gap =
+        v1::SendRequest { session: welcome.session.clone(), sequence: 9, messages: Vec::new() };
     let refused = client(1).send(gap).await.unwrap_err();
     assert_refused(&refused, Code::OutOfRange, "SEQUENCE_GAP");
     let mut nowhere = welcome.session;
     nowhere[7] = 99;
-    let call = v1::SendRequest {
-        session: nowhere,
-        sequence: 1,
-        messages: Vec::new(),
-    };
+    let call = v1::SendRequest { session: nowhere, sequence: 1, messages: Vec::new() };
     let refused = client(0).send(call).await.unwrap_err();
     assert_refused(&refused, Code::NotFound, "SESSION_ENDED");
     drop(stream);

@@ -35,16 +35,10 @@ fn describe() {
     describe_gauge!(SESSIONS, "Open peer sessions");
     describe_counter!(SESSIONS_OPENED, "Peer sessions opened");
     describe_counter!(LAGGARDS, "Sessions dropped because the peer did not read");
-    describe_counter!(
-        EVENTS_DROPPED,
-        "Events dropped because each caused a panic in two engines"
-    );
+    describe_counter!(EVENTS_DROPPED, "Events dropped because each caused a panic in two engines");
     describe_counter!(BYSTANDERS, "Pages that played without the tree, by reason");
     describe_counter!(ENGINES, "Channel engines replaced after a panic");
-    describe_counter!(
-        REFUSED,
-        "Calls refused before they reached a service, by reason"
-    );
+    describe_counter!(REFUSED, "Calls refused before they reached a service, by reason");
 }
 
 /// Counts one open session until it is dropped.

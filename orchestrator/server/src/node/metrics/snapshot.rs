@@ -46,35 +46,19 @@ impl Snapshot {
     pub(crate) fn render(self) -> String {
         let mut text = String::new();
         for (name, (help, series)) in self.0 {
-            let prefix = if name.starts_with("process_") {
-                ""
-            } else {
-                "espalier_orchestrator_"
-            };
-            let kind = if name.ends_with("_total") {
-                "counter"
-            } else {
-                "gauge"
-            };
-            let lines: String = series
-                .iter()
-                .flat_map(|it| [prefix, name, it, "\n"])
-                .collect();
-            write!(
-                text,
-                "# HELP {prefix}{name} {help}\n# TYPE {prefix}{name} {kind}\n{lines}"
-            )
-            .expect("invariant: a String takes every text");
+            let prefix = if name.starts_with("process_") { "" } else { "espalier_orchestrator_" };
+            let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
+            let lines: String = series.iter().flat_map(|it| [prefix, name, it, "\n"]).collect();
+            write!(text, "# HELP {prefix}{name} {help}\n# TYPE {prefix}{name} {kind}\n{lines}")
+                .expect("invariant: a String takes every text");
         }
         text
     }
 
     pub(crate) fn process(&mut self, data_dir: &Path) {
         if let Ok(disk) = nix::sys::statvfs::statvfs(data_dir) {
-            let available = (
-                "disk_available_bytes",
-                "Free space on the disk of the data directory",
-            );
+            let available =
+                ("disk_available_bytes", "Free space on the disk of the data directory");
             self.set(available, disk.blocks_available() * disk.fragment_size());
             let size = ("disk_size_bytes", "Size of the disk of the data directory");
             self.set(size, disk.blocks() * disk.fragment_size());
@@ -89,14 +73,10 @@ impl Snapshot {
         }
         let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-        if let Some(Ok(kilobytes)) = line
-            .and_then(|it| it.split_whitespace().next())
-            .map(str::parse::<u64>)
+        if let Some(Ok(kilobytes)) =
+            line.and_then(|it| it.split_whitespace().next()).map(str::parse::<u64>)
         {
-            self.set(
-                ("process_resident_memory_bytes", "Memory of the node"),
-                kilobytes * 1024,
-            );
+            self.set(("process_resident_memory_bytes", "Memory of the node"), kilobytes * 1024);
         }
     }
 
@@ -114,10 +94,8 @@ impl Snapshot {
             "Days until a certificate of the node expires; negative if it has expired",
         );
         self.set_of(days, &labels, days_until(expires));
-        let time = (
-            "certificate_expiry_timestamp_seconds",
-            "When a certificate of the node expires",
-        );
+        let time =
+            ("certificate_expiry_timestamp_seconds", "When a certificate of the node expires");
         self.set_of(time, &labels, unix_seconds(expires));
     }
 
@@ -125,21 +103,13 @@ impl Snapshot {
         let (me, groups) = (cluster.identity().node, cluster.statuses());
         let leaderless = groups.iter().filter(|it| it.leader.is_none()).count();
         self.set(("groups", "Raft groups"), groups.len());
+        self.set(("led_groups", "Raft groups that this node leads"), cluster.leads());
         self.set(
-            ("led_groups", "Raft groups that this node leads"),
-            cluster.leads(),
-        );
-        self.set(
-            (
-                "leaderless_groups",
-                "Raft groups of which this node knows no leader",
-            ),
+            ("leaderless_groups", "Raft groups of which this node knows no leader"),
             leaderless,
         );
-        let majority = (
-            "has_majority",
-            "1 while this node is in contact with a majority in every group",
-        );
+        let majority =
+            ("has_majority", "1 while this node is in contact with a majority in every group");
         self.set(majority, u8::from(cluster.replicates()));
         let clock = (
             "clock_error_seconds",
@@ -152,8 +122,7 @@ impl Snapshot {
             self.set_of(reachable, &labels, u8::from(neighbour.reachable));
             let led = groups.iter().filter(|it| it.leader == Some(me));
             let lags = led.map(|it| {
-                it.last_log_index
-                    .saturating_sub(it.matched.get(node).copied().unwrap_or(0))
+                it.last_log_index.saturating_sub(it.matched.get(node).copied().unwrap_or(0))
             });
             let lag = (
                 "replication_lag_entries",
@@ -162,19 +131,10 @@ impl Snapshot {
             self.set_of(lag, &labels, lags.sum::<u64>());
         }
         let store = cluster.store_figures();
-        self.set(
-            ("disk_commits_total", "Writes that the disk has confirmed"),
-            store.commits,
-        );
-        let time = (
-            "disk_commit_seconds_total",
-            "Time that the disk took to confirm writes",
-        );
+        self.set(("disk_commits_total", "Writes that the disk has confirmed"), store.commits);
+        let time = ("disk_commit_seconds_total", "Time that the disk took to confirm writes");
         self.set(time, store.commit_time.as_secs_f64());
-        self.set(
-            ("disk_waiting_bytes", "Changes that wait for the disk"),
-            store.waiting_bytes,
-        );
+        self.set(("disk_waiting_bytes", "Changes that wait for the disk"), store.waiting_bytes);
     }
 
     /// Each node reports only the channels that it owns, so that no channel is counted twice.
@@ -195,17 +155,12 @@ impl Snapshot {
             }
         }
         self.set(
-            (
-                "dead_origins",
-                "Origins that are read, and are frozen, unreachable or invalid",
-            ),
+            ("dead_origins", "Origins that are read, and are frozen, unreachable or invalid"),
             dead.len(),
         );
         for channel in dead.iter().take(MAX_CHANNELS) {
-            let metric = (
-                "origin_dead",
-                "1 for a channel whose origin is frozen, unreachable or invalid",
-            );
+            let metric =
+                ("origin_dead", "1 for a channel whose origin is frozen, unreachable or invalid");
             self.set_of(metric, &format!("channel=\"{channel}\""), 1);
         }
         self.audiences(owned);
@@ -214,10 +169,7 @@ impl Snapshot {
     fn audiences(&mut self, mut owned: Vec<(String, Audience, Option<u32>)>) {
         self.set(("channels", "Channels that this node owns"), owned.len());
         let peers = owned.iter().map(|it| u64::from(it.1.peers));
-        self.set(
-            ("owned_peers", "Peers in all channels that this node owns"),
-            peers.sum::<u64>(),
-        );
+        self.set(("owned_peers", "Peers in all channels that this node owns"), peers.sum::<u64>());
         owned.sort_by_key(|it| Reverse(it.1.peers));
         for (channel, audience, possible) in owned.iter().take(MAX_CHANNELS) {
             self.audience(&format!("channel=\"{channel}\""), audience, *possible);
@@ -228,16 +180,8 @@ impl Snapshot {
         let (from_cdn, from_peers) = (audience.bytes_from_cdn, audience.bytes_from_peers);
         for (name, help, value) in [
             ("peers", "Peers in a channel", audience.peers.into()),
-            (
-                "roots",
-                "Peers of a channel that the CDN feeds",
-                audience.roots.into(),
-            ),
-            (
-                "tree_depth",
-                "Depth of a channel's deepest tree",
-                audience.max_depth.into(),
-            ),
+            ("roots", "Peers of a channel that the CDN feeds", audience.roots.into()),
+            ("tree_depth", "Depth of a channel's deepest tree", audience.max_depth.into()),
             (
                 "lowered_peers",
                 "Peers that get a lower rendition than they want, because of the CDN budget",
@@ -258,34 +202,15 @@ impl Snapshot {
                 "Media bytes that a channel's peers received from other peers",
                 from_peers,
             ),
-            (
-                "player_stalls_total",
-                "Stalls that a channel's peers reported",
-                audience.stalls,
-            ),
-            (
-                "media_from_cdn_bytes",
-                "The same as cdn_bytes_total",
-                from_cdn,
-            ),
-            (
-                "media_from_peers_bytes",
-                "The same as peer_bytes_total",
-                from_peers,
-            ),
+            ("player_stalls_total", "Stalls that a channel's peers reported", audience.stalls),
+            ("media_from_cdn_bytes", "The same as cdn_bytes_total", from_cdn),
+            ("media_from_peers_bytes", "The same as peer_bytes_total", from_peers),
             ("stalls", "The same as player_stalls_total", audience.stalls),
         ] {
             self.set_of((name, help), labels, value);
         }
-        let offload = (
-            "offload_ratio",
-            "1 - CDN bytes / all bytes, over ten seconds",
-        );
-        self.set_of(
-            offload,
-            labels,
-            f64::from(audience.offload_permille) / 1000.0,
-        );
+        let offload = ("offload_ratio", "1 - CDN bytes / all bytes, over ten seconds");
+        self.set_of(offload, labels, f64::from(audience.offload_permille) / 1000.0);
         if let Some(permille) = possible_permille {
             let possible = (
                 "possible_offload_ratio",
@@ -296,17 +221,11 @@ impl Snapshot {
     }
 
     pub(crate) fn events(&mut self, registry: &Registry) {
-        self.set(
-            ("events_total", "Events in the cluster"),
-            registry.event_numbers().1,
-        );
+        self.set(("events_total", "Events in the cluster"), registry.event_numbers().1);
         let accounts = registry.accounts();
         let webhooks = accounts.stored.webhooks.iter();
         let failing = webhooks.filter(|it| !registry.delivery(it).problem.is_empty());
-        self.set(
-            ("failing_webhooks", "Webhooks whose last delivery failed"),
-            failing.count(),
-        );
+        self.set(("failing_webhooks", "Webhooks whose last delivery failed"), failing.count());
     }
 }
 
@@ -317,15 +236,9 @@ mod tests {
     #[test]
     fn only_the_largest_channels_have_series_of_their_own() {
         let channel = |number: u32| {
-            let audience = Audience {
-                peers: if number == 4_000 { 7 } else { 0 },
-                ..Audience::default()
-            };
-            (
-                format!("c-{number}"),
-                audience,
-                (audience.peers > 0).then_some(875),
-            )
+            let audience =
+                Audience { peers: if number == 4_000 { 7 } else { 0 }, ..Audience::default() };
+            (format!("c-{number}"), audience, (audience.peers > 0).then_some(875))
         };
         let mut now = Snapshot::default();
         now.audiences((0..5_000).map(channel).collect());

@@ -28,13 +28,8 @@ impl DataDir {
         let lock_path = path.join("lock");
         let lock = File::create(&lock_path).map_err(StoreError::io("create", &lock_path))?;
         match lock.try_lock() {
-            Ok(()) => Ok(Self {
-                path: path.to_owned(),
-                _lock: lock,
-            }),
-            Err(TryLockError::WouldBlock) => Err(StoreError::InUse {
-                path: path.to_owned(),
-            }),
+            Ok(()) => Ok(Self { path: path.to_owned(), _lock: lock }),
+            Err(TryLockError::WouldBlock) => Err(StoreError::InUse { path: path.to_owned() }),
             Err(TryLockError::Error(error)) => Err(StoreError::io("lock", &lock_path)(error)),
         }
     }
@@ -72,10 +67,7 @@ impl DataDir {
         let (key, token) = ClusterKey::generate();
         // The token is written first, so that a crash between the two writes cannot leave a key
         // whose token is lost.
-        file::write(
-            &self.path.join("admin.token"),
-            format!("{token}\n").as_bytes(),
-        )?;
+        file::write(&self.path.join("admin.token"), format!("{token}\n").as_bytes())?;
         file::write(&path, key.to_text().as_bytes())?;
         Ok(key)
     }
@@ -96,9 +88,7 @@ fn make_dir(path: &Path) -> Result<(), StoreError> {
     made.map_err(StoreError::io("create", path))?;
     let writable = fs::metadata(path).map_err(StoreError::io("read", path))?;
     if !writable.is_dir() {
-        return Err(StoreError::io("use", path)(std::io::Error::other(
-            "it is not a directory",
-        )));
+        return Err(StoreError::io("use", path)(std::io::Error::other("it is not a directory")));
     }
     Ok(())
 }
@@ -113,17 +103,11 @@ mod tests {
         let temp = tempfile::tempdir().unwrap();
         let (key, token) = {
             let dir = DataDir::open(temp.path()).unwrap();
-            assert!(matches!(
-                DataDir::open(temp.path()),
-                Err(StoreError::InUse { .. })
-            ));
+            assert!(matches!(DataDir::open(temp.path()), Err(StoreError::InUse { .. })));
             let key = dir.own_key().unwrap();
             (key, dir.admin_token().unwrap().unwrap())
         };
-        assert_eq!(
-            key.admin_token_sha256,
-            TokenHash::of("admin", &token).sha256
-        );
+        assert_eq!(key.admin_token_sha256, TokenHash::of("admin", &token).sha256);
         let dir = DataDir::open(temp.path()).unwrap();
         assert_eq!(dir.own_key().unwrap(), key);
         fs::remove_file(temp.path().join("admin.token")).unwrap();
@@ -141,10 +125,7 @@ mod tests {
         let bytes = fs::read(&path).unwrap();
         fs::write(&path, &bytes[..bytes.len() / 2]).unwrap();
         let error = dir.own_key().unwrap_err().to_string();
-        assert!(
-            error.contains("damaged") && error.contains("move"),
-            "{error}"
-        );
+        assert!(error.contains("damaged") && error.contains("move"), "{error}");
         fs::remove_file(&path).unwrap();
         let error = dir.own_key().unwrap_err().to_string();
         assert!(error.contains("missing"), "{error}");

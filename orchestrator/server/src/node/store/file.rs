@@ -60,10 +60,8 @@ pub(super) fn write(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
         .mode(0o600)
         .open(&temporary)
         .map_err(StoreError::io("create", &temporary))?;
-    file.write_all(bytes)
-        .map_err(StoreError::io("write", &temporary))?;
-    file.sync_all()
-        .map_err(StoreError::io("sync", &temporary))?;
+    file.write_all(bytes).map_err(StoreError::io("write", &temporary))?;
+    file.sync_all().map_err(StoreError::io("sync", &temporary))?;
     fs::rename(&temporary, path).map_err(StoreError::io("replace", path))?;
     sync_parent(path)
 }
@@ -76,18 +74,14 @@ pub(super) fn read(path: &Path) -> Result<Option<Vec<u8>>, StoreError> {
         Ok(meta) if meta.len() > MAX_FILE => Err(StoreError::io("read", path)(io::Error::other(
             "it is far larger than anything this node writes",
         ))),
-        Ok(_) => fs::read(path)
-            .map(Some)
-            .map_err(StoreError::io("read", path)),
+        Ok(_) => fs::read(path).map(Some).map_err(StoreError::io("read", path)),
     }
 }
 
 /// Makes a rename in the directory of `path` durable.
 fn sync_parent(path: &Path) -> Result<(), StoreError> {
     let parent = path.parent().unwrap_or(Path::new("."));
-    File::open(parent)
-        .and_then(|dir| dir.sync_all())
-        .map_err(StoreError::io("sync", parent))
+    File::open(parent).and_then(|dir| dir.sync_all()).map_err(StoreError::io("sync", parent))
 }
 
 fn temporary_name(path: &Path) -> PathBuf {

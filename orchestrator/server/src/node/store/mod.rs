@@ -20,7 +20,5 @@ pub use file::StoreError;
 pub(crate) async fn on_disk<T: Send + 'static>(
     call: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
 ) -> Result<T, StoreError> {
-    tokio::task::spawn_blocking(call)
-        .await
-        .unwrap_or(Err(StoreError::Interrupted))
+    tokio::task::spawn_blocking(call).await.unwrap_or(Err(StoreError::Interrupted))
 }

@@ -58,15 +58,11 @@ pub(super) fn answer(datagram: &[u8], from: SocketAddr) -> Option<Vec<u8>> {
         return None;
     }
     let attributes = request.attributes.0.iter().map(|attribute| attribute.typ);
-    let unknown: Vec<_> = attributes
-        .filter(|kind| kind.required() && !IGNORED.contains(kind))
-        .collect();
+    let unknown: Vec<_> =
+        attributes.filter(|kind| kind.required() && !IGNORED.contains(kind)).collect();
     let body: Vec<Box<dyn Setter>> = if unknown.is_empty() {
         let (ip, port) = (from.ip().to_canonical(), from.port());
-        vec![
-            Box::new(BINDING_SUCCESS),
-            Box::new(XorMappedAddress { ip, port }),
-        ]
+        vec![Box::new(BINDING_SUCCESS), Box::new(XorMappedAddress { ip, port })]
     } else {
         refusal(unknown)
     };
@@ -76,15 +72,8 @@ pub(super) fn answer(datagram: &[u8], from: SocketAddr) -> Option<Vec<u8>> {
 /// Builds the error response. Each unknown attribute took at least four bytes in the request and
 /// takes two in the response, so the response stays small.
 fn refusal(unknown: Vec<AttrType>) -> Vec<Box<dyn Setter>> {
-    let code = ErrorCodeAttribute {
-        code: CODE_UNKNOWN_ATTRIBUTE,
-        reason: Vec::new(),
-    };
-    vec![
-        Box::new(BINDING_ERROR),
-        Box::new(code),
-        Box::new(UnknownAttributes(unknown)),
-    ]
+    let code = ErrorCodeAttribute { code: CODE_UNKNOWN_ATTRIBUTE, reason: Vec::new() };
+    vec![Box::new(BINDING_ERROR), Box::new(code), Box::new(UnknownAttributes(unknown))]
 }
 
 fn respond(request: &Message, mut body: Vec<Box<dyn Setter>>, signed: bool) -> Option<Vec<u8>> {
@@ -148,9 +137,7 @@ mod tests {
     /// written by hand.
     #[test]
     fn messages_have_the_encoding_of_the_rfc() {
-        let request = [
-            0, 1, 0, 0, 0x21, 0x12, 0xa4, 0x42, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12,
-        ];
+        let request = [0, 1, 0, 0, 0x21, 0x12, 0xa4, 0x42, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12];
         let response = answer(&request, "192.0.2.1:32853".parse().unwrap()).unwrap();
         let mut expected = request.to_vec();
         expected[..4].copy_from_slice(&[1, 1, 0, 12]);

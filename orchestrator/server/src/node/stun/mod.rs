@@ -145,23 +145,18 @@ mod tests {
         assert_eq!((host.as_str(), advertised.len()), ("stun.example", 2));
         let stopping = CancellationToken::new();
         let serving = tokio::spawn(ports.serve(stopping.clone()));
-        let ways = advertised
-            .iter()
-            .flat_map(|port| [("127.0.0.1", port), ("::1", port)]);
+        let ways = advertised.iter().flat_map(|port| [("127.0.0.1", port), ("::1", port)]);
         for (host, port) in ways {
             let asking = UdpSocket::bind((host, 0)).await.unwrap();
             let own = asking.local_addr().unwrap();
-            let request = [
-                0, 1, 0, 0, 0x21, 0x12, 0xa4, 0x42, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12,
-            ];
+            let request =
+                [0, 1, 0, 0, 0x21, 0x12, 0xa4, 0x42, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12];
             let port = u16::try_from(*port).unwrap();
             asking.send_to(&request, (host, port)).await.unwrap();
             let mut response = [0; 64];
             let received = asking.recv_from(&mut response);
-            let (length, from) = tokio::time::timeout(Duration::from_secs(10), received)
-                .await
-                .unwrap()
-                .unwrap();
+            let (length, from) =
+                tokio::time::timeout(Duration::from_secs(10), received).await.unwrap().unwrap();
             assert_eq!(from.port(), port);
             assert_eq!(Some(response[..length].to_vec()), answer(&request, own));
         }

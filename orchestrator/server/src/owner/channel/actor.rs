@@ -124,12 +124,10 @@ impl ChannelHandle {
         // Sending the answer fails if the caller has gone away.
         let read =
             move |actor: &mut ChannelActor| drop(read(actor).map(|found| sender.send(found)));
-        self.address
-            .try_send(ActorMessage::Read(Box::new(read)))
-            .map_err(|error| match error {
-                SendError::Full(_) => HandleError::Busy,
-                SendError::Closed(_) => HandleError::Ended,
-            })?;
+        self.address.try_send(ActorMessage::Read(Box::new(read))).map_err(|error| match error {
+            SendError::Full(_) => HandleError::Busy,
+            SendError::Closed(_) => HandleError::Ended,
+        })?;
         answer.await.map_err(|_| HandleError::Ended)
     }
 
@@ -320,11 +318,7 @@ fn log_alarm(channel: &str, alarm: &Alarm) {
         }
         Alarm::RootsWithinPolicy { region } => {
             let region = region.map(region_name);
-            tracing::info!(
-                channel,
-                region,
-                "the CDN no longer feeds more streams than planned"
-            );
+            tracing::info!(channel, region, "the CDN no longer feeds more streams than planned");
         }
         Alarm::PairSeparated { accuser, suspect } => {
             tracing::warn!(channel, %accuser, %suspect, "a peer is accused of corrupt bytes");
@@ -399,11 +393,7 @@ mod tests {
     }
 
     fn start(arbiters: &Arbiters) -> ChannelHandle {
-        let config = OwnerConfig {
-            channel: "news".parse().unwrap(),
-            incarnation: 1,
-            term: 1,
-        };
+        let config = OwnerConfig { channel: "news".parse().unwrap(), incarnation: 1, term: 1 };
         ChannelHandle::start(arbiters, config, Arc::default(), Arc::new(NoLog))
     }
 
@@ -417,9 +407,7 @@ mod tests {
         for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
             let held = Arc::clone(&held);
             arbiters.next().spawn_fn(move || {
-                let _released = held
-                    .lock()
-                    .map(|held| held.recv_timeout(Duration::from_secs(20)));
+                let _released = held.lock().map(|held| held.recv_timeout(Duration::from_secs(20)));
             });
         }
         // Calls that wait for an answer fill the mailbox. The first call that finds it full fails
@@ -446,10 +434,7 @@ mod tests {
         let handle = start(&arbiters);
         handle.stop(false).await;
         assert_eq!(handle.send(OwnerEvent::Tick).await, Err(HandleError::Ended));
-        let key = StreamKey {
-            gateway: NodeId(1),
-            stream: 1,
-        };
+        let key = StreamKey { gateway: NodeId(1), stream: 1 };
         let synced = OwnerEvent::Gateways(vec![FromGateway::Synced(key)]);
         let outcome = handle.send(synced).await;
         assert_eq!(outcome, Err(HandleError::Ended));

@@ -29,23 +29,20 @@ impl Arbiters {
     pub(crate) fn start(queue: usize) -> std::io::Result<Self> {
         let count = thread::available_parallelism().map_or(1, usize::from);
         let (sender, receiver) = mpsc::sync_channel(1);
-        let thread = thread::Builder::new()
-            .name("actors".to_owned())
-            .spawn(move || {
-                let runner = System::new();
-                runner.block_on(async {
-                    let arbiters: Vec<_> = (0..count).map(|_| Arbiter::new().handle()).collect();
-                    if sender.send((System::current(), arbiters)).is_err() {
-                        System::current().stop();
-                    }
-                });
-                if let Err(error) = runner.run() {
-                    tracing::error!(%error, "the actor system ended with an error");
+        let thread = thread::Builder::new().name("actors".to_owned()).spawn(move || {
+            let runner = System::new();
+            runner.block_on(async {
+                let arbiters: Vec<_> = (0..count).map(|_| Arbiter::new().handle()).collect();
+                if sender.send((System::current(), arbiters)).is_err() {
+                    System::current().stop();
                 }
-            })?;
-        let (system, arbiters) = receiver
-            .recv()
-            .map_err(|_| std::io::Error::other("the actor system did not start"))?;
+            });
+            if let Err(error) = runner.run() {
+                tracing::error!(%error, "the actor system ended with an error");
+            }
+        })?;
+        let (system, arbiters) =
+            receiver.recv().map_err(|_| std::io::Error::other("the actor system did not start"))?;
         Ok(Self {
             system,
             arbiters,

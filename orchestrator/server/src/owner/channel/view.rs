@@ -88,10 +88,7 @@ impl ChannelActor {
 
     pub(super) fn history(&mut self) -> Option<AudienceHistory> {
         self.sample();
-        Some(AudienceHistory {
-            history: self.history.clone(),
-            started_at: self.started_at,
-        })
+        Some(AudienceHistory { history: self.history.clone(), started_at: self.started_at })
     }
 
     /// Checks every invariant. `None`: the engine has panicked.
@@ -100,10 +97,7 @@ impl ChannelActor {
             let nodes = planner.topology();
             let mut peers: Vec<_> = nodes.iter().map(|node| node.peer).collect();
             peers.dedup();
-            CheckReport {
-                findings: planner.check(),
-                peers: peers.len(),
-            }
+            CheckReport { findings: planner.check(), peers: peers.len() }
         })
     }
 

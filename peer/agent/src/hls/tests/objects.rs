@@ -21,11 +21,7 @@ async fn unknown_paths_are_404() {
         "/demo/v0/0-05.ts",
         "/demo/v0/nonsense",
     ] {
-        assert_eq!(
-            scene.get(path).await.status(),
-            StatusCode::NOT_FOUND,
-            "{path}"
-        );
+        assert_eq!(scene.get(path).await.status(), StatusCode::NOT_FOUND, "{path}");
     }
 }
 
@@ -48,29 +44,17 @@ async fn a_whole_object_is_served_whole_and_in_parts() {
         ("bytes=122880-", 122_880..length),
     ];
     for (range, expected) in table {
-        let request = scene
-            .http
-            .get(scene.url("/demo/v0/0-5.ts"))
-            .header("range", range);
+        let request = scene.http.get(scene.url("/demo/v0/0-5.ts")).header("range", range);
         let part = request.timeout(DEADLINE).send().await.unwrap();
         assert_eq!(part.status(), StatusCode::PARTIAL_CONTENT, "{range}");
         let (first, last) = (expected.start, expected.end - 1);
-        assert_eq!(
-            part.headers()["content-range"],
-            format!("bytes {first}-{last}/{length}")
-        );
+        assert_eq!(part.headers()["content-range"], format!("bytes {first}-{last}/{length}"));
         assert_eq!(part.bytes().await.unwrap(), body.slice(expected), "{range}");
     }
-    let request = scene
-        .http
-        .get(scene.url("/demo/v0/0-5.ts"))
-        .header("range", "bytes=999999-");
+    let request = scene.http.get(scene.url("/demo/v0/0-5.ts")).header("range", "bytes=999999-");
     let beyond = request.send().await.unwrap();
     assert_eq!(beyond.status(), StatusCode::RANGE_NOT_SATISFIABLE);
-    assert_eq!(
-        beyond.headers()["content-range"],
-        format!("bytes */{length}")
-    );
+    assert_eq!(beyond.headers()["content-range"], format!("bytes */{length}"));
 }
 
 #[tokio::test]
@@ -78,25 +62,13 @@ async fn head_and_options_work_without_bytes() {
     let mut scene = Scene::new().await;
     scene.headers();
     scene.list(5, 1234);
-    let head = scene
-        .http
-        .head(scene.url("/demo/v0/0-5.ts"))
-        .send()
-        .await
-        .unwrap();
+    let head = scene.http.head(scene.url("/demo/v0/0-5.ts")).send().await.unwrap();
     assert_eq!(head.status(), StatusCode::OK);
     assert_eq!(head.headers()["content-length"], "1234");
     assert!(scene.events.try_recv().is_err(), "HEAD makes nobody fetch");
-    let head = scene
-        .http
-        .head(scene.url("/demo/v0/index.m3u8"))
-        .send()
-        .await
-        .unwrap();
+    let head = scene.http.head(scene.url("/demo/v0/index.m3u8")).send().await.unwrap();
     assert_eq!(head.status(), StatusCode::OK);
-    let options = scene
-        .http
-        .request(Method::OPTIONS, scene.url("/demo/v0/0-5.ts"));
+    let options = scene.http.request(Method::OPTIONS, scene.url("/demo/v0/0-5.ts"));
     let options = options.send().await.unwrap();
     assert_eq!(options.status(), StatusCode::NO_CONTENT);
     assert_eq!(options.headers()["access-control-allow-origin"], "*");
@@ -136,10 +108,7 @@ async fn an_evicted_object_is_asked_for_again() {
     let request = tokio::spawn(scene.http.get(scene.url("/demo/v0/0-5.ts")).send());
     assert!(matches!(scene.next_event().await, Event::PlayerWants { object: o } if o == object));
     scene.chunk(5, 0, &bytes_of(5, 100));
-    assert_eq!(
-        request.await.unwrap().unwrap().bytes().await.unwrap(),
-        bytes_of(5, 100)
-    );
+    assert_eq!(request.await.unwrap().unwrap().bytes().await.unwrap(), bytes_of(5, 100));
 }
 
 #[tokio::test]
@@ -175,13 +144,8 @@ async fn an_eviction_in_the_middle_of_a_body_is_survived() {
     let mut response = scene.get("/demo/v0/0-5.ts").await;
     let first = scene.next_event().await;
     assert!(matches!(first, Event::PlayerWants { .. }));
-    scene.store.apply(Publication::Evicted {
-        object: ObjectKey::segment(TRACK, 0, 5),
-    });
-    assert!(matches!(
-        scene.next_event().await,
-        Event::PlayerWants { .. }
-    ));
+    scene.store.apply(Publication::Evicted { object: ObjectKey::segment(TRACK, 0, 5) });
+    assert!(matches!(scene.next_event().await, Event::PlayerWants { .. }));
     scene.chunk(5, 1, &chunks[1]);
     let mut received = Vec::new();
     while let Some(bytes) = response.chunk().await.unwrap() {
@@ -197,17 +161,10 @@ async fn verified_and_unverified_bytes_never_share_a_response() {
     let chunks = scene.list(5, CHUNK_SIZE * 2);
     scene.chunk(5, 0, &chunks[0]);
     let mut response = scene.get("/demo/v0/0-5.ts").await;
-    assert!(matches!(
-        scene.next_event().await,
-        Event::PlayerWants { .. }
-    ));
+    assert!(matches!(scene.next_event().await, Event::PlayerWants { .. }));
     let object = ObjectKey::segment(TRACK, 0, 5);
     let body = vec![Bytes::from(vec![7; CHUNK_SIZE * 2])];
-    scene.store.apply(Publication::Unverified {
-        object,
-        descriptor: None,
-        body,
-    });
+    scene.store.apply(Publication::Unverified { object, descriptor: None, body });
     let cut = loop {
         match response.chunk().await {
             Ok(Some(_)) => {}
@@ -215,10 +172,7 @@ async fn verified_and_unverified_bytes_never_share_a_response() {
             Err(_) => break true,
         }
     };
-    assert!(
-        cut,
-        "a response that began with verified bytes must not end well"
-    );
+    assert!(cut, "a response that began with verified bytes must not end well");
     let again = scene.get("/demo/v0/0-5.ts").await.bytes().await.unwrap();
     assert_eq!(again, vec![7; CHUNK_SIZE * 2]);
 }
@@ -238,14 +192,8 @@ async fn a_bypassed_segment_is_listed_and_served() {
     });
     let text = scene.get("/demo/v0/index.m3u8").await.text().await.unwrap();
     assert!(text.contains("0-6.ts"), "{text}");
-    assert_eq!(
-        scene.get("/demo/v0/0-6.ts").await.bytes().await.unwrap(),
-        "abcd"
-    );
+    assert_eq!(scene.get("/demo/v0/0-6.ts").await.bytes().await.unwrap(), "abcd");
     // The signed descriptor arrives later. The bytes are still those that were played.
     scene.list(6, 77);
-    assert_eq!(
-        scene.get("/demo/v0/0-6.ts").await.bytes().await.unwrap(),
-        "abcd"
-    );
+    assert_eq!(scene.get("/demo/v0/0-6.ts").await.bytes().await.unwrap(), "abcd");
 }

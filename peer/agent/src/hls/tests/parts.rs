@@ -63,10 +63,7 @@ impl Scene {
     /// Lists the descriptor that marks a segment as complete. It has no bytes of its own.
     fn close(&self, sequence: u64) {
         let key = ObjectKey::segment(PARTS, 0, sequence);
-        let part = |part| {
-            self.store
-                .object(&ObjectKey::part(PARTS, 0, sequence, part))
-        };
+        let part = |part| self.store.object(&ObjectKey::part(PARTS, 0, sequence, part));
         let parts = (0..).take_while(|number| part(*number).is_some()).count();
         self.state(key, &[], u32::try_from(parts).unwrap(), "#EXTINF:1.0,");
     }
@@ -142,11 +139,7 @@ async fn the_part_that_a_playlist_hints_is_never_unknown() {
         }
         assert_eq!(hint().await, expected);
         let hinted = scene.get(&format!("/demo/v0/{expected}")).await;
-        assert_eq!(
-            hinted.status(),
-            StatusCode::SERVICE_UNAVAILABLE,
-            "{expected}"
-        );
+        assert_eq!(hinted.status(), StatusCode::SERVICE_UNAVAILABLE, "{expected}");
         assert_eq!(hinted.headers()["retry-after"], "2");
     }
     // The segment has more parts than the previous one, so another part arrives before the hinted
@@ -175,11 +168,7 @@ async fn a_part_is_sent_when_all_of_it_is_here() {
     scene.state(object, &body, 1, "#EXT-X-PART:DURATION=0.5");
     let chunk = |index: u32, bytes: Bytes| {
         let index = ChunkIndex(index);
-        scene.store.apply(Publication::Chunk {
-            object,
-            index,
-            bytes,
-        });
+        scene.store.apply(Publication::Chunk { object, index, bytes });
     };
     chunk(0, body.slice(..PART_CHUNK_SIZE));
     let mut answer = std::pin::pin!(scene.get("/demo/v0/0-6-p1.ts"));
@@ -194,11 +183,7 @@ async fn invalid_or_impossible_blocking_requests_are_answered_at_once() {
     let scene = scene().await;
     let part_of_nothing = scene.get("/demo/v0/index.m3u8?_HLS_part=1").await;
     assert_eq!(part_of_nothing.status(), StatusCode::BAD_REQUEST);
-    let header = TrackHeader {
-        track: PARTS,
-        end_sequence: Some(6),
-        ..track_header()
-    };
+    let header = TrackHeader { track: PARTS, end_sequence: Some(6), ..track_header() };
     let header = Arc::new(Statement::Track(header));
     scene.store.apply(Publication::Header(header));
     let begun = Instant::now();
@@ -208,9 +193,7 @@ async fn invalid_or_impossible_blocking_requests_are_answered_at_once() {
     scene.close(6);
     let last = held.await;
     assert!(last.contains("#EXT-X-ENDLIST"), "{last}");
-    let beyond = scene
-        .text("/demo/v0/index.m3u8?_HLS_msn=99&_HLS_part=1")
-        .await;
+    let beyond = scene.text("/demo/v0/index.m3u8?_HLS_msn=99&_HLS_part=1").await;
     assert!(beyond.contains("#EXT-X-ENDLIST"), "{beyond}");
     // If the track had not ended, the request would be held for 3 s.
     assert!(begun.elapsed() < Duration::from_secs(2));
@@ -220,10 +203,7 @@ async fn invalid_or_impossible_blocking_requests_are_answered_at_once() {
 async fn a_playlist_tells_how_far_the_other_renditions_are() {
     let scene = scene().await;
     let other = ObjectKey::segment(TrackIndex(1), 0, 5);
-    let header = TrackHeader {
-        track: other.track,
-        ..track_header()
-    };
+    let header = TrackHeader { track: other.track, ..track_header() };
     let header = Arc::new(Statement::Track(header));
     scene.store.apply(Publication::Header(header));
     scene.state(other, b"x", 2, "#EXTINF:1.0,");
@@ -304,10 +284,7 @@ async fn segments_that_were_lost_with_the_whole_track_are_not_listed_before_part
     scene.part(5, 0, b"ab");
     scene.close(5);
     let text = scene.text("/demo/v0/index.m3u8").await;
-    assert!(
-        text.contains("0-5.ts") && !text.contains("0-4.ts"),
-        "{text}"
-    );
+    assert!(text.contains("0-5.ts") && !text.contains("0-4.ts"), "{text}");
 }
 
 #[tokio::test]
@@ -384,8 +361,5 @@ async fn a_player_in_the_middle_of_a_segment_does_not_wait_for_a_track_that_was_
         Ok::<_, reqwest::Error>(())
     };
     let ended = tokio::time::timeout(DEADLINE / 2, rest).await;
-    assert!(
-        ended.expect("it ends at once").is_err(),
-        "the segment is not whole"
-    );
+    assert!(ended.expect("it ends at once").is_err(), "the segment is not whole");
 }

@@ -30,19 +30,13 @@ async fn earlier_segments_of_the_origins_playlist_come_from_the_cdn() {
 async fn what_is_listed_from_before(window_segments: u32, first: u64) {
     let scene = Scene::new().await;
     let track = format!("{}/v0.m3u8", event_at_the_cdn().await);
-    let header = TrackHeader {
-        window_segments,
-        ..track_header()
-    };
+    let header = TrackHeader { window_segments, ..track_header() };
     scene.headers_of(track, header);
     for sequence in 7..10 {
         scene.complete(sequence, 10);
     }
     let playlist = scene.get("/demo/v0/index.m3u8").await.text().await.unwrap();
-    let listed: Vec<&str> = playlist
-        .lines()
-        .filter(|line| !line.starts_with('#'))
-        .collect();
+    let listed: Vec<&str> = playlist.lines().filter(|line| !line.starts_with('#')).collect();
     let expected = (first..10).map(|number| format!("0-{number}.ts"));
     assert_eq!(listed, expected.collect::<Vec<_>>());
     let number = format!("#EXT-X-MEDIA-SEQUENCE:{first}\n");
@@ -54,10 +48,7 @@ async fn what_is_listed_from_before(window_segments: u32, first: u64) {
     assert_eq!(scene.store.plain_bytes(), 6);
     let own = scene.get("/demo/v0/0-8.ts").await.bytes().await.unwrap();
     assert_eq!(own, bytes_of(8, 10));
-    assert_eq!(
-        scene.get("/demo/v0/0-11.ts").await.status(),
-        StatusCode::NOT_FOUND
-    );
+    assert_eq!(scene.get("/demo/v0/0-11.ts").await.status(), StatusCode::NOT_FOUND);
 }
 
 #[tokio::test]
@@ -74,10 +65,7 @@ async fn a_segment_that_the_engine_has_forgotten_comes_from_the_cdn() {
     let request = tokio::spawn(scene.http.get(scene.url("/demo/v0/0-5.ts")).send());
     assert!(matches!(scene.next_event().await, Event::PlayerWants { object: o } if o == object));
     scene.store.forgotten(&object);
-    assert_eq!(
-        request.await.unwrap().unwrap().text().await.unwrap(),
-        "/s5.ts"
-    );
+    assert_eq!(request.await.unwrap().unwrap().text().await.unwrap(), "/s5.ts");
 }
 
 #[tokio::test]
@@ -91,10 +79,7 @@ async fn the_origins_playlist_may_import_variables() {
     let track = format!("http://{}/v0.m3u8", listener.local_addr().unwrap());
     tokio::spawn(async move { axum::serve(listener, cdn).await });
     let scene = Scene::new().await;
-    let header = TrackHeader {
-        window_segments: 0,
-        ..track_header()
-    };
+    let header = TrackHeader { window_segments: 0, ..track_header() };
     let playlist = "#EXTM3U\n#EXT-X-DEFINE:NAME=\"folder\",VALUE=\"old\"\n\
         #EXT-X-STREAM-INF:BANDWIDTH=1\nv0/index.m3u8\n";
     scene.headers_with(playlist, track, header);
@@ -117,10 +102,7 @@ async fn a_cdn_that_fails_is_not_asked_for_each_playlist() {
     let track = format!("http://{}/v0.m3u8", listener.local_addr().unwrap());
     tokio::spawn(async move { axum::serve(listener, cdn).await });
     let scene = Scene::new().await;
-    let header = TrackHeader {
-        window_segments: 0,
-        ..track_header()
-    };
+    let header = TrackHeader { window_segments: 0, ..track_header() };
     scene.headers_of(track, header);
     scene.complete(7, 10);
     for _ in 0..3 {
@@ -157,10 +139,7 @@ async fn window_at_the_cdn(first: &Arc<AtomicU64>, asked: &Arc<AtomicU32>) -> St
 async fn an_init_section_keeps_its_name_while_the_origins_window_moves() {
     let (first, asked) = (Arc::new(AtomicU64::new(1)), Arc::default());
     let scene = Scene::new().await;
-    let header = TrackHeader {
-        window_segments: 12,
-        ..track_header()
-    };
+    let header = TrackHeader { window_segments: 12, ..track_header() };
     scene.headers_of(window_at_the_cdn(&first, &asked).await, header);
     let list = |object: Descriptor| {
         let statement = Arc::new(Statement::Object(object));

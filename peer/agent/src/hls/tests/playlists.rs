@@ -11,10 +11,7 @@ async fn without_data_players_get_a_retry_time() {
         assert_eq!(response.headers()["retry-after"], "2", "{path}");
     }
     scene.headers();
-    assert_eq!(
-        scene.get("/demo/master.m3u8").await.status(),
-        StatusCode::OK
-    );
+    assert_eq!(scene.get("/demo/master.m3u8").await.status(), StatusCode::OK);
     let empty = scene.get("/demo/v1/index.m3u8").await;
     assert_eq!(empty.status(), StatusCode::SERVICE_UNAVAILABLE);
 }
@@ -25,11 +22,7 @@ async fn the_first_playlist_request_waits_for_the_first_segment() {
     let early = tokio::spawn(scene.http.get(scene.url("/demo/v0/index.m3u8")).send());
     scene.headers();
     scene.list(5, 10);
-    let response = tokio::time::timeout(DEADLINE, early)
-        .await
-        .unwrap()
-        .unwrap()
-        .unwrap();
+    let response = tokio::time::timeout(DEADLINE, early).await.unwrap().unwrap().unwrap();
     assert_eq!(response.status(), StatusCode::OK);
     assert!(response.text().await.unwrap().contains("0-5.ts"));
 }
@@ -42,10 +35,7 @@ async fn playlists_list_the_window_with_our_names() {
         scene.list(sequence, 10);
     }
     let master = scene.get("/demo/master.m3u8").await;
-    assert_eq!(
-        master.headers()["content-type"],
-        "application/vnd.apple.mpegurl"
-    );
+    assert_eq!(master.headers()["content-type"], "application/vnd.apple.mpegurl");
     assert!(master.text().await.unwrap().contains("v0/index.m3u8"));
     let media = scene.get("/demo/v0/index.m3u8").await;
     assert_eq!(media.headers()["access-control-allow-origin"], "*");
@@ -71,10 +61,7 @@ async fn playlists_are_compressed_if_the_client_accepts_it() {
         let small = small.await.unwrap();
         assert_eq!(small.headers()["content-encoding"], "gzip");
         let expected = text.bytes().await.unwrap();
-        assert_eq!(
-            small.bytes().await.unwrap(),
-            espalier_process::gzip(&expected)
-        );
+        assert_eq!(small.bytes().await.unwrap(), espalier_process::gzip(&expected));
     }
 }
 
@@ -83,12 +70,7 @@ async fn a_playlist_request_is_held_until_its_segment_is_listed() {
     let scene = Scene::new().await;
     scene.headers();
     scene.list(5, 10);
-    let held = tokio::spawn(
-        scene
-            .http
-            .get(scene.url("/demo/v0/index.m3u8?_HLS_msn=6"))
-            .send(),
-    );
+    let held = tokio::spawn(scene.http.get(scene.url("/demo/v0/index.m3u8?_HLS_msn=6")).send());
     let plain = scene.get("/demo/v0/index.m3u8").await.text().await.unwrap();
     assert!(!plain.contains("0-6.ts"));
     scene.list(6, 10);
@@ -98,12 +80,7 @@ async fn a_playlist_request_is_held_until_its_segment_is_listed() {
     // target durations.
     let now = scene.get("/demo/v0/index.m3u8?_HLS_msn=3").await;
     assert_eq!(now.status(), StatusCode::OK);
-    let late = scene
-        .get("/demo/v0/index.m3u8?_HLS_msn=7")
-        .await
-        .text()
-        .await
-        .unwrap();
+    let late = scene.get("/demo/v0/index.m3u8?_HLS_msn=7").await.text().await.unwrap();
     assert!(late.contains("0-6.ts") && !late.contains("0-7.ts"));
     let ahead = scene.get("/demo/v0/index.m3u8?_HLS_msn=99").await;
     assert_eq!(ahead.status(), StatusCode::BAD_REQUEST);
@@ -117,10 +94,7 @@ async fn a_blocking_reload_without_news_ends_with_the_old_playlist() {
     let tag = scene.get("/demo/v0/index.m3u8").await.headers()["etag"].clone();
     let again = || {
         let request = scene.http.get(scene.url("/demo/v0/index.m3u8"));
-        request
-            .header("if-none-match", tag.clone())
-            .timeout(DEADLINE)
-            .send()
+        request.header("if-none-match", tag.clone()).timeout(DEADLINE).send()
     };
     assert_eq!(again().await.unwrap().status(), StatusCode::NOT_MODIFIED);
     let held = tokio::spawn(again());
@@ -135,10 +109,7 @@ async fn a_player_is_shown_the_rendition_that_comes_instead_of_the_one_it_reads(
     scene.headers();
     let path = "/demo/v1/index.m3u8";
     let early = tokio::spawn(scene.http.get(scene.url(path)).send());
-    assert_eq!(
-        early.await.unwrap().unwrap().status(),
-        StatusCode::SERVICE_UNAVAILABLE
-    );
+    assert_eq!(early.await.unwrap().unwrap().status(), StatusCode::SERVICE_UNAVAILABLE);
     scene.complete(5, 10);
     let text = loop {
         let response = scene.get(path).await;
@@ -148,10 +119,7 @@ async fn a_player_is_shown_the_rendition_that_comes_instead_of_the_one_it_reads(
         scene.complete(6, 10);
     };
     assert!(text.contains("../v0/0-5.ts"), "{text}");
-    assert_eq!(
-        scene.get("/demo/v1/../v0/0-5.ts").await.status(),
-        StatusCode::OK
-    );
+    assert_eq!(scene.get("/demo/v1/../v0/0-5.ts").await.status(), StatusCode::OK);
 }
 
 #[tokio::test]
@@ -191,10 +159,7 @@ async fn a_track_to_which_the_peer_returns_begins_with_its_new_segments() {
     tokio::time::sleep(Duration::from_millis(100)).await;
     scene.complete(40, 10);
     let text = asked.await.unwrap().unwrap().text().await.unwrap();
-    assert!(
-        text.contains("\n0-40.ts") && !text.contains("0-5.ts"),
-        "{text}"
-    );
+    assert!(text.contains("\n0-40.ts") && !text.contains("0-5.ts"), "{text}");
 }
 
 #[tokio::test]

@@ -31,25 +31,15 @@ impl Player {
         let gone = text.lines().find_map(|line| line.strip_prefix(tag));
         let top = (playlist.media_sequence, gone.unwrap().parse().unwrap());
         let ((first, gone), before) = (top, self.top);
-        assert!(
-            first >= before.0 && gone >= before.1,
-            "{before:?}, then {text}"
-        );
+        assert!(first >= before.0 && gone >= before.1, "{before:?}, then {text}");
         self.top = top;
         if let Some((last, _)) = self.had.last_key_value() {
-            assert!(
-                first <= last + 1,
-                "segments are missing after {last}: {text}"
-            );
+            assert!(first <= last + 1, "segments are missing after {last}: {text}");
         }
         for segment in &playlist.segments {
             let own = (segment.uri.clone(), segment.discontinuity_sequence);
             let known = self.had.entry(segment.sequence).or_insert(own.clone());
-            assert_eq!(
-                *known, own,
-                "segment {} has changed: {text}",
-                segment.sequence
-            );
+            assert_eq!(*known, own, "segment {} has changed: {text}", segment.sequence);
         }
         for part in &playlist.parts {
             let own = (part.uri.clone(), part.discontinuity_sequence);
@@ -61,21 +51,14 @@ impl Player {
 
     fn names(&self) -> Vec<&str> {
         let names = self.had.values();
-        names
-            .map(|(uri, _)| uri.trim_start_matches("http://peer/"))
-            .collect()
+        names.map(|(uri, _)| uri.trim_start_matches("http://peer/")).collect()
     }
 }
 
 impl Scene {
     /// Publishes the header of an epoch in which the origin has listed this many segments so far.
     fn restarts(&self, track: TrackIndex, epoch: u32, window_segments: u32) {
-        let header = TrackHeader {
-            track,
-            epoch,
-            window_segments,
-            ..track_header()
-        };
+        let header = TrackHeader { track, epoch, window_segments, ..track_header() };
         let header = Arc::new(Statement::Track(header));
         self.store.apply(Publication::Header(header));
     }
@@ -225,14 +208,10 @@ async fn a_low_latency_playlist_continues_if_the_origin_is_restarted_within_a_se
     assert!(text.contains("TYPE=PART,URI=\"1-0-p1.ts\""), "{text}");
     // The same happens again.
     scene.part_of(1, (0, 1), b"gh");
-    player
-        .reloads(&scene, "/demo/v0/index.m3u8?_HLS_msn=7&_HLS_part=1")
-        .await;
+    player.reloads(&scene, "/demo/v0/index.m3u8?_HLS_msn=7&_HLS_part=1").await;
     scene.epoch_in_parts(2);
     scene.part_of(2, (0, 0), b"ij");
-    let next = player
-        .reloads(&scene, "/demo/v0/index.m3u8?_HLS_msn=8&_HLS_part=0")
-        .await;
+    let next = player.reloads(&scene, "/demo/v0/index.m3u8?_HLS_msn=8&_HLS_part=0").await;
     assert_eq!(next.parts.last().unwrap().uri, "http://peer/2-0-p0.ts");
     assert_eq!(player.names(), ["0-5.ts", "0-6.ts", "1-0.ts"]);
     // A player that comes now gets the same playlist.
@@ -282,10 +261,7 @@ async fn an_event_that_is_restarted_continues_as_a_live_stream() {
         epoch,
         end_sequence,
         window_segments: 0,
-        lines: vec![
-            "#EXT-X-TARGETDURATION:1".to_owned(),
-            "#EXT-X-PLAYLIST-TYPE:EVENT".to_owned(),
-        ],
+        lines: vec!["#EXT-X-TARGETDURATION:1".to_owned(), "#EXT-X-PLAYLIST-TYPE:EVENT".to_owned()],
         ..track_header()
     };
     // The CDN does not have older segments.
@@ -331,11 +307,7 @@ async fn encrypted_segments_keep_their_initialization_vectors() {
     }
     let text = scene.get(V0).await.text().await.unwrap();
     let keys = keys.map(str::to_owned);
-    let expected = [
-        format!("{},IV=0x{:032X}", keys[0], 10),
-        keys[1].clone(),
-        keys[2].clone(),
-    ];
+    let expected = [format!("{},IV=0x{:032X}", keys[0], 10), keys[1].clone(), keys[2].clone()];
     let listed = text.lines().filter(|line| line.contains("URI="));
     assert_eq!(listed.collect::<Vec<_>>(), expected, "{text}");
 }

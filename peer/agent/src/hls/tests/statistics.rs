@@ -11,25 +11,16 @@ async fn statistics_say_what_was_completed_and_from_where() {
     let stats: serde_json::Value = loop {
         let text = scene.get("/stats").await.text().await.unwrap();
         let stats: serde_json::Value = serde_json::from_str(&text).unwrap();
-        if stats["objects"]
-            .as_array()
-            .is_some_and(|objects| !objects.is_empty())
-        {
+        if stats["objects"].as_array().is_some_and(|objects| !objects.is_empty()) {
             break stats;
         }
-        assert!(
-            Instant::now() < deadline,
-            "the object was never recorded: {stats}"
-        );
+        assert!(Instant::now() < deadline, "the object was never recorded: {stats}");
     };
     let object = &stats["objects"][0];
     let expected = <sha2::Sha256 as sha2::Digest>::digest(bytes_of(5, 100));
     let expected: String = expected.iter().map(|byte| format!("{byte:02x}")).collect();
     assert_eq!(object["sha256"], expected);
-    assert_eq!(
-        (&object["track"], &object["sequence"]),
-        (&"v0".into(), &5.into())
-    );
+    assert_eq!((&object["track"], &object["sequence"]), (&"v0".into(), &5.into()));
     assert_eq!(object["from"]["parent"], 100);
     assert_eq!(object["verified"], true);
     assert_eq!(stats["peer"], "0000000000000007");
@@ -80,14 +71,7 @@ async fn a_relay_serves_only_people_and_scripts() {
     }
     let metrics = scene.get("/metrics").await.text().await.unwrap();
     for line in metrics.lines() {
-        assert!(
-            line.trim_start_matches("# TYPE ")
-                .starts_with("espalier_peer_"),
-            "{line}"
-        );
+        assert!(line.trim_start_matches("# TYPE ").starts_with("espalier_peer_"), "{line}");
     }
-    assert!(
-        metrics.contains("espalier_peer_received_cdn_bytes_total 0"),
-        "{metrics}"
-    );
+    assert!(metrics.contains("espalier_peer_received_cdn_bytes_total 0"), "{metrics}");
 }

@@ -94,19 +94,10 @@ impl Receiver {
             return Ok(());
         }
         if message.len() > self.kind.limit() {
-            return Err(CloseReason::Violation(format!(
-                "a message of {} bytes",
-                message.len()
-            )));
+            return Err(CloseReason::Violation(format!("a message of {} bytes", message.len())));
         }
-        self.link_open
-            .wait_for(|open| *open)
-            .await
-            .map_err(|_| CloseReason::Local)?;
+        self.link_open.wait_for(|open| *open).await.map_err(|_| CloseReason::Local)?;
         let event = self.kind.event(self.link, message);
-        self.events
-            .send(event)
-            .await
-            .map_err(|_| CloseReason::Local)
+        self.events.send(event).await.map_err(|_| CloseReason::Local)
     }
 }

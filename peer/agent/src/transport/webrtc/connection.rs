@@ -216,10 +216,7 @@ async fn drain(state: &LinkState, acknowledged: &Notify, drained: &Notify) {
         }
     };
     if timeout(DRAIN_LIMIT, empty).await.is_err() {
-        tracing::debug!(
-            lost = state.buffered(),
-            "a link closed before all bytes were sent"
-        );
+        tracing::debug!(lost = state.buffered(), "a link closed before all bytes were sent");
     }
 }
 
@@ -302,30 +299,17 @@ impl Handshake {
     async fn offer(&mut self) -> Result<(), CloseReason> {
         let offer = self.connection.create_offer(None).await.map_err(failed)?;
         let sdp = offer.sdp.clone();
-        self.connection
-            .set_local_description(offer)
-            .await
-            .map_err(failed)?;
+        self.connection.set_local_description(offer).await.map_err(failed)?;
         self.emit_signal(Signal::Offer(sdp)).await
     }
 
     async fn answer(&mut self, offer: String) -> Result<(), CloseReason> {
         let offer = RTCSessionDescription::offer(offer).map_err(bad_signal)?;
-        self.connection
-            .set_remote_description(offer)
-            .await
-            .map_err(bad_signal)?;
+        self.connection.set_remote_description(offer).await.map_err(bad_signal)?;
         self.described = true;
-        let answer = self
-            .connection
-            .create_answer(None)
-            .await
-            .map_err(bad_signal)?;
+        let answer = self.connection.create_answer(None).await.map_err(bad_signal)?;
         let sdp = answer.sdp.clone();
-        self.connection
-            .set_local_description(answer)
-            .await
-            .map_err(failed)?;
+        self.connection.set_local_description(answer).await.map_err(failed)?;
         self.emit_signal(Signal::Answer(sdp)).await
     }
 
@@ -333,10 +317,7 @@ impl Handshake {
         match signal {
             CheckedSignal::Answer(sdp) => {
                 let answer = RTCSessionDescription::answer(sdp).map_err(bad_signal)?;
-                self.connection
-                    .set_remote_description(answer)
-                    .await
-                    .map_err(bad_signal)?;
+                self.connection.set_remote_description(answer).await.map_err(bad_signal)?;
                 self.described = true;
                 for candidate in std::mem::take(&mut self.early) {
                     self.add(candidate).await;
@@ -367,10 +348,7 @@ impl Handshake {
 
     async fn open(&self) -> Result<(), CloseReason> {
         self.runtime.settle();
-        self.data
-            .send(BytesMut::new())
-            .await
-            .map_err(|_| CloseReason::Remote)?;
+        self.data.send(BytesMut::new()).await.map_err(|_| CloseReason::Remote)?;
         self.state.set_open(true);
         self.emit(TransportEvent::Open { link: self.id }).await?;
         self.link_open.send_replace(true);
@@ -378,25 +356,15 @@ impl Handshake {
     }
 
     async fn ping(&self, message: &[u8]) -> Result<(), CloseReason> {
-        self.ping
-            .send(BytesMut::from(message))
-            .await
-            .map_err(|_| CloseReason::Remote)
+        self.ping.send(BytesMut::from(message)).await.map_err(|_| CloseReason::Remote)
     }
 
     async fn emit_signal(&self, signal: Signal) -> Result<(), CloseReason> {
-        self.emit(TransportEvent::Signal {
-            link: self.id,
-            signal,
-        })
-        .await
+        self.emit(TransportEvent::Signal { link: self.id, signal }).await
     }
 
     async fn emit(&self, event: TransportEvent) -> Result<(), CloseReason> {
-        self.events
-            .send(event)
-            .await
-            .map_err(|_| CloseReason::Local)
+        self.events.send(event).await.map_err(|_| CloseReason::Local)
     }
 }
 

@@ -74,10 +74,7 @@ impl PeerConnectionEventHandler for Handler {
     /// DTLS is done, so SCTP's INIT is ready. Without a nudge it would wait.
     async fn on_connection_state_change(&self, state: RTCPeerConnectionState) {
         self.runtime.nudge();
-        if matches!(
-            state,
-            RTCPeerConnectionState::Failed | RTCPeerConnectionState::Closed
-        ) {
+        if matches!(state, RTCPeerConnectionState::Failed | RTCPeerConnectionState::Closed) {
             self.report(Report::Broken(state));
         }
     }

@@ -74,9 +74,7 @@ impl LinkState {
                 (queued + outstanding + bytes <= limit).then_some(queued + bytes)
             })
             .map(drop)
-            .map_err(|queued| SendError::Full {
-                buffered: queued + outstanding,
-            })
+            .map_err(|queued| SendError::Full { buffered: queued + outstanding })
     }
 
     fn release(&self, bytes: usize) {
@@ -158,9 +156,7 @@ impl WebRtcLink {
             Signal::Candidate(json) => {
                 check_size(&json, MAX_CANDIDATE_BYTES)?;
                 if self.candidates.fetch_add(1, Ordering::AcqRel) >= MAX_CANDIDATES {
-                    return Err(SignalError::TooManyCandidates {
-                        limit: MAX_CANDIDATES,
-                    });
+                    return Err(SignalError::TooManyCandidates { limit: MAX_CANDIDATES });
                 }
                 parse_candidate(&json)
             }
@@ -208,9 +204,9 @@ impl Link for WebRtcLink {
         self.frames.try_send(message).map_err(|error| {
             self.state.release(bytes);
             match error {
-                mpsc::error::TrySendError::Full(_) => SendError::Full {
-                    buffered: self.state.buffered(),
-                },
+                mpsc::error::TrySendError::Full(_) => {
+                    SendError::Full { buffered: self.state.buffered() }
+                }
                 mpsc::error::TrySendError::Closed(_) => SendError::NotOpen,
             }
         })
@@ -235,10 +231,7 @@ impl Link for WebRtcLink {
 
 fn check_size(text: &str, limit: usize) -> Result<(), SignalError> {
     if text.len() > limit {
-        return Err(SignalError::TooLarge {
-            bytes: text.len(),
-            limit,
-        });
+        return Err(SignalError::TooLarge { bytes: text.len(), limit });
     }
     Ok(())
 }
@@ -248,10 +241,7 @@ fn check_size(text: &str, limit: usize) -> Result<(), SignalError> {
 fn parse_candidate(json: &str) -> Result<Option<CheckedSignal>, SignalError> {
     let init: RTCIceCandidateInit =
         serde_json::from_str(json).map_err(|error| SignalError::Malformed(error.to_string()))?;
-    let line = init
-        .candidate
-        .strip_prefix("candidate:")
-        .unwrap_or(&init.candidate);
+    let line = init.candidate.strip_prefix("candidate:").unwrap_or(&init.candidate);
     if line.is_empty() {
         return Ok(None);
     }

@@ -62,10 +62,7 @@ impl WebRtcTransport {
         config.validate()?;
         heap::keep_freed();
         let receive_window = fitting_window(&config);
-        let config = Arc::new(TransportConfig {
-            receive_window,
-            ..config
-        });
+        let config = Arc::new(TransportConfig { receive_window, ..config });
         Ok(Self {
             current: Mutex::new(Arc::clone(&config)),
             config,
@@ -92,20 +89,13 @@ impl WebRtcTransport {
         if addresses.is_empty() {
             return Err(LinkError::NoAddress);
         }
-        let (link, ends) = WebRtcLink::new(
-            id,
-            side.is_offering(),
-            self.config.send_limit,
-            &self.closing,
-        );
+        let (link, ends) =
+            WebRtcLink::new(id, side.is_offering(), self.config.send_limit, &self.closing);
         let connection = Connection {
             id,
             addresses,
             config: self.current(),
-            runtime: Arc::new(LinkRuntime::new(
-                self.config.socket_buffer,
-                self.tasks.clone(),
-            )),
+            runtime: Arc::new(LinkRuntime::new(self.config.socket_buffer, self.tasks.clone())),
             events,
             ends,
         };
@@ -124,9 +114,7 @@ fn fitting_window(config: &TransportConfig) -> u32 {
             return config.receive_window;
         }
     };
-    let fits = u32::try_from(granted * 2 / 5)
-        .unwrap_or(u32::MAX)
-        .max(SMALLEST_WINDOW);
+    let fits = u32::try_from(granted * 2 / 5).unwrap_or(u32::MAX).max(SMALLEST_WINDOW);
     if fits < config.receive_window {
         tracing::info!(
             granted,
@@ -150,10 +138,7 @@ impl Transport for WebRtcTransport {
         events: EventSender,
     ) -> Result<Arc<dyn Link>, LinkError> {
         if offer_sdp.len() > MAX_SDP_BYTES {
-            return Err(LinkError::OfferTooLarge {
-                bytes: offer_sdp.len(),
-                limit: MAX_SDP_BYTES,
-            });
+            return Err(LinkError::OfferTooLarge { bytes: offer_sdp.len(), limit: MAX_SDP_BYTES });
         }
         self.start(link, Side::Accepting(offer_sdp), events)
     }

@@ -90,9 +90,7 @@ impl Sender {
             if armed != (self.state.outstanding() > BUSY) {
                 armed = !armed;
                 let threshold = if armed { LOW } else { OFF };
-                self.channel
-                    .set_buffered_amount_low_threshold(threshold)
-                    .await?;
+                self.channel.set_buffered_amount_low_threshold(threshold).await?;
             }
             if self.state.buffered() == 0 {
                 self.drained.notify_waiters();

@@ -1,10 +1,7 @@
 //! Tests of real links on loopback. They run one at a time, because some count the process's
 //! sockets.
 
-#![expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "a test names the events that it expects"
-)]
+#![expect(clippy::wildcard_enum_match_arm, reason = "a test names the events that it expects")]
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -29,10 +26,7 @@ async fn alone() -> MutexGuard<'static, ()> {
 }
 
 fn config() -> TransportConfig {
-    TransportConfig {
-        bind: vec!["127.0.0.1".parse().unwrap()],
-        ..TransportConfig::default()
-    }
+    TransportConfig { bind: vec!["127.0.0.1".parse().unwrap()], ..TransportConfig::default() }
 }
 
 fn transport() -> WebRtcTransport {
@@ -47,10 +41,7 @@ struct End {
 
 impl End {
     async fn next(&mut self) -> TransportEvent {
-        timeout(DEADLINE, self.events.recv())
-            .await
-            .expect("an event in time")
-            .expect("an event")
+        timeout(DEADLINE, self.events.recv()).await.expect("an event in time").expect("an event")
     }
 
     async fn frame(&mut self) -> Bytes {
@@ -145,34 +136,17 @@ async fn connect_with(
             }
         }
     };
-    timeout(DEADLINE, handshake)
-        .await
-        .expect("the link opens in time");
+    timeout(DEADLINE, handshake).await.expect("the link opens in time");
     let accepting = accepting.expect("there was an offer");
-    (
-        End {
-            link: offering,
-            events: child_events,
-        },
-        End {
-            link: accepting,
-            events: parent_events,
-        },
-    )
+    (End { link: offering, events: child_events }, End { link: accepting, events: parent_events })
 }
 
 /// Creates a link. Returns its offer and this end of it.
 async fn offer_of(transport: &WebRtcTransport) -> (String, End) {
     let (sender, events) = mpsc::channel(64);
-    let mut end = End {
-        link: transport.offer(LinkId(1), sender).unwrap(),
-        events,
-    };
+    let mut end = End { link: transport.offer(LinkId(1), sender).unwrap(), events };
     match end.next().await {
-        TransportEvent::Signal {
-            signal: Signal::Offer(sdp),
-            ..
-        } => (sdp, end),
+        TransportEvent::Signal { signal: Signal::Offer(sdp), .. } => (sdp, end),
         other => panic!("the offer comes first, not {other:?}"),
     }
 }
@@ -182,21 +156,14 @@ fn udp_sockets() -> HashSet<String> {
     for table in ["/proc/self/net/udp", "/proc/self/net/udp6"] {
         let text = std::fs::read_to_string(table).unwrap_or_default();
         known.extend(
-            text.lines()
-                .skip(1)
-                .filter_map(|l| l.split_whitespace().nth(9))
-                .map(str::to_owned),
+            text.lines().skip(1).filter_map(|l| l.split_whitespace().nth(9)).map(str::to_owned),
         );
     }
     std::fs::read_dir("/proc/self/fd")
         .unwrap()
         .filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok())
         .filter_map(|target| {
-            let target = target
-                .to_str()?
-                .strip_prefix("socket:[")?
-                .strip_suffix(']')?
-                .to_owned();
+            let target = target.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.to_owned();
             known.contains(&target).then_some(target)
         })
         .collect()
@@ -210,10 +177,7 @@ async fn carries_frames_and_pings_both_ways() {
     assert_eq!((child.link.id(), parent.link.id()), (LinkId(1), LinkId(2)));
     child.link.try_send(b"head", b"+body").unwrap();
     assert_eq!(parent.frame().await, Bytes::from_static(b"head+body"));
-    parent
-        .link
-        .try_send(&[], &vec![7; MAX_MESSAGE_BYTES])
-        .unwrap();
+    parent.link.try_send(&[], &vec![7; MAX_MESSAGE_BYTES]).unwrap();
     assert_eq!(child.frame().await, Bytes::from(vec![7; MAX_MESSAGE_BYTES]));
     for (from, to) in [(&mut child, &mut parent)] {
         from.link.try_ping(b"12345678").unwrap();
@@ -226,17 +190,11 @@ async fn carries_frames_and_pings_both_ways() {
     }
     assert_eq!(
         child.link.try_send(&[0], &vec![0; MAX_MESSAGE_BYTES]),
-        Err(SendError::TooLarge {
-            bytes: MAX_MESSAGE_BYTES + 1,
-            limit: MAX_MESSAGE_BYTES
-        })
+        Err(SendError::TooLarge { bytes: MAX_MESSAGE_BYTES + 1, limit: MAX_MESSAGE_BYTES })
     );
     assert_eq!(
         child.link.try_ping(&[0; MAX_PING_BYTES + 1]),
-        Err(SendError::TooLarge {
-            bytes: MAX_PING_BYTES + 1,
-            limit: MAX_PING_BYTES
-        })
+        Err(SendError::TooLarge { bytes: MAX_PING_BYTES + 1, limit: MAX_PING_BYTES })
     );
     a.shutdown().await;
     b.shutdown().await;
@@ -291,9 +249,7 @@ async fn messages_sent_right_after_opening_arrive() {
                 }
             }
         };
-        timeout(DEADLINE, exchange)
-            .await
-            .expect("both first frames arrive");
+        timeout(DEADLINE, exchange).await.expect("both first frames arrive");
         assert_eq!(from_child, Some(Bytes::from_static(b"hello")));
         assert_eq!(from_parent, Some(Bytes::from_static(b"hello")));
     }
@@ -332,9 +288,7 @@ async fn a_large_transfer_arrives_whole_and_in_order() {
             parent.next().await;
         }
     };
-    timeout(DEADLINE, acknowledged)
-        .await
-        .expect("all of it is acknowledged in the end");
+    timeout(DEADLINE, acknowledged).await.expect("all of it is acknowledged in the end");
     a.shutdown().await;
     b.shutdown().await;
 }
@@ -351,10 +305,7 @@ async fn a_receiver_that_does_not_drain_stops_the_sender_and_loses_nothing() {
         match parent.link.try_send(&accepted.to_be_bytes(), &[0; BYTES]) {
             Ok(()) => accepted += 1,
             Err(SendError::Full { buffered }) => {
-                assert!(
-                    buffered <= config().send_limit,
-                    "{buffered} bytes are buffered"
-                );
+                assert!(buffered <= config().send_limit, "{buffered} bytes are buffered");
                 if timeout(QUIET, parent.events.recv()).await.is_err() {
                     break;
                 }
@@ -365,10 +316,7 @@ async fn a_receiver_that_does_not_drain_stops_the_sender_and_loses_nothing() {
     // The child's event channel, twice the crate's queue of 256 messages (it holds as many again),
     // SCTP's window, this transport's send limit, and the messages that tasks hold in between.
     let bound = CAPACITY + 2 * 256 + (256 + 256) * 1024 / BYTES + 8;
-    assert!(
-        usize::try_from(accepted).unwrap() <= bound,
-        "{accepted} were taken, over {bound}"
-    );
+    assert!(usize::try_from(accepted).unwrap() <= bound, "{accepted} were taken, over {bound}");
     // Pings have a channel of their own but share the association's window. All frames must arrive.
     for number in 0..accepted {
         assert_eq!(child.frame().await[..4], number.to_be_bytes());
@@ -391,10 +339,7 @@ async fn a_close_delivers_what_was_sent_before_and_is_heard() {
     assert_eq!(parent.closed().await, CloseReason::Local);
     assert_eq!(parent.link.try_send(b"x", b""), Err(SendError::NotOpen));
     assert_eq!(parent.link.try_ping(b"x"), Err(SendError::NotOpen));
-    assert_eq!(
-        child.link.signal(Signal::Candidate("late".to_owned())),
-        Ok(())
-    );
+    assert_eq!(child.link.signal(Signal::Candidate("late".to_owned())), Ok(()));
     a.shutdown().await;
     b.shutdown().await;
 }
@@ -402,11 +347,7 @@ async fn a_close_delivers_what_was_sent_before_and_is_heard() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn closed_links_leave_no_task_and_no_socket() {
     let _alone = alone().await;
-    let tasks = || {
-        tokio::runtime::Handle::current()
-            .metrics()
-            .num_alive_tasks()
-    };
+    let tasks = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
     let (tasks_before, sockets_before) = (tasks(), udp_sockets());
     let (a, b) = (transport(), transport());
     for _ in 0..5 {
@@ -430,10 +371,7 @@ async fn closed_links_leave_no_task_and_no_socket() {
     };
     timeout(DEADLINE, ended).await.expect("every task ends");
     let (sender, _events) = mpsc::channel(1);
-    assert!(matches!(
-        a.offer(LinkId(9), sender),
-        Err(LinkError::ShutDown)
-    ));
+    assert!(matches!(a.offer(LinkId(9), sender), Err(LinkError::ShutDown)));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -450,10 +388,7 @@ async fn dropping_the_handle_closes_the_link() {
         }
         last
     });
-    let closed = TransportEvent::Closed {
-        link: LinkId(1),
-        reason: CloseReason::Local,
-    };
+    let closed = TransportEvent::Closed { link: LinkId(1), reason: CloseReason::Local };
     assert_eq!(last.await.unwrap(), Some(closed));
     a.shutdown().await;
     b.shutdown().await;
@@ -462,16 +397,10 @@ async fn dropping_the_handle_closes_the_link() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_link_that_nobody_answers_fails_in_time() {
     let _alone = alone().await;
-    let quick = TransportConfig {
-        open_timeout: Duration::from_millis(200),
-        ..config()
-    };
+    let quick = TransportConfig { open_timeout: Duration::from_millis(200), ..config() };
     let a = WebRtcTransport::new(quick).unwrap();
     let (_sdp, mut end) = offer_of(&a).await;
-    assert_eq!(
-        end.closed().await,
-        CloseReason::Failed("it did not open in time".to_owned())
-    );
+    assert_eq!(end.closed().await, CloseReason::Failed("it did not open in time".to_owned()));
     a.shutdown().await;
 }
 
@@ -480,10 +409,7 @@ async fn a_peer_that_vanishes_ends_the_link() {
     let _alone = alone().await;
     let a = transport();
     // The parent runs on a runtime that ends without notice, like a killed process.
-    let other = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-        .unwrap();
+    let other = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
     let (mut child, parent) = {
         let b = Arc::new(transport());
         let entered = other.enter();
@@ -545,53 +471,29 @@ async fn bad_signals_are_refused() {
     ];
     for json in malformed {
         let result = end.link.signal(candidate(json));
-        assert!(
-            matches!(result, Err(SignalError::Malformed(_))),
-            "{json}: {result:?}"
-        );
+        assert!(matches!(result, Err(SignalError::Malformed(_))), "{json}: {result:?}");
     }
     let large = "x".repeat(MAX_CANDIDATE_BYTES + 1);
-    assert!(matches!(
-        end.link.signal(candidate(&large)),
-        Err(SignalError::TooLarge { .. })
-    ));
-    assert_eq!(
-        end.link.signal(Signal::Offer(sdp.clone())),
-        Err(SignalError::Unexpected)
-    );
+    assert!(matches!(end.link.signal(candidate(&large)), Err(SignalError::TooLarge { .. })));
+    assert_eq!(end.link.signal(Signal::Offer(sdp.clone())), Err(SignalError::Unexpected));
     for _ in malformed.len()..MAX_CANDIDATES {
         assert_eq!(end.link.signal(candidate(good)), Ok(()));
     }
     assert!(matches!(
         end.link.signal(candidate(good)),
-        Err(SignalError::TooManyCandidates {
-            limit: MAX_CANDIDATES
-        })
+        Err(SignalError::TooManyCandidates { limit: MAX_CANDIDATES })
     ));
-    assert_eq!(
-        end.link.signal(candidate("")),
-        Ok(()),
-        "the end of candidates is no candidate"
-    );
+    assert_eq!(end.link.signal(candidate("")), Ok(()), "the end of candidates is no candidate");
     let large = "x".repeat(MAX_SDP_BYTES + 1);
     assert!(matches!(
         end.link.signal(Signal::Answer(large.clone())),
         Err(SignalError::TooLarge { .. })
     ));
-    assert_eq!(
-        end.link.signal(Signal::Answer("garbage".to_owned())),
-        Ok(())
-    );
-    assert_eq!(
-        end.link.signal(Signal::Answer(sdp)),
-        Err(SignalError::Unexpected)
-    );
+    assert_eq!(end.link.signal(Signal::Answer("garbage".to_owned())), Ok(()));
+    assert_eq!(end.link.signal(Signal::Answer(sdp)), Err(SignalError::Unexpected));
     assert!(matches!(end.closed().await, CloseReason::BadSignal(_)));
     let (sender, _events) = mpsc::channel(1);
-    assert!(matches!(
-        a.accept(LinkId(3), large, sender),
-        Err(LinkError::OfferTooLarge { .. })
-    ));
+    assert!(matches!(a.accept(LinkId(3), large, sender), Err(LinkError::OfferTooLarge { .. })));
     a.shutdown().await;
 }
 
@@ -603,12 +505,7 @@ async fn mangled_offers_end_in_an_answer_or_a_close() {
     let a = transport();
     let (sdp, _end) = offer_of(&a).await;
     let lines: Vec<&str> = sdp.lines().collect();
-    let mut offers = vec![
-        String::new(),
-        "v=0".to_owned(),
-        "\0".to_owned(),
-        "é".repeat(500),
-    ];
+    let mut offers = vec![String::new(), "v=0".to_owned(), "\0".to_owned(), "é".repeat(500)];
     offers.extend((0..sdp.len()).step_by(37).map(|cut| sdp[..cut].to_owned()));
     for leave_out in 0..lines.len() {
         let rest = lines.iter().enumerate().filter(|(at, _)| *at != leave_out);
@@ -628,19 +525,10 @@ async fn mangled_offers_end_in_an_answer_or_a_close() {
     }
     for offer in offers {
         let (sender, events) = mpsc::channel(64);
-        let mut end = End {
-            link: a.accept(LinkId(5), offer.clone(), sender).unwrap(),
-            events,
-        };
+        let mut end = End { link: a.accept(LinkId(5), offer.clone(), sender).unwrap(), events };
         match end.next().await {
-            TransportEvent::Signal {
-                signal: Signal::Answer(_),
-                ..
-            } => end.link.close(),
-            TransportEvent::Closed {
-                reason: CloseReason::BadSignal(_),
-                ..
-            } => continue,
+            TransportEvent::Signal { signal: Signal::Answer(_), .. } => end.link.close(),
+            TransportEvent::Closed { reason: CloseReason::BadSignal(_), .. } => continue,
             other => panic!("{other:?} after {offer:?}"),
         }
         assert_eq!(end.closed().await, CloseReason::Local);
@@ -658,12 +546,7 @@ async fn answer_binding(server: tokio::net::UdpSocket) {
     // XOR-MAPPED-ADDRESS: IPv4, 203.0.113.7 port 4242.
     answer.extend_from_slice(&[0, 0x20, 0, 8, 0, 1]);
     answer.extend_from_slice(&(4242_u16 ^ 0x2112).to_be_bytes());
-    answer.extend(
-        [203, 0, 113, 7]
-            .iter()
-            .zip([0x21, 0x12, 0xa4, 0x42])
-            .map(|(a, b)| a ^ b),
-    );
+    answer.extend([203, 0, 113, 7].iter().zip([0x21, 0x12, 0xa4, 0x42]).map(|(a, b)| a ^ b));
     server.send_to(&answer, from).await.unwrap();
 }
 
@@ -677,15 +560,10 @@ async fn a_stun_server_that_the_node_names_gives_a_reflexive_candidate() {
     tokio::spawn(answer_binding(server));
     let (events, received) = mpsc::channel(64);
     let link = transport.offer(LinkId(1), events).unwrap();
-    let mut end = End {
-        link,
-        events: received,
-    };
+    let mut end = End { link, events: received };
     loop {
-        if let TransportEvent::Signal {
-            signal: Signal::Candidate(candidate),
-            ..
-        } = end.next().await
+        if let TransportEvent::Signal { signal: Signal::Candidate(candidate), .. } =
+            end.next().await
             && candidate.contains("srflx")
         {
             assert!(candidate.contains("203.0.113.7 4242"), "{candidate}");

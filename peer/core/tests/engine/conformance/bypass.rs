@@ -29,13 +29,7 @@ pub(super) fn segments() -> Value {
     let mut script = Script::under_parent(name, Value::Null, &[CHILD]);
     script.watched = Some(CHILD);
     script.idle_with(PARENT, 5_500);
-    let lines = [
-        "#EXT-X-MEDIA-SEQUENCE:2",
-        "#EXTINF:2,",
-        "2.ts",
-        "#EXTINF:2,",
-        "3.ts",
-    ];
+    let lines = ["#EXT-X-MEDIA-SEQUENCE:2", "#EXTINF:2,", "2.ts", "#EXTINF:2,", "3.ts"];
     playlist(&mut script, "main", &lines);
     script.answer(1, segment(3), LENGTH);
     script.idle_with(PARENT, 1_000).statement(PARENT, "s3");

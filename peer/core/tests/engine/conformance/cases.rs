@@ -132,19 +132,11 @@ fn fragments() -> Value {
 fn refused_object() -> Value {
     let name = "what the parent does not have is asked of the standby, then of the CDN";
     let mut script = Script::under_parent(name, json!(id(STANDBY)), &[]);
-    script
-        .link(STANDBY)
-        .wait(900)
-        .statement(PARENT, "s3")
-        .data(PARENT, 3, 0);
+    script.link(STANDBY).wait(900).statement(PARENT, "s3").data(PARENT, 3, 0);
     script.frame(PARENT, &Frame::Unavailable { object: segment(3) });
     script.idle(100);
     script.frame(STANDBY, &Frame::Unavailable { object: segment(3) });
-    script
-        .idle(100)
-        .started(1, true)
-        .body(1, 3, CHUNK, 88_560)
-        .fetch(1, "end");
+    script.idle(100).started(1, true).body(1, 3, CHUNK, 88_560).fetch(1, "end");
     script.idle(100);
     script.done()
 }
@@ -152,18 +144,11 @@ fn refused_object() -> Value {
 fn standby_that_lacks_the_same() -> Value {
     let name = "a standby that lacks the same is told so, and the parent is to bring it after all";
     let mut script = Script::under_parent(name, json!(id(STANDBY)), &[]);
-    script
-        .link(STANDBY)
-        .wait(900)
-        .statement(PARENT, "s3")
-        .data(PARENT, 3, 0);
+    script.link(STANDBY).wait(900).statement(PARENT, "s3").data(PARENT, 3, 0);
     for _ in 0..3 {
         script.idle_with(PARENT, 250).idle_with(STANDBY, 250);
     }
-    let ranges = vec![ChunkRun {
-        first: ChunkIndex(1),
-        count: 1,
-    }];
+    let ranges = vec![ChunkRun { first: ChunkIndex(1), count: 1 }];
     let object = segment(3);
     script.frame(STANDBY, &Frame::Request { object, ranges });
     script.frame(STANDBY, &Frame::Unavailable { object });
@@ -189,38 +174,19 @@ fn silent_source_without_standby() -> Value {
     script.link(CHILD).subscribed(CHILD, None, 0, 1);
     script.wait(800).statement(PARENT, "s3").data(PARENT, 3, 0);
     script.idle_with(CHILD, 1_250);
-    script
-        .started(1, true)
-        .body(1, 3, CHUNK, 88_560)
-        .fetch(1, "end");
-    script
-        .feed("opened")
-        .said("header")
-        .said("s3")
-        .feed("caught_up");
-    script
-        .idle_with(CHILD, 500)
-        .said("s4")
-        .idle_with(CHILD, 500);
+    script.started(1, true).body(1, 3, CHUNK, 88_560).fetch(1, "end");
+    script.feed("opened").said("header").said("s3").feed("caught_up");
+    script.idle_with(CHILD, 500).said("s4").idle_with(CHILD, 500);
     script.done()
 }
 
 fn make_before_break() -> Value {
     let name = "the parent before is kept until data flows from the new one";
     let mut script = Script::under_parent(name, Value::Null, &[]);
-    script
-        .wait(100)
-        .assign(json!(id(STANDBY)), Value::Null, &[]);
+    script.wait(100).assign(json!(id(STANDBY)), Value::Null, &[]);
     script.wait(200).whole(PARENT, 3);
-    script
-        .wait(100)
-        .link(STANDBY)
-        .statement(STANDBY, "master")
-        .statement(STANDBY, "header");
-    script
-        .wait(1_500)
-        .statement(PARENT, "s4")
-        .data(PARENT, 4, 0);
+    script.wait(100).link(STANDBY).statement(STANDBY, "master").statement(STANDBY, "header");
+    script.wait(1_500).statement(PARENT, "s4").data(PARENT, 4, 0);
     script.wait(20).statement(STANDBY, "s4").data(STANDBY, 4, 1);
     script.idle(100).data(STANDBY, 4, 2).idle(200);
     // An assignment older than the current one changes nothing.
@@ -234,56 +200,25 @@ fn back_pressure() -> Value {
     let name = "a child that takes nothing gets no more than its link holds, and hinders nobody";
     let mut script = Script::under_parent(name, Value::Null, &[CHILD, SECOND]);
     script.link(CHILD).link(SECOND);
-    script
-        .subscribed(CHILD, Some((1, 0)), 0, 1)
-        .subscribed(SECOND, Some((1, 0)), 0, 1);
+    script.subscribed(CHILD, Some((1, 0)), 0, 1).subscribed(SECOND, Some((1, 0)), 0, 1);
     for _ in 0..10 {
-        script
-            .idle(50)
-            .step(json!({ "type": "buffered", "peer": id(SECOND), "bytes": 0 }));
+        script.idle(50).step(json!({ "type": "buffered", "peer": id(SECOND), "bytes": 0 }));
     }
     script.wait(100).whole(PARENT, 3);
-    script
-        .step(json!({ "type": "buffered", "peer": id(CHILD), "bytes": 40_000 }))
-        .idle(100);
+    script.step(json!({ "type": "buffered", "peer": id(CHILD), "bytes": 40_000 })).idle(100);
     script.done()
 }
 
 fn late_joiner() -> Value {
     let name = "a late joiner begins at the cursor; before the window: unavailable, then on";
     let mut script = Script::root(name, &[CHILD]);
-    script
-        .said("s3")
-        .started(2, false)
-        .body(2, 3, 0, LENGTH)
-        .fetch(2, "end");
-    script
-        .link(CHILD)
-        .subscribed(CHILD, Some((1, 1)), 0, 1)
-        .idle(200);
-    script
-        .step(json!({ "type": "buffered", "peer": id(CHILD), "bytes": 0 }))
-        .idle(200);
+    script.said("s3").started(2, false).body(2, 3, 0, LENGTH).fetch(2, "end");
+    script.link(CHILD).subscribed(CHILD, Some((1, 1)), 0, 1).idle(200);
+    script.step(json!({ "type": "buffered", "peer": id(CHILD), "bytes": 0 })).idle(200);
     script.subscribed(CHILD, Some((4, 0)), 0, 1);
-    script
-        .said("s4")
-        .started(3, false)
-        .body(3, 4, 0, LENGTH)
-        .fetch(3, "end")
-        .idle(100);
-    script.frame(
-        CHILD,
-        &Frame::Unsubscribe {
-            track: TrackIndex(0),
-            stripe: 0,
-        },
-    );
-    script
-        .said("s5")
-        .started(4, false)
-        .body(4, 5, 0, LENGTH)
-        .fetch(4, "end")
-        .idle(100);
+    script.said("s4").started(3, false).body(3, 4, 0, LENGTH).fetch(3, "end").idle(100);
+    script.frame(CHILD, &Frame::Unsubscribe { track: TrackIndex(0), stripe: 0 });
+    script.said("s5").started(4, false).body(4, 5, 0, LENGTH).fetch(4, "end").idle(100);
     script.done()
 }
 
@@ -303,22 +238,13 @@ fn late_assignment() -> Value {
 fn announced_before_signed() -> Value {
     let name = "a root reads what is announced, and relays it when it is signed";
     let mut script = Script::root(name, &[CHILD]);
-    script
-        .link(CHILD)
-        .subscribed(CHILD, Some((3, 0)), 0, 1)
-        .wait(1_500);
+    script.link(CHILD).subscribed(CHILD, Some((3, 0)), 0, 1).wait(1_500);
     let object = key_text(&segment(3));
     script.step(
         json!({ "type": "feed", "feed": "announce", "object": object, "uri": "http://cdn/3.ts" }),
     );
     script.wait(10).started(2, false).body(2, 3, 0, 70_000);
-    script
-        .wait(10)
-        .said("s3")
-        .idle(50)
-        .body(2, 3, 70_000, 80_000)
-        .fetch(2, "end")
-        .idle(100);
+    script.wait(10).said("s3").idle(50).body(2, 3, 70_000, 80_000).fetch(2, "end").idle(100);
     script.done()
 }
 
@@ -358,48 +284,24 @@ fn read_before_begun() -> Value {
 fn half_written() -> Value {
     let name = "an object that the CDN delivered before it was complete is read again";
     let mut script = Script::root(name, &[CHILD]);
-    script
-        .link(CHILD)
-        .subscribed(CHILD, Some((3, 0)), 0, 1)
-        .wait(1_500);
+    script.link(CHILD).subscribed(CHILD, Some((3, 0)), 0, 1).wait(1_500);
     let object = key_text(&segment(3));
     script.step(
         json!({ "type": "feed", "feed": "announce", "object": object, "uri": "http://cdn/3.ts" }),
     );
-    script
-        .started(2, false)
-        .body(2, 3, 0, 70_000)
-        .fetch(2, "end")
-        .idle(50)
-        .said("s3")
-        .idle(300);
-    script
-        .started(3, false)
-        .body(3, 3, 0, LENGTH)
-        .fetch(3, "end")
-        .idle(100);
+    script.started(2, false).body(2, 3, 0, 70_000).fetch(2, "end").idle(50).said("s3").idle(300);
+    script.started(3, false).body(3, 3, 0, LENGTH).fetch(3, "end").idle(100);
     script.done()
 }
 
 fn mismatch() -> Value {
     let name = "other bytes at the CDN than were signed are played and relayed to nobody";
     let mut script = Script::root(name, &[CHILD]);
-    script
-        .link(CHILD)
-        .subscribed(CHILD, Some((3, 0)), 0, 1)
-        .wait(1_500);
+    script.link(CHILD).subscribed(CHILD, Some((3, 0)), 0, 1).wait(1_500);
     // The CDN delivers the bytes of another segment.
-    script
-        .said("s3")
-        .started(2, false)
-        .body(2, 4, 0, LENGTH)
-        .idle(250);
+    script.said("s3").started(2, false).body(2, 4, 0, LENGTH).idle(250);
     script.started(3, false).body(3, 4, 0, LENGTH).idle(50);
-    script
-        .started(4, false)
-        .body(4, 4, 0, LENGTH)
-        .fetch(4, "end")
-        .idle(200);
+    script.started(4, false).body(4, 4, 0, LENGTH).fetch(4, "end").idle(200);
     script.done()
 }
 
@@ -408,12 +310,7 @@ fn ranges_ignored() -> Value {
     let mut script = Script::under_parent(name, Value::Null, &[]);
     script.wait(900).statement(PARENT, "s3").data(PARENT, 3, 0);
     script.frame(PARENT, &Frame::Unavailable { object: segment(3) });
-    script
-        .idle(50)
-        .started(1, false)
-        .body(1, 3, 0, LENGTH)
-        .fetch(1, "end")
-        .idle(100);
+    script.idle(50).started(1, false).body(1, 3, 0, LENGTH).fetch(1, "end").idle(100);
     script.fetch(1, "failed").idle(100);
     script.done()
 }
@@ -422,38 +319,14 @@ fn requests_and_cancels() -> Value {
     let name = "what is asked for by name, and what is cancelled";
     let mut script = Script::under_parent(name, Value::Null, &[CHILD, SECOND]);
     script.link(CHILD).link(SECOND);
-    let run = |first, count| ChunkRun {
-        first: espalier_media::ChunkIndex(first),
-        count,
-    };
+    let run = |first, count| ChunkRun { first: espalier_media::ChunkIndex(first), count };
     let ranges = vec![run(0, 1), run(2, 1)];
-    script
-        .frame(
-            CHILD,
-            &Frame::Request {
-                object: segment(2),
-                ranges,
-            },
-        )
-        .idle(50);
-    script.frame(
-        CHILD,
-        &Frame::Request {
-            object: segment(9),
-            ranges: vec![run(0, 1)],
-        },
-    );
+    script.frame(CHILD, &Frame::Request { object: segment(2), ranges }).idle(50);
+    script.frame(CHILD, &Frame::Request { object: segment(9), ranges: vec![run(0, 1)] });
     script.step(json!({ "type": "buffered", "peer": id(CHILD), "bytes": 0 }));
     script.subscribed(SECOND, Some((3, 0)), 0, 1).wait(700);
     let first = espalier_media::ChunkIndex(1);
-    script.frame(
-        SECOND,
-        &Frame::Cancel {
-            object: segment(3),
-            first,
-            count: 1,
-        },
-    );
+    script.frame(SECOND, &Frame::Cancel { object: segment(3), first, count: 1 });
     script.whole(PARENT, 3).idle(100);
     script.done()
 }
@@ -461,11 +334,7 @@ fn requests_and_cancels() -> Value {
 fn parent_repairs() -> Value {
     let name = "a parent that repairs its source is waited for, and its children wait too";
     let mut script = Script::under_parent(name, json!(id(STANDBY)), &[CHILD]);
-    script
-        .link(STANDBY)
-        .link(CHILD)
-        .subscribed(CHILD, None, 0, 1)
-        .wait(500);
+    script.link(STANDBY).link(CHILD).subscribed(CHILD, None, 0, 1).wait(500);
     let upstream = |repairing, expected_ms| Frame::Upstream {
         track: TrackIndex(0),
         stripe: 0,
@@ -474,9 +343,7 @@ fn parent_repairs() -> Value {
         depth: Depth::new(3),
     };
     script.frame(PARENT, &upstream(true, 3_000));
-    script
-        .idle_with(PARENT, 1_000)
-        .frame(PARENT, &upstream(false, 0));
+    script.idle_with(PARENT, 1_000).frame(PARENT, &upstream(false, 0));
     script.whole(PARENT, 3).frame(PARENT, &upstream(true, 500));
     script.idle_with(PARENT, 1_000);
     script.done()
@@ -485,14 +352,8 @@ fn parent_repairs() -> Value {
 fn player_seeks_back() -> Value {
     let name = "what was listed and is not held is fetched when the player reads it";
     let mut script = Script::root(name, &[]);
-    script
-        .wait(500)
-        .step(json!({ "type": "player_wants", "object": key_text(&segment(1)) }));
-    script
-        .started(2, false)
-        .body(2, 1, 0, LENGTH)
-        .fetch(2, "end")
-        .idle(100);
+    script.wait(500).step(json!({ "type": "player_wants", "object": key_text(&segment(1)) }));
+    script.started(2, false).body(2, 1, 0, LENGTH).fetch(2, "end").idle(100);
     script.said("s3").fetch(3, "failed").idle(500);
     script.done()
 }
@@ -502,25 +363,13 @@ fn violations() -> Value {
     let mut script = Script::new(name);
     script.step(json!({ "type": "welcome" }));
     script.assign(json!(id(PARENT)), json!(id(STANDBY)), &[CHILD]);
-    script
-        .wait(10)
-        .step(json!({ "type": "link_up", "peer": id(PARENT) }));
+    script.wait(10).step(json!({ "type": "link_up", "peer": id(PARENT) }));
     script.frame(PARENT, &Frame::Unavailable { object: segment(1) });
-    script
-        .link(STANDBY)
-        .step(json!({ "type": "frame", "peer": id(STANDBY), "hex": "ff" }));
+    script.link(STANDBY).step(json!({ "type": "frame", "peer": id(STANDBY), "hex": "ff" }));
     script.step(json!({ "type": "link_failed", "peer": id(CHILD) }));
     script.link(CHILD);
-    script.frame(
-        CHILD,
-        &Frame::Bye {
-            reason: "tired".into(),
-        },
-    );
-    script
-        .link(CHILD)
-        .step(json!({ "type": "link_down", "peer": id(CHILD) }))
-        .idle(100);
+    script.frame(CHILD, &Frame::Bye { reason: "tired".into() });
+    script.link(CHILD).step(json!({ "type": "link_down", "peer": id(CHILD) })).idle(100);
     script.wait(60_000).step(json!({ "type": "timeout" }));
     script.done()
 }

@@ -47,19 +47,14 @@ pub(super) fn relayed() -> Value {
         script.idle_with(PARENT, 1_750).whole(PARENT, sequence);
         script.received(&[CHILD]);
     }
-    script
-        .idle_with(PARENT, 1_750)
-        .statement(PARENT, "restarted");
+    script.idle_with(PARENT, 1_750).statement(PARENT, "restarted");
     for sequence in [1, 2] {
         comes(&mut script, sequence);
         script.received(&[CHILD]).idle_with(PARENT, 1_750);
     }
     // A new child starts with the new numbering, and can still request older segments.
     script.link(SECOND).subscribed(SECOND, None, 0, 1);
-    let ranges = vec![ChunkRun {
-        first: espalier_media::ChunkIndex(2),
-        count: 1,
-    }];
+    let ranges = vec![ChunkRun { first: espalier_media::ChunkIndex(2), count: 1 }];
     let object = segment(14);
     script.frame(SECOND, &Frame::Request { object, ranges });
     script.received(&[SECOND]);

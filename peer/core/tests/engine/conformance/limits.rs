@@ -17,10 +17,7 @@ pub(super) fn full_ring() -> Value {
         script.wait(250).whole(PARENT, sequence);
     }
     for sequence in [1, 9] {
-        let ranges = vec![ChunkRun {
-            first: espalier_media::ChunkIndex(0),
-            count: 1,
-        }];
+        let ranges = vec![ChunkRun { first: espalier_media::ChunkIndex(0), count: 1 }];
         let object = segment(sequence);
         script.frame(CHILD, &Frame::Request { object, ranges });
     }
@@ -43,10 +40,7 @@ pub(super) fn used_up_lease() -> Value {
         script.frame(PARENT, &Frame::Unavailable { object });
         script.idle(100);
     }
-    script
-        .started(1, false)
-        .body(1, 6, 0, LENGTH)
-        .fetch(1, "end");
+    script.started(1, false).body(1, 6, 0, LENGTH).fetch(1, "end");
     // The player continues until it reaches the missing segment.
     for sequence in 8..=14 {
         script.idle_with(PARENT, 1_750).whole(PARENT, sequence);

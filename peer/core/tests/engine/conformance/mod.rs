@@ -43,10 +43,7 @@ fn the_engine_passes_the_conformance_cases() {
             assert_eq!(step["expect"], Value::from(outputs), "{name}: {step}");
         }
         let expected = case.get("figures");
-        assert!(
-            expected.is_none_or(|it| *it == figures),
-            "{name}: {figures}"
-        );
+        assert!(expected.is_none_or(|it| *it == figures), "{name}: {figures}");
     }
 }
 

@@ -119,10 +119,7 @@ pub(super) fn subscribed(
         track: TRACK,
         stripe,
         stripes,
-        cursor: start.map(|object| Cursor {
-            object,
-            chunk: espalier_media::ChunkIndex(0),
-        }),
+        cursor: start.map(|object| Cursor { object, chunk: espalier_media::ChunkIndex(0) }),
     };
     script.frame(peer, &Frame::Subscribe(subscribe));
 }
@@ -138,10 +135,10 @@ fn bytes(script: &mut Script, peer: u64, sequence: u64, number: u32) {
     for chunk in 0..2 {
         let length = CHUNK.min(LENGTH - chunk * CHUNK);
         let object = key_text(&part(sequence, number));
-        script.wait(20).step(
-            json!({ "type": "frame", "peer": id(peer), "data": { "object": object,
-            "chunk": chunk, "offset": 0, "length": length, "stripe": 0, "corrupt": false } }),
-        );
+        script
+            .wait(20)
+            .step(json!({ "type": "frame", "peer": id(peer), "data": { "object": object,
+            "chunk": chunk, "offset": 0, "length": length, "stripe": 0, "corrupt": false } }));
     }
 }
 
@@ -158,9 +155,7 @@ pub(super) fn relayed() -> Value {
     let name = "parts go on as they come, and a child begins with the first of a segment";
     let mut script = begin(name, json!(id(PARENT)), &[CHILD]);
     script.wait(100).link(PARENT);
-    script
-        .statement(PARENT, "master")
-        .statement(PARENT, "parts");
+    script.statement(PARENT, "master").statement(PARENT, "parts");
     for number in 0..3 {
         comes(&mut script, 1, number);
         script.idle_with(PARENT, 250);
@@ -180,9 +175,7 @@ pub(super) fn late() -> Value {
     let name = "a part that does not come is read from the CDN before the player needs it";
     let mut script = begin(name, json!(id(PARENT)), &[]);
     script.wait(100).link(PARENT);
-    script
-        .statement(PARENT, "master")
-        .statement(PARENT, "parts");
+    script.statement(PARENT, "master").statement(PARENT, "parts");
     for number in 0..PARTS {
         comes(&mut script, 1, number);
         script.idle_with(PARENT, 250);
@@ -204,9 +197,7 @@ pub(super) fn helped() -> Value {
     let name = "a part that the parent does not send is asked of the standby, and then of the CDN";
     let mut script = begin_with(name, json!(id(PARENT)), json!(id(STANDBY)), &[]);
     script.wait(100).link(PARENT).link(STANDBY);
-    script
-        .statement(PARENT, "master")
-        .statement(PARENT, "parts");
+    script.statement(PARENT, "master").statement(PARENT, "parts");
     first_segment(&mut script);
     script.step(json!({ "type": "ping", "peer": id(STANDBY), "hex": "100000000000000000" }));
     // From now on the parent sends only statements.
@@ -264,9 +255,7 @@ pub(super) fn divided() -> Value {
     script.wait(100).link(PARENT).link(STANDBY).link(CHILD);
     subscribed(&mut script, CHILD, None, 0, 1);
     for statement in ["master", "parts"] {
-        script
-            .statement(PARENT, statement)
-            .statement(STANDBY, statement);
+        script.statement(PARENT, statement).statement(STANDBY, statement);
     }
     // The second parent is a little ahead. Its first chunk belongs to a later part.
     script.statement(PARENT, "p1.0").statement(STANDBY, "p1.0");
@@ -283,9 +272,7 @@ pub(super) fn divided() -> Value {
         script.idle_with(PARENT, 250).idle_with(STANDBY, 250);
         let name = format!("p1.{number}");
         for (at, peer) in [(0, PARENT), (1, STANDBY)] {
-            script
-                .statement(peer, &name)
-                .chunk(peer, part(1, number), LENGTH, at);
+            script.statement(peer, &name).chunk(peer, part(1, number), LENGTH, at);
         }
         script.received(&[CHILD]);
     }
@@ -304,9 +291,7 @@ pub(super) fn ended() -> Value {
     script.has_figures = true;
     script.wait(100).link(PARENT).link(CHILD);
     subscribed(&mut script, CHILD, None, 0, 1);
-    script
-        .statement(PARENT, "master")
-        .statement(PARENT, "parts");
+    script.statement(PARENT, "master").statement(PARENT, "parts");
     first_segment(&mut script);
     script.received(&[CHILD]).statement(PARENT, "ended");
     for _ in 0..8 {

@@ -11,13 +11,8 @@ use super::script::{CHILD, LENGTH, MBIT, Script, descriptor, segment, sign};
 /// Adds an init section, `mi`, and a segment that needs it, `m1`.
 pub(super) fn statements(all: &mut Map<String, Value>) {
     let init = descriptor(ObjectKey::init(TrackIndex(0), 0, 1), None);
-    let Statement::Object(object) = descriptor(segment(1), None) else {
-        panic!("no descriptor")
-    };
-    let first = Statement::Object(Descriptor {
-        init_sequence: Some(1),
-        ..object
-    });
+    let Statement::Object(object) = descriptor(segment(1), None) else { panic!("no descriptor") };
+    let first = Statement::Object(Descriptor { init_sequence: Some(1), ..object });
     all.insert("mi".into(), sign(init).into());
     all.insert("m1".into(), sign(first).into());
 }
@@ -66,9 +61,7 @@ pub(super) fn lost() -> Value {
     for sequence in 4..=9 {
         let fetch = sequence + 3;
         script.said(&format!("s{sequence}"));
-        script
-            .started(fetch, false)
-            .body(fetch, sequence, 0, LENGTH);
+        script.started(fetch, false).body(fetch, sequence, 0, LENGTH);
         script.fetch(fetch, "end");
     }
     script.idle(3_000).fetch(13, "failed").idle(100);

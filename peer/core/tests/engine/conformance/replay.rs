@@ -15,11 +15,7 @@ use serde_json::{Value, json};
 
 pub(crate) fn unhex(text: &str) -> Bytes {
     let digit = |i: usize| u8::from_str_radix(&text[i..i + 2], 16).expect("hexadecimal");
-    (0..text.len())
-        .step_by(2)
-        .map(digit)
-        .collect::<Vec<_>>()
-        .into()
+    (0..text.len()).step_by(2).map(digit).collect::<Vec<_>>().into()
 }
 
 pub(crate) fn hex(bytes: &[u8]) -> String {
@@ -66,15 +62,11 @@ fn key(text: &str) -> ObjectKey {
 }
 
 fn text<'a>(value: &'a Value, name: &str) -> &'a str {
-    value[name]
-        .as_str()
-        .unwrap_or_else(|| panic!("{name} in {value}"))
+    value[name].as_str().unwrap_or_else(|| panic!("{name} in {value}"))
 }
 
 fn number(value: &Value, name: &str) -> u64 {
-    value[name]
-        .as_u64()
-        .unwrap_or_else(|| panic!("{name} in {value}"))
+    value[name].as_u64().unwrap_or_else(|| panic!("{name} in {value}"))
 }
 
 fn small(value: &Value, name: &str) -> u8 {
@@ -100,11 +92,7 @@ fn track_name(name: &str) -> TrackName {
 fn assignment(value: &Value) -> Assignment {
     let list = |name: &str| value[name].as_array().cloned().unwrap_or_default();
     Assignment {
-        generation: Generation {
-            incarnation: 1,
-            term: 1,
-            index: number(value, "index"),
-        },
+        generation: Generation { incarnation: 1, term: 1, index: number(value, "index") },
         tracks: list("tracks")
             .iter()
             .map(|track| TrackAssignment {
@@ -176,24 +164,14 @@ fn feed(suite: &Value, event: &Value) -> FeedEvent {
 
 fn fetch(event: &Value) -> FetchUpdate {
     match text(event, "update") {
-        "started" => FetchUpdate::Started {
-            partial: event["partial"] == true,
-            length: None,
-        },
+        "started" => FetchUpdate::Started { partial: event["partial"] == true, length: None },
         "body" => {
             let object = key(text(event, "object"));
-            FetchUpdate::Body(content(
-                &object,
-                number(event, "from"),
-                number(event, "length"),
-            ))
+            FetchUpdate::Body(content(&object, number(event, "from"), number(event, "length")))
         }
         "sent" => FetchUpdate::Sent,
         "end" => FetchUpdate::End,
-        _ => FetchUpdate::Failed {
-            status: None,
-            reason: "it failed".into(),
-        },
+        _ => FetchUpdate::Failed { status: None, reason: "it failed".into() },
     }
 }
 
@@ -214,18 +192,9 @@ fn event(suite: &Value, event: &Value) -> Event {
             upload_bps: number(event, "upload_bps"),
         },
         "link_up" => Event::LinkUp { peer: peer(event) },
-        "link_failed" => Event::LinkFailed {
-            peer: peer(event),
-            reason: "no way".into(),
-        },
-        "link_down" => Event::LinkDown {
-            peer: peer(event),
-            reason: LinkDown::Lost,
-        },
-        "frame" => Event::Frame {
-            peer: peer(event),
-            bytes: frame(event),
-        },
+        "link_failed" => Event::LinkFailed { peer: peer(event), reason: "no way".into() },
+        "link_down" => Event::LinkDown { peer: peer(event), reason: LinkDown::Lost },
+        "frame" => Event::Frame { peer: peer(event), bytes: frame(event) },
         "statement_frame" => {
             let encoded = unhex(text(&suite["statements"], text(event, "statement")));
             let part = espalier_peer_core::frame::StatementPart {
@@ -233,27 +202,13 @@ fn event(suite: &Value, event: &Value) -> Event {
                 total: u32::try_from(encoded.len()).expect("short"),
                 bytes: encoded,
             };
-            Event::Frame {
-                peer: peer(event),
-                bytes: Frame::Statement(part).encode().to_bytes(),
-            }
+            Event::Frame { peer: peer(event), bytes: Frame::Statement(part).encode().to_bytes() }
         }
-        "ping" => Event::Ping {
-            peer: peer(event),
-            bytes: unhex(text(event, "hex")),
-        },
-        "buffered" => Event::Buffered {
-            peer: peer(event),
-            bytes: number(event, "bytes"),
-        },
+        "ping" => Event::Ping { peer: peer(event), bytes: unhex(text(event, "hex")) },
+        "buffered" => Event::Buffered { peer: peer(event), bytes: number(event, "bytes") },
         "feed" => Event::Feed(feed(suite, event)),
-        "fetch" => Event::Fetch {
-            id: FetchId(number(event, "id")),
-            update: fetch(event),
-        },
-        "player_wants" => Event::PlayerWants {
-            object: key(text(event, "object")),
-        },
+        "fetch" => Event::Fetch { id: FetchId(number(event, "id")), update: fetch(event) },
+        "player_wants" => Event::PlayerWants { object: key(text(event, "object")) },
         "playlist" => Event::PlaylistFetched {
             track: track_name(text(event, "track")),
             playlist: Some(Box::new(playlist(text(event, "text")))),
@@ -297,27 +252,15 @@ fn shown_publication(publication: &Publication) -> String {
             let descriptor = listed.as_object().expect("a descriptor");
             format!("listed {}", key_text(&descriptor.key))
         }
-        Publication::Chunk {
-            object,
-            index,
-            bytes,
-        } => {
+        Publication::Chunk { object, index, bytes } => {
             let at = u64::from(index.0) * chunk_size(object);
             let whole = content(object, at, bytes.len() as u64) == *bytes;
-            format!(
-                "chunk {} {} {} {whole}",
-                key_text(object),
-                index.0,
-                bytes.len()
-            )
+            format!("chunk {} {} {} {whole}", key_text(object), index.0, bytes.len())
         }
         Publication::Complete { object, at, from } => {
             let (parent, standby, cdn) = (from.parent_bytes, from.standby_bytes, from.cdn_bytes);
             let object = key_text(object);
-            format!(
-                "complete {object} {} {parent} {standby} {cdn}",
-                at.as_millis()
-            )
+            format!("complete {object} {} {parent} {standby} {cdn}", at.as_millis())
         }
         Publication::Unverified { object, body, .. } => {
             let length: usize = body.iter().map(Bytes::len).sum();
@@ -367,9 +310,7 @@ fn shown(command: Command) -> String {
 
 /// Returns what the engine reports about bytes and the player.
 fn figures(engine: &RelayEngine, now: Duration) -> Value {
-    let Snapshot {
-        counters, playout, ..
-    } = engine.snapshot(now);
+    let Snapshot { counters, playout, .. } = engine.snapshot(now);
     let ms = |time: Duration| u64::try_from(time.as_millis()).expect("short");
     json!({
         "bytes_from_cdn": counters.bytes_from_cdn,
@@ -387,11 +328,8 @@ pub(crate) fn play(suite: &Value, case: &Value) -> (Vec<Vec<String>>, Value) {
     let mut config = EngineConfig::new(text(case, "peer").parse().expect("a peer"), "demo");
     config.ring_bytes = case["ring_bytes"].as_u64().unwrap_or(32 << 20);
     config.prefetch_bytes = 16 << 20;
-    config.default_lease = CdnLease {
-        rate_bps: 8_000_000,
-        burst_bytes: 8 << 20,
-        lifetime: Duration::MAX,
-    };
+    config.default_lease =
+        CdnLease { rate_bps: 8_000_000, burst_bytes: 8 << 20, lifetime: Duration::MAX };
     let mut engine = RelayEngine::new(config);
     let steps = case["steps"].as_array().expect("steps");
     let watched = case["watched"].as_str();

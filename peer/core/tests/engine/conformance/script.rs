@@ -166,10 +166,8 @@ impl Script {
     pub(super) fn tracks(&mut self, tracks: Value, children: Value, upload: u64) -> &mut Self {
         self.index += 1;
         let index = self.index;
-        self.step(
-            json!({ "type": "assignment", "index": index, "upload_bps": upload,
-            "tracks": tracks, "children": children, "cdn_lease": self.lease }),
-        )
+        self.step(json!({ "type": "assignment", "index": index, "upload_bps": upload,
+            "tracks": tracks, "children": children, "cdn_lease": self.lease }))
     }
 
     pub(super) fn assign(&mut self, source: Value, standby: Value, children: &[u64]) -> &mut Self {
@@ -236,10 +234,8 @@ impl Script {
     ) -> &mut Self {
         let size = object.kind.chunk_size() as u64;
         let length = size.min(length - chunk * size);
-        self.step(
-            json!({ "type": "frame", "peer": id(peer), "data": { "object": key_text(&object),
-            "chunk": chunk, "offset": 0, "length": length, "stripe": 0, "corrupt": false } }),
-        )
+        self.step(json!({ "type": "frame", "peer": id(peer), "data": { "object": key_text(&object),
+            "chunk": chunk, "offset": 0, "length": length, "stripe": 0, "corrupt": false } }))
     }
 
     /// Answers a request to the CDN with a whole object.
@@ -277,10 +273,8 @@ impl Script {
 
     pub(super) fn body(&mut self, fetch: u64, sequence: u64, from: u64, length: u64) -> &mut Self {
         let object = key_text(&segment(sequence));
-        self.step(
-            json!({ "type": "fetch", "id": fetch, "update": "body", "object": object,
-            "from": from, "length": length }),
-        )
+        self.step(json!({ "type": "fetch", "id": fetch, "update": "body", "object": object,
+            "from": from, "length": length }))
     }
 
     pub(super) fn link(&mut self, peer: u64) -> &mut Self {
@@ -308,15 +302,7 @@ impl Script {
             chunk: espalier_media::ChunkIndex(chunk),
         });
         let track = TrackIndex(0);
-        self.frame(
-            peer,
-            &Frame::Subscribe(Subscribe {
-                track,
-                stripe,
-                stripes,
-                cursor,
-            }),
-        )
+        self.frame(peer, &Frame::Subscribe(Subscribe { track, stripe, stripes, cursor }))
     }
 
     /// Creates a peer that has received two segments from its parent.

@@ -21,27 +21,12 @@ pub(super) fn two_parents() -> Value {
     let both = json!([stripe(0, json!(id(PARENT))), stripe(1, json!(id(STANDBY)))]);
     let child = json!([{ "track": "main", "stripe": 1, "peer": id(CHILD), "standby": false }]);
     script.tracks(both, child.clone(), 2 * MBIT);
-    script
-        .wait(50)
-        .link(PARENT)
-        .link(STANDBY)
-        .link(CHILD)
-        .subscribed(CHILD, None, 1, 2);
+    script.wait(50).link(PARENT).link(STANDBY).link(CHILD).subscribed(CHILD, None, 1, 2);
     for statement in ["master", "header", "s1"] {
-        script
-            .statement(PARENT, statement)
-            .statement(STANDBY, statement);
+        script.statement(PARENT, statement).statement(STANDBY, statement);
     }
-    script
-        .data(PARENT, 1, 0)
-        .data(STANDBY, 1, 1)
-        .data(PARENT, 1, 2)
-        .idle(200);
-    script
-        .wait(1_500)
-        .statement(PARENT, "s2")
-        .data(PARENT, 2, 0)
-        .data(PARENT, 2, 2);
+    script.data(PARENT, 1, 0).data(STANDBY, 1, 1).data(PARENT, 1, 2).idle(200);
+    script.wait(1_500).statement(PARENT, "s2").data(PARENT, 2, 0).data(PARENT, 2, 2);
     script.idle_with(PARENT, 1_000).idle_with(PARENT, 1_000);
     let one = json!([stripe(0, json!(id(PARENT))), stripe(1, json!("cdn"))]);
     script.tracks(one, child, 2 * MBIT).idle(100);
@@ -58,10 +43,7 @@ pub(super) fn more() -> Value {
     script.idle_with(PARENT, 750);
     script.statement(PARENT, "s3").data(PARENT, 3, 0);
     script.fragment(PARENT, 3, 1, 0, 20_000, false);
-    let both = json!([
-        stripe(0, 2, json!(id(PARENT))),
-        stripe(1, 2, json!(id(STANDBY)))
-    ]);
+    let both = json!([stripe(0, 2, json!(id(PARENT))), stripe(1, 2, json!(id(STANDBY)))]);
     script.tracks(both, child(0), 20 * MBIT);
     script.fragment(PARENT, 3, 1, 20_000, 41_440, false);
     script.data(PARENT, 3, 2).received(&[CHILD]);
@@ -87,10 +69,7 @@ pub(super) fn fewer() -> Value {
     let mut script = Script::new(name);
     script.has_figures = true;
     script.step(json!({ "type": "welcome" }));
-    let both = json!([
-        stripe(0, 2, json!(id(PARENT))),
-        stripe(1, 2, json!(id(STANDBY)))
-    ]);
+    let both = json!([stripe(0, 2, json!(id(PARENT))), stripe(1, 2, json!(id(STANDBY)))]);
     script.tracks(both, child(1), 20 * MBIT);
     script.wait(50).link(PARENT).link(STANDBY);
     script.link(CHILD).subscribed(CHILD, None, 1, 2);

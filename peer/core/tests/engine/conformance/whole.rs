@@ -42,13 +42,8 @@ pub(super) fn statements(all: &mut Map<String, Value>) {
 }
 
 fn with_init(statement: Statement) -> Statement {
-    let Statement::Object(object) = statement else {
-        panic!("no descriptor")
-    };
-    Statement::Object(Descriptor {
-        init_sequence: Some(5),
-        ..object
-    })
+    let Statement::Object(object) = statement else { panic!("no descriptor") };
+    Statement::Object(Descriptor { init_sequence: Some(5), ..object })
 }
 
 /// Creates a peer with both tracks, whose child takes whole segments. The track of parts comes from
@@ -136,18 +131,9 @@ pub(super) fn parts_first() -> Value {
         { "track": "main", "stripe": 0, "peer": id(CHILD), "standby": false },
         { "track": "main-parts", "stripe": 0, "peer": id(SECOND), "standby": false },
     ]);
-    script.tracks(
-        json!([whole(), parts(json!(id(PARENT)))]),
-        children,
-        4 * MBIT,
-    );
+    script.tracks(json!([whole(), parts(json!(id(PARENT)))]), children, 4 * MBIT);
     script.feed("caught_up").link(PARENT).link(SECOND);
-    let subscribe = Subscribe {
-        track: TrackIndex(0).parts(),
-        stripe: 0,
-        stripes: 1,
-        cursor: None,
-    };
+    let subscribe = Subscribe { track: TrackIndex(0).parts(), stripe: 0, stripes: 1, cursor: None };
     script.frame(SECOND, &Frame::Subscribe(subscribe));
     for number in 0..PARTS {
         comes(&mut script, 3, number);
