@@ -142,8 +142,10 @@ async fn list(args: ListArgs) -> Result<(), Failure> {
     let tokens = access
         .list_api_tokens(v1::ListApiTokensRequest {})
         .await
-        .map_err(|error| failure("the API tokens cannot be listed", &error))?;
-    let tokens = tokens.into_inner().api_tokens.into_iter();
+        .map_err(|error| failure("the API tokens cannot be listed", &error))?
+        .into_inner()
+        .api_tokens
+        .into_iter();
     let records: Vec<_> = tokens.map(TokenRecord::from).collect();
     output::show(args.format, &records[..], table)
 }

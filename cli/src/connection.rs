@@ -97,8 +97,10 @@ impl ConnectionArgs {
     pub(crate) async fn connect(&self) -> Result<Connection, Failure> {
         let token = BearerToken(self.token.as_deref().map(bearer).transpose()?);
         let texts: Vec<&str> = self.endpoint.split(',').map(str::trim).collect();
-        let endpoints = texts.iter().map(|text| endpoint(text, self.ca.as_deref()));
-        let endpoints: Vec<Endpoint> = endpoints.collect::<Result<_, _>>()?;
+        let endpoints: Vec<Endpoint> = texts
+            .iter()
+            .map(|text| endpoint(text, self.ca.as_deref()))
+            .collect::<Result<_, _>>()?;
         let installed = Path::new(CONFIGURATION).exists();
         let what = format!("no orchestrator answers at {}", self.endpoint);
         let mut failure = Failure::unreachable(what).next(advice(texts[0], installed));

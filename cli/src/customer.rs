@@ -141,8 +141,10 @@ async fn create(args: CustomerArgs, prefix: Option<String>) -> Result<(), Failur
         customer: name.clone(),
         ..v1::CreateApiTokenRequest::default()
     };
-    let made = access.create_api_token(request).await;
-    let made = made.or_refused(format!("{name} was created, but has no API token"));
+    let made = access
+        .create_api_token(request)
+        .await
+        .or_refused(format!("{name} was created, but has no API token"));
     let next = format!("`espalier auth create admin --can all --customer {name}`");
     let token = made.map_err(|failure| failure.next(next))?.token;
     output::say(format!("{name} owns the channels {}*", created.channel_prefix));

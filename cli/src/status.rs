@@ -91,8 +91,7 @@ fn reasons(status: &Status) -> Vec<String> {
     let details = status.get_error_details();
     let message = status.message();
     let mut lines = Vec::new();
-    let fields = details.bad_request().map(|it| it.field_violations.as_slice());
-    let fields = fields.unwrap_or_default();
+    let fields = details.bad_request().map(|it| it.field_violations.as_slice()).unwrap_or_default();
     // The message of a node consists of the mistakes in the fields, which are easier to read one by
     // one.
     let sentences = fields.iter().map(|v| format!("{} {}", v.field, v.description));
@@ -100,12 +99,18 @@ fn reasons(status: &Status) -> Vec<String> {
         lines.push(message.to_owned());
     }
     lines.extend(fields.iter().map(|v| format!("{}: {}", v.field, v.description)));
-    let failed = details.precondition_failure().into_iter();
-    let failed = failed.flat_map(|it| &it.violations).map(|v| (&v.subject, &v.description));
-    let quotas = details.quota_failure().into_iter();
-    let quotas = quotas.flat_map(|it| &it.violations).map(|v| (&v.subject, &v.description));
-    let resource = details.resource_info().into_iter();
-    let resource = resource.map(|it| (&it.resource_name, &it.description));
+    let failed = details
+        .precondition_failure()
+        .into_iter()
+        .flat_map(|it| &it.violations)
+        .map(|v| (&v.subject, &v.description));
+    let quotas = details
+        .quota_failure()
+        .into_iter()
+        .flat_map(|it| &it.violations)
+        .map(|v| (&v.subject, &v.description));
+    let resource =
+        details.resource_info().into_iter().map(|it| (&it.resource_name, &it.description));
     let others = failed.chain(quotas).chain(resource);
     let new = others.filter(|(_, text)| !text.is_empty() && !message.contains(text.as_str()));
     lines.extend(new.map(|(subject, text)| format!("{subject}: {text}")));

@@ -204,9 +204,10 @@ impl Shared {
                 (200, playlist(run, complete(age)).into_bytes())
             };
         }
-        let name = file.trim_end_matches(".ts").split_once('-');
-        let name =
-            name.and_then(|(run, n)| Some((run.parse::<u64>().ok()?, n.parse::<u64>().ok()?)));
+        let name = file
+            .trim_end_matches(".ts")
+            .split_once('-')
+            .and_then(|(run, n)| Some((run.parse::<u64>().ok()?, n.parse::<u64>().ok()?)));
         match name {
             Some((its_run, n))
                 if its_run < run || n < complete(age.saturating_sub(habits.late)) =>

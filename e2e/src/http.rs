@@ -43,9 +43,11 @@ impl Http {
     pub fn get(&self, url: &str, within: Duration) -> Result<Answer> {
         let request = async {
             let response = self.client.get(url).timeout(within).send().await?;
-            let content_type = response.headers().get(reqwest::header::CONTENT_TYPE);
-            let content_type =
-                content_type.and_then(|value| value.to_str().ok()).unwrap_or_default();
+            let content_type = response
+                .headers()
+                .get(reqwest::header::CONTENT_TYPE)
+                .and_then(|value| value.to_str().ok())
+                .unwrap_or_default();
             let content_type = content_type.to_owned();
             let status = response.status().as_u16();
             let body = response.bytes().await?.to_vec();

@@ -119,8 +119,9 @@ mod tests {
             arrival(3, 4000, 100),
             arrival(5, 6000, 900),
             arrival(6, 8000, 100),
-        ];
-        let all = all.into_iter().collect();
+        ]
+        .into_iter()
+        .collect();
         assert_eq!(worst_lateness_ms(&all, 5000, 10_000, 5000).unwrap(), 800.0);
         assert!(worst_lateness_ms(&all, 20_000, 30_000, 5000).is_err());
         assert_eq!(gaps(&all), [4]);

@@ -186,8 +186,13 @@ impl Scene {
     /// # Errors
     /// When the command is not built.
     pub fn cli_without(&self, node: usize) -> Result<Cli> {
-        let others = self.nodes.iter().enumerate().filter(|(at, _)| *at != node);
-        let others: Vec<&str> = others.map(|(_, node)| node.endpoint.as_str()).collect();
+        let others: Vec<&str> = self
+            .nodes
+            .iter()
+            .enumerate()
+            .filter(|(at, _)| *at != node)
+            .map(|(_, node)| node.endpoint.as_str())
+            .collect();
         Cli::of_many(&others, &self.nodes[0].token)
     }
 

@@ -39,10 +39,8 @@ fn describe(playlist: &MediaPlaylist) -> (TrackHeader, Vec<Descriptor>) {
     let track = TRACK.parts();
     let init = playlist.parts.iter().find_map(|part| part.init.clone());
     let init = init.map(|init| init.descriptor(track, 0, 4, hashed()));
-    let parts = playlist.parts.iter();
-    let parts = parts.map(|part| part.descriptor(track, 0, Some(4), hashed()));
-    let closings = playlist.segments.iter();
-    let closings = closings.map(|segment| segment.closing(track, 0, Some(4)));
+    let parts = playlist.parts.iter().map(|part| part.descriptor(track, 0, Some(4), hashed()));
+    let closings = playlist.segments.iter().map(|segment| segment.closing(track, 0, Some(4)));
     let mut all: Vec<_> = init.into_iter().chain(parts).chain(closings).collect();
     all.sort_by_key(|one| one.key);
     (playlist.header(track, 0, 4, 6), all)

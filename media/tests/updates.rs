@@ -197,8 +197,7 @@ mod properties {
             let at = |end: usize| {
                 let end = end.min(segments.len());
                 let begin = end.saturating_sub(window);
-                let gone = segments[..begin].iter();
-                let gone = gone.map(|it| it.lines.matches("#EXT-X-DISCONTINUITY").count());
+                let gone = segments[..begin].iter().map(|it| it.lines.matches("#EXT-X-DISCONTINUITY").count());
                 text(&segments[begin..end], gone.sum::<usize>() as u64)
             };
             let mut end = window;
@@ -207,8 +206,7 @@ mod properties {
                 end += step;
                 let expected = whole(&at(end));
                 let update = delta_update(&at(end), 12.0);
-                let merged = read(&update, Some(&known));
-                let merged = merged.map_err(|error| TestCaseError::fail(format!("{error} in {update}")))?;
+                let merged = read(&update, Some(&known)).map_err(|error| TestCaseError::fail(format!("{error} in {update}")))?;
                 prop_assert_eq!(&merged.playlist, &expected, "{}", update);
                 known = merged.playlist;
             }

@@ -11,8 +11,9 @@ use std::path::{Path, PathBuf};
 use flate2::{Compression, GzBuilder};
 
 fn main() -> io::Result<()> {
-    let out = std::env::var_os("OUT_DIR").map(PathBuf::from);
-    let out = out.ok_or_else(|| io::Error::other("cargo sets OUT_DIR"))?;
+    let out = std::env::var_os("OUT_DIR")
+        .map(PathBuf::from)
+        .ok_or_else(|| io::Error::other("cargo sets OUT_DIR"))?;
     let mut list = String::new();
     for page in ["dashboard", "player"] {
         let root = Path::new("../../web").join(page).join("dist");

@@ -35,8 +35,8 @@ pub fn header_lines(given: &[String]) -> Result<Vec<(String, String)>, HeaderErr
             continue;
         };
         let path = PathBuf::from(path);
-        let text = std::fs::read_to_string(&path);
-        let text = text.map_err(|source| HeaderError::File { path, source })?;
+        let text =
+            std::fs::read_to_string(&path).map_err(|source| HeaderError::File { path, source })?;
         for line in text.lines().filter(|line| !line.trim().is_empty()) {
             headers.push(header(line)?);
         }

@@ -65,13 +65,15 @@ impl Loaded {
         let Key { kind, group, index, .. } = record.key;
         if kind == Kind::Purged {
             // The mark begins with the index, so the store can read it without Raft's types.
-            let upto = record.body.first_chunk().copied();
-            let upto = upto.ok_or(ReadError::Record(record.key, RecordError::Short))?;
+            let upto = record
+                .body
+                .first_chunk()
+                .copied()
+                .ok_or(ReadError::Record(record.key, RecordError::Short))?;
             self.purged.insert(group, u64::from_be_bytes(upto));
         }
         // The purge marks have already been read, because their keys sort before those of entries.
-        let purged = self.purged.get(&group);
-        let purged = purged.is_some_and(|upto| index <= *upto);
+        let purged = self.purged.get(&group).is_some_and(|upto| index <= *upto);
         Ok(self.records.found(record, purged)?)
     }
 

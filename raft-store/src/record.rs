@@ -186,8 +186,7 @@ impl RunReader {
     pub fn push(&mut self, key: Key, value: &[u8]) -> Result<Option<Decoded>, ReadError> {
         let invalid = |error| ReadError::Record(key, error);
         if key.part > 0 && key.kind == Kind::Entry {
-            let open = self.open.as_mut();
-            let open = open.ok_or(invalid(RecordError::Short))?;
+            let open = self.open.as_mut().ok_or(invalid(RecordError::Short))?;
             open.add(key, value).map_err(invalid)?;
             return Ok(None);
         }

@@ -234,8 +234,8 @@ impl RecordIndex {
         self.delete_purged(batch);
         self.seal.sequence += 1;
         batch.seal = self.seal;
-        let header = Record::encode(Key::HEADER, &self.seal.to_bytes());
-        let header = header.expect("invariant: a seal fits into a record");
+        let header = Record::encode(Key::HEADER, &self.seal.to_bytes())
+            .expect("invariant: a seal fits into a record");
         batch.put(Key::HEADER, header);
     }
 
@@ -347,8 +347,11 @@ mod tests {
     impl Database {
         fn commit(&mut self, records: &mut RecordIndex, ops: &[(GroupId, Op)]) -> Vec<Progress> {
             let mut batch = Batch::default();
-            let done = ops.iter().map(|(group, op)| records.apply(*group, op, &mut batch));
-            let done = done.collect::<Result<_, _>>().expect("applied");
+            let done = ops
+                .iter()
+                .map(|(group, op)| records.apply(*group, op, &mut batch))
+                .collect::<Result<_, _>>()
+                .expect("applied");
             records.seal_batch(&mut batch);
             for (key, value) in batch.writes {
                 match value {
@@ -459,8 +462,7 @@ mod tests {
             database.commit(&mut records, &[op]);
             let mut again = RecordIndex::default();
             let mut run = RunReader::default();
-            let parts = database.0.iter();
-            let parts = parts.map(|(key, value)| run.push(*key, value).expect("whole"));
+            let parts = database.0.iter().map(|(key, value)| run.push(*key, value).expect("whole"));
             let mut found: Vec<_> = parts.collect();
             found.push(run.end().expect("whole"));
             for record in found.into_iter().flatten() {

@@ -50,8 +50,8 @@ impl StoreBuilder<Config, GroupStore, Counter, (Store, tempfile::TempDir)> for O
         tokio::spawn(writer);
         let group = store.group(1).await.expect("a new group");
         let dir = tempfile::tempdir().expect("a directory");
-        let files = espalier_raft_store::snapshot::SnapshotFiles::open(dir.path(), 0);
-        let files = files.expect("a directory for snapshots");
+        let files = espalier_raft_store::snapshot::SnapshotFiles::open(dir.path(), 0)
+            .expect("a directory for snapshots");
         assert!(files.latest(1).expect("readable").is_none());
         Ok(((store, dir), group, Counter::new(1, files)))
     }

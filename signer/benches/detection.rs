@@ -91,8 +91,8 @@ async fn main() {
         ("parts of 0.25 s", hinted(None, false)),
         ("the same, hinted", hinted(Some(Hinted::Part), false)),
         ("hinted byte ranges", hinted(Some(Hinted::Part), true)),
-    ];
-    let parts = parts.map(|(name, style)| {
+    ]
+    .map(|(name, style)| {
         let figures = tokio::spawn(follow_parts(style, Duration::from_secs(seconds)));
         (name, figures)
     });

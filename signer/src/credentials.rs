@@ -88,9 +88,10 @@ impl OriginHeaders {
             if RESERVED.contains(&known.as_str()) {
                 return Err(BadHeaders::Reserved(shown()));
             }
-            let secret = HeaderValue::from_str(value).ok();
-            let secret = secret.filter(|value| !value.is_empty());
-            let mut secret = secret.ok_or_else(|| BadHeaders::Value(shown()))?;
+            let mut secret = HeaderValue::from_str(value)
+                .ok()
+                .filter(|value| !value.is_empty())
+                .ok_or_else(|| BadHeaders::Value(shown()))?;
             secret.set_sensitive(true);
             checked.append(known, secret);
         }

@@ -126,9 +126,9 @@ impl StatementFeed {
     pub fn subscribe(&self, parts: bool) -> Subscription {
         let mut inner = self.lock();
         let statements = inner.window.snapshot().into_iter().map(FeedEvent::Statement);
-        let first =
-            statements.chain([FeedEvent::CaughtUp, FeedEvent::Origin(inner.origin.clone())]);
-        let first = first.collect();
+        let first = statements
+            .chain([FeedEvent::CaughtUp, FeedEvent::Origin(inner.origin.clone())])
+            .collect();
         let live = (!inner.closed).then(|| {
             let live = inner.live.get_or_insert_with(|| broadcast::channel(CAPACITY).0);
             live.subscribe()

@@ -263,8 +263,8 @@ impl OriginClient {
         }
         let response = expect(response, StatusCode::OK)?;
         let base = response.url().clone();
-        let etag = response.headers().get(ETAG).and_then(|etag| etag.to_str().ok());
-        let etag = etag.map(str::to_owned);
+        let etag =
+            response.headers().get(ETAG).and_then(|etag| etag.to_str().ok()).map(str::to_owned);
         let text = body(response, MAX_PLAYLIST_LEN).await?;
         let (text, etag) = match dash::is_mpd(&text) {
             // The same MPD may describe more segments later, so it has no entity tag.

@@ -133,8 +133,7 @@ impl Hints {
             return None;
         }
         let is_proven = self.proofs >= PROOFS;
-        let init = self.init.as_mut();
-        let init = init.filter(|(_, requested)| is_proven && !requested);
+        let init = self.init.as_mut().filter(|(_, requested)| is_proven && !requested);
         let follow = match init {
             Some((init, requested)) => {
                 *requested = true;

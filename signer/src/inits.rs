@@ -295,8 +295,8 @@ mod tests {
         for (sequence, name) in [(5, "a"), (6, "a"), (7, "b"), (8, "a")] {
             runs.need(sequence, 0, &init(name));
         }
-        let names = [(6, "a"), (7, "b"), (8, "a"), (9, "a")];
-        let names = names.map(|(sequence, name)| runs.name(sequence, 0, &init(name)));
+        let names = [(6, "a"), (7, "b"), (8, "a"), (9, "a")]
+            .map(|(sequence, name)| runs.name(sequence, 0, &init(name)));
         assert_eq!(names, [5, 7, 8, 8]);
     }
 

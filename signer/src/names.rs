@@ -177,8 +177,7 @@ pub(crate) fn only_track(uri: &str, known: &mut Vec<TrackState>) -> Option<Track
     let only = known.iter().position(|state| state.traits == ONLY_TRAITS);
     let named = || known.iter().position(|state| state.name == ONLY_TRACK);
     let variant = |state: &TrackState| is_named_for(&state.name, TrackKind::Variant);
-    let at = only.or_else(named).or_else(|| known.iter().position(variant));
-    let at = at.unwrap_or_else(|| {
+    let at = only.or_else(named).or_else(|| known.iter().position(variant)).unwrap_or_else(|| {
         let index = known.iter().map(|state| state.index + 1).max().unwrap_or(0);
         known.push(new_state(index, ONLY_TRACK.to_owned(), uri));
         known.len() - 1

@@ -355,8 +355,8 @@ mod tests {
     fn an_origin_that_begins_with_parts_has_restarted() {
         let text = "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-PART-INF:PART-TARGET=0.5\n\
                     #EXT-X-MEDIA-SEQUENCE:0\n#EXT-X-PART:DURATION=0.5,URI=\"0.0.m4s\"\n";
-        let parts = hls::parse_media_playlist(text.as_bytes(), BASE, &hls::Variables::new());
-        let parts = parts.expect("a playlist");
+        let parts = hls::parse_media_playlist(text.as_bytes(), BASE, &hls::Variables::new())
+            .expect("a playlist");
         for newest in [0, 9] {
             let verdicts = judge(&[playlist(newest, 1, "a"), parts.clone(), parts.clone()]);
             let doubtful = Continuation::Doubtful { last: 0, newest };

@@ -185,8 +185,9 @@ impl Parts {
         let new: Vec<&Part> = playlist.parts.iter().filter(is_new).collect();
         self.update_header(whole, new.first().map(|part| part.sequence));
         let closed = self.closed;
-        let segments = playlist.segments.iter();
-        let mut segments = segments
+        let mut segments = playlist
+            .segments
+            .iter()
             .filter(|it| {
                 Some(it.sequence) > closed && Some(it.sequence) >= begin.min(closed.or(begin))
             })

@@ -271,8 +271,8 @@ impl Pipeline {
     /// Drops the segments and parts that wait for a missing init section and come before the first
     /// segment that is listed now.
     fn drop_unlisted(&mut self, first: Option<u64>) {
-        let missing = self.pending().filter(|it| it.is_missing_init());
-        let missing: Vec<u64> = missing.map(|it| it.key.sequence).collect();
+        let missing: Vec<u64> =
+            self.pending().filter(|it| it.is_missing_init()).map(|it| it.key.sequence).collect();
         let needs_one = |pending: &Pending| {
             let mut missing = missing.iter();
             missing.any(|init| pending.listed.needs_init(*init))

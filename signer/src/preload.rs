@@ -71,8 +71,8 @@ impl Preload {
         if is_proven && let Some(hinted) = self.part(byte_range).await {
             return (Ok(hinted), true);
         }
-        let object = client.object(uri, byte_range, ObjectKind::Part).await;
-        let object = object.map(|fetched| fetched.hashed);
+        let object =
+            client.object(uri, byte_range, ObjectKind::Part).await.map(|fetched| fetched.hashed);
         let is_right = match &object {
             Ok(object) if !is_proven => self.part(byte_range).await.as_ref() == Some(object),
             Ok(_) | Err(_) => false,

@@ -96,9 +96,11 @@ impl RemoteSigner {
             .await;
         let mut client = SignerServiceClient::new(transport.map_err(RemoteError::Unreachable)?);
         let request = GetSignerRequest { channel: channel.to_owned() };
-        let signer =
-            client.get_signer(request).await.map_err(|s| RemoteError::Refused(Box::new(s)))?;
-        let signer = signer.into_inner();
+        let signer = client
+            .get_signer(request)
+            .await
+            .map_err(|s| RemoteError::Refused(Box::new(s)))?
+            .into_inner();
         let keys = signer.public_keys.iter().map(|key| PublicKey::from_bytes(key));
         Ok(RemoteInfo { keys: keys.collect::<Result<_, _>>()?, origin_uri: signer.origin_uri })
     }

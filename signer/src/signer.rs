@@ -87,8 +87,7 @@ impl Signer {
 pub(crate) fn checked_origin(origin: &Origin) -> Result<Origin, StartError> {
     let url = Url::parse(&origin.uri).ok();
     let usable = |url: &Url| matches!(url.scheme(), "http" | "https") && url.has_host();
-    let url = url.filter(usable);
-    let url = url.ok_or_else(|| StartError::Origin(origin.uri.clone()))?;
+    let url = url.filter(usable).ok_or_else(|| StartError::Origin(origin.uri.clone()))?;
     Ok(Origin { uri: url.to_string(), headers: origin.headers.clone() })
 }
 

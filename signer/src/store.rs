@@ -79,14 +79,15 @@ pub fn load_or_create_key(path: &Path) -> Result<LoadedKey, StoreError> {
     match fs::read_to_string(path) {
         Ok(pem) => {
             check_mode(path)?;
-            let key = StatementKey::from_pkcs8_pem(&pem);
-            let key = key.map_err(|source| StoreError::Key { path: path.to_owned(), source })?;
+            let key = StatementKey::from_pkcs8_pem(&pem)
+                .map_err(|source| StoreError::Key { path: path.to_owned(), source })?;
             Ok(LoadedKey { key, created: false })
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             let key = StatementKey::from_seed(&rand::random());
-            let pem = key.to_pkcs8_pem();
-            let pem = pem.map_err(|source| StoreError::Key { path: path.to_owned(), source })?;
+            let pem = key
+                .to_pkcs8_pem()
+                .map_err(|source| StoreError::Key { path: path.to_owned(), source })?;
             replace(path, pem.as_bytes())?;
             Ok(LoadedKey { key, created: true })
         }

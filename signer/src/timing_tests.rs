@@ -115,8 +115,8 @@ impl Habits {
             }
             to.handle_object(request, answer, now);
         } else if let Command::Trial { request, download } = command {
-            let answer = self.segment(number(&download.uri), now).ok();
-            let answer = answer.filter(|_| !self.refuses_trials);
+            let answer =
+                self.segment(number(&download.uri), now).ok().filter(|_| !self.refuses_trials);
             to.handle_trial(request, answer.as_ref().map(|it| &it.hashed));
         } else if let Command::Tell(signed) = command {
             if let Some(it) = signed.statement().as_object() {

@@ -45,8 +45,8 @@ impl Unnumbered {
         now: Duration,
     ) -> Numbers {
         let segments = playlist.segments.iter();
-        let listed = segments.map(|it| (identity(&it.uri).to_owned(), it.byte_range));
-        let listed: Vec<_> = listed.collect();
+        let listed: Vec<_> =
+            segments.map(|it| (identity(&it.uri).to_owned(), it.byte_range)).collect();
         let Some(first) = listed.first() else {
             return Numbers::Known;
         };

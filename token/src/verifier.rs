@@ -138,8 +138,7 @@ fn check_times(
     now: SystemTime,
     grace: Duration,
 ) -> Result<(), VerifyError> {
-    let now = now.duration_since(SystemTime::UNIX_EPOCH);
-    let now = now.unwrap_or_default().as_secs_f64().floor();
+    let now = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs_f64().floor();
     // The leeway also applies to `nbf`. That is safe, because callers only grant a grace period to
     // tokens that were valid earlier.
     let leeway = CLOCK_SKEW.saturating_add(grace).as_secs_f64();
@@ -180,9 +179,11 @@ pub fn named_by(token: &str) -> Option<(String, String)> {
 /// extensions that a verifier must support (RFC 7515, section 4.1.11), and this one supports none.
 fn algorithm_of(token: &str) -> Result<Algorithm, VerifyError> {
     let header = token.split('.').next().unwrap_or_default();
-    let header = URL_SAFE_NO_PAD.decode(header).ok();
-    let header = header.and_then(|json| serde_json::from_slice::<Map<String, Value>>(&json).ok());
-    let header = header.ok_or(VerifyError::Malformed)?;
+    let header = URL_SAFE_NO_PAD
+        .decode(header)
+        .ok()
+        .and_then(|json| serde_json::from_slice::<Map<String, Value>>(&json).ok())
+        .ok_or(VerifyError::Malformed)?;
     if header.contains_key("crit") {
         return Err(VerifyError::UnknownExtension);
     }

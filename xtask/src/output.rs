@@ -156,8 +156,9 @@ fn counts_in(line: &str) -> Counts {
 /// nextest prints `PASS [   1.234s] (1/4) package test`, with `TRY 2` before it if the test was
 /// repeated. The browser scenarios print `ok NAME (12.3 s)`, or `FLAKY` instead of `ok`.
 fn test_in(line: &str) -> Option<(&str, Played)> {
-    let scene = [("ok ", false), ("FLAKY ", true)].into_iter();
-    let mut scene = scene.filter_map(|(word, repeated)| Some((line.strip_prefix(word)?, repeated)));
+    let mut scene = [("ok ", false), ("FLAKY ", true)]
+        .into_iter()
+        .filter_map(|(word, repeated)| Some((line.strip_prefix(word)?, repeated)));
     if let Some((rest, repeated)) = scene.next() {
         let (name, took) = rest.strip_suffix(" s)")?.rsplit_once(" (")?;
         let took = seconds(took)?;

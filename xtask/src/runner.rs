@@ -183,8 +183,8 @@ fn conclude(outcomes: &[Outcome], took: Duration) -> Result<()> {
 
 /// Prints the slowest tests and browser scenarios, and those that had to be repeated.
 fn say_slowest(outcomes: &[Outcome]) {
-    let all = outcomes.iter().flat_map(|outcome| &outcome.heard.tests);
-    let mut all: Vec<(&String, &Played)> = all.collect();
+    let mut all: Vec<(&String, &Played)> =
+        outcomes.iter().flat_map(|outcome| &outcome.heard.tests).collect();
     all.sort_by_key(|(_, played)| std::cmp::Reverse(played.took));
     let shown = |(name, played): &(&String, &Played)| {
         say(format!("{:>8}  {name}", time(played.took)));

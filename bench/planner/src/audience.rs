@@ -220,8 +220,7 @@ impl Audience {
     /// Draws a new viewer.
     pub(crate) fn draw(&mut self) -> Drawn {
         let at = unit(&mut self.rng);
-        let group = self.arrivals.partition_point(|sum| *sum < at);
-        let group = group.min(self.groups.len() - 1);
+        let group = self.arrivals.partition_point(|sum| *sum < at).min(self.groups.len() - 1);
         Drawn {
             group: u8::try_from(group).unwrap_or(0),
             relay: false,

@@ -63,8 +63,7 @@ mod tests {
                 let end = now + u32::try_from(rng.below(100_000)).unwrap();
                 let mut due = Vec::new();
                 let at = event_queue.take_next(end, &mut due);
-                let first = expected.first_key_value().map(|(at, _)| *at);
-                let first = first.filter(|at| *at <= end);
+                let first = expected.first_key_value().map(|(at, _)| *at).filter(|at| *at <= end);
                 assert_eq!(at, first, "seed {seed}");
                 let mut wanted = first.map_or(Vec::new(), |at| expected.remove(&at).unwrap());
                 due.sort_unstable();

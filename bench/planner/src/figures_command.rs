@@ -160,8 +160,8 @@ struct Page<'a> {
 
 impl<'a> Page<'a> {
     fn read(file: &'a Path) -> Result<Self, Failure> {
-        let text = std::fs::read_to_string(file);
-        let text = text.or_fail(format!("{} cannot be read", file.display()))?;
+        let text =
+            std::fs::read_to_string(file).or_fail(format!("{} cannot be read", file.display()))?;
         let parts = split(&text).map(|(before, after)| (before.to_owned(), after.to_owned()));
         let (before, after) = parts.ok_or_else(|| {
             let file = file.display();

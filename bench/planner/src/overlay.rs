@@ -165,8 +165,8 @@ fn replay(live: &Planner, now: Duration) -> Replay {
     let rebuilt = started.elapsed();
     let other = Planner::from_records(&records, now);
     let findings = one.check();
-    let findings = findings.iter().map(|finding| format!("replay: {finding:?}"));
-    let mut findings: Vec<_> = findings.collect();
+    let mut findings: Vec<_> =
+        findings.iter().map(|finding| format!("replay: {finding:?}")).collect();
     let hashes = [live, &one, &other].map(Planner::state_hash);
     if hashes.iter().any(|hash| *hash != hashes[0]) {
         findings.push(format!("replay: other states after {now:?}: {hashes:x?}"));

@@ -38,8 +38,11 @@ impl Target {
     /// figure.
     fn of(&self, report: &Value) -> Option<f64> {
         let value = report.pointer(&self.value)?;
-        let length = value.as_array().map(|list| u32::try_from(list.len()));
-        let length = length.and_then(Result::ok).map(f64::from);
+        let length = value
+            .as_array()
+            .map(|list| u32::try_from(list.len()))
+            .and_then(Result::ok)
+            .map(f64::from);
         // The time until something happened that never did.
         let missing = (value.is_null() && self.most.is_some()).then_some(f64::INFINITY);
         length.or(missing).or(value.as_f64())

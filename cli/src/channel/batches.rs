@@ -54,8 +54,8 @@ where
 {
     let (bar, mut done) = (ProgressBar::new(names.len() as u64), 0);
     for (batch, requests) in names.chunks(BATCH).zip(requests.chunks(BATCH)) {
-        let answer = send(requests.to_vec()).await;
-        let answer = answer
+        let answer = send(requests.to_vec())
+            .await
             .or_refused(format!("the channels from {} on may not have been {verb}", batch[0]))?;
         for (name, result) in batch.iter().zip(answer.results) {
             match result.code {
@@ -79,8 +79,9 @@ fn requests(
     text: &str,
     policy: Option<&v1::Policy>,
 ) -> Result<Vec<v1::CreateChannelRequest>, String> {
-    let lines = (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim));
-    let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
+    let lines = (1..)
+        .zip(text.trim_start_matches('\u{feff}').lines().map(str::trim))
+        .filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
     let request = |(number, line): (usize, &str)| {
         let mut words = line.split_whitespace();
         let (Some(name), Some(origin)) = (words.next(), words.next()) else {

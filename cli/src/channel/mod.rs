@@ -211,8 +211,13 @@ async fn tree(args: TreeArgs) -> Result<(), Failure> {
 async fn check(args: RecordArgs) -> Result<(), Failure> {
     let ChannelArgs { connection, name } = args.channel;
     let request = v1::CheckTopologyRequest { channel: resource(&name) };
-    let answer = connection.connect().await?.topologies().check_topology(request).await;
-    let answer = answer.or_refused(format!("{name} was not checked"))?;
+    let answer = connection
+        .connect()
+        .await?
+        .topologies()
+        .check_topology(request)
+        .await
+        .or_refused(format!("{name} was not checked"))?;
     let record = record::CheckRecord::from(&answer);
     output::show(args.format, &record, |_| record::check_text(&name, &answer))?;
     match answer.findings.len() {

@@ -30,8 +30,11 @@ struct FiguresRecord {
 
 impl From<v1::PlanChannelResponse> for PlanRecord {
     fn from(wire: v1::PlanChannelResponse) -> Self {
-        let takes = wire.takes.and_then(|takes| Duration::try_from(takes).ok());
-        let takes = takes.unwrap_or_default().as_millis();
+        let takes = wire
+            .takes
+            .and_then(|takes| Duration::try_from(takes).ok())
+            .unwrap_or_default()
+            .as_millis();
         Self {
             now: wire.now.unwrap_or_default(),
             then: wire.then.unwrap_or_default(),

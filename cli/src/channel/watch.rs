@@ -26,8 +26,11 @@ pub(crate) async fn run(args: ChannelArgs) -> Result<(), Failure> {
     let connection = args.connection.connect().await?;
     // Check that the channel exists before the live view hides any error message.
     let request = v1::GetChannelRequest { name: resource(&args.name) };
-    let channel = connection.channels().get_channel(request).await;
-    let channel = channel.or_refused(format!("{} cannot be watched", args.name))?;
+    let channel = connection
+        .channels()
+        .get_channel(request)
+        .await
+        .or_refused(format!("{} cannot be watched", args.name))?;
     if std::io::stdout().is_terminal() {
         let picture = ChannelPicture {
             name: args.name.clone(),
@@ -45,8 +48,11 @@ async fn as_lines(connection: &Connection, name: &str) -> Result<(), Failure> {
     let mut end = std::pin::pin!(shutdown());
     let request =
         v1::WatchTopologyRequest { channel: resource(name), ..v1::WatchTopologyRequest::default() };
-    let stream = connection.topologies().watch_topology(request).await;
-    let mut stream = stream.or_refused(format!("{name} cannot be watched"))?;
+    let mut stream = connection
+        .topologies()
+        .watch_topology(request)
+        .await
+        .or_refused(format!("{name} cannot be watched"))?;
     let mut seen = Topology::default();
     loop {
         let next = tokio::select! {

@@ -43,8 +43,7 @@ pub(super) async fn backup(args: BackupArgs) -> Result<(), Failure> {
             false => failure,
         }
     };
-    let parts = clusters.backup(v1::BackupRequest {}).await;
-    let mut parts = parts.map_err(refused)?.into_inner();
+    let mut parts = clusters.backup(v1::BackupRequest {}).await.map_err(refused)?.into_inner();
     let cannot = format!("cannot write {}", args.file.display());
     let mut file = Writer::new(&args.file).or_fail(&cannot)?;
     let (mut progress, mut channels, mut whole) = (None, 0, false);
@@ -111,8 +110,8 @@ async fn put(mut clusters: Clusters, sealed: Vec<u8>) -> Result<u32, Failure> {
 
 /// Returns a progress bar on stderr. It is hidden if stderr is not a terminal.
 fn bar(channels: u32) -> ProgressBar {
-    let style = ProgressStyle::with_template("{bar:40} {human_pos} of {human_len} channels");
-    let style = style.unwrap_or_else(|_| ProgressStyle::default_bar());
+    let style = ProgressStyle::with_template("{bar:40} {human_pos} of {human_len} channels")
+        .unwrap_or_else(|_| ProgressStyle::default_bar());
     ProgressBar::new(channels.into()).with_style(style)
 }
 

@@ -33,8 +33,7 @@ fn write(directory: &Path, name: &str, text: &str, mode: u32) -> Result<String, 
             Failure::failed(format!("cannot write {}", path.display())).caused_by(&error)
         }
     })?;
-    let written = file.write_all(text.as_bytes());
-    let written = written.and_then(|()| file.sync_all());
+    let written = file.write_all(text.as_bytes()).and_then(|()| file.sync_all());
     written.map_err(|error| {
         // An incomplete file would look like a valid one, and prevent another attempt.
         let removed = std::fs::remove_file(&path);

@@ -144,8 +144,13 @@ impl Picture {
 
     /// Returns whether every peer has its position and the CDN feeds at most half of them.
     fn is_formed(&self) -> bool {
-        let roots = self.topology.nodes.iter().filter(|node| node.depth == 1);
-        let roots: BTreeSet<&str> = roots.map(|node| node.peer.as_str()).collect();
+        let roots: BTreeSet<&str> = self
+            .topology
+            .nodes
+            .iter()
+            .filter(|node| node.depth == 1)
+            .map(|node| node.peer.as_str())
+            .collect();
         let few_roots = self.peers == 1 || roots.len() * 2 <= self.peers;
         self.peers > 0 && self.placed() == self.peers && few_roots
     }

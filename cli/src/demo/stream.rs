@@ -159,8 +159,8 @@ fn arguments(media: &Path) -> Vec<String> {
         -f hls -hls_time 2 -hls_list_size 8 -hls_delete_threshold 8 \
         -hls_flags delete_segments+program_date_time+independent_segments+temp_file \
         -master_pl_name master.m3u8";
-    let arguments = PICTURE.split_whitespace().chain(HLS.split_whitespace());
-    let mut arguments: Vec<String> = arguments.map(str::to_owned).collect();
+    let mut arguments: Vec<String> =
+        PICTURE.split_whitespace().chain(HLS.split_whitespace()).map(str::to_owned).collect();
     arguments.push("-hls_segment_filename".to_owned());
     arguments.push(media.join("segment-%d.ts").display().to_string());
     arguments.push(media.join("index.m3u8").display().to_string());

@@ -37,8 +37,7 @@ impl LiveParts {
     /// If no port is free.
     pub(crate) async fn listen() -> Result<(Self, SocketAddr), Failure> {
         let no_port = "cannot listen for the encoder";
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
-        let listener = listener.await.or_fail(no_port)?;
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.or_fail(no_port)?;
         let address = listener.local_addr().or_fail(no_port)?;
         let live = Self::new();
         let reader = live.clone();

@@ -31,8 +31,7 @@ pub(crate) async fn run(args: OriginArgs) -> Result<(), Failure> {
     let parts = LiveParts::new();
     let server = OriginServer::at(args.listen, Content::Parts(parts.clone())).await?;
     output::print(format!("ESPALIER_ORIGIN={}", server.url("master.m3u8")))?;
-    let encoder = std::io::stdin().as_fd().try_clone_to_owned();
-    let encoder = encoder.or_fail("stdin cannot be read")?;
+    let encoder = std::io::stdin().as_fd().try_clone_to_owned().or_fail("stdin cannot be read")?;
     let encoder = tokio::fs::File::from_std(std::fs::File::from(encoder));
     tokio::select! {
         read = parts.read(encoder) => read?,

@@ -214,8 +214,7 @@ mod tests {
     #[tokio::test]
     async fn playlists_are_compressed_if_the_client_accepts_it() {
         let origin = origin().await;
-        let client = reqwest::Client::builder().no_proxy().no_gzip().build();
-        let client = client.unwrap();
+        let client = reqwest::Client::builder().no_proxy().no_gzip().build().unwrap();
         for (file, range, encoding) in [
             ("master.m3u8", None, Some("gzip")),
             ("master.m3u8", Some("bytes=0-6"), None),

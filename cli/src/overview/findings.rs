@@ -331,8 +331,11 @@ fn permitted(access: &Access, scope: &str, command: &str) -> String {
 
 /// Returns the names of the channels that meet a condition, or `None` if none does.
 fn names(channels: &[ChannelStatus], condition: impl Fn(&ChannelStatus) -> bool) -> Option<String> {
-    let names = channels.iter().filter(|channel| condition(channel));
-    let names: Vec<&str> = names.map(|channel| channel.name.as_str()).collect();
+    let names: Vec<&str> = channels
+        .iter()
+        .filter(|channel| condition(channel))
+        .map(|channel| channel.name.as_str())
+        .collect();
     let shown = names.iter().take(NAMES).copied().collect::<Vec<_>>().join(", ");
     match names.len() {
         0 => None,
@@ -359,8 +362,7 @@ mod tests {
             let text = format!("{} {why} {}", finding.what, finding.next);
             let mut rest = text.as_str();
             for word in *words {
-                let at = rest.find(word);
-                let at = at.unwrap_or_else(|| panic!("{word} is missing in {text}"));
+                let at = rest.find(word).unwrap_or_else(|| panic!("{word} is missing in {text}"));
                 rest = &rest[at + word.len()..];
             }
         }

@@ -83,8 +83,8 @@ fn add_channels(text: &mut String, channels: &[ChannelStatus], findings: &[Findi
     let mut sorted: Vec<&ChannelStatus> = channels.iter().collect();
     sorted.sort_by_key(|channel| !has_problem(channel));
     let shown = &sorted[..sorted.len().min(CHANNELS)];
-    let width = shown.iter().map(|channel| channel.name.len()).max();
-    let width = width.unwrap_or(0).max("CHANNEL".len());
+    let width =
+        shown.iter().map(|channel| channel.name.len()).max().unwrap_or(0).max("CHANNEL".len());
     text.push('\n');
     add(text, &format!("{:<width$}  ORIGIN       SIGNED  TRACKS  VIEWERS  FROM PEERS", "CHANNEL"));
     for channel in shown {
@@ -113,8 +113,7 @@ fn row(channel: &ChannelStatus, width: usize) -> String {
 }
 
 fn add_findings(text: &mut String, title: &str, severity: Severity, findings: &[Finding]) {
-    let findings = findings.iter().filter(|it| it.severity == severity);
-    let findings: Vec<&Finding> = findings.collect();
+    let findings: Vec<&Finding> = findings.iter().filter(|it| it.severity == severity).collect();
     if findings.is_empty() {
         return;
     }

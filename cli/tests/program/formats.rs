@@ -50,8 +50,10 @@ impl Opened {
         let unpacked =
             Command::new("tar").arg("-xzf").arg(set.join("data.tar.gz")).current_dir(&dir).status();
         assert!(unpacked.unwrap().success());
-        let homes = (1..).map(|number| dir.path().join(format!("n{number}")));
-        let homes: Vec<PathBuf> = homes.take_while(|home| home.is_dir()).collect();
+        let homes: Vec<PathBuf> = (1..)
+            .map(|number| dir.path().join(format!("n{number}")))
+            .take_while(|home| home.is_dir())
+            .collect();
         let config = homes[0].join("node.toml");
         if !config.exists() {
             let (public, admin) = (free_port(), free_port());
@@ -137,8 +139,10 @@ fn assert_same(found: &Value, kept: &[Map<String, Value>], key: &str) {
     let found = found.as_array().unwrap();
     assert_eq!(found.len(), kept.len());
     for kept in kept {
-        let same = found.iter().find(|found| found[key] == kept[key]);
-        let same = same.unwrap_or_else(|| panic!("{} is missing", kept[key]));
+        let same = found
+            .iter()
+            .find(|found| found[key] == kept[key])
+            .unwrap_or_else(|| panic!("{} is missing", kept[key]));
         for (name, value) in kept {
             let found = with_the_names_of(&same[name], value);
             assert_eq!(&found, value, "{name} of {}", kept[key]);

@@ -61,8 +61,10 @@ fn peers_of_two_releases_are_in_one_tree() -> Result<()> {
         mixed_audience(scene)?;
         let tree = scene.tree()?;
         let mut sources = tree.edges().into_iter().map(|(_, _, source)| source);
-        let dead = sources.find(|source| tree.place(source).is_some());
-        let dead = dead.context("an interior peer")?.to_owned();
+        let dead = sources
+            .find(|source| tree.place(source).is_some())
+            .context("an interior peer")?
+            .to_owned();
         let at = scene.peers.iter_mut().find(|peer| peer.id == dead);
         at.context("the interior peer")?.process.kill()?;
         scene.forget(&dead);

@@ -242,8 +242,12 @@ pub(crate) fn owner_of(scene: &Scene, group: &str) -> Result<(usize, BTreeSet<St
         let Some(leader) = status.shard(group).and_then(|shard| shard.leader) else {
             return Ok(None);
         };
-        let led = status.shards.iter().filter(|shard| shard.leader == Some(leader));
-        let led = led.map(|shard| shard.shard.clone()).filter(|it| it != "meta");
+        let led = status
+            .shards
+            .iter()
+            .filter(|shard| shard.leader == Some(leader))
+            .map(|shard| shard.shard.clone())
+            .filter(|it| it != "meta");
         let node = scene.nodes.iter().position(|node| node.number == leader);
         Ok(Some((node.context("a node of ours")?, led.collect())))
     })
@@ -304,7 +308,6 @@ fn one_channel_in_each_group(scene: &Scene, signer: &Process) -> Result<BTreeMap
 
 fn channels_by_group(scene: &Scene) -> Result<BTreeMap<String, u32>> {
     let status = wait_until("the cluster's status", TIMEOUT, || Ok(Some(scene.cli.status()?)))?;
-    let shards = status.shards.into_iter();
-    let shards = shards.filter(|shard| shard.shard != "meta");
+    let shards = status.shards.into_iter().filter(|shard| shard.shard != "meta");
     Ok(shards.map(|shard| (shard.shard, shard.channels)).collect())
 }

@@ -81,8 +81,7 @@ fn newcomers_took_little(scene: &mut Scene) -> Result<()> {
             // the CDN.
             let most_segments =
                 NEWCOMER_SEGMENTS + waited.as_millis().div_ceil(SEGMENT.as_millis());
-            let segments = names.iter().filter(|name| !name.starts_with("init-"));
-            let segments = segments.count();
+            let segments = names.iter().filter(|name| !name.starts_with("init-")).count();
             most = most.max(segments);
             ensure!(
                 segments as u128 <= most_segments,

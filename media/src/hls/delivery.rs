@@ -69,8 +69,11 @@ impl Delivery {
     fn tag(&mut self, tag: &Tag<'_>, base: &Base, playlist: &MediaPlaylist) {
         match tag.name {
             "-X-SERVER-CONTROL" if !playlist.ended => {
-                let boundary = tag.attributes().get("CAN-SKIP-UNTIL").and_then(number);
-                let boundary = boundary.and_then(|it| Duration::try_from_secs_f64(it).ok());
+                let boundary = tag
+                    .attributes()
+                    .get("CAN-SKIP-UNTIL")
+                    .and_then(number)
+                    .and_then(|it| Duration::try_from_secs_f64(it).ok());
                 self.skip_until = boundary.filter(|boundary| !boundary.is_zero());
             }
             "-X-PRELOAD-HINT" if !playlist.ended => {

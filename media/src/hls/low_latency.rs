@@ -128,8 +128,10 @@ pub fn render_low_latency<'a>(
     writer.line(&own_server_control(header));
     let in_parts = run.len().saturating_sub(IN_PARTS + 1);
     for (index, group) in run.iter().enumerate() {
-        let init = group.opening().and_then(|first| first.init_key());
-        let init = init.and_then(|key| inits.get(&key).copied());
+        let init = group
+            .opening()
+            .and_then(|first| first.init_key())
+            .and_then(|key| inits.get(&key).copied());
         writer.group(group, init, (index == 0, index >= in_parts));
     }
     writer.next(header, &run);
@@ -200,8 +202,7 @@ impl<'a, F: Fn(&ObjectKey, &str) -> String> Writer<'a, F> {
 
     /// Writes what follows the newest segment or part: the next part, or the end of the stream.
     fn next(&mut self, header: &TrackHeader, run: &[&Group<'a>]) {
-        let newest = run.last();
-        let newest = newest.and_then(|it| it.closing.or(it.parts.last().copied()));
+        let newest = run.last().and_then(|it| it.closing.or(it.parts.last().copied()));
         let Some(newest) = newest else { return };
         let ObjectKey { track, epoch, sequence, .. } = newest.key;
         let is_complete = newest.key.kind == ObjectKind::Segment;

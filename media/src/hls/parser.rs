@@ -424,11 +424,17 @@ impl Parser {
     /// Returns the target duration. If the playlist has no usable one, it is that of the longest
     /// segment, as in ffmpeg. Other players need the tag, so it is added.
     fn target(&mut self) -> Result<Duration, PlaylistError> {
-        let longest = self.segments.iter().map(|segment| segment.duration).max();
-        let longest = longest.map(|it| it.as_secs_f64().round().max(1.0));
+        let longest = self
+            .segments
+            .iter()
+            .map(|segment| segment.duration)
+            .max()
+            .map(|it| it.as_secs_f64().round().max(1.0));
         let derived = longest.and_then(duration);
-        let target = self.target_duration.or(derived);
-        let target = target.ok_or(PlaylistError::Missing("EXT-X-TARGETDURATION"))?;
+        let target = self
+            .target_duration
+            .or(derived)
+            .ok_or(PlaylistError::Missing("EXT-X-TARGETDURATION"))?;
         if !self.tells_target {
             let line = format!("#EXT-X-TARGETDURATION:{}", target.as_secs());
             self.lines.insert(0, line);

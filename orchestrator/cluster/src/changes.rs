@@ -336,8 +336,10 @@ fn may_leave(
         record.membership == Membership::Voter && record.phase != NodePhase::Leaving
     };
     let nodes = state.nodes().iter();
-    let left = nodes.filter(|(other, record)| other.0 != node && voting(record));
-    let left: Vec<RaftNodeId> = left.map(|(node, _)| node.0).collect();
+    let left: Vec<RaftNodeId> = nodes
+        .filter(|(other, record)| other.0 != node && voting(record))
+        .map(|(node, _)| node.0)
+        .collect();
     let alive = left.iter().filter(|node| living.contains(node)).count();
     if alive * 2 > left.len() {
         return Ok(());

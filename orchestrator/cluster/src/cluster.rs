@@ -89,8 +89,8 @@ impl Cluster {
         let progress = Progress::load(&config.dir)?;
         let tasks = CancellationToken::new();
         let what = "certificate for other nodes";
-        let certificates = Certificates::follow(what, config.tls.as_ref(), tasks.clone());
-        let certificates = certificates.map_err(StartError::Tls)?;
+        let certificates = Certificates::follow(what, config.tls.as_ref(), tasks.clone())
+            .map_err(StartError::Tls)?;
         let (cluster, advertise) = (config.cluster.clone(), config.advertise.clone());
         let incoming = Incoming::new(Host {
             cluster: cluster.clone(),
@@ -150,8 +150,7 @@ impl Cluster {
         }
         let permission = async {
             let known = invitation.wait_for(Option::is_some).await;
-            let identity = known.ok().and_then(|known| known.clone());
-            let identity = identity.ok_or(StartError::Ended)?;
+            let identity = known.ok().and_then(|known| known.clone()).ok_or(StartError::Ended)?;
             let founders = founders(config, &identity);
             if !identity.has_data {
                 let other_list = || host.other_list.borrow().clone();

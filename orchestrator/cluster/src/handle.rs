@@ -287,8 +287,8 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
         let reached = |node: &RaftNodeId| neighbours.get(node).is_some_and(|it| it.reachable);
         let nodes = self.nodes.borrow();
         let others = nodes.iter().filter(|(node, _)| **node != self.identity.node);
-        let away = others.filter(|(node, _)| !reached(node));
-        let away: Vec<_> = away
+        let away: Vec<_> = others
+            .filter(|(node, _)| !reached(node))
             .map(|(node, address)| match neighbours.get(node).map(|it| &it.refusal) {
                 Some(why) if !why.is_empty() => format!("node {node} at {address} ({why})"),
                 Some(_) | None => format!("node {node} at {address}"),

@@ -101,8 +101,8 @@ impl<N: ClusterNetwork> Member<N> {
             public_address: String::new(),
         };
         let founders = self.founders.iter();
-        let members = founders.map(|(node, address)| (*node, info(address)));
-        let members: BTreeMap<RaftNodeId, NodeInfo> = members.collect();
+        let members: BTreeMap<RaftNodeId, NodeInfo> =
+            founders.map(|(node, address)| (*node, info(address))).collect();
         self.meta.initialize(members.clone()).await?;
         for shard in &self.shards {
             shard.initialize(members.clone()).await?;

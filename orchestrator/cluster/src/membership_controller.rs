@@ -118,8 +118,7 @@ impl<N: ClusterNetwork> MembershipController<N> {
             },
             shards: self.handle.identity.shards,
         };
-        let founders = self.founders.iter();
-        let founders = founders.map(|(node, address)| new_node(NodeId(*node), address));
+        let founders = self.founders.iter().map(|(node, address)| new_node(NodeId(*node), address));
         let ops = std::iter::once(MetaOp::Initialise { cluster }).chain(founders).collect();
         self.change(ops).await;
     }
@@ -203,9 +202,8 @@ impl LedGroup {
     ) -> impl FnMut(&[GroupStatus], &BTreeSet<RaftNodeId>, Duration) -> Vec<Move> {
         let mut known = (Vec::new(), Duration::ZERO);
         move |statuses, eligible, now| {
-            let leaders = statuses.iter();
-            let leaders = leaders.map(|status| (status.group, status.term, status.leader));
-            let leaders: Vec<_> = leaders.collect();
+            let leaders: Vec<_> =
+                statuses.iter().map(|status| (status.group, status.term, status.leader)).collect();
             if leaders != known.0 {
                 known = (leaders, now);
             }

@@ -20,8 +20,8 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
     ///
     /// See [`propose`].
     pub async fn change_shard(&self, shard: ShardId, ops: Vec<ShardOp>) -> Result<(), MetaError> {
-        let group = self.shard(GroupId(shard.0));
-        let group = group.ok_or(MetaError::Refused(Refusal::UnknownShard))?;
+        let group =
+            self.shard(GroupId(shard.0)).ok_or(MetaError::Refused(Refusal::UnknownShard))?;
         let term = group.current_leadership().leading_term();
         propose(group, term.ok_or(MetaError::Unavailable)?, ops).await?;
         Ok(())
@@ -51,8 +51,8 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
     /// When this node no longer leads the shard. The next leader then continues.
     pub async fn finish_channels(&self, shard: ShardId) -> Result<(), MetaError> {
         let meta = self.current_meta().await?;
-        let group = self.shard(GroupId(shard.0));
-        let group = group.ok_or(MetaError::Refused(Refusal::UnknownShard))?;
+        let group =
+            self.shard(GroupId(shard.0)).ok_or(MetaError::Refused(Refusal::UnknownShard))?;
         for steps in group.read(|_, state| unfinished_channels(&meta, shard, state.borrow())) {
             match self.apply_steps(steps).await {
                 // Another node has already finished this change.
@@ -76,8 +76,9 @@ pub async fn propose<Rt: AsyncRuntime, R: Replica, S: SnapshotStore>(
     term: u64,
     ops: Vec<ShardOp>,
 ) -> Result<LogPosition, MetaError> {
-    let entry = ShardEntry::new(term, ops).encode();
-    let entry = entry.map_err(|error| MetaError::TooLarge(error.to_string()))?;
+    let entry = ShardEntry::new(term, ops)
+        .encode()
+        .map_err(|error| MetaError::TooLarge(error.to_string()))?;
     let (at, answer) = group.propose(term, entry.into()).await?;
     check(&answer)?;
     Ok(at)

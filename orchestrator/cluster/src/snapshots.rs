@@ -50,8 +50,7 @@ impl SnapshotStore for DiskSnapshots {
     }
 
     fn seal(&self, spool: Self::Spool) -> io::Result<DiskSnapshot> {
-        let file = spool.content.into_inner();
-        let file = file.map_err(io::IntoInnerError::into_error)?;
+        let file = spool.content.into_inner().map_err(io::IntoInnerError::into_error)?;
         let size = file.metadata()?.len();
         Ok(DiskSnapshot { meta: spool.meta.into(), size, content: Arc::new(Mutex::new(file)) })
     }

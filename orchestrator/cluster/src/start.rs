@@ -139,8 +139,7 @@ pub(crate) fn listen(
     let Some(address) = config.listen else {
         return Ok(None);
     };
-    let bound = Listener::bind(address);
-    let bound = bound.map_err(|source| StartError::Listen { address, source })?;
+    let bound = Listener::bind(address).map_err(|source| StartError::Listen { address, source })?;
     let raft = RaftServiceServer::new(RaftApi(Arc::clone(incoming)))
         .max_decoding_message_size(MAX_MESSAGE)
         .max_encoding_message_size(MAX_MESSAGE);

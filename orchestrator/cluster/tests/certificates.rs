@@ -83,8 +83,8 @@ async fn certificates_are_reloaded_unless_the_new_files_are_invalid() {
     let files = write(dir.path(), &first);
     let stopping = CancellationToken::new();
     let tls = TlsConfig { pems: first, files: Some(files.clone()) };
-    let followed = Certificates::follow("certificate", Some(&tls), stopping.clone());
-    let followed = followed.unwrap().unwrap();
+    let followed =
+        Certificates::follow("certificate", Some(&tls), stopping.clone()).unwrap().unwrap();
     assert_eq!(days_until(followed.expires()), 19);
     // The certificate is replaced before its key, so for a moment they do not match.
     let second = authority.certificate(1, 90);

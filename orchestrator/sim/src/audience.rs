@@ -383,8 +383,8 @@ impl Audience {
         let Some(peer) = self.peers.get(&id) else {
             return;
         };
-        let tracks = peer.assignment.iter().flat_map(|assignment| assignment.tracks.clone());
-        let tracks: Vec<_> = tracks.collect();
+        let tracks: Vec<_> =
+            peer.assignment.iter().flat_map(|assignment| assignment.tracks.clone()).collect();
         let Some(track) = self.rng.pick(&tracks).cloned() else {
             return;
         };

@@ -37,8 +37,11 @@ fn rebuild(node: &Node, world: &World) {
         let rebuilt = ChannelEngine::from_state(&kept.state, u64::MAX, now);
         if let Some(finding) = rebuilt.check().first() {
             let of = finding.peer.and_then(|peer| kept.state.peer(peer));
-            let rows = rebuilt.topology().into_iter();
-            let rows: Vec<_> = rows.filter(|row| Some(row.peer) == finding.peer).collect();
+            let rows: Vec<_> = rebuilt
+                .topology()
+                .into_iter()
+                .filter(|row| Some(row.peer) == finding.peer)
+                .collect();
             let detail = format!("{channel} rebuilt at {at:?}: {finding:?}; {of:?}; {rows:?}");
             world.context.audit.violated("planner invariants of the records", detail);
         }
@@ -94,9 +97,10 @@ pub(crate) fn unsettled_reason(world: &World) -> Option<String> {
     if nodes.len() as u64 != world.plan.nodes {
         return Some(format!("{} nodes run", nodes.len()));
     }
-    let leaders =
-        nodes.iter().filter_map(|node| node.leadership.leading_term().map(|term| (*node, term)));
-    let leaders: Vec<_> = leaders.collect();
+    let leaders: Vec<_> = nodes
+        .iter()
+        .filter_map(|node| node.leadership.leading_term().map(|term| (*node, term)))
+        .collect();
     let [(leader, term)] = leaders[..] else {
         return Some(format!("{} nodes lead", leaders.len()));
     };
@@ -168,11 +172,11 @@ fn unserved(
             edges.push((track.name.as_str(), edge.edge.source));
         }
         edges.sort();
-        let held = assignment
+        let mut held: Vec<_> = assignment
             .tracks
             .iter()
-            .filter_map(|track| Some((track.track.as_str(), track.source?)));
-        let mut held: Vec<_> = held.collect();
+            .filter_map(|track| Some((track.track.as_str(), track.source?)))
+            .collect();
         held.sort();
         if edges != held {
             return Some(format!("{id} does {held:?}, decided is {edges:?}"));

@@ -127,8 +127,8 @@ impl World {
             }
             if !made {
                 made = true;
-                let members = all.iter().map(|node| (*node, NodeInfo::default()));
-                let members: BTreeMap<_, _> = members.collect();
+                let members: BTreeMap<_, _> =
+                    all.iter().map(|node| (*node, NodeInfo::default())).collect();
                 let group = self.nodes[&1].me.group.clone();
                 self.nodes[&1].me.spawn(async move { drop(group.initialize(members).await) });
             }
@@ -273,8 +273,7 @@ impl World {
     /// Lets an API client call a node: usually one that believes it leads, otherwise any.
     fn client(&mut self, client: u32) {
         let all: Vec<&Node> = self.nodes.values().collect();
-        let leaders = all.iter().filter(|node| node.leads());
-        let leaders: Vec<&Node> = leaders.copied().collect();
+        let leaders: Vec<&Node> = all.iter().filter(|node| node.leads()).copied().collect();
         let calls_leader = self.context.rng.chance(900) && !leaders.is_empty();
         let called = if calls_leader { leaders } else { all };
         let node = self.context.rng.pick(&called).map(|node| &node.me);

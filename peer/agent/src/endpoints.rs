@@ -76,8 +76,7 @@ impl Endpoints {
     /// Replaces the learned nodes by those that the current node has named. If all configured nodes
     /// use TLS, nodes without TLS are ignored.
     pub(crate) fn learn(&mut self, uris: &[String]) {
-        let current = self.all().nth(self.at).map(|(uri, _)| uri.clone());
-        let current = current.unwrap_or_default();
+        let current = self.all().nth(self.at).map(|(uri, _)| uri.clone()).unwrap_or_default();
         let safe = self.configured.iter().all(|(uri, _)| is_safe(uri));
         let mut learned: Vec<(String, Endpoint)> = Vec::new();
         for uri in uris.iter().take(MOST_LEARNED) {

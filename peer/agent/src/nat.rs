@@ -76,8 +76,10 @@ async fn observe_with(
 /// Returns an address of the host. An IPv4 address is preferred, because IPv4 is what NATs
 /// translate.
 async fn resolve(host: &str) -> io::Result<IpAddr> {
-    let addresses = lookup_host(format!("{host}:0")).await?;
-    let mut addresses: Vec<_> = addresses.map(|address| address.ip().to_canonical()).collect();
+    let mut addresses: Vec<_> = lookup_host(format!("{host}:0"))
+        .await?
+        .map(|address| address.ip().to_canonical())
+        .collect();
     addresses.sort_by_key(IpAddr::is_ipv6);
     let none = || io::Error::new(io::ErrorKind::NotFound, "the host has no address");
     addresses.first().copied().ok_or_else(none)

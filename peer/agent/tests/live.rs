@@ -83,8 +83,8 @@ async fn a_players_playlist_continues_when_the_packager_is_restarted() {
     let reload = async || {
         let text = child.get("/demo/main/index.m3u8").await.text().await.unwrap();
         let tag = "#EXT-X-MEDIA-SEQUENCE:";
-        let first = text.lines().find_map(|line| line.strip_prefix(tag));
-        let first: u64 = first.unwrap().parse().unwrap();
+        let first: u64 =
+            text.lines().find_map(|line| line.strip_prefix(tag)).unwrap().parse().unwrap();
         let mut seen = seen.lock().unwrap();
         let last = seen.last_key_value().map(|(last, _)| *last);
         assert!(last.is_none_or(|last| first <= last + 1), "{last:?}, then {text}");

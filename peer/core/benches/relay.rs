@@ -241,8 +241,9 @@ fn main() {
     println!("the hash of a chunk: {:.2} us", hash().as_secs_f64() * 1e6);
     println!("a chunk taken in and passed on, its hash included, best of {ROUNDS}:");
     for (stripes, children) in [(1, 1), (1, 4), (1, 16), (4, 4), (8, 16)] {
-        let best = (0..ROUNDS).map(|_| relay(stripes, children)).min();
-        let best = best.unwrap_or_default().as_secs_f64() * 1e6;
+        let best =
+            (0..ROUNDS).map(|_| relay(stripes, children)).min().unwrap_or_default().as_secs_f64()
+                * 1e6;
         println!("  {stripes} stripes, {children:2} children: {best:6.2} us");
     }
 }

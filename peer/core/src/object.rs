@@ -299,8 +299,8 @@ impl Object {
     /// Records that a request delivers the whole object. Returns the other requests, which are now
     /// redundant.
     pub(crate) fn reads_all(&mut self, id: FetchId) -> Vec<FetchId> {
-        let others = self.readings.iter().map(|reading| reading.id);
-        let others = others.filter(|other| *other != id).collect();
+        let others =
+            self.readings.iter().map(|reading| reading.id).filter(|other| *other != id).collect();
         let count = self.chunk_count();
         self.readings = vec![Reading { id, first: 0, count }];
         others

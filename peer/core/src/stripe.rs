@@ -186,8 +186,10 @@ impl Stripe {
 
     /// Returns the peers to which this stripe needs links.
     pub(crate) fn peers(&self) -> impl Iterator<Item = PeerId> {
-        let assigned = [self.assigned.source, self.assigned.standby];
-        let assigned = assigned.into_iter().flatten().filter_map(Source::peer);
+        let assigned = [self.assigned.source, self.assigned.standby]
+            .into_iter()
+            .flatten()
+            .filter_map(Source::peer);
         assigned.chain(self.previous)
     }
 

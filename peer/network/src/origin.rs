@@ -155,8 +155,8 @@ impl Origin {
     /// detected.
     fn make(&self, key: &ObjectKey) -> Bytes {
         if key.kind == ObjectKind::Segment && self.parts > 1 {
-            let parts = self.numbers(key);
-            let parts = parts.map(|number| self.bytes(&self.segment(key.track.0, number)));
+            let parts =
+                self.numbers(key).map(|number| self.bytes(&self.segment(key.track.0, number)));
             return parts.collect::<Vec<_>>().concat().into();
         }
         let init = key.kind == ObjectKind::Init;

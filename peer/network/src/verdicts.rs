@@ -31,8 +31,7 @@ impl<W: Ways> Network<W> {
     /// Returns the longest delay at a peer, from a segment on.
     #[must_use]
     pub fn worst_delay(&self, id: PeerId, from: u64) -> Duration {
-        let delays = self.delays(id).into_iter();
-        let delays = delays.filter(|(sequence, _)| *sequence >= from);
+        let delays = self.delays(id).into_iter().filter(|(sequence, _)| *sequence >= from);
         delays.map(|(_, delay)| delay).max().unwrap_or_default()
     }
 

@@ -80,8 +80,11 @@ fn held_edge(faults: &mut Faults, field: &dyn Display, edge: &v1::HeldEdge) -> O
     let track = faults.parse(format_args!("{field}.track"), &edge.track);
     let stripe = stripe(faults, &format_args!("{field}.stripe"), edge.stripe);
     let from = required_source(faults, &format_args!("{field}.source"), edge.source.as_ref());
-    let standby = edge.standby.as_ref().filter(|standby| standby.kind.is_some());
-    let standby = standby.map(|it| source(faults, format_args!("{field}.standby"), it));
+    let standby = edge
+        .standby
+        .as_ref()
+        .filter(|standby| standby.kind.is_some())
+        .map(|it| source(faults, format_args!("{field}.standby"), it));
     if edge.children.len() > MAX_HELD_CHILDREN {
         faults.add(format_args!("{field}.children"), "names too many children");
         return None;

@@ -62,8 +62,8 @@ impl Store {
         entered(&shared, group, epoch, Op::Barrier).await?;
         let vote = single(&*reader, Kind::Vote, group)?.map(C::vote_in);
         let committed = single(&*reader, Kind::Committed, group)?.map(C::log_id_in);
-        let purged = single(&*reader, Kind::Purged, group)?;
-        let purged = purged.map(|mark: PurgeMark| C::log_id_in(mark.id));
+        let purged =
+            single(&*reader, Kind::Purged, group)?.map(|mark: PurgeMark| C::log_id_in(mark.id));
         let first = purged.as_ref().map_or(0, |purged| purged.index + 1);
         let entries = ends::<C>(&*reader, group, first)?;
         let memory = Memory::found(vote, committed, purged, entries, self.recent_bytes);
@@ -110,8 +110,9 @@ fn ends<C: StoredTypes>(
         first = key.index;
         false
     })?;
-    let record = read_records(reader, last.with_part(0), last, usize::MAX)?.pop();
-    let record = record.ok_or_else(|| missing(group, last.index))?;
+    let record = read_records(reader, last.with_part(0), last, usize::MAX)?
+        .pop()
+        .ok_or_else(|| missing(group, last.index))?;
     let entry = decode_entry::<C>(record.key, &record.body)?;
     Ok(Some((first, entry.log_id())))
 }

@@ -59,8 +59,7 @@ impl Run {
     /// Removes the entries up to `upto`, inclusive, and returns them.
     pub(super) fn split_front(&mut self, upto: u64) -> Self {
         let end = upto.saturating_add(1).max(self.first);
-        let count = usize::try_from(end - self.first).unwrap_or(usize::MAX);
-        let count = count.min(self.entries.len());
+        let count = usize::try_from(end - self.first).unwrap_or(usize::MAX).min(self.entries.len());
         let rest =
             Self { first: self.first + count as u64, entries: self.entries.split_off(count) };
         std::mem::replace(self, rest)

@@ -114,8 +114,11 @@ impl Expected {
         for group in 1..=GROUPS {
             let mut log: GroupStore = store.group(group).await.map_err(|e| e.to_string())?;
             let mut reader = log.get_log_reader().await;
-            let found = reader.read_vote().await.map_err(|e| e.to_string())?;
-            let found = found.map_or(0, |vote| vote.leader_id.term);
+            let found = reader
+                .read_vote()
+                .await
+                .map_err(|e| e.to_string())?
+                .map_or(0, |vote| vote.leader_id.term);
             let acknowledged = self.votes.get(&group).copied().unwrap_or(0);
             if found < acknowledged {
                 return Err(format!("group {group} voted in {acknowledged}, found {found}"));

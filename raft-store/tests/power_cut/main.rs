@@ -89,8 +89,8 @@ fn a_power_cut_loses_no_acknowledged_data() {
 
     let ignores_sync: fn(&Path) -> bool = |path| path.ends_with("log/db");
     let lost = (0..UNSYNCED_CUTS)
-        .filter(|seed| cut(&events, Some(ignores_sync), *seed, root.path()).is_err());
-    let lost = lost.count();
+        .filter(|seed| cut(&events, Some(ignores_sync), *seed, root.path()).is_err())
+        .count();
     assert!(lost > 0, "a disk that ignores syncs was not detected in {UNSYNCED_CUTS} cuts");
     println!("{} events, {syncs} syncs: {CUTS} cuts lost nothing of {acknowledged}", events.len());
     println!("with a disk that ignores syncs {lost} of {UNSYNCED_CUTS} cuts lost something");

@@ -204,8 +204,10 @@ fn following_url(before: &str, last: &str) -> Option<String> {
     let next = second.checked_add(second.checked_sub(first)?)?;
     let width = last[at].len();
     let next = format!("{next:0width$}");
-    let tokens = last.iter().enumerate();
-    let tokens = tokens.map(|(place, token)| if place == at { next.as_str() } else { token });
+    let tokens = last
+        .iter()
+        .enumerate()
+        .map(|(place, token)| if place == at { next.as_str() } else { token });
     Some(tokens.collect())
 }
 
@@ -320,8 +322,8 @@ mod tests {
             let mut growing = CutPlaylist::new(listing(&plain("")).unwrap());
             growing.set_growing(&address("9"), &parts);
             for text in [complete.text(), growing.text()] {
-                let read = hls::parse_media_playlist(text.as_bytes(), BASE, &Variables::new());
-                let read = read.unwrap();
+                let read =
+                    hls::parse_media_playlist(text.as_bytes(), BASE, &Variables::new()).unwrap();
                 let target = read.part_target.unwrap();
                 let longest = read.parts.iter().map(|part| part.duration).max().unwrap();
                 assert!(longest <= target, "{longest:?} > {target:?}");

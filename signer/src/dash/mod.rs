@@ -46,16 +46,15 @@ pub(crate) fn playlist(
     (asked, base): (&str, &Url),
     now: SystemTime,
 ) -> Result<String, MpdError> {
-    let mpd = dash_mpd_core::parse(&String::from_utf8_lossy(body));
-    let mpd = mpd.map_err(|error| MpdError::Syntax(error.to_string()))?;
+    let mpd = dash_mpd_core::parse(&String::from_utf8_lossy(body))
+        .map_err(|error| MpdError::Syntax(error.to_string()))?;
     let (period, streams) = current(&mpd, base, now)?;
     let (address, fragment) = asked.split_once('#').unwrap_or((asked, ""));
     let mut pairs = form_urlencoded::parse(fragment.as_bytes());
     let Some((_, id)) = pairs.find(|(name, _)| name == "representation") else {
         return Ok(master(address, &streams));
     };
-    let stream = streams.iter().find(|stream| stream.id == id);
-    let stream = stream.ok_or(MpdError::Gone)?;
+    let stream = streams.iter().find(|stream| stream.id == id).ok_or(MpdError::Gone)?;
     Ok(media(stream, &period, &streams[0], is_live(&mpd)))
 }
 
@@ -99,8 +98,10 @@ fn current(mpd: &MPD, base: &Url, now: SystemTime) -> Result<(Span, Vec<Stream>)
     for (period, span) in mpd.periods.iter().zip(spans).rev() {
         let video = period.adaptations.iter().filter(is_video_adaptation);
         let audio = period.adaptations.iter().filter(is_audio_adaptation);
-        let sets = video.map(|it| (it, true)).chain(audio.map(|it| (it, false)));
-        let sets = sets.filter(|(set, _)| !stream::is_trick_mode(set));
+        let sets = video
+            .map(|it| (it, true))
+            .chain(audio.map(|it| (it, false)))
+            .filter(|(set, _)| !stream::is_trick_mode(set));
         let mut streams = Vec::new();
         for (set, is_video) in sets {
             for one in &set.representations {

@@ -35,8 +35,9 @@ impl Stream {
         is_video: bool,
         span: &Span,
     ) -> Option<Self> {
-        let bases = [&mpd.base_url, &period.BaseURL, &set.BaseURL, &one.BaseURL];
-        let mut bases = bases.into_iter().filter_map(|level| level.first());
+        let mut bases = [&mpd.base_url, &period.BaseURL, &set.BaseURL, &one.BaseURL]
+            .into_iter()
+            .filter_map(|level| level.first());
         let base = bases.try_fold(base.clone(), |base, it| base.join(it.base.trim()));
         let levels = [&one.SegmentTemplate, &set.SegmentTemplate, &period.SegmentTemplate];
         let template = levels.into_iter().flatten().cloned().reduce(inherit)?;

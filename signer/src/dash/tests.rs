@@ -55,8 +55,7 @@ fn representations_are_tracks_with_examples_of_their_segments() {
     let Ok(Playlist::Master(master)) = hls::parse(text.as_bytes(), ORIGIN) else {
         panic!("{text}");
     };
-    let video = master.tracks.iter().find(|it| it.kind == TrackKind::Variant);
-    let video = video.unwrap();
+    let video = master.tracks.iter().find(|it| it.kind == TrackKind::Variant).unwrap();
     let example = |number| format!("example=http%3A%2F%2Fcdn.example%2Fx%2Fv%2F{number}.m4s");
     let uri = format!("{ORIGIN}#representation=v&{}&{}", example(1), example(2));
     assert_eq!((&video.uri, video.bandwidth_bps), (&uri, 3_064_000));

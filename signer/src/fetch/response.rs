@@ -50,8 +50,7 @@ pub(super) fn redirected(response: &Response) -> Result<Option<Url>, FetchError>
         return Ok(None);
     };
     let to = String::from_utf8_lossy(to.as_bytes());
-    let next = response.url().join(&to).ok();
-    let next = next.filter(|url| matches!(url.scheme(), "http" | "https"));
+    let next = response.url().join(&to).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
     let nowhere = || FetchError::Connection("the redirect has no valid address".to_owned());
     next.map(Some).ok_or_else(nowhere)
 }
@@ -60,8 +59,7 @@ pub(super) fn redirected(response: &Response) -> Result<Option<Url>, FetchError>
 /// are missing there. Otherwise the origin does not know what to wait for.
 pub(super) fn with_directives(mut next: Url, from: &Url) -> Url {
     let is_directive = |name: &str| name.starts_with("_HLS_");
-    let directives = from.query_pairs().filter(|(name, _)| is_directive(name));
-    let directives: Vec<_> = directives.collect();
+    let directives: Vec<_> = from.query_pairs().filter(|(name, _)| is_directive(name)).collect();
     if !directives.is_empty() && !next.query_pairs().any(|(name, _)| is_directive(&name)) {
         next.query_pairs_mut().extend_pairs(directives);
     }

@@ -94,8 +94,8 @@ fn the_parts_of_a_segment_have_the_same_init_section() {
         world.restarted = if restarts { segment } else { u64::MAX };
         world.pass(SECOND * 10);
         let case = format!("{is_first}, {is_other}, {restarts}");
-        let signed = (0..4).map(|number| world.was_signed(part(segment, number)));
-        let signed: Vec<bool> = signed.collect();
+        let signed: Vec<bool> =
+            (0..4).map(|number| world.was_signed(part(segment, number))).collect();
         assert_eq!(signed, [true, true, false, false], "{case}");
         assert!(!world.was_signed(ObjectKey::segment(TRACK.parts(), 0, segment)));
         let before = [part(segment, 0), part(segment, 1)];

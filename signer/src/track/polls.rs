@@ -60,8 +60,7 @@ impl TrackWatcher {
             None => Place { sequence: newest.saturating_add(1), part: None },
         });
         let uri = self.reload.request(&self.track.uri, next, now);
-        let etag = self.etag.clone();
-        let etag = etag.filter(|_| trusted && !self.reload.awaits());
+        let etag = self.etag.clone().filter(|_| trusted && !self.reload.awaits());
         Poll { uri, etag }
     }
 
@@ -147,8 +146,7 @@ impl TrackWatcher {
     pub(crate) fn updated(&mut self, update: Update, sent: Duration, now: Duration) -> Polled {
         let Update { playlist, delivery } = update;
         let polled = self.read(&playlist, sent, now);
-        let last_part = playlist.parts.last();
-        let last_part = last_part.map(|part| (part.sequence, part.number));
+        let last_part = playlist.parts.last().map(|part| (part.sequence, part.number));
         self.reload.keep(playlist, delivery.skip_until, now);
         self.reports = delivery.reports;
         let follows = self.parts.next().is_some();

@@ -135,8 +135,7 @@ impl Packager {
 fn slow_init() -> Vec<u8> {
     let mut bytes = init();
     let mut places = bytes.windows(4);
-    let at = places.position(|it| it == 1_000_u32.to_be_bytes());
-    let at = at.expect("a timescale");
+    let at = places.position(|it| it == 1_000_u32.to_be_bytes()).expect("a timescale");
     bytes[at..at + 4].copy_from_slice(&500_u32.to_be_bytes());
     bytes
 }
@@ -164,8 +163,10 @@ async fn segments_are_offered_in_parts_while_they_are_written() {
             segments(events).any(|it| it.key == ObjectKey::segment(TRACK.parts(), 0, 4))
         };
         reader.until("segment 4 is said to be whole", is_whole).await;
-        let parts = descriptors(&reader.events).filter(|it| it.key.kind == ObjectKind::Part);
-        let parts: Vec<_> = parts.map(|it| (it.key.sequence, it.key.part)).collect();
+        let parts: Vec<_> = descriptors(&reader.events)
+            .filter(|it| it.key.kind == ObjectKind::Part)
+            .map(|it| (it.key.sequence, it.key.part))
+            .collect();
         let expected = (3..5).flat_map(|number| (0..FRAGMENTS).map(move |part| (number, part)));
         assert_eq!(parts, expected.collect::<Vec<_>>(), "chunked: {chunked}");
     }
@@ -221,8 +222,10 @@ async fn the_playlist_is_read_on_while_an_init_section_is_missing() {
     (0..FRAGMENTS).for_each(|_| packager.write());
     packager.list();
     reader.until_segment(0, 4).await;
-    let whole = segments(&reader.events).filter(|it| !it.key.track.is_parts());
-    let whole: Vec<_> = whole.map(|it| it.key.sequence).collect();
+    let whole: Vec<_> = segments(&reader.events)
+        .filter(|it| !it.key.track.is_parts())
+        .map(|it| it.key.sequence)
+        .collect();
     assert_eq!(whole, [0, 1, 2, 4]);
 }
 

@@ -41,12 +41,14 @@ async fn each_part_is_signed_as_soon_as_it_is_there() {
             until_part(&mut reader, segment, part).await;
         }
         let told: Vec<_> = parts(&reader.events).map(|it| it.key).collect();
-        let expected = (2..5).flat_map(|segment| (0..PARTS).map(move |part| (segment, part)));
-        let expected = expected.chain([(5, 0)]);
-        let expected = expected.map(|(s, p)| ObjectKey::part(TRACK.parts(), 0, s, p));
+        let expected = (2..5)
+            .flat_map(|segment| (0..PARTS).map(move |part| (segment, part)))
+            .chain([(5, 0)])
+            .map(|(s, p)| ObjectKey::part(TRACK.parts(), 0, s, p));
         assert_eq!(told, expected.collect::<Vec<_>>(), "ranges: {ranges}");
-        let second = parts(&reader.events).find(|it| (it.key.sequence, it.key.part) == (4, 1));
-        let second = second.expect("it was told");
+        let second = parts(&reader.events)
+            .find(|it| (it.key.sequence, it.key.part) == (4, 1))
+            .expect("it was told");
         let mut hasher = ObjectHasher::of(ObjectKind::Part);
         hasher.push(&LowLatency::part_bytes(4, 1)).expect("short");
         assert_eq!(second.chunk_hashes, hasher.finish().chunk_hashes);
@@ -56,8 +58,10 @@ async fn each_part_is_signed_as_soon_as_it_is_there() {
         assert_eq!(second.byte_range.is_some(), ranges);
         // After the parts of a segment comes the descriptor which states that the segment is
         // complete. It has no bytes of its own.
-        let closed = segments(&reader.events).filter(|it| it.key.track == TRACK.parts());
-        let closed: Vec<_> = closed.map(|it| (it.key.sequence, it.length)).collect();
+        let closed: Vec<_> = segments(&reader.events)
+            .filter(|it| it.key.track == TRACK.parts())
+            .map(|it| (it.key.sequence, it.length))
+            .collect();
         assert_eq!(closed, [(2, 0), (3, 0), (4, 0)]);
         let header = headers(&reader.events).find(|it| it.track == TRACK.parts());
         let target = header.expect("a header").target_duration;
@@ -66,8 +70,7 @@ async fn each_part_is_signed_as_soon_as_it_is_there() {
         assert_eq!(names.collect::<Vec<_>>(), ["main", "main-parts"]);
         // There is one blocking request for each part.
         let hits = live.origin.log();
-        let polls = hits.iter().filter(|hit| hit.path == "/live/index.m3u8");
-        let polls = polls.count();
+        let polls = hits.iter().filter(|hit| hit.path == "/live/index.m3u8").count();
         assert!(polls <= 2 + 2 * PARTS as usize + 2, "{polls} polls");
     }
 }
@@ -188,8 +191,7 @@ fn a_new_master_header_leaves_the_parts_alone() {
         let signed = SignedStatement::sign(statement, &key).expect("it is short");
         assert_eq!(window.insert(signed), Inserted::New);
     }
-    let tracks = window.snapshot().into_iter();
-    let tracks = tracks.filter_map(|signed| match signed.statement() {
+    let tracks = window.snapshot().into_iter().filter_map(|signed| match signed.statement() {
         Statement::Track(header) => Some(header.track),
         Statement::Master(_) | Statement::Object(_) => None,
     });

@@ -129,8 +129,8 @@ impl Image {
         let root = self.directory.join(name);
         create(&root)?;
         let volumes: Vec<String> = words(&service["volumes"])?;
-        let volumes = volumes.iter().map(|volume| self.volume(volume));
-        let volumes = volumes.collect::<Result<Vec<_>>>()?;
+        let volumes =
+            volumes.iter().map(|volume| self.volume(volume)).collect::<Result<Vec<_>>>()?;
         bind(&image, &root, "ro")?;
         for (from, to, access) in volumes {
             bind(&from, &root.join(to), access)?;

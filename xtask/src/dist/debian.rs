@@ -172,8 +172,9 @@ fn changes(date: &str) -> String {
 /// Format: <https://www.debian.org/doc/packaging-manuals/copyright-format/1.0/>
 fn copyright(mit: &str) -> Result<String> {
     let mut paragraphs = mit.trim().split("\n\n");
-    let holder = paragraphs.find_map(|paragraph| paragraph.strip_prefix("Copyright "));
-    let holder = holder.context("LICENSE-MIT names nobody")?;
+    let holder = paragraphs
+        .find_map(|paragraph| paragraph.strip_prefix("Copyright "))
+        .context("LICENSE-MIT names nobody")?;
     // Lines of a longer value are indented, and a dot stands for an empty one.
     let text = paragraphs.collect::<Vec<_>>().join("\n\n");
     let text = text.lines().map(|line| match line {

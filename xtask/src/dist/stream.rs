@@ -28,8 +28,10 @@ pub(super) fn segment(master: &str) -> Result<String> {
 /// Returns the first address in a playlist.
 fn first_entry(playlist: &str) -> Result<String> {
     let text = std::io::read_to_string(open(playlist)?)?;
-    let entry = text.lines().find(|line| !line.is_empty() && !line.starts_with('#'));
-    let entry = entry.with_context(|| format!("{playlist} is empty"))?;
+    let entry = text
+        .lines()
+        .find(|line| !line.is_empty() && !line.starts_with('#'))
+        .with_context(|| format!("{playlist} is empty"))?;
     let (directory, _) = playlist.rsplit_once('/').context("an address has a path")?;
     Ok(format!("{directory}/{entry}"))
 }

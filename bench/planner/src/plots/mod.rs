@@ -96,8 +96,7 @@ fn interruptions(
     reports: &[Report],
     chart: &dyn Fn(&'static str, &'static str, Vec<Line>, Option<Line>) -> Chart,
 ) -> Chart {
-    let lines = reports.iter();
-    let lines = lines.map(|report| Line::of(report, rates(&report.series)));
+    let lines = reports.iter().map(|report| Line::of(report, rates(&report.series)));
     let end = first.series.last().map_or(0.0, |sample| sample.seconds);
     let least = first.averages.least_interruptions;
     let bound = Line::bound("bound", vec![(0.0, least), (end, least)]);
@@ -121,8 +120,7 @@ fn latency(first: &Report, reports: &[Report]) -> Chart {
     let percent = |points: &[(f64, f64)]| -> Vec<_> {
         points.iter().map(|(latency, part)| (*latency, 100.0 * part)).collect()
     };
-    let lines = reports.iter();
-    let lines = lines.map(|report| Line::of(report, percent(&report.latency.cdf)));
+    let lines = reports.iter().map(|report| Line::of(report, percent(&report.latency.cdf)));
     let bound = Line::bound("formula", percent(&first.latency.least_cdf));
     Chart {
         file: "latency",

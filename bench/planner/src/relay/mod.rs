@@ -242,8 +242,8 @@ impl RelayRun {
         }
         let topology = self.topology();
         let trees = self.tree_ids();
-        let findings = self.planned.findings.iter();
-        let findings: Vec<_> = findings.map(|found| format!("{found:?}")).collect();
+        let findings: Vec<_> =
+            self.planned.findings.iter().map(|found| format!("{found:?}")).collect();
         let played = Played {
             scenario: &self.scenario,
             overlay: &topology,

@@ -151,8 +151,11 @@ fn drain(scene: &Scene, node: usize, more: &[&str]) -> Result<()> {
 fn is_drained(scene: &Scene, node: usize) -> Result<bool> {
     let status = scene.cli.status()?;
     let number = scene.nodes[node].number;
-    let record = status.nodes.iter().find(|record| record.node == number);
-    let record = record.context("the node in the cluster's status")?;
+    let record = status
+        .nodes
+        .iter()
+        .find(|record| record.node == number)
+        .context("the node in the cluster's status")?;
     Ok(record.state == "draining" && record.leads == 0 && record.sessions == 0)
 }
 
@@ -223,10 +226,10 @@ impl Known {
         let list = scene.cli.text(&["channel", "list", "--format", "json"])?;
         let list: serde_json::Value = serde_json::from_str(&list)?;
         let channels = list.as_array().context("an array of channels")?;
-        let names = channels
+        let names: Option<Vec<_>> = channels
             .iter()
-            .map(|channel| channel.get("name").or_else(|| channel.get("channel")).cloned());
-        let names: Option<Vec<_>> = names.collect();
+            .map(|channel| channel.get("name").or_else(|| channel.get("channel")).cloned())
+            .collect();
         let channel = scene.cli.channel(CHANNEL)?;
         Ok(Self {
             channels: names.with_context(|| format!("names in {list}"))?.into(),

@@ -22,8 +22,9 @@ fn a_demo_of_three_nodes_survives_the_suggested_kill() -> Result<()> {
     let said = |demo: &Process| format!("{}{}", demo.output(), demo.log());
     let owner = wait_until("the demo says whom to kill", Duration::from_secs(60), || {
         let said = said(&demo);
-        let pid = said.split_once("kill the channel's owner: kill -9 ");
-        let pid = pid.and_then(|(_, rest)| rest.split_whitespace().next()?.parse().ok());
+        let pid = said
+            .split_once("kill the channel's owner: kill -9 ")
+            .and_then(|(_, rest)| rest.split_whitespace().next()?.parse().ok());
         Ok(pid)
     })
     .with_context(|| said(&demo))?;

@@ -27,8 +27,8 @@ fn eight_peers_take_four_stripes_and_lose_one_of_them() -> Result<()> {
         wait_until("every stripe flows, from one root each", FORMING, || {
             let stats = scene.all_stats()?;
             let fed = stats.iter().all(settled);
-            let roots = stats.iter().flat_map(sources);
-            let roots = roots.filter(|source| *source == Some(CDN)).count();
+            let roots =
+                stats.iter().flat_map(sources).filter(|source| *source == Some(CDN)).count();
             Ok((fed && roots == STRIPES).then_some(()))
         })?;
         expect_ranges_only(scene)?;
@@ -56,8 +56,7 @@ fn expect_ranges_only(scene: &mut Scene) -> Result<()> {
         let roots = sources(stats).filter(|source| *source == Some(CDN)).count();
         let still = sources(&after).filter(|source| *source == Some(CDN)).count();
         let own = |r: &&espalier_e2e::cdn::Request| r.is_peer_media() && r.peer == stats.peer;
-        let own = requests.iter().filter(own).filter(|r| r.at_ms >= from_ms);
-        let own: Vec<_> = own.collect();
+        let own: Vec<_> = requests.iter().filter(own).filter(|r| r.at_ms >= from_ms).collect();
         match roots {
             _ if roots != still => {}
             0 => ensure!(own.is_empty(), "{} is no root and took {own:?}", stats.peer),

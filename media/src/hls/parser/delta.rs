@@ -40,8 +40,7 @@ impl Delta {
         };
         let known = known.ok_or(PlaylistError::Unsupported("a delta update"))?;
         let attributes = tag.attributes();
-        let skipped = attributes.get("SKIPPED-SEGMENTS");
-        let skipped = skipped.and_then(|count| count.parse().ok());
+        let skipped = attributes.get("SKIPPED-SEGMENTS").and_then(|count| count.parse().ok());
         let removed = attributes.get("RECENTLY-REMOVED-DATERANGES");
         Ok(Some(Self {
             behind: index + 1,
@@ -88,8 +87,7 @@ fn with_date_ranges(
     removed: &[String],
 ) -> MediaPlaylist {
     let is_date_range = |line: &String| line.starts_with(DATE_RANGE);
-    let begin = playlist.lines.iter().position(is_date_range);
-    let begin = begin.unwrap_or(playlist.lines.len());
+    let begin = playlist.lines.iter().position(is_date_range).unwrap_or(playlist.lines.len());
     let listed = playlist.lines.split_off(begin);
     let kept = known.into_iter().filter(|line| {
         let id = id_of(line);

@@ -113,8 +113,9 @@ impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> Group<Rt, R, S> {
         L: RaftLogStorage<Types<Rt>>,
     {
         let Placement { node, group: id, settings } = placement;
-        let config = settings.config(id.to_string());
-        let config = config.map_err(|error| StartError::Settings(Box::new(error)))?;
+        let config = settings
+            .config(id.to_string())
+            .map_err(|error| StartError::Settings(Box::new(error)))?;
         let (applied_tx, applied) = watch::<Rt, _>(None);
         let (machine, shared) = Machine::new(replica, snapshots, applied_tx);
         let raft = Raft::new(node, Arc::new(config), network, log, machine)

@@ -94,8 +94,8 @@ pub fn next_step(state: &MetaState, group: &GroupStatus) -> Option<Step> {
     let needs_meta_log = |node: &RaftNodeId| {
         group.group == GroupId::META && state.nodes().contains_key(&NodeId(*node))
     };
-    let removable = group.members.keys();
-    let removable = removable.filter(|node| !wanted.contains_key(node) && !needs_meta_log(node));
+    let removable =
+        group.members.keys().filter(|node| !wanted.contains_key(node) && !needs_meta_log(node));
     let mut idle = removable.filter(|node| !group.voters.contains(node));
     idle.next().map(|node| Step::RemoveLearner(*node))
 }

@@ -150,8 +150,7 @@ impl ClusterNetwork for Connections {
         let call = async {
             let failed = |status: Status| Unopened::Failed(cause_of(&status));
             let mut replies = client.presence(request).await.map_err(failed)?.into_inner();
-            let first = replies.message().await.map_err(failed)?;
-            let first = first.ok_or(Unopened::Other)?;
+            let first = replies.message().await.map_err(failed)?.ok_or(Unopened::Other)?;
             let (boot, first) = (first.boot, report(first));
             // The replies end when the other process or the connection does.
             let later = tokio_stream::StreamExt::map_while(replies, |reply| reply.ok().map(report));

@@ -124,8 +124,7 @@ impl Incoming {
     /// Begins to serve the groups of this node.
     pub(crate) fn serve(&self, node: RaftNodeId, meta: &MetaGroup, shards: &[ShardGroup]) {
         let shards = shards.iter().map(ShardGroup::inbound);
-        let groups = shards.chain([meta.inbound()]);
-        let groups = groups.map(|group| (group.group(), group)).collect();
+        let groups = shards.chain([meta.inbound()]).map(|group| (group.group(), group)).collect();
         let meta = meta.clone();
         self.running.get_or_init(|| Running { node, meta, groups });
     }
@@ -332,12 +331,12 @@ impl RaftService for RaftApi {
         }
         let client =
             MetaClient { meta: running.meta.clone(), network: self.0.host.connections.clone() };
-        let outcomes = client.propose_for(message.body, is_passed_on).await;
-        let outcomes = outcomes.map_err(|error| match error {
-            ProposeError::TooLarge { .. } => Status::invalid_argument(error.to_string()),
-            ProposeError::NotLeader => Status::unavailable(error.to_string()),
-            ProposeError::Unknown => Status::aborted(error.to_string()),
-        })?;
+        let outcomes =
+            client.propose_for(message.body, is_passed_on).await.map_err(|error| match error {
+                ProposeError::TooLarge { .. } => Status::invalid_argument(error.to_string()),
+                ProposeError::NotLeader => Status::unavailable(error.to_string()),
+                ProposeError::Unknown => Status::aborted(error.to_string()),
+            })?;
         Ok(Response::new(reply(outcomes)))
     }
 
@@ -346,8 +345,8 @@ impl RaftService for RaftApi {
         request: Request<proto::RaftMessage>,
     ) -> Result<Response<proto::ReadIndexReply>, Status> {
         let group = self.0.group(request.get_ref().to.as_ref())?;
-        let read = group.read_index().await;
-        let read = read.map_err(|error| Status::unavailable(error.to_string()))?;
+        let read =
+            group.read_index().await.map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(Response::new(proto::ReadIndexReply { index: read.index }))
     }
 

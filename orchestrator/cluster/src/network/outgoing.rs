@@ -120,8 +120,9 @@ impl Line {
         let rest = requests.map(|request| proto::RaftMessage { to: None, body: encode(&request) });
         let messages = futures::stream::iter([first]).chain(rest);
         let mut client = client(connections.entries);
-        let opened = tokio::time::timeout(2 * ANSWER_INTERVAL, client.append(messages)).await;
-        let opened = opened.map_err(|_elapsed| unreachable(&"no answer in time"))?;
+        let opened = tokio::time::timeout(2 * ANSWER_INTERVAL, client.append(messages))
+            .await
+            .map_err(|_elapsed| unreachable(&"no answer in time"))?;
         Ok(opened.map_err(|status| failed(&status))?.into_inner())
     }
 }
@@ -163,8 +164,7 @@ impl RaftNetworkV2<Types> for Line {
                 return Ok(futures::stream::empty().boxed());
             };
             let requests = futures::stream::iter([first]).chain(input);
-            let answers = self.open_appends(requests).await?;
-            let answers = answers.map(|answer| {
+            let answers = self.open_appends(requests).await?.map(|answer| {
                 let body = answer.map_err(|status| failed(&status))?.body;
                 decode(&body).map_err(|error| network(&error.to_string()))
             });

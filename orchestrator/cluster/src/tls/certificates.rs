@@ -118,9 +118,12 @@ impl Loaded {
     }
 
     fn new(pems: CertificatePems) -> Result<Self, CertificateError> {
-        let expires = [pems.authority.as_deref(), Some(&pems.certificate)];
-        let expires = expires.into_iter().flatten().filter_map(expiry).min();
-        let expires = expires.ok_or_else(|| fault("it contains no certificate"))?;
+        let expires = [pems.authority.as_deref(), Some(&pems.certificate)]
+            .into_iter()
+            .flatten()
+            .filter_map(expiry)
+            .min()
+            .ok_or_else(|| fault("it contains no certificate"))?;
         let chain = read_all(&pems.certificate)?;
         let first = chain.first().and_then(|it| parse_x509_certificate(it).ok());
         if first.is_some_and(|(_, certificate)| certificate.is_ca()) {
@@ -144,8 +147,9 @@ impl Loaded {
                     added.map_err(|error| fault(&format!("the authority: {error}")))?;
                 }
                 let verifier =
-                    WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build();
-                let verifier = verifier.map_err(|error| fault(&error.to_string()))?;
+                    WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
+                        .build()
+                        .map_err(|error| fault(&error.to_string()))?;
                 builder.with_client_cert_verifier(verifier)
             }
         };

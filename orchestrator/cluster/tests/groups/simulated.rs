@@ -81,8 +81,8 @@ fn a_leader_whose_transfer_fails_leads_again() {
     SimRuntime::with_seed(3).block_on(async {
         let cluster = Cluster::<SimRuntime>::start(4, Settings::default()).await;
         let (leader, term) = cluster.leader().await;
-        let others = cluster.running.keys().copied();
-        let others: Vec<_> = others.filter(|node| *node != leader).collect();
+        let others: Vec<_> =
+            cluster.running.keys().copied().filter(|node| *node != leader).collect();
         // The others cannot reach each other, so none of them can be elected.
         let separate = || {
             let pairs = others.iter().flat_map(|from| others.iter().map(move |to| (from, to)));

@@ -31,8 +31,7 @@ async fn a_node_alone_never_uses_a_term_twice_even_with_an_older_copy_of_its_dat
     let play = async || {
         let cluster = start(alone.clone()).await.unwrap();
         cluster.led().await;
-        let terms = cluster.statuses().into_iter().map(|status| status.term);
-        let terms: Vec<u64> = terms.collect();
+        let terms: Vec<u64> = cluster.statuses().into_iter().map(|status| status.term).collect();
         cluster.shutdown().await;
         terms
     };

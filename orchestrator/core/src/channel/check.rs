@@ -98,8 +98,8 @@ impl Check<'_> {
                 below.entry(parent).or_default().push(*node);
             }
         }
-        let free = above.iter().filter(|(_, parents)| **parents == 0);
-        let mut free: Vec<NodeRef> = free.map(|(node, _)| *node).collect();
+        let mut free: Vec<NodeRef> =
+            above.iter().filter(|(_, parents)| **parents == 0).map(|(node, _)| *node).collect();
         while let Some(node) = free.pop() {
             above.remove(&node);
             for child in below.remove(&node).unwrap_or_default() {

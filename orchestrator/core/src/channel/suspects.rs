@@ -113,8 +113,9 @@ impl Suspects {
             return None;
         }
         let free = self.suspects.iter().filter(|(peer, _)| !self.is_quarantined(**peer));
-        let oldest = free.min_by_key(|(peer, record)| (record.last_report, **peer));
-        let oldest = oldest.or(self.suspects.first_key_value());
+        let oldest = free
+            .min_by_key(|(peer, record)| (record.last_report, **peer))
+            .or(self.suspects.first_key_value());
         oldest.map(|(peer, _)| *peer)
     }
 

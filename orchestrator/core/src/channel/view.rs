@@ -116,8 +116,7 @@ pub(crate) fn rows(forest: &Forest, counters: &Counters) -> Vec<NodeView> {
 fn row(forest: &Forest, at: NodeRef, counters: &Counters) -> NodeView {
     let node = forest.node(at);
     let peer = forest.peer(node.peer);
-    let children = forest.children(at).map(|child| forest.id_of(child));
-    let mut children: Vec<_> = children.collect();
+    let mut children: Vec<_> = forest.children(at).map(|child| forest.id_of(child)).collect();
     children.sort();
     NodeView {
         peer: peer.id,

@@ -162,17 +162,18 @@ impl Trial {
     fn attach_peers(&mut self, absent: &BTreeSet<PeerId>) {
         let records = self.state.peers();
         let present = records.filter(|(peer, _)| !absent.contains(peer));
-        let sessions = present.map(|(peer, record)| SessionOpened {
-            peer,
-            attachment: 1,
-            role: record.offer.role,
-            upload_bps: record.offer.upload_bps,
-            profile: record.offer.profile,
-            tracks: record.offer.wanted.clone(),
-            held: Vec::new(),
-            generation: Some(Generation::default()),
-        });
-        let sessions: Vec<_> = sessions.collect();
+        let sessions: Vec<_> = present
+            .map(|(peer, record)| SessionOpened {
+                peer,
+                attachment: 1,
+                role: record.offer.role,
+                upload_bps: record.offer.upload_bps,
+                profile: record.offer.profile,
+                tracks: record.offer.wanted.clone(),
+                held: Vec::new(),
+                generation: Some(Generation::default()),
+            })
+            .collect();
         for session in sessions {
             self.handle(ChannelEvent::SessionOpened(session));
         }
@@ -238,8 +239,10 @@ impl Trial {
         for decided in &entry.edges {
             let key = (decided.track, decided.stripe);
             let record = self.state.peer(decided.peer);
-            let known = record.into_iter().flat_map(|record| &record.edges);
-            let mut known = known.filter(|edge| (edge.track, edge.stripe) == key);
+            let mut known = record
+                .into_iter()
+                .flat_map(|record| &record.edges)
+                .filter(|edge| (edge.track, edge.stripe) == key);
             let before = known.next().map(|known| known.edge.source);
             let after = decided.edge.map(|edge| edge.source);
             if before == after {

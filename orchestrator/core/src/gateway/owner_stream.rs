@@ -138,8 +138,7 @@ impl<H: Clone, S> GatewaySessions<H, S> {
         let Some(stream) = self.stream.take() else {
             return;
         };
-        let sent = stream.unacked.into_iter();
-        let sent = sent.map(|(_, channel, change)| (channel, change));
+        let sent = stream.unacked.into_iter().map(|(_, channel, change)| (channel, change));
         let waited = core::mem::take(&mut self.waiting);
         self.waiting =
             sent.chain(waited).filter(|(_, change)| must_be_acknowledged(change)).collect();

@@ -102,9 +102,13 @@ impl<H> Session<H> {
         }
         let attached = Attached { session, proven: self.proven, sent_to_owner: self.sent_to_owner };
         let (peer, attachment) = (self.opened.peer, self.opened.attachment);
-        let sources = self.sources.iter().cloned().map(PeerUpdate::Source);
-        let sources: Vec<_> =
-            sources.map(|update| Change::Update { peer, attachment, update }).collect();
+        let sources: Vec<_> = self
+            .sources
+            .iter()
+            .cloned()
+            .map(PeerUpdate::Source)
+            .map(|update| Change::Update { peer, attachment, update })
+            .collect();
         core::iter::once(Change::Attached(attached)).chain(sources)
     }
 }

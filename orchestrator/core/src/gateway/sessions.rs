@@ -352,8 +352,7 @@ impl<H: Clone, S> GatewaySessions<H, S> {
     /// Ends a session that the owner does not accept. The end is reported to the owner, in case it
     /// has accepted the session meanwhile.
     fn end(&mut self, channel: &ChannelId, peer: PeerId, attachment: u64, reason: EndReason) {
-        let handle = self.session(channel, peer, attachment);
-        let handle = handle.map(|session| session.handle.clone());
+        let handle = self.session(channel, peer, attachment).map(|session| session.handle.clone());
         if let Some(to) = handle.filter(|_| self.detach(channel, peer, attachment)) {
             self.commands.push_back(GatewayCommand::End { to, reason });
         }

@@ -310,8 +310,7 @@ impl ChannelOwner {
         // An empty list means that the signer has not reported any tracks yet.
         let tracks = Some(self.tracks.clone()).filter(|tracks| !tracks.is_empty());
         let tracks = tracks.map(|tracks| ChannelEvent::TracksChanged { tracks });
-        let sessions = self.sessions.sessions().into_iter();
-        let sessions = sessions.map(ChannelEvent::SessionOpened);
+        let sessions = self.sessions.sessions().into_iter().map(ChannelEvent::SessionOpened);
         let absence = self.sessions.absence_counts();
         let absence = absence.then_some(ChannelEvent::AbsenceCounts);
         for event in policy.chain(tracks).chain(sessions).chain(absence) {

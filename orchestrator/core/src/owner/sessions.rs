@@ -182,8 +182,11 @@ impl ChannelSessions {
 
     /// Returns when [`Self::tick`] is due.
     pub fn poll_timeout(&self) -> Option<Duration> {
-        let lost = self.gateways.values().filter_map(|gateway| gateway.lost_at);
-        let lost = lost.map(|at| at + STREAM_TIMEOUT);
+        let lost = self
+            .gateways
+            .values()
+            .filter_map(|gateway| gateway.lost_at)
+            .map(|at| at + STREAM_TIMEOUT);
         lost.chain(self.absence_counts).min()
     }
 
@@ -356,8 +359,12 @@ impl ChannelSessions {
     /// does not name such a neighbour.
     fn announce(&mut self, peer: PeerId, gateway: NodeId) {
         let elsewhere = self.neighbours_elsewhere(peer, gateway);
-        let awaiting = self.awaited.remove(&peer).unwrap_or_default();
-        let awaiting = awaiting.into_iter().filter_map(|other| self.gateway_of(other));
+        let awaiting = self
+            .awaited
+            .remove(&peer)
+            .unwrap_or_default()
+            .into_iter()
+            .filter_map(|other| self.gateway_of(other));
         let named = elsewhere.iter().map(|session| session.gateway);
         let others: BTreeSet<NodeId> =
             awaiting.chain(named).filter(|other| *other != gateway).collect();

@@ -191,14 +191,16 @@ fn pass(to: ChannelId, message: FromGateway, commands: &mut Vec<StreamCommand>) 
             refusal: Refusal::NoChannel,
         });
     }
-    let earlier = commands.iter_mut().rev();
-    let earlier = earlier.map_while(|command| match command {
-        StreamCommand::ToChannel { channel, messages, refusals } => {
-            Some((channel, messages, refusals))
-        }
-        StreamCommand::ToAll(_) | StreamCommand::Reply(_) | StreamCommand::Close(_) => None,
-    });
-    let mut earlier = earlier.filter(|(channel, ..)| **channel == to);
+    let mut earlier = commands
+        .iter_mut()
+        .rev()
+        .map_while(|command| match command {
+            StreamCommand::ToChannel { channel, messages, refusals } => {
+                Some((channel, messages, refusals))
+            }
+            StreamCommand::ToAll(_) | StreamCommand::Reply(_) | StreamCommand::Close(_) => None,
+        })
+        .filter(|(channel, ..)| **channel == to);
     if let Some((_, messages, refusals)) = earlier.next() {
         messages.push(message);
         refusals.extend(refusal);

@@ -365,9 +365,9 @@ mod tests {
         let mut members: Vec<Member> = Vec::new();
         for (capacity, choice) in newcomers {
             let children = |at: usize| members.iter().filter(move |it| it.above == Some(at));
-            let open = (0..members.len())
-                .filter(|at| children(*at).count() < members[*at].capacity as usize);
-            let open: Vec<usize> = open.collect();
+            let open: Vec<usize> = (0..members.len())
+                .filter(|at| children(*at).count() < members[*at].capacity as usize)
+                .collect();
             members.push(Member {
                 above: open.get(choice % open.len().max(1)).copied(),
                 capacity: *capacity,
@@ -398,12 +398,15 @@ mod tests {
             (vec![1, 1, 4, 0], 2, 3),
             (vec![1; 5], 5, 0),
         ] {
-            let chain = capacities.iter().enumerate().map(|(at, capacity)| Member {
-                above: at.checked_sub(1),
-                capacity: *capacity,
-                is_fixed: false,
-            });
-            let chain: Vec<Member> = chain.collect();
+            let chain: Vec<Member> = capacities
+                .iter()
+                .enumerate()
+                .map(|(at, capacity)| Member {
+                    above: at.checked_sub(1),
+                    capacity: *capacity,
+                    is_fixed: false,
+                })
+                .collect();
             let above = shallowest(&chain, aim(0), &|_, _| true).unwrap_or_else(|| now(&chain));
             assert_eq!(deepest(&above), depth, "{capacities:?}: {above:?}");
             let moves = moved(&chain, &above).count();
@@ -445,8 +448,7 @@ mod tests {
                     prop_assert!(children <= member.capacity as usize);
                     prop_assert!(!member.is_fixed || after[at] == member.above);
                 }
-                let capacities = members.iter().map(|member| member.capacity as usize);
-                let capacities: Vec<usize> = capacities.collect();
+                let capacities: Vec<usize> = members.iter().map(|member| member.capacity as usize).collect();
                 prop_assert_eq!(Moves::between(before, &after, &capacities).make_all(), 0);
             }
         }

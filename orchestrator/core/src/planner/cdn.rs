@@ -76,8 +76,7 @@ pub(crate) struct Lowered {
 /// Returns the policy's budgets, ordered by region and without any roots.
 pub(super) fn budgets(policy: &Policy) -> Vec<Budget> {
     let whole = policy.max_planned_roots().map(|most| (None, most));
-    let regional = policy.cdn_budgets().iter();
-    let regional = regional.map(|budget| (Some(budget.region), budget.roots));
+    let regional = policy.cdn_budgets().iter().map(|budget| (Some(budget.region), budget.roots));
     let budget = |(region, most)| Budget { region, most, fed: 0, alarmed: false };
     whole.into_iter().chain(regional).map(budget).collect()
 }
@@ -107,8 +106,9 @@ impl Forest {
     /// default tracks beside it.
     pub(super) fn stream_cost(&self) -> u64 {
         let renditions = self.trees().filter(|tree| tree.rendition);
-        let most_expensive = renditions.max_by_key(|tree| (tree.rate_bps, tree.key.track));
-        let most_expensive = most_expensive.map(|tree| tree.key.track);
+        let most_expensive = renditions
+            .max_by_key(|tree| (tree.rate_bps, tree.key.track))
+            .map(|tree| tree.key.track);
         let counts = |tree: &&Tree| match tree.rendition {
             true => Some(tree.key.track) == most_expensive,
             false => tree.default,
@@ -135,8 +135,7 @@ impl Forest {
     /// Adds all roots of a peer to their budgets, or removes them, because the peer changes its
     /// region or becomes or ceases to be a bridge.
     pub(super) fn count_roots_of(&mut self, peer: PeerRef, added: bool) {
-        let roots = self.nodes_of(peer);
-        let roots = roots.filter(|node| self.node(*node).source() == NodeSource::Cdn);
+        let roots = self.nodes_of(peer).filter(|node| self.node(*node).source() == NodeSource::Cdn);
         for node in roots.collect::<Vec<_>>() {
             self.count_root(node, added);
         }
@@ -306,8 +305,8 @@ impl Forest {
 
     /// Joins all trees of what the peer wants. If there is no room in one of them, it joins none.
     fn joins_wanted(&mut self, peer: PeerRef, now: Duration) -> bool {
-        let missing = self.wanted(peer).into_iter();
-        let missing = missing.filter(|tree| self.node_in(peer, *tree).is_none());
+        let missing =
+            self.wanted(peer).into_iter().filter(|tree| self.node_in(peer, *tree).is_none());
         let mut joined = Vec::new();
         for tree in missing.collect::<Vec<_>>() {
             let node = self.add_node(peer, tree);
@@ -354,8 +353,7 @@ impl Forest {
     /// Returns the budgets that are exceeded now.
     pub(crate) fn exceeded_budgets(&self) -> Vec<ExceededBudget> {
         let stream = self.stream_cost();
-        let exceeded = self.budgets.iter();
-        let exceeded = exceeded.filter(|budget| budget.is_exceeded(stream));
+        let exceeded = self.budgets.iter().filter(|budget| budget.is_exceeded(stream));
         exceeded.map(|budget| budget.exceeded(stream)).collect()
     }
 
@@ -387,8 +385,10 @@ impl Forest {
                 let peer = self.peer(self.node(*root).peer);
                 budget.region.is_none_or(|region| peer.profile.locality.region == region)
             };
-            let roots = self.tree_indices().flat_map(|slot| self.roots(slot));
-            let roots = roots.filter(|root| !self.is_bridge(*root));
+            let roots = self
+                .tree_indices()
+                .flat_map(|slot| self.roots(slot))
+                .filter(|root| !self.is_bridge(*root));
             let fed: u64 = roots.filter(here).map(|root| self.cdn_cost(self.tree_of(root))).sum();
             if fed != budget.fed {
                 let (region, stored) = (budget.region, budget.fed);

@@ -104,8 +104,8 @@ impl<K: Hash + Ord + Copy, V: Copy> IdMap<K, V> {
 
     /// Returns all entries in the order of their ids.
     pub(crate) fn in_order(&self) -> Vec<(K, V)> {
-        let all = self.parts.iter().flatten();
-        let mut all: Vec<_> = all.map(|(id, value)| (*id, *value)).collect();
+        let mut all: Vec<_> =
+            self.parts.iter().flatten().map(|(id, value)| (*id, *value)).collect();
         all.sort_unstable_by_key(|(id, _)| *id);
         all
     }

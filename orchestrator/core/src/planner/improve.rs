@@ -147,8 +147,7 @@ impl Forest {
     /// Returns a node of this depth below the next root, or the last node on the way if the path
     /// ends earlier.
     fn sample(&mut self, tree: u8, depth: u32, lot: u32) -> Option<NodeRef> {
-        let root = self.tree(tree).sample_cursor.get();
-        let root = root.or_else(|| self.roots(tree).next())?;
+        let root = self.tree(tree).sample_cursor.get().or_else(|| self.roots(tree).next())?;
         let next = self.roots_from(root).nth(1);
         self.tree_mut(tree).sample_cursor = next.into();
         let mut lot = lot.wrapping_mul(0x9e37_79b9);
@@ -305,10 +304,13 @@ impl Forest {
         let next = |node: &NodeRef| self.node(*node).next_listed.get();
         for depth in 2..=self.tree(tree).bulk() {
             for area in areas_of(region) {
-                let weak = [LEAF, FIRST_IDLE].into_iter().flat_map(|class| {
-                    core::iter::successors(index.first(area, depth, class), next).take(MAX_EXAMINED)
-                });
-                let mut weak = weak.filter(|node| self.node(*node).capacity <= 1);
+                let mut weak = [LEAF, FIRST_IDLE]
+                    .into_iter()
+                    .flat_map(|class| {
+                        core::iter::successors(index.first(area, depth, class), next)
+                            .take(MAX_EXAMINED)
+                    })
+                    .filter(|node| self.node(*node).capacity <= 1);
                 if let Some(node) = weak.find(|node| self.may_rise(*node, now)) {
                     return Some((node, depth));
                 }

@@ -151,8 +151,7 @@ impl Forest {
         while turns != 0 && search.left > 0 {
             let turn = turns.trailing_zeros();
             turns &= turns - 1;
-            let found = self.search_depth(search, turn, true);
-            let found = found.or_else(|| {
+            let found = self.search_depth(search, turn, true).or_else(|| {
                 let depth = turn.checked_sub(NEARNESS).filter(|depth| *depth >= from)?;
                 self.search_depth(search, depth, false)
             });

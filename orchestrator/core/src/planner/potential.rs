@@ -78,8 +78,8 @@ impl Forest {
         let uplinks = self.all_uplinks();
         // What the trees carry now is possible, whatever is known of the uplinks.
         let possible = needed.min(uplinks.all).max(planned);
-        let unusable = uplinks.unusable.values();
-        let unusable = unusable.fold(0, |sum: u64, lost| sum.saturating_add(lost.bps));
+        let unusable =
+            uplinks.unusable.values().fold(0, |sum: u64, lost| sum.saturating_add(lost.bps));
         let usable = uplinks.all.saturating_sub(unusable);
         let mut losses = self.surplus_roots();
         for (reason, lost) in uplinks.unusable {
@@ -209,8 +209,7 @@ impl Forest {
             }
             let cost = self.policy.stripe_cost(record.rate_bps);
             let open = self.some_open(tree);
-            let roots = self.strongest_roots(tree);
-            let roots = roots.filter(|root| !self.is_bridge(*root));
+            let roots = self.strongest_roots(tree).filter(|root| !self.is_bridge(*root));
             for root in roots.skip(wanted as usize) {
                 if let Some(reason) = self.why_fed(root, &open) {
                     *kept.entry((reason, self.node(root).peer)).or_default() += cost;

@@ -60,8 +60,11 @@ impl Forest {
             let mut nodes = self.nodes_of(*peer);
             nodes.any(|node| self.tree_of(node).key.track == change.track)
         };
-        let peers = numbers.filter_map(|number| self.peer_at(number));
-        let peers: Vec<_> = peers.filter(concerned).take(MAX_PER_EVENT).collect();
+        let peers: Vec<_> = numbers
+            .filter_map(|number| self.peer_at(number))
+            .filter(concerned)
+            .take(MAX_PER_EVENT)
+            .collect();
         let last = peers.last().filter(|_| peers.len() == MAX_PER_EVENT);
         let next = last.map_or(u32::MAX, |last| last.0 + 1);
         self.rates[0].next = next;

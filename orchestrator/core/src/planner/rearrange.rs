@@ -174,8 +174,7 @@ impl Forest {
         }
         let affordable = self.affordable_moves(tree, now);
         let small_tree = self.small_tree(tree, now);
-        let to = self.remaining(tree, &small_tree);
-        let to = to.or_else(|| {
+        let to = self.remaining(tree, &small_tree).or_else(|| {
             if affordable == 0 {
                 return None;
             }
@@ -289,8 +288,8 @@ impl Forest {
             (roots, depths(above).into_iter().max())
         };
         let is_better = extent(&to) < extent(&now);
-        let capacities = small_tree.members.iter().map(|member| member.capacity as usize);
-        let capacities: Vec<usize> = capacities.collect();
+        let capacities: Vec<usize> =
+            small_tree.members.iter().map(|member| member.capacity as usize).collect();
         // The policy, the sessions and the pairs that are kept apart may have changed.
         let may_move = |at: usize| {
             let node = small_tree.nodes[at];

@@ -41,8 +41,8 @@ impl Forest {
             self.set_lowered(*peer, None);
             self.set_help(*peer, None);
             self.changing_rendition.remove(peer);
-            let record = self.peers[peer.index()].take();
-            let record = record.expect("invariant: the peer is in the forest");
+            let record =
+                self.peers[peer.index()].take().expect("invariant: the peer is in the forest");
             if let Some(until) = record.excluded_until {
                 self.excluded.remove(&(until, *peer));
             }

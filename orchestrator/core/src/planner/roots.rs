@@ -59,17 +59,15 @@ impl Forest {
         if is_settled || record.shallowest_open().is_none() {
             return;
         }
-        let from = record.demote_cursor.get();
-        let from = from.or_else(|| self.roots(tree).next());
+        let from = record.demote_cursor.get().or_else(|| self.roots(tree).next());
         let Some(from) = from else { return };
         let is_fed = |node: &NodeRef| !self.is_bridge(*node);
-        let turn = self.roots_from(from).take(MAX_EXAMINED).filter(is_fed);
-        let turn: Vec<_> = turn.collect();
+        let turn: Vec<_> = self.roots_from(from).take(MAX_EXAMINED).filter(is_fed).collect();
         let next = self.roots_from(from).nth(MAX_EXAMINED);
         // The strongest roots move below weaker ones only if no weaker root is waiting for its
         // turn. If there is a bridge, none of them stays.
-        let strongest = self.strongest_roots(tree).filter(is_fed);
-        let strongest: Vec<_> = strongest.take(target as usize).collect();
+        let strongest: Vec<_> =
+            self.strongest_roots(tree).filter(is_fed).take(target as usize).collect();
         let least = strongest.last().map(|root| self.rank_of(*root));
         let stays = |node: NodeRef| {
             let rank = Some(self.rank_of(node));

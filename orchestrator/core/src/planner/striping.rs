@@ -249,11 +249,11 @@ impl Forest {
     fn uplinks(&self, tree: u8) -> Vec<Uplink> {
         let track = self.tree(tree).key.track;
         let stripes = u64::from(self.policy.stripes());
-        let peers = self.in_order(tree).into_iter();
-        let peers = peers.map(|node| self.node(node).peer).filter(|peer| {
-            let record = self.peer(*peer);
-            record.is_reachable() && self.contributes(record)
-        });
+        let peers =
+            self.in_order(tree).into_iter().map(|node| self.node(node).peer).filter(|peer| {
+                let record = self.peer(*peer);
+                record.is_reachable() && self.contributes(record)
+            });
         let uplink = |peer| Uplink {
             upload_bps: self.expected_upload(peer),
             copy_bps: self.policy.child_cost(track, self.rate_of(peer)) * stripes,
@@ -265,13 +265,13 @@ impl Forest {
     /// The median uplink of the viewers in a tree that can serve others, in hundredths of what each
     /// of them receives.
     fn typical_uplink(&self, tree: u8, now: Duration) -> Option<u64> {
-        let peers = self.in_order(tree).into_iter();
-        let peers = peers.map(|node| self.node(node).peer).filter(|peer| {
-            let record = self.peer(*peer);
-            record.role == PeerRole::Contributor
-                && record.is_reachable()
-                && self.contributes(record)
-        });
+        let peers =
+            self.in_order(tree).into_iter().map(|node| self.node(node).peer).filter(|peer| {
+                let record = self.peer(*peer);
+                record.role == PeerRole::Contributor
+                    && record.is_reachable()
+                    && self.contributes(record)
+            });
         let uplink = |peer| {
             let copy = self.policy.edge_cost(self.rate_of(peer));
             self.likely_upload(peer, now).saturating_mul(100) / copy

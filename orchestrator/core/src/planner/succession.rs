@@ -181,8 +181,7 @@ impl Forest {
                 self.tree_mut(tree).unprotected.push_back(node);
                 continue;
             }
-            let found = self.find_successor(node, false);
-            let found = found.or_else(|| self.take_from_below(node));
+            let found = self.find_successor(node, false).or_else(|| self.take_from_below(node));
             let record = self.tree_mut(tree);
             record.waiting_in = 0;
             // If a search finds no successor for one node, there is hardly one for the next.
@@ -261,8 +260,11 @@ impl Forest {
         let reserved_classes = use_reserved.then_some([STRONG_RESERVED, RESERVED]);
         let mut found = None;
         for near in [true, false] {
-            let areas = self.tree_of(node).index.open_areas();
-            let areas = areas.filter(|area| (region_of(*area) == own) == near);
+            let areas = self
+                .tree_of(node)
+                .index
+                .open_areas()
+                .filter(|area| (region_of(*area) == own) == near);
             let areas = Areas::new(&self.tree_of(node).index, areas.collect());
             found = self.best_idle(&mut search, &areas);
             let striped = (self.policy.stripes() > 1).then_some(SERVES_OTHER_STRIPE);

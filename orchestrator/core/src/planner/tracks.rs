@@ -39,8 +39,11 @@ impl Forest {
         self.changes.tracks = true;
         let same =
             |tree: &Tree, info: &TrackInfo| tree.name == info.name && tree.key.track == info.index;
-        let gone = self.trees().filter(|tree| !tracks.iter().any(|info| same(tree, info)));
-        let gone: Vec<_> = gone.map(|tree| tree.key).collect();
+        let gone: Vec<_> = self
+            .trees()
+            .filter(|tree| !tracks.iter().any(|info| same(tree, info)))
+            .map(|tree| tree.key)
+            .collect();
         for key in gone {
             self.remove_tree(key);
         }

@@ -343,8 +343,9 @@ impl Forest {
         let next = |node: &NodeRef| self.node(*node).next_sibling.get();
         let record = self.node(node);
         let rank = usize::from(record.listed >> 4);
-        let others = self.tree(record.tree).roots[rank + 1..].iter();
-        let others = others.flat_map(move |(newest, _)| core::iter::successors(newest.get(), next));
+        let others = self.tree(record.tree).roots[rank + 1..]
+            .iter()
+            .flat_map(move |(newest, _)| core::iter::successors(newest.get(), next));
         core::iter::successors(Some(node), next).chain(others)
     }
 

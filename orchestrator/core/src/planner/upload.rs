@@ -203,8 +203,7 @@ impl Upload {
         let over_ms = u64::try_from(over.as_millis()).unwrap_or(u64::MAX);
         let waited = grown.backlogged_ms.min(over_ms) >= over_ms / 4;
         self.is_full |= waited;
-        let late = self.late.iter().flatten();
-        let late = late.filter(|(_, at)| *at + LATE_COUNTS > now).count();
+        let late = self.late.iter().flatten().filter(|(_, at)| *at + LATE_COUNTS > now).count();
         let (bytes, ms) = if waited {
             (grown.backlogged_bytes, grown.backlogged_ms)
         } else {

@@ -20,8 +20,8 @@ pub struct SiteTable {
 impl SiteTable {
     /// Makes the table of these rules.
     pub fn new(rules: &[SiteRule]) -> Self {
-        let rules = rules.iter().map(|rule| SiteRule { subnet: rule.subnet.trunc(), ..*rule });
-        let mut rules: Vec<_> = rules.collect();
+        let mut rules: Vec<_> =
+            rules.iter().map(|rule| SiteRule { subnet: rule.subnet.trunc(), ..*rule }).collect();
         rules.sort_by_key(|rule| (Reverse(rule.subnet.prefix_len()), rule.subnet));
         Self { rules }
     }

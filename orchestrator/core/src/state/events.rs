@@ -99,8 +99,8 @@ impl EventLog {
         }
         if let Some(change) = &event.change {
             let mut conditions = self.conditions(&change.channel);
-            let value = conditions.get_mut(usize::from(change.condition));
-            let value = value.ok_or(Refusal::LimitExceeded)?;
+            let value =
+                conditions.get_mut(usize::from(change.condition)).ok_or(Refusal::LimitExceeded)?;
             if core::mem::replace(value, change.value) == change.value {
                 return Ok(());
             }

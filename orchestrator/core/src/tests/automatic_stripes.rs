@@ -181,8 +181,7 @@ fn slow_links_of_many_viewers_get_the_smallest_stripes_for_a_while() {
     };
     // One parent that is late for all of its children says nothing about the links.
     let root = world.roots().first().unwrap().0;
-    let below_root = edges(&world).into_iter().filter(|edge| edge.1 == root);
-    let below_root: Vec<_> = below_root.collect();
+    let below_root: Vec<_> = edges(&world).into_iter().filter(|edge| edge.1 == root).collect();
     assert!(below_root.len() > 1, "{below_root:?}");
     for (child, parent) in below_root {
         world.report_link(child, parent, LinkState::Late);

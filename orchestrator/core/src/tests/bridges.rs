@@ -124,8 +124,7 @@ fn a_bridge_causes_few_moves() {
     let mut unmixed = mixed(PolicyDraft::default(), 4, 0);
     unmixed.run(60);
     let tree = |world: &World| {
-        let rows = world.engine.topology().into_iter();
-        let rows = rows.filter(|row| row.track == track("v0-parts"));
+        let rows = world.engine.topology().into_iter().filter(|row| row.track == track("v0-parts"));
         rows.map(|row| (row.peer, row.source)).collect::<Vec<_>>()
     };
     assert_eq!(tree(&world), tree(&unmixed), "the tree of parts is the same");

@@ -182,7 +182,6 @@ fn a_busy_tree_has_successors_too() {
         world.leave_quietly(id);
     }
     let rows = world.engine.topology().into_iter();
-    let safe = rows.filter(|row| matches!(row.standby, Some(Source::Peer(_))));
-    let safe = safe.count();
+    let safe = rows.filter(|row| matches!(row.standby, Some(Source::Peer(_)))).count();
     assert!(safe > 500, "{safe} have a standby");
 }

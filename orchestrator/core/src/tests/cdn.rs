@@ -28,12 +28,13 @@ fn world(budgets: &[(u16, u32)], target_roots: u32) -> World {
         ..PolicyDraft::default()
     });
     world.profile = by_hundreds;
-    let tracks = [(0, 3 * MBIT, true), (1, MBIT, true), (2, MBIT / 10, false)];
-    let tracks = tracks.map(|(index, rate_bps, rendition)| TrackInfo {
-        rendition,
-        default: index != 1,
-        ..info(index, rate_bps)
-    });
+    let tracks = [(0, 3 * MBIT, true), (1, MBIT, true), (2, MBIT / 10, false)].map(
+        |(index, rate_bps, rendition)| TrackInfo {
+            rendition,
+            default: index != 1,
+            ..info(index, rate_bps)
+        },
+    );
     let tracks = tracks.to_vec();
     world.event(ChannelEvent::TracksChanged { tracks });
     world

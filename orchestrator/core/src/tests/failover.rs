@@ -135,8 +135,8 @@ fn a_peer_that_is_moving_to_another_parent_is_sent_its_assignment_again() {
         assert!(world.now < Duration::from_secs(20));
         world.run(1);
     }
-    let moving = world.actors.values().filter(is_moving);
-    let moving: Vec<Assignment> = moving.filter_map(|it| it.assignment.clone()).collect();
+    let moving: Vec<Assignment> =
+        world.actors.values().filter(is_moving).filter_map(|it| it.assignment.clone()).collect();
     world.fail_over();
     world.sent.clear();
     attach_all(&mut world);

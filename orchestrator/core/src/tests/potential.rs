@@ -38,8 +38,7 @@ type Outcome = (u32, Vec<(LossReason, u32, u32)>);
 
 fn outcome(world: &World) -> Outcome {
     let possible = world.engine.possible_offload(world.now).unwrap();
-    let losses = possible.losses.iter();
-    let losses = losses.map(|loss| (loss.reason, loss.peers, loss.permille));
+    let losses = possible.losses.iter().map(|loss| (loss.reason, loss.peers, loss.permille));
     (possible.permille, losses.collect())
 }
 

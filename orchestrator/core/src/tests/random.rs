@@ -54,9 +54,12 @@ impl Model {
         for row in &rows {
             is.entry(row.peer).or_default().insert(row.track.clone());
         }
-        let must = self.wants.iter();
-        let must = must.map(|(peer, wants)| (*peer, self.trees_for(wants)));
-        let must = must.filter(|(_, trees)| !trees.is_empty()).collect();
+        let must = self
+            .wants
+            .iter()
+            .map(|(peer, wants)| (*peer, self.trees_for(wants)))
+            .filter(|(_, trees)| !trees.is_empty())
+            .collect();
         let mut watched = is.clone();
         for trees in watched.values_mut() {
             let all = trees.clone();
@@ -168,8 +171,7 @@ impl Run {
     /// Returns a random peer, in three of four cases a neighbour of `one` if it has any.
     fn pick_other(&self, one: u64, lot: u64) -> u64 {
         let assignment = self.world.actors[&peer(one)].assignment.as_ref();
-        let neighbours = assignment.into_iter().flat_map(Assignment::neighbours);
-        let neighbours: Vec<_> = neighbours.collect();
+        let neighbours: Vec<_> = assignment.into_iter().flat_map(Assignment::neighbours).collect();
         if lot.is_multiple_of(4) || neighbours.is_empty() {
             return self.pick(lot).unwrap_or(one);
         }
@@ -196,8 +198,7 @@ impl Run {
     fn set_wants(&mut self, id: u64, names: &[&str]) {
         let names_any = names.iter().any(|name| *name != TrackName::IN_PARTS);
         let default = (!names_any).then_some(&"v0");
-        let names = names.iter().chain(default);
-        let names = names.map(|name| track(name)).collect();
+        let names = names.iter().chain(default).map(|name| track(name)).collect();
         self.model.wants.insert(peer(id), names);
     }
 
@@ -385,9 +386,11 @@ impl Run {
             return;
         };
         let standbys: Vec<_> = self.world.engine.topology().into_iter().collect();
-        let standbys = standbys.iter().filter(|row| row.peer == peer(id));
-        let standbys: Vec<_> =
-            standbys.filter_map(|row| Some((row.track.clone(), row.standby?))).collect();
+        let standbys: Vec<_> = standbys
+            .iter()
+            .filter(|row| row.peer == peer(id))
+            .filter_map(|row| Some((row.track.clone(), row.standby?)))
+            .collect();
         let switch = |world: &mut World| {
             for (track, standby) in &standbys {
                 world.report_source(peer(id), track, *standby, SourceState::Flowing);
@@ -408,8 +411,13 @@ impl Run {
     /// Replaces the owner. Some gateways report their sessions at once. The other peers return at
     /// random times, or are presumed gone.
     fn fail_over(&mut self, lot: u64, n: u32) {
-        let attached = self.world.actors.iter().filter(|(_, actor)| actor.session);
-        let attached: Vec<_> = attached.map(|(id, _)| id.0).collect();
+        let attached: Vec<_> = self
+            .world
+            .actors
+            .iter()
+            .filter(|(_, actor)| actor.session)
+            .map(|(id, _)| id.0)
+            .collect();
         let lost = !self.world.uncommitted.is_empty();
         self.world.fail_over();
         if lost {
@@ -428,8 +436,8 @@ impl Run {
     /// Resets the model to the records, because uncommitted decisions are lost. The signer reports
     /// the tracks again, and gateways report the peers that have left.
     fn go_back_to_records(&mut self) {
-        let records = self.world.state.peers();
-        let records: Vec<_> = records.map(|(id, record)| (id, record.offer.clone())).collect();
+        let records: Vec<_> =
+            self.world.state.peers().map(|(id, record)| (id, record.offer.clone())).collect();
         (self.model.wants, self.model.roles) = (BTreeMap::new(), BTreeMap::new());
         for (id, offer) in &records {
             let wanted: Vec<_> = offer.wanted.iter().map(TrackName::as_str).collect();

@@ -9,8 +9,13 @@ const MBIT: u64 = 1_000_000;
 #[test]
 fn a_dead_interior_peers_successor_takes_over_its_children_and_its_position() {
     let mut world = contributors(1..=12, 4 * MBIT);
-    let dead = world.engine.topology().into_iter();
-    let dead = dead.filter(|row| row.depth == 2 && row.children.len() == 2).last().unwrap();
+    let dead = world
+        .engine
+        .topology()
+        .into_iter()
+        .filter(|row| row.depth == 2 && row.children.len() == 2)
+        .last()
+        .unwrap();
     let heads = dead.children.clone();
     let Some(Source::Peer(successor)) = world.row(heads[0].0).standby else { panic!("no standby") };
     let before = world.edges();
@@ -198,8 +203,12 @@ fn a_move_keeps_the_old_source_until_data_flows_from_the_new() {
     world.flow(peer(3));
     world.flow(peer(2));
     world.run(6);
-    let moving = world.engine.topology().into_iter().find(|row| row.state == NodeState::Moving);
-    let moving = moving.expect("one of two roots goes under the other");
+    let moving = world
+        .engine
+        .topology()
+        .into_iter()
+        .find(|row| row.state == NodeState::Moving)
+        .expect("one of two roots goes under the other");
     let assigned = world.assignment(moving.peer.0).tracks[0].clone();
     assert!(assigned.make_before_break);
     assert_eq!(assigned.source, moving.source);

@@ -14,8 +14,8 @@ fn a_peer_that_was_presumed_gone_keeps_its_edges_when_it_returns() {
     }
     world.run(30);
     let leaf = |row: &NodeView| row.depth == 3 && row.children.is_empty();
-    let before = world.engine.topology().into_iter().find(leaf);
-    let before = before.expect("twelve peers are three levels deep");
+    let before =
+        world.engine.topology().into_iter().find(leaf).expect("twelve peers are three levels deep");
     world.detach(before.peer.0);
     world.run(15);
     assert!(world.engine.topology().iter().all(|row| row.peer != before.peer));

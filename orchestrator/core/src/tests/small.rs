@@ -86,8 +86,7 @@ fn check(uplinks: Uplinks, every: u64) {
 /// Checks each audience in every order in which one of its peers comes first, and the others follow
 /// in equal steps.
 fn check_orders(every: u64) {
-    let steps = [1, 5, 7, 11].into_iter();
-    let steps = steps.flat_map(|step| (0..12).map(move |first| (first, step)));
+    let steps = [1, 5, 7, 11].into_iter().flat_map(|step| (0..12).map(move |first| (first, step)));
     let orders = AUDIENCES.iter().flat_map(|uplinks| {
         let order = |(first, step)| core::array::from_fn(|at| uplinks[(first + at * step) % 12]);
         steps.clone().map(order)

@@ -46,8 +46,10 @@ fn upload_below_the_bitrate_counts_if_tracks_are_striped() {
     let whole = twelve(1);
     assert_eq!(whole.roots().len(), 12, "nobody can carry the whole track");
     let striped = twelve(4);
-    let from_cdn = (1..=12).flat_map(|id| sources(&striped, id).into_values());
-    let from_cdn = from_cdn.filter(|source| *source == Source::Cdn).count();
+    let from_cdn = (1..=12)
+        .flat_map(|id| sources(&striped, id).into_values())
+        .filter(|source| *source == Source::Cdn)
+        .count();
     assert!(from_cdn <= 16, "{from_cdn} of 48 stripes come from the CDN");
 }
 

@@ -131,9 +131,11 @@ fn slow_links_do_not_lower_the_budget_of_a_peer_that_measures_its_uplink() {
         (2..=7).for_each(|id| world.join(id, Contributor, 3 * MBIT));
         world.run(60);
         assert_eq!(budget(&world, 1), 3 * CHILD);
-        let edges = world.edges().into_iter();
-        let edges = edges.filter_map(|((child, _), source)| Some((source?.peer()?, child)));
-        let mut edges: Vec<_> = edges.collect();
+        let mut edges: Vec<_> = world
+            .edges()
+            .into_iter()
+            .filter_map(|((child, _), source)| Some((source?.peer()?, child)))
+            .collect();
         // The children of other peers report first.
         edges.sort_by_key(|(parent, _)| *parent == peer(1));
         for (parent, child) in edges {

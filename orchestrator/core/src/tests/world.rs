@@ -193,8 +193,8 @@ impl World {
         let rebuilt = self.rebuilt();
         let findings = rebuilt.check();
         assert!(findings.is_empty(), "rebuilt after {what}: {findings:#?}");
-        let live = self.engine.topology().into_iter();
-        let live: Vec<_> = live.filter(|row| row.source.is_some()).collect();
+        let live: Vec<_> =
+            self.engine.topology().into_iter().filter(|row| row.source.is_some()).collect();
         let rows = rebuilt.topology();
         assert_eq!(rows.len(), live.len(), "after {what}");
         for (row, mut live) in rows.into_iter().zip(live) {
@@ -221,8 +221,7 @@ impl World {
     /// learn whether it can by now, during which the CDN keeps feeding the peer.
     fn check_reachable(&mut self, policy: &Policy, decided: &DecidedEdgeChange) {
         let (child, edge) = (decided.peer, decided.edge);
-        let known = self.state.peer(child).map(|record| &record.edges);
-        let mut known = known.into_iter().flatten();
+        let mut known = self.state.peer(child).map(|record| &record.edges).into_iter().flatten();
         let source = edge.map(|edge| edge.source);
         // A new stripe comes over the link that its chunks have used so far.
         let place = (decided.track, decided.stripe);
@@ -252,8 +251,7 @@ impl World {
 
     /// Replicates an entry: encodes it, decodes it and applies it to the state.
     fn replicate(&mut self, entry: &Entry) {
-        let policy = entry.policy.as_deref();
-        let policy = policy.unwrap_or(self.state.policy()).clone();
+        let policy = entry.policy.as_deref().unwrap_or(self.state.policy()).clone();
         for edge in &entry.edges {
             self.check_reachable(&policy, edge);
         }
@@ -348,10 +346,13 @@ impl World {
         let Some(assignment) = actor.assignment.clone() else {
             return;
         };
-        let assigned = assignment.tracks.iter().filter_map(|assigned| {
-            Some(((assigned.track.clone(), assigned.stripe), assigned.source?))
-        });
-        let assigned: BTreeMap<_, _> = assigned.collect();
+        let assigned: BTreeMap<_, _> = assignment
+            .tracks
+            .iter()
+            .filter_map(|assigned| {
+                Some(((assigned.track.clone(), assigned.stripe), assigned.source?))
+            })
+            .collect();
         let old = core::mem::replace(&mut actor.flowing, assigned.clone());
         for (stripe, source) in assigned {
             if old.get(&stripe) != Some(&source) {
@@ -502,8 +503,11 @@ impl World {
     }
 
     pub(super) fn row_in(&self, id: u64, name: &str) -> NodeView {
-        let rows = self.engine.topology().into_iter();
-        let mut rows = rows.filter(|row| row.peer == peer(id) && row.track == track(name));
+        let mut rows = self
+            .engine
+            .topology()
+            .into_iter()
+            .filter(|row| row.peer == peer(id) && row.track == track(name));
         rows.next().unwrap_or_else(|| panic!("{id} is not in {name}'s tree"))
     }
 

@@ -99,8 +99,8 @@ impl TestedCluster {
             let led = |shard: &v1::Shard| !shard.leader.is_empty();
             ensure!(cluster.shards.iter().all(led), "a group has no leader");
             let mut shards = cluster.shards.iter();
-            let home = shards.find(|shard| shard.channels > 0);
-            let home = home.context("no group has the channel")?;
+            let home =
+                shards.find(|shard| shard.channels > 0).context("no group has the channel")?;
             let mut nodes = cluster.nodes.iter();
             let leader = nodes.find(|node| node.name == home.leader);
             let uri: Uri = leader.context("the leader")?.public_uri.parse()?;

@@ -84,8 +84,7 @@ impl Cluster {
 /// Waits until the peer has a place, reports that its tracks arrive, and returns the first track.
 pub(crate) async fn settle(session: &mut Session) -> anyhow::Result<String> {
     loop {
-        let message = session.incoming.message().await?;
-        let message = message.context("the session ended")?;
+        let message = session.incoming.message().await?.context("the session ended")?;
         let Some(Kind::Assignment(assignment)) = message.kind else {
             continue;
         };

@@ -164,8 +164,7 @@ impl Accounts {
         &'a self,
         channel: &'a ChannelId,
     ) -> impl Iterator<Item = (&'a Issuer, VerifierKey)> {
-        let issuers = self.stored.issuers.iter();
-        let issuers = issuers.filter(|it| it.grant.reaches(channel));
+        let issuers = self.stored.issuers.iter().filter(|it| it.grant.reaches(channel));
         issuers
             .filter_map(|it| Some((it, VerifierKey::from_pem(it.public_key_pem.as_bytes()).ok()?)))
     }

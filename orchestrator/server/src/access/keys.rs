@@ -30,8 +30,8 @@ impl Keys {
     /// # Errors
     /// If the nodes' issuer key cannot be used. The error is a description for people.
     pub(crate) fn new(secrets: &NodeSecrets, issuers: &[VerifierKey]) -> Result<Self, String> {
-        let pem = secrets.issuer_key.to_pkcs8_pem(LineEnding::LF);
-        let pem = pem.map_err(|error| error.to_string())?;
+        let pem =
+            secrets.issuer_key.to_pkcs8_pem(LineEnding::LF).map_err(|error| error.to_string())?;
         let issuer = IssuerKey::from_pem(pem.as_bytes()).map_err(|error| error.to_string())?;
         let own = VerifierKey::from_ed25519(&secrets.issuer_key.verifying_key().to_bytes());
         Ok(Self {

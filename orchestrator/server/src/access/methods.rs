@@ -106,8 +106,7 @@ mod tests {
     #[test]
     fn the_table_lists_exactly_the_public_methods() {
         let described = FileDescriptorSet::decode(espalier_proto::FILE_DESCRIPTOR_SET).unwrap();
-        let public = described.file.iter();
-        let public = public.filter(|file| file.package() == "espalier.v1");
+        let public = described.file.iter().filter(|file| file.package() == "espalier.v1");
         let services = public.flat_map(|file| &file.service);
         let methods = services.flat_map(|service| {
             let name = |method: &prost_types::MethodDescriptorProto| {

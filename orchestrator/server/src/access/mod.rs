@@ -72,8 +72,7 @@ impl Access {
         address: Option<IpAddr>,
     ) -> Result<(Caller, [u8; 32]), AccessError> {
         let accounts = self.registry.accounts();
-        let known = accounts.tokens.find(bearer(headers)?);
-        let known = known.ok_or(AccessError::Unknown)?;
+        let known = accounts.tokens.find(bearer(headers)?).ok_or(AccessError::Unknown)?;
         if let Some(customer) = known.owner().and_then(|name| accounts.customer(name)) {
             self.rates.count(customer)?;
         }
@@ -205,8 +204,9 @@ impl Access {
         token: &str,
         grace: Duration,
     ) -> Result<(Claims, Issuer), VerifyError> {
-        let channel = named_by(token).and_then(|(channel, _id)| channel.parse().ok());
-        let channel = channel.ok_or(VerifyError::UnknownSigner)?;
+        let channel = named_by(token)
+            .and_then(|(channel, _id)| channel.parse().ok())
+            .ok_or(VerifyError::UnknownSigner)?;
         let accounts = self.registry.accounts();
         let issuers = accounts.issuers_of(&channel);
         issuers

@@ -36,8 +36,7 @@ impl Sealer {
     pub(crate) fn seal(&self, what: &str, secret: &[u8]) -> Result<Sealed, SealError> {
         let nonce = secret::random::<NONCE>();
         let payload = Payload { msg: secret, aad: what.as_bytes() };
-        let sealed = self.0.encrypt(&XNonce::from(nonce), payload);
-        let sealed = sealed.map_err(|_| failed(what))?;
+        let sealed = self.0.encrypt(&XNonce::from(nonce), payload).map_err(|_| failed(what))?;
         Ok(Sealed::new([&nonce[..], &sealed].concat()))
     }
 

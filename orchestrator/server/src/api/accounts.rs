@@ -26,8 +26,9 @@ pub(super) fn customer<'a>(
     let Some(name) = Some(named).filter(|name| !name.is_empty()).or(own) else {
         return Ok(None);
     };
-    let found = accounts.customer(name);
-    let found = found.filter(|it| own == Some(name) || it.grant().is_visible_to(&caller.grant));
+    let found = accounts
+        .customer(name)
+        .filter(|it| own == Some(name) || it.grant().is_visible_to(&caller.grant));
     let absent = || AccountError::NotFound(Customer::KIND, short(name));
     found.map(Some).ok_or_else(absent)
 }
@@ -88,8 +89,10 @@ pub(super) fn find<'a, T: Granted>(
     caller: &Caller,
 ) -> Result<&'a T, AccountError> {
     let owner = owner.map(|customer| customer.name.as_str());
-    let found = all.into_iter().find(|it| it.owner() == owner && it.name() == name);
-    let found = found.ok_or_else(|| AccountError::NotFound(T::KIND, short(name)))?;
+    let found = all
+        .into_iter()
+        .find(|it| it.owner() == owner && it.name() == name)
+        .ok_or_else(|| AccountError::NotFound(T::KIND, short(name)))?;
     match found.grant().is_within(&caller.grant) {
         true => Ok(found),
         false => Err(AccountError::ExceedsCaller(T::KIND)),

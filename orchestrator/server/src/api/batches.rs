@@ -30,12 +30,15 @@ where
         call(request)
     });
     let calls: Vec<F> = calls.collect();
-    let results = stream::iter(calls).buffered(AT_ONCE).map(|answer| match answer {
-        Ok(_) => v1::BatchResult::default(),
-        Err(status) => {
-            v1::BatchResult { code: status.code().into(), message: status.message().to_owned() }
-        }
-    });
-    let results = results.collect().await;
+    let results = stream::iter(calls)
+        .buffered(AT_ONCE)
+        .map(|answer| match answer {
+            Ok(_) => v1::BatchResult::default(),
+            Err(status) => {
+                v1::BatchResult { code: status.code().into(), message: status.message().to_owned() }
+            }
+        })
+        .collect()
+        .await;
     Ok(Response::new(v1::BatchResponse { results }))
 }

@@ -97,8 +97,11 @@ async fn ask_others(
 ) -> HashMap<String, v1::Channel> {
     let timeout = OTHER_NODES_TIMEOUT + ORIGIN_TIMEOUT * u32::from(page.read_origins);
     let ownership = directory.ownership();
-    let others = ownership.signers().unwrap_or_default().into_iter();
-    let others = others.filter(|node| *node != ownership.this());
+    let others = ownership
+        .signers()
+        .unwrap_or_default()
+        .into_iter()
+        .filter(|node| *node != ownership.this());
     let lines = others.filter_map(|node| ownership.transport(node));
     let asking = lines.map(|line| {
         let request = forwarded_for(caller, page.clone());
@@ -107,8 +110,7 @@ async fn ask_others(
             client.list_channels(request).await
         })
     });
-    let answers = join_all(asking).await.into_iter();
-    let answers = answers.filter_map(|answer| answer.ok()?.ok());
+    let answers = join_all(asking).await.into_iter().filter_map(|answer| answer.ok()?.ok());
     let channels = answers.flat_map(|answer| answer.into_inner().channels);
     let owned = channels.filter(|channel| channel.audience.is_some());
     owned.map(|channel| (channel.name.clone(), channel)).collect()

@@ -185,8 +185,12 @@ impl ChannelService for ChannelApi {
         request: Request<v1::UpdateChannelRequest>,
     ) -> Result<Response<v1::Channel>, Status> {
         retry_without_owner(request, |request| async move {
-            let wanted = request.get_ref().channel.clone().map(Box::new);
-            let wanted = wanted.ok_or_else(|| invalid("channel", "is missing"))?;
+            let wanted = request
+                .get_ref()
+                .channel
+                .clone()
+                .map(Box::new)
+                .ok_or_else(|| invalid("channel", "is missing"))?;
             let id = channel_id("channel.name", &wanted.name)?;
             let caller = Caller::of(&request)?.clone();
             if let Some((owner, request)) = elsewhere(&self.directory, &id, &request).await? {
@@ -268,8 +272,9 @@ impl ChannelService for ChannelApi {
         let given = given_policy("policy", request.policy.as_ref())?;
         let wanted = mask.apply(&channel.record.borrow().policy, &given);
         let policy = check_policy(&wanted)?;
-        let turn = Arc::clone(&self.predictions).try_acquire_owned();
-        let turn = turn.map_err(|_taken| HandleError::Busy)?;
+        let turn = Arc::clone(&self.predictions)
+            .try_acquire_owned()
+            .map_err(|_taken| HandleError::Busy)?;
         Ok(Response::new(predict(turn, &channel, policy).await?))
     }
 
@@ -281,8 +286,11 @@ impl ChannelService for ChannelApi {
         reaching(&request, &id)?;
         let ttl = check_ttl(request.get_ref().ttl)?;
         let relay = check_role(request.get_ref().role)?;
-        let channel = self.directory.find_anywhere(&id).await?;
-        let channel = channel.ok_or_else(|| ChannelError::NotFound(id.to_string()))?;
+        let channel = self
+            .directory
+            .find_anywhere(&id)
+            .await?
+            .ok_or_else(|| ChannelError::NotFound(id.to_string()))?;
         // A viewer is about to come, and should find statements.
         channel.demand.note(User::Viewer);
         let claims = Claims::new(channel.id.as_str(), crate::access::time(), ttl);

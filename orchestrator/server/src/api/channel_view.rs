@@ -38,8 +38,7 @@ pub(super) fn describe(channel: &Channel, view: &ChannelView) -> v1::Channel {
         OriginState::Ended => v1::OriginState::Ended,
     };
     let suspects = view.suspects.iter().map(topology_view::suspect_out);
-    let exceeded = view.exceeded_budgets.iter();
-    let exceeded = exceeded.map(topology_view::exceeded_budget_out);
+    let exceeded = view.exceeded_budgets.iter().map(topology_view::exceeded_budget_out);
     v1::Channel {
         name: format!("channels/{}", record.id),
         origin_uri: record.origin_uri.clone(),

@@ -101,8 +101,7 @@ impl ClusterService for ClusterApi {
         let caller = Caller::of(&request)?.clone();
         let address = request.into_inner().cluster_address;
         check_address(&address)?;
-        let node = self.cluster.add_node(&address).await;
-        let node = node.map_err(ClusterError)?;
+        let node = self.cluster.add_node(&address).await.map_err(ClusterError)?;
         self.record(
             &caller,
             ("node.added", &format!("added {address} as node")),
@@ -136,8 +135,10 @@ impl ClusterService for ClusterApi {
         let group = group_id(&request.get_ref().name)?;
         let to = node_id("node", &request.get_ref().node)?;
         let statuses = self.cluster.statuses();
-        let status = statuses.iter().find(|status| status.group == group);
-        let status = status.ok_or(ClusterError(ChangeError::UnknownGroup(group)))?;
+        let status = statuses
+            .iter()
+            .find(|status| status.group == group)
+            .ok_or(ClusterError(ChangeError::UnknownGroup(group)))?;
         let (_, state) = self.cluster.meta().state();
         if !state.nodes().contains_key(&NodeId(to)) {
             return Err(ClusterError(ChangeError::UnknownNode(to)).into());
@@ -153,8 +154,7 @@ impl ClusterService for ClusterApi {
             let mut client = ClusterServiceClient::new(transport);
             return answer(client.transfer_shard(request).await);
         }
-        let moved = self.cluster.transfer(group, to).await;
-        let moved = moved.map_err(ClusterError)?;
+        let moved = self.cluster.transfer(group, to).await.map_err(ClusterError)?;
         self.record(
             &caller,
             ("shard.moved", &format!("moved shards/{group} to node")),
@@ -235,8 +235,7 @@ impl ClusterService for ClusterApi {
         let mut channels = count(restored.here);
         if asked_by_caller {
             for node in restored.elsewhere {
-                let transport = self.cluster.transport(node.0);
-                let transport = transport.ok_or(HandleError::NoOwner)?;
+                let transport = self.cluster.transport(node.0).ok_or(HandleError::NoOwner)?;
                 let message = v1::RestoreRequest { sealed: sealed.clone() };
                 let request = forwarded_for(&caller, message);
                 let answered = answer(ClusterServiceClient::new(transport).restore(request).await);

@@ -81,9 +81,11 @@ impl ClusterView {
             |nodes: &mut dyn Iterator<Item = &RaftNodeId>| nodes.map(|it| node_name(*it)).collect();
         let learners = status.members.keys().filter(|it| !status.voters.contains(it));
         // This node's replica of the shard may be behind the directory.
-        let channels = self.state.channels().values();
-        let channels =
-            channels.filter(|it| it.shard.0 == status.group.0 && it.phase == ChannelPhase::Active);
+        let channels = self
+            .state
+            .channels()
+            .values()
+            .filter(|it| it.shard.0 == status.group.0 && it.phase == ChannelPhase::Active);
         v1::Shard {
             name: shard_name(status.group.0),
             leader: status.leader.map(node_name).unwrap_or_default(),

@@ -58,8 +58,7 @@ pub(super) async fn elsewhere<T: Clone + Sync>(
     if owner == this {
         return Ok(None);
     }
-    let transport = ownership.transport(owner);
-    let transport = transport.ok_or(HandleError::NoOwner)?;
+    let transport = ownership.transport(owner).ok_or(HandleError::NoOwner)?;
     let request = forwarded_for(&caller, request.get_ref().clone());
     Ok(Some((transport, request)))
 }

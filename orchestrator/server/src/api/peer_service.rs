@@ -67,8 +67,8 @@ impl PeerApi {
             attached: None,
         };
         let intervals = tokio::time::interval_at(Instant::now() + KEEPALIVE, KEEPALIVE);
-        let outgoing = tokio_stream::StreamExt::timeout_repeating(outgoing, intervals);
-        let outgoing = outgoing.map(|next| next.unwrap_or_else(|_silent| Ok(Default::default())));
+        let outgoing = tokio_stream::StreamExt::timeout_repeating(outgoing, intervals)
+            .map(|next| next.unwrap_or_else(|_silent| Ok(Default::default())));
         Ok((admission, message, outgoing.boxed()))
     }
 }

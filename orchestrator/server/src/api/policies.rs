@@ -257,8 +257,8 @@ mod tests {
         let message = espalier_proto::v1::Policy::default();
         // The message's `Debug` output contains the names of all its fields.
         let printed = format!("{message:?}");
-        let names = printed.split(['{', ',']).skip(1);
-        let names: Vec<_> = names.filter_map(|part| part.split(':').next()).collect();
+        let names: Vec<_> =
+            printed.split(['{', ',']).skip(1).filter_map(|part| part.split(':').next()).collect();
         assert_eq!(names.len(), 19, "{printed}");
         let mut new = PolicyDraft::default();
         for name in names {

@@ -18,8 +18,8 @@ pub(super) async fn predict(
     policy: Policy,
 ) -> Result<v1::PlanChannelResponse, Status> {
     let view = channel.actor()?.view().await?;
-    let absent = view.nodes.iter().filter(|node| !node.session);
-    let absent: BTreeSet<_> = absent.map(|node| node.peer).collect();
+    let absent: BTreeSet<_> =
+        view.nodes.iter().filter(|node| !node.session).map(|node| node.peer).collect();
     let records = channel.records().ok_or(HandleError::NoOwner)?;
     let current = Policy::validate(&channel.record.borrow().policy);
     let current = current.unwrap_or_else(|_| records.policy().clone());

@@ -10,8 +10,8 @@ const PUBLIC: [&str; 2] = ["espalier.v1", "espalier.wire.v1"];
 /// Returns a builder with the descriptions of the public services. Each version of the reflection
 /// service needs its own.
 pub(crate) fn public() -> Builder<'static> {
-    let described = FileDescriptorSet::decode(espalier_proto::FILE_DESCRIPTOR_SET);
-    let mut described = described.unwrap_or_default();
+    let mut described =
+        FileDescriptorSet::decode(espalier_proto::FILE_DESCRIPTOR_SET).unwrap_or_default();
     let public = |package: &str| PUBLIC.contains(&package) || package.starts_with("google.");
     described.file.retain(|file| public(file.package()));
     Builder::configure()

@@ -114,8 +114,11 @@ impl ReportService for ReportApi {
         let wanted = request.get_ref();
         let (records, id) = self.readable(&request, &wanted.channel)?;
         let span = check_span(wanted.start_time, wanted.end_time)?;
-        let channel = self.directory.find_anywhere(&id).await?;
-        let channel = channel.ok_or_else(|| ChannelError::NotFound(id.to_string()))?;
+        let channel = self
+            .directory
+            .find_anywhere(&id)
+            .await?
+            .ok_or_else(|| ChannelError::NotFound(id.to_string()))?;
         // Simulated viewers send nothing from which the planner could learn their uploads.
         let policy = check_policy(&PolicyDraft {
             learn_upload: Some(false),

@@ -161,8 +161,11 @@ pub(crate) async fn keep_state(
 fn track_infos(master: &MasterHeader, status: &SignerStatus) -> Vec<TrackInfo> {
     let defaults = default_tracks(master);
     let info = |track: &Track| {
-        let measured = status.tracks.iter().find(|known| known.index == track.index);
-        let measured = measured.map_or(0, |known| known.rate_bps);
+        let measured = status
+            .tracks
+            .iter()
+            .find(|known| known.index == track.index)
+            .map_or(0, |known| known.rate_bps);
         Some(TrackInfo {
             index: TrackIndex(track.index.0),
             name: track.name.parse().ok()?,

@@ -29,8 +29,8 @@ pub(super) fn read(mut section: Section<'_>) -> LocalityConfig {
     let systems = database(&mut section, "asn_database");
     let own = region(&mut section);
     let proxies = section.texts("proxies");
-    let proxies = proxies.iter().filter_map(|(key, text)| section.parse(key, text, SUBNET));
-    let proxies = proxies.collect();
+    let proxies =
+        proxies.iter().filter_map(|(key, text)| section.parse(key, text, SUBNET)).collect();
     let rules: Vec<_> = section.sections("sites").into_iter().filter_map(site).collect();
     section.finish();
     LocalityConfig {

@@ -36,8 +36,10 @@ mod tests {
             NodeConfig::from_toml(&text, Path::new("/"))
         };
         assert_eq!(read("").unwrap().origins, None);
-        let rules = read("[origins]\nallow = [\"10.0.0.0/8\", \"*.example.org\"]\ndeny = [\"*\"]");
-        let rules = rules.unwrap().origins.unwrap();
+        let rules = read("[origins]\nallow = [\"10.0.0.0/8\", \"*.example.org\"]\ndeny = [\"*\"]")
+            .unwrap()
+            .origins
+            .unwrap();
         assert_eq!((rules.allow.len(), rules.deny.len()), (2, 1));
         let wrong = read("[origins]\nallow = [\"http://x\"]").unwrap_err().to_string();
         assert!(wrong.contains("origins.allow[0]"), "{wrong}");

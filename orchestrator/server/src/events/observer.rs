@@ -210,8 +210,7 @@ impl Observer {
 
     async fn report(&self, finding: Finding) {
         let channel = &self.channel;
-        let event = finding.event;
-        let event = event.map(|(kind, text)| Event::new(kind, &text).of_channel(channel));
+        let event = finding.event.map(|(kind, text)| Event::new(kind, &text).of_channel(channel));
         let change = finding.condition.to(finding.value, (channel, self.incarnation));
         if let Err(error) = self.registry.record_change(event, change).await {
             tracing::debug!(%channel, %error, "an event is not stored yet");

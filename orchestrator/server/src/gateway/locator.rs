@@ -46,9 +46,12 @@ impl Locator {
         }
         // Each proxy appends the address that called it. Only what trusted proxies appended can be
         // used, because a client may have written the entries before that.
-        let hops = forwarded.iter().rev().flat_map(|line| line.rsplit(','));
-        let hops = hops.map(|hop| hop.trim().parse::<IpAddr>().ok());
-        let mut hops = hops.map(|hop| hop.map(|address| address.to_canonical()));
+        let mut hops = forwarded
+            .iter()
+            .rev()
+            .flat_map(|line| line.rsplit(','))
+            .map(|hop| hop.trim().parse::<IpAddr>().ok())
+            .map(|hop| hop.map(|address| address.to_canonical()));
         hops.find(|hop| !hop.is_some_and(|address| self.is_proxy(address)))?
     }
 
@@ -62,8 +65,8 @@ impl Locator {
         let Some(client) = client.map(|address| address.to_canonical()) else {
             return Locality::default();
         };
-        let rules = [SiteTable::new(sites).find(client).copied(), self.own(client)];
-        let rules = rules.into_iter().flatten();
+        let rules =
+            [SiteTable::new(sites).find(client).copied(), self.own(client)].into_iter().flatten();
         let region = rules.clone().map(|rule| rule.region).find(|it| *it != 0);
         Locality {
             lan: self.lan(client),

@@ -78,8 +78,10 @@ impl GatewayLinkService for LinkService {
         let Some(wire::to_owner::Kind::Open(open)) = first else {
             return Err(Status::invalid_argument("the first message must be LinkOpen"));
         };
-        let local = self.directory.local_shard(ShardId(open.shard));
-        let local = local.ok_or_else(|| Status::not_found("there is no such shard"))?;
+        let local = self
+            .directory
+            .local_shard(ShardId(open.shard))
+            .ok_or_else(|| Status::not_found("there is no such shard"))?;
         let messages =
             incoming.take_while(|message| std::future::ready(message.is_ok())).filter_map(
                 |message| std::future::ready(message.ok().and_then(link_wire::to_owner_in)),

@@ -96,10 +96,10 @@ impl Session {
         match kind {
             Kind::Open(_) => return Err(SessionError::OutOfOrder("Open was already sent")),
             Kind::Acknowledge(acknowledge) => {
-                let generation = acknowledge.generation.map(convert::generation);
-                let generation = generation.ok_or_else(|| {
-                    SessionError::Invalid(Faults::one("acknowledge.generation", "is missing"))
-                })?;
+                let generation =
+                    acknowledge.generation.map(convert::generation).ok_or_else(|| {
+                        SessionError::Invalid(Faults::one("acknowledge.generation", "is missing"))
+                    })?;
                 self.attachment.update(PeerUpdate::Acknowledged(generation))?;
                 self.place_by_round_trip(&generation)?;
             }

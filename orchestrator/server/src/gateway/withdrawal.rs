@@ -41,8 +41,7 @@ impl Admission {
             };
             while !refuses(&record.borrow_and_update()) {
                 let experiment = record.borrow().experiment;
-                let period = experiment.and_then(|it| it.next_period(now()));
-                let period = period.map(|at| {
+                let period = experiment.and_then(|it| it.next_period(now())).map(|at| {
                     Box::pin(tokio::time::sleep(Duration::from_millis(at.abs_diff(now()))))
                 });
                 tokio::select! {

@@ -160,8 +160,10 @@ impl Listening {
         });
         let admin = OptionFuture::from(admin).await.transpose()?;
         let admin_address = admin.as_ref().and_then(|admin| admin.local_addr().ok());
-        let stun = OptionFuture::from(config.stun.as_ref().map(StunPorts::bind)).await;
-        let stun = stun.transpose().map_err(refused)?;
+        let stun = OptionFuture::from(config.stun.as_ref().map(StunPorts::bind))
+            .await
+            .transpose()
+            .map_err(refused)?;
 
         let (readiness, waiting) = (Readiness::new(), Waiting::default());
         let certificates = public_certificates(config, stopping)?;
@@ -390,7 +392,6 @@ fn own_api_tokens(config: &NodeConfig, key: &ClusterKey) -> Vec<ApiToken> {
         expires: None,
     };
     let first = token("admin", key.admin_token_sha256, TokenOrigin::First);
-    let of_file = config.api_tokens.iter();
-    let of_file = of_file.map(|it| token(&it.name, it.sha256, TokenOrigin::File));
+    let of_file = config.api_tokens.iter().map(|it| token(&it.name, it.sha256, TokenOrigin::File));
     std::iter::once(first).chain(of_file).collect()
 }

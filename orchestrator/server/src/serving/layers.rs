@@ -70,8 +70,12 @@ impl Limiter {
     fn identify(&self, request: &mut Request) -> Option<IpAddr> {
         let connection = request.extensions().get::<ConnectionInfo>();
         let connection = connection.map(ConnectionInfo::address);
-        let forwarded = request.headers().get_all(FORWARDED).iter();
-        let forwarded: Vec<_> = forwarded.filter_map(|line| line.to_str().ok()).collect();
+        let forwarded: Vec<_> = request
+            .headers()
+            .get_all(FORWARDED)
+            .iter()
+            .filter_map(|line| line.to_str().ok())
+            .collect();
         let client = self.locator.client(connection, &forwarded);
         request.extensions_mut().insert(ClientAddress(client));
         // If a proxy does not name its clients, they share the limit of the proxy's address.
@@ -106,8 +110,8 @@ pub(crate) async fn limit_calls(
     mut request: Request,
     next: Next,
 ) -> Response {
-    let client = limiter.identify(&mut request);
-    let client = client.filter(|_| !(limiter.has_api_token)(request.headers()));
+    let client =
+        limiter.identify(&mut request).filter(|_| !(limiter.has_api_token)(request.headers()));
     if let Err(refused) = limiter.check_rate(client) {
         return refused.into_http();
     }

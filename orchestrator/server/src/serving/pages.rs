@@ -189,8 +189,11 @@ mod tests {
         for (pages, prefix) in [(&DASHBOARD, "/"), (&PLAYER, "/player/")] {
             let (_, page) = pages.files.iter().find(|(path, _)| *path == "index.html").unwrap();
             let page = String::from_utf8(plain(page).unwrap()).unwrap();
-            let loaded = page.split('"').filter_map(|it| it.strip_prefix(prefix));
-            let loaded: Vec<&str> = loaded.filter(|it| it.starts_with("assets/")).collect();
+            let loaded: Vec<&str> = page
+                .split('"')
+                .filter_map(|it| it.strip_prefix(prefix))
+                .filter(|it| it.starts_with("assets/"))
+                .collect();
             assert!(loaded.len() >= 2, "{page}");
             for path in loaded {
                 let response = pages.asset(path, &HeaderMap::new());

@@ -263,11 +263,12 @@ async fn only_pages_of_allowed_origins_get_cors_headers() {
         let answer = within(asked.send()).await.unwrap();
         let case = format!("{web_origins:?} {origin}");
         assert_eq!(answer.status(), StatusCode::OK, "{case}");
-        let given = answer.headers().get("access-control-allow-origin");
-        let given = given.map(|origin| origin.to_str().unwrap().to_owned());
+        let given = answer
+            .headers()
+            .get("access-control-allow-origin")
+            .map(|origin| origin.to_str().unwrap().to_owned());
         assert_eq!(given, admitted.then(|| origin.to_owned()), "{case}");
-        let headers = answer.headers()["access-control-allow-headers"].to_str();
-        let headers = headers.unwrap().to_owned();
+        let headers = answer.headers()["access-control-allow-headers"].to_str().unwrap().to_owned();
         for needed in ["authorization", "content-type", "grpc-timeout", "x-grpc-web"] {
             assert!(headers.contains(needed), "{headers}");
         }

@@ -19,8 +19,12 @@ async fn a_killed_owner_is_replaced_and_the_tree_is_the_same() {
     for member in &members {
         until(|| async {
             let name = "channels/news".to_owned();
-            let found = member.channels().get_channel(v1::GetChannelRequest { name }).await;
-            let found = found.ok()?.into_inner();
+            let found = member
+                .channels()
+                .get_channel(v1::GetChannelRequest { name })
+                .await
+                .ok()?
+                .into_inner();
             assert_eq!((&found.etag, &found.public_keys), (&made.etag, &made.public_keys));
             let list = v1::ListChannelsRequest::default();
             let list = member.channels().list_channels(list).await.ok()?;
@@ -102,8 +106,7 @@ async fn a_killed_owner_is_replaced_and_the_tree_is_the_same() {
     for member in &members {
         let name = "channels/news".to_owned();
         let request = v1::GetChannelRequest { name };
-        let found = member.channels().get_channel(request).await.unwrap();
-        let found = found.into_inner();
+        let found = member.channels().get_channel(request).await.unwrap().into_inner();
         assert_eq!(
             (found.etag, found.policy),
             (changed.etag.clone(), changed.policy.clone()),

@@ -88,8 +88,8 @@ async fn the_limits_of_a_customer_hold_for_channels_viewers_and_requests() {
     let node = TestNode::dev().await;
     let limited = v1::Customer { max_channels: Some(5), max_viewers: Some(2), ..named("sport") };
     let mut channels = node.channels_as(customer(&node, limited).await);
-    let requests = (0..50).map(|number| create_request(&format!("sport-{number}"), &no_origin()));
-    let requests = requests.collect();
+    let requests =
+        (0..50).map(|number| create_request(&format!("sport-{number}"), &no_origin())).collect();
     let batch = channels.batch_create_channels(v1::BatchCreateChannelsRequest { requests });
     let results = batch.await.unwrap().into_inner().results;
     let (created, refused): (Vec<_>, Vec<_>) =

@@ -88,8 +88,8 @@ async fn the_life_of_a_channel_is_a_numbered_stream_that_can_be_continued() {
 #[tokio::test]
 async fn a_dead_origin_and_an_exceeded_budget_are_events() {
     let node = TestNode::dev().await;
-    let stream = client(&node.transport, &node.token).watch_events(after(0)).await;
-    let mut stream = stream.unwrap().into_inner();
+    let mut stream =
+        client(&node.transport, &node.token).watch_events(after(0)).await.unwrap().into_inner();
     node.create("dead", &no_origin()).await;
     let mut request = create_request("news", &origin().await);
     request.channel.as_mut().unwrap().policy =
@@ -187,8 +187,11 @@ async fn a_node_without_a_majority_answers_nothing_that_may_be_out_of_date() {
     let (cluster, mut members) = ClusterDir::founded::<3>("").await;
     let request = create_request("news", &no_origin());
     members[0].channels().create_channel(request).await.unwrap();
-    let stream = client(&members[0].transport, &cluster.token).watch_events(after(0)).await;
-    let mut stream = stream.unwrap().into_inner();
+    let mut stream = client(&members[0].transport, &cluster.token)
+        .watch_events(after(0))
+        .await
+        .unwrap()
+        .into_inner();
     members.truncate(1);
     let ended = loop {
         if let Err(ended) = within(stream.message()).await {

@@ -166,8 +166,12 @@ async fn silent_streams_get_a_message_so_that_proxies_keep_them_open() {
         node.channels().watch_channels(v1::WatchChannelsRequest {}).await.unwrap().into_inner();
     let request =
         Request::new(v1::WatchStatementsRequest { channel: "news".to_owned(), parts: false });
-    let feed = node.signer_as(Bearer::new(&node.token)).watch_statements(request).await;
-    let mut feed = feed.unwrap().into_inner();
+    let mut feed = node
+        .signer_as(Bearer::new(&node.token))
+        .watch_statements(request)
+        .await
+        .unwrap()
+        .into_inner();
     let request = v1::WatchTopologyRequest {
         channel: "channels/news".to_owned(),
         peer: crate::support::hex(2),

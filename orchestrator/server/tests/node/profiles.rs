@@ -123,8 +123,7 @@ async fn a_predicted_policy_changes_nothing() {
     };
     let before = node.nodes("news").await;
     let two_roots = v1::Policy { target_roots: Some(2), ..v1::Policy::default() };
-    let planned = node.channels().plan_channel(plan(two_roots)).await;
-    let planned = planned.unwrap().into_inner();
+    let planned = node.channels().plan_channel(plan(two_roots)).await.unwrap().into_inner();
     let (now, then) = (planned.now.unwrap(), planned.then.unwrap());
     assert_eq!((now.peers, now.roots), (3, 1));
     assert_eq!((then.peers, then.roots), (3, 2), "{planned:?}");
@@ -161,8 +160,7 @@ async fn a_peer_with_a_short_round_trip_gets_the_nodes_location() {
     node.create("news", &origin().await).await;
     node.tracks("news").await;
     let token = node.viewer_token("news").await;
-    let far = FakePeer::join(&node, &token, open("news", 1));
-    let mut far = far.await.unwrap();
+    let mut far = FakePeer::join(&node, &token, open("news", 1)).await.unwrap();
     let generation = loop {
         if let Kind::Assignment(assignment) = far.receive().await.unwrap() {
             break assignment.generation;
@@ -175,8 +173,7 @@ async fn a_peer_with_a_short_round_trip_gets_the_nodes_location() {
     let mut near = Vec::new();
     let locality = loop {
         let id = 2 + near.len() as u64;
-        let peer = FakePeer::join(&node, &token, open("news", id));
-        let mut peer = peer.await.unwrap();
+        let mut peer = FakePeer::join(&node, &token, open("news", id)).await.unwrap();
         peer.assigned(|_| true).await;
         peer.send(FromPeer::Profile(profile(v1::NatClass::Open))).await;
         near.push(peer);

@@ -156,10 +156,12 @@ async fn every_method_accepts_only_authorized_callers() {
         let methods = service.method.iter();
         methods.map(|method| (service.name().to_owned(), method.name().to_owned()))
     });
-    let table = METHODS.iter().flat_map(|(service, methods)| {
-        methods.iter().map(|(method, need)| ((*service, *method), *need))
-    });
-    let table: BTreeMap<(&str, &str), &str> = table.collect();
+    let table: BTreeMap<(&str, &str), &str> = METHODS
+        .iter()
+        .flat_map(|(service, methods)| {
+            methods.iter().map(|(method, need)| ((*service, *method), *need))
+        })
+        .collect();
     let listed =
         table.keys().map(|(service, method)| ((*service).to_owned(), (*method).to_owned()));
     assert_eq!(listed.collect::<BTreeSet<_>>(), methods.collect(), "the table lacks a method");
@@ -227,8 +229,12 @@ async fn a_token_is_for_its_channels_and_gives_no_more_than_it_has() {
     assert_refused(&more, Code::PermissionDenied, "TOKEN_SCOPE");
     let wider = own.create_api_token(create("a", "channels:read", "*")).await.unwrap_err();
     assert_refused(&wider, Code::PermissionDenied, "TOKEN_SCOPE");
-    let less = own.create_api_token(create("a", "channels:read", "sport-1")).await.unwrap();
-    let less = less.into_inner().token;
+    let less = own
+        .create_api_token(create("a", "channels:read", "sport-1"))
+        .await
+        .unwrap()
+        .into_inner()
+        .token;
     let taken = own.create_api_token(create("a", "channels:read", "sport-1")).await.unwrap_err();
     assert_refused(&taken, Code::AlreadyExists, "API_TOKEN_EXISTS");
     for (field, request) in [
@@ -264,12 +270,16 @@ async fn a_token_is_for_its_channels_and_gives_no_more_than_it_has() {
         list.is_err().then_some(())
     })
     .await;
-    let left = node
+    let left: Vec<_> = node
         .access_as(Bearer::new(&second))
         .list_api_tokens(v1::ListApiTokensRequest {})
         .await
-        .unwrap();
-    let left: Vec<_> = left.into_inner().api_tokens.into_iter().map(|it| it.name).collect();
+        .unwrap()
+        .into_inner()
+        .api_tokens
+        .into_iter()
+        .map(|it| it.name)
+        .collect();
     assert_eq!(left, ["second", "sport"]);
     node.node.shutdown().await;
 }
@@ -397,8 +407,8 @@ async fn only_a_relay_token_makes_a_relay() {
     let _real = FakePeer::join(&node, &real, relay(2)).await.unwrap();
     let roles = until(|| async {
         let census = node.get("news").await.census?;
-        let roles = census.roles.into_iter().map(|count| (count.value, count.peers));
-        let roles: BTreeMap<String, u32> = roles.collect();
+        let roles: BTreeMap<String, u32> =
+            census.roles.into_iter().map(|count| (count.value, count.peers)).collect();
         (roles.values().sum::<u32>() == 2).then_some(roles)
     })
     .await;
@@ -418,8 +428,8 @@ async fn immutable_fields_are_reported_and_the_rollout_stays_off() {
         node.channels().update_channel(request).await
     };
     let before = node.get("news").await.origin_uri;
-    let moved = update(|channel| channel.origin_uri = no_origin()).await;
-    let moved = moved.unwrap().into_inner().origin_uri;
+    let moved =
+        update(|channel| channel.origin_uri = no_origin()).await.unwrap().into_inner().origin_uri;
     assert_ne!(moved, before);
     assert_eq!(moved, node.get("news").await.origin_uri);
     let signer = update(|channel| channel.signer_uri = nowhere()).await;
@@ -466,8 +476,7 @@ async fn a_revoked_api_token_ends_its_open_streams() {
     let mut watcher = node.channels_as(Bearer::new(&token));
     let request = v1::WatchChannelRequest { name: "channels/news".to_owned() };
     let mut channel = watcher.watch_channel(request).await.unwrap().into_inner();
-    let names = watcher.watch_channels(v1::WatchChannelsRequest {}).await;
-    let mut names = names.unwrap().into_inner();
+    let mut names = watcher.watch_channels(v1::WatchChannelsRequest {}).await.unwrap().into_inner();
     assert!(within(channel.message()).await.unwrap().is_some());
     assert!(within(names.message()).await.unwrap().is_some());
     let revoke = v1::RevokeApiTokenRequest { name: "watcher".to_owned(), customer: String::new() };
@@ -509,8 +518,14 @@ async fn a_backup_is_refused_by_a_cluster_that_is_in_use() {
     node.create("news", &nowhere()).await;
     let mut clusters =
         ClusterServiceClient::with_interceptor(node.transport.clone(), Bearer::new(&node.token));
-    let parts = clusters.backup(v1::BackupRequest {}).await.unwrap();
-    let parts: Vec<v1::BackupPart> = parts.into_inner().try_collect().await.unwrap();
+    let parts: Vec<v1::BackupPart> = clusters
+        .backup(v1::BackupRequest {})
+        .await
+        .unwrap()
+        .into_inner()
+        .try_collect()
+        .await
+        .unwrap();
     assert!(parts.len() > 1);
     for part in parts {
         let restore = v1::RestoreRequest { sealed: part.sealed };

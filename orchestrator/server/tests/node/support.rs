@@ -338,8 +338,8 @@ impl FakePeer {
     /// Reads messages until one of this peer's signals comes back undelivered.
     pub(crate) async fn signal_refused(&mut self) {
         loop {
-            let message = within(self.incoming.message()).await.unwrap();
-            let message = message.expect("the stream has ended");
+            let message =
+                within(self.incoming.message()).await.unwrap().expect("the stream has ended");
             if let Some(v1::node_message::Kind::Signal(signal)) = message.kind
                 && matches!(signal.kind, Some(v1::signal::Kind::Refused(_)))
             {

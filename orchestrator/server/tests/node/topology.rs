@@ -125,8 +125,7 @@ async fn a_watcher_may_ask_for_changes_only_or_for_one_peer() {
     let changes = v1::WatchTopologyRequest { changes: true, ..request.clone() };
     let one = v1::WatchTopologyRequest { peer: hex(1), ..request.clone() };
     let mut topology = pair.node.topology();
-    let changes = topology.watch_topology(changes).await.unwrap();
-    let mut changes = changes.into_inner();
+    let mut changes = topology.watch_topology(changes).await.unwrap().into_inner();
     let first = within(changes.message()).await.unwrap().unwrap();
     assert_eq!((first.nodes.len(), first.partial), (2, false));
 
@@ -178,14 +177,12 @@ async fn the_audience_is_counted_and_remembered() {
     .await;
     let joins = census.join_ms.unwrap();
     assert_eq!((joins.lower, joins.upper), (400, 900));
-    let clients = census.clients.iter();
-    let clients: Vec<_> = clients.map(|it| (&it.value[..], it.peers)).collect();
+    let clients: Vec<_> = census.clients.iter().map(|it| (&it.value[..], it.peers)).collect();
     assert_eq!(clients, [("native", 1), ("firefox", 1)]);
 
     let history = until(|| async {
         let request = v1::GetHistoryRequest { name: "channels/news".to_owned() };
-        let history = pair.node.channels().get_history(request).await.unwrap();
-        let history = history.into_inner();
+        let history = pair.node.channels().get_history(request).await.unwrap().into_inner();
         let formed = history.samples.last().is_some_and(|it| it.roots == 1 && it.peers == 2);
         formed.then_some(history)
     })

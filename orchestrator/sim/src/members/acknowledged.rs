@@ -107,8 +107,10 @@ impl Acknowledged {
         shards: &[ShardState],
     ) {
         let now = self.promises();
-        let still = before.channels.iter();
-        let still = still.filter(|(channel, made)| now.channels.get(*channel) == Some(*made));
+        let still = before
+            .channels
+            .iter()
+            .filter(|(channel, made)| now.channels.get(*channel) == Some(*made));
         for (channel, incarnation) in still {
             let record = meta.channels().get(channel);
             let listed = record.is_some_and(|record| record.incarnation == *incarnation);
@@ -120,8 +122,8 @@ impl Acknowledged {
                 self.audit.violated("acknowledged channels are there", detail);
             }
         }
-        let still = before.phases.iter();
-        let still = still.filter(|(id, promise)| now.phases.get(*id) == Some(*promise));
+        let still =
+            before.phases.iter().filter(|(id, promise)| now.phases.get(*id) == Some(*promise));
         for (id, (phase, _)) in still {
             let record = meta.nodes().get(&NodeId(*id));
             let seen = record.map(|record| record.phase);

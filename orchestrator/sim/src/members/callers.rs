@@ -93,7 +93,6 @@ async fn delete(site: &Arc<Site>, rng: &mut SimRng, channel: &ChannelId) -> bool
 /// Returns a node that believes it leads the channel's shard, or else any node.
 fn owner(site: &Site, rng: &mut SimRng, channel: &ChannelId) -> Option<Arc<Node>> {
     let nodes = site.nodes();
-    let owners = nodes.iter().filter(|node| node.owns(channel));
-    let owners: Vec<_> = owners.cloned().collect();
+    let owners: Vec<_> = nodes.iter().filter(|node| node.owns(channel)).cloned().collect();
     rng.pick(&owners).or(rng.pick(&nodes)).cloned()
 }

@@ -47,8 +47,8 @@ impl Node {
                 ChannelStep::Meta(op) => self.change(vec![op]).await?,
                 ChannelStep::Shard(shard, op) => {
                     let (_, group) = self.numbered(shard).ok_or(MetaError::Unknown)?;
-                    let term = group.current_leadership().leading_term();
-                    let term = term.ok_or(MetaError::Unavailable)?;
+                    let term =
+                        group.current_leadership().leading_term().ok_or(MetaError::Unavailable)?;
                     propose(group, &self.network.site.audit, term, vec![op]).await?;
                 }
             }

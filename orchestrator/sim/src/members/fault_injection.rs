@@ -172,8 +172,8 @@ impl Site {
     }
 
     fn remove(self: &Arc<Self>, machine: MachineId) {
-        let leaving = self.occupied().into_iter();
-        let leaving = leaving.filter(|(_, work)| *work == Work::Removing).count();
+        let leaving =
+            self.occupied().into_iter().filter(|(_, work)| *work == Work::Removing).count();
         let few = self.wanted().len() - leaving <= FEWEST;
         let Some(id) = self.member(machine).filter(|_| !few) else {
             return;

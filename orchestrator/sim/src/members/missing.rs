@@ -46,11 +46,14 @@ impl Site {
     pub(super) fn may_miss(&self, id: MachineId) -> bool {
         let nodes = self.nodes();
         let state = self.newest();
-        let staying = state.nodes().values().filter(|record| match record.phase {
-            NodePhase::Active | NodePhase::Draining => true,
-            NodePhase::Joining | NodePhase::Leaving => false,
-        });
-        let staying = staying.count();
+        let staying = state
+            .nodes()
+            .values()
+            .filter(|record| match record.phase {
+                NodePhase::Active | NodePhase::Draining => true,
+                NodePhase::Joining | NodePhase::Leaving => false,
+            })
+            .count();
         let node = self.identity(id).map(|known| NodeId(known.node));
         let record = node.and_then(|node| state.nodes().get(&node));
         if record.is_none_or(|record| record.phase == NodePhase::Joining) {

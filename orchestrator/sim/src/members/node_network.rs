@@ -196,8 +196,8 @@ impl ClusterNetwork for NodeNetwork {
             Arrival::Refused => return Err(Unopened::Refused),
             Arrival::Lost => None,
         };
-        let there = there.filter(|there| there.id == node && self.reaches(there));
-        let there = there.ok_or(Unopened::Other)?;
+        let there =
+            there.filter(|there| there.id == node && self.reaches(there)).ok_or(Unopened::Other)?;
         if site.bug != Some(Bug::UnheardMove) {
             lock(&there.network.book).learn(me, self.address.clone());
         }

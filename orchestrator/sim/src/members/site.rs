@@ -129,8 +129,8 @@ impl Site {
         let had = self.change(id, |machine| {
             machine.disk.empty();
             machine.emptied += 1;
-            let had = machine.identity.take().filter(|known| known.has_data);
-            let had = had.map(|known| known.node);
+            let had =
+                machine.identity.take().filter(|known| known.has_data).map(|known| known.node);
             machine.lost = had.or(machine.lost);
             had
         });
@@ -152,8 +152,10 @@ impl Site {
             *given += 1;
             *given
         };
-        let free = (1..given).map(|number| format!("a{number}"));
-        let free: Vec<String> = free.filter(|address| !taken.contains(address)).collect();
+        let free: Vec<String> = (1..given)
+            .map(|number| format!("a{number}"))
+            .filter(|address| !taken.contains(address))
+            .collect();
         let again = self.rng(|rng| rng.chance(400).then(|| rng.pick(&free).cloned()));
         let address = again.flatten().unwrap_or_else(|| format!("a{given}"));
         self.audit.note(id << 24, || format!("machine {id} is at {address} now"));

@@ -207,8 +207,10 @@ impl Gateway {
             self.sessions.poll_reports_due(),
             self.sessions.poll_signals_due(),
             self.sessions.poll_stream_due(),
-        ];
-        let due = due.into_iter().flatten().min()?;
+        ]
+        .into_iter()
+        .flatten()
+        .min()?;
         Some(self.me.clock.when(due))
     }
 

@@ -83,12 +83,13 @@ impl Owner {
         let Some(running) = &mut self.running else {
             return;
         };
-        let actors = running.actors.iter();
-        let actors = actors.map(|(id, actor)| (id, actor.incarnation));
+        let actors = running.actors.iter().map(|(id, actor)| (id, actor.incarnation));
         let (ended, active) = self.me.group.read(|_, replica| {
-            let active = replica.state.active_channels();
-            let active = active.map(|(id, channel)| (id.clone(), channel.settings.incarnation));
-            let active: Vec<_> = active.collect();
+            let active: Vec<_> = replica
+                .state
+                .active_channels()
+                .map(|(id, channel)| (id.clone(), channel.settings.incarnation))
+                .collect();
             (replica.state.ended_channels(actors), active)
         });
         for id in ended {

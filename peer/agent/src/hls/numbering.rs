@@ -76,13 +76,16 @@ impl Numbering {
             let ObjectKey { track, epoch, kind, sequence, part } = it.key;
             (epoch, sequence, kind, part, track)
         });
-        let media = objects.iter().filter(|it| it.key.kind != ObjectKind::Init);
-        let media: Vec<&Descriptor> = media.copied().collect();
+        let media: Vec<&Descriptor> =
+            objects.iter().filter(|it| it.key.kind != ObjectKind::Init).copied().collect();
         let mut all = self.lock();
         let is_new = all.get(&track).is_none_or(|known| known.runs.is_empty());
         let models = if is_new { others() } else { Vec::new() };
-        let models = models.iter().filter_map(|other| all.get(other));
-        let models: Vec<Run> = models.flat_map(|other| other.runs.clone()).collect();
+        let models: Vec<Run> = models
+            .iter()
+            .filter_map(|other| all.get(other))
+            .flat_map(|other| other.runs.clone())
+            .collect();
         let numbers = all.entry(track).or_default();
         learn(&mut numbers.runs, &models, &media);
         let numbers = numbers.clone();
@@ -242,14 +245,15 @@ impl<'a> Numbered<'a> {
             for (tag, value) in
                 [("#EXT-X-TARGETDURATION:", ""), ("#EXT-X-PART-INF:", "PART-TARGET=")]
             {
-                let lines = view.headers().flat_map(|header| &header.lines);
-                let lines = lines.filter(|line| line.starts_with(tag));
+                let lines = view
+                    .headers()
+                    .flat_map(|header| &header.lines)
+                    .filter(|line| line.starts_with(tag));
                 let longest = lines.max_by(|a, b| {
                     let value = |line: &str| seconds(&line[tag.len()..], value);
                     value(a).total_cmp(&value(b))
                 });
-                let own = self.header.lines.iter_mut();
-                let own = own.filter(|line| line.starts_with(tag));
+                let own = self.header.lines.iter_mut().filter(|line| line.starts_with(tag));
                 own.zip(longest).for_each(|(own, longest)| own.clone_from(longest));
             }
         }

@@ -154,8 +154,8 @@ async fn expected<'f>(served: &Served, track: &str, file: &'f str) -> Expected<'
     };
     let settled = || found().or_else(|| (!is_next(served, &key)).then_some(Expected::Unknown));
     let view = served.store.current(key.track.whole());
-    let patience = view.map(|view| view.target_duration() * BLOCKED);
-    let patience = patience.unwrap_or_default().min(served.part_wait);
+    let patience =
+        view.map(|view| view.target_duration() * BLOCKED).unwrap_or_default().min(served.part_wait);
     let found = wait_for(served, Instant::now() + patience, settled).await;
     found.unwrap_or(Expected::Late)
 }

@@ -85,8 +85,8 @@ impl Past {
             return false;
         };
         // The segment that is still being written counts too: it has a place in the peer's window.
-        let own = view.media().map(|it| (it.key.epoch, it.key.sequence));
-        let own = own.collect::<BTreeSet<_>>().len();
+        let own =
+            view.media().map(|it| (it.key.epoch, it.key.sequence)).collect::<BTreeSet<_>>().len();
         let window = usize::try_from(header.window_segments).unwrap_or(usize::MAX);
         if (1..=SHORT_WINDOW).contains(&header.window_segments) || (window > 0 && own >= window) {
             return false;
@@ -256,11 +256,9 @@ impl Listed {
     /// because players may still request them.
     fn keep(&mut self, earlier: &Self) {
         let oldest = self.first.saturating_sub(self.end - self.first);
-        let segments = earlier.objects.values();
-        let segments = segments.filter(|it| it.key.kind == ObjectKind::Segment);
+        let segments = earlier.objects.values().filter(|it| it.key.kind == ObjectKind::Segment);
         for segment in segments.filter(|it| (oldest..self.first).contains(&it.key.sequence)) {
-            let init = segment.init_key();
-            let init = init.and_then(|key| earlier.objects.get(&key));
+            let init = segment.init_key().and_then(|key| earlier.objects.get(&key));
             for object in init.into_iter().chain([segment]) {
                 let known = self.objects.entry(object.key);
                 known.or_insert_with(|| object.clone());
@@ -301,7 +299,6 @@ fn first_segment(view: &TrackView) -> Option<(ObjectKey, u64)> {
 fn named_inits(earlier: Option<&Listed>, view: &TrackView) -> BTreeMap<u64, u64> {
     let earlier = earlier.iter().flat_map(|it| it.objects.values());
     let own = view.objects.iter().filter_map(|it| it.descriptor());
-    let named = earlier.chain(own);
-    let named = named.filter_map(|it| Some((it.key.sequence, it.init_sequence?)));
+    let named = earlier.chain(own).filter_map(|it| Some((it.key.sequence, it.init_sequence?)));
     named.collect()
 }

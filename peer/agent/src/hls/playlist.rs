@@ -48,8 +48,7 @@ impl Playlist {
         let past = past.iter().flat_map(|past| past.beside(&view));
         // Segments that arrived whole before the peer changed to parts are listed too, if they are
         // still available or the player knows them. It then gets them from the CDN.
-        let before = before.iter().flat_map(|view| &view.objects);
-        let before = before.filter(|object| {
+        let before = before.iter().flat_map(|view| &view.objects).filter(|object| {
             let known = |it: &Descriptor| {
                 it.key.kind == ObjectKind::Init || served.numbering.has_sent(index, &it.key)
             };
@@ -60,8 +59,8 @@ impl Playlist {
         let is_current = |it: &Descriptor| it.key.epoch == epoch;
         let own = before
             .chain(&view.objects)
-            .filter(|object| !object.is_gone() || object.descriptor().is_some_and(is_current));
-        let own = own.filter_map(|object| object.descriptor());
+            .filter(|object| !object.is_gone() || object.descriptor().is_some_and(is_current))
+            .filter_map(|object| object.descriptor());
         let numbered = number(served, index, &view, past.chain(own).collect())?;
         let uri = |key: &ObjectKey, ext: &str| {
             format!("{folder}{}", numbered.at_origin(key).file_name(ext))
@@ -121,10 +120,15 @@ impl Playlist {
     pub(super) fn is_far_ahead(&self, msn: u64, part: Option<u32>) -> bool {
         let last = self.listed.last().map_or(0, |key| key.sequence);
         let mut newest_first = self.listed.iter().rev();
-        let complete = newest_first.find(|key| key.kind == ObjectKind::Segment);
-        let complete = complete.map_or(last, |key| key.sequence);
-        let known = self.listed.iter().filter(|key| key.sequence == msn);
-        let known = known.filter(|key| key.kind == ObjectKind::Part).count() as u64;
+        let complete = newest_first
+            .find(|key| key.kind == ObjectKind::Segment)
+            .map_or(last, |key| key.sequence);
+        let known = self
+            .listed
+            .iter()
+            .filter(|key| key.sequence == msn)
+            .filter(|key| key.kind == ObjectKind::Part)
+            .count() as u64;
         let is_part_far = || match (part, self.parts_ahead) {
             (Some(part), Some(ahead)) => u64::from(part) >= known + u64::from(ahead),
             (None, _) | (_, None) => false,

@@ -69,8 +69,7 @@ pub(super) async fn media(
     let Some(first) = present(&served, index, is_new, until).await else {
         return not_yet();
     };
-    let known_tag = headers.get(header::IF_NONE_MATCH);
-    let known_tag = known_tag.and_then(|value| value.to_str().ok());
+    let known_tag = headers.get(header::IF_NONE_MATCH).and_then(|value| value.to_str().ok());
     let directives = Directives::of(query.as_deref().unwrap_or_default());
     let playlist = match next(&served, index, first, (directives, known_tag)).await {
         Ok(playlist) => playlist,
@@ -86,8 +85,8 @@ pub(super) async fn media(
 
 /// Returns the tracks that the peer receives now and that a player can play together with this one.
 async fn received_with(served: &Served, index: TrackIndex) -> Vec<TrackName> {
-    let received = served.engine.snapshot().await;
-    let received = received.map(|snapshot| snapshot.tracks).unwrap_or_default();
+    let received =
+        served.engine.snapshot().await.map(|snapshot| snapshot.tracks).unwrap_or_default();
     let names = received.iter().filter_map(|track| {
         let name = track.track.as_str();
         whole_name(name).unwrap_or(name).parse().ok()
@@ -168,8 +167,7 @@ async fn next(
 
 /// Sends a playlist, compressed if the player accepts that.
 fn answer(headers: &HeaderMap, text: String) -> Response {
-    let accepted = headers.get(header::ACCEPT_ENCODING);
-    let accepted = accepted.and_then(|value| value.to_str().ok());
+    let accepted = headers.get(header::ACCEPT_ENCODING).and_then(|value| value.to_str().ok());
     let fields = [TYPE, REVALIDATE, (header::VARY, "accept-encoding")];
     if accepts_gzip(accepted) {
         let encoding = [(header::CONTENT_ENCODING, "gzip")];

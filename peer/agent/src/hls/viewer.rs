@@ -109,8 +109,12 @@ impl TimelinePosition {
     /// Finds a segment or a part among what is listed. Segments that the peer does not have count
     /// as long as its own are on average.
     pub(super) fn of(key: &ObjectKey, view: &TrackView) -> Option<Self> {
-        let played = view.objects.iter().filter_map(|object| object.descriptor());
-        let played: Vec<_> = played.filter(|it| it.key.is_played()).collect();
+        let played: Vec<_> = view
+            .objects
+            .iter()
+            .filter_map(|object| object.descriptor())
+            .filter(|it| it.key.is_played())
+            .collect();
         let first = played.first()?.key;
         let sum = |is_meant: &dyn Fn(&ObjectKey) -> bool| -> Duration {
             let meant = played.iter().filter(|it| is_meant(&it.key));

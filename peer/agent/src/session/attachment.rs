@@ -187,8 +187,9 @@ impl Session {
         message: Result<Option<v1::NodeMessage>, Status>,
         moving: &mut Option<Instant>,
     ) -> Result<(), Outcome> {
-        let message = message.map_err(|status| lost(status_text(&status), true))?;
-        let message = message.ok_or_else(|| lost("the node ended the stream".to_owned(), true))?;
+        let message = message
+            .map_err(|status| lost(status_text(&status), true))?
+            .ok_or_else(|| lost("the node ended the stream".to_owned(), true))?;
         let event = match message.kind {
             Some(node_message::Kind::Assignment(assignment)) => {
                 SessionEvent::Assigned(Box::new(assignment))

@@ -117,16 +117,15 @@ impl TrackContents {
     /// Returns how many segments are listed in all while some are from earlier epochs. The origin's
     /// window is small at first when it has been restarted.
     fn window_of_all(&self) -> usize {
-        let windows = self.headers.values();
-        let windows = windows.map(|header| window_of(header).unwrap_or(KEPT_BEYOND_WINDOW));
+        let windows =
+            self.headers.values().map(|header| window_of(header).unwrap_or(KEPT_BEYOND_WINDOW));
         windows.max().unwrap_or(KEPT_BEYOND_WINDOW)
     }
 
     pub(super) fn view(&self) -> Option<TrackView> {
         let listed = self.listed();
         let epoch = listed.first()?.0.epoch;
-        let header = self.headers.get(&epoch);
-        let header = header.or_else(|| self.headers.values().next_back())?;
+        let header = self.headers.get(&epoch).or_else(|| self.headers.values().next_back())?;
         let oldest = listed.last()?.0.epoch;
         let earlier = self.headers.range(oldest..epoch);
         let inits: BTreeSet<ObjectKey> =

@@ -105,8 +105,8 @@ impl Origin {
 
     /// Returns the indexes of the chunks that a peer has requested, of segments after `behind`.
     pub(crate) fn chunks_taken_by(&self, peer: &str, behind: u64) -> BTreeSet<usize> {
-        let asked = self.asked_by(peer).into_iter();
-        let asked = asked.filter(|(path, _)| sequence_in(path) > Some(behind));
+        let asked =
+            self.asked_by(peer).into_iter().filter(|(path, _)| sequence_in(path) > Some(behind));
         let chunks = |(first, last): (usize, usize)| first / CHUNK..=last / CHUNK;
         asked.flat_map(|(_, range)| chunks(range.unwrap_or((0, SEGMENT_LENGTH - 1)))).collect()
     }

@@ -104,8 +104,11 @@ impl RelayEngine {
         let renew = |(number, assigned): (usize, Assigned)| {
             let mut stripe = Stripe::new(assigned, now);
             let new = assigned.source.and_then(Source::peer);
-            let active = track.stripes[number % count].decision.active;
-            let active = active.and_then(Source::peer).filter(|_| assigned.make_before_break);
+            let active = track.stripes[number % count]
+                .decision
+                .active
+                .and_then(Source::peer)
+                .filter(|_| assigned.make_before_break);
             stripe.previous = active.filter(|peer| Some(*peer) != new);
             stripe.previous_root = root && new.is_some();
             if root {

@@ -139,8 +139,7 @@ impl RelayEngine {
             None => first.is_some_and(|first| part.sequence >= first.sequence),
         };
         let new: Vec<&Part> = playlist.parts.iter().filter(is_new).collect();
-        let begin = newest.map(|newest| newest.sequence);
-        let begin = begin.or(new.first().map(|part| part.sequence));
+        let begin = newest.map(|newest| newest.sequence).or(new.first().map(|part| part.sequence));
         for part in &new {
             let key = key(part);
             let init = self.follow_one(t, key, part.init.as_deref());

@@ -318,12 +318,11 @@ impl RelayEngine {
     /// playlist's order, and an object that is still being read delays the later ones.
     pub(super) fn play_unsigned(&mut self, t: usize) {
         let unsigned = self.tracks[t].unsigned.iter();
-        let unplayed =
-            unsigned.filter(|(_, u)| !u.published && (u.bypass.is_some() || u.mismatched));
-        let unplayed: Vec<(ObjectKey, bool, bool)> =
-            unplayed.map(|(key, u)| (*key, u.whole, u.mismatched)).collect();
-        let newest_whole = unplayed.iter().rfind(|(_, whole, _)| *whole);
-        let newest_whole = newest_whole.map(|(key, _, _)| *key);
+        let unplayed: Vec<(ObjectKey, bool, bool)> = unsigned
+            .filter(|(_, u)| !u.published && (u.bypass.is_some() || u.mismatched))
+            .map(|(key, u)| (*key, u.whole, u.mismatched))
+            .collect();
+        let newest_whole = unplayed.iter().rfind(|(_, whole, _)| *whole).map(|(key, _, _)| *key);
         let mut held_up = false;
         for (key, whole, listed) in unplayed {
             if whole && (listed || !held_up) {

@@ -231,8 +231,11 @@ impl RelayEngine {
         };
         for number in 0..self.tracks[t].stripes.len() {
             let subscribed = &self.tracks[t].stripes[number].subscribed;
-            let again = subscribed.iter().filter(|(_, subscribed)| which(subscribed));
-            let again: Vec<PeerId> = again.map(|(peer, _)| *peer).collect();
+            let again: Vec<PeerId> = subscribed
+                .iter()
+                .filter(|(_, subscribed)| which(subscribed))
+                .map(|(peer, _)| *peer)
+                .collect();
             for peer in again {
                 self.subscribe(t, index, number, peer);
             }

@@ -435,8 +435,8 @@ impl RelayEngine {
     /// request the object itself.
     fn disappoint(&mut self, object: ObjectKey) {
         let waits = |link: &Link| link.is_ready() && link.downstream.waits_for(object);
-        let waiting = self.links.iter().filter(|(_, link)| waits(link));
-        let waiting: Vec<PeerId> = waiting.map(|(peer, _)| *peer).collect();
+        let waiting: Vec<PeerId> =
+            self.links.iter().filter(|(_, link)| waits(link)).map(|(peer, _)| *peer).collect();
         for peer in waiting {
             self.send(peer, &Frame::Unavailable { object });
         }

@@ -249,8 +249,11 @@ impl RelayEngine {
         let in_flight = link.in_flight;
         let mut cursors = link.downstream.statements().iter_mut();
         cursors.find_map(|cursor| {
-            let track = self.tracks.iter().find(|it| it.index == Some(cursor.track));
-            let track = track.filter(|_| cursor.earlier(&self.ring).is_none())?;
+            let track = self
+                .tracks
+                .iter()
+                .find(|it| it.index == Some(cursor.track))
+                .filter(|_| cursor.earlier(&self.ring).is_none())?;
             let (statement, next) = cursor.later(&track.log)?;
             let fits = in_flight + statement.encoded().len() as u64 <= limit;
             (in_flight == 0 || fits).then(|| {

@@ -211,10 +211,12 @@ impl RelayEngine {
         if let Some(newest) = track.signed {
             let first = self.ring.first_listed(&newest.beginning());
             let objects = self.ring.of_track(newest.track);
-            let recent = objects.filter(|(key, _)| key.kind != ObjectKind::Init && **key >= first);
-            let recent: Vec<&Object> = recent.map(|(_, object)| object).collect();
-            let inits = recent.iter().filter_map(|it| it.descriptor().init_key());
-            let inits: BTreeSet<ObjectKey> = inits.collect();
+            let recent: Vec<&Object> = objects
+                .filter(|(key, _)| key.kind != ObjectKind::Init && **key >= first)
+                .map(|(_, object)| object)
+                .collect();
+            let inits: BTreeSet<ObjectKey> =
+                recent.iter().filter_map(|it| it.descriptor().init_key()).collect();
             let inits = inits.iter().filter_map(|init| self.ring.get(init));
             let objects = inits.chain(recent.iter().copied());
             kept.extend(objects.map(|object| object.statement().clone()));
@@ -417,8 +419,9 @@ impl RelayEngine {
         let is_new = !core::mem::replace(&mut object.listed, true);
         let mut held = Vec::new();
         if is_new && !object.is_silent() {
-            let chunks = (0..object.chunk_count()).map(espalier_media::ChunkIndex);
-            let chunks = chunks.filter_map(|index| Some((index, object.chunk(index)?.clone())));
+            let chunks = (0..object.chunk_count())
+                .map(espalier_media::ChunkIndex)
+                .filter_map(|index| Some((index, object.chunk(index)?.clone())));
             held.extend(chunks.map(|(index, bytes)| Publication::Chunk {
                 object: key,
                 index,

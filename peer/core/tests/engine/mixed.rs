@@ -143,8 +143,10 @@ fn another_bridge_replaces_a_lost_one_without_a_stall() {
         }
         let since = world.planned.network.now;
         world.run(Duration::from_secs(10));
-        let readers = (1..=4).chain(WHOLE + 1..=WHOLE + 4).map(peer);
-        let readers = readers.filter(|id| world.planned.network.requests_since(*id, since) > 0);
+        let readers = (1..=4)
+            .chain(WHOLE + 1..=WHOLE + 4)
+            .map(peer)
+            .filter(|id| world.planned.network.requests_since(*id, since) > 0);
         assert_eq!(readers.count(), 1, "the CDN feeds one peer");
     }
 }

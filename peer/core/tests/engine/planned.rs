@@ -111,8 +111,11 @@ impl World {
         let mut next = vec![top];
         while let Some(at) = next.pop() {
             let row = rows.iter().find(|row| row.peer.0 == at.0);
-            let children = row.into_iter().flat_map(|row| &row.children);
-            let children: Vec<_> = children.map(|child| PeerId(child.0)).collect();
+            let children: Vec<_> = row
+                .into_iter()
+                .flat_map(|row| &row.children)
+                .map(|child| PeerId(child.0))
+                .collect();
             below.extend(&children);
             next.extend(children);
         }
@@ -167,16 +170,15 @@ fn kill_an_interior_peer(gap: Duration, moment: Duration) {
     let rows = world.tree();
     let below = |row: &NodeView| world.below(PeerId(row.peer.0));
     let interior = rows.iter().filter(|row| row.depth > 1);
-    let victim = interior.max_by_key(|row| below(row).len());
-    let victim = victim.expect("an interior peer");
+    let victim = interior.max_by_key(|row| below(row).len()).expect("an interior peer");
     let heads: BTreeSet<_> = victim.children.iter().map(|c| PeerId(c.0)).collect();
     let (below, roots) = (below(victim), world.roots());
     let without_standby = |row: &&NodeView| {
         row.source == Some(plan::Source::Peer(victim.peer))
             && row.standby == Some(plan::Source::Cdn)
     };
-    let on_their_own = rows.iter().filter(without_standby);
-    let on_their_own: BTreeSet<_> = on_their_own.map(|row| PeerId(row.peer.0)).collect();
+    let on_their_own: BTreeSet<_> =
+        rows.iter().filter(without_standby).map(|row| PeerId(row.peer.0)).collect();
     assert!(below.len() >= 3, "{rows:#?}");
     let (killed, next) = (world.planned.network.now, world.planned.network.origin.next_sequence());
     let worst = |world: &World, id, from| world.planned.network.worst_delay(id, from);
@@ -207,8 +209,7 @@ fn kill_an_interior_peer(gap: Duration, moment: Duration) {
             "{id}: {lateness:?}, {gap:?}, {moment:?}"
         );
     }
-    let alive = world.alive.iter();
-    let alive = alive.filter(|id| !roots.contains(id) && !heads.contains(id));
+    let alive = world.alive.iter().filter(|id| !roots.contains(id) && !heads.contains(id));
     for id in alive {
         let requests = world.planned.network.requests_since(*id, killed);
         assert_eq!(requests, 0, "{id} is no orphan head, {gap:?}, {moment:?}");
@@ -236,8 +237,7 @@ fn a_peer_that_switched_to_the_cdn_soon_has_a_parent_again() {
         }
         world.run(Duration::from_secs(20));
         let rows = world.tree();
-        let victim = rows.iter().find(|row| row.depth == depth);
-        let victim = victim.expect("a chain of eight");
+        let victim = rows.iter().find(|row| row.depth == depth).expect("a chain of eight");
         world.kill(PeerId(victim.peer.0));
         world.run(Duration::from_secs(6));
         assert_eq!(world.roots().len(), 1, "{:#?}", world.tree());

@@ -66,8 +66,7 @@ fn chunks_of(range: ByteRange) -> std::ops::Range<u64> {
 /// Returns the stripes whose chunks a peer has requested from the CDN since a time. A request for
 /// the whole object counts for all stripes.
 fn stripes_read(network: &Network, id: PeerId, stripes: u64, since: Duration) -> BTreeSet<u64> {
-    let requests = network.node(id).requests.iter();
-    let requests = requests.filter(|(at, _)| *at >= since);
+    let requests = network.node(id).requests.iter().filter(|(at, _)| *at >= since);
     let read = |range: Option<ByteRange>| match range {
         Some(range) => chunks_of(range).map(|chunk| chunk % stripes).collect(),
         None => (0..stripes).collect::<Vec<_>>(),
@@ -103,8 +102,11 @@ fn each_stripe_flows_down_its_own_tree_and_only_its_root_reads_it_from_the_cdn()
                 let planned = source_in(&trees, stripe, id);
                 let now = (track.source, track.state);
                 assert_eq!(now, (Some(planned), SourceState::Flowing), "{id}");
-                let said = node.reports.iter().rev();
-                let mut said = said.filter(|(_, report)| usize::from(report.stripe) == stripe);
+                let mut said = node
+                    .reports
+                    .iter()
+                    .rev()
+                    .filter(|(_, report)| usize::from(report.stripe) == stripe);
                 let last = said.next().map(|(_, report)| (Some(report.source), report.state));
                 assert_eq!(last, Some(now), "{id} says so of stripe {stripe}");
             }

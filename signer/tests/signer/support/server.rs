@@ -193,8 +193,10 @@ fn lists(resource: Option<&Resource>, number: u64, part: Option<u64>) -> bool {
 /// Returns a delta update, if the playlist supports it and is long enough.
 fn without_known(text: &Bytes) -> Bytes {
     let text = String::from_utf8_lossy(text);
-    let boundary = text.split("CAN-SKIP-UNTIL=").nth(1);
-    let boundary = boundary.and_then(|rest| rest.split([',', '\n']).next()?.parse().ok());
+    let boundary = text
+        .split("CAN-SKIP-UNTIL=")
+        .nth(1)
+        .and_then(|rest| rest.split([',', '\n']).next()?.parse().ok());
     match boundary {
         Some(boundary) => Bytes::from(delta_update(&text, boundary)),
         None => Bytes::from(text.into_owned()),

@@ -60,8 +60,7 @@ impl Planner {
     /// # Panics
     /// If the records do not come from a planner.
     pub fn from_records(records: &ShardState, now: Duration) -> Self {
-        let known = records.channel(&channel());
-        let known = known.expect("invariant: the records are a planner's");
+        let known = records.channel(&channel()).expect("invariant: the records are a planner's");
         let mut forest = Forest::restore(&known.state, now);
         let peers: Vec<PeerRef> = forest.peers().into_iter().map(|(_, peer)| peer).collect();
         for peer in peers {

@@ -18,8 +18,8 @@ fn planner() -> Planner {
         stripes: Some(1),
         overhead_permille: Some(1200),
         ..PolicyDraft::default()
-    });
-    let policy = policy.unwrap();
+    })
+    .unwrap();
     Planner::new(policy, &[track], Duration::ZERO)
 }
 

@@ -76,8 +76,8 @@ impl Registry {
     /// Returns an error when a shard has no leader, or the nodes' keys cannot be unsealed.
     pub(crate) async fn backup(self: &Arc<Self>) -> Result<Backup, RegistryError> {
         let accounts = self.current_accounts().await?.stored.clone();
-        let secrets = self.secrets().await;
-        let secrets = secrets.map_err(|error| RegistryError::Backup(error.to_string()))?;
+        let secrets =
+            self.secrets().await.map_err(|error| RegistryError::Backup(error.to_string()))?;
         let mut shards = Vec::new();
         for shard in self.cluster.shards() {
             let current = self.cluster.current_shard(shard).await;
@@ -87,8 +87,8 @@ impl Registry {
     }
 
     fn seal_part(&self, part: &Part) -> Result<Sealed, RegistryError> {
-        let bytes = serde_json::to_vec(part);
-        let bytes = bytes.map_err(|error| RegistryError::Backup(error.to_string()))?;
+        let bytes =
+            serde_json::to_vec(part).map_err(|error| RegistryError::Backup(error.to_string()))?;
         let sealed = self.sealer.seal(PURPOSE, &bytes);
         sealed.map_err(|error| RegistryError::Backup(error.to_string()))
     }
@@ -99,8 +99,7 @@ impl Registry {
     /// Returns an error when the part was sealed with another cluster's key, is damaged, or was
     /// written by a newer release.
     pub(crate) fn open_part(&self, sealed: Vec<u8>) -> Result<Part, RegistryError> {
-        let opened = self.sealer.open(PURPOSE, &Sealed::new(sealed));
-        let opened = opened.map_err(|_| {
+        let opened = self.sealer.open(PURPOSE, &Sealed::new(sealed)).map_err(|_| {
             RegistryError::Backup(
                 "the backup cannot be decrypted: it was made with another cluster.key, or is damaged"
                     .to_owned(),
@@ -133,8 +132,8 @@ impl Registry {
                     .to_owned(),
             ));
         }
-        let ops = self.secret_ops(&secrets);
-        let mut ops = ops.map_err(|error| RegistryError::Backup(error.to_string()))?;
+        let mut ops =
+            self.secret_ops(&secrets).map_err(|error| RegistryError::Backup(error.to_string()))?;
         ops.push(begin);
         Ok(self.cluster.change(ops).await?)
     }

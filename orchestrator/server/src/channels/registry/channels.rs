@@ -155,9 +155,9 @@ impl Registry {
     ) -> Result<Vec<Quota>, RegistryError> {
         self.refresh();
         let accounts = self.accounts();
-        let of_customer = accounts.customer_of(id.as_str());
-        let of_customer =
-            of_customer.map(|it| (Some(&it.name), &*it.prefix, it.max_channels.into()));
+        let of_customer = accounts
+            .customer_of(id.as_str())
+            .map(|it| (Some(&it.name), &*it.prefix, it.max_channels.into()));
         let quota = |(customer, prefix, channels): (Option<&String>, &str, u64)| {
             if meta.count_channels(prefix) >= channels {
                 return Err(RegistryError::TooManyChannels(customer.cloned(), channels));

@@ -161,8 +161,8 @@ impl ChannelRecord {
 
     /// Returns an etag that tells the nodes of a change, and is the same for callers.
     pub(crate) fn next_revision(&self) -> String {
-        let revision = self.etag.split(REVISION).nth(1);
-        let revision: u64 = revision.and_then(|it| it.parse().ok()).unwrap_or(0);
+        let revision: u64 =
+            self.etag.split(REVISION).nth(1).and_then(|it| it.parse().ok()).unwrap_or(0);
         format!("{}{REVISION}{}", public_etag(&self.etag), revision.wrapping_add(1))
     }
 
@@ -254,8 +254,8 @@ impl ChannelRecord {
 
     /// Returns the origin's address and the headers to send to it.
     pub(crate) fn origin(&self) -> Origin {
-        let headers = self.origin_headers.iter();
-        let headers = headers.map(|header| (header.name.as_str(), header.value.as_str()));
+        let headers =
+            self.origin_headers.iter().map(|header| (header.name.as_str(), header.value.as_str()));
         let headers = OriginHeaders::new(headers).unwrap_or_else(|error| {
             // A newer release may accept headers that this one does not.
             tracing::error!(channel = %self.id, %error, "the channel's headers are not sent to its origin");

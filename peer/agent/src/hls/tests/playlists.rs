@@ -57,8 +57,7 @@ async fn playlists_are_compressed_if_the_client_accepts_it() {
         let text = get().send().await.unwrap();
         assert_eq!(text.headers()["vary"], "accept-encoding");
         assert_eq!(text.headers().get("content-encoding"), None);
-        let small = get().header("accept-encoding", "gzip, deflate").send();
-        let small = small.await.unwrap();
+        let small = get().header("accept-encoding", "gzip, deflate").send().await.unwrap();
         assert_eq!(small.headers()["content-encoding"], "gzip");
         let expected = text.bytes().await.unwrap();
         assert_eq!(small.bytes().await.unwrap(), espalier_process::gzip(&expected));

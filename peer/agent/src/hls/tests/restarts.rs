@@ -118,8 +118,10 @@ async fn a_playlist_continues_after_two_restarts() {
         scene.list_of(TRACK, 2, sequence);
         player.reloads(&scene, V0).await;
     }
-    let names = "0-5 0-6 0-7 1-0 1-1 2-0 2-1 2-2 2-3 2-4".split(' ');
-    let names: Vec<String> = names.map(|name| format!("{name}.ts")).collect();
+    let names: Vec<String> = "0-5 0-6 0-7 1-0 1-1 2-0 2-1 2-2 2-3 2-4"
+        .split(' ')
+        .map(|name| format!("{name}.ts"))
+        .collect();
     assert_eq!(player.names(), names);
     assert_eq!(player.top, (12, 2));
     let far = scene.get("/demo/v0/index.m3u8?_HLS_msn=17").await;

@@ -110,8 +110,8 @@ impl Connection {
         reports: mpsc::Receiver<Report>,
     ) -> CloseReason {
         let channels = async {
-            let data = connection.create_data_channel("data", Some(settings::data_channel()));
-            let data = data.await?;
+            let data =
+                connection.create_data_channel("data", Some(settings::data_channel())).await?;
             let ping = connection.create_data_channel("ping", Some(settings::ping_channel()));
             Ok::<_, Error>((data, ping.await?))
         };

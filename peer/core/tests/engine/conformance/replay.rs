@@ -283,8 +283,7 @@ fn shown(command: Command) -> String {
         }
         Command::SendPing { peer, bytes } => format!("ping {peer} {}", hex(&bytes)),
         Command::Fetch(request) => {
-            let range = request.range;
-            let range = range.map_or("-".into(), |r| format!("{}+{}", r.offset, r.length));
+            let range = request.range.map_or("-".into(), |r| format!("{}+{}", r.offset, r.length));
             let (id, object) = (request.id.0, key_text(&request.object));
             format!("fetch {id} {object} {} {range}", request.uri)
         }
@@ -332,8 +331,7 @@ pub(crate) fn play(suite: &Value, case: &Value) -> (Vec<Vec<String>>, Value) {
         CdnLease { rate_bps: 8_000_000, burst_bytes: 8 << 20, lifetime: Duration::MAX };
     let mut engine = RelayEngine::new(config);
     let steps = case["steps"].as_array().expect("steps");
-    let watched = case["watched"].as_str();
-    let watched = watched.map_or(String::new(), |peer| format!("frame {peer} "));
+    let watched = case["watched"].as_str().map_or(String::new(), |peer| format!("frame {peer} "));
     let step = |step: &Value| {
         let now = Duration::from_millis(number(step, "at"));
         for _ in 0..step["times"].as_u64().unwrap_or(1) {
