@@ -14,8 +14,9 @@ use crate::rows::Table;
 use crate::times::floor;
 
 const MOMENTS: usize = 8;
-/// The most viewers of a moment. One more viewer changes the offload of so many by 0.1 points.
-const MAX_VIEWERS: usize = 1000;
+/// The most viewers of a moment. With slow uplinks, the planner needs half a second for so many, and
+/// ten times as long for a thousand. A forecast plans each moment three times.
+const MAX_VIEWERS: usize = 250;
 /// The media that a new viewer reads from the CDN before it is in a tree: three segments of 2 s to
 /// fill its buffer, and one while its links open.
 const JOIN_MS: f64 = 8000.0;

@@ -5,7 +5,8 @@
 //! cargo xtask bench records
 //! ```
 //!
-//! Each viewer has a connection of its own, without TLS, and makes its two calls once a minute.
+//! Each viewer makes its two calls once a minute, over HTTP/2 without TLS. A viewer in a tree has
+//! its connection anyway, and so has one behind a proxy.
 
 #![expect(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
@@ -23,6 +24,7 @@ use espalier_proto::v1::report_service_client::ReportServiceClient;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::task::JoinSet;
 use tonic::Request;
+use tonic::transport::Channel;
 use tonic::transport::Endpoint;
 
 use dev_node::Node;
@@ -58,14 +60,17 @@ fn measurement(viewer: u32, minute: u64) -> v1::MeasureRequest {
     }
 }
 
-async fn watch(endpoint: Endpoint, token: String, viewer: u32, start: Instant) -> Result<()> {
-    let mut client = MeasurementServiceClient::new(endpoint.connect_lazy());
+/// Makes the calls of one viewer: over a shared connection in the first minute, then over its own.
+async fn watch(lines: [Channel; 2], token: String, viewer: u32, start: Instant) -> Result<()> {
     for minute in 0..3 {
+        let mut client = MeasurementServiceClient::new(lines[usize::from(minute > 0)].clone());
         tokio::time::sleep_until((start + MINUTE * minute + MINUTE * viewer / VIEWERS).into())
             .await;
         client.measure(v1::MeasureRequest::default()).await?;
         client.measure(authorized(measurement(viewer, minute.into()), &token)?).await?;
     }
+    // The connection stays open until the measurement is over.
+    tokio::time::sleep_until((start + MINUTE * 3).into()).await;
     Ok(())
 }
 
@@ -84,14 +89,14 @@ async fn main() -> Result<()> {
     let endpoint = Endpoint::from_shared(endpoint)?;
     let token = support::viewer_token(std::slice::from_ref(&endpoint), &admin).await?;
     let (idle, memory) = (load(&node).await?, node.memory()?);
-    let start = Instant::now();
-    let viewers: JoinSet<_> =
-        (0..VIEWERS).map(|it| watch(endpoint.clone(), token.clone(), it, start)).collect();
-    let (connecting, steady) = (load(&node).await?, load(&node).await?);
+    let (start, shared) = (Instant::now(), endpoint.connect().await?);
+    let watching = |it| watch([shared.clone(), endpoint.connect_lazy()], token.clone(), it, start);
+    let viewers: JoinSet<_> = (0..VIEWERS).map(watching).collect();
+    let [calls, _connecting, own] = [load(&node).await?, load(&node).await?, load(&node).await?];
     let memory = node.memory()?.saturating_sub(memory) / u64::from(VIEWERS);
     viewers.join_all().await.into_iter().collect::<Result<()>>()?;
     println!(
-        "share of a core: {steady:.1} % with {VIEWERS} viewers, {connecting:.1} % while they connect, {idle:.1} % without"
+        "% of a core: {idle:.1} without viewers, {calls:.1} with their calls, {own:.1} with a connection each"
     );
     println!("memory: {memory} kB for each viewer");
     let request = v1::GetForecastRequest {

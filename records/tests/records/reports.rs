@@ -126,7 +126,7 @@ async fn the_tree_of_a_past_second_follows_the_newest_connection() {
 async fn a_forecast_looks_where_the_traffic_is() {
     let folder = Folder::new();
     let recorder = folder.recorder(1, 1);
-    for (viewers, end) in [(500, NOON), (1500, NOON + 10 * MINUTE)] {
+    for (viewers, end) in [(100, NOON), (300, NOON + 10 * MINUTE)] {
         for id in 0..viewers {
             let measured =
                 Measurement { consent: "off".to_owned(), download_bps: 30_400_000, ..minute(5) };
@@ -139,7 +139,7 @@ async fn a_forecast_looks_where_the_traffic_is() {
     let moments = audiences.each();
     assert_eq!(
         moments.iter().map(Vec::len).collect::<Vec<_>>(),
-        [500, 500, 1000, 1000, 1000, 1000, 1000, 1000]
+        [100, 100, 250, 250, 250, 250, 250, 250]
     );
     let one = &moments[0][0];
     let uploads = [(None, 100), (Some(8_000_000), 50)]

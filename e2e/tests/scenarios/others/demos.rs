@@ -55,7 +55,7 @@ fn a_demo_plays_the_users_own_stream() -> Result<()> {
         let directory = tempfile::tempdir()?;
         let file = directory.path().join("report.json").display().to_string();
         let run = |name: &str, entry: &str| {
-            let words = ["--duration", "15s", "--origin", &scene.cdn.url(entry), "--report", &file];
+            let words = ["--duration", "40s", "--origin", &scene.cdn.url(entry), "--report", &file];
             let mut demo = start_demo(name, &words.map(str::to_owned), directory.path())?;
             anyhow::Ok((demo.wait_for_end(Duration::from_secs(90))?.success(), demo.log()))
         };
