@@ -88,6 +88,19 @@ const METHODS: &[(&str, &[(&str, &str)])] = &[
             ("CheckTopology", "channels:read"),
         ],
     ),
+    (
+        "ReportService",
+        &[
+            ("GetReport", "channels:read"),
+            ("GetPastTree", "channels:read"),
+            ("GetForecast", "channels:read"),
+            ("StartExperiment", "channels:write"),
+            ("StopExperiment", "channels:write"),
+            ("SetPrices", "channels:write"),
+        ],
+    ),
+    // Anybody may send the empty request. `records.rs` tests that any other needs a viewer token.
+    ("MeasurementService", &[("Measure", "nothing if empty")]),
     ("PeerService", &[("Session", "viewer"), ("Attach", "viewer"), ("Send", "session")]),
     (
         "SignerService",
@@ -183,7 +196,7 @@ async fn every_method_accepts_only_authorized_callers() {
             // `Send` checks the name of a session instead of a token. A viewer token is valid only
             // for its channel, and the empty message names none.
             let expect = match need {
-                "session" => false,
+                "session" | "nothing if empty" => false,
                 "viewer" => caller != "viewer",
                 "viewer or channels:read" => caller != "channels:read",
                 scope => caller != scope,
