@@ -11,6 +11,10 @@ use std::path::{Path, PathBuf};
 use flate2::{Compression, GzBuilder};
 
 fn main() -> io::Result<()> {
+    if can_pack_relocations() {
+        // This makes the program 1.4 MB smaller.
+        println!("cargo:rustc-link-arg-bins=-Wl,-z,pack-relative-relocs");
+    }
     let out = std::env::var_os("OUT_DIR")
         .map(PathBuf::from)
         .ok_or_else(|| io::Error::other("cargo sets OUT_DIR"))?;
@@ -54,4 +58,12 @@ fn compress(from: &Path, to: &Path) -> io::Result<()> {
     let mut file = GzBuilder::new().write(File::create(to)?, Compression::best());
     io::copy(&mut File::open(from)?, &mut file)?;
     file.finish().map(drop)
+}
+
+/// Returns whether the program is built for this machine, and its glibc loads packed relocations.
+fn can_pack_relocations() -> bool {
+    let asked = std::process::Command::new("getconf").arg("GNU_LIBC_VERSION").output();
+    let version = asked.ok().and_then(|it| String::from_utf8(it.stdout).ok()).unwrap_or_default();
+    let minor = version.trim().strip_prefix("glibc 2.").and_then(|it| it.parse::<u32>().ok());
+    minor >= Some(36) && std::env::var_os("HOST") == std::env::var_os("TARGET")
 }
