@@ -316,10 +316,18 @@ pub(crate) struct RemoveViewerArgs {
 Examples:
   espalier channel tree news
   espalier channel tree news --format json | jq 'map(.depth) | max'
-  espalier channel tree news --format dot | dot -Tsvg > tree.svg")]
+  espalier channel tree news --format dot | dot -Tsvg > tree.svg
+  espalier channel tree news --cell 7
+  espalier channel tree news --why 5f3a55d0c9e84b1f")]
 pub(crate) struct TreeArgs {
     #[command(flatten)]
     pub(crate) channel: ChannelArgs,
+    /// Show only this cell of a large channel; `espalier channel get` lists the cells
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) cell: Option<u32>,
+    /// Show only this peer, and why it has each of its sources
+    #[arg(long, value_name = "PEER")]
+    pub(crate) why: Option<String>,
     #[arg(long, value_enum, default_value_t)]
     pub(crate) format: TreeFormat,
 }

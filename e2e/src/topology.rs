@@ -15,6 +15,9 @@ pub struct Place {
     pub peer: String,
     /// Name of the track.
     pub track: String,
+    /// Number of the peer's cell.
+    #[serde(default)]
+    pub cell: u32,
     /// Id of the source peer, or "cdn". `None` or empty while the peer has no source.
     #[serde(default)]
     pub source: Option<String>,

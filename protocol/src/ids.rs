@@ -1,6 +1,6 @@
 //! Identifiers, each with its own type. A text is validated when it is parsed.
 //!
-//! `PeerId`, `ChannelId` and `TrackName` are part of stored records.
+//! `PeerId`, `ChannelId`, `CellId` and `TrackName` are part of stored records.
 
 use core::fmt;
 use core::str::FromStr;
@@ -88,6 +88,53 @@ impl FromStr for ChannelId {
             return Err(IdError::Channel);
         }
         Ok(Self(text.into()))
+    }
+}
+
+/// A part of a channel's audience that has trees of its own. The text of cell 0, which every channel
+/// has, is the channel's id. That of the others is like `news/7`.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct CellId {
+    /// The channel.
+    pub channel: ChannelId,
+    /// The cell's number in the channel.
+    pub number: u32,
+}
+
+impl ChannelId {
+    /// Returns the id of one of the channel's cells.
+    pub fn cell(&self, number: u32) -> CellId {
+        CellId { channel: self.clone(), number }
+    }
+}
+
+impl fmt::Display for CellId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.number {
+            0 => self.channel.fmt(f),
+            number => write!(f, "{}/{number}", self.channel),
+        }
+    }
+}
+
+impl FromStr for CellId {
+    type Err = IdError;
+
+    fn from_str(text: &str) -> Result<Self, IdError> {
+        let (channel, number) = text.split_once('/').unwrap_or((text, "0"));
+        Ok(Self { channel: channel.parse()?, number: number.parse().map_err(|_| IdError::Cell)? })
+    }
+}
+
+impl Serialize for CellId {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for CellId {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        String::deserialize(deserializer)?.parse().map_err(de::Error::custom)
     }
 }
 
@@ -234,6 +281,9 @@ pub enum IdError {
     /// The text is not a channel's id.
     #[error("a channel's id is a lower-case letter and up to 62 lower-case letters, digits or '-'")]
     Channel,
+    /// The text is not a cell's number.
+    #[error("a cell is named by its number")]
+    Cell,
     /// The text is not a track's name.
     #[error("a track's name is 1 to 128 bytes without blanks, slashes or control characters")]
     Track,

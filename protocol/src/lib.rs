@@ -16,7 +16,7 @@ mod session;
 
 pub use assignment::{Assignment, CdnLease, ChildAssignment, TrackAssignment};
 pub use ids::{
-    ChannelId, Generation, IdError, NodeId, PeerId, ShardId, Source, TrackIndex, TrackName,
+    CellId, ChannelId, Generation, IdError, NodeId, PeerId, ShardId, Source, TrackIndex, TrackName,
 };
 pub use policy::{POLICY_SETTINGS, PolicySetting};
 pub use profile::{DeviceClass, Locality, NatClass, PeerProfile, region_from, region_name};

@@ -1,5 +1,7 @@
 //! What a peer reports during a session.
 
+use serde::{Deserialize, Serialize};
+
 use crate::ids::{Generation, PeerId, Source, TrackName};
 
 /// A peer's report about one of its links.
@@ -101,7 +103,9 @@ pub struct PeerReport {
 }
 
 /// The program that a peer runs. The planner does not use it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Hash)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Hash, Serialize, Deserialize,
+)]
 pub enum ClientKind {
     /// Not specified.
     #[default]

@@ -24,6 +24,8 @@ const BENCHES: &[Bench] = &[
             commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-orchestrator-core", "--bench=planner"])] },
     Bench { name: "joins", what: "joins that three nodes commit, compared with etcd's puts",
             commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-orchestrator", "--bench=joins"])] },
+    Bench { name: "cells", what: "joins in one channel with one node and three, and with two gateways and six",
+            commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-orchestrator", "--bench=joins", "--", "--cells"])] },
     Bench { name: "sessions", what: "ten thousand sessions on one node, compared with a plain tonic server",
             commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-orchestrator", "--bench=sessions"])] },
     Bench { name: "failover", what: "how soon three nodes serve a channel again after its owner was killed",

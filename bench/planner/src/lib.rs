@@ -21,6 +21,7 @@ mod baselines;
 mod behind_live;
 mod bounds;
 mod cdn_budget;
+mod cells;
 mod counts;
 mod delivery;
 mod distribution;

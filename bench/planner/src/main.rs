@@ -21,6 +21,7 @@ const EXAMPLES: &str = "\
 Examples:
   planner-bench run steady --report steady.json --plots plots
   planner-bench run region-loss --peers 100000 --compare
+  planner-bench run steady --cell-size 4000 --peers 10000000
   planner-bench run steady --engine relay --peers 1000 --seconds 120
   planner-bench figures";
 

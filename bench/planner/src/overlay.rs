@@ -23,6 +23,10 @@ pub(crate) trait Trees {
     fn bytes(&self) -> Option<usize> {
         None
     }
+    /// Returns the number of viewers in each cell, if the audience is divided.
+    fn cell_sizes(&self) -> Vec<u32> {
+        Vec::new()
+    }
     fn state_hash(&self) -> u64;
 }
 

@@ -134,6 +134,10 @@ pub struct Report {
     pub seed: u64,
     /// The number of viewers at the beginning.
     pub peers: u32,
+    /// The number of cells at the end, if the audience was divided.
+    pub cells: Option<usize>,
+    /// The viewers in the largest of them.
+    pub largest_cell: Option<u32>,
     /// The results divided by their bounds.
     pub ratios: Ratios,
     /// Events per second of elapsed time, planner and simulator together.
@@ -207,7 +211,7 @@ impl Report {
         let crowd = run.samples.crowd.clone();
         let places: u32 =
             run.trees.iter().map(|tree| run.overlay.levels(*tree).iter().sum::<u32>()).sum();
-        let bytes = run.overlay.bytes();
+        let (bytes, cells) = (run.overlay.bytes(), run.overlay.cell_sizes());
         let (latency, behind_live) = latency_of(run, seed);
         Self {
             scenario: run.scenario.name.clone(),
@@ -215,6 +219,8 @@ impl Report {
             engine: "fluid",
             seed,
             peers: run.scenario.peers,
+            cells: Some(cells.len()).filter(|count| *count > 0),
+            largest_cell: cells.iter().copied().max(),
             ratios: Ratios {
                 mean_depth: divided(averages.mean_depth, averages.least_mean_depth),
                 interruptions: divided(

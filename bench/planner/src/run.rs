@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use clap::ValueEnum;
+use espalier_orchestrator_core::channel::CellSize;
 use espalier_orchestrator_core::standalone::Planner;
 use espalier_orchestrator_core::{Policy, PolicyDraft, PolicyError, TrackIndex, TrackInfo};
 
 use super::baselines::{Baseline, Rule};
+use super::cells::Cells;
 use super::driver::Driver;
 use super::overlay::Overlay;
 use super::relay::{self, RelayRun};
@@ -18,6 +20,8 @@ use super::scenario::Scenario;
 pub enum Subject {
     /// Production's planner.
     Planner,
+    /// Production's division into cells of this size, with a planner for each.
+    Cells(u32),
     /// A baseline that the planner is compared with.
     Baseline(Rule),
 }
@@ -27,9 +31,11 @@ impl Subject {
     pub fn name(self) -> &'static str {
         match self {
             Self::Planner => "planner",
+            Self::Cells(_) => "cells",
             Self::Baseline(Rule::Random) => "random",
             Self::Baseline(Rule::MinimumDepth) => "minimum-depth",
             Self::Baseline(Rule::Rost) => "rost",
+            Self::Baseline(Rule::BestTree) => "best-tree",
             Self::Baseline(Rule::Nobody) => "nobody",
         }
     }
@@ -126,7 +132,7 @@ impl PlannerRun {
 
     fn play_relays(&self, progress: impl FnMut(f64)) -> Result<Report, RunError> {
         let fluid_only = [
-            (self.subject != Subject::Planner, "another policy"),
+            (self.subject != Subject::Planner, "a run with cells or with another policy"),
             (self.replay_from_snapshot, "a replay from snapshots"),
         ];
         if let Some((_, what)) = fluid_only.into_iter().find(|(asked, _)| *asked) {
@@ -154,6 +160,10 @@ impl PlannerRun {
                     Duration::ZERO,
                 );
                 Ok(self.drive(planner, progress))
+            }
+            Subject::Cells(size) => {
+                let policy = self.policy(channel.overhead_permille)?;
+                Ok(self.drive(Cells::new(policy, self.tracks(), CellSize(size)), progress))
             }
             Subject::Baseline(rule) => {
                 let track = &channel.tracks[0];

@@ -36,10 +36,14 @@ pub(crate) struct RunArguments {
     /// some thousands of peers
     #[arg(long, value_enum, default_value_t = Engine::Fluid)]
     engine: Engine,
-    /// Also run the same audience with random, minimum-depth and ROST trees, and with the fluid
-    /// model if the engines are real
+    /// Also run the same audience with random, minimum-depth and ROST trees; with moves towards
+    /// the best tree, up to 8000 viewers; and with the fluid model if the engines are real
     #[arg(long)]
     compare: bool,
+    /// Divide the audience into cells of this size, as a node does with 4000. Without this, one
+    /// planner has all viewers
+    #[arg(long, value_parser = clap::value_parser!(u32).range(4..=8_000))]
+    cell_size: Option<u32>,
     /// Let the CDN feed everyone, to measure the simulator's own cost
     #[arg(long, conflicts_with = "compare")]
     nobody: bool,
@@ -107,7 +111,8 @@ fn subjects(arguments: &RunArguments, scenario: &Scenario) -> Vec<(Subject, Engi
     if arguments.nobody {
         return vec![(Subject::Baseline(Rule::Nobody), arguments.engine)];
     }
-    let mut subjects = vec![(Subject::Planner, arguments.engine)];
+    let planner = arguments.cell_size.map_or(Subject::Planner, Subject::Cells);
+    let mut subjects = vec![(planner, arguments.engine)];
     if arguments.compare && arguments.engine == Engine::Relay {
         subjects.push((Subject::Planner, Engine::Fluid));
     }
@@ -115,6 +120,9 @@ fn subjects(arguments: &RunArguments, scenario: &Scenario) -> Vec<(Subject, Engi
     if arguments.compare && scenario.is_one_tree() {
         let rules = [Rule::Random, Rule::MinimumDepth, Rule::Rost];
         subjects.extend(rules.map(|rule| (Subject::Baseline(rule), Engine::Fluid)));
+        if scenario.peers <= 8_000 {
+            subjects.push((Subject::Baseline(Rule::BestTree), Engine::Fluid));
+        }
     }
     subjects
 }

@@ -1,10 +1,12 @@
 //! `espalier channel`: each subcommand calls the orchestrator and shows the answer.
 
 mod batches;
+mod cells;
 mod changes;
 mod plan;
 mod record;
 mod watch;
+mod why;
 
 use std::time::Duration;
 
@@ -198,10 +200,19 @@ async fn remove_viewer(args: RemoveViewerArgs) -> Result<(), Failure> {
 
 async fn tree(args: TreeArgs) -> Result<(), Failure> {
     let ChannelArgs { connection, name } = args.channel;
-    let request = v1::GetTopologyRequest { channel: resource(&name) };
-    let wire = connection.connect().await?.topologies().get_topology(request).await;
-    let topology = Topology::from(wire.or_refused(format!("{name}'s trees cannot be shown"))?);
+    let connection = connection.connect().await?;
+    let cell = args.cell.map(|cell| format!("/cells/{cell}")).unwrap_or_default();
+    let channel = resource(&name) + &cell;
+    let topology = match &args.why {
+        Some(peer) => why::places(&connection, channel, peer).await?,
+        None => {
+            let request = v1::GetTopologyRequest { channel };
+            let wire = connection.topologies().get_topology(request).await;
+            Topology::from(wire.or_refused(format!("{name}'s trees cannot be shown"))?)
+        }
+    };
     match args.format {
+        TreeFormat::Text if args.why.is_some() => why::print(&topology),
         TreeFormat::Text => output::print(topology::text(&name, &topology)),
         TreeFormat::Json => output::print_json(&topology.nodes),
         TreeFormat::Dot => output::print(topology::dot(&name, &topology)),

@@ -9,6 +9,7 @@ use serde::Serialize;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
+use super::cells::{self, CellRecord};
 use crate::topology::count;
 
 /// A channel as JSON. Times are in RFC 3339 format, and keys in hexadecimal digits.
@@ -28,6 +29,8 @@ pub(crate) struct ChannelRecord {
     /// The number of stripes per track, which the planner chooses if the policy has none. Null if it
     /// is unknown.
     pub(crate) stripes: Option<u32>,
+    /// Empty if the audience is not divided.
+    pub(crate) cells: Vec<CellRecord>,
     pub(crate) tracks: Vec<TrackRecord>,
     #[serde(with = "AudienceRecord")]
     pub(crate) audience: v1::Audience,
@@ -206,6 +209,7 @@ impl From<v1::Channel> for ChannelRecord {
             degraded: wire.degraded,
             policy: PolicyRecord::from(wire.policy.unwrap_or_default()),
             stripes: Some(wire.stripes).filter(|stripes| *stripes > 0),
+            cells: wire.cells.into_iter().map(CellRecord::from).collect(),
             tracks: wire.tracks.into_iter().map(TrackRecord::from).collect(),
             audience: wire.audience.unwrap_or_default(),
             possible_offload: wire.possible_offload.map(PossibleOffloadRecord::from),
@@ -372,6 +376,9 @@ pub(crate) fn text(record: &ChannelRecord) -> String {
             Some(_) => "",
         };
         row("stripes", format!("{stripes} per track{chosen}"));
+    }
+    for line in cells::lines(&record.cells) {
+        row("cell", line);
     }
     let audience = &record.audience;
     row(

@@ -88,16 +88,21 @@ pub(crate) struct InitArgs {
 Examples:
   espalier cluster certs --dir secrets --node 1=10.0.0.1 --node 2=10.0.0.2 --node 3=node3.example,10.0.0.3
   espalier cluster certs --dir secrets --node 4=10.0.0.4   # later: with the existing authority
+  espalier cluster certs --dir secrets --gateways '*.gateways.example.org'
 
-Writes ca.pem, ca.key, node-N.pem and node-N.key. No node needs ca.key: it only signs the certificates of new nodes.")]
+Writes ca.pem, ca.key, node-N.pem and node-N.key, or gateway.pem and gateway.key. No node needs ca.key: it only signs the certificates of new nodes.")]
 pub(crate) struct CertsArgs {
     /// The directory that contains cluster.key, and in which the files are written
     #[arg(long, value_name = "DIR", default_value = ".")]
     pub(crate) dir: PathBuf,
     /// A node's id, and the names and addresses at which the other nodes reach it; repeat the
     /// option for each node
-    #[arg(long = "node", value_name = "ID=HOST[,HOST]", required = true)]
+    #[arg(long = "node", value_name = "ID=HOST[,HOST]", required_unless_present = "gateways")]
     pub(crate) nodes: Vec<NodeNames>,
+    /// The names and addresses at which the nodes reach gateways, for one certificate that all of
+    /// them share; a name may begin with `*.`
+    #[arg(long, value_name = "HOST[,HOST]", value_parser = NodeNames::of_gateways)]
+    pub(crate) gateways: Option<NodeNames>,
     /// The validity of the certificates in days
     #[arg(long, default_value_t = 825, value_parser = clap::value_parser!(u32).range(1..=3650))]
     pub(crate) days: u32,

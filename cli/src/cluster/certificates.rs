@@ -2,7 +2,7 @@
 //!
 //! Each certificate contains the cluster and the node's id as a URI (RFC 5280, section 4.2.1.6),
 //! and the names and addresses of the node. It is valid for both ends of mutual TLS. The keys are
-//! ECDSA P-256.
+//! ECDSA P-256. Gateways get a new id at each start, so their certificate names none.
 
 use std::collections::BTreeSet;
 use std::net::Ipv6Addr;
@@ -24,7 +24,8 @@ const AUTHORITY_DAYS: i64 = 3650;
 /// The id of a node, and the names and addresses at which the other nodes reach it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct NodeNames {
-    pub(crate) id: u64,
+    /// `None`: all gateways.
+    pub(crate) id: Option<u64>,
     pub(crate) hosts: Vec<String>,
 }
 
@@ -36,6 +37,13 @@ impl FromStr for NodeNames {
             text.split_once('=').ok_or("write it as 1=10.0.0.1 or 1=node1.example,10.0.0.1")?;
         let id =
             id.parse().map_err(|_| format!("`{id}` is not the id of a node: ids are numbers"))?;
+        Ok(Self { id: Some(id), ..Self::of_gateways(hosts)? })
+    }
+}
+
+impl NodeNames {
+    /// Parses a list of hosts.
+    pub(crate) fn of_gateways(hosts: &str) -> Result<Self, String> {
         // In a certificate, an IPv6 address has no brackets.
         let bare = |host: &str| {
             let inner = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
@@ -45,9 +53,9 @@ impl FromStr for NodeNames {
         let is_host =
             |host: &String| host.parse::<Ipv6Addr>().is_ok() || url::Host::parse(host).is_ok();
         if !hosts.iter().all(is_host) {
-            return Err("write names or addresses without ports after the =".to_owned());
+            return Err("write names or addresses without ports".to_owned());
         }
-        Ok(Self { id, hosts })
+        Ok(Self { id: None, hosts })
     }
 }
 
@@ -60,9 +68,9 @@ pub(crate) fn make(
     days: u32,
 ) -> Result<Vec<String>, Failure> {
     let mut ids = BTreeSet::new();
-    if let Some(twice) = nodes.iter().find(|node| !ids.insert(node.id)) {
-        return Err(Failure::usage(format!("--node names node {} twice", twice.id))
-            .next(format!("write all its hosts in one option: --node {}=HOST,HOST", twice.id)));
+    if let Some(twice) = nodes.iter().filter_map(|node| node.id).find(|id| !ids.insert(*id)) {
+        return Err(Failure::usage(format!("--node names node {twice} twice"))
+            .next(format!("write all its hosts in one option: --node {twice}=HOST,HOST")));
     }
     let files: Vec<String> = nodes
         .iter()
@@ -88,8 +96,8 @@ pub(crate) fn make(
     Ok(written)
 }
 
-fn file_name(node: u64, ending: &str) -> String {
-    format!("node-{node}.{ending}")
+fn file_name(node: Option<u64>, ending: &str) -> String {
+    node.map_or_else(|| format!("gateway.{ending}"), |id| format!("node-{id}.{ending}"))
 }
 
 fn read_authority(directory: &Path) -> Result<Issuer<'static, KeyPair>, Failure> {
@@ -126,12 +134,14 @@ fn make_authority(
 }
 
 fn node_params(cluster: &str, node: &NodeNames, days: u32) -> Result<CertificateParams, Failure> {
-    let bad = format!("node {} has a name that is not allowed in a certificate", node.id);
+    let who = node.id.map_or_else(|| "gateway".to_owned(), |id| format!("node {id}"));
+    let bad = format!("{who} has a name that is not allowed in a certificate");
     let mut params = CertificateParams::new(node.hosts.clone()).or_usage(&bad)?;
-    let own = format!("espalier://{cluster}/nodes/{}", node.id);
-    let own = own.try_into().or_usage(&bad)?;
-    params.subject_alt_names.push(SanType::URI(own));
-    let name = format!("Espalier node {}", node.id);
+    if let Some(id) = node.id {
+        let own = format!("espalier://{cluster}/nodes/{id}").try_into().or_usage(&bad)?;
+        params.subject_alt_names.push(SanType::URI(own));
+    }
+    let name = format!("Espalier {who}");
     params.distinguished_name.push(DnType::CommonName, name);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages =
@@ -161,7 +171,7 @@ mod tests {
             let hosts: Vec<_> = names.hosts.iter().map(String::as_str).collect();
             (names.id, hosts)
         });
-        assert_eq!(names, expect.map(|(id, hosts)| (id, hosts.to_vec())), "{text}");
+        assert_eq!(names, expect.map(|(id, hosts)| (Some(id), hosts.to_vec())), "{text}");
     }
 
     #[test]
@@ -178,7 +188,7 @@ mod tests {
     #[test]
     fn no_certificate_is_overwritten() {
         let directory = tempfile::tempdir().unwrap();
-        let node = |id| NodeNames { id, hosts: vec!["localhost".to_owned()] };
+        let node = |id| NodeNames { id: Some(id), hosts: vec!["localhost".to_owned()] };
         let first = make(directory.path(), "c0ffee", &[node(1), node(2)], 30).unwrap();
         assert_eq!(first.len(), 6);
         let authority = std::fs::read(directory.path().join("ca.pem")).unwrap();

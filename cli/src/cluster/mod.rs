@@ -89,7 +89,8 @@ fn certs(args: &CertsArgs) -> Result<(), Failure> {
     })?;
     let cluster = ClusterKey::from_text(&text)
         .or_usage(format!("{} is not a valid cluster key", key.display()))?;
-    let made = certificates::make(&args.dir, &cluster.cluster, &args.nodes, args.days)?;
+    let nodes: Vec<_> = args.nodes.iter().chain(&args.gateways).cloned().collect();
+    let made = certificates::make(&args.dir, &cluster.cluster, &nodes, args.days)?;
     output::show(args.format, &made[..], |made| made.join("\n"))
 }
 

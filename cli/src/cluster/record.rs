@@ -23,6 +23,8 @@ pub(crate) struct NodeRecord {
     pub(crate) cluster_address: String,
     pub(crate) public_uri: String,
     pub(crate) state: &'static str,
+    /// Whether it is a gateway without a vote.
+    pub(crate) gateway: bool,
     pub(crate) reachable: bool,
     pub(super) leads: u32,
     pub(super) sessions: u32,
@@ -72,6 +74,7 @@ impl From<v1::ClusterNode> for NodeRecord {
             state: state(wire.state()),
             cluster_address: wire.cluster_address,
             public_uri: wire.public_uri,
+            gateway: wire.gateway,
             reachable: wire.reachable,
             leads: wire.leads,
             sessions: wire.sessions,
@@ -153,7 +156,7 @@ fn node_row(node: &NodeRecord) -> String {
     let row = format!(
         "{:<4}  {:<8}  {reached:<7}  {:>5}  {:>8}  {:<21}  {:<22}  {:<7}  {format:<6}  {certificate}",
         node.node,
-        node.state,
+        if node.gateway && node.state == "active" { "gateway" } else { node.state },
         node.leads,
         node.sessions,
         node.cluster_address,

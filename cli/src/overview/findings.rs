@@ -142,8 +142,8 @@ fn of_node(node: &NodeRecord, decides: bool) -> Vec<Finding> {
     findings.extend(wrong_clock(node));
     if let Some(problem) = node.connection_problem.as_ref().filter(|_| !node.reachable) {
         findings.push(unconnected(node, problem));
-    // A node that leaves ends by itself.
-    } else if !node.reachable && node.state != "leaving" {
+    // A node that leaves ends by itself, and the cluster removes a gateway that has ended.
+    } else if !node.reachable && node.state != "leaving" && !node.gateway {
         let what = format!("node {id} ({}) is down or cannot be reached", node.cluster_address);
         let mut next =
             "start it on its machine: `systemctl start espalier-orchestrator`".to_owned();

@@ -26,6 +26,11 @@ pub(crate) struct PeerNode {
     pub(crate) children: Vec<String>,
     #[serde(serialize_with = "state_as_name")]
     pub(crate) state: NodeState,
+    pub(crate) cell: u32,
+    /// Why the peer has its source; empty if the node does not say.
+    pub(crate) reason: String,
+    #[serde(skip)]
+    pub(crate) reason_detail: String,
     #[serde(skip)]
     pub(crate) role: PeerRole,
     #[serde(skip)]
@@ -114,6 +119,9 @@ impl From<v1::Node> for PeerNode {
             depth: wire.depth,
             children,
             state,
+            cell: wire.cell,
+            reason: wire.reason,
+            reason_detail: wire.reason_detail,
             role,
             upload_bps: wire.upload_bps,
             session: wire.session,
@@ -158,11 +166,11 @@ mod tests {
             value,
             serde_json::json!([
                 {"peer": "aa", "track": "video", "stripe": 0, "source": "cdn", "standby": "cdn", "depth": 1,
-                 "children": ["bb"], "state": "active"},
+                 "children": ["bb"], "state": "active", "cell": 0, "reason": "joined"},
                 {"peer": "bb", "track": "video", "stripe": 0, "source": "aa", "standby": "cc", "depth": 2,
-                 "children": [], "state": "active"},
+                 "children": [], "state": "active", "cell": 0, "reason": "joined"},
                 {"peer": "cc", "track": "video", "stripe": 0, "source": null, "standby": null, "depth": 0,
-                 "children": [], "state": "joining"},
+                 "children": [], "state": "joining", "cell": 0, "reason": "joined"},
             ])
         );
     }

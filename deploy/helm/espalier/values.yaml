@@ -22,6 +22,23 @@ tlsSecret: ""
 # https://node-1.example.org:7300. Without them, only peers inside the Kubernetes cluster can use the nodes.
 publicUris: []
 
+# For three nodes: gateways without votes, whose number follows the number of sessions. The Secret must also have gateway.pem
+# and gateway.key, and extraConfig a [records] section.
+gateways:
+  # With a maximum of 0, there are none.
+  min: 1
+  max: 0
+  # The sessions that a gateway should have on average. Keep it well below limits.max_sessions, which is 50000 by default.
+  sessions: 25000
+  # The address at which peers reach the Service of all gateways, such as https://live.example.org:7300.
+  publicUri: ""
+  resources:
+    requests:
+      cpu: "1"
+      memory: 2Gi
+    limits:
+      memory: 8Gi
+
 # STUN servers for viewers behind NATs, such as stun:stun.example.org:3478.
 stunUris: []
 

@@ -24,6 +24,7 @@ VERSIONS = ("1.27.0", "1.37.0")
 KINDS = {
     "/api/v1": {"ConfigMap": "configmaps", "Service": "services"},
     "/apis/apps/v1": {"StatefulSet": "statefulsets"},
+    "/apis/autoscaling/v2": {"HorizontalPodAutoscaler": "horizontalpodautoscalers"},
     "/apis/policy/v1": {"PodDisruptionBudget": "poddisruptionbudgets"},
 }
 

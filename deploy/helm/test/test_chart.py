@@ -37,8 +37,8 @@ class Chart(unittest.TestCase):
         for thing in self.kubernetes.things.values():
             check(thing)
 
-    def pod(self) -> dict:
-        return self.kubernetes.of("StatefulSet")["espalier"]["spec"]["template"]["spec"]
+    def pod(self, name: str) -> dict:
+        return self.kubernetes.of("StatefulSet")[name.rpartition("-")[0]]["spec"]["template"]["spec"]
 
     def services(self) -> dict[str, dict]:
         """Returns the Services, without the one that only gives the pods names."""
@@ -49,8 +49,8 @@ class Chart(unittest.TestCase):
     def check_configuration(self, pod: str, secrets: dict[str, dict[str, bytes]] = {}) -> str:
         """Has the orchestrator read a pod's configuration with the files that are mounted there, and returns it."""
         root = self.directory / pod
-        volumes = {volume["name"]: volume for volume in self.pod()["volumes"]}
-        [container] = self.pod()["containers"]
+        volumes = {volume["name"]: volume for volume in self.pod(pod)["volumes"]}
+        [container] = self.pod(pod)["containers"]
         for mount in container["volumeMounts"]:
             target = root / mount["mountPath"].lstrip("/")
             target.mkdir(parents=True)
@@ -74,7 +74,7 @@ class Chart(unittest.TestCase):
         """Makes the Secret for three nodes as deploy/README.md does."""
         secrets = self.directory / "secrets"
         nodes = [f"--node={number}={pod}.espalier-nodes.media.svc" for number, pod in enumerate(pods, 1)]
-        for command in (["init"], ["certs", *nodes]):
+        for command in (["init"], ["certs", *nodes, "--gateways=*.espalier-gateways-nodes.media.svc"]):
             espalier = [PROGRAMS / "espalier", "cluster", *command, "--dir", secrets]
             subprocess.run(espalier, check=True, capture_output=True, timeout=60)
         return {file.name: file.read_bytes() for file in secrets.iterdir()}
@@ -123,6 +123,25 @@ class Chart(unittest.TestCase):
             configuration = self.check_configuration(pod, {"espalier-cluster": cluster, "public": public})
             self.assertIn(f'\npublic_uri = "{uri}"\n', configuration)
 
+    def test_gateways_follow_the_number_of_sessions(self) -> None:
+        gateways = {"max": 12, "sessions": 20000, "publicUri": "https://live.example.org"}
+        with self.assertRaisesRegex(HelmError, "name a bucket in .records."):
+            self.install(**THREE, gateways=gateways)
+        self.install(**THREE, gateways=gateways, extraConfig="[records]\noff = true\n")
+        scaler = self.kubernetes.of("HorizontalPodAutoscaler")["espalier-gateways"]["spec"]
+        self.assertEqual((scaler["minReplicas"], scaler["maxReplicas"]), (1, 12))
+        self.assertEqual(scaler["metrics"][0]["pods"]["target"]["averageValue"], "20000")
+        sets = self.kubernetes.of("StatefulSet")
+        self.assertNotIn("replicas", sets[scaler["scaleTargetRef"]["name"]]["spec"])
+        labels = sets["espalier-gateways"]["spec"]["template"]["metadata"]["labels"].items()
+        selected = {name for name, it in self.services().items() if it["selector"].items() <= labels}
+        self.assertEqual(selected, {"espalier-gateways", "espalier-gateways-nodes"})
+        secret = self.cluster_secret(["espalier-0", "espalier-1", "espalier-2"])
+        configuration = self.check_configuration("espalier-gateways-11", {"espalier-cluster": secret})
+        self.assertTrue(configuration.startswith('role = "gateway"\n'))
+        self.assertIn('advertise = "espalier-gateways-11.espalier-gateways-nodes.media.svc:7301"', configuration)
+        self.assertIn('public_uri = "https://live.example.org"', configuration)
+
     def test_an_ingress_finds_each_node(self) -> None:
         self.install(**THREE, publicUris=URIS)
         services = self.services()
@@ -147,6 +166,7 @@ class Chart(unittest.TestCase):
         for name, values in {
             "nodes": {"nodes": 2},
             "clusterSecret": {"nodes": 3},
+            "gateways": {"gateways": {"max": 2}},
             "publicUris": {**THREE, "publicUris": URIS[:2]},
             # Without a section of its own, this key would belong to the section before it.
             "extraConfig": {"extraConfig": "cut_segments = true"},

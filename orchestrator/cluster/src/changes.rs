@@ -142,7 +142,7 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
                         asked = true;
                     }
                     let node = state.unused_node_id();
-                    match self.change(vec![new_node(node, address)]).await {
+                    match self.change(vec![new_node(node, address, Membership::Voter)]).await {
                         Ok(()) => node,
                         Err(MetaError::Refused(Refusal::AlreadyExists | Refusal::NodeIdUsed)) => {
                             continue;
@@ -159,7 +159,7 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
 
     /// Gives a node its id, or asks with id 0 whether it could be added. Returns the newest data
     /// format that the node reads.
-    async fn invite(&self, node: RaftNodeId, address: &str) -> Result<u32, ChangeError> {
+    pub(crate) async fn invite(&self, node: RaftNodeId, address: &str) -> Result<u32, ChangeError> {
         let Identity { cluster, shards, .. } = &self.identity;
         let identity = Identity::new(cluster.clone(), node, *shards);
         self.meta_client.network.invite(address, identity).await
@@ -279,7 +279,7 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
 }
 
 /// Refuses a node whose release cannot read the cluster's data format.
-fn may_read(state: &MetaState, address: &str, reads: u32) -> Result<(), ChangeError> {
+pub(crate) fn may_read(state: &MetaState, address: &str, reads: u32) -> Result<(), ChangeError> {
     let version = state.cluster().map_or(FIRST_FORMAT, |it| it.version);
     if reads >= version {
         return Ok(());
@@ -304,9 +304,9 @@ fn leaving(node: RaftNodeId) -> ChangeError {
 }
 
 /// Returns the operation that adds a new node at an address.
-pub(crate) fn new_node(node: NodeId, address: &str) -> MetaOp {
+pub(crate) fn new_node(node: NodeId, address: &str, membership: Membership) -> MetaOp {
     let addresses = NodeAddresses { cluster: vec![address.to_owned()], ..Default::default() };
-    let record = NodeRecord { addresses, membership: Membership::Voter, phase: NodePhase::Joining };
+    let record = NodeRecord { addresses, membership, phase: NodePhase::Joining };
     MetaOp::AddNode { node, record }
 }
 
@@ -360,7 +360,7 @@ mod tests {
         for (node, phase) in nodes {
             let node = NodeId(*node);
             let address = format!("n{node}:7301");
-            ops.push(new_node(node, &address));
+            ops.push(new_node(node, &address, Membership::Voter));
             let (from, to) = (Joining, *phase);
             ops.push(MetaOp::SetNodePhase { node, from, to });
         }

@@ -20,6 +20,7 @@ use tonic::service::Routes;
 use crate::config::{ClusterConfig, Formation};
 use crate::error::StartError;
 use crate::founders::may_begin;
+use crate::gateways::ask_to_be_added;
 use crate::handle::ClusterHandle;
 use crate::health::HealthMonitor;
 use crate::identity::Identity;
@@ -84,7 +85,7 @@ impl Cluster {
         beside: Routes,
         stopping: CancellationToken,
     ) -> Result<Self, StartError> {
-        prepare(&config.dir)?;
+        prepare(&config)?;
         let known = identity(&config)?;
         let progress = Progress::load(&config.dir)?;
         let tasks = CancellationToken::new();
@@ -98,7 +99,7 @@ impl Cluster {
             had_data: known.as_ref().is_some_and(|known| known.has_data),
             founders: match &config.formation {
                 Formation::Bootstrap(list) => list.clone(),
-                Formation::Alone | Formation::Join => Vec::new(),
+                Formation::Alone | Formation::Join | Formation::Gateway(_) => Vec::new(),
             },
             other_list: watch::Sender::new(None),
             dir: config.dir.clone(),
@@ -142,13 +143,20 @@ impl Cluster {
     ) -> Result<Self, StartError> {
         let (host, waiting) = (&incoming.host, &config.waiting);
         let mut invitation = host.identity.subscribe();
-        if invitation.borrow().is_none() {
+        let is_gateway = matches!(config.formation, Formation::Gateway(_));
+        if invitation.borrow().is_none() && !is_gateway {
             waiting.set(format!(
                 "to be added to a cluster: `espalier cluster add {}`",
                 config.advertise
             ));
         }
         let permission = async {
+            if let Formation::Gateway(nodes) = &config.formation {
+                tokio::select! {
+                    () = ask_to_be_added(&host.connections, nodes, waiting) => {}
+                    () = invitation.wait_for(Option::is_some).map(drop) => {}
+                }
+            }
             let known = invitation.wait_for(Option::is_some).await;
             let identity = known.ok().and_then(|known| known.clone()).ok_or(StartError::Ended)?;
             let founders = founders(config, &identity);
@@ -192,6 +200,7 @@ impl Cluster {
             raise_format: Box::new(move |version| data.raise_format(version)),
         };
         let (handle, tasks) = member.begin().await?;
+        incoming.cluster.get_or_init(|| handle.clone());
         let monitor = HealthMonitor {
             groups: Arc::clone(&handle.groups),
             store: Arc::clone(&store),
@@ -201,7 +210,7 @@ impl Cluster {
             failed: handle.failed.clone(),
         };
         tokio::spawn(until(host.stopping.clone(), monitor.run()));
-        if config.listen.is_some() {
+        if config.listen.is_some() && !is_gateway {
             let counting = progress.run(config.dir.clone(), handle.clone());
             tokio::spawn(until(host.stopping.clone(), counting));
         }
@@ -244,6 +253,9 @@ impl Cluster {
 
     async fn end(self) {
         self.hand_over().await;
+        if !matches!(tokio::time::timeout(TASK_END, self.leave_if_gateway()).await, Ok(Ok(()))) {
+            tracing::warn!("the gateway has not left its cluster: the other nodes will remove it");
+        }
         self.stopping.cancel();
         self.meta().shutdown().await;
         for shard in self.shards() {

@@ -49,4 +49,7 @@ pub enum Formation {
     Bootstrap(Vec<String>),
     /// The node waits until an operator adds it to a cluster.
     Join,
+    /// The node is a gateway without a vote. It asks the nodes at these addresses to add it, and
+    /// deletes its directory whenever it starts.
+    Gateway(Vec<String>),
 }

@@ -20,6 +20,7 @@ use tonic::transport::Channel;
 
 use crate::cluster_network::{ClusterNetwork, GroupOn};
 use crate::error::MetaError;
+use crate::gateways::is_gateway;
 use crate::groups::{GroupId, GroupStatus, ProposeError, RaftNodeId};
 use crate::health::Replication;
 use crate::identity::Identity;
@@ -183,12 +184,14 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
         others.chain([self.identity.node]).collect()
     }
 
-    /// Returns the nodes that may lead: those that are meant to, are reachable, are not about to
+    /// Returns the nodes that may lead: voters that are meant to, are reachable, are not about to
     /// stop, and have a working disk.
     pub(crate) fn may_lead(&self, state: &MetaState) -> BTreeSet<RaftNodeId> {
         let meant = |node: &RaftNodeId| {
             let record = state.nodes().get(&NodeId(*node));
-            record.is_some_and(|it| matches!(it.phase, NodePhase::Joining | NodePhase::Active))
+            record.is_some_and(|it| {
+                !is_gateway(it) && matches!(it.phase, NodePhase::Joining | NodePhase::Active)
+            })
         };
         let mut nodes = self.living();
         nodes.retain(|node| meant(node) && !self.is_stopping(*node));

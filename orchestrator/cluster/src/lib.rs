@@ -17,6 +17,7 @@ mod cluster_network;
 mod config;
 mod error;
 mod founders;
+mod gateways;
 pub mod groups;
 mod hand_over;
 mod handle;
@@ -46,6 +47,7 @@ pub use cluster_network::{ClusterNetwork, FounderReply, GroupOn, Opened, Report,
 pub use config::{ClusterConfig, DEFAULT_SHARDS, Formation};
 pub use error::{MetaError, StartError};
 pub use founders::may_begin;
+pub use gateways::is_gateway;
 pub use handle::ClusterHandle;
 pub use identity::Identity;
 pub use json_file::FileError;

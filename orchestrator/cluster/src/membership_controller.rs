@@ -10,13 +10,15 @@ use std::time::Duration;
 
 use espalier_orchestrator_core::NodeId;
 use espalier_orchestrator_core::state::{
-    ClusterRecord, FIRST_FORMAT, MetaOp, MetaState, NodeAddresses, PROGRAMS_FORMAT, Program,
+    ClusterRecord, FIRST_FORMAT, Membership, MetaOp, MetaState, NodeAddresses, PROGRAMS_FORMAT,
+    Program,
 };
 use openraft::{AsyncRuntime, Instant};
 use tokio::sync::watch;
 
 use crate::changes::new_node;
 use crate::cluster_network::{Clock, ClusterNetwork};
+use crate::gateways::LostGateways;
 use crate::groups::balance::{LedGroup, Move, led_groups, plan_moves};
 use crate::groups::reconcile::{Step, next_step, note_nodes};
 use crate::groups::{GroupStatus, Leadership, RaftNodeId, addresses, register_addresses};
@@ -51,11 +53,13 @@ impl<N: ClusterNetwork> MembershipController<N> {
     /// Runs for as long as the future is polled.
     pub(crate) async fn run(mut self) {
         let mut hand_over = LedGroup::hand_over(self.me());
+        let mut lost = LostGateways::default();
         let started = Clock::<N>::now();
         loop {
             let next = Clock::<N>::now() + INTERVAL;
             self.reconcile(|statuses, eligible| hand_over(statuses, eligible, started.elapsed()))
                 .await;
+            self.remove_lost_gateways(&mut lost, started.elapsed()).await;
             N::Runtime::sleep_until(next).await;
         }
     }
@@ -97,6 +101,19 @@ impl<N: ClusterNetwork> MembershipController<N> {
         self.balance(&state, &statuses, hand_over).await;
     }
 
+    async fn remove_lost_gateways(&self, lost: &mut LostGateways, now: Duration) {
+        // A node that does not lead may be the one that is cut off.
+        if !self.leads() {
+            *lost = LostGateways::default();
+            return;
+        }
+        let ops = lost.overdue(&self.handle.meta_client.state(), &self.handle.living(), now);
+        if !ops.is_empty() {
+            tracing::info!(?ops, "gateways that cannot be reached are removed");
+            self.change(ops).await;
+        }
+    }
+
     fn publish_addresses(&self, state: &MetaState, statuses: &[GroupStatus]) {
         let nodes = addresses(&self.founders, state, statuses);
         self.handle.meta_client.network.follow(&nodes);
@@ -118,7 +135,10 @@ impl<N: ClusterNetwork> MembershipController<N> {
             },
             shards: self.handle.identity.shards,
         };
-        let founders = self.founders.iter().map(|(node, address)| new_node(NodeId(*node), address));
+        let founders = self
+            .founders
+            .iter()
+            .map(|(node, address)| new_node(NodeId(*node), address, Membership::Voter));
         let ops = std::iter::once(MetaOp::Initialise { cluster }).chain(founders).collect();
         self.change(ops).await;
     }

@@ -15,7 +15,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use crate::cluster_network::{ClusterNetwork, Report};
 use crate::groups::RaftNodeId;
-use crate::groups::leader_replacement::{LeaderReplacement, LinkEvent, ReplacementCommand};
+use crate::groups::leader_replacement::{ConnectionEvent, LeaderReplacement, ReplacementCommand};
 use crate::handle::ClusterHandle;
 use crate::managed_group::ManagedGroup;
 use crate::network::presence::{self, PresenceEvent};
@@ -69,14 +69,14 @@ impl<N: ClusterNetwork> ReplacementTask<N> {
     }
 
     /// Watches the other nodes, and passes on the changes of the connections to them.
-    async fn watch(&mut self, links: mpsc::Sender<(RaftNodeId, LinkEvent)>) {
+    async fn watch(&mut self, links: mpsc::Sender<(RaftNodeId, ConnectionEvent)>) {
         self.follow_nodes();
         loop {
             match N::Runtime::select2(self.receiver.recv(), self.nodes.changed()).await {
                 Select2::First(Some((node, event))) => {
                     tracing::debug!(node, ?event, "the connection to another node");
                     match event {
-                        PresenceEvent::Link(event) => {
+                        PresenceEvent::Connection(event) => {
                             self.note(node, event);
                             if links.send((node, event)).await.is_err() {
                                 return;
@@ -92,8 +92,8 @@ impl<N: ClusterNetwork> ReplacementTask<N> {
         }
     }
 
-    fn note(&self, node: RaftNodeId, event: LinkEvent) {
-        let open = matches!(event, LinkEvent::Opened | LinkEvent::OpenedToAnother);
+    fn note(&self, node: RaftNodeId, event: ConnectionEvent) {
+        let open = matches!(event, ConnectionEvent::Opened | ConnectionEvent::OpenedToAnother);
         let changed = self
             .neighbours
             .send_if_modified(|nodes| replace(&mut nodes.entry(node).or_default().reachable, open));
@@ -160,7 +160,7 @@ impl<N: ClusterNetwork> ReplacementTask<N> {
 pub async fn replace_leaders<Rt: AsyncRuntime>(
     me: RaftNodeId,
     groups: &[Arc<dyn ManagedGroup>],
-    mut links: impl Stream<Item = (RaftNodeId, LinkEvent)> + Send + Unpin,
+    mut links: impl Stream<Item = (RaftNodeId, ConnectionEvent)> + Send + Unpin,
 ) {
     let begun = Rt::Instant::now();
     let mut replacement = LeaderReplacement::new(me);
@@ -177,7 +177,7 @@ pub async fn replace_leaders<Rt: AsyncRuntime>(
                 replacement.handle_vote(group, vote, begun.elapsed());
             }
             Select3::Second(Some((node, event))) => {
-                replacement.handle_link(node, event, begun.elapsed());
+                replacement.handle_connection(node, event, begun.elapsed());
             }
             Select3::Third(()) => replacement.handle_timeout(begun.elapsed()),
             Select3::First(None) | Select3::Second(None) => return,

@@ -85,8 +85,11 @@ async fn begin_later_term(
     Ok(())
 }
 
-pub(crate) fn prepare(dir: &Path) -> Result<(), StartError> {
-    let made = std::fs::create_dir_all(dir.join(SPOOL));
+pub(crate) fn prepare(config: &ClusterConfig) -> Result<(), StartError> {
+    let dir = &config.dir;
+    let is_outdated = matches!(config.formation, Formation::Gateway(_)) && dir.exists();
+    let emptied = if is_outdated { std::fs::remove_dir_all(dir) } else { Ok(()) };
+    let made = emptied.and_then(|()| std::fs::create_dir_all(dir.join(SPOOL)));
     made.map_err(|source| StartError::Identity(FileError::of(dir, source)))
 }
 
@@ -101,7 +104,7 @@ pub(crate) fn identity(config: &ClusterConfig) -> Result<Option<Identity>, Start
     }
     let node = match &config.formation {
         Formation::Alone => 1,
-        Formation::Join => return Ok(None),
+        Formation::Join | Formation::Gateway(_) => return Ok(None),
         Formation::Bootstrap(list) => {
             let place = list.iter().position(|address| *address == config.advertise);
             let advertise = config.advertise.clone();
@@ -118,7 +121,7 @@ pub(crate) fn founders(
     match &config.formation {
         Formation::Alone => BTreeMap::from([(identity.node, config.advertise.clone())]),
         Formation::Bootstrap(list) => (1..).zip(list.iter().cloned()).collect(),
-        Formation::Join => BTreeMap::new(),
+        Formation::Join | Formation::Gateway(_) => BTreeMap::new(),
     }
 }
 

@@ -12,7 +12,7 @@ use espalier_orchestrator_core::state::{
     PeerChange, Sealed, ShardEntry, ShardOp, ShardState, TrackRecord,
 };
 use espalier_orchestrator_core::{
-    ChannelEngine, ChannelEvent, ChannelId, PeerId, PeerProfile, PeerRole, Policy, PolicyDraft,
+    CellEngine, CellEvent, ChannelId, PeerId, PeerProfile, PeerRole, Policy, PolicyDraft,
     SessionOpened, Source, TrackIndex,
 };
 
@@ -155,7 +155,7 @@ fn tracks() -> ShardOp {
 
 fn decide(entry: Entry) -> ShardOp {
     let channel = channel();
-    ShardOp::Decide { channel, entry }
+    ShardOp::Decide { cell: channel.cell(0), entry }
 }
 
 /// Runs `call`, and prints its elapsed time and its processor time.
@@ -233,18 +233,18 @@ fn main() {
 
     let state = &read.channel(&channel()).expect("invariant: it was made").state;
     let before = resident();
-    let mut engine = measured("engine rebuilt", || ChannelEngine::from_state(state, 2, NOW));
+    let mut engine = measured("engine rebuilt", || CellEngine::from_state(state, 2, NOW));
     println!("{:<44} {:>12}", "engine, MiB", resident().saturating_sub(before));
-    let again = measured("engine rebuilt again", || ChannelEngine::from_state(state, 2, NOW));
+    let again = measured("engine rebuilt again", || CellEngine::from_state(state, 2, NOW));
     drop(again);
     let attached = audience.peers.min(100_000);
     measured("100,000 peers attached", || {
         for number in 0..attached {
-            engine.handle(ChannelEvent::SessionOpened(opened(number)), NOW);
+            engine.handle(CellEvent::SessionOpened(opened(number)), NOW);
             while engine.poll_command().is_some() {}
         }
     });
-    measured("absence counts", || engine.handle(ChannelEvent::AbsenceCounts, NOW));
+    measured("absence counts", || engine.handle(CellEvent::AbsenceCounts, NOW));
     let findings = measured("check", || engine.check());
     // The digests in the entries are made up, so they do not match the planned assignments.
     let mut findings = findings.iter();

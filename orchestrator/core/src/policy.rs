@@ -10,12 +10,14 @@ use espalier_protocol::{DeviceClass, PeerProfile, PeerRole, TrackIndex};
 
 mod draft;
 mod mistakes;
+mod share;
 mod sites;
 
 use serde::{Deserialize, Serialize};
 
 pub use draft::{PolicyDraft, Privacy, RegionBudget, SealedPolicy, SiteRule};
 pub use mistakes::{PolicyError, PolicyMistake};
+pub use share::Share;
 pub use sites::SiteTable;
 
 /// The largest number of children of a relay if the policy does not set `max_children`.

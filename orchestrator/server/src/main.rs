@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::Parser;
-use espalier_orchestrator::{Node, NodeConfig, StartError};
+use espalier_orchestrator::{ClusterSettings, Node, NodeConfig, StartError};
 use espalier_process::{Failure, LogArgs, OrFail as _, announce, run, shutdown};
 
 #[cfg(all(target_arch = "x86_64", target_os = "linux"))]
@@ -109,6 +109,7 @@ struct Advice {
     data: PathBuf,
     /// The address at which other nodes reach this one; `None` for a cluster of one.
     advertise: Option<String>,
+    is_gateway: bool,
 }
 
 impl Advice {
@@ -118,6 +119,7 @@ impl Advice {
         Self {
             data: data_dir.join("cluster"),
             advertise: place.map(|place| place.advertise.clone()),
+            is_gateway: place.is_some_and(ClusterSettings::is_gateway),
         }
     }
 
@@ -162,6 +164,11 @@ impl Advice {
     }
 
     fn on_removal(&self) -> Failure {
+        if self.is_gateway {
+            return Failure::failed("the gateway has ended")
+                .because("it was removed from its cluster, by an operator or because the nodes could not reach it")
+                .next("start it again, and it joins under a new id");
+        }
         Failure::usage("the node has ended")
             .because("it was removed from its cluster, which never uses an id again")
             .next(self.new_id())
@@ -223,6 +230,7 @@ mod tests {
         let advice = Advice {
             data: PathBuf::from("/var/lib/espalier/cluster"),
             advertise: Some("node-1.example.org:7301".to_owned()),
+            is_gateway: false,
         };
         let error = StartError::Cluster(espalier_cluster::StartError::OtherCluster {
             found: "a".to_owned(),

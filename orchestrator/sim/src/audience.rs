@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use espalier_cluster::groups::RaftNodeId;
-use espalier_orchestrator_core::link::PeerUpdate;
+use espalier_orchestrator_core::stream::PeerUpdate;
 use espalier_orchestrator_core::{
     Assignment, ChannelId, HeldEdge, LinkReport, LinkState, PeerId, PeerProfile, PeerReport,
     PeerRole, SessionOpened, Source, SourceReport, SourceState, TrackName,

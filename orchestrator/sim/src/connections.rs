@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use espalier_cluster::groups::RaftNodeId;
 use espalier_orchestrator_core::gateway::ForwardedSignal;
-use espalier_orchestrator_core::link::{PeerUpdate, ToGateway, ToOwner};
+use espalier_orchestrator_core::stream::{PeerUpdate, ToGateway, ToOwner};
 use espalier_orchestrator_core::{Assignment, ChannelId, PeerId, PeerReport, SessionOpened};
 
 use crate::network::SimNetwork;

@@ -2,7 +2,7 @@
 //! again.
 
 use espalier_cluster::groups::RaftNodeId;
-use espalier_cluster::groups::leader_replacement::LinkEvent;
+use espalier_cluster::groups::leader_replacement::ConnectionEvent;
 
 use crate::context::Event;
 use crate::faults::{Fault, Suspicion};
@@ -13,7 +13,7 @@ use crate::world::World;
 impl World {
     /// Reports a change of a node's idle connection to another node, after a short delay. A cut
     /// link prevents the report.
-    pub(crate) fn line(&mut self, at: RaftNodeId, of: RaftNodeId, event: LinkEvent) {
+    pub(crate) fn line(&mut self, at: RaftNodeId, of: RaftNodeId, event: ConnectionEvent) {
         if self.context.network.is_cut(at, of) || self.context.network.is_cut(of, at) {
             return;
         }
@@ -40,8 +40,8 @@ impl World {
         }
         let others: Vec<RaftNodeId> = self.nodes.keys().copied().collect();
         for other in others {
-            self.line(other, node, LinkEvent::Broken);
-            self.line(other, node, LinkEvent::Refused);
+            self.line(other, node, ConnectionEvent::Broken);
+            self.line(other, node, ConnectionEvent::Refused);
         }
     }
 
@@ -121,9 +121,9 @@ impl World {
             self.nodes.keys().copied().filter(|node| *node != suspected).collect();
         for at in &others {
             if self.context.rng.chance(suspicion.share) {
-                self.line(*at, suspected, LinkEvent::Refused);
+                self.line(*at, suspected, ConnectionEvent::Refused);
                 let wait = self.context.rng.millis(20, 1_500);
-                let event = NodeEvent::Line(suspected, LinkEvent::Opened);
+                let event = NodeEvent::Line(suspected, ConnectionEvent::Opened);
                 self.context.after(wait, Event::ToNode(*at, event));
             }
         }

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use espalier_cluster::groups::{Leadership, Replica as _};
-use espalier_orchestrator_core::state::{ChannelState, EdgeRecord, LogPosition};
+use espalier_orchestrator_core::state::{CellState, EdgeRecord, LogPosition};
 use espalier_orchestrator_core::{
-    ChannelEngine, ChannelId, Generation, NodeState, NodeView, PeerId, Source,
+    CellEngine, ChannelId, Generation, NodeState, NodeView, PeerId, Reason, Source,
 };
 
 use crate::node::{Node, SHARD};
@@ -34,7 +34,7 @@ fn rebuild(node: &Node, world: &World) {
     let (at, replica) = node.me.group.state();
     for (channel, kept) in replica.state.channels() {
         let now = node.me.clock.at(world.context.now);
-        let rebuilt = ChannelEngine::from_state(&kept.state, u64::MAX, now);
+        let rebuilt = CellEngine::from_state(&kept.state, u64::MAX, now);
         if let Some(finding) = rebuilt.check().first() {
             let of = finding.peer.and_then(|peer| kept.state.peer(peer));
             let rows: Vec<_> = rebuilt
@@ -62,7 +62,7 @@ fn compare(node: &Node, world: &World) {
         if term != Some(engine.generation().term) || leads != term {
             continue;
         }
-        let rebuilt = ChannelEngine::from_state(&kept.state, engine.generation().term, now);
+        let rebuilt = CellEngine::from_state(&kept.state, engine.generation().term, now);
         if let Some(difference) = difference(engine, &rebuilt) {
             let detail = format!("{channel} at node {}: {difference}", node.me.life.node);
             world.context.audit.violated("engines agree with the records", detail);
@@ -72,7 +72,7 @@ fn compare(node: &Node, world: &World) {
 
 /// Returns a difference between an owner's engine and one that is built from the records. State
 /// that only sessions provide is ignored.
-fn difference(live: &ChannelEngine, rebuilt: &ChannelEngine) -> Option<String> {
+fn difference(live: &CellEngine, rebuilt: &CellEngine) -> Option<String> {
     let live = live.topology().into_iter().filter(|row| row.source.is_some());
     let (live, rebuilt): (Vec<_>, _) = (live.collect(), rebuilt.topology());
     if live.len() != rebuilt.len() {
@@ -83,7 +83,8 @@ fn difference(live: &ChannelEngine, rebuilt: &ChannelEngine) -> Option<String> {
             NodeState::Repairing | NodeState::Bypass => row.state,
             state @ (NodeState::Joining | NodeState::Active | NodeState::Moving) => state,
         };
-        let live = NodeView { session: false, health: None, state, ..live };
+        let live =
+            NodeView { session: false, health: None, state, reason: Reason::Inherited, ..live };
         if live != row {
             return Some(format!("{live:?}, in the records {row:?}"));
         }
@@ -141,8 +142,8 @@ pub(crate) fn unsettled_reason(world: &World) -> Option<String> {
 fn unserved(
     world: &World,
     channel: &ChannelId,
-    state: &ChannelState,
-    engine: &ChannelEngine,
+    state: &CellState,
+    engine: &CellEngine,
 ) -> Option<String> {
     let known: Vec<PeerId> = state.peers().map(|(peer, _)| peer).collect();
     let present = world.present(channel);
@@ -190,7 +191,7 @@ fn unserved(
 }
 
 /// Whether a child's parent has been told to expect it.
-fn is_awaited(world: &World, child: PeerId, edge: &EdgeRecord, state: &ChannelState) -> bool {
+fn is_awaited(world: &World, child: PeerId, edge: &EdgeRecord, state: &CellState) -> bool {
     let Source::Peer(parent) = edge.edge.source else {
         return true;
     };
@@ -205,6 +206,6 @@ fn is_awaited(world: &World, child: PeerId, edge: &EdgeRecord, state: &ChannelSt
     })
 }
 
-fn generation(state: &ChannelState, at: LogPosition) -> Generation {
+fn generation(state: &CellState, at: LogPosition) -> Generation {
     Generation { incarnation: state.incarnation(), term: at.term, index: at.index }
 }

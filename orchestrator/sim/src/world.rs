@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use espalier_cluster::groups::leader_replacement::LinkEvent;
+use espalier_cluster::groups::leader_replacement::ConnectionEvent;
 use espalier_cluster::groups::{NodeInfo, Placement, RaftNodeId, Settings};
 use espalier_orchestrator_core::{ChannelId, PeerId, TrackIndex, TrackInfo};
 use futures::StreamExt as _;
@@ -331,8 +331,8 @@ impl World {
         self.nodes.insert(node, started);
         self.context.agenda.at(self.context.now, Event::Node(node, self.boots[&node]));
         for other in others {
-            self.line(other, node, LinkEvent::OpenedToAnother);
-            self.line(node, other, LinkEvent::Opened);
+            self.line(other, node, ConnectionEvent::OpenedToAnother);
+            self.line(node, other, ConnectionEvent::Opened);
         }
     }
 

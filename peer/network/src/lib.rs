@@ -1,7 +1,7 @@
 //! Simulates peers on a network in memory, optionally with the planner that assigns their sources.
 //!
 //! ```text
-//!  ChannelEngine ◄─ reports ─┐                    ┌── Origin: segments, signer, playlists
+//!  CellEngine ◄─ reports ─┐                    ┌── Origin: segments, signer, playlists
 //!       │ assignments     Planned ──► Network ◄───┤
 //!       └────────────────────┘    (event queue)   └── Ways: which peers can connect, and latencies
 //!                                       │

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use espalier_orchestrator_core::ChannelEvent;
+use espalier_orchestrator_core::CellEvent;
 use espalier_peer_core::{
     EngineConfig, FetchRequest, Generation, LinkReport, LinkState, PeerId, RelayEngine,
     SourceReport,
@@ -26,11 +26,11 @@ pub enum PeerMessage {
 impl PeerMessage {
     /// Returns the planner's event for this message from a peer.
     #[must_use]
-    pub fn event(self, peer: PeerId) -> ChannelEvent {
+    pub fn event(self, peer: PeerId) -> CellEvent {
         match self {
-            Self::Acknowledged(generation) => ChannelEvent::Acknowledged { peer, generation },
-            Self::Link(report) => ChannelEvent::Link(report),
-            Self::Source(report) => ChannelEvent::Source(report),
+            Self::Acknowledged(generation) => CellEvent::Acknowledged { peer, generation },
+            Self::Link(report) => CellEvent::Link(report),
+            Self::Source(report) => CellEvent::Source(report),
         }
     }
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use espalier_orchestrator_core as plan;
 use espalier_peer_core::{Event, PeerId};
-use plan::state::ChannelState;
-use plan::{ChannelCommand, ChannelEngine, ChannelEvent};
+use plan::state::CellState;
+use plan::{CellCommand, CellEngine, CellEvent};
 
 use crate::network::Network;
 use crate::node::PeerMessage;
@@ -25,7 +25,7 @@ pub struct Planned<W = Near> {
     /// The network with the peers.
     pub network: Network<W>,
     /// The planner: production's channel engine, without replication of its log.
-    pub engine: ChannelEngine,
+    pub engine: CellEngine,
     /// The number of log entries committed so far.
     entries: u64,
     /// The maximum upload rate that each peer reported, in bit/s.
@@ -49,9 +49,9 @@ impl<W: Ways> Planned<W> {
         tracks: Vec<plan::TrackInfo>,
         check_every: Option<u64>,
     ) -> Self {
-        let state = ChannelState::new(1, policy);
+        let state = CellState::new(1, policy);
         let mut planned = Self {
-            engine: ChannelEngine::from_state(&state, 1, network.now),
+            engine: CellEngine::from_state(&state, 1, network.now),
             network,
             entries: 0,
             claims: BTreeMap::new(),
@@ -60,38 +60,38 @@ impl<W: Ways> Planned<W> {
             unchecked: (0, check_every),
             findings: Vec::new(),
         };
-        planned.event(ChannelEvent::TracksChanged { tracks });
+        planned.event(CellEvent::TracksChanged { tracks });
         planned
     }
 
     /// Passes an event to the planner and sends the resulting assignments to the peers. Returns
     /// these assignments.
-    pub fn event(&mut self, event: ChannelEvent) -> Vec<SentAssignment> {
+    pub fn event(&mut self, event: CellEvent) -> Vec<SentAssignment> {
         self.decide(event);
         self.send()
     }
 
     /// Passes an event to the planner and commits its decisions at once. The peers do not receive
     /// their assignments yet.
-    pub fn decide(&mut self, event: ChannelEvent) {
+    pub fn decide(&mut self, event: CellEvent) {
         let now = self.network.now;
-        if let ChannelEvent::SessionOpened(opened) = &event {
+        if let CellEvent::SessionOpened(opened) = &event {
             self.claims.insert(opened.peer, opened.upload_bps);
         }
         self.engine.handle(event, now);
         while let Some(command) = self.engine.poll_command() {
             match command {
-                ChannelCommand::Commit { entry: _ } => {
+                CellCommand::Commit { entry: _ } => {
                     self.entries += 1;
                     let (index, entries) = (self.entries, 1);
-                    let committed = ChannelEvent::Committed { index, entries };
+                    let committed = CellEvent::Committed { index, entries };
                     self.engine.handle(committed, now);
                 }
-                ChannelCommand::Assign { peer, assignment } => {
+                CellCommand::Assign { peer, assignment } => {
                     self.unsent.push((peer, assignment));
                 }
                 // Commits never fail in this simulation.
-                ChannelCommand::Raise(_) | ChannelCommand::Rebuild => {}
+                CellCommand::Raise(_) | CellCommand::Rebuild => {}
             }
         }
         self.tick = self.engine.poll_timeout();
@@ -121,7 +121,7 @@ impl<W: Ways> Planned<W> {
         }
     }
 
-    /// Returns when the planner needs the next [`ChannelEvent::Tick`].
+    /// Returns when the planner needs the next [`CellEvent::Tick`].
     #[must_use]
     pub fn next_tick(&self) -> Option<Duration> {
         self.tick
@@ -141,7 +141,7 @@ impl<W: Ways> Planned<W> {
             let mut messages = self.listen_until(self.network.now + STEP);
             messages.sort_by_key(|(_, peer, message)| (*peer, message.rank()));
             if self.tick.is_some_and(|at| at <= self.network.now) {
-                self.event(ChannelEvent::Tick);
+                self.event(CellEvent::Tick);
             }
             for (_, peer, message) in messages {
                 self.event(message.event(peer));

@@ -3,7 +3,7 @@
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Generation {
     /// Changes when the channel's state does not continue its previous state: after a restart with --dev, or after a
-    /// backup was restored. A peer accepts a new incarnation only from an authenticated session.
+    /// backup was restored, or when the peer is in another cell. A peer accepts a new incarnation only from an authenticated session.
     #[prost(uint64, tag = "1")]
     pub incarnation: u64,
     /// The Raft term of the channel's owner.
@@ -1195,13 +1195,13 @@ pub mod peer_service_server {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetTopologyRequest {
-    /// The channel's resource name.
+    /// The resource name of a channel, or of one of its cells.
     #[prost(string, tag = "1")]
     pub channel: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WatchTopologyRequest {
-    /// The channel's resource name.
+    /// The resource name of a channel, or of one of its cells.
     #[prost(string, tag = "1")]
     pub channel: ::prost::alloc::string::String,
     /// Only the places of this peer; empty: of all peers.
@@ -1214,7 +1214,7 @@ pub struct WatchTopologyRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckTopologyRequest {
-    /// The channel's resource name.
+    /// The resource name of a channel, or of one of its cells.
     #[prost(string, tag = "1")]
     pub channel: ::prost::alloc::string::String,
 }
@@ -1242,6 +1242,7 @@ pub struct Finding {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Topology {
+    /// Of the first cell in the answer.
     #[prost(message, optional, tag = "1")]
     pub generation: ::core::option::Option<Generation>,
     #[prost(message, repeated, tag = "2")]
@@ -1301,6 +1302,15 @@ pub struct Node {
     pub profile: ::core::option::Option<Profile>,
     #[prost(message, optional, tag = "14")]
     pub locality: ::core::option::Option<Locality>,
+    /// The number of the peer's cell. Each cell has its own trees.
+    #[prost(uint32, tag = "15")]
+    pub cell: u32,
+    /// Why the peer has this source: a name such as "joined", "parent_late" or "shallower", and a description for people.
+    /// There may be new names.
+    #[prost(string, tag = "16")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(string, tag = "17")]
+    pub reason_detail: ::prost::alloc::string::String,
 }
 /// A peer's location, from the smallest area to the largest. It consists of ids. The address from which they were
 /// derived stays at the peer's gateway.
@@ -1402,6 +1412,9 @@ pub mod topology_service_client {
     use tonic::codegen::http::Uri;
     /// The trees of a channel, as its planner sees them. Requires an API token with the scope `channels:read`. All calls
     /// can be retried.
+    ///
+    /// NOT_FOUND: there is no such channel or cell.
+    /// FAILED_PRECONDITION: the trees of more than 250,000 viewers were requested. Ask for one cell, or watch one peer.
     #[derive(Debug, Clone)]
     pub struct TopologyServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -1600,6 +1613,9 @@ pub mod topology_service_server {
     }
     /// The trees of a channel, as its planner sees them. Requires an API token with the scope `channels:read`. All calls
     /// can be retried.
+    ///
+    /// NOT_FOUND: there is no such channel or cell.
+    /// FAILED_PRECONDITION: the trees of more than 250,000 viewers were requested. Ask for one cell, or watch one peer.
     #[derive(Debug)]
     pub struct TopologyServiceServer<T> {
         inner: Arc<T>,
@@ -3113,6 +3129,32 @@ pub struct Channel {
     /// Output only: ReportService changes them. Absent: the prices in the nodes' configuration apply.
     #[prost(message, optional, tag = "21")]
     pub prices: ::core::option::Option<Prices>,
+    /// Output only. The cells into which the audience is divided, ordered by number; empty if it is not divided. Lists of
+    /// channels omit them.
+    #[prost(message, repeated, tag = "22")]
+    pub cells: ::prost::alloc::vec::Vec<Cell>,
+}
+/// A part of a channel's audience with trees of its own. Its resource name is "channels/{channel}/cells/{number}".
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Cell {
+    /// Cell 0 exists in every channel. A number is never used for a second cell.
+    #[prost(uint32, tag = "1")]
+    pub number: u32,
+    /// Whom the cell is for: viewers in this region (as in RegionBudget), and at this provider or site. Empty or 0: any.
+    #[prost(string, tag = "2")]
+    pub region: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "3")]
+    pub asn: u32,
+    #[prost(uint32, tag = "4")]
+    pub site: u32,
+    /// "starting", "open", "full" or "closing".
+    #[prost(string, tag = "5")]
+    pub state: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "6")]
+    pub peers: u32,
+    /// The resource name of the shard whose leader plans the cell's trees.
+    #[prost(string, tag = "7")]
+    pub shard: ::prost::alloc::string::String,
 }
 /// A comparison of viewers in the trees with viewers who play from the CDN alone.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5330,6 +5372,9 @@ pub struct ClusterNode {
     /// Why it cannot be reached although something listens at its address, such as an expired certificate.
     #[prost(string, tag = "13")]
     pub connection_problem: ::prost::alloc::string::String,
+    /// Whether it is a gateway without a vote, which joins and leaves the cluster by itself.
+    #[prost(bool, tag = "14")]
+    pub gateway: bool,
 }
 /// A Raft group.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -13,6 +13,7 @@ mod node_messages;
 
 const FILES: &[&str] = &[
     "espalier/wire/v1/wire.proto",
+    "espalier/cluster/v1/cells.proto",
     "espalier/cluster/v1/link.proto",
     "espalier/cluster/v1/raft.proto",
     "espalier/cluster/v1/records.proto",

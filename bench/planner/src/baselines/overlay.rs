@@ -101,6 +101,9 @@ impl Overlay for Baseline {
                 }
             }
         }
+        if self.rule == Rule::BestTree {
+            self.approach_best_tree(now.saturating_sub(self.turned));
+        }
         self.turned = now;
     }
 

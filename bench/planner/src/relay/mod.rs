@@ -2,7 +2,7 @@
 //! production's relay engines. These carry every byte of the stream over a network in memory.
 //!
 //! ```text
-//!  arrivals ──► audience ──► ChannelEngine ──► assignments ──► RelayEngine per viewer ──► figures
+//!  arrivals ──► audience ──► CellEngine ──► assignments ──► RelayEngine per viewer ──► figures
 //!                                 ▲                                 │
 //!                                 └──────────── reports ────────────┘
 //! ```

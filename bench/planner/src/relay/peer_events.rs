@@ -6,7 +6,7 @@ use espalier_orchestrator_core as plan;
 use espalier_orchestrator_core::standalone::PeerSlot;
 use espalier_peer_core::{PeerId, PeerRole, Source, SourceReport, SourceState};
 use espalier_peer_network::{PeerMessage, SentAssignment, TARGET};
-use plan::ChannelEvent;
+use plan::CellEvent;
 
 use super::{Event, OVERHEAD_PERMILLE, RelayRun};
 use crate::audience::{CDN, Drawn, NEVER, NO_SOURCE};
@@ -34,7 +34,7 @@ impl RelayRun {
     }
 
     /// Passes an event to the planner, and applies the resulting assignments.
-    fn decide(&mut self, kind: Kind, event: ChannelEvent) {
+    fn decide(&mut self, kind: Kind, event: CellEvent) {
         let planned = &mut self.planned;
         self.stopwatch.measure(kind, || planned.decide(event));
         self.counts.events += 1;
@@ -44,7 +44,7 @@ impl RelayRun {
     }
 
     pub(super) fn tick(&mut self) {
-        self.decide(Kind::Other, ChannelEvent::Tick);
+        self.decide(Kind::Other, CellEvent::Tick);
     }
 
     pub(super) fn handle_event(&mut self, event: Event) {
@@ -85,7 +85,7 @@ impl RelayRun {
             held: Vec::new(),
             generation: None,
         };
-        self.decide(Kind::Join, ChannelEvent::SessionOpened(opened));
+        self.decide(Kind::Join, CellEvent::SessionOpened(opened));
     }
 
     /// Converts a scenario's upload rate for the relay engines' pacing. The scenario may assume a
@@ -143,7 +143,7 @@ impl RelayRun {
             return;
         };
         let generation = assignment.generation;
-        let acknowledged = ChannelEvent::Acknowledged { peer: id, generation };
+        let acknowledged = CellEvent::Acknowledged { peer: id, generation };
         self.decide(Kind::Other, acknowledged);
         for track in assignment.tracks {
             let Some(source) = track.source else {
@@ -157,7 +157,7 @@ impl RelayRun {
                 state: plan::SourceState::Flowing,
                 generation: Some(generation),
             };
-            self.decide(Kind::Other, ChannelEvent::Source(report));
+            self.decide(Kind::Other, CellEvent::Source(report));
         }
     }
 
@@ -277,7 +277,7 @@ impl RelayRun {
         let Some(peer) = self.peer_slots.id(slot).filter(|_| viewer.serial == serial) else {
             return;
         };
-        self.decide(Kind::Leave, ChannelEvent::SessionLost { peer });
+        self.decide(Kind::Leave, CellEvent::SessionLost { peer });
         for tree in (0..self.trees.len()).filter_map(|tree| u8::try_from(tree).ok()) {
             self.change(slot, tree, NO_SOURCE, false);
             self.broken.remove(&(slot, tree));
@@ -309,7 +309,7 @@ impl RelayRun {
         if viewer.is_present(self.now) && !viewer.relay && track != viewer.track {
             self.audience.switch_track(slot, track);
             let tracks = vec![self.audience.track_name(track)];
-            self.decide(Kind::Other, ChannelEvent::WantTracks { peer, tracks });
+            self.decide(Kind::Other, CellEvent::WantTracks { peer, tracks });
         }
     }
 }

@@ -126,3 +126,17 @@ fn without_a_planner_the_cdn_feeds_every_viewer() {
     assert!((report.averages.roots - report.averages.viewers).abs() < 20.0);
     assert_eq!(report.stalls_per_viewer_hour, 0.0);
 }
+
+#[test]
+fn cells_have_sound_trees_and_about_the_same_offload() {
+    for name in ["steady", "region-loss", "final-whistle"] {
+        let mut scenario = Scenario::load(name).unwrap().with_peers(8_000);
+        (scenario.past_seconds, scenario.warm_seconds) = (2_000, 30);
+        let whole = PlannerRun { check_every: Some(20_000), ..PlannerRun::new(scenario, 1) };
+        let divided = PlannerRun { subject: Subject::Cells(1_000), ..whole.clone() };
+        let [whole, divided] = [whole, divided].map(|run| run.play(|_| ()).unwrap());
+        assert_eq!(divided.findings, [""; 0], "{name}");
+        assert!(divided.cells > Some(1) && divided.largest_cell < Some(1_100), "{name}");
+        assert!(divided.averages.offload > whole.averages.offload - 0.01, "{name}");
+    }
+}

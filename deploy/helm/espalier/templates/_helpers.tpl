@@ -19,3 +19,19 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- $name := include "espalier.name" (index . 0) -}}
 {{ $name }}-{{ index . 1 }}.{{ $name }}-nodes.{{ (index . 0).Release.Namespace }}.svc
 {{- end }}
+
+{{- define "espalier.scheme" -}}
+{{ ternary "https" "http" (ne .Values.tlsSecret "") }}
+{{- end }}
+
+{{- /* Gateways have another name, so that the selectors of the nodes do not find them. */ -}}
+{{- define "espalier.gatewaySelector" -}}
+app.kubernetes.io/name: {{ .Chart.Name }}-gateway
+app.kubernetes.io/instance: {{ .Release.Name }}
+{{- end }}
+
+{{- define "espalier.gatewayLabels" -}}
+{{ include "espalier.gatewaySelector" . }}
+app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{- end }}

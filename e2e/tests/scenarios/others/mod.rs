@@ -1,6 +1,7 @@
 //! All other scenarios. They take too long for the default test run.
 
 mod backup;
+mod cells;
 mod cluster;
 mod demos;
 pub(crate) mod disks;

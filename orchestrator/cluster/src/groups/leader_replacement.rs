@@ -43,7 +43,7 @@ pub struct SeenVote {
 
 /// A change of the idle connection to another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LinkEvent {
+pub enum ConnectionEvent {
     /// The connection is open, to the same process as before or for the first time.
     Opened,
     /// The connection is open to a different process than before, so the earlier process is dead.
@@ -126,15 +126,17 @@ impl LeaderReplacement {
     }
 
     /// Handles a change of the connection to another node.
-    pub fn handle_link(&mut self, node: RaftNodeId, event: LinkEvent, now: Duration) {
+    pub fn handle_connection(&mut self, node: RaftNodeId, event: ConnectionEvent, now: Duration) {
         match event {
-            LinkEvent::Broken => {}
-            LinkEvent::Opened => {
+            ConnectionEvent::Broken => {}
+            ConnectionEvent::Opened => {
                 for watched in self.groups.values_mut() {
                     watched.campaign.take_if(|campaign| campaign.gone == node);
                 }
             }
-            LinkEvent::Refused | LinkEvent::OpenedToAnother => self.leader_gone(node, now),
+            ConnectionEvent::Refused | ConnectionEvent::OpenedToAnother => {
+                self.leader_gone(node, now)
+            }
         }
     }
 
@@ -226,15 +228,15 @@ mod tests {
     #[test]
     fn a_broken_connection_alone_has_no_effect() {
         let mut engine = engine(2, 1);
-        engine.handle_link(1, LinkEvent::Broken, ms(10));
-        engine.handle_link(1, LinkEvent::Opened, ms(12));
+        engine.handle_connection(1, ConnectionEvent::Broken, ms(10));
+        engine.handle_connection(1, ConnectionEvent::Opened, ms(12));
         assert_eq!((drain(&mut engine), engine.poll_timeout()), (vec![], None));
     }
 
     #[test]
     fn a_refused_connection_to_a_follower_has_no_effect() {
         let mut engine = engine(2, 1);
-        engine.handle_link(3, LinkEvent::Refused, ms(10));
+        engine.handle_connection(3, ConnectionEvent::Refused, ms(10));
         assert_eq!((drain(&mut engine), engine.poll_timeout()), (vec![], None));
     }
 
@@ -242,13 +244,13 @@ mod tests {
     fn a_refused_leader_is_replaced_in_the_order_of_ranks() {
         // The remaining voters are 2 and 3. In group 2 the first of them is the first candidate.
         let mut first = engine(2, 1);
-        first.handle_link(1, LinkEvent::Refused, ms(10));
+        first.handle_connection(1, ConnectionEvent::Refused, ms(10));
         let drop = ReplacementCommand::DropLease { group: G, vote: leads(1, 4) };
         assert_eq!(drain(&mut first), vec![drop, ReplacementCommand::Elect { group: G }]);
         assert_eq!(first.poll_timeout(), Some(ms(10) + RETRY));
 
         let mut second = engine(3, 1);
-        second.handle_link(1, LinkEvent::Refused, ms(10));
+        second.handle_connection(1, ConnectionEvent::Refused, ms(10));
         assert_eq!(drain(&mut second), vec![drop]);
         assert_eq!(second.poll_timeout(), Some(ms(10) + STAGGER));
         second.handle_vote(G, leads(2, 5), ms(20));
@@ -266,7 +268,7 @@ mod tests {
     #[test]
     fn a_candidate_is_asked_until_the_vote_changes_and_then_has_time() {
         let mut engine = engine(2, 1);
-        engine.handle_link(1, LinkEvent::Refused, ms(10));
+        engine.handle_connection(1, ConnectionEvent::Refused, ms(10));
         engine.handle_timeout(ms(20));
         engine.handle_timeout(ms(30));
         let elections = drain(&mut engine).len() - 1;
@@ -282,9 +284,9 @@ mod tests {
     #[test]
     fn a_leader_that_accepts_connections_again_is_not_replaced() {
         let mut engine = engine(3, 1);
-        engine.handle_link(1, LinkEvent::Refused, ms(10));
+        engine.handle_connection(1, ConnectionEvent::Refused, ms(10));
         drain(&mut engine);
-        engine.handle_link(1, LinkEvent::Opened, ms(15));
+        engine.handle_connection(1, ConnectionEvent::Opened, ms(15));
         engine.handle_timeout(ms(100));
         assert_eq!((drain(&mut engine), engine.poll_timeout()), (vec![], None));
     }
@@ -292,25 +294,25 @@ mod tests {
     #[test]
     fn a_leader_that_has_restarted_is_replaced() {
         let mut engine = engine(2, 1);
-        engine.handle_link(1, LinkEvent::OpenedToAnother, ms(10));
+        engine.handle_connection(1, ConnectionEvent::OpenedToAnother, ms(10));
         assert_eq!(drain(&mut engine).len(), 2);
     }
 
     #[test]
     fn a_campaign_ends_and_a_later_refusal_begins_a_new_one() {
         let mut engine = engine(2, 1);
-        engine.handle_link(1, LinkEvent::Refused, ms(0));
+        engine.handle_connection(1, ConnectionEvent::Refused, ms(0));
         engine.handle_timeout(CAMPAIGN_TIMEOUT);
         drain(&mut engine);
         assert_eq!(engine.poll_timeout(), None);
-        engine.handle_link(1, LinkEvent::Refused, CAMPAIGN_TIMEOUT + ms(1));
+        engine.handle_connection(1, ConnectionEvent::Refused, CAMPAIGN_TIMEOUT + ms(1));
         assert_eq!(drain(&mut engine).len(), 2);
     }
 
     #[test]
     fn a_learner_does_not_campaign() {
         let mut engine = engine(9, 1);
-        engine.handle_link(1, LinkEvent::Refused, ms(0));
+        engine.handle_connection(1, ConnectionEvent::Refused, ms(0));
         assert_eq!(drain(&mut engine), vec![]);
     }
 }

@@ -221,6 +221,20 @@ async fn ask_older(
 }
 
 /// Connects to another node.
+impl Connections {
+    /// Asks the node at this address to add this one as a gateway. The error is the reason why it has
+    /// not.
+    pub(crate) async fn add_gateway(&self, address: &str) -> Result<(), String> {
+        let endpoint = self.endpoint(address).map_err(|bad| bad.to_string())?;
+        let request = proto::AddGatewayRequest {
+            cluster: self.destination(0, GroupId::META).cluster,
+            address: self.own_address().to_owned(),
+        };
+        let answer = connect(endpoint).await?.add_gateway(request).await;
+        answer.map(drop).map_err(|status| cause_of(&status))
+    }
+}
+
 async fn connect(endpoint: Endpoint) -> Result<Client, String> {
     let line = endpoint.connect().await;
     line.map(client).map_err(|error| innermost(&error))

@@ -29,6 +29,7 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::clocks::now_ms;
 use crate::cluster::{MetaGroup, ShardGroup};
 use crate::founders::OtherList;
+use crate::handle::ClusterHandle;
 use crate::identity::Identity;
 use crate::leader_contact::LeaderContact;
 use crate::listener::ConnectionInfo;
@@ -52,6 +53,8 @@ type RaftReply = Result<Response<proto::RaftMessage>, Status>;
 pub(crate) struct Incoming {
     /// Most calls are refused until this is set.
     running: OnceLock<Running>,
+    /// Set when the node takes part in its cluster.
+    pub(crate) cluster: OnceLock<ClusterHandle>,
     pub(crate) host: Host,
 }
 
@@ -86,7 +89,7 @@ pub(crate) struct Host {
 
 impl Incoming {
     pub(crate) fn new(host: Host) -> Arc<Self> {
-        Arc::new(Incoming { running: OnceLock::new(), host })
+        Arc::new(Incoming { running: OnceLock::new(), cluster: OnceLock::new(), host })
     }
 
     /// Checks whether calls are accepted from the node that a certificate names. A removed node may
@@ -368,6 +371,22 @@ impl RaftService for RaftApi {
         }
         self.0.accept_invitation(Identity::new(cluster, node, shards))?;
         Ok(Response::new(invite_reply()))
+    }
+
+    async fn add_gateway(
+        &self,
+        request: Request<proto::AddGatewayRequest>,
+    ) -> Result<Response<proto::AddGatewayReply>, Status> {
+        let proto::AddGatewayRequest { cluster, address } = request.into_inner();
+        if cluster != self.0.host.cluster {
+            return Err(Status::failed_precondition(
+                "it has the key of another cluster (`cluster.key_file`)",
+            ));
+        }
+        let cluster = self.0.cluster.get().ok_or_else(|| Status::unavailable("it is starting"))?;
+        let added = cluster.add_gateway(&address).await;
+        added.map_err(|error| Status::failed_precondition(error.to_string()))?;
+        Ok(Response::new(proto::AddGatewayReply {}))
     }
 }
 

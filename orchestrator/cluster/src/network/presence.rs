@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 
 use crate::cluster_network::{Clock, ClusterNetwork, Opened, Report, Unopened};
 use crate::groups::RaftNodeId;
-use crate::groups::leader_replacement::LinkEvent;
+use crate::groups::leader_replacement::ConnectionEvent;
 
 /// The pauses between attempts to reach a lost node.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
@@ -28,7 +28,7 @@ pub(crate) type NodeEvent = (RaftNodeId, PresenceEvent);
 #[derive(Clone, Debug)]
 pub(crate) enum PresenceEvent {
     /// The connection has changed.
-    Link(LinkEvent),
+    Connection(ConnectionEvent),
     /// The node has sent a report.
     Report(Report),
     /// A connection was not opened. The text is the reason, if something listens at the address.
@@ -51,19 +51,20 @@ pub(crate) async fn watch<N: ClusterNetwork>(
             Ok(Opened { boot, mut reports }) => {
                 let begun = Clock::<N>::now();
                 let same = known_boot.replace(boot).is_none_or(|known| known == boot);
-                let opened = if same { LinkEvent::Opened } else { LinkEvent::OpenedToAnother };
-                send(PresenceEvent::Link(opened)).await.ok()?;
+                let opened =
+                    if same { ConnectionEvent::Opened } else { ConnectionEvent::OpenedToAnother };
+                send(PresenceEvent::Connection(opened)).await.ok()?;
                 while let Some(report) = reports.next().await {
                     send(PresenceEvent::Report(report)).await.ok()?;
                 }
                 pause = FIRST_PAUSE;
-                send(PresenceEvent::Link(LinkEvent::Broken)).await.ok()?;
+                send(PresenceEvent::Connection(ConnectionEvent::Broken)).await.ok()?;
                 if begun.elapsed() > SHORT_CONNECTION {
                     continue;
                 }
             }
             Err(Unopened::Refused) => {
-                send(PresenceEvent::Link(LinkEvent::Refused)).await.ok()?;
+                send(PresenceEvent::Connection(ConnectionEvent::Refused)).await.ok()?;
                 send(PresenceEvent::Unopened(String::new())).await.ok()?;
             }
             Err(Unopened::Failed(why)) => send(PresenceEvent::Unopened(why)).await.ok()?,

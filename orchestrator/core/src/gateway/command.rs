@@ -1,8 +1,8 @@
 //! The commands that a gateway's engine gives to its shell, and the errors that it returns.
 
-use espalier_protocol::{Assignment, ChannelId, NodeId, PeerId};
+use espalier_protocol::{Assignment, CellId, NodeId, PeerId};
 
-use crate::link::Refusal;
+use crate::stream::Refusal;
 
 /// A command for the shell. `H` is the shell's handle of a session, `S` a signal from one peer to
 /// another.
@@ -60,19 +60,19 @@ pub enum EndReason {
     Superseded,
     /// The peer did not read its messages for as long as a signal may wait.
     SlowReader,
-    /// The channel's owner did not admit it.
+    /// The cell's owner did not admit it.
     Refused(Refusal),
-    /// The channel was deleted.
+    /// The cell was deleted.
     Deleted,
-    /// The node stops, or does not run the channel any more.
+    /// The node stops, or does not run the cell any more.
     Stopped,
 }
 
 /// A signal that one gateway sends to another.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ForwardedSignal<S> {
-    /// The channel of both peers.
-    pub channel: ChannelId,
+    /// The cell of both peers.
+    pub cell: CellId,
     /// The peer that signals.
     pub from: PeerId,
     /// The receiver.
@@ -85,22 +85,22 @@ pub struct ForwardedSignal<S> {
 
 /// The owner does not accept messages at the moment, and too many changes wait for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("too much waits for the channel's owner")]
-pub struct LinkFull;
+#[error("too much waits for the cell's owner")]
+pub struct StreamFull;
 
 /// The reason why a gateway rejects a session without asking the owner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum AttachError {
+pub enum AddError {
     /// Too many changes wait for the owner.
     #[error(transparent)]
-    Full(#[from] LinkFull),
+    Full(#[from] StreamFull),
     /// The peer id has a session here, and the caller has not proven that the id is its own.
     #[error("the peer has a session already")]
     Taken,
     /// The peer has a newer session here.
     #[error("the peer has a newer session")]
     Superseded,
-    /// The channel does not run here.
-    #[error("the channel does not run at this node")]
-    NoChannel,
+    /// The cell does not run here.
+    #[error("the cell does not run at this node")]
+    NoCell,
 }

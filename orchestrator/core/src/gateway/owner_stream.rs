@@ -7,18 +7,18 @@ use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 
-use espalier_protocol::{ChannelId, NodeId, PeerId, PeerReport};
+use espalier_protocol::{CellId, NodeId, PeerId, PeerReport};
 
 use super::session::Session;
-use super::sessions::{Channel, GatewaySessions};
-use crate::link::{Attached, Change, PeerUpdate, ToOwner};
+use super::sessions::{Cell, GatewaySessions};
+use crate::stream::{Attached, Change, PeerUpdate, ToOwner};
 
 /// The first pause before a stream is opened again, and the longest one.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 /// The most changes that may be sent without an acknowledgement.
 const WINDOW: u64 = 4_096;
-/// The interval at which the reports of one channel are sent.
+/// The interval at which the reports of one cell are sent.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// The most peers whose reports go into one message.
 const REPORTS_PER_MESSAGE: usize = 2_048;
@@ -52,7 +52,7 @@ pub(super) struct Stream {
     sent: u64,
     acked: u64,
     /// Changes that no later state repeats, sent but not acknowledged.
-    unacked: VecDeque<(u64, ChannelId, Change)>,
+    unacked: VecDeque<(u64, CellId, Change)>,
 }
 
 #[derive(Debug)]
@@ -60,12 +60,12 @@ enum Phase {
     /// Nothing has been sent.
     Opening,
     /// The sessions up to the cursor have been sent, except for the last one's changes in `rest`.
-    Syncing { cursor: Option<(ChannelId, PeerId)>, rest: VecDeque<(ChannelId, Change)> },
+    Syncing { cursor: Option<(CellId, PeerId)>, rest: VecDeque<(CellId, Change)> },
     /// All sessions have been sent, and changes are sent as they happen.
     Live,
 }
 
-/// The newest reports of a channel's peers, until they are sent.
+/// The newest reports of a cell's peers, until they are sent.
 #[derive(Debug, Default)]
 pub(super) struct Reports {
     pub(super) latest: BTreeMap<PeerId, PeerReport>,
@@ -138,7 +138,7 @@ impl<H: Clone, S> GatewaySessions<H, S> {
         let Some(stream) = self.stream.take() else {
             return;
         };
-        let sent = stream.unacked.into_iter().map(|(_, channel, change)| (channel, change));
+        let sent = stream.unacked.into_iter().map(|(_, cell, change)| (cell, change));
         let waited = core::mem::take(&mut self.waiting);
         self.waiting =
             sent.chain(waited).filter(|(_, change)| must_be_acknowledged(change)).collect();
@@ -161,8 +161,8 @@ impl<H: Clone, S> GatewaySessions<H, S> {
         if let Some(synced) = self.poll_sync() {
             return Some(synced);
         }
-        if let Some((channel, change)) = self.waiting.pop_front() {
-            return Some(self.number(channel, change));
+        if let Some((cell, change)) = self.waiting.pop_front() {
+            return Some(self.number(cell, change));
         }
         self.poll_reports(now)
     }
@@ -181,24 +181,24 @@ impl<H: Clone, S> GatewaySessions<H, S> {
             return None;
         };
         if rest.is_empty()
-            && let Some((channel, peer, session)) = next_session(&self.channels, cursor)
+            && let Some((cell, peer, session)) = next_session(&self.cells, cursor)
         {
-            *cursor = Some((channel.clone(), peer));
+            *cursor = Some((cell.clone(), peer));
             let changes = session.changes();
-            rest.extend(changes.map(|change| (channel.clone(), change)));
+            rest.extend(changes.map(|change| (cell.clone(), change)));
         }
         let next = rest.pop_front();
-        if let Some((channel, change)) = next {
-            return Some(self.number(channel, change));
+        if let Some((cell, change)) = next {
+            return Some(self.number(cell, change));
         }
         stream.phase = Phase::Live;
         Some(ToOwner::Synced)
     }
 
-    fn number(&mut self, channel: ChannelId, change: Change) -> ToOwner {
+    fn number(&mut self, cell: CellId, change: Change) -> ToOwner {
         if let Change::Attached(Attached { session, .. }) = &change {
             let (peer, attachment) = (session.peer, session.attachment);
-            if let Some(session) = self.session(&channel, peer, attachment) {
+            if let Some(session) = self.session(&cell, peer, attachment) {
                 session.sent_to_owner = true;
             }
         }
@@ -207,11 +207,11 @@ impl<H: Clone, S> GatewaySessions<H, S> {
             stream.sent += 1;
             seq = stream.sent;
             if must_be_acknowledged(&change) {
-                let kept = (seq, channel.clone(), change.clone());
+                let kept = (seq, cell.clone(), change.clone());
                 stream.unacked.push_back(kept);
             }
         }
-        ToOwner::Change { seq, channel, change }
+        ToOwner::Change { seq, cell, change }
     }
 
     fn poll_reports(&mut self, now: Duration) -> Option<ToOwner> {
@@ -219,7 +219,7 @@ impl<H: Clone, S> GatewaySessions<H, S> {
             let last = of.sent_at;
             !of.latest.is_empty() && last.is_none_or(|at| at + REPORT_INTERVAL <= now)
         };
-        let (channel, of) = self.reports.iter_mut().find(|(_, of)| due(of))?;
+        let (cell, of) = self.reports.iter_mut().find(|(_, of)| due(of))?;
         let mut reports = core::mem::take(&mut of.latest);
         let last = reports.keys().nth(REPORTS_PER_MESSAGE).copied();
         match last {
@@ -227,7 +227,7 @@ impl<H: Clone, S> GatewaySessions<H, S> {
             Some(first) => of.latest = reports.split_off(&first),
             None => of.sent_at = Some(now),
         }
-        Some(ToOwner::Reports { channel: channel.clone(), reports: reports.into_iter().collect() })
+        Some(ToOwner::Reports { cell: cell.clone(), reports: reports.into_iter().collect() })
     }
 
     pub(super) fn handle_acknowledgement(&mut self, through: u64) {
@@ -242,21 +242,21 @@ impl<H: Clone, S> GatewaySessions<H, S> {
 }
 
 fn next_session<'a, H, S>(
-    channels: &'a BTreeMap<ChannelId, Channel<H, S>>,
-    cursor: &Option<(ChannelId, PeerId)>,
-) -> Option<(ChannelId, PeerId, &'a Session<H>)> {
-    let (channel, after) = match cursor {
+    cells: &'a BTreeMap<CellId, Cell<H, S>>,
+    cursor: &Option<(CellId, PeerId)>,
+) -> Option<(CellId, PeerId, &'a Session<H>)> {
+    let (cell, after) = match cursor {
         None => (Bound::Unbounded, None),
-        Some((channel, peer)) => (Bound::Included(channel.clone()), Some((channel, *peer))),
+        Some((cell, peer)) => (Bound::Included(cell.clone()), Some((cell, *peer))),
     };
-    let rest = channels.range((channel, Bound::Unbounded));
-    rest.flat_map(|(channel, of)| {
+    let rest = cells.range((cell, Bound::Unbounded));
+    rest.flat_map(|(cell, of)| {
         let from = match after {
-            Some((of, peer)) if of == channel => Bound::Excluded(peer),
+            Some((of, peer)) if of == cell => Bound::Excluded(peer),
             Some(_) | None => Bound::Unbounded,
         };
         let sessions = of.sessions.range((from, Bound::Unbounded));
-        sessions.map(move |(peer, session)| (channel.clone(), *peer, session))
+        sessions.map(move |(peer, session)| (cell.clone(), *peer, session))
     })
     .next()
 }

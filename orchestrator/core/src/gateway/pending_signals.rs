@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 pub(super) const SIGNAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most signals of one sender that may wait.
 const MAX_PER_SENDER: usize = 64;
-/// The most signals of one channel that may wait.
+/// The most signals of one cell that may wait.
 const MAX_WAITING: usize = 8_192;
 
 /// A signal that waits, or that is given back to the caller.

@@ -1,5 +1,5 @@
 //! One session, as its gateway knows it, and what the gateway changes in the peer's description of
-//! itself before the channel's owner plans with it.
+//! itself before the cell's owner plans with it.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -8,8 +8,8 @@ use espalier_protocol::{
     Generation, Locality, PeerId, PeerRole, SessionOpened, SourceReport, TrackName,
 };
 
-use crate::link::{Attached, Change, PeerUpdate, neighbours_held, remember};
 use crate::planner::upload::MIN_START_BPS;
+use crate::stream::{Attached, Change, PeerUpdate, neighbours_held, remember};
 
 /// A peer that answers within this time is in the node's region. In 50 ms, light in a fibre travels
 /// 5,000 km and back; real routes are longer and have queues.
@@ -32,6 +32,16 @@ pub fn demote_relay(
         opened.upload_bps = opened.upload_bps.min(MIN_START_BPS);
     }
     true
+}
+
+/// Prepares a session for the cell with this number. `previous` is the cell for which the peer has a
+/// ticket. Returns whether the ticket proves that the id is the peer's own in this cell.
+pub fn enter_cell(opened: &mut SessionOpened, previous: Option<u32>, cell: u32) -> bool {
+    if previous.is_some_and(|previous| previous != cell) {
+        // The generations of two cells cannot be compared. The peer is no newcomer, though.
+        opened.generation = Some(Generation::default());
+    }
+    previous == Some(cell)
 }
 
 /// Assigns the gateway's region to a peer that has no known location and answers fast. `here` is 0

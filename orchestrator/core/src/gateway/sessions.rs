@@ -8,14 +8,14 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use espalier_protocol::{Assignment, ChannelId, NodeId, PeerId, PeerReport, SessionOpened};
+use espalier_protocol::{Assignment, CellId, NodeId, PeerId, PeerReport, SessionOpened};
 
-use super::command::{AttachError, EndReason, GatewayCommand, LinkFull};
+use super::command::{AddError, EndReason, GatewayCommand, StreamFull};
 use super::owner_stream::{OwnerStream, Reports, Stream};
 use super::pending_signals::PendingSignals;
 use super::session::Session;
 use super::signals::WaitingSignal;
-use crate::link::{Attached, Attachment, Change, PeerUpdate, ToGateway, follow};
+use crate::stream::{Attached, Attachment, Change, PeerUpdate, ToGateway, follow};
 
 /// The most changes that may wait for the window, or for a stream.
 const MAX_WAITING: usize = 32_768;
@@ -29,25 +29,25 @@ pub struct GatewaySessions<H, S> {
     pub(super) gateway: NodeId,
     pub(super) boot: u64,
     pub(super) openings: u64,
-    pub(super) channels: BTreeMap<ChannelId, Channel<H, S>>,
+    pub(super) cells: BTreeMap<CellId, Cell<H, S>>,
     pub(super) stream: Option<Stream>,
     pub(super) owner: OwnerStream,
-    pub(super) waiting: VecDeque<(ChannelId, Change)>,
-    pub(super) reports: BTreeMap<ChannelId, Reports>,
+    pub(super) waiting: VecDeque<(CellId, Change)>,
+    pub(super) reports: BTreeMap<CellId, Reports>,
     /// Peers whose waiting signals may be deliverable now. `without_room` holds those whose
     /// session had no room for more.
-    pub(super) ready: BTreeSet<(ChannelId, PeerId)>,
-    pub(super) without_room: BTreeSet<(ChannelId, PeerId)>,
+    pub(super) ready: BTreeSet<(CellId, PeerId)>,
+    pub(super) without_room: BTreeSet<(CellId, PeerId)>,
     pub(super) without_room_until: Option<Duration>,
-    /// Channels in which signals are waiting.
-    pub(super) signalling: BTreeSet<ChannelId>,
+    /// Cells in which signals are waiting.
+    pub(super) signalling: BTreeSet<CellId>,
     /// Makes the signal that tells a sender that its signal was not delivered.
     pub(super) refuse_signal: fn(&S, &str) -> S,
     pub(super) commands: VecDeque<GatewayCommand<H, S>>,
 }
 
 #[derive(Debug)]
-pub(super) struct Channel<H, S> {
+pub(super) struct Cell<H, S> {
     pub(super) sessions: BTreeMap<PeerId, Session<H>>,
     pub(super) signals: PendingSignals<WaitingSignal<S>>,
     /// The gateways of neighbours that have their sessions at other nodes, as far as they are
@@ -55,7 +55,7 @@ pub(super) struct Channel<H, S> {
     pub(super) elsewhere: BTreeMap<PeerId, NodeId>,
     /// The number of entries in `elsewhere` after which unneeded ones are removed.
     pub(super) hints_allowed: usize,
-    /// The highest attachment number that this gateway has seen in the channel.
+    /// The highest attachment number that this gateway has seen in the cell.
     newest: u64,
 }
 
@@ -74,14 +74,14 @@ pub struct NewSession<H> {
 }
 
 impl<H: Clone, S> GatewaySessions<H, S> {
-    /// Makes a table without channels and without a stream. `boot` identifies the gateway's
+    /// Makes a table without cells and without a stream. `boot` identifies the gateway's
     /// process.
     pub fn new(gateway: NodeId, boot: u64, refuse_signal: fn(&S, &str) -> S) -> Self {
         Self {
             gateway,
             boot,
             openings: 0,
-            channels: BTreeMap::new(),
+            cells: BTreeMap::new(),
             stream: None,
             owner: OwnerStream::default(),
             waiting: VecDeque::new(),
@@ -95,32 +95,32 @@ impl<H: Clone, S> GatewaySessions<H, S> {
         }
     }
 
-    /// Allows peers to attach to a channel.
-    pub fn add_channel(&mut self, channel: &ChannelId) {
-        let new = || Channel {
+    /// Allows peers to attach to a cell.
+    pub fn add_cell(&mut self, cell: &CellId) {
+        let new = || Cell {
             sessions: BTreeMap::new(),
             signals: PendingSignals::default(),
             elsewhere: BTreeMap::new(),
             hints_allowed: 0,
             newest: 0,
         };
-        self.channels.entry(channel.clone()).or_insert_with(new);
+        self.cells.entry(cell.clone()).or_insert_with(new);
     }
 
-    /// Ends a channel's sessions and allows no new ones.
-    pub fn end_channel(&mut self, channel: &ChannelId, reason: EndReason) {
-        let Some(ended) = self.channels.remove(channel) else {
+    /// Ends a cell's sessions and allows no new ones.
+    pub fn end_cell(&mut self, cell: &CellId, reason: EndReason) {
+        let Some(ended) = self.cells.remove(cell) else {
             return;
         };
-        self.reports.remove(channel);
-        self.signalling.remove(channel);
+        self.reports.remove(cell);
+        self.signalling.remove(cell);
         let goes_on = reason != EndReason::Deleted;
-        self.waiting.retain(|(of, _)| goes_on || of != channel);
+        self.waiting.retain(|(of, _)| goes_on || of != cell);
         for (peer, session) in ended.sessions {
             if goes_on && self.stream.is_some() {
                 let attachment = session.opened.attachment;
                 let change = Change::Detached { peer, attachment };
-                self.waiting.push_back((channel.clone(), change));
+                self.waiting.push_back((cell.clone(), change));
             }
             let to = session.handle;
             self.commands.push_back(GatewayCommand::End { to, reason });
@@ -131,18 +131,18 @@ impl<H: Clone, S> GatewaySessions<H, S> {
     /// that has proven its id is welcomed at once, any other after the owner has admitted it.
     ///
     /// # Errors
-    /// If too many changes wait for the owner, the channel does not run here, or the peer has a
+    /// If too many changes wait for the owner, the cell does not run here, or the peer has a
     /// session here that the caller may not replace.
-    pub fn attach(
+    pub fn add_session(
         &mut self,
-        channel: &ChannelId,
+        cell: &CellId,
         new_session: NewSession<H>,
-    ) -> Result<u64, AttachError> {
+    ) -> Result<u64, AddError> {
         let NewSession { handle, mut opened, proven, clock_ms } = new_session;
         let live = self.stream.is_some();
-        let of = self.channels.get_mut(channel).ok_or(AttachError::NoChannel)?;
+        let of = self.cells.get_mut(cell).ok_or(AddError::NoCell)?;
         if self.waiting.len() >= MAX_WAITING {
-            return Err(LinkFull.into());
+            return Err(StreamFull.into());
         }
         let peer = opened.peer;
         if opened.attachment == 0 {
@@ -151,9 +151,9 @@ impl<H: Clone, S> GatewaySessions<H, S> {
         let attachment = opened.attachment;
         let of_here = |number| Attachment::at(self.gateway, number);
         match of.sessions.get(&peer) {
-            Some(_) if !proven => return Err(AttachError::Taken),
+            Some(_) if !proven => return Err(AddError::Taken),
             Some(known) if of_here(known.opened.attachment) > of_here(attachment) => {
-                return Err(AttachError::Superseded);
+                return Err(AddError::Superseded);
             }
             Some(_) | None => {}
         }
@@ -161,41 +161,41 @@ impl<H: Clone, S> GatewaySessions<H, S> {
         if live {
             let attached = Attached { session: opened.clone(), proven, sent_to_owner: false };
             let change = Change::Attached(attached);
-            self.waiting.push_back((channel.clone(), change));
+            self.waiting.push_back((cell.clone(), change));
         }
         let session = Session::new(handle, opened, proven);
         // The new session's queue is empty.
-        self.without_room.remove(&(channel.clone(), peer));
-        self.ready.insert((channel.clone(), peer));
+        self.without_room.remove(&(cell.clone(), peer));
+        self.ready.insert((cell.clone(), peer));
         if let Some(old) = of.sessions.insert(peer, session) {
             self.commands
                 .push_back(GatewayCommand::End { to: old.handle, reason: EndReason::Superseded });
         }
         if proven {
-            self.welcome(channel, peer);
+            self.welcome(cell, peer);
         }
         Ok(attachment)
     }
 
     /// Removes a session that has ended; returns whether it was the peer's newest here.
-    pub fn detach(&mut self, channel: &ChannelId, peer: PeerId, attachment: u64) -> bool {
-        let current = self.remove(channel, peer, attachment).is_some();
+    pub fn remove_session(&mut self, cell: &CellId, peer: PeerId, attachment: u64) -> bool {
+        let current = self.remove(cell, peer, attachment).is_some();
         // Without a stream no change is needed: a new stream sends only the sessions that still
         // exist.
         if current && self.stream.is_some() {
             let change = Change::Detached { peer, attachment };
-            self.waiting.push_back((channel.clone(), change));
+            self.waiting.push_back((cell.clone(), change));
         }
         current
     }
 
     /// Removes the session of a peer that leaves for good; returns whether it was the peer's newest
     /// here.
-    pub fn leave(&mut self, channel: &ChannelId, peer: PeerId, attachment: u64) -> bool {
-        let current = self.remove(channel, peer, attachment).is_some();
+    pub fn leave(&mut self, cell: &CellId, peer: PeerId, attachment: u64) -> bool {
+        let current = self.remove(cell, peer, attachment).is_some();
         if current {
             let change = Change::Left { peer, attachment };
-            self.waiting.push_back((channel.clone(), change));
+            self.waiting.push_back((cell.clone(), change));
         }
         current
     }
@@ -203,66 +203,60 @@ impl<H: Clone, S> GatewaySessions<H, S> {
     /// Handles a peer's report. Reports of a session that is not the peer's newest are ignored.
     ///
     /// # Errors
-    /// [`LinkFull`] if too many changes wait for the owner.
+    /// [`StreamFull`] if too many changes wait for the owner.
     pub fn update_peer(
         &mut self,
-        channel: &ChannelId,
+        cell: &CellId,
         peer: PeerId,
         attachment: u64,
         update: PeerUpdate,
-    ) -> Result<(), LinkFull> {
+    ) -> Result<(), StreamFull> {
         if self.waiting.len() >= MAX_WAITING {
-            return Err(LinkFull);
+            return Err(StreamFull);
         }
         let live = self.stream.is_some();
-        let Some(session) = self.session(channel, peer, attachment) else {
+        let Some(session) = self.session(cell, peer, attachment) else {
             return Ok(());
         };
         session.remember(&update);
         // Without a stream, the stored session carries the update when one opens.
         if live || matches!(update, PeerUpdate::Link(_)) {
             let change = Change::Update { peer, attachment, update };
-            self.waiting.push_back((channel.clone(), change));
+            self.waiting.push_back((cell.clone(), change));
         }
         Ok(())
     }
 
     /// Stores a peer's counters. Only the latest are sent.
-    pub fn report(
-        &mut self,
-        channel: &ChannelId,
-        peer: PeerId,
-        attachment: u64,
-        report: PeerReport,
-    ) {
-        if self.session(channel, peer, attachment).is_some() {
-            let reports = self.reports.entry(channel.clone()).or_default();
+    pub fn report(&mut self, cell: &CellId, peer: PeerId, attachment: u64, report: PeerReport) {
+        if self.session(cell, peer, attachment).is_some() {
+            let reports = self.reports.entry(cell.clone()).or_default();
             reports.latest.insert(peer, report);
         }
     }
 
     /// Returns whether the session is the peer's newest at this gateway.
-    pub fn is_current(&self, channel: &ChannelId, peer: PeerId, attachment: u64) -> bool {
-        self.attachment(channel, peer) == Some(attachment)
+    pub fn is_current(&self, cell: &CellId, peer: PeerId, attachment: u64) -> bool {
+        self.attachment(cell, peer) == Some(attachment)
     }
 
     /// Returns the peer's newest attachment at this gateway.
-    pub fn attachment(&self, channel: &ChannelId, peer: PeerId) -> Option<u64> {
-        let session = self.channels.get(channel)?.sessions.get(&peer)?;
+    pub fn attachment(&self, cell: &CellId, peer: PeerId) -> Option<u64> {
+        let session = self.cells.get(cell)?.sessions.get(&peer)?;
         Some(session.opened.attachment)
     }
 
-    /// Returns every session: channel, peer, attachment.
-    pub fn sessions(&self) -> impl Iterator<Item = (&ChannelId, PeerId, u64)> {
-        self.channels.iter().flat_map(|(channel, of)| {
+    /// Returns every session: cell, peer, attachment.
+    pub fn sessions(&self) -> impl Iterator<Item = (&CellId, PeerId, u64)> {
+        self.cells.iter().flat_map(|(cell, of)| {
             let sessions = of.sessions.iter();
-            sessions.map(move |(peer, session)| (channel, *peer, session.opened.attachment))
+            sessions.map(move |(peer, session)| (cell, *peer, session.opened.attachment))
         })
     }
 
     /// Returns the handles of all sessions whose peers have been welcomed.
     pub fn welcomed(&self) -> impl Iterator<Item = &H> {
-        let sessions = self.channels.values().flat_map(|of| of.sessions.values());
+        let sessions = self.cells.values().flat_map(|of| of.sessions.values());
         let welcomed = sessions.filter(|session| session.welcomed);
         welcomed.map(|session| &session.handle)
     }
@@ -270,7 +264,7 @@ impl<H: Clone, S> GatewaySessions<H, S> {
     /// Asks up to `most` peers to attach to another node, each at most once in five seconds;
     /// returns how many it asked.
     pub fn send_elsewhere(&mut self, most: usize, now: Duration) -> usize {
-        let sessions = self.channels.values_mut().flat_map(|of| of.sessions.values_mut());
+        let sessions = self.cells.values_mut().flat_map(|of| of.sessions.values_mut());
         let rests = |at: Duration| at + SEND_AGAIN > now;
         let due = sessions.filter(|it| it.welcomed && !it.sent_elsewhere.is_some_and(rests));
         let mut asked = 0;
@@ -287,35 +281,35 @@ impl<H: Clone, S> GatewaySessions<H, S> {
     pub fn receive(&mut self, message: ToGateway) {
         match message {
             ToGateway::Acked { through } => self.handle_acknowledgement(through),
-            ToGateway::Admitted { channel, peer, attachment } => {
-                if let Some(session) = self.session(&channel, peer, attachment) {
+            ToGateway::Admitted { cell, peer, attachment } => {
+                if let Some(session) = self.session(&cell, peer, attachment) {
                     session.proven = true;
-                    self.welcome(&channel, peer);
+                    self.welcome(&cell, peer);
                 }
             }
             // The session may have been sent to the owner twice, and admitted the first time.
-            ToGateway::Refused { channel, peer, attachment, refusal } => {
-                self.end(&channel, peer, attachment, EndReason::Refused(refusal))
+            ToGateway::Refused { cell, peer, attachment, refusal } => {
+                self.end(&cell, peer, attachment, EndReason::Refused(refusal))
             }
-            ToGateway::Superseded { channel, peer, by, gateway } => {
+            ToGateway::Superseded { cell, peer, by, gateway } => {
                 // The peer may have an even newer session here by now. That one must stay.
-                if let Some(attachment) = self.attachment(&channel, peer)
+                if let Some(attachment) = self.attachment(&cell, peer)
                     && Attachment::at(self.gateway, attachment) < Attachment::at(gateway, by)
                 {
-                    self.end(&channel, peer, attachment, EndReason::Superseded);
+                    self.end(&cell, peer, attachment, EndReason::Superseded);
                 }
             }
-            ToGateway::Assigned { channel, peer, attachment, assignment, locations } => {
-                self.locate(&channel, &locations);
-                self.assign(&channel, (peer, attachment), assignment);
+            ToGateway::Assigned { cell, peer, attachment, assignment, locations } => {
+                self.locate(&cell, &locations);
+                self.assign(&cell, (peer, attachment), assignment);
             }
-            ToGateway::Located { channel, locations } => self.locate(&channel, &locations),
-            // This node removes the channel itself. It may already have created a new one of that
+            ToGateway::Located { cell, locations } => self.locate(&cell, &locations),
+            // This node removes the cell itself. It may already have created a new one of that
             // name.
-            ToGateway::ChannelDeleted { channel } => {
-                if self.channels.contains_key(&channel) {
-                    self.end_channel(&channel, EndReason::Deleted);
-                    self.add_channel(&channel);
+            ToGateway::CellDeleted { cell } => {
+                if self.cells.contains_key(&cell) {
+                    self.end_cell(&cell, EndReason::Deleted);
+                    self.add_cell(&cell);
                 }
             }
         }
@@ -328,61 +322,56 @@ impl<H: Clone, S> GatewaySessions<H, S> {
 
     pub(super) fn session(
         &mut self,
-        channel: &ChannelId,
+        cell: &CellId,
         peer: PeerId,
         attachment: u64,
     ) -> Option<&mut Session<H>> {
-        let session = self.channels.get_mut(channel)?.sessions.get_mut(&peer)?;
+        let session = self.cells.get_mut(cell)?.sessions.get_mut(&peer)?;
         (session.opened.attachment == attachment).then_some(session)
     }
 
-    fn remove(&mut self, channel: &ChannelId, peer: PeerId, attachment: u64) -> Option<Session<H>> {
-        self.session(channel, peer, attachment)?;
-        if let Some(reports) = self.reports.get_mut(channel) {
+    fn remove(&mut self, cell: &CellId, peer: PeerId, attachment: u64) -> Option<Session<H>> {
+        self.session(cell, peer, attachment)?;
+        if let Some(reports) = self.reports.get_mut(cell) {
             reports.latest.remove(&peer);
         }
-        let of = self.channels.get_mut(channel)?;
+        let of = self.cells.get_mut(cell)?;
         let removed = of.sessions.remove(&peer);
         if of.sessions.is_empty() {
-            self.reports.remove(channel);
+            self.reports.remove(cell);
         }
         removed
     }
 
     /// Ends a session that the owner does not accept. The end is reported to the owner, in case it
     /// has accepted the session meanwhile.
-    fn end(&mut self, channel: &ChannelId, peer: PeerId, attachment: u64, reason: EndReason) {
-        let handle = self.session(channel, peer, attachment).map(|session| session.handle.clone());
-        if let Some(to) = handle.filter(|_| self.detach(channel, peer, attachment)) {
+    fn end(&mut self, cell: &CellId, peer: PeerId, attachment: u64, reason: EndReason) {
+        let handle = self.session(cell, peer, attachment).map(|session| session.handle.clone());
+        if let Some(to) = handle.filter(|_| self.remove_session(cell, peer, attachment)) {
             self.commands.push_back(GatewayCommand::End { to, reason });
         }
     }
 
-    fn welcome(&mut self, channel: &ChannelId, peer: PeerId) {
-        let of = self.channels.get_mut(channel);
+    fn welcome(&mut self, cell: &CellId, peer: PeerId) {
+        let of = self.cells.get_mut(cell);
         let session = of.and_then(|of| of.sessions.get_mut(&peer));
         if let Some(session) = session
             && !core::mem::replace(&mut session.welcomed, true)
         {
             let to = session.handle.clone();
             self.commands.push_back(GatewayCommand::Welcome { to });
-            self.ready.insert((channel.clone(), peer));
+            self.ready.insert((cell.clone(), peer));
         }
     }
 
-    fn assign(
-        &mut self,
-        channel: &ChannelId,
-        (peer, attachment): (PeerId, u64),
-        assignment: Assignment,
-    ) {
-        let Some(session) = self.session(channel, peer, attachment) else {
+    fn assign(&mut self, cell: &CellId, (peer, attachment): (PeerId, u64), assignment: Assignment) {
+        let Some(session) = self.session(cell, peer, attachment) else {
             return;
         };
         follow(&mut session.opened, &assignment);
         session.neighbours = assignment.neighbours().collect();
         let to = session.handle.clone();
         self.commands.push_back(GatewayCommand::Assign { to, assignment });
-        self.ready.insert((channel.clone(), peer));
+        self.ready.insert((cell.clone(), peer));
     }
 }

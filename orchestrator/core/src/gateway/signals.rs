@@ -3,11 +3,11 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-use espalier_protocol::{ChannelId, NodeId, PeerId};
+use espalier_protocol::{CellId, NodeId, PeerId};
 
 use super::command::{EndReason, ForwardedSignal, GatewayCommand};
-use super::sessions::{Channel, GatewaySessions};
-use crate::link::PeerLocation;
+use super::sessions::{Cell, GatewaySessions};
+use crate::stream::PeerLocation;
 
 /// The number of peers whose gateways are remembered in addition to those of the sessions'
 /// neighbours.
@@ -33,16 +33,16 @@ impl<H: Clone, S> GatewaySessions<H, S> {
     /// Stores a signal from a peer at this gateway. [`Self::deliver_signals`] delivers it.
     pub fn signal(
         &mut self,
-        channel: &ChannelId,
+        cell: &CellId,
         (from, to): (PeerId, PeerId),
         signal: S,
         now: Duration,
     ) {
-        let Some(of) = self.channels.get(channel) else {
+        let Some(of) = self.cells.get(cell) else {
             return;
         };
         let waiting = WaitingSignal { signal, origin: None, knows_receiver: of.knows(from, to) };
-        self.hold(channel, (from, to), waiting, now);
+        self.hold(cell, (from, to), waiting, now);
     }
 
     /// Stores a signal that another gateway has forwarded.
@@ -52,26 +52,26 @@ impl<H: Clone, S> GatewaySessions<H, S> {
         forwarded: ForwardedSignal<S>,
         now: Duration,
     ) {
-        let ForwardedSignal { channel, from, to, knows_receiver, signal } = forwarded;
-        // This gateway has no peers of a channel that does not run here. The sender's wait ends by
+        let ForwardedSignal { cell, from, to, knows_receiver, signal } = forwarded;
+        // This gateway has no peers of a cell that does not run here. The sender's wait ends by
         // itself.
-        let Some(of) = self.channels.get_mut(&channel) else {
+        let Some(of) = self.cells.get_mut(&cell) else {
             return;
         };
         of.note(from, origin, self.gateway);
         let waiting = WaitingSignal { signal, origin: Some(origin), knows_receiver };
-        self.hold(&channel, (from, to), waiting, now);
+        self.hold(&cell, (from, to), waiting, now);
     }
 
     fn hold(
         &mut self,
-        channel: &ChannelId,
+        cell: &CellId,
         (from, to): (PeerId, PeerId),
         waiting: WaitingSignal<S>,
         now: Duration,
     ) {
-        let Some(of) = self.channels.get_mut(channel).filter(|_| from != to) else {
-            return self.send_back(channel, (from, to), &waiting, "it cannot be delivered");
+        let Some(of) = self.cells.get_mut(cell).filter(|_| from != to) else {
+            return self.send_back(cell, (from, to), &waiting, "it cannot be delivered");
         };
         // The limits of what may wait do not apply to a signal that is delivered at once.
         let waiting = if of.can_pass((from, to), &waiting) && !of.signals.holds(from, to) {
@@ -82,10 +82,10 @@ impl<H: Clone, S> GatewaySessions<H, S> {
         };
         match waiting {
             Ok(()) => {
-                self.signalling.insert(channel.clone());
-                self.ready.insert((channel.clone(), to));
+                self.signalling.insert(cell.clone());
+                self.ready.insert((cell.clone(), to));
             }
-            Err(waiting) => self.send_back(channel, (from, to), &waiting, "it cannot be delivered"),
+            Err(waiting) => self.send_back(cell, (from, to), &waiting, "it cannot be delivered"),
         }
     }
 
@@ -96,13 +96,13 @@ impl<H: Clone, S> GatewaySessions<H, S> {
             self.ready.append(&mut self.without_room);
         }
         let mut sent = BTreeMap::new();
-        let mut has_room = |channel: &ChannelId, peer: PeerId, handle: &H| {
-            let sent = sent.entry((channel.clone(), peer)).or_insert(0);
+        let mut has_room = |cell: &CellId, peer: PeerId, handle: &H| {
+            let sent = sent.entry((cell.clone(), peer)).or_insert(0);
             *sent += 1;
             *sent <= room(handle)
         };
-        while let Some((channel, peer)) = self.ready.pop_first() {
-            self.deliver_of(&channel, peer, now, &mut has_room);
+        while let Some((cell, peer)) = self.ready.pop_first() {
+            self.deliver_of(&cell, peer, now, &mut has_room);
         }
         if !self.without_room.is_empty() {
             self.without_room_until.get_or_insert(now + RETRY_INTERVAL);
@@ -111,12 +111,12 @@ impl<H: Clone, S> GatewaySessions<H, S> {
 
     fn deliver_of(
         &mut self,
-        channel: &ChannelId,
+        cell: &CellId,
         peer: PeerId,
         now: Duration,
-        has_room: &mut impl FnMut(&ChannelId, PeerId, &H) -> bool,
+        has_room: &mut impl FnMut(&CellId, PeerId, &H) -> bool,
     ) {
-        let Some(of) = self.channels.get_mut(channel) else {
+        let Some(of) = self.cells.get_mut(cell) else {
             return;
         };
         for waiting in of.signals.take_of(peer) {
@@ -129,7 +129,7 @@ impl<H: Clone, S> GatewaySessions<H, S> {
                     Some(node) => {
                         let knows_receiver = waiting.signal.knows_receiver || of.knows(from, to);
                         let signal = ForwardedSignal {
-                            channel: channel.clone(),
+                            cell: cell.clone(),
                             from,
                             to,
                             knows_receiver,
@@ -143,13 +143,13 @@ impl<H: Clone, S> GatewaySessions<H, S> {
                 continue;
             };
             let handle = session.handle.clone();
-            let is_full = !has_room(channel, to, &handle);
+            let is_full = !has_room(cell, to, &handle);
             if let Some(session) = of.sessions.get_mut(&to) {
                 let since = session.full_since.unwrap_or(now);
                 session.full_since = is_full.then_some(since);
             }
             if is_full {
-                self.without_room.insert((channel.clone(), to));
+                self.without_room.insert((cell.clone(), to));
                 of.signals.put_back(waiting);
                 continue;
             }
@@ -161,34 +161,34 @@ impl<H: Clone, S> GatewaySessions<H, S> {
             });
         }
         if of.signals.is_empty() {
-            self.signalling.remove(channel);
+            self.signalling.remove(cell);
         }
     }
 
     /// Returns signals that have waited too long to their senders. If a signal waited because its
     /// receiver does not read, the receiver's session ends.
     pub fn expire_signals(&mut self, now: Duration) {
-        for channel in self.signalling.iter().cloned().collect::<Vec<_>>() {
-            let Some(of) = self.channels.get_mut(&channel) else {
+        for cell in self.signalling.iter().cloned().collect::<Vec<_>>() {
+            let Some(of) = self.cells.get_mut(&cell) else {
                 continue;
             };
             let late = of.signals.expire(now);
             if of.signals.is_empty() {
-                self.signalling.remove(&channel);
+                self.signalling.remove(&cell);
             }
             for late in late {
                 let mut why = "the other peer is not there, or not linked";
-                if self.end_slow_reader(&channel, late.to, now) {
+                if self.end_slow_reader(&cell, late.to, now) {
                     why = "the other peer does not read its messages";
                 }
-                self.send_back(&channel, (late.from, late.to), &late.signal, why);
+                self.send_back(&cell, (late.from, late.to), &late.signal, why);
             }
         }
     }
 
     /// Ends the peer's session if its queue has had no room for too long. Returns whether it did.
-    fn end_slow_reader(&mut self, channel: &ChannelId, peer: PeerId, now: Duration) -> bool {
-        let of = self.channels.get_mut(channel);
+    fn end_slow_reader(&mut self, cell: &CellId, peer: PeerId, now: Duration) -> bool {
+        let of = self.cells.get_mut(cell);
         let Some(session) = of.and_then(|of| of.sessions.get_mut(&peer)) else {
             return false;
         };
@@ -205,9 +205,8 @@ impl<H: Clone, S> GatewaySessions<H, S> {
 
     /// Returns when [`Self::expire_signals`] or [`Self::deliver_signals`] is due.
     pub fn poll_signals_due(&self) -> Option<Duration> {
-        let channels = self.signalling.iter();
-        let signals =
-            channels.filter_map(|channel| self.channels.get(channel)?.signals.poll_timeout());
+        let cells = self.signalling.iter();
+        let signals = cells.filter_map(|cell| self.cells.get(cell)?.signals.poll_timeout());
         signals.chain(self.without_room_until).min()
     }
 
@@ -219,19 +218,19 @@ impl<H: Clone, S> GatewaySessions<H, S> {
             knows_receiver: failed.knows_receiver,
         };
         let why = "the other peer's node cannot be reached";
-        self.send_back(&failed.channel, (failed.from, failed.to), &waiting, why);
+        self.send_back(&failed.cell, (failed.from, failed.to), &waiting, why);
     }
 
     /// Tells a signal's sender that the signal was not delivered.
     fn send_back(
         &mut self,
-        channel: &ChannelId,
+        cell: &CellId,
         (from, to): (PeerId, PeerId),
         waiting: &WaitingSignal<S>,
         why: &str,
     ) {
         let refused = (self.refuse_signal)(&waiting.signal, why);
-        let of = self.channels.get(channel);
+        let of = self.cells.get(cell);
         let sender = of.and_then(|of| of.sessions.get(&from));
         if let Some(session) = sender.filter(|session| session.welcomed) {
             self.commands.push_back(GatewayCommand::Signal {
@@ -242,7 +241,7 @@ impl<H: Clone, S> GatewaySessions<H, S> {
             });
         } else if let Some(node) = waiting.origin {
             let signal = ForwardedSignal {
-                channel: channel.clone(),
+                cell: cell.clone(),
                 from: to,
                 to: from,
                 knows_receiver: true,
@@ -253,19 +252,19 @@ impl<H: Clone, S> GatewaySessions<H, S> {
     }
 
     /// Stores at which gateways other peers have their sessions.
-    pub(super) fn locate(&mut self, channel: &ChannelId, locations: &[PeerLocation]) {
-        let Some(of) = self.channels.get_mut(channel) else {
+    pub(super) fn locate(&mut self, cell: &CellId, locations: &[PeerLocation]) {
+        let Some(of) = self.cells.get_mut(cell) else {
             return;
         };
         for location in locations {
             of.note(location.peer, location.gateway, self.gateway);
-            self.ready.insert((channel.clone(), location.peer));
+            self.ready.insert((cell.clone(), location.peer));
         }
         of.prune_hints();
     }
 }
 
-impl<H, S> Channel<H, S> {
+impl<H, S> Cell<H, S> {
     /// Whether an assignment or a held edge of `one`, which has its session here, names `other`.
     fn knows(&self, one: PeerId, other: PeerId) -> bool {
         let session = self.sessions.get(&one);
@@ -315,7 +314,7 @@ mod tests {
     const HERE: NodeId = NodeId(1);
     const THERE: NodeId = NodeId(2);
 
-    fn news() -> ChannelId {
+    fn news() -> CellId {
         "news".parse().unwrap()
     }
 
@@ -325,7 +324,7 @@ mod tests {
 
     fn sessions() -> Sessions {
         let mut sessions = Sessions::new(HERE, 1, |_signal, _why| "refused");
-        sessions.add_channel(&news());
+        sessions.add_cell(&news());
         sessions
     }
 
@@ -349,7 +348,7 @@ mod tests {
             generation: None,
         };
         let new_session = NewSession { handle: peer, opened, proven: true, clock_ms: 0 };
-        sessions.attach(&news(), new_session).unwrap();
+        sessions.add_session(&news(), new_session).unwrap();
     }
 
     fn signal(sessions: &mut Sessions, from: u64, to: u64, signal: &'static str) {
@@ -453,7 +452,7 @@ mod tests {
         sessions.locate(&news(), &[location]);
         signal(&mut sessions, 1, 7, "offer");
         let forwarded = |(from, to): (u64, u64), signal| ForwardedSignal {
-            channel: news(),
+            cell: news(),
             from: PeerId(from),
             to: PeerId(to),
             knows_receiver: true,

@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 
 use crate::state::ShardOp;
 
-/// The most open proposals of one channel.
+/// The most open proposals of one cell.
 const MAX_PROPOSALS: usize = 4;
 /// The most operations in one proposal, not counting settings at its end.
 const MAX_OPS: usize = 64;
@@ -50,7 +50,7 @@ impl ProposalQueue {
         self.last += 1;
         self.proposed.push_back(Proposal {
             id: self.last,
-            entries: ops.iter().filter(|op| !is_update(op)).count(),
+            entries: ops.iter().filter(|op| matches!(op, ShardOp::Decide { .. })).count(),
             outcome: None,
         });
         Some((self.last, ops))
@@ -100,7 +100,7 @@ mod tests {
     use crate::state::Entry;
 
     fn entry() -> ShardOp {
-        ShardOp::Decide { channel: "news".parse().unwrap(), entry: Entry::new(1, Duration::ZERO) }
+        ShardOp::Decide { cell: "news".parse().unwrap(), entry: Entry::new(1, Duration::ZERO) }
     }
 
     fn settings() -> ShardOp {

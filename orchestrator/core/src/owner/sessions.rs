@@ -1,4 +1,4 @@
-//! The owner's table of one channel's sessions: which gateway holds the session of each peer.
+//! The owner's table of one cell's sessions: which gateway holds the session of each peer.
 //!
 //! Messages about a peer's sessions come from several gateways, in any order. The greatest
 //! [`Attachment`] wins, and messages about others are ignored. While a gateway's stream is down,
@@ -9,11 +9,11 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use espalier_protocol::{Assignment, ChannelId, NodeId, PeerId, PeerReport, SessionOpened};
+use espalier_protocol::{Assignment, CellId, NodeId, PeerId, PeerReport, SessionOpened};
 
 use super::streams::StreamKey;
-use crate::channel::events::ChannelEvent;
-use crate::link::{
+use crate::cell::events::CellEvent;
+use crate::stream::{
     Attached, Attachment, Change, PeerLocation, PeerUpdate, Refusal, ToGateway, follow,
     neighbours_held, remember,
 };
@@ -24,16 +24,16 @@ const STREAM_TIMEOUT: Duration = Duration::from_secs(10);
 /// A command for the caller, to be executed in the order in which it is polled.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SessionsCommand {
-    /// Pass the event to the channel's engine.
-    Handle(ChannelEvent),
+    /// Pass the event to the cell's engine.
+    Handle(CellEvent),
     /// Send to a gateway, if its stream is open.
     Send(NodeId, ToGateway),
 }
 
-/// The sessions of one channel, over all gateways.
+/// The sessions of one cell, over all gateways.
 #[derive(Debug)]
-pub struct ChannelSessions {
-    channel: ChannelId,
+pub struct CellSessions {
+    cell: CellId,
     peers: BTreeMap<PeerId, PeerSession>,
     gateways: BTreeMap<NodeId, Gateway>,
     /// Peers without a session, each with the neighbours whose gateways need its location.
@@ -60,13 +60,13 @@ struct Gateway {
     lost_at: Option<Duration>,
 }
 
-impl ChannelSessions {
-    /// Makes the table of a channel whose records contain the peers `known`. None of them has a
+impl CellSessions {
+    /// Makes the table of a cell whose records contain the peers `known`. None of them has a
     /// session yet. Gateways have ten seconds to report their sessions.
-    pub fn new(channel: ChannelId, known: impl IntoIterator<Item = PeerId>, now: Duration) -> Self {
+    pub fn new(cell: CellId, known: impl IntoIterator<Item = PeerId>, now: Duration) -> Self {
         let known = known.into_iter().map(|peer| (peer, PeerSession::default()));
         Self {
-            channel,
+            cell,
             peers: known.collect(),
             gateways: BTreeMap::new(),
             awaited: BTreeMap::new(),
@@ -81,7 +81,7 @@ impl ChannelSessions {
             return;
         }
         match change {
-            Change::Attached(attached) => self.attach(from, attached),
+            Change::Attached(attached) => self.admit(from, attached),
             Change::Detached { peer, attachment } => {
                 if self.session_of(from, peer, Some(attachment)).is_some() {
                     self.lose(peer);
@@ -102,7 +102,7 @@ impl ChannelSessions {
         for (peer, report) in reports {
             let session = self.session_of(from, peer, None);
             if session.is_some_and(|session| session.at.is_some()) {
-                self.emit(ChannelEvent::Report { peer, report });
+                self.emit(CellEvent::Report { peer, report });
             }
         }
     }
@@ -129,7 +129,7 @@ impl ChannelSessions {
         }
         gateway.lost_at = Some(now);
         for peer in self.peers_where(|at| at.gateway == from.gateway) {
-            self.emit(ChannelEvent::SessionSilent { peer });
+            self.emit(CellEvent::SessionSilent { peer });
         }
     }
 
@@ -148,7 +148,7 @@ impl ChannelSessions {
         self.await_neighbours(peer);
         let locations = self.neighbours_elsewhere(peer, at.gateway);
         let message = ToGateway::Assigned {
-            channel: self.channel.clone(),
+            cell: self.cell.clone(),
             peer,
             attachment,
             assignment,
@@ -169,7 +169,7 @@ impl ChannelSessions {
     /// no gateway has reported in time.
     pub fn tick(&mut self, now: Duration) {
         if self.absence_counts.take_if(|due| *due <= now).is_some() {
-            self.emit(ChannelEvent::AbsenceCounts);
+            self.emit(CellEvent::AbsenceCounts);
         }
         let over = |gateway: &Gateway| gateway.lost_at.is_some_and(|at| at + STREAM_TIMEOUT <= now);
         let down: Vec<NodeId> =
@@ -206,12 +206,12 @@ impl ChannelSessions {
         here.filter_map(|session| session.opened.clone()).collect()
     }
 
-    /// Informs every gateway that the channel has ended.
+    /// Informs every gateway that the cell has ended.
     pub fn end(&mut self) {
         let gateways: BTreeSet<NodeId> = self.gateways.keys().copied().collect();
         for gateway in gateways {
-            let channel = self.channel.clone();
-            self.send(gateway, ToGateway::ChannelDeleted { channel });
+            let cell = self.cell.clone();
+            self.send(gateway, ToGateway::CellDeleted { cell });
         }
     }
 
@@ -244,7 +244,7 @@ impl ChannelSessions {
         (here && same).then_some(session)
     }
 
-    fn attach(&mut self, from: StreamKey, attached: Attached) {
+    fn admit(&mut self, from: StreamKey, attached: Attached) {
         let opened = attached.session;
         let (peer, attachment) = (opened.peer, opened.attachment);
         let old = self.peers.get(&peer);
@@ -259,7 +259,7 @@ impl ChannelSessions {
         let mine = attached.proven || again || (attached.sent_to_owner && old_at.is_none());
         if old.is_some() && !mine {
             let refused = ToGateway::Refused {
-                channel: self.channel.clone(),
+                cell: self.cell.clone(),
                 peer,
                 attachment,
                 refusal: Refusal::Taken,
@@ -278,11 +278,11 @@ impl ChannelSessions {
         let session =
             PeerSession { attachment, at: Some(from), opened: Some(opened.clone()), neighbours };
         self.peers.insert(peer, session);
-        let admitted = ToGateway::Admitted { channel: self.channel.clone(), peer, attachment };
+        let admitted = ToGateway::Admitted { cell: self.cell.clone(), peer, attachment };
         self.send(from.gateway, admitted);
         self.await_neighbours(peer);
         self.announce(peer, from.gateway);
-        self.emit(ChannelEvent::SessionOpened(opened));
+        self.emit(CellEvent::SessionOpened(opened));
     }
 
     fn handle_update(
@@ -312,13 +312,13 @@ impl ChannelSessions {
         if let Some(other) = other.filter(|other| *other != gateway) {
             self.supersede(other, peer, attachment, gateway);
         }
-        self.emit(ChannelEvent::Left { peer });
+        self.emit(CellEvent::Left { peer });
     }
 
     fn lose(&mut self, peer: PeerId) {
         let session = self.peers.get_mut(&peer);
         if session.is_some_and(|session| session.at.take().is_some()) {
-            self.emit(ChannelEvent::SessionLost { peer });
+            self.emit(CellEvent::SessionLost { peer });
         }
     }
 
@@ -369,14 +369,14 @@ impl ChannelSessions {
         let others: BTreeSet<NodeId> =
             awaiting.chain(named).filter(|other| *other != gateway).collect();
         for other in others {
-            let channel = self.channel.clone();
+            let cell = self.cell.clone();
             let locations = vec![PeerLocation { peer, gateway }];
-            self.send(other, ToGateway::Located { channel, locations });
+            self.send(other, ToGateway::Located { cell, locations });
         }
         if !elsewhere.is_empty() {
-            let channel = self.channel.clone();
+            let cell = self.cell.clone();
             let locations = elsewhere;
-            self.send(gateway, ToGateway::Located { channel, locations });
+            self.send(gateway, ToGateway::Located { cell, locations });
         }
     }
 
@@ -389,11 +389,11 @@ impl ChannelSessions {
     }
 
     fn supersede(&mut self, at: NodeId, peer: PeerId, by: u64, gateway: NodeId) {
-        let superseded = ToGateway::Superseded { channel: self.channel.clone(), peer, by, gateway };
+        let superseded = ToGateway::Superseded { cell: self.cell.clone(), peer, by, gateway };
         self.send(at, superseded);
     }
 
-    fn emit(&mut self, event: ChannelEvent) {
+    fn emit(&mut self, event: CellEvent) {
         self.commands.push_back(SessionsCommand::Handle(event));
     }
 

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use espalier_protocol::{ChannelId, NodeId};
+use espalier_protocol::{CellId, NodeId};
 
-use super::channel_owner::FromGateway;
-use crate::link::{Change, Refusal, ToGateway, ToOwner};
+use super::cell_owner::FromGateway;
+use crate::stream::{Change, Refusal, ToGateway, ToOwner};
 
 /// One stream of one gateway. The owner numbers streams in the order in which they open.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -81,7 +81,7 @@ impl<S> GatewayStreams<S> {
 /// A change is missing. The stream cannot be used any more, and the gateway must open another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("change {expected} of a gateway is missing: {found} came instead")]
-pub struct LinkGap {
+pub struct StreamGap {
     /// The number of the missing change.
     pub expected: u64,
     /// The number that came instead.
@@ -91,24 +91,24 @@ pub struct LinkGap {
 /// A command for the shell. The shell executes commands in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StreamCommand {
-    /// Pass messages to the channel's owner, in this order.
-    ToChannel {
-        /// The channel.
-        channel: ChannelId,
+    /// Pass messages to the cell's owner, in this order.
+    ToCell {
+        /// The cell.
+        cell: CellId,
         /// The messages.
         messages: Vec<FromGateway>,
-        /// Send these to the gateway instead, if the channel has no owner at this node.
+        /// Send these to the gateway instead, if the cell has no owner at this node.
         refusals: Vec<ToGateway>,
     },
-    /// Pass a message to the owners of all channels of the shard.
+    /// Pass a message to the owners of all cells of the shard.
     ToAll(FromGateway),
     /// Send to the gateway.
     Reply(ToGateway),
     /// End the stream, and handle no more of its messages.
-    Close(LinkGap),
+    Close(StreamGap),
 }
 
-/// Routes the messages of one stream to the owners of the shard's channels, and acknowledges its
+/// Routes the messages of one stream to the owners of the shard's cells, and acknowledges its
 /// changes. Each change is passed on once, in order.
 #[derive(Debug, Clone)]
 pub struct StreamRouter {
@@ -142,16 +142,16 @@ impl StreamRouter {
         commands
     }
 
-    fn route(&mut self, message: ToOwner, to: &mut Vec<StreamCommand>) -> Result<(), LinkGap> {
+    fn route(&mut self, message: ToOwner, to: &mut Vec<StreamCommand>) -> Result<(), StreamGap> {
         let key = self.key;
         match message {
-            ToOwner::Change { seq, channel, change } => {
+            ToOwner::Change { seq, cell, change } => {
                 if self.take(seq)? {
-                    pass(channel, FromGateway::Change(key, change), to);
+                    pass(cell, FromGateway::Change(key, change), to);
                 }
             }
-            ToOwner::Reports { channel, reports } => {
-                pass(channel, FromGateway::Reports(key, reports), to);
+            ToOwner::Reports { cell, reports } => {
+                pass(cell, FromGateway::Reports(key, reports), to);
             }
             ToOwner::Synced => to.push(StreamCommand::ToAll(FromGateway::Synced(key))),
             // This program does not know the change's kind.
@@ -165,11 +165,11 @@ impl StreamRouter {
     }
 
     /// Records a change's number; returns whether the change is new.
-    fn take(&mut self, seq: u64) -> Result<bool, LinkGap> {
+    fn take(&mut self, seq: u64) -> Result<bool, StreamGap> {
         let expected = self.taken + 1;
         if seq > expected {
             let found = seq;
-            return Err(LinkGap { expected, found });
+            return Err(StreamGap { expected, found });
         }
         let new = seq == expected;
         if new {
@@ -179,34 +179,32 @@ impl StreamRouter {
     }
 }
 
-/// Adds a message for a channel's owner to an earlier command for the same channel, unless a message
-/// to all channels came after that.
-fn pass(to: ChannelId, message: FromGateway, commands: &mut Vec<StreamCommand>) {
+/// Adds a message for a cell's owner to an earlier command for the same cell, unless a message
+/// to all cells came after that.
+fn pass(to: CellId, message: FromGateway, commands: &mut Vec<StreamCommand>) {
     let mut refusal = None;
     if let FromGateway::Change(_, Change::Attached(attached)) = &message {
         refusal = Some(ToGateway::Refused {
-            channel: to.clone(),
+            cell: to.clone(),
             peer: attached.session.peer,
             attachment: attached.session.attachment,
-            refusal: Refusal::NoChannel,
+            refusal: Refusal::NoCell,
         });
     }
     let mut earlier = commands
         .iter_mut()
         .rev()
         .map_while(|command| match command {
-            StreamCommand::ToChannel { channel, messages, refusals } => {
-                Some((channel, messages, refusals))
-            }
+            StreamCommand::ToCell { cell, messages, refusals } => Some((cell, messages, refusals)),
             StreamCommand::ToAll(_) | StreamCommand::Reply(_) | StreamCommand::Close(_) => None,
         })
-        .filter(|(channel, ..)| **channel == to);
+        .filter(|(cell, ..)| **cell == to);
     if let Some((_, messages, refusals)) = earlier.next() {
         messages.push(message);
         refusals.extend(refusal);
     } else {
-        commands.push(StreamCommand::ToChannel {
-            channel: to,
+        commands.push(StreamCommand::ToCell {
+            cell: to,
             messages: vec![message],
             refusals: refusal.into_iter().collect(),
         });
@@ -218,17 +216,17 @@ mod tests {
     use espalier_protocol::PeerId;
 
     use super::*;
-    use crate::link::Attached;
+    use crate::stream::Attached;
 
     const GATEWAY: NodeId = NodeId(1);
 
     const KEY: StreamKey = StreamKey { gateway: GATEWAY, stream: 1 };
 
-    fn left(seq: u64, channel: &str) -> ToOwner {
+    fn left(seq: u64, cell: &str) -> ToOwner {
         let (peer, attachment) = (PeerId(seq), 1);
         ToOwner::Change {
             seq,
-            channel: channel.parse().unwrap(),
+            cell: cell.parse().unwrap(),
             change: Change::Left { peer, attachment },
         }
     }
@@ -237,13 +235,13 @@ mod tests {
         StreamCommand::Reply(ToGateway::Acked { through })
     }
 
-    /// Returns the number of messages for each channel.
+    /// Returns the number of messages for each cell.
     fn passed(commands: &[StreamCommand]) -> Vec<(&str, usize)> {
         let passed = commands.iter().filter_map(|command| {
-            let StreamCommand::ToChannel { channel, messages, .. } = command else {
+            let StreamCommand::ToCell { cell, messages, .. } = command else {
                 return None;
             };
-            Some((channel.as_str(), messages.len()))
+            Some((cell.channel.as_str(), messages.len()))
         });
         passed.collect()
     }
@@ -266,7 +264,7 @@ mod tests {
 
     #[test]
     fn a_stream_ends_where_a_change_is_missing() {
-        let gap = LinkGap { expected: 2, found: 3 };
+        let gap = StreamGap { expected: 2, found: 3 };
         let mut router = StreamRouter::new(KEY);
         let commands = router.receive([left(1, "a"), left(3, "a"), ToOwner::Synced]);
         assert_eq!(passed(&commands), [("a", 1)]);
@@ -274,21 +272,17 @@ mod tests {
     }
 
     #[test]
-    fn sessions_of_a_channel_without_an_owner_are_refused() {
-        let session = crate::link::tests::opened(7, 3);
+    fn sessions_of_a_cell_without_an_owner_are_refused() {
+        let session = crate::stream::tests::opened(7, 3);
         let attached = Change::Attached(Attached { session, proven: true, sent_to_owner: false });
-        let channel: ChannelId = "a".parse().unwrap();
-        let attach = ToOwner::Change { seq: 2, channel: channel.clone(), change: attached };
+        let cell: CellId = "a".parse().unwrap();
+        let attach = ToOwner::Change { seq: 2, cell: cell.clone(), change: attached };
         let commands = StreamRouter::new(KEY).receive([left(1, "a"), attach]);
-        let StreamCommand::ToChannel { refusals, .. } = &commands[0] else {
+        let StreamCommand::ToCell { refusals, .. } = &commands[0] else {
             panic!("{commands:?}");
         };
-        let expect = ToGateway::Refused {
-            channel,
-            peer: PeerId(7),
-            attachment: 3,
-            refusal: Refusal::NoChannel,
-        };
+        let expect =
+            ToGateway::Refused { cell, peer: PeerId(7), attachment: 3, refusal: Refusal::NoCell };
         assert_eq!(*refusals, [expect]);
     }
 

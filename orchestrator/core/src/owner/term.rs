@@ -1,4 +1,4 @@
-//! Decides when the owners of a shard's channels run at this node.
+//! Decides when the owners of a shard's cells run at this node.
 
 use core::time::Duration;
 
@@ -11,9 +11,9 @@ const AFTER_FAILURE: Duration = Duration::from_millis(20);
 /// A command for the shell. The shell executes commands in order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TermCommand {
-    /// Stop every channel's owner and end every gateway's stream.
+    /// Stop every cell's owner and end every gateway's stream.
     StopOwners,
-    /// Start the owners of all channels, then accept gateways' streams.
+    /// Start the owners of all cells, then accept gateways' streams.
     StartOwners {
         /// The term in which the node leads.
         term: u64,

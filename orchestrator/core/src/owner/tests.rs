@@ -6,12 +6,12 @@ use std::sync::{Arc, Mutex};
 use espalier_protocol::{ChannelId, NodeId, PeerId, PeerProfile, PeerRole, SessionOpened};
 
 use super::*;
-use crate::channel::events::{ChannelEvent, TrackInfo};
-use crate::link::{Attached, Change};
-use crate::policy::{Policy, PolicyDraft};
+use crate::cell::events::{CellEvent, TrackInfo};
+use crate::policy::{Policy, PolicyDraft, Share};
 use crate::state::{
     ChannelSettings, LogPosition, Outcome, Sealed, ShardEntry, ShardOp, ShardState,
 };
+use crate::stream::{Attached, Change};
 
 const INCARNATION: u64 = 7;
 
@@ -51,7 +51,7 @@ struct World {
     state: Arc<Mutex<ShardState>>,
     log: Vec<(LogPosition, ShardEntry)>,
     term: u64,
-    owner: ChannelOwner,
+    owner: CellOwner,
     now: Duration,
 }
 
@@ -74,7 +74,7 @@ impl World {
             default: true,
             rendition: false,
         }];
-        world.handle(OwnerEvent::Channel(ChannelEvent::TracksChanged { tracks }));
+        world.handle(OwnerEvent::Cell(CellEvent::TracksChanged { tracks }));
         let (gateway, stream) = (NodeId(1), 1);
         let session = SessionOpened {
             peer: PeerId(1),
@@ -103,7 +103,7 @@ impl World {
         let proposals = commands.filter_map(|command| match command {
             OwnerCommand::Propose { proposal, ops } => Some((proposal, ops)),
             OwnerCommand::Send(..) | OwnerCommand::Raise(_) | OwnerCommand::Fail => None,
-            OwnerCommand::EngineReplaced => None,
+            OwnerCommand::EngineReplaced | OwnerCommand::Explain(_) => None,
             OwnerCommand::EventDropped(event) => panic!("the planner panics at {event:?}"),
         });
         proposals.collect()
@@ -163,11 +163,16 @@ impl World {
     }
 }
 
-fn owner(state: &Arc<Mutex<ShardState>>, term: u64) -> ChannelOwner {
+fn owner(state: &Arc<Mutex<ShardState>>, term: u64) -> CellOwner {
     let state = Arc::clone(state);
-    let read_state = move || state.lock().unwrap().channel(&news()).cloned();
-    let config = OwnerConfig { channel: news(), incarnation: INCARNATION, term };
-    ChannelOwner::new(config, Box::new(read_state), Duration::ZERO)
+    let read_state = move || state.lock().unwrap().stored_cell(&news().cell(0));
+    let config = OwnerConfig {
+        cell: news().cell(0),
+        incarnation: INCARNATION,
+        term,
+        share: Share::default(),
+    };
+    CellOwner::new(config, Box::new(read_state), Duration::ZERO)
 }
 
 #[test]

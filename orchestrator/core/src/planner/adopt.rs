@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use espalier_protocol::{HeldEdge, PeerId, SessionOpened, Source};
 
 use super::Forest;
-use super::node::{Link, NodeRef, NodeSource, PeerRef, Session, TreeKey};
+use super::node::{NodeRef, NodeSource, OptionalNode, PeerRef, Session, TreeKey};
+use super::reasons::Reason;
 
 impl Forest {
     /// Adds a peer with the edges that it reports, and places it in the other trees that it wants.
@@ -40,6 +41,7 @@ impl Forest {
     /// Attaches the node to the source that it reports, if that is legal; otherwise to the standby
     /// that it reports; otherwise to any parent or the CDN.
     fn adopt_node(&mut self, node: NodeRef, held: &HeldEdge, now: Duration) {
+        self.reason = Reason::Returned;
         self.warm_up(node);
         let kept = match held.source {
             Source::Cdn => Some(NodeSource::Cdn),
@@ -47,9 +49,9 @@ impl Forest {
         };
         match kept {
             Some(NodeSource::Parent(parent)) => {
-                self.attach_as_found(node, parent);
+                self.set_source_as_found(node, parent);
             }
-            Some(NodeSource::Cdn | NodeSource::None) => self.attach(node, NodeSource::Cdn),
+            Some(NodeSource::Cdn | NodeSource::None) => self.set_source(node, NodeSource::Cdn),
             None => {
                 let standby = match held.standby {
                     Some(Source::Peer(standby)) => self.held_parent(node, standby),
@@ -78,7 +80,7 @@ impl Forest {
         let Some(standby) = peer.and_then(|peer| self.node_in(peer, self.node(node).tree)) else {
             return;
         };
-        if self.node(parent).successor == Link::NONE && self.succeeds(standby, parent) {
+        if self.node(parent).successor == OptionalNode::NONE && self.succeeds(standby, parent) {
             self.appoint(parent, standby);
         }
     }

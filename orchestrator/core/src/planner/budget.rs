@@ -8,7 +8,8 @@
 use espalier_protocol::NatClass;
 
 use super::Forest;
-use super::node::{Flags, Link, Node, NodeRef, Peer, PeerRef};
+use super::node::{Flags, Node, NodeRef, OptionalNode, Peer, PeerRef};
+use super::reasons::Reason;
 
 impl Forest {
     /// Whether the peer may have children at all. A peer without UDP may only have children if
@@ -218,6 +219,7 @@ impl Forest {
             else {
                 break;
             };
+            self.reason = Reason::ParentFull;
             self.evict(child, now);
         }
         self.refresh_peer(peer);
@@ -225,10 +227,10 @@ impl Forest {
 
     /// Removes the node from the list of those that have this successor.
     pub(super) fn unlink_protected(&mut self, successor: NodeRef, node: NodeRef) {
-        let after = core::mem::replace(&mut self.node_mut(node).next_protected, Link::NONE);
+        let after = core::mem::replace(&mut self.node_mut(node).next_protected, OptionalNode::NONE);
         let before = self
             .protected_by(successor)
-            .find(|one| self.node(*one).next_protected == Link::to(node));
+            .find(|one| self.node(*one).next_protected == OptionalNode::to(node));
         match before {
             None => self.node_mut(successor).protects = after,
             Some(before) => self.node_mut(before).next_protected = after,

@@ -1,4 +1,4 @@
-//! The CDN's budgets: how many streams the planner may have the CDN feed, for the whole channel and
+//! The CDN's budgets: how many streams the planner may have the CDN feed, for the whole cell and
 //! for single regions.
 //!
 //! Budgets count whole streams: the rendition with the highest rate, and the default tracks beside
@@ -16,13 +16,16 @@
 //! continues until data of the new one flows.
 
 use core::time::Duration;
+use std::collections::BTreeMap;
 
 use espalier_protocol::{PeerRole, TrackIndex};
 
 use super::node::{NodeRef, NodeSource, PeerRef, TreeKey};
+use super::reasons::Reason;
 use super::roots::{MAX_EXAMINED, MAX_MOVED};
 use super::{Forest, Tree};
-use crate::channel::view::ExceededBudget;
+use crate::cell::summary::BudgetUse;
+use crate::cell::view::ExceededBudget;
 use crate::policy::Policy;
 
 /// How long a budget may be exceeded before roots are moved. Newcomers find parents as soon as
@@ -36,7 +39,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 /// One of the CDN's budgets, and what its roots cost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Budget {
-    /// The region; `None` for the whole channel.
+    /// The region; `None` for the whole cell.
     region: Option<u16>,
     /// The limit, in whole streams.
     most: u32,
@@ -217,6 +220,7 @@ impl Forest {
     }
 
     fn shed_root(&mut self, root: NodeRef, now: Duration) -> bool {
+        self.reason = Reason::Budget;
         match self.find_slot(root) {
             Some(parent) => {
                 self.move_to(root, NodeSource::Parent(parent), false, now);
@@ -305,6 +309,7 @@ impl Forest {
 
     /// Joins all trees of what the peer wants. If there is no room in one of them, it joins none.
     fn joins_wanted(&mut self, peer: PeerRef, now: Duration) -> bool {
+        self.reason = Reason::Joined;
         let missing =
             self.wanted(peer).into_iter().filter(|tree| self.node_in(peer, *tree).is_none());
         let mut joined = Vec::new();
@@ -355,6 +360,27 @@ impl Forest {
         let stream = self.stream_cost();
         let exceeded = self.budgets.iter().filter(|budget| budget.is_exceeded(stream));
         exceeded.map(|budget| budget.exceeded(stream)).collect()
+    }
+
+    /// Returns how much of each budget is used.
+    pub(crate) fn budget_uses(&self) -> Vec<BudgetUse> {
+        if self.budgets.is_empty() {
+            return Vec::new();
+        }
+        let mut by_region: BTreeMap<Option<u16>, u32> = BTreeMap::new();
+        for (_, peer) in self.peers() {
+            for region in [None, Some(self.peer(peer).profile.locality.region)] {
+                *by_region.entry(region).or_default() += 1;
+            }
+        }
+        let stream = self.stream_cost();
+        let used = |budget: &Budget| BudgetUse {
+            region: budget.region,
+            peers: by_region.get(&budget.region).copied().unwrap_or(0),
+            fed_permille: budget.fed.saturating_mul(1000).div_ceil(stream),
+            limit: budget.most,
+        };
+        self.budgets.iter().map(used).collect()
     }
 
     /// Returns the budgets that became exceeded, or stopped being exceeded, since the last call.

@@ -1,4 +1,4 @@
-//! A model of how likely viewers of a channel are to leave, by how long they have been there.
+//! A model of how likely viewers of a cell are to leave, by how long they have been there.
 //!
 //! When a viewer leaves, it is compared with another viewer who is present at that moment. For each
 //! age, the model counts the viewers who left and those who stayed. Their ratio tells how much
@@ -9,25 +9,12 @@
 //!
 //! Old observations fade: all counts are halved when one reaches its limit.
 
-use serde::{Deserialize, Serialize};
+use crate::state::{AGES, AgeBand, ChurnModel};
 
-/// The number of age bands: two for each doubling of the time, from one second to eighteen hours.
-const AGES: usize = 32;
 /// The weight of the prior, in observations.
 const PRIOR_WEIGHT: u64 = 64;
 /// The value 1 in the fixed-point fractions of this module.
 const ONE: u64 = 1 << 10;
-
-/// The observations of one age band.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-struct Seen {
-    left: u16,
-    stayed: u16,
-}
-
-/// How long viewers of a channel stay.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct ChurnModel([Seen; AGES]);
 
 impl ChurnModel {
     /// Records that a viewer of age `leaver` left while one of age `other` was present. Ages are in
@@ -35,7 +22,7 @@ impl ChurnModel {
     pub(crate) fn observe(&mut self, leaver: u32, other: u32) {
         self.0[band(leaver)].left += 1;
         self.0[band(other)].stayed += 1;
-        let full = |seen: &Seen| seen.left.max(seen.stayed) == u16::MAX;
+        let full = |seen: &AgeBand| seen.left.max(seen.stayed) == u16::MAX;
         if self.0.iter().any(full) {
             for seen in &mut self.0 {
                 seen.left /= 2;

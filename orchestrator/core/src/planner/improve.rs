@@ -24,6 +24,7 @@ use super::Forest;
 use super::index::{DISTRUSTED, FIRST_IDLE, LAST_IDLE, LEAF, SERVES_OTHER_STRIPE, STRONG_RESERVED};
 use super::node::{Flags, NodeRef, NodeSource};
 use super::proximity::{areas_of, region_of};
+use super::reasons::Reason;
 
 /// The least time between two moves in a tree.
 pub(super) const INTERVAL: Duration = Duration::from_millis(500);
@@ -52,6 +53,7 @@ const FEW: u32 = 8;
 impl Forest {
     /// Moves one of the deepest nodes of each tree up, if that is worth a move.
     pub(crate) fn improve(&mut self, now: Duration) {
+        self.reason = Reason::Shallower;
         for tree in self.tree_indices() {
             if self.tree(tree).is_large() {
                 if !(self.is_urgent && self.tree(tree).is_busy()) {
@@ -238,12 +240,12 @@ impl Forest {
         }
         self.leave_for_another(strong, true);
         self.leave_for_another(weak, true);
-        self.attach(strong, place);
+        self.set_source(strong, place);
         for child in &children {
             self.leave_for_another(*child, false);
-            self.attach(*child, NodeSource::Parent(strong));
+            self.set_source(*child, NodeSource::Parent(strong));
         }
-        self.attach(weak, NodeSource::Parent(below));
+        self.set_source(weak, NodeSource::Parent(below));
         for node in [strong, weak].iter().chain(&children) {
             self.set_deadline(*node, Some(now + super::moves::MOVE_TIMEOUT));
         }
@@ -358,7 +360,7 @@ impl Forest {
         }
         for (node, parent) in [(strong, above), (weak, below)] {
             self.leave_for_another(node, true);
-            self.attach(node, NodeSource::Parent(parent));
+            self.set_source(node, NodeSource::Parent(parent));
             self.set_deadline(node, Some(now + super::moves::MOVE_TIMEOUT));
             self.hold(node, now + REST);
         }

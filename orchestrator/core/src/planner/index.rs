@@ -13,7 +13,7 @@
 //! exceptions.
 
 use super::Forest;
-use super::node::{Flags, Link, Node, NodeRef};
+use super::node::{Flags, Node, NodeRef, OptionalNode};
 use super::proximity::{GROUPS, area_at, region_of};
 use crate::planner::arena::Arena;
 
@@ -82,11 +82,11 @@ pub(super) fn idle_class(capacity: u16) -> u8 {
 
 #[derive(Debug, Clone, Copy)]
 struct Ends {
-    first: Link,
-    last: Link,
+    first: OptionalNode,
+    last: OptionalNode,
 }
 
-const EMPTY: Ends = Ends { first: Link::NONE, last: Link::NONE };
+const EMPTY: Ends = Ends { first: OptionalNode::NONE, last: OptionalNode::NONE };
 
 /// The lists of one area.
 #[derive(Debug, Clone)]
@@ -209,7 +209,7 @@ impl Index {
         let (area, depth) = (record.area(), usize::from(record.depth));
         self.make_area(area, depth);
         let ends = &mut self.areas[usize::from(area)].ends[depth][usize::from(class)];
-        let was_empty = ends.first == Link::NONE;
+        let was_empty = ends.first == OptionalNode::NONE;
         let after = match class {
             PARTLY_USED..=RESERVED | STRONG_RESERVED | SERVES_OTHER_STRIPE => {
                 older(nodes, ends.last, record.joined_at)
@@ -217,14 +217,14 @@ impl Index {
             _ => ends.last.get(),
         };
         let before = match after {
-            None => core::mem::replace(&mut ends.first, Link::to(node)),
+            None => core::mem::replace(&mut ends.first, OptionalNode::to(node)),
             Some(after) => {
-                core::mem::replace(&mut nodes[after.index()].next_listed, Link::to(node))
+                core::mem::replace(&mut nodes[after.index()].next_listed, OptionalNode::to(node))
             }
         };
         match before.get() {
-            None => ends.last = Link::to(node),
-            Some(before) => nodes[before.index()].previous_listed = Link::to(node),
+            None => ends.last = OptionalNode::to(node),
+            Some(before) => nodes[before.index()].previous_listed = OptionalNode::to(node),
         }
         let record = &mut nodes[node.index()];
         record.previous_listed = after.into();
@@ -237,8 +237,8 @@ impl Index {
     fn remove(&mut self, nodes: &mut Arena<Node>, node: NodeRef, class: u8) {
         let record = &mut nodes[node.index()];
         let (area, depth) = (record.area(), usize::from(record.depth));
-        let before = core::mem::replace(&mut record.previous_listed, Link::NONE);
-        let after = core::mem::replace(&mut record.next_listed, Link::NONE);
+        let before = core::mem::replace(&mut record.previous_listed, OptionalNode::NONE);
+        let after = core::mem::replace(&mut record.next_listed, OptionalNode::NONE);
         let ends = &mut self.areas[usize::from(area)].ends[depth][usize::from(class)];
         match before.get() {
             None => ends.first = after,
@@ -248,7 +248,7 @@ impl Index {
             None => ends.last = before,
             Some(after) => nodes[after.index()].previous_listed = before,
         }
-        if ends.first == Link::NONE {
+        if ends.first == OptionalNode::NONE {
             self.note(area, depth, class, false);
         }
     }
@@ -256,7 +256,7 @@ impl Index {
 
 /// Returns the last node of a list whose peer did not join after `joined_at`. It only checks the
 /// last few, so lists are ordered with a few exceptions.
-fn older(nodes: &Arena<Node>, last: Link, joined_at: u32) -> Option<NodeRef> {
+fn older(nodes: &Arena<Node>, last: OptionalNode, joined_at: u32) -> Option<NodeRef> {
     const FAR: usize = 4;
     let mut at = last.get();
     for _ in 0..FAR {
@@ -351,7 +351,7 @@ impl Forest {
             for (area, lists) in (0_u8..).zip(&tree.index.areas) {
                 for (depth, ends) in (0_u8..).zip(&lists.ends) {
                     for (class, ends) in (0_u8..).zip(ends) {
-                        let mut last = Link::NONE;
+                        let mut last = OptionalNode::NONE;
                         let mut at = ends.first;
                         while let Some(node) = at.get() {
                             let record = self.node(node);
@@ -365,7 +365,7 @@ impl Forest {
                             at = record.next_listed;
                         }
                         let noted = lists.classes[usize::from(depth)] & 1 << class != 0;
-                        if ends.last != last || noted != (last != Link::NONE) {
+                        if ends.last != last || noted != (last != OptionalNode::NONE) {
                             findings.push(format!("the list {area}.{depth}.{class} is broken"));
                         }
                     }

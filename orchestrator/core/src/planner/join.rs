@@ -6,9 +6,12 @@ use core::time::Duration;
 use espalier_protocol::{PeerId, TrackName};
 
 use super::bridges::wants_parts;
-use super::node::{Flags, Link, Node, NodeRef, NodeSource, Peer, PeerRef, Session, TreeKey};
+use super::node::{
+    Flags, Node, NodeRef, NodeSource, OptionalNode, Peer, PeerRef, Session, TreeKey,
+};
 use super::nodes::tenths;
 use super::peers::Offered;
+use super::reasons::Reason;
 use super::{Forest, Tree};
 
 /// How many tracks one peer may have.
@@ -33,7 +36,7 @@ impl Forest {
             excluded_until: None,
             wanted: Vec::new(),
             joined_at: now,
-            first_node: Link::NONE,
+            first_node: OptionalNode::NONE,
             lan_peers: [None; 2],
         };
         let peer = match self.free_peers.pop() {
@@ -96,7 +99,7 @@ impl Forest {
     }
 
     /// Returns the trees that the peer should be in: those of the tracks that it wants and the
-    /// channel has, after a lower rendition or a helper's track is taken into account. A bridge
+    /// cell has, after a lower rendition or a helper's track is taken into account. A bridge
     /// should be in the trees of parts and in those of whole segments.
     pub(super) fn wanted(&self, peer: PeerRef) -> Vec<u8> {
         let (wanted, lowered) = (&self.peer(peer).wanted, self.lowered_to(peer));
@@ -176,6 +179,7 @@ impl Forest {
 
     /// Gives a new node its first source.
     pub(super) fn place_newcomer(&mut self, node: NodeRef, now: Duration) {
+        self.reason = Reason::Joined;
         let record = self.node(node);
         let serves = self.lacks_roots(record.tree) && record.capacity > 0;
         let slot = if self.is_bridge(node) || (serves && self.has_cdn_room(node, 0)) {
@@ -191,11 +195,11 @@ impl Forest {
         match slot {
             Some(parent) => {
                 self.make_room(parent);
-                self.attach(node, NodeSource::Parent(parent));
+                self.set_source(node, NodeSource::Parent(parent));
                 self.set_deadline(node, Some(now + super::moves::MOVE_TIMEOUT));
             }
             None => {
-                self.attach(node, NodeSource::Cdn);
+                self.set_source(node, NodeSource::Cdn);
                 self.set_deadline(node, None);
             }
         }

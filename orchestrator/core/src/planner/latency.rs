@@ -11,6 +11,7 @@
 use core::time::Duration;
 
 use super::node::{NodeRef, NodeSource};
+use super::reasons::Reason;
 use super::roots::{MAX_EXAMINED, MAX_MOVED};
 use super::{Forest, Tree};
 
@@ -70,6 +71,7 @@ impl Forest {
 
     /// Makes room in a tree of parts for nodes that are late, and for surplus roots.
     pub(super) fn keep_latency(&mut self, tree: u8, now: Duration) {
+        self.reason = Reason::Latency;
         if let Some(depth) = self.depth_in_time(tree) {
             self.raise_a_strong_one(tree, depth, now);
             self.raise_late_ones(tree, depth, now);

@@ -1,4 +1,4 @@
-//! The planner: all trees of a channel, with one upload budget per peer.
+//! The planner: all trees of a cell, with one upload budget per peer.
 //!
 //! This module has the planner's state, [`Forest`], and the primitive changes that keep records and
 //! indices consistent. The submodules decide what to change, or keep the data for such decisions:
@@ -16,9 +16,10 @@
 //! - `latency`: how deep the trees of parts may be
 //! - `striping`: the number of stripes
 //! - `potential`: the offload that the uplinks allow, and why less is reached
+//! - `reasons`: why each node has its source
 //! - `index`: which nodes can take a child
 //!
-//! Invariants between events (see [`crate::channel::check`]):
+//! Invariants between events (see [`crate::cell::check`]):
 //!
 //! - Every node has a source.
 //! - The edges form no cycle, even with the edges that moves are leaving.
@@ -54,6 +55,7 @@ pub(crate) mod potential;
 mod proximity;
 mod rates;
 mod rearrange;
+pub(crate) mod reasons;
 mod records;
 mod repair;
 mod restore;
@@ -67,25 +69,27 @@ mod tree;
 pub(crate) mod upload;
 mod uploads;
 
-use core::cell::Cell;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use deadlines::Deadlines;
-use node::{Flags, Flow, FormerSource, Link, Node, NodeRef, NodeSource, Peer, PeerRef, TreeKey};
+use node::{
+    Flags, Flow, FormerSource, Node, NodeRef, NodeSource, OptionalNode, Peer, PeerRef, TreeKey,
+};
 
 pub(crate) use changes::Changes;
 use proximity::Proximity;
+use reasons::Reason;
 pub(crate) use tree::Tree;
 
 use espalier_protocol::{PeerId, Source};
 
 use crate::planner::arena::Arena;
-use crate::planner::churn_model::ChurnModel;
 use crate::planner::forbidden_pairs::Pairs;
 use crate::planner::id_map::IdMap;
 use crate::planner::nat_pairs::NatPairs;
 use crate::policy::Policy;
+use crate::state::ChurnModel;
 use crate::state::Edge;
 
 /// The work that one event caused.
@@ -99,7 +103,7 @@ pub struct Work {
     pub relabelled: u32,
 }
 
-/// All trees of a channel.
+/// All trees of a cell.
 #[derive(Debug)]
 pub(crate) struct Forest {
     pub(crate) policy: Policy,
@@ -173,13 +177,17 @@ pub(crate) struct Forest {
     version: u64,
     /// A cache for [`Forest::height`]: the node, the version at which it was measured, and its
     /// height.
-    measured: Cell<(Link, u64, u32)>,
+    measured: core::cell::Cell<(OptionalNode, u64, u32)>,
     /// A full slice of a mass event has been removed, so more slices will follow.
     amid_mass_event: bool,
     /// This event adds or removes peers. In a busy tree, improvements wait for another event.
     is_urgent: bool,
     /// The current time in tenths of a second.
     now_tenths: u32,
+    /// The reason of the rule that is being applied.
+    reason: Reason,
+    /// The reason for the source of each node.
+    reasons: Vec<Reason>,
     changes: Changes,
     work: Work,
 }
@@ -228,10 +236,12 @@ impl Forest {
             decided: Vec::new(),
             proximity: Proximity::default(),
             version: 0,
-            measured: Cell::new((Link::NONE, 0, 0)),
+            measured: (OptionalNode::NONE, 0, 0).into(),
             amid_mass_event: false,
             is_urgent: false,
             now_tenths: 0,
+            reason: Reason::Inherited,
+            reasons: Vec::new(),
             changes: Changes::default(),
             work: Work::default(),
         }
@@ -263,6 +273,7 @@ impl Forest {
         self.improve(now);
         self.protect();
         self.is_urgent = false;
+        self.reason = Reason::Inherited;
     }
 
     /// Whether some follow-up work is left that a later event may do.
@@ -298,8 +309,9 @@ impl Forest {
     }
 
     /// Gives a node without a source its source. The caller has checked that it fits there.
-    fn attach(&mut self, node: NodeRef, place: NodeSource) {
+    fn set_source(&mut self, node: NodeRef, place: NodeSource) {
         self.work.edges += 1;
+        self.note_reason(node);
         self.keep_reported_source(node);
         self.node_mut(node).source = place.into();
         let depth = match place {
@@ -325,7 +337,7 @@ impl Forest {
     }
 
     /// Removes a node's source. The same event must give it another one or remove the node.
-    fn detach(&mut self, node: NodeRef) {
+    fn clear_source(&mut self, node: NodeRef) {
         self.keep_reported_source(node);
         let place = self.node(node).source();
         match place {
@@ -352,14 +364,14 @@ impl Forest {
         self.version += 1;
         let above = self.node_mut(parent);
         above.children += 1;
-        let next = core::mem::replace(&mut above.first_child, Link::to(child));
+        let next = core::mem::replace(&mut above.first_child, OptionalNode::to(child));
         if let Some(next) = next.get() {
-            self.node_mut(next).previous_sibling = Link::to(child);
+            self.node_mut(next).previous_sibling = OptionalNode::to(child);
         }
         let record = self.node_mut(child);
         record.next_sibling = next;
-        record.previous_sibling = Link::NONE;
-        if next == Link::NONE {
+        record.previous_sibling = OptionalNode::NONE;
+        if next == OptionalNode::NONE {
             self.rank_root(parent);
         }
     }
@@ -367,8 +379,8 @@ impl Forest {
     fn remove_child(&mut self, parent: NodeRef, child: NodeRef) {
         self.version += 1;
         let record = self.node_mut(child);
-        let next = core::mem::replace(&mut record.next_sibling, Link::NONE);
-        let previous = core::mem::replace(&mut record.previous_sibling, Link::NONE);
+        let next = core::mem::replace(&mut record.next_sibling, OptionalNode::NONE);
+        let previous = core::mem::replace(&mut record.previous_sibling, OptionalNode::NONE);
         if let Some(next) = next.get() {
             self.node_mut(next).previous_sibling = previous;
         }
@@ -377,7 +389,7 @@ impl Forest {
         }
         let above = self.node_mut(parent);
         above.children -= 1;
-        if above.first_child == Link::to(child) {
+        if above.first_child == OptionalNode::to(child) {
             above.first_child = next;
         }
         if above.children == 0 {

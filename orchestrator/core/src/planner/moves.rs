@@ -16,6 +16,7 @@ use espalier_protocol::Source;
 
 use super::Forest;
 use super::node::{Flags, Flow, FormerSource, NodeRef, NodeSource};
+use super::reasons::Reason;
 
 /// The time limit for a join or a move.
 pub(crate) const MOVE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -91,7 +92,7 @@ impl Forest {
         let record = self.node(node);
         let (from, first) = (record.source(), !record.is_moving());
         let flows = record.has_data() || from == NodeSource::Cdn;
-        self.detach(node);
+        self.clear_source(node);
         if first && flows {
             let place = from;
             self.set_former(node, FormerSource { source: place, evicted });
@@ -160,15 +161,15 @@ impl Forest {
     pub(super) fn go_back(&mut self, node: NodeRef, now: Duration) {
         let former = self.former(node);
         self.release_former(node);
-        self.detach(node);
+        self.clear_source(node);
         let parent = former.filter(|former| !former.evicted).map(|former| former.source);
         match parent {
             Some(NodeSource::Parent(parent)) if self.fits(parent, node) => {
                 self.make_room(parent);
-                self.attach(node, NodeSource::Parent(parent));
+                self.set_source(node, NodeSource::Parent(parent));
             }
             Some(NodeSource::Parent(_) | NodeSource::Cdn | NodeSource::None) | None => {
-                self.attach(node, NodeSource::Cdn);
+                self.set_source(node, NodeSource::Cdn);
             }
         }
         self.set_deadline(node, None);
@@ -224,6 +225,7 @@ impl Forest {
     }
 
     fn give_up_on(&mut self, node: NodeRef, now: Duration) {
+        self.reason = Reason::NoData;
         self.set_deadline(node, None);
         match self.node(node).parent() {
             // A peer without a session gets no assignment. It has chosen a source by itself.
@@ -233,7 +235,7 @@ impl Forest {
                     self.forget_move(node);
                     self.go_back(node, now);
                 } else if !self.node(node).has_data() {
-                    self.detach(node);
+                    self.clear_source(node);
                     let slot = self.find_slot(node);
                     self.take_slot(node, slot, now);
                 }

@@ -25,7 +25,7 @@ use espalier_protocol::{NatClass, PeerId, PeerProfile};
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use serde::{Deserialize, Serialize};
+use crate::state::{NatGroup, NatGroupPair, NatOutcomes, NatRecord};
 
 /// The number of pairs of groups that are remembered.
 pub(crate) const MAX: usize = 4096;
@@ -38,45 +38,11 @@ const MIN_TO_PAIR: u8 = 4;
 const PAUSE: Duration = Duration::from_secs(10);
 const MAX_DOUBLED: u32 = 9;
 
-/// A class of NAT in one network.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct NatGroup {
-    /// What the NAT lets through, as measured by the peer.
-    pub class: NatClass,
-    /// The number of the autonomous system; 0: not known.
-    pub asn: u32,
-}
-
-/// Two groups, the lower first.
-pub(crate) type NatGroupPair = (NatGroup, NatGroup);
-
-/// The observations between two groups, as the log stores them.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NatRecord {
-    /// The lower group.
-    pub one: NatGroup,
-    /// The other; it may be the same.
-    pub other: NatGroup,
-    /// `None`: the observations were forgotten.
-    pub seen: Option<NatOutcomes>,
-}
-
-/// The last outcomes between two groups.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NatOutcomes {
-    /// One bit per outcome, the latest in the lowest bit; 1: the link worked.
-    pub worked: u16,
-    /// The number of outcomes.
-    pub count: u8,
-    /// Whether the planner links their peers.
-    pub paired: bool,
-}
-
 /// The observations of all pairs of groups.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct NatPairs {
-    cells: BTreeMap<NatGroupPair, Cell>,
-    /// The cells, ordered by their last observation.
+    observed: BTreeMap<NatGroupPair, Observed>,
+    /// The pairs, ordered by their last observation.
     order: BTreeSet<(u64, NatGroupPair)>,
     last_touch: u64,
     /// Pairs that are refused although their classes promise a connection. Each is stored in both
@@ -90,7 +56,7 @@ pub(crate) struct NatPairs {
 }
 
 #[derive(Debug, Clone)]
-struct Cell {
+struct Observed {
     seen: NatOutcomes,
     /// The peers that took part in the outcomes, oldest first. Outcomes from an earlier owner have
     /// no peers here.
@@ -155,7 +121,7 @@ impl NatOutcomes {
 
 impl NatPairs {
     pub(crate) fn is_empty(&self) -> bool {
-        self.cells.is_empty()
+        self.observed.is_empty()
     }
 
     /// Whether every pair of groups behaves as its classes promise.
@@ -190,25 +156,25 @@ impl NatPairs {
         now: Duration,
     ) {
         let groups = ordered(here, there);
-        if worked && should_connect(groups) && !self.cells.contains_key(&groups) {
+        if worked && should_connect(groups) && !self.observed.contains_key(&groups) {
             return;
         }
-        let cell = self.touch(groups);
-        if cell.knows(one) || cell.knows(other) {
+        let pair = self.touch(groups);
+        if pair.knows(one) || pair.knows(other) {
             return;
         }
-        cell.seen.take(worked);
-        cell.attempts = match worked {
+        pair.seen.take(worked);
+        pair.attempts = match worked {
             true => 0,
-            false => cell.attempts.max(cell.seen.latest_failures()),
+            false => pair.attempts.max(pair.seen.latest_failures()),
         };
-        let due = now + pause(cell.attempts);
-        cell.due = if worked { due } else { cell.due.max(due) };
-        cell.peers.push_back((one, other));
-        if cell.peers.len() > usize::from(MAX_OUTCOMES) {
-            cell.peers.pop_front();
+        let due = now + pause(pair.attempts);
+        pair.due = if worked { due } else { pair.due.max(due) };
+        pair.peers.push_back((one, other));
+        if pair.peers.len() > usize::from(MAX_OUTCOMES) {
+            pair.peers.pop_front();
         }
-        let seen = cell.seen;
+        let seen = pair.seen;
         self.changed.insert(groups);
         if should_connect(groups) && seen.all_worked() {
             self.forget(groups);
@@ -221,38 +187,38 @@ impl NatPairs {
     /// without UDP is never tried.
     pub(crate) fn is_due(&self, one: NatGroup, other: NatGroup, now: Duration) -> bool {
         let udp = one.class != NatClass::NoUdp && other.class != NatClass::NoUdp;
-        let cell = self.cells.get(&ordered(one, other));
-        udp && cell.is_none_or(|cell| cell.due <= now)
+        let pair = self.observed.get(&ordered(one, other));
+        udp && pair.is_none_or(|pair| pair.due <= now)
     }
 
     /// Records that a refused pair is being tried, so that other peers wait for the outcome.
     pub(crate) fn tries(&mut self, one: NatGroup, other: NatGroup, now: Duration) {
-        let cell = self.touch(ordered(one, other));
-        cell.due = now + pause(cell.attempts);
-        cell.attempts += 1;
+        let pair = self.touch(ordered(one, other));
+        pair.due = now + pause(pair.attempts);
+        pair.attempts += 1;
     }
 
-    /// Returns the cell of two groups and marks it as the latest observed.
-    fn touch(&mut self, groups: NatGroupPair) -> &mut Cell {
+    /// Returns the pair of two groups and marks it as the latest observed.
+    fn touch(&mut self, groups: NatGroupPair) -> &mut Observed {
         self.last_touch += 1;
         let last_touch = self.last_touch;
-        if let Some(cell) = self.cells.get(&groups) {
-            self.order.remove(&(cell.last_touch, groups));
-        } else if self.cells.len() >= MAX
+        if let Some(pair) = self.observed.get(&groups) {
+            self.order.remove(&(pair.last_touch, groups));
+        } else if self.observed.len() >= MAX
             && let Some((_, oldest)) = self.order.first().copied()
         {
             self.forget(oldest);
         }
         self.order.insert((last_touch, groups));
-        let cell = self.cells.entry(groups).or_insert_with(|| Cell {
+        let pair = self.observed.entry(groups).or_insert_with(|| Observed {
             seen: NatOutcomes { worked: 0, count: 0, paired: should_connect(groups) },
             peers: VecDeque::new(),
             last_touch,
             due: Duration::ZERO,
             attempts: 0,
         });
-        cell.last_touch = last_touch;
-        cell
+        pair.last_touch = last_touch;
+        pair
     }
 
     fn note(&mut self, groups: NatGroupPair, paired: bool) {
@@ -270,8 +236,8 @@ impl NatPairs {
     }
 
     fn forget(&mut self, groups: NatGroupPair) {
-        if let Some(cell) = self.cells.remove(&groups) {
-            self.order.remove(&(cell.last_touch, groups));
+        if let Some(pair) = self.observed.remove(&groups) {
+            self.order.remove(&(pair.last_touch, groups));
             self.note(groups, should_connect(groups));
             self.changed.insert(groups);
         }
@@ -294,13 +260,13 @@ impl NatPairs {
     }
 
     fn seen(&self, groups: NatGroupPair) -> Option<NatOutcomes> {
-        let seen = self.cells.get(&groups).map(|cell| cell.seen);
+        let seen = self.observed.get(&groups).map(|pair| pair.seen);
         seen.filter(|seen| seen.count > 0)
     }
 
     /// Returns all observations, ordered by groups.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (NatGroupPair, NatOutcomes)> + '_ {
-        let all = self.cells.keys();
+        let all = self.observed.keys();
         all.filter_map(|groups| Some((*groups, self.seen(*groups)?)))
     }
 
@@ -311,9 +277,9 @@ impl NatPairs {
     ) -> Self {
         let mut pairs = Self::default();
         for (groups, seen) in seen {
-            let cell = pairs.touch(groups);
-            (cell.seen, cell.attempts) = (seen, seen.latest_failures());
-            cell.due = now + pause(cell.attempts);
+            let pair = pairs.touch(groups);
+            (pair.seen, pair.attempts) = (seen, seen.latest_failures());
+            pair.due = now + pause(pair.attempts);
             pairs.note(groups, seen.paired);
         }
         pairs.changed.clear();
@@ -323,34 +289,34 @@ impl NatPairs {
     /// Returns the violated invariants of the table itself.
     pub(crate) fn findings(&self) -> Vec<String> {
         let mut findings = Vec::new();
-        if self.cells.len() > MAX || self.order.len() != self.cells.len() {
+        if self.observed.len() > MAX || self.order.len() != self.observed.len() {
             findings.push(format!(
                 "{} pairs of groups are stored: too many, or not all are in the order",
-                self.cells.len()
+                self.observed.len()
             ));
         }
-        for (groups, cell) in &self.cells {
-            if self.pairs(groups.0, groups.1) != cell.seen.paired {
+        for (groups, pair) in &self.observed {
+            if self.pairs(groups.0, groups.1) != pair.seen.paired {
                 findings.push(format!(
                     "the decision about {groups:?} differs from the stored outcomes"
                 ));
             }
-            let peers = cell.peers.iter().flat_map(|(one, other)| [one, other]);
+            let peers = pair.peers.iter().flat_map(|(one, other)| [one, other]);
             let different: BTreeSet<_> = peers.collect();
-            if different.len() != 2 * cell.peers.len() {
+            if different.len() != 2 * pair.peers.len() {
                 findings
                     .push(format!("a peer counts more than once in the outcomes of {groups:?}"));
             }
         }
         let mut exceptions = self.closed.iter().chain(&self.opened);
-        if exceptions.any(|(one, other)| !self.cells.contains_key(&ordered(*one, *other))) {
+        if exceptions.any(|(one, other)| !self.observed.contains_key(&ordered(*one, *other))) {
             findings.push("an exception has no stored outcomes".to_owned());
         }
         findings
     }
 }
 
-impl Cell {
+impl Observed {
     fn knows(&self, peer: PeerId) -> bool {
         let mut peers = self.peers.iter();
         peers.any(|(one, other)| *one == peer || *other == peer)

@@ -9,9 +9,9 @@ use espalier_protocol::NatClass;
 
 use super::Forest;
 use super::node::{NodeRef, NodeSource, PeerRef};
-use crate::planner::nat_pairs::NatGroup;
+use crate::state::NatGroup;
 
-/// The pause between two attempts in one channel, also after a search that found no parent to try.
+/// The pause between two attempts in one cell, also after a search that found no parent to try.
 const PAUSE: Duration = Duration::from_millis(500);
 
 impl Forest {

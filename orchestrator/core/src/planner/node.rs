@@ -31,9 +31,9 @@ impl PeerRef {
 
 /// An optional [`NodeRef`] in four bytes.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct Link(u32);
+pub(super) struct OptionalNode(u32);
 
-impl Link {
+impl OptionalNode {
     pub(super) const NONE: Self = Self(u32::MAX);
 
     pub(super) fn to(node: NodeRef) -> Self {
@@ -45,13 +45,13 @@ impl Link {
     }
 }
 
-impl From<Option<NodeRef>> for Link {
+impl From<Option<NodeRef>> for OptionalNode {
     fn from(node: Option<NodeRef>) -> Self {
         node.map_or(Self::NONE, Self::to)
     }
 }
 
-impl core::fmt::Debug for Link {
+impl core::fmt::Debug for OptionalNode {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         self.get().fmt(f)
     }
@@ -124,7 +124,7 @@ pub(crate) enum Flow {
     Bypass,
 }
 
-/// A peer's session, as far as the channel's owner knows.
+/// A peer's session, as far as the cell's owner knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Session {
     /// The peer can be sent something now.
@@ -144,7 +144,7 @@ pub(crate) struct Peer {
     pub(crate) upload_bps: u64,
     pub(crate) profile: PeerProfile,
     /// The first of its nodes; the others follow in the order of their trees' keys.
-    pub(super) first_node: Link,
+    pub(super) first_node: OptionalNode,
     pub(crate) role: PeerRole,
     pub(crate) session: Session,
     /// Enough other peers have accused it: it gets no children.
@@ -210,7 +210,7 @@ impl Flags {
     pub(super) const CANNOT_SERVE: u16 = 1 << 13;
     /// Its peer accuses too many others.
     pub(super) const DISTRUSTED: u16 = 1 << 14;
-    /// Other peers of the channel have, or have had, the same public address.
+    /// Other peers of the cell have, or have had, the same public address.
     pub(super) const SHARES_LAN: u16 = 1 << 15;
 
     pub(super) fn has(self, all: u16) -> bool {
@@ -236,21 +236,21 @@ impl Flags {
 pub(crate) struct Node {
     pub(crate) peer: PeerRef,
     pub(super) source: PackedSource,
-    pub(super) first_child: Link,
+    pub(super) first_child: OptionalNode,
     /// The next child of the same parent, or the next root of the same rank.
-    pub(super) next_sibling: Link,
-    pub(super) previous_sibling: Link,
+    pub(super) next_sibling: OptionalNode,
+    pub(super) previous_sibling: OptionalNode,
     /// The neighbours in the list of the tree's index that the node is in.
-    pub(super) next_listed: Link,
-    pub(super) previous_listed: Link,
+    pub(super) next_listed: OptionalNode,
+    pub(super) previous_listed: OptionalNode,
     /// The node that takes over the children. It keeps `reserved_by_successor` slots free for them.
-    pub(super) successor: Link,
+    pub(super) successor: OptionalNode,
     /// The first of the nodes that have this one as their successor.
-    pub(super) protects: Link,
+    pub(super) protects: OptionalNode,
     /// The next node with the same successor.
-    pub(super) next_protected: Link,
+    pub(super) next_protected: OptionalNode,
     /// The next node of the same peer.
-    pub(super) next_of_peer: Link,
+    pub(super) next_of_peer: OptionalNode,
     /// When its peer joined, in tenths of a second.
     pub(super) joined_at: u32,
     /// The number of its children.
@@ -286,15 +286,15 @@ impl Node {
         Self {
             peer,
             source: NodeSource::None.into(),
-            first_child: Link::NONE,
-            next_sibling: Link::NONE,
-            previous_sibling: Link::NONE,
-            next_listed: Link::NONE,
-            previous_listed: Link::NONE,
-            successor: Link::NONE,
-            protects: Link::NONE,
-            next_protected: Link::NONE,
-            next_of_peer: Link::NONE,
+            first_child: OptionalNode::NONE,
+            next_sibling: OptionalNode::NONE,
+            previous_sibling: OptionalNode::NONE,
+            next_listed: OptionalNode::NONE,
+            previous_listed: OptionalNode::NONE,
+            successor: OptionalNode::NONE,
+            protects: OptionalNode::NONE,
+            next_protected: OptionalNode::NONE,
+            next_of_peer: OptionalNode::NONE,
             joined_at: 0,
             children: 0,
             leaving: 0,

@@ -5,7 +5,9 @@ use core::time::Duration;
 use espalier_protocol::{PeerId, Source, TrackName};
 
 use super::index::UNLISTED;
-use super::node::{Flags, FormerSource, Link, Node, NodeRef, NodeSource, Peer, PeerRef, TreeKey};
+use super::node::{
+    Flags, FormerSource, Node, NodeRef, NodeSource, OptionalNode, Peer, PeerRef, TreeKey,
+};
 use super::{Forest, Tree};
 
 impl Forest {
@@ -158,16 +160,17 @@ impl Forest {
             None => &mut self.peer_mut(peer).first_node,
             Some(before) => &mut self.node_mut(before).next_of_peer,
         };
-        let after = core::mem::replace(place, Link::to(node));
+        let after = core::mem::replace(place, OptionalNode::to(node));
         self.node_mut(node).next_of_peer = after;
         self.count_nodes(peer);
     }
 
     fn unlink_from_peer(&mut self, node: NodeRef) {
         let peer = self.node(node).peer;
-        let after = core::mem::replace(&mut self.node_mut(node).next_of_peer, Link::NONE);
-        let before =
-            self.nodes_of(peer).find(|other| self.node(*other).next_of_peer == Link::to(node));
+        let after = core::mem::replace(&mut self.node_mut(node).next_of_peer, OptionalNode::NONE);
+        let before = self
+            .nodes_of(peer)
+            .find(|other| self.node(*other).next_of_peer == OptionalNode::to(node));
         match before {
             None => self.peer_mut(peer).first_node = after,
             Some(before) => self.node_mut(before).next_of_peer = after,
@@ -178,7 +181,7 @@ impl Forest {
     fn count_nodes(&mut self, peer: PeerRef) {
         let mut next = self.peer(peer).first_node.get();
         let first = next.map(|first| self.node(first).next_of_peer);
-        let several = first.is_some_and(|second| second != Link::NONE);
+        let several = first.is_some_and(|second| second != OptionalNode::NONE);
         while let Some(node) = next {
             self.node_mut(node).set_one_of_several(several);
             next = self.node(node).next_of_peer.get();

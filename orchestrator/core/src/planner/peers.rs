@@ -79,7 +79,7 @@ impl Forest {
         self.refresh_peer(peer);
     }
 
-    /// Whether the channel has the peer, and the peer a session as far as is known.
+    /// Whether the cell has the peer, and the peer a session as far as is known.
     pub(crate) fn is_attached(&self, peer: PeerId) -> bool {
         self.find(peer).is_some_and(|peer| self.peer(peer).is_attached())
     }

@@ -17,7 +17,7 @@ use espalier_protocol::PeerRole;
 
 use super::Forest;
 use super::index::{BY_PREFERENCE, DEEPEST, OPEN, PARTLY_USED, STRONG};
-use super::node::{Flags, Link, Node, NodeRef, NodeSource};
+use super::node::{Flags, Node, NodeRef, NodeSource, OptionalNode};
 use super::proximity::{GROUPS, area_at, region_of};
 
 /// How many candidates one pass of a search examines.
@@ -288,11 +288,11 @@ impl Forest {
     pub(crate) fn height(&self, top: NodeRef) -> u32 {
         // A search asks for the height of the same node once per candidate.
         let (measured, at, height) = self.measured.get();
-        if (measured, at) == (Link::to(top), self.version) {
+        if (measured, at) == (OptionalNode::to(top), self.version) {
             return height;
         }
         let height = self.measure(top);
-        self.measured.set((Link::to(top), self.version, height));
+        self.measured.set((OptionalNode::to(top), self.version, height));
         height
     }
 

@@ -11,7 +11,7 @@
 //!   difference between the trees and the peers' reports.
 //!
 //! All amounts are in wire bit/s, without the reserves that the planner keeps. The time to compute
-//! them grows with the audience, like that of the views in [`crate::channel::view`].
+//! them grows with the audience, like that of the views in [`crate::cell::view`].
 
 use core::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ mod loss;
 pub use loss::{LossReason, OffloadLoss, PossibleOffload};
 
 /// The most losses that are listed.
-const MAX_LOSSES: usize = 4;
+pub(crate) const MAX_LOSSES: usize = 4;
 /// Smaller losses are not listed, in thousandths of all bytes.
 const MIN_LOSS_PERMILLE: u32 = 10;
 /// How long a peer counts as new, in tenths of a second.

@@ -5,7 +5,7 @@
 //!
 //! A tree's index is divided into areas. An area is a region (or a configured site) and a group of
 //! NATs, so a search only examines nodes that can serve its node. The first [`REGIONS`] regions of
-//! a channel have areas of their own; the others share one.
+//! a cell have areas of their own; the others share one.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -14,6 +14,7 @@ use espalier_protocol::{Locality, NatClass, PeerProfile};
 
 use super::Forest;
 use super::node::{Flags, NodeRef, NodeSource, PeerRef};
+use super::reasons::Reason;
 use crate::planner::id_map::IdMap;
 use crate::policy::Privacy;
 
@@ -51,7 +52,7 @@ pub(super) fn areas_of(region: u8) -> impl Iterator<Item = u8> {
     GROUPS.into_iter().map(move |group| area_at(region, group))
 }
 
-/// The LANs and regions of a channel's peers.
+/// The LANs and regions of a cell's peers.
 #[derive(Debug, Default)]
 pub(super) struct Proximity {
     /// The newest peer of each LAN, by public address.
@@ -207,6 +208,7 @@ impl Forest {
             let edges: Vec<_> = above.into_iter().chain(below).collect();
             for (child, parent) in edges {
                 if !self.keeps_privacy(child, parent) {
+                    self.reason = Reason::Privacy;
                     self.evict(child, now);
                 }
             }
@@ -289,6 +291,7 @@ impl Forest {
     /// Moves the peer's nodes without children to parents in their own region, now that the region
     /// is known. They end up no deeper than if it had been known from the start.
     pub(super) fn move_to_own_region(&mut self, peer: PeerRef, now: Duration) {
+        self.reason = Reason::Region;
         for node in self.nodes_of(peer).collect::<Vec<_>>() {
             let record = self.node(node);
             let region = |node: NodeRef| region_of(self.node(node).area());

@@ -369,7 +369,7 @@ impl Forest {
             NodeSource::Parent(parent) if evicted => {
                 self.leave_for_another(node, true);
                 self.make_room(parent);
-                self.attach(node, to);
+                self.set_source(node, to);
                 self.set_deadline(node, Some(now + super::moves::MOVE_TIMEOUT));
             }
             NodeSource::Parent(_) | NodeSource::Cdn | NodeSource::None => {

@@ -12,6 +12,7 @@ use espalier_protocol::PeerId;
 
 use super::Forest;
 use super::node::{Flags, Flow, FormerSource, NodeRef, NodeSource, PeerRef, Session};
+use super::reasons::Reason;
 
 /// How long a node that switched to the CDN by itself stays there.
 const HOLD_AFTER_SWITCH: Duration = Duration::from_secs(2);
@@ -26,7 +27,7 @@ impl Forest {
             return;
         }
         self.is_urgent = true;
-        self.amid_mass_event |= peers.len() >= crate::channel::absences::MAX_REMOVED_PER_EVENT;
+        self.amid_mass_event |= peers.len() >= crate::cell::absences::MAX_REMOVED_PER_EVENT;
         for peer in peers {
             self.set_session(*peer, Session::Missing);
         }
@@ -65,9 +66,10 @@ impl Forest {
         }
         self.release_former(node);
         let (mut orphans, successor) = self.orphan_children(node);
-        self.detach(node);
+        self.clear_source(node);
         let promoted =
             successor.filter(|successor| self.promote_successor(*successor, place, depth, now));
+        self.reason = Reason::ParentLeft;
         if promoted.is_none() && place == NodeSource::Cdn {
             self.promote_orphan(tree, &mut orphans);
         }
@@ -82,6 +84,7 @@ impl Forest {
         self.refresh_peer(peer);
         let nodes: Vec<_> = self.nodes_of(peer).collect();
         for node in nodes {
+            self.reason = Reason::ParentBarred;
             let (orphans, successor) = self.orphan_children(node);
             for orphan in orphans {
                 self.find_new_source(orphan, successor, now);
@@ -114,7 +117,7 @@ impl Forest {
         }
         self.release_successor(node);
         for orphan in &orphans {
-            self.detach(*orphan);
+            self.clear_source(*orphan);
         }
         let serves = |successor: &NodeRef| self.node(*successor).serves();
         (orphans, successor.filter(serves))
@@ -129,6 +132,7 @@ impl Forest {
         depth: u32,
         now: Duration,
     ) -> bool {
+        self.reason = Reason::Succession;
         let record = self.node(successor);
         if record.depth() <= depth {
             return true;
@@ -183,6 +187,7 @@ impl Forest {
 
     /// Replaces every edge between two peers whose link does not work.
     pub(crate) fn break_pair(&mut self, one: PeerId, other: PeerId, now: Duration) {
+        self.reason = Reason::LinkFailed;
         self.mark_assignment_dirty(one);
         self.mark_assignment_dirty(other);
         for (child, parent) in [(one, other), (other, one)] {
@@ -193,7 +198,7 @@ impl Forest {
                 }
                 if self.node(node).parent() == Some(above) {
                     let standby = self.node(above).successor.get();
-                    self.detach(node);
+                    self.clear_source(node);
                     self.find_new_source(node, standby, now);
                 }
             }
@@ -204,6 +209,7 @@ impl Forest {
     /// source until the new one works. Returns whether it moves. If there is no other parent it
     /// stays, and gets the missing data from its standby or the CDN.
     pub(crate) fn relieve(&mut self, child: PeerId, parent: PeerId, now: Duration) -> bool {
+        self.reason = Reason::ParentLate;
         let mut moves = false;
         for (node, above) in self.node_pairs(child, parent) {
             let record = self.node(node);
@@ -251,26 +257,27 @@ impl Forest {
 
     /// Attaches a node to a parent that already sends it data. This proves that the parent has data
     /// itself.
-    pub(super) fn attach_as_found(&mut self, node: NodeRef, parent: NodeRef) {
+    pub(super) fn set_source_as_found(&mut self, node: NodeRef, parent: NodeRef) {
         self.warm_up(parent);
         self.make_room(parent);
-        self.attach(node, NodeSource::Parent(parent));
+        self.set_source(node, NodeSource::Parent(parent));
     }
 
     /// Adopts the source that a child has switched to by itself, if it is legal. Otherwise it gets
     /// another one.
     pub(crate) fn adopt_switch(&mut self, node: NodeRef, to: Option<NodeSource>, now: Duration) {
+        self.reason = Reason::Switched;
         self.note_repair(self.node(node).tree, now);
         self.warm_up(node);
         self.release_former(node);
         let from = self.node(node).parent();
-        self.detach(node);
+        self.clear_source(node);
         if let (Some(from), Some(NodeSource::Parent(to))) = (from, to) {
             self.use_reservation(from, to);
         }
         match to {
             Some(NodeSource::Parent(parent)) if self.fits(parent, node) => {
-                self.attach_as_found(node, parent);
+                self.set_source_as_found(node, parent);
                 self.set_deadline(node, None);
             }
             Some(NodeSource::Cdn) => {

@@ -19,17 +19,18 @@ use espalier_protocol::{PeerId, Source};
 use super::cdn::Lowered;
 use super::helpers::Help;
 use super::node::{
-    Flags, FormerSource, Link, Node, NodeRef, NodeSource, Peer, PeerRef, Session, TreeKey, count,
+    Flags, FormerSource, Node, NodeRef, NodeSource, OptionalNode, Peer, PeerRef, Session, TreeKey,
+    count,
 };
 use super::striping::Striping;
 use super::{Forest, Tree};
 use crate::planner::nat_pairs::NatPairs;
-use crate::state::{ChannelState, EdgeRecord, PeerRecord, TrackRecord};
+use crate::state::{CellState, EdgeRecord, PeerRecord, TrackRecord};
 use layout::{Layout, Reading, moving_from};
 
 impl Forest {
     /// Restores the trees that these records describe. No peer has a session yet.
-    pub(crate) fn restore(state: &ChannelState, now: Duration) -> Self {
+    pub(crate) fn restore(state: &CellState, now: Duration) -> Self {
         let mut forest = Self::new(state.policy().clone());
         forest.striping = Striping::inherited((state.peer_count() > 0).then_some(now));
         forest.pairs = state.pairs().clone();
@@ -84,7 +85,7 @@ impl Forest {
     }
 
     /// Creates all peers and nodes, in the order in which they were read.
-    fn restore_nodes(&mut self, state: &ChannelState, layout: &Layout, now: Duration) {
+    fn restore_nodes(&mut self, state: &CellState, layout: &Layout, now: Duration) {
         let mut number = 0;
         self.by_id.reserve(state.peer_count());
         let mut unreachable = Vec::new();
@@ -111,9 +112,9 @@ impl Forest {
                 self.nodes.push(made);
                 self.decided.push(Some(known.edge));
                 match before.replace(node) {
-                    None => self.peer_mut(at).first_node = Link::to(node),
+                    None => self.peer_mut(at).first_node = OptionalNode::to(node),
                     Some(before) => {
-                        self.node_mut(before).next_of_peer = Link::to(node);
+                        self.node_mut(before).next_of_peer = OptionalNode::to(node);
                         self.node_mut(before).set_one_of_several(true);
                         self.node_mut(node).set_one_of_several(true);
                     }
@@ -184,12 +185,12 @@ impl Forest {
                 continue;
             }
             let after = self.node_mut(successor);
-            let others = core::mem::replace(&mut after.protects, Link::to(node));
+            let others = core::mem::replace(&mut after.protects, OptionalNode::to(node));
             after.reserved_for_others += need;
             let tree = after.tree;
             self.tree_mut(tree).reserved_for_others += u32::from(need);
             let record = self.node_mut(node);
-            record.successor = Link::to(successor);
+            record.successor = OptionalNode::to(successor);
             record.reserved_by_successor = need;
             record.next_protected = others;
         }
@@ -208,8 +209,8 @@ impl Forest {
             in_tree.joined_at_sum += joined_at;
             in_tree.count_depth(0, depth);
             for (child, next) in layout.children(number).zip(layout.children(number).skip(1)) {
-                self.node_mut(NodeRef(child)).next_sibling = Link::to(NodeRef(next));
-                self.node_mut(NodeRef(next)).previous_sibling = Link::to(NodeRef(child));
+                self.node_mut(NodeRef(child)).next_sibling = OptionalNode::to(NodeRef(next));
+                self.node_mut(NodeRef(next)).previous_sibling = OptionalNode::to(NodeRef(child));
             }
             if place == NodeSource::Cdn {
                 self.add_root(node);
@@ -234,7 +235,7 @@ fn restored_peer(id: PeerId, record: &PeerRecord) -> Peer {
         excluded_until: None,
         wanted: offer.wanted.clone(),
         joined_at: offer.joined_at,
-        first_node: Link::NONE,
+        first_node: OptionalNode::NONE,
         lan_peers: [None; 2],
     }
 }
@@ -253,7 +254,7 @@ fn restored_node(
     let mut children = layout.children(number).map(NodeRef);
     node.first_child = children.next().into();
     let others = u16::try_from(children.count()).unwrap_or(u16::MAX);
-    node.children = others + u16::from(node.first_child != Link::NONE);
+    node.children = others + u16::from(node.first_child != OptionalNode::NONE);
     node.depth = u8::try_from(layout.depth(number)).unwrap_or(u8::MAX);
     node.flags.set(Flags::HAS_DATA, known.edge.has_data);
     node

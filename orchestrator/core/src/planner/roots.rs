@@ -14,7 +14,8 @@ use core::time::Duration;
 use espalier_protocol::PeerRole;
 
 use super::Forest;
-use super::node::{Link, NodeRef, NodeSource};
+use super::node::{NodeRef, NodeSource, OptionalNode};
+use super::reasons::Reason;
 
 /// How many roots one event examines.
 pub(super) const MAX_EXAMINED: usize = 16;
@@ -87,11 +88,12 @@ impl Forest {
             }
         }
         if self.tree(tree).fed_count() <= target {
-            self.tree_mut(tree).demote_cursor = Link::NONE;
+            self.tree_mut(tree).demote_cursor = OptionalNode::NONE;
         }
     }
 
     fn demote_one(&mut self, node: NodeRef, now: Duration) -> bool {
+        self.reason = Reason::FewerRoots;
         if !self.is_movable(node, now) || self.awaits_final_parent(node) {
             return false;
         }
@@ -113,6 +115,7 @@ impl Forest {
     /// While there are too few roots, turns the strongest of the shallow nodes with free slots into
     /// one.
     fn promote(&mut self, tree: u8, now: Duration) {
+        self.reason = Reason::MoreRoots;
         for _ in 0..MAX_MOVED {
             if !self.lacks_roots(tree) {
                 return;
@@ -166,6 +169,7 @@ impl Forest {
     /// Turns a relay that has just received its first data into a root, if the weakest root is a
     /// viewer that is not stronger.
     pub(crate) fn raise_relay(&mut self, node: NodeRef, now: Duration) {
+        self.reason = Reason::Relay;
         let record = self.node(node);
         let tree = record.tree;
         let is_relay = self.peer(record.peer).role == PeerRole::Relay;

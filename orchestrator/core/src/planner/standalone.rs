@@ -17,14 +17,14 @@ use core::time::Duration;
 use espalier_protocol::{PeerId, PeerProfile, PeerReport, PeerRole, TrackName};
 use twox_hash::XxHash3_64;
 
-use crate::channel::events::TrackInfo;
-use crate::channel::view::Finding;
+use crate::cell::events::TrackInfo;
+use crate::cell::view::Finding;
 use crate::planner::node::{Node, NodeRef, NodeSource, Peer, Session};
 use crate::planner::potential::PossibleOffload;
 use crate::planner::{Forest, Tree};
 use crate::policy::Policy;
 
-pub use crate::channel::absences::MAX_REMOVED_PER_EVENT;
+pub use crate::cell::absences::MAX_REMOVED_PER_EVENT;
 pub use crate::planner::Work;
 pub use crate::planner::node::{PeerRef as PeerSlot, TreeKey as TreeId};
 
@@ -130,7 +130,7 @@ pub struct Planner {
 }
 
 impl Planner {
-    /// Creates the planner of a channel with these tracks and no peers.
+    /// Creates the planner of a cell with these tracks and no peers.
     pub fn new(policy: Policy, tracks: &[TrackInfo], now: Duration) -> Self {
         let mut forest = Forest::new(policy);
         forest.set_tracks(tracks, now);
@@ -364,7 +364,7 @@ impl Planner {
 
     /// Checks every invariant of the trees and returns the violations.
     pub fn check(&self) -> Vec<Finding> {
-        crate::channel::check::forest(&self.forest)
+        crate::cell::check::forest(&self.forest)
     }
 
     /// Returns a hash of all edges and depths, and of which nodes have received data.

@@ -13,10 +13,10 @@
 //!
 //! What a new viewer claims counts until its reports show what it has.
 //!
-//! Another number changes all trees of the channel, so it is rare:
+//! Another number changes all trees of the cell, so it is rare:
 //!
 //! - Uplinks near a limit do not change it back: see [`better`].
-//! - It changes at once only while the channel has few peers. Later, the uplinks must have asked for
+//! - It changes at once only while the cell has few peers. Later, the uplinks must have asked for
 //!   it for [`SETTLED`], and [`PAUSE`] must have passed since the last change.
 //! - With more than [`MAX_PEERS`] peers it stays as it is.
 //!
@@ -31,6 +31,7 @@ use espalier_protocol::{PeerId, PeerRole};
 
 use super::improve::MOVE;
 use super::node::{FormerSource, NodeRef, NodeSource, PeerRef, TreeKey};
+use super::reasons::Reason;
 use super::{Forest, Tree};
 use crate::planner::upload::Upload;
 use crate::policy::Policy;
@@ -54,8 +55,12 @@ const SHORTAGE: Duration = Duration::from_secs(10);
 /// [`SHORT_PAUSE`].
 const FEW_PEERS: usize = 24;
 const SHORT_PAUSE: Duration = Duration::from_secs(10);
-/// The most peers in a channel whose number of stripes changes. One event plans all of them again.
-const MAX_PEERS: usize = 256;
+/// The most peers in a cell whose number of stripes changes. One event plans all of them again. No
+/// full cell has as many.
+const MAX_PEERS: usize = 10_000;
+/// With more peers than this, joins and departures cause no examination of the uplinks, and the
+/// pause between two grows with the number of peers.
+const QUICKLY_EXAMINED: usize = 256;
 /// How long another number must have been better.
 const SETTLED: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_secs(300);
@@ -133,7 +138,7 @@ impl Forest {
     /// viewers report this, and not all about the same parent.
     pub(super) fn note_slow_link(&mut self, parent: PeerId, child: PeerId, now: Duration) {
         let peers = self.peer_count();
-        if peers > MAX_PEERS {
+        if peers > MAX_PEERS || self.striping.slow_until >= now + SLOW_LINKS - INTERVAL {
             return;
         }
         let striping = &mut self.striping;
@@ -153,7 +158,9 @@ impl Forest {
             self.striping.candidate = None;
             return;
         }
-        if !self.is_urgent && now < self.striping.examined_at + INTERVAL {
+        let pause = INTERVAL * super::node::count(peers.div_ceil(QUICKLY_EXAMINED).max(1));
+        if !(self.is_urgent && peers <= QUICKLY_EXAMINED) && now < self.striping.examined_at + pause
+        {
             return;
         }
         self.striping.examined_at = now;
@@ -346,11 +353,12 @@ impl Forest {
 
     /// Gives each member of a tree the same place in another tree.
     fn copy_places(&mut self, from: u8, to: u8) {
+        self.reason = Reason::Stripes;
         let models = self.in_order(from);
         for model in &models {
             let node = self.add_node(self.node(*model).peer, to);
             let place = self.same_place(self.node(*model).source(), to);
-            self.attach(node, place);
+            self.set_source(node, place);
             if self.node(*model).has_data() {
                 self.warm_up(node);
             }

@@ -14,7 +14,7 @@ use super::index::{
     DEPTHS, Index, LAST_IDLE, PARTLY_USED, RESERVED, SERVES_OTHER_STRIPE, STRONG, STRONG_RESERVED,
     idle_class,
 };
-use super::node::{Flags, Link, Node, NodeRef};
+use super::node::{Flags, Node, NodeRef, OptionalNode};
 use super::proximity::region_of;
 
 /// How many candidates one search examines.
@@ -43,7 +43,7 @@ impl Forest {
     pub(super) fn release_successor(&mut self, node: NodeRef) {
         let record = self.node_mut(node);
         let reserved = core::mem::take(&mut record.reserved_by_successor);
-        let successor = core::mem::replace(&mut record.successor, Link::NONE);
+        let successor = core::mem::replace(&mut record.successor, OptionalNode::NONE);
         let Some(successor) = successor.get() else {
             return;
         };
@@ -73,7 +73,7 @@ impl Forest {
 
     pub(super) fn note_unprotected(&mut self, node: NodeRef) {
         let record = self.node_mut(node);
-        let is_unprotected = record.successor == Link::NONE && record.children > 0;
+        let is_unprotected = record.successor == OptionalNode::NONE && record.children > 0;
         let was_unprotected = record.flags.has(Flags::UNPROTECTED);
         if is_unprotected == was_unprotected {
             return;
@@ -133,7 +133,7 @@ impl Forest {
     /// has moved.
     pub(super) fn drop_captured_successors(&mut self, moved: NodeRef, parent: NodeRef) {
         let record = self.node(moved);
-        if record.children == 0 && record.protects == Link::NONE {
+        if record.children == 0 && record.protects == OptionalNode::NONE {
             return;
         }
         let mut at = Some(parent);
@@ -208,9 +208,9 @@ impl Forest {
         let after = self.node_mut(successor);
         after.reserved_for_others += need;
         let tree = after.tree;
-        let others = core::mem::replace(&mut after.protects, Link::to(node));
+        let others = core::mem::replace(&mut after.protects, OptionalNode::to(node));
         let record = self.node_mut(node);
-        record.successor = Link::to(successor);
+        record.successor = OptionalNode::to(successor);
         record.reserved_by_successor = need;
         record.next_protected = others;
         self.tree_mut(tree).reserved_for_others += u32::from(need);

@@ -8,7 +8,8 @@ use espalier_protocol::{TrackIndex, TrackName};
 use super::Forest;
 use super::Tree;
 use super::node::{Flags, NodeRef, NodeSource, TreeKey};
-use crate::channel::events::TrackInfo;
+use super::reasons::Reason;
+use crate::cell::events::TrackInfo;
 use crate::policy::Policy;
 use crate::state::TrackRecord;
 
@@ -60,7 +61,7 @@ impl Forest {
         }
     }
 
-    /// Adds the trees of a track that the channel does not have yet.
+    /// Adds the trees of a track that the cell does not have yet.
     fn add_trees(&mut self, info: &TrackInfo) {
         let taken = self.trees_of(info.index).next().is_some();
         if taken || self.track_named(&info.name).is_some() {
@@ -191,6 +192,7 @@ impl Forest {
             let members: Vec<_> = self.members(key).collect();
             for node in members {
                 if self.node(node).depth() == most + 1 {
+                    self.reason = Reason::TooDeep;
                     self.evict(node, now);
                 }
             }

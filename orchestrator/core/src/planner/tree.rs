@@ -8,7 +8,7 @@ use espalier_protocol::{PeerRole, TrackName};
 use super::Forest;
 use super::budget::band;
 use super::index::{DEPTHS, Index};
-use super::node::{Link, NodeRef, NodeSource, TreeKey};
+use super::node::{NodeRef, NodeSource, OptionalNode, TreeKey};
 use crate::policy::Policy;
 
 /// The number of ranks that a root can have. Ranks are ordered by the band of the root's capacity,
@@ -40,12 +40,12 @@ pub(crate) struct Tree {
     pub(super) reserved_for_others: u32,
     pub(super) index: Index,
     /// The ends of each rank's list of roots: the newest and the oldest.
-    roots: [(Link, Link); RANKS],
+    roots: [(OptionalNode, OptionalNode); RANKS],
     root_count: u32,
     /// How many of the roots are bridges: see [`Forest::is_bridge`].
     pub(crate) bridge_count: u32,
     /// Where the search for surplus roots continues.
-    pub(super) demote_cursor: Link,
+    pub(super) demote_cursor: OptionalNode,
     /// The number of nodes at each depth.
     depths: [u32; DEPTHS],
     /// One bit for each depth that has nodes.
@@ -83,14 +83,14 @@ pub(crate) struct Tree {
     /// Selects the next improvement and the path to the next sampled node.
     pub(super) turn: u32,
     /// The root below which the next node is sampled.
-    pub(super) sample_cursor: Link,
+    pub(super) sample_cursor: OptionalNode,
     /// When the last member joined, in tenths of a second.
     pub(super) last_join_at: u32,
     /// Like `credit` and `credited`, for the planned moves in a small tree.
     pub(super) earned: i64,
     pub(super) earned_at: Duration,
     /// The root that is examined next while the CDN's budgets are exceeded.
-    pub(super) shed_cursor: Link,
+    pub(super) shed_cursor: OptionalNode,
     /// When the next helper may join; `None` if the tree needs none.
     pub(super) next_helper: Option<Duration>,
     /// The same for bridges.
@@ -111,10 +111,10 @@ impl Tree {
             joined_at_sum: 0,
             reserved_for_others: 0,
             index: Index::default(),
-            roots: [(Link::NONE, Link::NONE); RANKS],
+            roots: [(OptionalNode::NONE, OptionalNode::NONE); RANKS],
             root_count: 0,
             bridge_count: 0,
-            demote_cursor: Link::NONE,
+            demote_cursor: OptionalNode::NONE,
             depths: [0; DEPTHS],
             occupied: 0,
             unprotected: VecDeque::new(),
@@ -132,11 +132,11 @@ impl Tree {
             improve_in: 0,
             improve_pause: 0,
             turn: 0,
-            sample_cursor: Link::NONE,
+            sample_cursor: OptionalNode::NONE,
             last_join_at: 0,
             earned: 0,
             earned_at: Duration::ZERO,
-            shed_cursor: Link::NONE,
+            shed_cursor: OptionalNode::NONE,
             next_helper: None,
             next_bridge: None,
         }
@@ -281,22 +281,22 @@ impl Forest {
         let tree = self.tree_mut(tree);
         tree.root_count += 1;
         let (newest, oldest) = &mut tree.roots[usize::from(rank)];
-        let next = core::mem::replace(newest, Link::to(node));
+        let next = core::mem::replace(newest, OptionalNode::to(node));
         match next.get() {
-            Some(next) => self.node_mut(next).previous_sibling = Link::to(node),
-            None => *oldest = Link::to(node),
+            Some(next) => self.node_mut(next).previous_sibling = OptionalNode::to(node),
+            None => *oldest = OptionalNode::to(node),
         }
         let record = self.node_mut(node);
         record.next_sibling = next;
-        record.previous_sibling = Link::NONE;
+        record.previous_sibling = OptionalNode::NONE;
         record.listed = record.listed & 15 | rank << 4;
     }
 
     pub(super) fn remove_root(&mut self, node: NodeRef) {
         self.count_root(node, false);
         let record = self.node_mut(node);
-        let next = core::mem::replace(&mut record.next_sibling, Link::NONE);
-        let previous = core::mem::replace(&mut record.previous_sibling, Link::NONE);
+        let next = core::mem::replace(&mut record.next_sibling, OptionalNode::NONE);
+        let previous = core::mem::replace(&mut record.previous_sibling, OptionalNode::NONE);
         let (rank, tree) = (record.listed >> 4, record.tree);
         if let Some(next) = next.get() {
             self.node_mut(next).previous_sibling = previous;
@@ -307,14 +307,14 @@ impl Forest {
         let tree = self.tree_mut(tree);
         tree.root_count -= 1;
         let (newest, oldest) = &mut tree.roots[usize::from(rank)];
-        if *newest == Link::to(node) {
+        if *newest == OptionalNode::to(node) {
             *newest = next;
         }
-        if *oldest == Link::to(node) {
+        if *oldest == OptionalNode::to(node) {
             *oldest = previous;
         }
         for cursor in [&mut tree.demote_cursor, &mut tree.sample_cursor, &mut tree.shed_cursor] {
-            if *cursor == Link::to(node) {
+            if *cursor == OptionalNode::to(node) {
                 *cursor = next;
             }
         }

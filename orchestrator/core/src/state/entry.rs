@@ -1,4 +1,4 @@
-//! The decisions of one event of a channel, as the log stores them. Replicas apply them and decide
+//! The decisions of one event of a cell, as the log stores them. Replicas apply them and decide
 //! nothing again.
 
 use core::time::Duration;
@@ -7,9 +7,9 @@ use espalier_protocol::{PeerId, PeerProfile, PeerRole, Source, TrackIndex, Track
 use serde::{Deserialize, Serialize};
 
 use super::codec::{DecodeError, EntryTooLong, Reader, Writer, millis};
-use crate::planner::churn_model::ChurnModel;
-use crate::planner::nat_pairs::NatRecord;
 use crate::policy::Policy;
+use crate::state::ChurnModel;
+use crate::state::NatRecord;
 
 /// The version of [`Entry`] that this program writes, and the only one that it reads.
 pub const ENTRY_VERSION: u16 = 8;
@@ -22,19 +22,19 @@ const WHAT: &str = "a channel's entry";
 pub struct Entry {
     /// The [`ENTRY_VERSION`] of the writer.
     pub version: u16,
-    /// The incarnation of the channel's state. An entry for another incarnation has no effect.
+    /// The incarnation of the cell's state. An entry for another incarnation has no effect.
     pub incarnation: u64,
-    /// The number of earlier entries of the channel. This entry builds on all of them, so it has no
+    /// The number of earlier entries of the cell. This entry builds on all of them, so it has no
     /// effect if one of them is not in the log. `None`: it does not depend on earlier entries.
     pub previous_entries: Option<u64>,
-    /// The channel's time, which never goes back, in whole milliseconds.
+    /// The cell's time, which never goes back, in whole milliseconds.
     #[serde(with = "millis")]
     pub time: Duration,
     /// The new policy for planning, if it changed.
     pub policy: Option<Box<Policy>>,
     /// All tracks, if one of them changed.
     pub tracks: Option<Vec<TrackRecord>>,
-    /// Peers that have left the channel. Their edges are removed with them.
+    /// Peers that have left the cell. Their edges are removed with them.
     pub left: Vec<PeerId>,
     /// Peers that have joined, or whose offer or wanted tracks have changed.
     pub peers: Vec<PeerChange>,
@@ -86,7 +86,7 @@ pub struct Offer {
     pub profile: PeerProfile,
     /// The tracks that it wants, by name; empty: the default tracks.
     pub wanted: Vec<TrackName>,
-    /// When it joined, in channel time.
+    /// When it joined, in cell time.
     #[serde(with = "millis")]
     pub joined_at: Duration,
     /// The rendition that it gets instead of the wanted one, because the CDN's budget is exceeded.
@@ -121,13 +121,13 @@ pub struct Edge {
     pub successor: Option<PeerId>,
     /// Whether the peer has received data, and may therefore have children.
     pub has_data: bool,
-    /// When the join or the move is given up, in channel time.
+    /// When the join or the move is given up, in cell time.
     #[serde(with = "millis::option")]
     pub deadline: Option<Duration>,
-    /// The planner does not move the peer before this channel time.
+    /// The planner does not move the peer before this cell time.
     #[serde(with = "millis")]
     pub hold_until: Duration,
-    /// The sequence number of this root among all roots that the channel has had; 0: the peer is
+    /// The sequence number of this root among all roots that the cell has had; 0: the peer is
     /// not a root.
     pub root_since: u64,
 }
@@ -156,7 +156,7 @@ pub struct Separation {
     pub one: PeerId,
     /// The other peer.
     pub other: PeerId,
-    /// When the separation ends, in channel time; [`Duration::MAX`]: never.
+    /// When the separation ends, in cell time; [`Duration::MAX`]: never.
     #[serde(with = "millis")]
     pub until: Duration,
 }
@@ -209,8 +209,8 @@ impl Entry {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::planner::nat_pairs::{NatGroup, NatOutcomes};
     use crate::policy::{PolicyDraft, Privacy, RegionBudget, SiteRule};
+    use crate::state::{NatGroup, NatOutcomes};
     use espalier_protocol::{DeviceClass, Locality, NatClass};
 
     fn profile() -> PeerProfile {

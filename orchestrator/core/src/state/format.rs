@@ -10,7 +10,7 @@
 //! |---|---|---|
 //! | 1 | 0.1.0 | |
 //! | 2 | 0.2.0 | which release each node runs ([`MetaOp::NoteProgram`]) |
-//! | 3 | 0.3.0 | events, limits on the number of channels, and room for more secrets |
+//! | 3 | 0.3.0 | cells, events, limits on the number of channels, and room for more secrets |
 //!
 //! [`MetaOp::NoteProgram`]: super::MetaOp::NoteProgram
 
@@ -20,5 +20,7 @@ pub const FIRST_FORMAT: u32 = 1;
 pub const PROGRAMS_FORMAT: u32 = 2;
 /// The first format with events, customers and labels.
 pub const EVENTS_FORMAT: u32 = 3;
+/// The first format in which a channel can have several cells, and a cluster gateways without votes.
+pub const CELLS_FORMAT: u32 = 3;
 /// The newest format that this program reads. It writes this format when all nodes read it.
 pub const NEWEST_FORMAT: u32 = 3;

@@ -61,7 +61,7 @@ fn shard_ops() -> Vec<(&'static str, ShardOp)> {
         ),
         ("retire", ShardOp::Retire { channel: news(), incarnation }),
         ("delete", ShardOp::Delete { channel: news(), incarnation }),
-        ("decide", ShardOp::Decide { channel: news(), entry: full() }),
+        ("decide", ShardOp::Decide { cell: news().cell(0), entry: full() }),
         ("keep signer state", ShardOp::KeepSignerState { channel, incarnation, state }),
     ]
 }
@@ -129,11 +129,71 @@ fn shard() -> ShardState {
     entry.left.clear();
     entry.forgotten.clear();
     (entry.incarnation, entry.previous_entries) = (7, Some(0));
-    let ops =
-        vec![create(), ShardOp::Decide { channel: news(), entry }, shard_ops().pop().unwrap().1];
+    let ops = vec![
+        create(),
+        ShardOp::Decide { cell: news().cell(0), entry },
+        shard_ops().pop().unwrap().1,
+    ];
     let outcomes = shard.apply(&ShardEntry::new(AT.term, ops), AT);
     assert!(outcomes.iter().all(|it| it.is_ok()), "{outcomes:?}");
     shard
+}
+
+fn set_cells(revision: u64) -> ShardOp {
+    let areas = [
+        CellArea::Everywhere,
+        CellArea::Region(1),
+        CellArea::Provider(1, 64_496),
+        CellArea::Site(1, 9),
+    ];
+    let phases = [CellPhase::Full, CellPhase::Open, CellPhase::Closing, CellPhase::Starting];
+    let cells = (0..).zip(areas).zip(phases);
+    let cells = cells.map(|((number, area), phase)| CellRecord { number, area, phase }).collect();
+    ShardOp::SetCells {
+        channel: news(),
+        incarnation: 7,
+        cells: CellTable { revision, next: 4, cells },
+    }
+}
+
+fn start_cell(incarnation: u64) -> ShardOp {
+    let ShardOp::Create { policy, .. } = create() else { unreachable!() };
+    ShardOp::StartCell { cell: news().cell(1), incarnation, policy }
+}
+
+fn delete_cell(incarnation: u64) -> ShardOp {
+    ShardOp::DeleteCell { cell: news().cell(1), incarnation }
+}
+
+fn decide_in_cell(incarnation: u64) -> ShardOp {
+    let peers = vec![PeerChange { peer: PeerId(7), record: full().peers[0].record.clone() }];
+    ShardOp::Decide {
+        cell: news().cell(1),
+        entry: Entry { peers, ..Entry::new(incarnation, Duration::ZERO) },
+    }
+}
+
+/// Makes a shard with a list of cells, and a second cell with a peer.
+fn divided() -> ShardState {
+    let mut shard = shard();
+    let ops = vec![set_cells(1), start_cell(8), decide_in_cell(8)];
+    let outcomes = shard.apply(&ShardEntry::new(AT.term, ops), AT);
+    assert!(outcomes.iter().all(|it| it.is_ok()), "{outcomes:?}");
+    shard
+}
+
+#[test]
+fn late_operations_on_cells_change_nothing() {
+    let mut shard = divided();
+    let before = shard.hash();
+    let late = vec![set_cells(1), set_cells(3), start_cell(8), decide_in_cell(5), delete_cell(5)];
+    shard.apply(&ShardEntry::new(AT.term, late), AT);
+    assert_eq!(shard.hash(), before);
+    // The cell of a new channel with the same name starts empty.
+    shard.apply(&ShardEntry::new(AT.term, vec![start_cell(5)]), AT);
+    assert!(shard.cell(&news().cell(1)).unwrap().peer(PeerId(7)).is_none());
+    shard.apply(&ShardEntry::new(AT.term, vec![delete_cell(5)]), AT);
+    assert!(shard.cell(&news().cell(1)).is_none());
 }
 
 fn meta(more: Vec<MetaOp>) -> MetaState {
@@ -259,6 +319,14 @@ fn the_bytes_of_format_3_never_change() {
         ("meta entry, add event", meta_entry(add)),
         ("meta entry, reserve channel within", meta_entry(reserve)),
         ("meta snapshot with events", meta_snapshot(&meta(all))),
+        ("shard entry, set cells", shard_entry(set_cells(1))),
+        ("shard entry, start cell", shard_entry(start_cell(8))),
+        (
+            "shard entry, decide in a cell",
+            shard_entry(ShardOp::Decide { cell: news().cell(1), entry: full() }),
+        ),
+        ("shard entry, delete cell", shard_entry(delete_cell(8))),
+        ("shard snapshot with cells", shard_snapshot(&divided())),
     ];
     check(3, found.map(|(name, bytes)| (name.to_owned(), bytes)).into());
 }

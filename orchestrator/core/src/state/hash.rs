@@ -31,6 +31,8 @@ pub(super) enum Kind {
     Program,
     Event,
     Conditions,
+    CellTable,
+    Cell,
 }
 
 impl StateHash {

@@ -78,9 +78,9 @@ pub struct NodeAddresses {
 pub enum Membership {
     /// It stores the logs and votes.
     Voter,
-    /// It stores the logs and does not vote.
+    /// It stores the logs and does not vote: a node with the role of a gateway.
     Learner,
-    /// It stores no logs and only serves peers.
+    /// It stores no logs. No release makes such nodes.
     Gateway,
 }
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   ShardEntry ──encode──► log ──decode──► ShardState::apply ──► Outcome for each operation
-//!     └ ShardOp::Decide{entry}                 └ ChannelState::apply
+//!     └ ShardOp::Decide{entry}                 └ CellState::apply
 //!   MetaEntry  ──encode──► log ──decode──► MetaState::apply
 //! ```
 //!
@@ -23,7 +23,8 @@
 //! The limits and rules that `apply` uses are part of the format: a changed limit is a new format.
 //! See `format.rs` for the formats that exist, and `docs/compatibility.md` for how to add one.
 
-mod channel;
+mod cell;
+mod cell_table;
 mod channel_step;
 mod codec;
 mod cow_map;
@@ -31,6 +32,7 @@ mod entry;
 mod events;
 mod format;
 mod hash;
+mod learned;
 mod meta;
 mod meta_entry;
 mod meta_snapshot;
@@ -40,7 +42,10 @@ mod shard;
 mod shard_snapshot;
 mod snapshot;
 
-pub use channel::{ChannelState, EdgeRecord, PeerRecord, SentAssignment};
+pub use cell::{CellState, EdgeRecord, PeerRecord, SentAssignment};
+pub use cell_table::{
+    CellArea, CellPhase, CellRecord, CellTable, MAX_CELLS, incarnation_of_cell, shard_of_cell,
+};
 pub use channel_step::{
     ChannelStep, create_channel, delete_channel, remove_channel, unfinished_channels,
 };
@@ -51,8 +56,10 @@ pub use entry::{
     Separation, TrackRecord,
 };
 pub use events::{ConditionChange, Conditions, EventLog, KEPT_EVENTS, NewEvent};
-pub use format::{EVENTS_FORMAT, FIRST_FORMAT, NEWEST_FORMAT, PROGRAMS_FORMAT};
+pub use format::{CELLS_FORMAT, EVENTS_FORMAT, FIRST_FORMAT, NEWEST_FORMAT, PROGRAMS_FORMAT};
 pub use hash::StateHash;
+pub(crate) use learned::{AGES, AgeBand, NatGroupPair};
+pub use learned::{ChurnModel, NatGroup, NatOutcomes, NatRecord};
 pub use meta::{
     ChannelPhase, ClusterRecord, DirectoryRecord, Membership, MetaState, NodeAddresses, NodePhase,
     NodeRecord, Program,
@@ -62,11 +69,9 @@ pub use outcome::{LogPosition, Outcome, Refusal, decode_outcomes, encode_outcome
 pub use sealed::{MAX_SEALED_BYTES, Sealed};
 pub use shard::{
     ChannelSettings, Lifecycle, SHARD_ENTRY_VERSION, ShardChannel, ShardEntry, ShardOp, ShardState,
+    StoredCell,
 };
 pub use snapshot::SnapshotError;
-
-pub use crate::planner::churn_model::ChurnModel;
-pub use crate::planner::nat_pairs::{NatGroup, NatOutcomes, NatRecord};
 
 #[cfg(test)]
 mod golden;

@@ -1,5 +1,5 @@
-//! The state of one shard: its channels, each with its configured settings and its owner's
-//! decisions.
+//! The state of one shard: its channels, each with its settings, the list of its cells and the
+//! decisions about its cell 0; and the decisions about other cells, of any channels.
 //!
 //! Invariant: `apply` is total and deterministic.
 //! Invariant: an operation that was made in another term than the one in which it is written
@@ -8,10 +8,11 @@
 
 use std::sync::Arc;
 
-use espalier_protocol::ChannelId;
+use espalier_protocol::{CellId, ChannelId};
 use serde::{Deserialize, Serialize};
 
-use super::channel::ChannelState;
+use super::cell::CellState;
+use super::cell_table::{CellTable, incarnation_of_cell};
 use super::codec::{DecodeError, EntryTooLong, Reader, Writer};
 use super::cow_map::CowMap;
 use super::entry::Entry;
@@ -75,10 +76,10 @@ pub enum ShardOp {
         /// Its incarnation.
         incarnation: u64,
     },
-    /// Applies a decision of the channel's owner.
+    /// Applies a decision of a cell's owner. Before format 3, it is always about a cell 0.
     Decide {
-        /// The channel.
-        channel: ChannelId,
+        /// The cell.
+        cell: CellId,
         /// The decision.
         entry: Entry,
     },
@@ -90,6 +91,32 @@ pub enum ShardOp {
         incarnation: u64,
         /// The state, as the signer encoded it.
         state: Sealed,
+    },
+    /// Replaces the list of a channel's cells by its next revision. Since format 3.
+    SetCells {
+        /// The channel.
+        channel: ChannelId,
+        /// Its incarnation.
+        incarnation: u64,
+        /// The new list.
+        cells: CellTable,
+    },
+    /// Creates the state of a cell other than cell 0, in place of one with another incarnation. It
+    /// is idempotent. Since format 3.
+    StartCell {
+        /// The cell.
+        cell: CellId,
+        /// Its incarnation.
+        incarnation: u64,
+        /// The policy with which it begins.
+        policy: Policy,
+    },
+    /// Deletes the state of a cell other than cell 0. It is idempotent. Since format 3.
+    DeleteCell {
+        /// The cell.
+        cell: CellId,
+        /// Its incarnation.
+        incarnation: u64,
     },
 }
 
@@ -130,17 +157,49 @@ pub struct ShardChannel {
     pub lifecycle: Lifecycle,
     /// The state that its signer stored.
     pub signer_state: Sealed,
-    /// The decisions of its owner.
-    pub state: ChannelState,
+    /// The list of its cells.
+    pub cells: Arc<CellTable>,
+    /// The decisions about its cell 0.
+    pub state: CellState,
+}
+
+/// What the owner of a cell starts from.
+#[derive(Debug, Clone, Default)]
+pub struct StoredCell {
+    /// The channel's policy as it is configured; `None` if there is no such channel.
+    pub policy: Option<PolicyDraft>,
+    /// The decisions about the cell; `None` if it has no state.
+    pub state: Option<CellState>,
 }
 
 /// One shard's replicated state.
 #[derive(Debug, Clone, Default)]
 pub struct ShardState {
     pub(super) channels: CowMap<ChannelId, Arc<ShardChannel>>,
+    /// The cells in this shard that are not a cell 0.
+    pub(super) cells: CowMap<CellId, Arc<CellState>>,
 }
 
 impl ShardState {
+    /// Returns the decisions about a cell of this shard.
+    pub fn cell(&self, cell: &CellId) -> Option<&CellState> {
+        match cell.number {
+            0 => self.channel(&cell.channel).map(|channel| &channel.state),
+            _ => self.cells.get(cell).map(AsRef::as_ref),
+        }
+    }
+
+    /// Returns what this shard has for the owner of a cell. The policy is in the channel's shard.
+    pub fn stored_cell(&self, cell: &CellId) -> StoredCell {
+        let policy = self.channel(&cell.channel).map(|channel| channel.settings.policy.clone());
+        StoredCell { policy, state: self.cell(cell).cloned() }
+    }
+
+    /// Returns the cells in this shard that are not a cell 0, ordered by id.
+    pub fn further_cells(&self) -> impl Iterator<Item = (&CellId, &CellState)> {
+        self.cells.iter().map(|(id, state)| (id, state.as_ref()))
+    }
+
     /// Returns a channel.
     pub fn channel(&self, channel: &ChannelId) -> Option<&ShardChannel> {
         self.channels.get(channel).map(AsRef::as_ref)
@@ -185,6 +244,12 @@ impl ShardState {
         let mut hash = StateHash::default();
         for (id, channel) in self.channels() {
             hash.add(channel.hash(id));
+            if channel.cells.revision > 0 {
+                hash.add(StateHash::of(Kind::CellTable, &(id, &*channel.cells)));
+            }
+        }
+        for (id, state) in self.further_cells() {
+            hash.add(StateHash::of(Kind::Cell, &(id, state.hash())));
         }
         hash
     }
@@ -209,8 +274,12 @@ impl ShardState {
                 Ok(())
             }
             ShardOp::Delete { channel, incarnation } => self.delete(channel, *incarnation),
-            ShardOp::Decide { channel, entry } => {
-                let known = self.of_incarnation(channel, entry.incarnation)?;
+            ShardOp::Decide { cell, entry } if cell.number > 0 => {
+                let known = self.cells.get_mut(cell).ok_or(Refusal::UnknownChannel)?;
+                Arc::make_mut(known).apply(entry, at)
+            }
+            ShardOp::Decide { cell, entry } => {
+                let known = self.of_incarnation(&cell.channel, entry.incarnation)?;
                 match known.lifecycle {
                     Lifecycle::Active => known.state.apply(entry, at),
                     Lifecycle::Retired => Err(Refusal::Deleting),
@@ -219,7 +288,44 @@ impl ShardState {
             ShardOp::KeepSignerState { channel, incarnation, state } => {
                 self.keep_signer_state(channel, *incarnation, state)
             }
+            ShardOp::SetCells { channel, incarnation, cells } => {
+                self.set_cells(channel, *incarnation, cells)
+            }
+            ShardOp::StartCell { cell, incarnation, policy } => {
+                self.start_cell(cell, *incarnation, policy)
+            }
+            ShardOp::DeleteCell { cell, incarnation } => {
+                if self.cells.get(cell).is_some_and(|it| it.incarnation() == *incarnation) {
+                    self.cells.remove(cell);
+                }
+                Ok(())
+            }
         }
+    }
+
+    fn set_cells(&mut self, channel: &ChannelId, incarnation: u64, cells: &CellTable) -> Outcome {
+        if !cells.is_valid() {
+            return Err(Refusal::LimitExceeded);
+        }
+        let known = self.of_incarnation(channel, incarnation)?;
+        if cells.revision.checked_sub(1) != Some(known.cells.revision) {
+            return Err(Refusal::Etag);
+        }
+        known.cells = Arc::new(cells.clone());
+        Ok(())
+    }
+
+    fn start_cell(&mut self, cell: &CellId, incarnation: u64, policy: &Policy) -> Outcome {
+        if cell.number == 0 {
+            return Err(Refusal::AlreadyExists);
+        }
+        if !policy.is_workable() {
+            return Err(Refusal::Policy);
+        }
+        if self.cells.get(cell).is_none_or(|known| known.incarnation() != incarnation) {
+            self.cells.insert(cell.clone(), Arc::new(CellState::new(incarnation, policy.clone())));
+        }
+        Ok(())
     }
 
     fn create(
@@ -245,7 +351,8 @@ impl ShardState {
                     settings: settings.clone(),
                     lifecycle: Lifecycle::Active,
                     signer_state: Sealed::default(),
-                    state: ChannelState::new(settings.incarnation, policy.clone()),
+                    cells: Arc::default(),
+                    state: CellState::new(settings.incarnation, policy.clone()),
                 };
                 self.channels.insert(channel.clone(), Arc::new(made));
                 Ok(())
@@ -312,6 +419,12 @@ impl ShardState {
 }
 
 impl ShardChannel {
+    /// Whether the channel has the cell with this number and this incarnation.
+    pub fn has_cell(&self, number: u32, incarnation: u64) -> bool {
+        self.cells.cell(number).is_some()
+            && incarnation_of_cell(self.settings.incarnation, number) == incarnation
+    }
+
     fn hash(&self, id: &ChannelId) -> StateHash {
         let (kept, state) = (&self.signer_state, self.state.hash());
         let record = (id, &self.settings, self.lifecycle, kept, state);
@@ -330,7 +443,7 @@ impl ChannelSettings {
 /// The number of [`ShardOp::Decide`].
 const DECIDE: u16 = 5;
 /// The number of the newest operation.
-const NEWEST_OP: u16 = 6;
+const NEWEST_OP: u16 = 9;
 
 impl ShardEntry {
     /// Makes an entry with these operations.
@@ -373,8 +486,8 @@ impl ShardOp {
     /// Writes the operation. A decision has its own version and may be unknown to the reader, so
     /// its length comes before it.
     fn encode(&self, writer: &mut Writer) -> Result<(), EntryTooLong> {
-        if let Self::Decide { channel, entry } = self {
-            writer.put(&(DECIDE, channel));
+        if let Self::Decide { cell, entry } = self {
+            writer.put(&(DECIDE, cell));
             writer.put_nested(&entry.encode()?);
         } else {
             writer.put(self);
@@ -386,8 +499,8 @@ impl ShardOp {
         if reader.kind(NEWEST_OP)? != DECIDE {
             return reader.take();
         }
-        let (_, channel): (u16, _) = reader.take()?;
+        let (_, cell): (u16, _) = reader.take()?;
         let entry = Entry::decode(reader.take_nested()?)?;
-        Ok(Self::Decide { channel, entry })
+        Ok(Self::Decide { cell, entry })
     }
 }

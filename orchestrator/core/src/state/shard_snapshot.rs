@@ -1,20 +1,24 @@
-//! The snapshot of a shard: each channel, followed by its peers, separations, suspects and NATs.
+//! The snapshot of a shard: each channel and then each further cell, followed by its peers,
+//! separations, suspects and NATs.
 
 use std::borrow::Cow;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
-use espalier_protocol::{ChannelId, PeerId};
+use espalier_protocol::{CellId, ChannelId, PeerId};
 use serde::{Deserialize, Serialize};
 
-use super::channel::{ChannelHead, ChannelState, PeerRecord};
+use super::cell::{CellHead, CellState, PeerRecord};
+use super::cell_table::CellTable;
 use super::codec::DecodeError;
 use super::entry::Separation;
 use super::sealed::Sealed;
 use super::shard::{ChannelSettings, Lifecycle, ShardChannel, ShardState};
-use super::snapshot::{FIRST_VERSION, SnapshotError, SnapshotReader, SnapshotWriter};
-use crate::channel::suspects::SuspectRecord;
-use crate::planner::nat_pairs::NatRecord;
+use super::snapshot::{
+    EVENTS_VERSION, FIRST_VERSION, SnapshotError, SnapshotReader, SnapshotWriter,
+};
+use crate::cell::suspects::SuspectRecord;
+use crate::state::NatRecord;
 
 const KIND: u8 = 1;
 
@@ -25,6 +29,17 @@ enum Record<'a> {
     Separation(Separation),
     Suspect(PeerId, Cow<'a, SuspectRecord>),
     Nats(NatRecord),
+    /// The cells of the channel before it, if it was ever divided. Since [`EVENTS_VERSION`].
+    CellTable(Cow<'a, CellTable>),
+    /// Since [`EVENTS_VERSION`].
+    Cell(CellId, Box<CellHead>),
+}
+
+/// The channel or the cell that the following records belong to.
+enum Current {
+    Nothing,
+    Channel(ChannelId, Box<ShardChannel>),
+    Cell(CellId, Box<CellState>),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -33,7 +48,7 @@ struct Head {
     settings: ChannelSettings,
     lifecycle: Lifecycle,
     signer_state: Sealed,
-    state: ChannelHead,
+    state: CellHead,
 }
 
 impl ShardState {
@@ -42,7 +57,10 @@ impl ShardState {
     /// # Errors
     /// If the stream fails.
     pub fn write_snapshot(&self, to: impl Write) -> io::Result<()> {
-        let mut writer = SnapshotWriter::start(to, KIND, FIRST_VERSION)?;
+        let has_cells = self.further_cells().next().is_some()
+            || self.channels().any(|(_, channel)| channel.cells.revision > 0);
+        let version = if has_cells { EVENTS_VERSION } else { FIRST_VERSION };
+        let mut writer = SnapshotWriter::start(to, KIND, version)?;
         for (id, channel) in self.channels() {
             writer.put(&Record::Channel(Box::new(Head {
                 id: id.clone(),
@@ -51,7 +69,14 @@ impl ShardState {
                 signer_state: channel.signer_state.clone(),
                 state: channel.state.head.clone(),
             })))?;
-            write_channel(&channel.state, &mut writer)?;
+            if channel.cells.revision > 0 {
+                writer.put(&Record::CellTable(Cow::Borrowed(&channel.cells)))?;
+            }
+            write_cell(&channel.state, &mut writer)?;
+        }
+        for (id, state) in self.further_cells() {
+            writer.put(&Record::Cell(id.clone(), Box::new(state.head.clone())))?;
+            write_cell(state, &mut writer)?;
         }
         writer.finish(self.hash())
     }
@@ -63,30 +88,42 @@ impl ShardState {
     pub fn read_snapshot(from: impl Read) -> Result<Self, SnapshotError> {
         let mut reader = SnapshotReader::start(from, KIND)?;
         let mut shard = Self::default();
-        let mut current: Option<(ChannelId, ShardChannel)> = None;
+        let mut current = Current::Nothing;
         while let Some(record) = reader.next()? {
-            if let Record::Channel(head) = record {
-                shard.put_channel(current.take());
-                current = Some((head.id.clone(), head.into_channel()));
-            } else {
-                let stray = DecodeError::Damaged { what: "a snapshot" };
-                let (_, channel) = current.as_mut().ok_or(stray)?;
-                read_record(record, &mut channel.state);
+            match (record, &mut current) {
+                (Record::Channel(head), _) => {
+                    let next = Current::Channel(head.id.clone(), Box::new(head.into_channel()));
+                    shard.put(core::mem::replace(&mut current, next));
+                }
+                (Record::Cell(id, head), _) => {
+                    let next = Current::Cell(id, Box::new(CellState::with_head(*head)));
+                    shard.put(core::mem::replace(&mut current, next));
+                }
+                (Record::CellTable(cells), Current::Channel(_, channel)) => {
+                    channel.cells = Arc::new(cells.into_owned());
+                }
+                (record, Current::Channel(_, channel)) => read_record(record, &mut channel.state),
+                (record, Current::Cell(_, state)) => read_record(record, state),
+                (_, Current::Nothing) => {
+                    return Err(DecodeError::Damaged { what: "a snapshot" }.into());
+                }
             }
         }
-        shard.put_channel(current);
+        shard.put(current);
         reader.finish(shard.hash())?;
         Ok(shard)
     }
 
-    fn put_channel(&mut self, channel: Option<(ChannelId, ShardChannel)>) {
-        if let Some((id, channel)) = channel {
-            self.channels.insert(id, Arc::new(channel));
+    fn put(&mut self, read: Current) {
+        match read {
+            Current::Nothing => {}
+            Current::Channel(id, channel) => drop(self.channels.insert(id, channel.into())),
+            Current::Cell(id, state) => drop(self.cells.insert(id, state.into())),
         }
     }
 }
 
-fn write_channel<W: Write>(state: &ChannelState, writer: &mut SnapshotWriter<W>) -> io::Result<()> {
+fn write_cell<W: Write>(state: &CellState, writer: &mut SnapshotWriter<W>) -> io::Result<()> {
     for (peer, record) in state.peers() {
         writer.put(&Record::Peer(peer, Cow::Borrowed(record)))?;
     }
@@ -103,10 +140,10 @@ fn write_channel<W: Write>(state: &ChannelState, writer: &mut SnapshotWriter<W>)
     Ok(())
 }
 
-fn read_record(record: Record<'_>, state: &mut ChannelState) {
+fn read_record(record: Record<'_>, state: &mut CellState) {
     match record {
-        // The caller handles this record, because it starts a new channel.
-        Record::Channel(_) => {}
+        // The caller handles these records.
+        Record::Channel(_) | Record::CellTable(_) | Record::Cell(..) => {}
         Record::Peer(peer, record) => state.put_peer(peer, record.into_owned()),
         Record::Separation(Separation { one, other, until }) => {
             state.put_separation(one, other, until)
@@ -122,7 +159,8 @@ impl Head {
             settings: self.settings,
             lifecycle: self.lifecycle,
             signer_state: self.signer_state,
-            state: ChannelState::with_head(self.state),
+            cells: Arc::default(),
+            state: CellState::with_head(self.state),
         }
     }
 }

@@ -23,7 +23,8 @@ pub(super) const FIRST_VERSION: u16 = 7;
 /// The version since format 2, in which the cluster's snapshot may contain the releases that nodes
 /// run.
 pub(super) const PROGRAMS_VERSION: u16 = 8;
-/// The version since format 3, in which the cluster's snapshot may contain events.
+/// The version since format 3, in which the cluster's snapshot may contain events, and a shard's
+/// snapshot cells.
 pub(super) const EVENTS_VERSION: u16 = 9;
 const WHAT: &str = "a snapshot";
 /// A frame is closed when it has at least this many bytes.

@@ -85,8 +85,8 @@ fn under(parent: u64) -> Option<Source> {
 }
 
 /// Makes a state with peer 1 as a root and peer 2 below it.
-fn two() -> ChannelState {
-    let mut state = ChannelState::new(7, Policy::default());
+fn two() -> CellState {
+    let mut state = CellState::new(7, Policy::default());
     let entry = Entry {
         tracks: Some(vec![track(0, "v0"), track(1, "v1")]),
         peers: vec![joins(1), joins(2)],
@@ -175,7 +175,7 @@ fn a_peer_that_leaves_and_joins_in_one_entry_gets_a_new_record() {
     };
     assert!(state.apply(&gone, AT).is_ok());
     assert_eq!(state.peer_count(), 0);
-    let mut empty = ChannelState::new(7, Policy::default());
+    let mut empty = CellState::new(7, Policy::default());
     empty.head = state.head.clone();
     assert_eq!(state.hash(), empty.hash(), "a sum of nothing is nothing");
 }
@@ -197,7 +197,7 @@ fn shard_operations_have_the_expected_outcome_in_each_phase_of_a_channel() {
         settings: ChannelSettings { etag: new.to_owned(), create_time_ms: 99, ..settings(7) },
     };
     let decide = |incarnation| ShardOp::Decide {
-        channel: id(),
+        cell: id().cell(0),
         entry: Entry::new(incarnation, Duration::from_secs(1)),
     };
     let keep = |incarnation| ShardOp::KeepSignerState {
@@ -468,7 +468,7 @@ proptest! {
             tracks: Some(vec![track(0, "v0"), track(1, "v1")]),
             ..Entry::new(7, Duration::ZERO)
         };
-        let decide = |entry| ShardOp::Decide { channel: channel("news"), entry };
+        let decide = |entry| ShardOp::Decide { cell: channel("news").cell(0), entry };
         apply_one(&mut one, decide(tracks)).unwrap();
         let mut copies = Vec::new();
         for (at, entry) in entries.into_iter().enumerate() {
@@ -501,7 +501,7 @@ fn a_snapshot_that_is_cut_off_or_garbled_is_an_error() {
         ..Entry::new(7, Duration::from_secs(1))
     };
     let (id, entry) = (channel("news"), decided);
-    assert!(apply_one(&mut shard, ShardOp::Decide { channel: id, entry }).is_ok());
+    assert!(apply_one(&mut shard, ShardOp::Decide { cell: id.cell(0), entry }).is_ok());
     let mut meta_bytes = Vec::new();
     some_meta().write_snapshot(&mut meta_bytes).unwrap();
     let shard_bytes = snapshot(&shard);

@@ -24,7 +24,7 @@ fn world(draft: PolicyDraft) -> World {
     set_policy(&mut world, &draft);
     let whole = info(0, 1_600_000);
     let tracks = vec![in_parts(&whole), whole];
-    world.event(ChannelEvent::TracksChanged { tracks });
+    world.event(CellEvent::TracksChanged { tracks });
     world
 }
 
@@ -40,7 +40,7 @@ fn viewers(draft: PolicyDraft, uploads: &[u64], every: u64) -> World {
 
 fn set_policy(world: &mut World, draft: &PolicyDraft) {
     let policy = with_known_uploads(draft);
-    world.event(ChannelEvent::PolicyChanged { policy });
+    world.event(CellEvent::PolicyChanged { policy });
 }
 
 /// Returns the number of stripes that each peer is told. It is the same for all.
@@ -143,13 +143,13 @@ fn a_dear_stream_is_divided_so_that_links_and_uplinks_carry_it() {
         let mut world = World::new(draft(None));
         set_policy(&mut world, &draft(None));
         let tracks = vec![info(0, 6_000_000)];
-        world.event(ChannelEvent::TracksChanged { tracks });
+        world.event(CellEvent::TracksChanged { tracks });
         (1..=6).for_each(|id| world.join(id, Contributor, upload));
         world.run(60);
         assert_eq!(stripes(&world), expected, "{upload}");
         // A lower rate needs fewer stripes.
         let tracks = vec![info(0, 1_000_000)];
-        world.event(ChannelEvent::TracksChanged { tracks });
+        world.event(CellEvent::TracksChanged { tracks });
         world.run(60);
         assert_eq!(stripes(&world), 1, "{upload}");
     }
@@ -162,7 +162,7 @@ fn narrow_uplinks_of_a_rendition_with_few_viewers_count_too() {
         set_policy(&mut world, &draft(None));
         let tracks = vec![info(0, 6_000_000), info(1, 3_000_000)];
         let lower = tracks[1].name.to_string();
-        world.event(ChannelEvent::TracksChanged { tracks });
+        world.event(CellEvent::TracksChanged { tracks });
         (1..=3).for_each(|id| world.join(id, Contributor, 20 * MBIT));
         (4..=5).for_each(|id| world.join_for(id, Contributor, upload, &[&lower]));
         world.run(60);
@@ -238,7 +238,7 @@ fn uplinks_that_turn_out_to_be_narrow_count_as_narrow() {
         report.backlogged_bytes += NARROW / 8 * 1000 / 1200;
         report.bytes_to_peers = report.backlogged_bytes;
         for id in 1..=12 {
-            world.event(ChannelEvent::Report { peer: peer(id), report });
+            world.event(CellEvent::Report { peer: peer(id), report });
         }
     }
     assert_eq!(stripes(&world), 2);
@@ -283,7 +283,7 @@ fn a_new_owner_keeps_the_number() {
     world.fail_over();
     set_policy(&mut world, &draft(None));
     (1..=12).for_each(|id| world.attach(id));
-    world.event(ChannelEvent::AbsenceCounts);
+    world.event(CellEvent::AbsenceCounts);
     world.run(600);
     assert_eq!((stripes(&world), changes(&world)), (2, 0));
     assert_eq!(world.engine.topology().len(), edges);
@@ -298,14 +298,14 @@ fn an_owner_of_an_earlier_release_plans_with_one_stripe() {
         world.fail_over();
         set_policy(&mut world, &draft(stripes_there));
         (1..=12).for_each(|id| world.attach(id));
-        world.event(ChannelEvent::AbsenceCounts);
+        world.event(CellEvent::AbsenceCounts);
         world.run(60);
         assert_eq!(stripes(&world), stripes_later);
     }
 }
 
 #[test]
-fn a_large_audience_keeps_the_number() {
+fn a_large_audience_changes_the_number_too() {
     let mut world = world(draft(None));
     let join = |world: &mut World, ids: core::ops::RangeInclusive<u64>, upload| {
         for id in ids {
@@ -315,11 +315,8 @@ fn a_large_audience_keeps_the_number() {
     };
     join(&mut world, 1..=30, WIDE);
     join(&mut world, 31..=300, NARROW);
-    world.run(600);
-    assert_eq!(stripes(&world), 1);
-    (31..=100).for_each(|id| world.leave_quietly(id));
-    world.run(4);
+    world.run(2);
     assert_eq!(stripes(&world), 1, "not at once");
-    world.run(10);
+    (0..12).for_each(|_| world.run(1));
     assert_eq!(stripes(&world), 2);
 }

@@ -34,7 +34,7 @@ fn tracks() -> Vec<TrackInfo> {
 fn world(draft: PolicyDraft) -> World {
     let mut world = World::new(draft);
     let tracks = tracks();
-    world.event(ChannelEvent::TracksChanged { tracks });
+    world.event(CellEvent::TracksChanged { tracks });
     world
 }
 
@@ -144,7 +144,7 @@ fn an_audience_of_one_kind_has_no_bridge() {
     let mut with = mixed(PolicyDraft::default(), 0, 12);
     let mut without = World::new(PolicyDraft::default());
     let tracks = tracks().into_iter().take(2).collect();
-    without.event(ChannelEvent::TracksChanged { tracks });
+    without.event(CellEvent::TracksChanged { tracks });
     for id in 101..=112 {
         without.join(id, Contributor, 10 * MBIT);
     }
@@ -213,7 +213,7 @@ fn a_new_owner_keeps_the_bridge() {
     world.fail_over();
     let ids: Vec<_> = world.actors.keys().map(|id| id.0).collect();
     ids.into_iter().for_each(|id| world.attach(id));
-    world.event(ChannelEvent::AbsenceCounts);
+    world.event(CellEvent::AbsenceCounts);
     world.run(120);
     assert_eq!(world.edges(), edges);
     let bridge = *bridge.first().unwrap();
@@ -343,12 +343,12 @@ fn a_bridge_stays_a_root_while_the_channel_has_no_parts() {
     world.run(30);
     let bridge = bridges(&world, "v0");
     let whole: Vec<_> = tracks().into_iter().take(2).collect();
-    world.event(ChannelEvent::TracksChanged { tracks: whole });
+    world.event(CellEvent::TracksChanged { tracks: whole });
     world.run(30);
     let roots = world.roots();
     assert_eq!(roots, bridge.iter().copied().map(PeerId).collect());
     let tracks = tracks();
-    world.event(ChannelEvent::TracksChanged { tracks });
+    world.event(CellEvent::TracksChanged { tracks });
     world.run(30);
     assert_eq!((copies(&world, "v0"), bridges(&world, "v0")), (1, bridge));
 }
@@ -362,7 +362,7 @@ fn a_bridge_may_change_what_it_watches() {
         let actor = world.actors.get_mut(&peer(bridge)).unwrap();
         actor.tracks.clone_from(&tracks);
         let peer = peer(bridge);
-        world.event(ChannelEvent::WantTracks { peer, tracks });
+        world.event(CellEvent::WantTracks { peer, tracks });
         world.run(30);
         assert_eq!(copies(&world, "v0"), 1);
         assert!(!bridges(&world, "v0").contains(&bridge));
@@ -392,7 +392,7 @@ proptest! {
                 (3, Some(one)) => {
                     let tracks: Vec<_> = wants.iter().map(|name| track(name)).collect();
                     world.actors.get_mut(&peer(one)).unwrap().tracks.clone_from(&tracks);
-                    world.event(ChannelEvent::WantTracks { peer: peer(one), tracks });
+                    world.event(CellEvent::WantTracks { peer: peer(one), tracks });
                 }
                 (4, Some(one)) => {
                     let other = here[number as usize % here.len()];
@@ -400,7 +400,7 @@ proptest! {
                 }
                 (5, _) if number < 3 => {
                     let tracks = tracks().into_iter().take([2, 3, 4][number as usize]).collect();
-                    world.event(ChannelEvent::TracksChanged { tracks });
+                    world.event(CellEvent::TracksChanged { tracks });
                 }
                 (6, _) => world.follows_assignments = number > 3,
                 (7, Some(one)) => world.flow(peer(one)),
@@ -410,7 +410,7 @@ proptest! {
         }
         // Two more of each kind have all the upload that the trees need.
         let tracks = tracks();
-        world.event(ChannelEvent::TracksChanged { tracks });
+        world.event(CellEvent::TracksChanged { tracks });
         world.follows_assignments = true;
         for id in [201, 202] {
             world.join_for(id, Contributor, 200 * MBIT, PARTS);

@@ -80,7 +80,7 @@ impl Slow {
         while self.world.now < end {
             self.world.now += STEP;
             if tick.is_some_and(|at| at <= self.world.now) {
-                self.world.event(ChannelEvent::Tick);
+                self.world.event(CellEvent::Tick);
             }
             self.flow();
             tick = self.world.engine.poll_timeout().or(tick);
@@ -154,16 +154,16 @@ fn peers_that_are_lost_together_are_removed_in_slices_unless_they_return() {
     }
     let grace = Duration::from_secs(10);
     world.now += grace;
-    world.engine.handle(ChannelEvent::Tick, world.now);
+    world.engine.handle(CellEvent::Tick, world.now);
     let left = world.edges().len();
-    assert_eq!(left, 400 - crate::channel::absences::MAX_REMOVED_PER_EVENT, "after a slice");
+    assert_eq!(left, 400 - crate::cell::absences::MAX_REMOVED_PER_EVENT, "after a slice");
     let due = world.engine.poll_timeout().expect("there is more to do");
     assert!(due <= world.now, "at once");
     let ids = world.edges().into_keys().map(|(peer, _)| peer.0);
     let back = ids.filter(|id| *id <= 300).max().expect("most are there");
     world.attach(back);
     while world.engine.poll_timeout().is_some_and(|due| due <= world.now) {
-        world.event(ChannelEvent::Tick);
+        world.event(CellEvent::Tick);
         world.verify("a slice");
     }
     let ids: Vec<u64> = world.edges().into_keys().map(|(peer, _)| peer.0).collect();

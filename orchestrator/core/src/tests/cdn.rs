@@ -36,7 +36,7 @@ fn world(budgets: &[(u16, u32)], target_roots: u32) -> World {
         },
     );
     let tracks = tracks.to_vec();
-    world.event(ChannelEvent::TracksChanged { tracks });
+    world.event(CellEvent::TracksChanged { tracks });
     world
 }
 
@@ -148,7 +148,7 @@ fn a_channel_budget_lowers_renditions_and_a_higher_one_restores_them() {
     };
     let set = |world: &mut World, most| {
         let policy = with_known_uploads(&draft(most));
-        world.event(ChannelEvent::PolicyChanged { policy });
+        world.event(CellEvent::PolicyChanged { policy });
     };
     set(&mut world, 3);
     for id in 101..=106 {
@@ -187,12 +187,12 @@ proptest! {
                     let names = [&["v0"][..], &["v1"], &["v0", "v2"], &["v2"]][number as usize % 4];
                     let tracks: Vec<_> = names.iter().map(|name| track(name)).collect();
                     world.actors.get_mut(&peer(one)).unwrap().tracks.clone_from(&tracks);
-                    world.event(ChannelEvent::WantTracks { peer: peer(one), tracks });
+                    world.event(CellEvent::WantTracks { peer: peer(one), tracks });
                 }
                 (8, Some(one)) if number == 0 => {
                     let mut profile = by_hundreds(one);
                     profile.locality.region = u16::try_from(upload % 3).unwrap();
-                    world.event(ChannelEvent::ProfileChanged { peer: peer(one), profile });
+                    world.event(CellEvent::ProfileChanged { peer: peer(one), profile });
                 }
                 _ => world.run(u64::from(number) * 3),
             }
@@ -252,7 +252,7 @@ fn helpers_reduce_the_number_of_roots_with_stripes_too() {
         with_known_uploads(&draft)
     };
     let policy = policy(4);
-    world.event(ChannelEvent::PolicyChanged { policy });
+    world.event(CellEvent::PolicyChanged { policy });
     world.run(120);
     let fed = roots(&world, "v0").values().sum::<usize>();
     assert!(fed <= 4 * 5, "{fed} of 80 places are the CDN's");
@@ -280,7 +280,7 @@ proptest! {
                 (2, Some(one)) => {
                     let tracks = vec![track(["v0", "v1"][number as usize % 2])];
                     world.actors.get_mut(&peer(one)).unwrap().tracks.clone_from(&tracks);
-                    world.event(ChannelEvent::WantTracks { peer: peer(one), tracks });
+                    world.event(CellEvent::WantTracks { peer: peer(one), tracks });
                 }
                 (3, Some(one)) => {
                     let other = here[number as usize % here.len()];

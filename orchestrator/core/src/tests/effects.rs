@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use super::world::*;
-use crate::state::ChannelState;
+use crate::state::CellState;
 use crate::*;
 use PeerRole::Contributor;
 
@@ -23,16 +23,16 @@ fn opened(id: u64, attachment: u64) -> SessionOpened {
 }
 
 /// Makes an engine with one track, whose events and commits the test controls.
-fn engine() -> ChannelEngine {
-    let state = ChannelState::new(7, with_known_uploads(&PolicyDraft::default()));
-    let mut engine = ChannelEngine::from_state(&state, 3, Duration::ZERO);
+fn engine() -> CellEngine {
+    let state = CellState::new(7, with_known_uploads(&PolicyDraft::default()));
+    let mut engine = CellEngine::from_state(&state, 3, Duration::ZERO);
     let tracks = vec![info(0, 1_500_000)];
-    engine.handle(ChannelEvent::TracksChanged { tracks }, Duration::ZERO);
-    let Some(ChannelCommand::Commit { entry }) = engine.poll_command() else {
+    engine.handle(CellEvent::TracksChanged { tracks }, Duration::ZERO);
+    let Some(CellCommand::Commit { entry }) = engine.poll_command() else {
         panic!("a new owner has to know the tracks")
     };
     assert_eq!(entry.tracks.unwrap()[0].rate_bps, 1_500_000);
-    let committed = ChannelEvent::Committed { index: 1, entries: 1 };
+    let committed = CellEvent::Committed { index: 1, entries: 1 };
     engine.handle(committed, Duration::ZERO);
     assert_eq!(engine.poll_command(), None, "there is nobody to tell");
     engine
@@ -41,8 +41,8 @@ fn engine() -> ChannelEngine {
 #[test]
 fn assignments_are_sent_after_the_commit_with_its_generation() {
     let mut engine = engine();
-    engine.handle(ChannelEvent::SessionOpened(opened(1, 1)), Duration::ZERO);
-    let Some(ChannelCommand::Commit { entry }) = engine.poll_command() else { panic!("no entry") };
+    engine.handle(CellEvent::SessionOpened(opened(1, 1)), Duration::ZERO);
+    let Some(CellCommand::Commit { entry }) = engine.poll_command() else { panic!("no entry") };
     assert_eq!(entry.version, state::ENTRY_VERSION);
     assert_eq!(entry.peers.len(), 1);
     assert_eq!((entry.peers[0].peer, entry.peers[0].record.role), (peer(1), Contributor));
@@ -51,9 +51,9 @@ fn assignments_are_sent_after_the_commit_with_its_generation() {
     assert_eq!(entry.edges.len(), 1);
     assert_eq!(entry.edges[0].edge.unwrap().source, Source::Cdn);
     assert_eq!(engine.poll_command(), None, "not committed yet");
-    let committed = |index| ChannelEvent::Committed { index, entries: 1 };
+    let committed = |index| CellEvent::Committed { index, entries: 1 };
     engine.handle(committed(41), Duration::ZERO);
-    let Some(ChannelCommand::Assign { peer: to, assignment }) = engine.poll_command() else {
+    let Some(CellCommand::Assign { peer: to, assignment }) = engine.poll_command() else {
         panic!("no peer gets an assignment")
     };
     assert_eq!(to, peer(1));
@@ -69,12 +69,12 @@ fn assignments_are_sent_after_the_commit_with_its_generation() {
 #[test]
 fn a_failed_commit_ends_the_engine() {
     let mut engine = engine();
-    engine.handle(ChannelEvent::SessionOpened(opened(1, 1)), Duration::ZERO);
-    engine.handle(ChannelEvent::CommitFailed, Duration::ZERO);
-    assert_eq!(engine.poll_command(), Some(ChannelCommand::Rebuild));
+    engine.handle(CellEvent::SessionOpened(opened(1, 1)), Duration::ZERO);
+    engine.handle(CellEvent::CommitFailed, Duration::ZERO);
+    assert_eq!(engine.poll_command(), Some(CellCommand::Rebuild));
     let (index, entries) = (1, 1);
-    engine.handle(ChannelEvent::Committed { index, entries }, Duration::ZERO);
-    engine.handle(ChannelEvent::SessionOpened(opened(2, 1)), Duration::ZERO);
+    engine.handle(CellEvent::Committed { index, entries }, Duration::ZERO);
+    engine.handle(CellEvent::SessionOpened(opened(2, 1)), Duration::ZERO);
     assert_eq!((engine.poll_command(), engine.poll_timeout()), (None, None));
 }
 
@@ -82,7 +82,7 @@ fn a_failed_commit_ends_the_engine() {
 fn an_unexpected_commit_changes_nothing() {
     let mut engine = engine();
     let (index, entries) = (9, 1);
-    engine.handle(ChannelEvent::Committed { index, entries }, Duration::ZERO);
+    engine.handle(CellEvent::Committed { index, entries }, Duration::ZERO);
     assert_eq!((engine.poll_command(), engine.generation().index), (None, 1));
 }
 
@@ -91,11 +91,11 @@ fn an_event_that_decides_nothing_makes_no_entry() {
     let mut world = World::new(PolicyDraft::default());
     world.join(1, Contributor, 4 * MBIT);
     let entries = world.entries.len();
-    world.event(ChannelEvent::Report { peer: peer(1), report: PeerReport::default() });
-    world.event(ChannelEvent::Left { peer: peer(99) });
-    world.event(ChannelEvent::SessionLost { peer: peer(99) });
-    world.event(ChannelEvent::TrackRate { track: TrackIndex(0), rate_bps: 1_400_000 });
-    world.event(ChannelEvent::TrackRate { track: TrackIndex(9), rate_bps: 1_400_000 });
+    world.event(CellEvent::Report { peer: peer(1), report: PeerReport::default() });
+    world.event(CellEvent::Left { peer: peer(99) });
+    world.event(CellEvent::SessionLost { peer: peer(99) });
+    world.event(CellEvent::TrackRate { track: TrackIndex(0), rate_bps: 1_400_000 });
+    world.event(CellEvent::TrackRate { track: TrackIndex(9), rate_bps: 1_400_000 });
     world.report_link(99, 1, LinkState::Corrupt);
     world.report_link(1, 1, LinkState::Corrupt);
     world.run(30);
@@ -125,7 +125,7 @@ fn a_returning_peer_is_sent_an_assignment_only_if_it_lacks_it() {
 fn a_peer_whose_gateway_is_silent_gets_no_children_and_keeps_its_place() {
     let mut world = World::new(PolicyDraft::default());
     world.join(1, Contributor, 4 * MBIT);
-    world.event(ChannelEvent::SessionSilent { peer: peer(1) });
+    world.event(CellEvent::SessionSilent { peer: peer(1) });
     world.join(2, Contributor, 4 * MBIT);
     assert!(world.row(1).children.is_empty() && !world.row(1).session);
     world.run(60);
@@ -193,7 +193,7 @@ fn audience_totals_include_all_peers() {
             origin_mismatches: 2,
             ..PeerReport::default()
         };
-        world.event(ChannelEvent::Report { peer: peer(id), report });
+        world.event(CellEvent::Report { peer: peer(id), report });
     }
     let audience = world.engine.audience(world.now);
     let expect = Audience {
@@ -205,7 +205,6 @@ fn audience_totals_include_all_peers() {
         offload_permille: 666,
         stalls: 3,
         lowered: 0,
-        exceeded_budgets: 0,
         late: 0,
         buffering_permille: 0,
         origin_mismatches: 6,
@@ -217,22 +216,22 @@ fn audience_totals_include_all_peers() {
 #[test]
 fn a_profile_is_logged_only_if_it_has_changed() {
     let mut engine = engine();
-    let next_entry = |engine: &mut ChannelEngine| match engine.poll_command() {
-        Some(ChannelCommand::Commit { entry }) => Some(entry),
+    let next_entry = |engine: &mut CellEngine| match engine.poll_command() {
+        Some(CellCommand::Commit { entry }) => Some(entry),
         _ => None,
     };
     let mut metered = opened(1, 1);
     metered.profile.metered = true;
-    engine.handle(ChannelEvent::SessionOpened(metered.clone()), Duration::ZERO);
+    engine.handle(CellEvent::SessionOpened(metered.clone()), Duration::ZERO);
     let entry = next_entry(&mut engine).unwrap();
     assert!(entry.peers[0].record.profile.metered);
     metered.attachment = 2;
     metered.generation = Some(Generation::default());
-    engine.handle(ChannelEvent::SessionOpened(metered.clone()), Duration::ZERO);
+    engine.handle(CellEvent::SessionOpened(metered.clone()), Duration::ZERO);
     assert_eq!(next_entry(&mut engine), None, "nothing changed");
     metered.attachment = 3;
     metered.profile.metered = false;
-    engine.handle(ChannelEvent::SessionOpened(metered), Duration::ZERO);
+    engine.handle(CellEvent::SessionOpened(metered), Duration::ZERO);
     let entry = next_entry(&mut engine).unwrap();
     assert_eq!(entry.peers[0].record.profile, PeerProfile::default());
     assert_eq!(entry.edges, [], "its place is what it was");
@@ -242,12 +241,12 @@ fn a_profile_is_logged_only_if_it_has_changed() {
 #[test]
 fn a_profile_that_changes_during_a_session_is_logged() {
     let mut engine = engine();
-    engine.handle(ChannelEvent::SessionOpened(opened(1, 1)), Duration::ZERO);
+    engine.handle(CellEvent::SessionOpened(opened(1, 1)), Duration::ZERO);
     while engine.poll_command().is_some() {}
     let profile = PeerProfile { nat: NatClass::Symmetric, ..PeerProfile::default() };
-    let changed = |peer| ChannelEvent::ProfileChanged { peer, profile };
+    let changed = |peer| CellEvent::ProfileChanged { peer, profile };
     engine.handle(changed(peer(1)), Duration::ZERO);
-    let Some(ChannelCommand::Commit { entry }) = engine.poll_command() else { panic!("no entry") };
+    let Some(CellCommand::Commit { entry }) = engine.poll_command() else { panic!("no entry") };
     assert_eq!(entry.peers[0].record.profile, profile);
     assert_eq!(entry.peers[0].record.upload_bps, 8 * MBIT);
     assert_eq!(engine.profile(peer(1)), profile);

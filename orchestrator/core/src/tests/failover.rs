@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use super::world::*;
-use crate::state::{ChannelState, DecidedEdgeChange, Edge, Entry, LogPosition, Refusal};
+use crate::state::{CellState, DecidedEdgeChange, Edge, Entry, LogPosition, Refusal};
 use crate::*;
 use PeerRole::{Consumer, Contributor};
 
@@ -33,7 +33,7 @@ fn a_new_owner_keeps_every_place_and_sends_no_assignments() {
     world.fail_over();
     assert_eq!(world.edges(), before, "before anybody is back");
     attach_all(&mut world);
-    world.event(ChannelEvent::AbsenceCounts);
+    world.event(CellEvent::AbsenceCounts);
     world.run(60);
     assert_eq!(world.edges(), before);
     assert_eq!(world.sent.len(), sent, "they hold what was decided");
@@ -92,7 +92,7 @@ fn peers_follow_an_owner_that_was_restored_from_an_older_state() {
     world.fail_over();
     // This fails if a peer is sent something older than what it holds.
     attach_all(&mut world);
-    world.event(ChannelEvent::AbsenceCounts);
+    world.event(CellEvent::AbsenceCounts);
     world.run(60);
     assert_eq!(world.edges(), edges, "the tree stays as it is");
     for id in 20..=25 {
@@ -153,7 +153,7 @@ fn no_peer_is_absent_before_all_gateways_have_reported() {
     }
     world.run(300);
     assert_eq!(world.edges().len(), 12);
-    world.event(ChannelEvent::AbsenceCounts);
+    world.event(CellEvent::AbsenceCounts);
     world.run(9);
     assert_eq!(world.edges().len(), 12);
     world.run(2);
@@ -169,7 +169,7 @@ fn a_new_owner_continues_an_unfinished_join() {
         world.join(20, Consumer, 0);
         let planned = world.row(20).source;
         world.now += Duration::from_secs(10);
-        world.event(ChannelEvent::Tick);
+        world.event(CellEvent::Tick);
         world.fail_over();
         attach_all(&mut world);
         assert_eq!(world.row(20).state, NodeState::Joining);
@@ -193,8 +193,8 @@ fn uncommitted_decisions_have_no_effect() {
     world.join(20, Consumer, 0);
     world.leave(5);
     assert_eq!(world.sent.len(), sent, "no assignment was sent");
-    world.engine.handle(ChannelEvent::CommitFailed, world.now);
-    assert_eq!(world.engine.poll_command(), Some(ChannelCommand::Rebuild));
+    world.engine.handle(CellEvent::CommitFailed, world.now);
+    assert_eq!(world.engine.poll_command(), Some(CellCommand::Rebuild));
     world.fail_over();
     assert_eq!(world.edges(), before);
 }
@@ -225,16 +225,16 @@ fn the_channels_time_continues_if_the_new_owners_clock_is_behind() {
     let time = world.state.time();
     assert!(time > Duration::from_secs(1));
     let clock = Duration::from_micros(1_500);
-    let mut engine = ChannelEngine::from_state(&world.state, 2, clock);
-    assert_eq!(engine.channel_time(clock), time);
-    engine.handle(ChannelEvent::AbsenceCounts, clock);
+    let mut engine = CellEngine::from_state(&world.state, 2, clock);
+    assert_eq!(engine.cell_time(clock), time);
+    engine.handle(CellEvent::AbsenceCounts, clock);
     let due = engine.poll_timeout().unwrap();
     assert!(due <= clock + Duration::from_secs(30), "{due:?} is the shell's time");
     let later = clock + Duration::from_secs(60);
-    engine.handle(ChannelEvent::Tick, later);
+    engine.handle(CellEvent::Tick, later);
     let entry = loop {
         match engine.poll_command() {
-            Some(ChannelCommand::Commit { entry }) => break entry,
+            Some(CellCommand::Commit { entry }) => break entry,
             Some(_) => {}
             None => panic!("the absent are not given up"),
         }
@@ -244,11 +244,9 @@ fn the_channels_time_continues_if_the_new_owners_clock_is_behind() {
 
 /// Makes records that no planner decides: a cycle, a parent in another tree, and a consumer with a
 /// child.
-fn impossible() -> ChannelState {
+fn impossible() -> CellState {
     let mut world = twelve();
-    world.event(ChannelEvent::TracksChanged {
-        tracks: vec![info(0, 1_500_000), info(1, 1_000_000)],
-    });
+    world.event(CellEvent::TracksChanged { tracks: vec![info(0, 1_500_000), info(1, 1_000_000)] });
     world.join_for(20, Consumer, 0, &["v1"]);
     let mut entry = Entry::new(1, world.now);
     for (child, parent) in [(2, 3), (3, 4), (4, 2), (5, 20), (6, 5)] {
@@ -276,7 +274,7 @@ fn impossible() -> ChannelState {
 #[test]
 fn records_that_form_no_tree_are_repaired_and_the_repair_is_logged() {
     let mut state = impossible();
-    let mut engine = ChannelEngine::from_state(&state, 2, Duration::ZERO);
+    let mut engine = CellEngine::from_state(&state, 2, Duration::ZERO);
     let holds = |findings: &[Finding]| {
         let structural = ["acyclic", "source", "depth", "height", "index"];
         let broken = findings.iter().find(|one| structural.contains(&one.invariant));
@@ -284,9 +282,9 @@ fn records_that_form_no_tree_are_repaired_and_the_repair_is_logged() {
     };
     holds(&engine.check());
     assert_eq!(engine.topology().len(), 13);
-    engine.handle(ChannelEvent::Tick, Duration::ZERO);
+    engine.handle(CellEvent::Tick, Duration::ZERO);
     while let Some(command) = engine.poll_command() {
-        if let ChannelCommand::Commit { entry } = command {
+        if let CellCommand::Commit { entry } = command {
             assert!(entry.edges.iter().any(|edge| edge.peer == peer(2)));
             let assigned = entry.assignments.iter().any(|telling| telling.peer == peer(2));
             assert!(assigned, "it gets an assignment");
@@ -294,9 +292,9 @@ fn records_that_form_no_tree_are_repaired_and_the_repair_is_logged() {
             assert!(state.apply(&entry, at).is_ok());
         }
     }
-    let again = ChannelEngine::from_state(&state, 3, Duration::ZERO);
+    let again = CellEngine::from_state(&state, 3, Duration::ZERO);
     holds(&again.check());
-    let sources = |engine: &ChannelEngine| {
+    let sources = |engine: &CellEngine| {
         let rows = engine.topology().into_iter();
         rows.map(|row| (row.peer, row.source)).collect::<Vec<_>>()
     };
@@ -324,12 +322,12 @@ fn entries_after_a_lost_entry_are_refused() {
     let refused = apply(11, &decided[2]);
     assert!(matches!(refused, Err(Refusal::Gap { .. })), "{refused:?}");
     // A rebuilt owner continues from the entries that are in the log.
-    let mut engine = ChannelEngine::from_state(&state, 1, world.now);
+    let mut engine = CellEngine::from_state(&state, 1, world.now);
     assert_eq!(engine.check(), []);
-    engine.handle(ChannelEvent::Left { peer: peer(1) }, world.now);
+    engine.handle(CellEvent::Left { peer: peer(1) }, world.now);
     let entry = std::iter::from_fn(|| engine.poll_command()).find_map(|command| match command {
-        ChannelCommand::Commit { entry } => Some(entry),
-        ChannelCommand::Assign { .. } | ChannelCommand::Raise(_) | ChannelCommand::Rebuild => None,
+        CellCommand::Commit { entry } => Some(entry),
+        CellCommand::Assign { .. } | CellCommand::Raise(_) | CellCommand::Rebuild => None,
     });
     let at = LogPosition { term: 1, index: 12 };
     assert_eq!(state.apply(&entry.unwrap(), at), Ok(()));
@@ -351,7 +349,7 @@ fn the_churn_model_survives_a_change_of_owner() {
         world.state.churn()
     };
     let learned = record(&mut world, 21);
-    assert_ne!(learned, crate::planner::churn_model::ChurnModel::default());
+    assert_ne!(learned, crate::state::ChurnModel::default());
     world.fail_over();
     assert_eq!(record(&mut world, 22), learned, "nobody has left since");
 }

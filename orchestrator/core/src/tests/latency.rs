@@ -24,7 +24,7 @@ fn world(draft: &PolicyDraft) -> World {
     let mut world = World::new(draft.clone());
     let whole = info(0, 1_600_000);
     let tracks = vec![in_parts(&whole), whole];
-    world.event(ChannelEvent::TracksChanged { tracks });
+    world.event(CellEvent::TracksChanged { tracks });
     world
 }
 
@@ -47,7 +47,7 @@ fn extent(world: &World) -> (u32, u32, u32) {
 
 fn set_policy(world: &mut World, draft: &PolicyDraft) {
     let policy = with_known_uploads(draft);
-    world.event(ChannelEvent::PolicyChanged { policy });
+    world.event(CellEvent::PolicyChanged { policy });
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn a_new_owner_keeps_the_target() {
     world.fail_over();
     set_policy(&mut world, &target());
     (1..=9).for_each(|id| world.attach(id));
-    world.event(ChannelEvent::AbsenceCounts);
+    world.event(CellEvent::AbsenceCounts);
     world.run(120);
     assert_eq!(world.edges(), edges);
 }

@@ -16,7 +16,7 @@ fn policy(draft: &PolicyDraft) -> Policy {
     with_known_uploads(draft)
 }
 
-fn plan_of(state: &state::ChannelState, absent: &BTreeSet<PeerId>, other: Policy) -> WhatIf {
+fn plan_of(state: &state::CellState, absent: &BTreeSet<PeerId>, other: Policy) -> WhatIf {
     what_if(state, absent, state.policy().clone(), other)
 }
 
@@ -56,7 +56,7 @@ fn the_predicted_effects_are_the_real_effects() {
         assert!(plan.moves > 0 && plan.peers_moved > 0, "{plan:?}");
         assert_ne!(plan.now, plan.then);
         let policy = policy(&draft);
-        world.event(ChannelEvent::PolicyChanged { policy });
+        world.event(CellEvent::PolicyChanged { policy });
         world.run(600);
         let then = (plan.then.roots, plan.then.max_depth);
         assert_eq!(then, roots_and_depth(&world), "{draft:?}");
@@ -85,7 +85,7 @@ fn absent_peers_get_no_children() {
 
 #[test]
 fn an_empty_channel_is_at_rest() {
-    let state = state::ChannelState::new(1, Policy::default());
+    let state = state::CellState::new(1, Policy::default());
     let plan = plan_of(&state, &BTreeSet::new(), policy(&draft(Some(2), None)));
     assert!(plan.settled);
     assert_eq!(plan.then, PlanFigures::default());

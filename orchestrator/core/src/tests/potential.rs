@@ -133,7 +133,7 @@ fn uplinks_that_are_still_being_learned_are_untested() {
     let mut world = audience(learned, plain, &viewers);
     for id in 1..=2 {
         let report = PeerReport::default();
-        world.event(ChannelEvent::Report { peer: peer(id), report });
+        world.event(CellEvent::Report { peer: peer(id), report });
     }
     let losses = vec![(Why::UntestedUplink, 2, 625), (Why::OnlyReceives, 6, 0)];
     assert_eq!(outcome(&world), (875, losses));
@@ -150,7 +150,7 @@ fn data_that_peers_read_from_the_cdn_beside_their_parents_is_missing_data() {
             bytes_from_peers: 1000 - bytes_from_cdn,
             ..PeerReport::default()
         };
-        world.event(ChannelEvent::Report { peer: id, report });
+        world.event(CellEvent::Report { peer: id, report });
     }
     // Of 4000 bytes, 2400 came from peers.
     assert_eq!(outcome(&world), (750, vec![(Why::MissingData, 0, 150)]));
@@ -161,7 +161,7 @@ fn viewers_of_one_rendition_may_have_the_upload_that_those_of_another_lack() {
     let rendition = |index, rate_bps| TrackInfo { rendition: true, ..info(index, rate_bps) };
     let mut world = World::new(policy());
     let tracks = vec![rendition(0, 1_500_000), rendition(1, 6_000_000)];
-    world.event(ChannelEvent::TracksChanged { tracks });
+    world.event(CellEvent::TracksChanged { tracks });
     for id in 1..=4 {
         // Too little to help the others: that takes room for three children.
         world.join_for(id, Contributor, 10 * CHILD, &["v0"]);
@@ -178,7 +178,7 @@ fn the_latency_target_can_keep_viewers_at_the_cdn() {
     let mut world = World::new(PolicyDraft { latency_target_ms: Some(150), ..policy() });
     let whole = info(0, 1_600_000);
     let tracks = vec![in_parts(&whole), whole];
-    world.event(ChannelEvent::TracksChanged { tracks });
+    world.event(CellEvent::TracksChanged { tracks });
     for id in 1..=9 {
         world.join_for(id, Contributor, 2_600_000, &[TrackName::IN_PARTS]);
         world.run(1);

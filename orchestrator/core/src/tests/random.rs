@@ -158,7 +158,7 @@ impl Run {
             tracks.extend(parts.collect::<Vec<_>>());
         }
         self.model.tracks = tracks.iter().map(|info| info.name.clone()).collect();
-        self.world.event(ChannelEvent::TracksChanged { tracks });
+        self.world.event(CellEvent::TracksChanged { tracks });
     }
 
     /// Returns a random peer of the audience.
@@ -281,14 +281,14 @@ impl Run {
             72..=74 => {
                 let rate_bps = u64::from(n % 40) * 100_000;
                 let track = TrackIndex(n % TRACKS);
-                world.event(ChannelEvent::TrackRate { track, rate_bps });
+                world.event(CellEvent::TrackRate { track, rate_bps });
             }
             75..=77 => {
                 let names = self.wanted(n);
                 let world = &mut self.world;
                 let tracks: Vec<_> = names.iter().map(|name| track(name)).collect();
                 world.actors.get_mut(&peer(one)).unwrap().tracks = tracks.clone();
-                world.event(ChannelEvent::WantTracks { peer: peer(one), tracks });
+                world.event(CellEvent::WantTracks { peer: peer(one), tracks });
                 if self.model.wants.contains_key(&peer(one)) {
                     self.set_wants(one, &names);
                 }
@@ -311,12 +311,12 @@ impl Run {
                     ..PolicyDraft::default()
                 };
                 let policy = with_known_uploads(&draft);
-                world.event(ChannelEvent::PolicyChanged { policy });
+                world.event(CellEvent::PolicyChanged { policy });
             }
             79 if n.is_multiple_of(20) => self.set_tracks(n / 20 % TRACKS + 1),
             81..=82 => {
                 let report = PeerReport { bytes_from_cdn: b % 1000, ..PeerReport::default() };
-                world.event(ChannelEvent::Report { peer: peer(one), report });
+                world.event(CellEvent::Report { peer: peer(one), report });
             }
             85..=86 if (n / 6).is_multiple_of(4) => self.fail_over(b, n),
             87..=90 if world.lags => world.commit(n as usize % 5),
@@ -326,7 +326,7 @@ impl Run {
                 let (peer, mut profile) = (peer(one), world.profile_now(one));
                 let region = u16::try_from(n / 3 % 3).unwrap();
                 (profile.locality.region, profile.locality.measured) = (region, region != 0);
-                world.event(ChannelEvent::ProfileChanged { peer, profile });
+                world.event(CellEvent::ProfileChanged { peer, profile });
             }
             // Decisions are checked against the peers' NATs when they are committed, so a NAT must
             // not change before that.
@@ -335,7 +335,7 @@ impl Run {
                 let nats = [NatClass::Open, NatClass::PortRestricted, NatClass::Symmetric];
                 world.nats.insert(peer(one), nats[n as usize / 3 % 3]);
                 let (peer, profile) = (peer(one), world.profile_now(one));
-                world.event(ChannelEvent::ProfileChanged { peer, profile });
+                world.event(CellEvent::ProfileChanged { peer, profile });
             }
             83..=84 => {
                 // The peer restarts with its old id and claims another upload.
@@ -348,7 +348,7 @@ impl Run {
                 // Some pauses are long enough for what lasts a minute to end.
                 let longest = if n.is_multiple_of(8) { 60_000 } else { 3000 };
                 world.now += core::time::Duration::from_millis(u64::from(n % longest));
-                world.event(ChannelEvent::Tick);
+                world.event(CellEvent::Tick);
             }
         }
         self.verify("a random event");
@@ -429,7 +429,7 @@ impl Run {
             }
         }
         if n.is_multiple_of(3) {
-            self.world.event(ChannelEvent::AbsenceCounts);
+            self.world.event(CellEvent::AbsenceCounts);
         }
     }
 

@@ -16,7 +16,7 @@ fn a_new_rate_is_applied_in_slices_and_each_leaves_legal_trees() {
         world.join_quietly(id, Contributor, 6 * MBIT);
     }
     world.verify("everybody has come");
-    let rate = |rate_bps| ChannelEvent::TrackRate { track: TrackIndex(0), rate_bps };
+    let rate = |rate_bps| CellEvent::TrackRate { track: TrackIndex(0), rate_bps };
     // Each commit and each report of a peer is an event that would process another slice, so they
     // are delayed.
     world.lags = true;
@@ -28,7 +28,7 @@ fn a_new_rate_is_applied_in_slices_and_each_leaves_legal_trees() {
     world.event(rate(3 * MBIT));
     let mut slices = 0;
     while more_at_once(&world) {
-        world.event(ChannelEvent::Tick);
+        world.event(CellEvent::Tick);
         slices += 1;
         assert_eq!(world.rebuilt().check(), [], "another owner's");
     }

@@ -36,7 +36,7 @@ fn world(privacy: Privacy) -> World {
 }
 
 fn measured(world: &mut World, region: u16) {
-    world.event(ChannelEvent::ProfileChanged { peer: peer(900), profile: at(region, true) });
+    world.event(CellEvent::ProfileChanged { peer: peer(900), profile: at(region, true) });
     world.run(5);
 }
 
@@ -68,7 +68,7 @@ fn a_changed_privacy_policy_applies_to_existing_neighbours() {
     let mut allow = |privacy| {
         let draft = PolicyDraft { privacy: Some(privacy), ..PolicyDraft::default() };
         let policy = with_known_uploads(&draft);
-        world.event(ChannelEvent::PolicyChanged { policy });
+        world.event(CellEvent::PolicyChanged { policy });
         world.run(30);
         parents(&world)
     };
@@ -89,7 +89,7 @@ fn a_peer_that_switches_to_battery_loses_its_children() {
     assert!(serves(&world));
     let profile = PeerProfile { on_battery: true, ..by_hundreds(100) };
     let peer = peer(100);
-    world.event(ChannelEvent::ProfileChanged { peer, profile });
+    world.event(CellEvent::ProfileChanged { peer, profile });
     assert!(!serves(&world));
 }
 

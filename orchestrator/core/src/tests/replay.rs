@@ -79,7 +79,7 @@ impl Show {
         self.world.fail_over();
         let ids: Vec<_> = self.world.actors.keys().copied().collect();
         ids.iter().for_each(|id| self.world.attach(id.0));
-        self.world.event(ChannelEvent::AbsenceCounts);
+        self.world.event(CellEvent::AbsenceCounts);
     }
 }
 
@@ -130,7 +130,7 @@ fn replica(entries: &[state::Entry]) -> ShardState {
 fn replay(shard: &mut ShardState, entries: &[state::Entry], first: u64) {
     for (index, entry) in (first..).zip(entries) {
         let (channel, entry) = (channel(), entry.clone());
-        let decide = ShardEntry::new(TERM, vec![ShardOp::Decide { channel, entry }]);
+        let decide = ShardEntry::new(TERM, vec![ShardOp::Decide { cell: channel.cell(0), entry }]);
         let outcomes = shard.apply(&decide, LogPosition { term: TERM, index });
         assert!(outcomes[0].is_ok(), "entry {index}: {outcomes:?}");
     }

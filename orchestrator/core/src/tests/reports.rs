@@ -128,7 +128,7 @@ fn a_report_from_before_the_last_decision_is_ignored() {
         state: SourceState::Flowing,
         generation: Some(held),
     };
-    world.event(ChannelEvent::Source(report));
+    world.event(CellEvent::Source(report));
     assert_eq!(world.row(3).source, planned);
 }
 

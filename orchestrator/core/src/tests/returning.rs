@@ -56,7 +56,7 @@ fn reported_edges_that_are_illegal_are_not_adopted() {
         (8, Contributor, under(5)),
         (9, Contributor, under(9)),
     ] {
-        world.event(ChannelEvent::SessionOpened(claim(id, role, source)));
+        world.event(CellEvent::SessionOpened(claim(id, role, source)));
     }
     world.run(30);
     let rows = world.engine.topology();

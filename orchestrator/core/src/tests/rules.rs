@@ -157,7 +157,7 @@ fn a_tree_is_never_deeper_than_the_policy_allows() {
     assert_eq!(world.engine.audience(world.now).max_depth, 3);
     assert_eq!(world.roots().len(), 3, "chains of three");
     let policy = Policy::validate(&PolicyDraft { max_depth: Some(2), ..PolicyDraft::default() });
-    world.event(ChannelEvent::PolicyChanged { policy: policy.unwrap() });
+    world.event(CellEvent::PolicyChanged { policy: policy.unwrap() });
     world.run(5);
     assert_eq!(world.roots().len(), 4, "chains of two");
 }
@@ -192,7 +192,7 @@ fn parents_lose_children_when_the_rate_rises() {
     let mut world = contributors(1..=7, 4 * MBIT);
     assert_eq!(world.roots().len(), 1);
     world.follows_assignments = false;
-    let rate = |rate_bps| ChannelEvent::TrackRate { track: TrackIndex(0), rate_bps };
+    let rate = |rate_bps| CellEvent::TrackRate { track: TrackIndex(0), rate_bps };
     world.event(rate(2_000_000));
     let moving = world.engine.topology();
     let moving = moving.iter().filter(|row| row.state == NodeState::Moving).count();
@@ -215,7 +215,7 @@ fn parents_lose_children_when_the_rate_rises() {
 fn one_upload_budget_carries_all_tracks() {
     let mut world = default_world();
     let tracks = vec![info(0, 1_500_000), info(1, 500_000)];
-    world.event(ChannelEvent::TracksChanged { tracks });
+    world.event(CellEvent::TracksChanged { tracks });
     world.join_for(1, Contributor, 4_200_000, &["v0", "v1"]);
     for id in 2..=6 {
         world.join_for(id, Consumer, 0, &["v0", "v1"]);
@@ -229,18 +229,18 @@ fn one_upload_budget_carries_all_tracks() {
 #[test]
 fn tracks_are_joined_and_left_as_they_are_wanted() {
     let mut world = contributors(1..=3, 40 * MBIT);
-    let want = |tracks: &[&str]| ChannelEvent::WantTracks {
+    let want = |tracks: &[&str]| CellEvent::WantTracks {
         peer: peer(2),
         tracks: tracks.iter().map(|name| track(name)).collect(),
     };
     world.event(want(&["v1"]));
     assert!(world.engine.topology().iter().all(|row| row.peer != peer(2)), "v1 is not there yet");
     let tracks = vec![info(0, 1_500_000), info(1, 3_000_000)];
-    world.event(ChannelEvent::TracksChanged { tracks });
+    world.event(CellEvent::TracksChanged { tracks });
     assert_eq!(world.row_in(2, "v1").source, CDN);
     world.event(want(&[]));
     assert_eq!(world.row_in(2, "v0").source, under(1), "the default");
-    world.event(ChannelEvent::TracksChanged { tracks: vec![info(1, 3_000_000)] });
+    world.event(CellEvent::TracksChanged { tracks: vec![info(1, 3_000_000)] });
     assert!(world.engine.topology().is_empty(), "nobody wants what is left");
     assert!(world.assignment(1).tracks.is_empty());
 }
@@ -256,7 +256,7 @@ fn a_peer_that_wants_parts_is_in_the_tree_of_parts_if_there_is_one() {
         ..whole.clone()
     };
     let tracks = vec![whole.clone(), parts];
-    world.event(ChannelEvent::TracksChanged { tracks });
+    world.event(CellEvent::TracksChanged { tracks });
     world.join(1, Contributor, 40 * MBIT);
     for id in 2..=3 {
         world.join_for(id, Contributor, 40 * MBIT, &[TrackName::IN_PARTS]);
@@ -275,7 +275,7 @@ fn a_peer_that_wants_parts_is_in_the_tree_of_parts_if_there_is_one() {
     assert_eq!(world.engine.topology().len(), 5);
     // From now on, the origin lists its segments without parts.
     let tracks = vec![whole];
-    world.event(ChannelEvent::TracksChanged { tracks });
+    world.event(CellEvent::TracksChanged { tracks });
     world.run(3);
     for id in 1..=3 {
         assert_eq!(world.row_in(id, "v0").source, under(4));

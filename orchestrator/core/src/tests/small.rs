@@ -34,7 +34,7 @@ fn second(world: &mut World, sent: &mut BTreeMap<PeerId, PeerReport>) {
         let report = sent.entry(peer).or_default();
         report.bytes_to_peers += children * 1_500_000 / 8;
         let report = *report;
-        world.event(ChannelEvent::Report { peer, report });
+        world.event(CellEvent::Report { peer, report });
     }
 }
 
@@ -132,7 +132,7 @@ fn planned_moves_follow_a_changed_privacy_policy() {
         }
         world.run(seconds);
         let policy = with_known_uploads(&draft(Privacy::SameRegion));
-        world.event(ChannelEvent::PolicyChanged { policy });
+        world.event(CellEvent::PolicyChanged { policy });
         world.run(60);
         for ((child, _), source) in world.edges() {
             if let Some(Source::Peer(parent)) = source {

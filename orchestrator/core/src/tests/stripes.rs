@@ -68,7 +68,7 @@ fn another_number_of_stripes_makes_other_trees() {
     let mut world = twelve(4);
     for stripes in [2, 8, 1] {
         let policy = with_known_uploads(&policy(stripes));
-        world.event(ChannelEvent::PolicyChanged { policy });
+        world.event(CellEvent::PolicyChanged { policy });
         world.run(30);
         for id in 1..=12 {
             assert_eq!(sources(&world, id).len(), stripes as usize);

@@ -20,7 +20,7 @@ fn budget(world: &World, id: u64) -> u64 {
 fn send(world: &mut World, id: u64, report: &mut PeerReport, bps: u64) {
     world.run(2);
     report.bytes_to_peers += bps * 2 / 8 * 1000 / 1200;
-    world.event(ChannelEvent::Report { peer: peer(id), report: *report });
+    world.event(CellEvent::Report { peer: peer(id), report: *report });
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn a_slightly_higher_rate_takes_no_child_from_the_peers_of_a_new_owner() {
             (1..=3).for_each(|id| world.attach(id));
         }
         let tracks = vec![info(0, 1_530_000)];
-        world.event(ChannelEvent::TracksChanged { tracks });
+        world.event(CellEvent::TracksChanged { tracks });
         assert_eq!(budget(&world, 1), 2 * 1_836_000, "{has_session}");
         assert_eq!(world.row(1).children.len(), 2, "{has_session}");
     }
@@ -156,7 +156,7 @@ fn learning_can_be_turned_on_and_off_while_peers_are_present() {
     let learn = |world: &mut World, learn_upload| {
         let draft = PolicyDraft { learn_upload: Some(learn_upload), ..PolicyDraft::default() };
         let policy = with_known_uploads(&draft);
-        world.event(ChannelEvent::PolicyChanged { policy });
+        world.event(CellEvent::PolicyChanged { policy });
     };
     learn(&mut world, true);
     assert_eq!(budget(&world, 1), 20 * MBIT, "believed until it is late");

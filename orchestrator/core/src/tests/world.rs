@@ -5,7 +5,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::planner::Work;
-use crate::state::{ChannelState, DecidedEdgeChange, Edge, Entry, LogPosition};
+use crate::state::{CellState, DecidedEdgeChange, Edge, Entry, LogPosition};
 use crate::*;
 
 /// Returns the profile of a peer. One in four has the default profile.
@@ -64,9 +64,9 @@ pub(super) struct Actor {
 
 #[derive(Debug)]
 pub(super) struct World {
-    pub(super) engine: ChannelEngine,
+    pub(super) engine: CellEngine,
     /// The replicated state that results from the entries.
-    pub(super) state: ChannelState,
+    pub(super) state: CellState,
     pub(super) term: u64,
     /// Whether commits wait for [`World::commit`].
     pub(super) lags: bool,
@@ -121,14 +121,14 @@ impl World {
         let policy =
             with_known_uploads(&PolicyDraft { stripes: draft.stripes.or(Some(1)), ..draft });
         let mut world = Self::empty(policy);
-        world.event(ChannelEvent::TracksChanged { tracks: vec![info(0, 1_500_000)] });
+        world.event(CellEvent::TracksChanged { tracks: vec![info(0, 1_500_000)] });
         world
     }
 
     pub(super) fn empty(policy: Policy) -> Self {
-        let state = ChannelState::new(1, policy);
+        let state = CellState::new(1, policy);
         Self {
-            engine: ChannelEngine::from_state(&state, 1, Duration::ZERO),
+            engine: CellEngine::from_state(&state, 1, Duration::ZERO),
             state,
             term: 1,
             lags: false,
@@ -170,8 +170,8 @@ impl World {
     }
 
     /// Returns the engine that a new owner would have now.
-    pub(super) fn rebuilt(&self) -> ChannelEngine {
-        ChannelEngine::from_state(&self.state, self.term, self.now)
+    pub(super) fn rebuilt(&self) -> CellEngine {
+        CellEngine::from_state(&self.state, self.term, self.now)
     }
 
     /// Checks that a new owner would have the same state, and that two new owners would be equal.
@@ -198,18 +198,18 @@ impl World {
         let rows = rebuilt.topology();
         assert_eq!(rows.len(), live.len(), "after {what}");
         for (row, mut live) in rows.into_iter().zip(live) {
-            (live.session, live.health) = (false, None);
+            (live.session, live.health, live.reason) = (false, None, Reason::Inherited);
             if matches!(live.state, NodeState::Repairing | NodeState::Bypass) {
                 live.state = row.state;
             }
             assert_eq!(row, live, "after {what}");
-            let assigned = |engine: &ChannelEngine| engine.last_assignment(row.peer);
+            let assigned = |engine: &CellEngine| engine.last_assignment(row.peer);
             assert_eq!(assigned(&rebuilt), assigned(&self.engine), "after {what}");
-            let profile = |engine: &ChannelEngine| engine.profile(row.peer);
+            let profile = |engine: &CellEngine| engine.profile(row.peer);
             assert_eq!(profile(&rebuilt), profile(&self.engine), "after {what}");
         }
         assert_eq!(rebuilt.suspects(), self.engine.suspects(), "after {what}");
-        let lasting = |engine: &ChannelEngine| {
+        let lasting = |engine: &CellEngine| {
             let mut pairs = engine.pairs().clone();
             pairs.expire(self.now);
             pairs.iter().collect::<Vec<_>>()
@@ -262,15 +262,17 @@ impl World {
         assert_eq!(outcome, Ok(()), "{entry:#?}");
     }
 
-    pub(super) fn event(&mut self, event: ChannelEvent) {
+    pub(super) fn event(&mut self, event: CellEvent) {
         let what = format!("{event:?}");
         self.handle(event);
         self.verify(&what);
         self.drain();
     }
 
-    fn handle(&mut self, event: ChannelEvent) {
+    fn handle(&mut self, event: CellEvent) {
         self.engine.handle(event, self.now);
+        let changed = self.engine.changed_sources();
+        assert!(changed.iter().all(|it| it.reason != Reason::Inherited), "no reason: {changed:?}");
         let work = self.engine.last_work();
         self.most.examined = self.most.examined.max(work.examined);
         self.most.edges = self.most.edges.max(work.edges);
@@ -288,19 +290,19 @@ impl World {
     pub(super) fn drain(&mut self) {
         while let Some(command) = self.engine.poll_command() {
             match command {
-                ChannelCommand::Commit { entry } => {
+                CellCommand::Commit { entry } => {
                     self.entries.push(entry.clone());
                     self.uncommitted.push_back(entry);
                     if !self.lags {
                         self.commit_oldest(1);
                     }
                 }
-                ChannelCommand::Assign { peer, assignment } => {
+                CellCommand::Assign { peer, assignment } => {
                     self.sent.push((peer, assignment.clone()));
                     self.follow(peer, assignment);
                 }
-                ChannelCommand::Raise(alarm) => self.alarms.push(alarm),
-                ChannelCommand::Rebuild => panic!("no commit fails here"),
+                CellCommand::Raise(alarm) => self.alarms.push(alarm),
+                CellCommand::Rebuild => panic!("no commit fails here"),
             }
         }
     }
@@ -318,7 +320,7 @@ impl World {
             self.replicate(&entry);
         }
         let index = self.index;
-        self.handle(ChannelEvent::Committed { index, entries });
+        self.handle(CellEvent::Committed { index, entries });
         self.verify("committed");
     }
 
@@ -332,7 +334,7 @@ impl World {
         }
         let generation = assignment.generation;
         actor.assignment = Some(assignment);
-        self.handle(ChannelEvent::Acknowledged { peer, generation });
+        self.handle(CellEvent::Acknowledged { peer, generation });
         if self.follows_assignments {
             self.flow(peer);
         }
@@ -375,7 +377,7 @@ impl World {
         let actor = &self.actors[&peer];
         let generation = actor.assignment.as_ref().map(|assignment| assignment.generation);
         let (track, stripe) = stripe;
-        self.event(ChannelEvent::Source(SourceReport {
+        self.event(CellEvent::Source(SourceReport {
             peer,
             track,
             stripe,
@@ -387,7 +389,7 @@ impl World {
 
     pub(super) fn report_link(&mut self, of: u64, neighbour: u64, state: LinkState) {
         let (peer, neighbour) = (peer(of), peer(neighbour));
-        self.event(ChannelEvent::Link(LinkReport { peer, neighbour, state }));
+        self.event(CellEvent::Link(LinkReport { peer, neighbour, state }));
     }
 
     pub(super) fn join(&mut self, id: u64, role: PeerRole, upload_bps: u64) {
@@ -464,18 +466,18 @@ impl World {
         };
         let actor = self.actors.get_mut(&peer(id)).unwrap();
         actor.session = true;
-        self.event(ChannelEvent::SessionOpened(opened));
+        self.event(CellEvent::SessionOpened(opened));
     }
 
     pub(super) fn detach(&mut self, id: u64) {
         let actor = self.actors.get_mut(&peer(id)).unwrap();
         actor.session = false;
-        self.event(ChannelEvent::SessionLost { peer: peer(id) });
+        self.event(CellEvent::SessionLost { peer: peer(id) });
     }
 
     pub(super) fn leave(&mut self, id: u64) {
         self.actors.remove(&peer(id));
-        self.event(ChannelEvent::Left { peer: peer(id) });
+        self.event(CellEvent::Left { peer: peer(id) });
     }
 
     /// Kills the peer's process. It sends no further messages.
@@ -491,7 +493,7 @@ impl World {
             let next = self.engine.poll_timeout().unwrap_or(end).max(self.now);
             // A tick may cause another one at once, but not for ever.
             self.now = next.min(end).max(self.now + Duration::from_millis(1)).min(end);
-            self.event(ChannelEvent::Tick);
+            self.event(CellEvent::Tick);
             if self.now >= end {
                 return;
             }

@@ -22,6 +22,7 @@
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "it reports to a terminal")]
 
 mod audience;
+mod cells;
 mod etcd;
 #[path = "../support/in_turn.rs"]
 mod in_turn;
@@ -60,6 +61,9 @@ struct Options {
     /// Do not measure etcd
     #[arg(long)]
     without_etcd: bool,
+    /// Instead, measure how the joins of one channel spread over nodes and gateways
+    #[arg(long)]
+    cells: bool,
     #[command(flatten)]
     comparison: Comparison,
 }
@@ -72,6 +76,9 @@ fn main() -> anyhow::Result<()> {
 }
 
 async fn run(options: &Options) -> anyhow::Result<()> {
+    if options.cells {
+        return cells::compare(Path::new(env!("CARGO_BIN_EXE_espalier-orchestrator"))).await;
+    }
     let rounds = Rounds {
         length: Duration::from_secs(options.seconds),
         in_flight: options.in_flight.clone(),

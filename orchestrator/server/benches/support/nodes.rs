@@ -1,4 +1,4 @@
-//! A cluster of three processes, and how peers join its channel.
+//! A cluster of processes, and how peers join its channel.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::{SocketAddr, TcpListener};
@@ -30,16 +30,37 @@ pub(crate) struct Cluster {
 }
 
 /// The process of a node. It is killed when this is dropped.
-pub(crate) struct Node(Child);
+pub(crate) struct Node(pub(crate) Child);
+
+/// The processes of a cluster. The gateways come after the voters.
+pub(crate) struct Layout {
+    pub(crate) voters: usize,
+    pub(crate) gateways: usize,
+    /// Whether peers connect with TLS.
+    pub(crate) tls: bool,
+    /// More lines for the section `[limits]`.
+    pub(crate) limits: &'static str,
+}
 
 impl Cluster {
-    /// Starts the nodes. With `tls`, peers connect with TLS.
+    /// Starts three nodes. With `tls`, peers connect with TLS.
     pub(crate) async fn start(program: &Path, dir: &Path, tls: bool) -> anyhow::Result<Self> {
+        Self::start_as(program, dir, &Layout { voters: 3, gateways: 0, tls, limits: "" }).await
+    }
+
+    pub(crate) async fn start_as(
+        program: &Path,
+        dir: &Path,
+        layout: &Layout,
+    ) -> anyhow::Result<Self> {
+        let Layout { voters, gateways, tls, limits } = *layout;
         let (key, token) = ClusterKey::generate();
         std::fs::write(dir.join("cluster.key"), key.to_text())?;
-        let between = addresses(3)?;
-        let (public, admin) = (addresses(3)?, addresses(3)?);
-        let list: Vec<_> = between.iter().map(|it| format!("\"{it}\"")).collect();
+        let count = voters + gateways;
+        let ports = addresses(3 * count)?;
+        let (between, public, admin) =
+            (&ports[..count], &ports[count..2 * count], &ports[2 * count..]);
+        let list: Vec<_> = between[..voters].iter().map(|it| format!("\"{it}\"")).collect();
         std::fs::write(dir.join("server.pem"), CERTIFICATE)?;
         std::fs::write(dir.join("server.key"), KEY)?;
         let section =
@@ -53,10 +74,11 @@ impl Cluster {
         };
         for (number, own) in between.iter().enumerate() {
             let (public, admin) = (public[number], admin[number]);
+            let role = if number < voters { "" } else { "role = \"gateway\"\n" };
             let text = format!(
-                "data_dir = \"node-{number}\"\nlisten = \"{public}\"\nadmin_listen = \"{admin}\"\n\
+                "{role}data_dir = \"node-{number}\"\nlisten = \"{public}\"\nadmin_listen = \"{admin}\"\n\
                  [limits]\ncalls_per_second_per_address = 100000\nmax_concurrent_calls = 60000\n\
-                 messages_per_second_per_session = 10000\n{section}\
+                 messages_per_second_per_session = 10000\n{limits}\n{section}\
                  [cluster]\nkey_file = \"cluster.key\"\nlisten = \"{own}\"\nadvertise = \"{own}\"\n\
                  public_uri = \"http://{public}\"\nbetween_nodes = \"plain\"\nbootstrap = [{}]\n",
                 list.join(", ")

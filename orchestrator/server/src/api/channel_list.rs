@@ -5,6 +5,7 @@ use core::time::Duration;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use espalier_orchestrator_core::Summary;
 use espalier_proto::v1;
 use espalier_proto::v1::channel_service_client::ChannelServiceClient;
 use futures::future::{join, join_all};
@@ -16,7 +17,6 @@ use super::forward::forwarded_for;
 use super::{MAX_ANSWER, paging};
 use crate::access::{Caller, matches};
 use crate::channels::directory::{Channel, Directory, User};
-use crate::owner::channel::ChannelView;
 
 /// How long a list waits for the state of the channels that other nodes own.
 const OTHER_NODES_TIMEOUT: Duration = Duration::from_secs(2);
@@ -79,7 +79,7 @@ fn is_wanted(request: &v1::ListChannelsRequest, channel: &Channel) -> bool {
 /// Describes a channel, without an audience unless this node owns it.
 async fn describe_here(channel: &Arc<Channel>, reader: Option<User>) -> v1::Channel {
     let Ok(actor) = channel.actor() else {
-        return v1::Channel { audience: None, ..describe(channel, &ChannelView::default()) };
+        return v1::Channel { audience: None, ..describe(channel, &Summary::default()) };
     };
     let _reading = match reader {
         Some(user) => Some(channel.look_at_origin(user, ORIGIN_TIMEOUT).await),

@@ -33,7 +33,7 @@ use crate::api::topology_view;
 use crate::channels::directory::{Directory, Refused, User};
 use crate::channels::registry::{ChannelRecord, expiring_id};
 use crate::events::Condition;
-use crate::owner::channel::HandleError;
+use crate::owner::cell::HandleError;
 use espalier_orchestrator_core::PeerId;
 use espalier_proto::convert::Faults;
 
@@ -78,7 +78,7 @@ impl ChannelService for ChannelApi {
         &self,
         request: Request<v1::CreateChannelRequest>,
     ) -> Result<Response<v1::Channel>, Status> {
-        retry_without_owner(request, |request| async move {
+        Box::pin(retry_without_owner(request, |request| async move {
             let wanted = check_create(request.get_ref().clone())?;
             let caller = Caller::of(&request)?.clone();
             if let Some((owner, request)) = elsewhere(&self.directory, &wanted.id, &request).await?
@@ -91,7 +91,7 @@ impl ChannelService for ChannelApi {
             let created = Condition::Created.to(1, (&channel.id, incarnation));
             self.directory.registry().record_change(Some(event), created).await?;
             Ok(Response::new(describe_now(&channel).await?))
-        })
+        }))
         .await
     }
 
@@ -253,7 +253,9 @@ impl ChannelService for ChannelApi {
             return Ok(Response::new(Box::pin(answers(states.into_inner()))));
         }
         let channel = self.directory.find_current(&id).await?;
-        let states = watch::states(channel, describe_with_census)?;
+        let states = watch::states(channel, |channel, summary| {
+            Box::pin(std::future::ready(Ok(describe_with_census(channel, summary))))
+        })?;
         Ok(Response::new(Box::pin(states)))
     }
 
@@ -329,8 +331,7 @@ impl ChannelService for ChannelApi {
             return answer(Client::new(owner).remove_viewer(request).await);
         }
         let channel = self.directory.find_current(&id).await?;
-        let known = channel.records().is_some_and(|it| it.peer(peer).is_some());
-        if !known {
+        if channel.cells_with(peer).is_empty() {
             return Err(ChannelError::NoViewer(peer.to_string()).into());
         }
         self.directory.refuse(&id, Refused::Peer(peer)).await?;

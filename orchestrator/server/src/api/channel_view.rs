@@ -1,30 +1,34 @@
 //! Creates the `Channel` messages of the API.
 
-use espalier_orchestrator_core::Census;
+use std::sync::Arc;
+
+use espalier_orchestrator_core::state::{CellArea, CellPhase, CellRecord};
+use espalier_orchestrator_core::{Summary, region_name};
 use espalier_proto::v1;
 use espalier_signer::OriginState;
 use tonic::Status;
 
+use crate::api::status::shard_name;
 use crate::api::{policies, statistics, topology_view};
 use crate::channels::directory::Channel;
 use crate::channels::registry::{HeaderRecord, public_etag};
-use crate::owner::channel::ChannelView;
 
 pub(super) async fn describe_now(channel: &Channel) -> Result<v1::Channel, Status> {
-    let view = channel.actor()?.view().await?;
+    let view = channel.actor()?.summary().await?;
     Ok(describe_with_census(channel, &view))
 }
 
-/// Also describes the composition of the audience (`census`). This examines every peer, which is
-/// too expensive for each channel of a list.
-pub(super) fn describe_with_census(channel: &Channel, view: &ChannelView) -> v1::Channel {
+/// Also describes the composition of the audience (`census`) and its cells, which is too much for
+/// each channel of a list.
+pub(super) fn describe_with_census(channel: &Channel, view: &Summary) -> v1::Channel {
     v1::Channel {
-        census: Some(statistics::census_out(&Census::of(&view.nodes))),
+        census: Some(statistics::census_out(&view.census)),
+        cells: cells_out(channel),
         ..describe(channel, view)
     }
 }
 
-pub(super) fn describe(channel: &Channel, view: &ChannelView) -> v1::Channel {
+pub(super) fn describe(channel: &Channel, view: &Summary) -> v1::Channel {
     let record = channel.record.borrow();
     let signer = channel.signer.status();
     let state = match signer.origin.state {
@@ -38,7 +42,7 @@ pub(super) fn describe(channel: &Channel, view: &ChannelView) -> v1::Channel {
         OriginState::Ended => v1::OriginState::Ended,
     };
     let suspects = view.suspects.iter().map(topology_view::suspect_out);
-    let exceeded = view.exceeded_budgets.iter().map(topology_view::exceeded_budget_out);
+    let exceeded = view.exceeded_budgets();
     v1::Channel {
         name: format!("channels/{}", record.id),
         origin_uri: record.origin_uri.clone(),
@@ -54,7 +58,8 @@ pub(super) fn describe(channel: &Channel, view: &ChannelView) -> v1::Channel {
         suspects: suspects.collect(),
         degraded: view.degraded,
         census: None,
-        exceeded_budgets: exceeded.collect(),
+        cells: Vec::new(),
+        exceeded_budgets: exceeded.iter().map(topology_view::exceeded_budget_out).collect(),
         origin_headers: record.origin_headers.iter().map(header_out).collect(),
         labels: record.labels.clone(),
         experiment: record.experiment.as_ref().map(Into::into),
@@ -62,6 +67,34 @@ pub(super) fn describe(channel: &Channel, view: &ChannelView) -> v1::Channel {
         stripes: view.stripes.into(),
         possible_offload: view.possible_offload.as_ref().map(statistics::possible_offload_out),
     }
+}
+
+fn cells_out(channel: &Channel) -> Vec<v1::Cell> {
+    let table = Arc::clone(&channel.cells.table.borrow());
+    let cell = |&CellRecord { number, area, phase }: &CellRecord| {
+        let (region, asn, site) = match area {
+            CellArea::Everywhere => (0, 0, 0),
+            CellArea::Region(region) => (region, 0, 0),
+            CellArea::Provider(region, asn) => (region, asn, 0),
+            CellArea::Site(region, site) => (region, 0, site),
+        };
+        let state = match phase {
+            CellPhase::Starting => "starting",
+            CellPhase::Open => "open",
+            CellPhase::Full => "full",
+            CellPhase::Closing => "closing",
+        };
+        Some(v1::Cell {
+            number,
+            region: region_name(region),
+            asn,
+            site,
+            state: state.to_owned(),
+            peers: u32::try_from(channel.viewers_in(number)).unwrap_or(u32::MAX),
+            shard: shard_name(channel.cells.get(number)?.shard().0),
+        })
+    };
+    table.cells.iter().filter(|_| table.is_divided()).filter_map(cell).collect()
 }
 
 /// Omits the value, because it is secret.

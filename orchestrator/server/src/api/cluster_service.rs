@@ -25,7 +25,7 @@ use crate::access::Caller;
 use crate::api::status::{ClusterError, invalid};
 use crate::channels::directory::Directory;
 use crate::channels::registry::Part;
-use crate::owner::channel::HandleError;
+use crate::owner::cell::HandleError;
 use espalier_proto::convert::Faults;
 
 /// Implements the service.

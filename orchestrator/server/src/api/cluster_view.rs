@@ -3,8 +3,8 @@
 use core::time::Duration;
 use std::time::SystemTime;
 
-use espalier_cluster::ClusterHandle;
 use espalier_cluster::groups::{GroupStatus, RaftNodeId};
+use espalier_cluster::{ClusterHandle, is_gateway};
 use espalier_orchestrator_core::NodeId;
 use espalier_orchestrator_core::state::{ChannelPhase, MetaState, NodePhase, NodeRecord};
 use espalier_proto::v1::{self, ClusterNodeState};
@@ -73,6 +73,7 @@ impl ClusterView {
             problem: if reachable { status.problem } else { String::new() },
             clock_error_seconds: self.cluster.clock_error(node),
             connection_problem,
+            gateway: is_gateway(record),
         }
     }
 

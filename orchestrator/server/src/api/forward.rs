@@ -8,7 +8,7 @@ use core::time::Duration;
 use std::error::Error as _;
 use std::sync::Arc;
 
-use espalier_orchestrator_core::ChannelId;
+use espalier_orchestrator_core::{ChannelId, ShardId};
 use futures::{Stream, StreamExt as _};
 use tokio::time::Instant;
 use tonic::metadata::MetadataValue;
@@ -20,7 +20,7 @@ use super::access_service::reaching;
 use crate::access::Caller;
 use crate::api::status::NO_OWNER;
 use crate::channels::directory::Directory;
-use crate::owner::channel::HandleError;
+use crate::owner::cell::HandleError;
 
 /// The header that marks a forwarded call.
 const FORWARDED: &str = "espalier-forwarded";
@@ -45,11 +45,21 @@ pub(super) async fn elsewhere<T: Clone + Sync>(
     channel: &ChannelId,
     request: &Request<T>,
 ) -> Result<Option<(Channel, Request<T>)>, Status> {
+    elsewhere_in(directory, channel, directory.ownership().shard_of(channel), request).await
+}
+
+/// The same for a call about a cell of the channel that is in this shard.
+pub(super) async fn elsewhere_in<T: Clone + Sync>(
+    directory: &Directory,
+    channel: &ChannelId,
+    shard: ShardId,
+    request: &Request<T>,
+) -> Result<Option<(Channel, Request<T>)>, Status> {
     let caller = reaching(request, channel)?;
     let ownership = directory.ownership();
     let this = ownership.this();
     let anywhere = !is_forwarded(request);
-    let mut owner = ownership.owner(ownership.shard_of(channel));
+    let mut owner = ownership.owner(shard);
     let known = owner.wait_for(|owner| owner.is_some_and(|it| anywhere || it == this));
     let owner = match tokio::time::timeout(OWNER_TIMEOUT, known).await {
         Ok(Ok(owner)) => owner.ok_or(HandleError::NoOwner)?,

@@ -53,4 +53,4 @@ pub(crate) const MAX_BACKUP_PART: usize = 16 << 20;
 pub(crate) const MAX_PEER_MESSAGE: usize = 512 * 1024;
 /// The largest answer that is accepted from another node, in bytes. The largest answers are
 /// topologies of channels with many peers.
-const MAX_ANSWER: usize = 256 * 1024 * 1024;
+pub(crate) const MAX_ANSWER: usize = 256 * 1024 * 1024;

@@ -1,6 +1,6 @@
-//! Resource names: `channels/{channel}`.
+//! Resource names: `channels/{channel}` and `channels/{channel}/cells/{number}`.
 
-use espalier_orchestrator_core::ChannelId;
+use espalier_orchestrator_core::{CellId, ChannelId};
 
 use crate::api::status::ChannelError;
 use espalier_proto::convert::Faults;
@@ -15,6 +15,26 @@ pub(super) fn channel_id(field: &str, name: &str) -> Result<ChannelId, ChannelEr
         let problem = format!("is not a channel name such as channels/news: `{}`", short(name));
         ChannelError::Invalid(Faults::one(field, problem))
     })
+}
+
+/// Parses the resource name of a channel, or of one of its cells.
+///
+/// # Errors
+/// A violation of `field` if the name is invalid.
+pub(super) fn channel_or_cell(
+    field: &str,
+    name: &str,
+) -> Result<(ChannelId, Option<u32>), ChannelError> {
+    let cell = name
+        .split_once("/cells/")
+        .and_then(|(channel, number)| Some((channel, number.parse().ok()?)));
+    let channel = channel_id(field, cell.map_or(name, |(channel, _)| channel))?;
+    Ok((channel, cell.map(|(_, number)| number)))
+}
+
+/// Returns the resource name of a cell.
+pub(super) fn cell_name(cell: &CellId) -> String {
+    format!("channels/{}/cells/{}", cell.channel, cell.number)
 }
 
 /// Shortens a text for use in an error message.

@@ -9,7 +9,7 @@ use espalier_proto::convert::{client_out, device_out, nat_out, role_out};
 use espalier_proto::v1;
 
 use crate::api::topology_view::timestamp;
-use crate::owner::channel::AudienceHistory;
+use crate::owner::cell::AudienceHistory;
 
 pub(crate) fn audience_out(audience: Audience) -> v1::Audience {
     v1::Audience {

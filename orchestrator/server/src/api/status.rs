@@ -21,7 +21,7 @@ pub(crate) use self::cluster::{ClusterError, shard_name};
 pub(crate) use self::reports::ReportError;
 use crate::access::Scope;
 use crate::channels::registry::RegistryError;
-use crate::owner::channel::HandleError;
+use crate::owner::cell::HandleError;
 
 /// The domain of every `ErrorInfo` from Espalier.
 pub const ERROR_DOMAIN: &str = "espalier.v1";
@@ -43,6 +43,19 @@ pub(crate) enum ChannelError {
     /// The channel has no such viewer.
     #[error("the channel has no viewer {0}")]
     NoViewer(String),
+    /// The channel has no such cell.
+    #[error("the channel has no cell {0}")]
+    NoCell(u32),
+    /// The trees of the whole channel are too large for one answer.
+    #[error(
+        "the channel has {viewers} viewers, and an answer at most {limit}: ask for one of its cells"
+    )]
+    TooLarge {
+        /// The channel's viewers.
+        viewers: usize,
+        /// The most viewers of an answer.
+        limit: usize,
+    },
     /// The channel's list of refused viewers and tokens is full.
     #[error("the channel already refuses {limit} viewers and tokens, which is the limit")]
     TooManyRefused {
@@ -209,6 +222,15 @@ impl From<ChannelError> for Status {
             ChannelError::NoViewer(peer) => {
                 let details = info("VIEWER_NOT_FOUND", [("peer", peer)]);
                 failed(Code::NotFound, message, details)
+            }
+            ChannelError::NoCell(cell) => failed(
+                Code::NotFound,
+                message,
+                info("CELL_NOT_FOUND", [("cell", cell.to_string())]),
+            ),
+            ChannelError::TooLarge { limit, .. } => {
+                let details = info("TOPOLOGY_TOO_LARGE", [("limit", limit.to_string())]);
+                failed(Code::FailedPrecondition, message, details)
             }
             ChannelError::TooManyRefused { limit } => quota("refused", message, limit),
             ChannelError::Exists(id) => {

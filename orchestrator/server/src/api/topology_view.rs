@@ -10,23 +10,18 @@ use espalier_proto::convert::{
 };
 use espalier_proto::v1;
 
-use crate::owner::channel::ChannelView;
+use crate::owner::cell::Trees;
 
-pub(crate) fn topology_out(view: &ChannelView) -> v1::Topology {
-    topology_of(view, |_everybody| true)
-}
-
-/// Returns the topology of the peers that `wanted` selects.
-pub(crate) fn topology_of(view: &ChannelView, wanted: impl Fn(PeerId) -> bool) -> v1::Topology {
-    let nodes = view.nodes.iter().filter(|node| wanted(node.peer));
+pub(crate) fn topology_out(trees: &Trees, cell: u32) -> v1::Topology {
     v1::Topology {
-        generation: Some(generation_out(view.generation)),
-        nodes: nodes.map(node_out).collect(),
+        generation: Some(generation_out(trees.generation)),
+        nodes: trees.nodes.iter().map(|node| node_out(node, cell)).collect(),
         ..v1::Topology::default()
     }
 }
 
-fn node_out(node: &NodeView) -> v1::Node {
+fn node_out(node: &NodeView, cell: u32) -> v1::Node {
+    let (reason, detail) = node.reason.describe();
     let state = match node.state {
         NodeState::Joining => v1::NodeState::Joining,
         NodeState::Active => v1::NodeState::Active,
@@ -56,6 +51,9 @@ fn node_out(node: &NodeView) -> v1::Node {
             download_bps: health.download_bps,
             client: client_out(health.client).into(),
         }),
+        cell,
+        reason: reason.to_owned(),
+        reason_detail: detail.to_owned(),
         session: node.session,
         profile: Some(profile_out(&node.profile)),
         locality: Some(locality_out(&node.profile.locality)),
@@ -71,12 +69,12 @@ pub(crate) fn exceeded_budget_out(exceeded: &core_::ExceededBudget) -> v1::Excee
     }
 }
 
-pub(crate) fn suspect_out(suspect: &crate::owner::channel::SuspectView) -> v1::Suspect {
+pub(crate) fn suspect_out(suspect: &core_::Suspect) -> v1::Suspect {
     v1::Suspect {
         peer: suspect.peer.to_string(),
         accusers: suspect.accusers,
         reports: suspect.reports,
-        last_report_time: Some(timestamp(suspect.last_report)),
+        last_report_time: Some(timestamp(SystemTime::UNIX_EPOCH + suspect.last_report)),
     }
 }
 

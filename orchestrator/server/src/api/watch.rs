@@ -4,7 +4,9 @@
 use core::time::Duration;
 use std::sync::Arc;
 
+use espalier_orchestrator_core::Summary;
 use futures::Stream;
+use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -13,7 +15,7 @@ use tonic::Status;
 use crate::api::status::ChannelError;
 use crate::channels::directory::{Channel, DemandGuard, User};
 use crate::channels::registry::{ChannelRecord, RegistryError};
-use crate::owner::channel::{ChannelHandle, ChannelView, HandleError};
+use crate::owner::cell::{CellHandle, HandleError};
 use espalier_signer::{KEEPALIVE, SignerStatus};
 
 /// How long to wait after a channel's actor has ended to find out whether the channel has been
@@ -35,7 +37,7 @@ pub(super) fn states<T, F>(
 ) -> Result<impl Stream<Item = Result<T, Status>>, HandleError>
 where
     T: Clone + PartialEq + Send,
-    F: Fn(&Channel, &ChannelView) -> T + Send,
+    F: Fn(&Channel, &Summary) -> BoxFuture<'static, Result<T, Status>> + Send,
 {
     let actor = channel.actor()?;
     let start = ChannelWatch {
@@ -88,8 +90,8 @@ pub(super) fn polled<T: Clone + PartialEq>(
 /// Everything that determines the state of a channel, watched for changes.
 struct ChannelWatch<T, F> {
     channel: Arc<Channel>,
-    actor: ChannelHandle,
-    view: watch::Receiver<ChannelView>,
+    actor: CellHandle,
+    view: watch::Receiver<Summary>,
     signer: watch::Receiver<SignerStatus>,
     record: watch::Receiver<ChannelRecord>,
     _wanted: DemandGuard,
@@ -101,13 +103,14 @@ struct ChannelWatch<T, F> {
 impl<T, F> ChannelWatch<T, F>
 where
     T: Clone + PartialEq + Send,
-    F: Fn(&Channel, &ChannelView) -> T + Send,
+    F: Fn(&Channel, &Summary) -> BoxFuture<'static, Result<T, Status>> + Send,
 {
     /// Waits for a state that differs from the last one.
     async fn next(&mut self) -> Result<T, Status> {
         loop {
             let view = self.next_view().await?;
             let state = (self.render)(&self.channel, &view);
+            let state = state.await?;
             if self.last.as_ref().is_none_or(|(_, last)| *last != state) {
                 self.last = Some((Instant::now(), state.clone()));
                 return Ok(state);
@@ -117,9 +120,9 @@ where
 
     /// Returns the first view directly from the actor, because it may be newer than the last
     /// published one.
-    async fn next_view(&mut self) -> Result<ChannelView, Status> {
+    async fn next_view(&mut self) -> Result<Summary, Status> {
         let Some((at, _)) = self.last else {
-            return Ok(self.actor.view().await?);
+            return Ok(self.actor.summary().await?);
         };
         self.changed().await?;
         tokio::time::sleep_until(at + INTERVAL).await;

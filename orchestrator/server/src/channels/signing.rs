@@ -2,18 +2,18 @@
 //! decides when it runs and where the statements come from.
 //!
 //! This module stores the signer's state and reports the channel's tracks and their bit rates to
-//! the channel's engine. It signs nothing and reads no origin itself; the `espalier-signer` crate
+//! the engines of its cells. It signs nothing and reads no origin itself; the `espalier-signer` crate
 //! does.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use espalier_media::{KeyError, MasterHeader, PublicKey, StatementKey, Track, TrackKind};
+use espalier_media::{KeyError, PublicKey, StatementKey};
+use espalier_orchestrator_core::channel::{MeasuredTrack, track_changes, tracks_to_plan};
 use espalier_orchestrator_core::owner::OwnerEvent;
-use espalier_orchestrator_core::{ChannelEvent, ChannelId, ShardId, TrackIndex, TrackInfo};
+use espalier_orchestrator_core::{ChannelId, ShardId, TrackIndex, TrackInfo};
 use espalier_signer::{
     Origin, OriginClient, RemoteError, RemoteSigner, SharedConfig, SharedSigner, SignerHandle,
-    SignerState, SignerStatus, Sources, StartError,
+    SignerState, Sources, StartError,
 };
 use tokio::sync::watch;
 use tonic::transport::Channel as Transport;
@@ -22,7 +22,7 @@ use crate::api::status::ChannelError;
 use crate::channels::registry::{
     ChannelRecord, PublicKeyRecord, Registry, RegistryError, SigningRecord,
 };
-use crate::owner::channel::ChannelHandle;
+use crate::owner::cell::CellHandle;
 
 /// Why a channel's signer did not start.
 #[derive(Debug, thiserror::Error)]
@@ -113,14 +113,20 @@ pub(crate) async fn pin(
 
 /// Reports the tracks and their bit rates to the engine whenever they change, until the signer
 /// stops.
-pub(crate) async fn feed_engine(signer: SignerHandle, channel: ChannelHandle) {
+pub(crate) async fn feed_engine(signer: SignerHandle, cell: CellHandle) {
     let mut status = signer.watch_status();
     let mut sent: Vec<TrackInfo> = Vec::new();
     loop {
         let now = status.borrow_and_update().clone();
-        let tracks = signer.master().map(|master| track_infos(&master, &now)).unwrap_or_default();
-        for event in changes(&sent, &tracks) {
-            if channel.send(OwnerEvent::Channel(event)).await.is_err() {
+        let measured = now.tracks.iter().map(|track| MeasuredTrack {
+            index: TrackIndex(track.index.0),
+            name: &track.name,
+            rate_bps: track.rate_bps,
+        });
+        let measured: Vec<_> = measured.collect();
+        let tracks = signer.master().map(|it| tracks_to_plan(&it, &measured)).unwrap_or_default();
+        for event in track_changes(&sent, &tracks) {
+            if cell.send(OwnerEvent::Cell(event)).await.is_err() {
                 return;
             }
         }
@@ -154,113 +160,6 @@ pub(crate) async fn keep_state(
                 error = crate::error_chain(&error),
                 "the signer's state was not stored"
             ),
-        }
-    }
-}
-
-fn track_infos(master: &MasterHeader, status: &SignerStatus) -> Vec<TrackInfo> {
-    let defaults = default_tracks(master);
-    let info = |track: &Track| {
-        let measured = status
-            .tracks
-            .iter()
-            .find(|known| known.index == track.index)
-            .map_or(0, |known| known.rate_bps);
-        Some(TrackInfo {
-            index: TrackIndex(track.index.0),
-            name: track.name.parse().ok()?,
-            // Until three segments have been measured, the bandwidth that the origin declares is
-            // the better estimate.
-            rate_bps: if measured == 0 { track.bandwidth_bps } else { measured },
-            default: defaults.contains(&track.index),
-            rendition: track.kind == TrackKind::Variant,
-        })
-    };
-    let whole: Vec<TrackInfo> = master.tracks.iter().filter_map(info).collect();
-    let in_parts = |track: &TrackInfo| {
-        let index = track.index.parts();
-        let status = status.tracks.iter().find(|it| it.index.0 == index.0)?;
-        Some(TrackInfo {
-            index,
-            name: status.name.parse().ok()?,
-            // A peer that asks for parts gets this track instead of the one with whole segments.
-            default: false,
-            rendition: false,
-            ..track.clone()
-        })
-    };
-    let parts: Vec<TrackInfo> = whole.iter().filter_map(in_parts).collect();
-    whole.into_iter().chain(parts).collect()
-}
-
-/// Returns the first variant and, from each rendition group that it refers to, the default
-/// rendition, or the first one if there is no default.
-fn default_tracks(master: &MasterHeader) -> BTreeSet<espalier_media::TrackIndex> {
-    let variant = master.tracks.iter().find(|track| track.kind == TrackKind::Variant);
-    let Some(variant) = variant.or(master.tracks.first()) else {
-        return BTreeSet::new();
-    };
-    let rendition = |group: &String| {
-        let of_group = || {
-            master
-                .tracks
-                .iter()
-                .filter(move |track| track.kind != TrackKind::Variant && track.group == *group)
-        };
-        of_group().find(|track| track.default_rendition).or_else(|| of_group().next())
-    };
-    let beside = variant.plays_with.iter().filter_map(rendition).map(|track| track.index);
-    std::iter::once(variant.index).chain(beside).collect()
-}
-
-fn changes(before: &[TrackInfo], after: &[TrackInfo]) -> Vec<ChannelEvent> {
-    if after.is_empty() {
-        // The playlist has not been read yet, so the engine keeps the tracks that it has.
-        return Vec::new();
-    }
-    let shape = |track: &TrackInfo| {
-        let TrackInfo { index, name, default, rendition, .. } = track;
-        (*index, name.clone(), *default, *rendition)
-    };
-    if !before.iter().map(shape).eq(after.iter().map(shape)) {
-        return vec![ChannelEvent::TracksChanged { tracks: after.to_vec() }];
-    }
-    before
-        .iter()
-        .zip(after)
-        .filter(|(old, new)| old.rate_bps != new.rate_bps)
-        .map(|(_, new)| ChannelEvent::TrackRate { track: new.index, rate_bps: new.rate_bps })
-        .collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn info(index: u32, rate_bps: u64) -> TrackInfo {
-        TrackInfo {
-            index: TrackIndex(index),
-            name: format!("t{index}").parse().unwrap(),
-            rate_bps,
-            default: index == 0,
-            rendition: true,
-        }
-    }
-
-    #[test]
-    fn a_new_rate_is_reported_without_the_other_tracks() {
-        let before = [info(0, 1), info(1, 2)];
-        assert_eq!(changes(&before, &before), []);
-        assert_eq!(changes(&before, &[]), []);
-        assert_eq!(
-            changes(&before, &[info(0, 1), info(1, 3)]),
-            [ChannelEvent::TrackRate { track: TrackIndex(1), rate_bps: 3 }]
-        );
-        for after in [vec![info(0, 1)], vec![info(0, 1), info(2, 2)]] {
-            assert_eq!(
-                changes(&before, &after),
-                [ChannelEvent::TracksChanged { tracks: after.clone() }]
-            );
         }
     }
 }

@@ -36,13 +36,35 @@ pub struct ClusterSettings {
     pub election_timeout_ms: u64,
 }
 
-pub(super) fn read(mut section: Section<'_>) -> Option<ClusterSettings> {
+impl ClusterSettings {
+    /// Whether the node is a gateway without a vote.
+    #[must_use]
+    pub fn is_gateway(&self) -> bool {
+        matches!(self.formation, Formation::Gateway(_))
+    }
+}
+
+/// Reads the key `role` and the section.
+pub(super) fn read(root: &mut Section<'_>) -> Option<ClusterSettings> {
+    let role = root.text("role");
+    let is_gateway = role.as_deref() == Some("gateway");
+    if role.is_some_and(|role| role != "voter" && !is_gateway) {
+        root.mistake("role", "must be \"voter\" or \"gateway\"");
+    }
+    let settings = root.section("cluster").map(|section| read_section(section, is_gateway));
+    if is_gateway && settings.is_none() {
+        root.mistake("role", "is \"gateway\", which needs a [cluster] section");
+    }
+    settings.flatten()
+}
+
+fn read_section(mut section: Section<'_>, is_gateway: bool) -> Option<ClusterSettings> {
     let any = SocketAddr::from((Ipv4Addr::UNSPECIFIED, DEFAULT_CLUSTER_PORT));
     let listen = address(&mut section, "listen").unwrap_or(any);
     let advertise = section.required_text("advertise");
     let public_uri = section.required_text("public_uri");
     let key = key(&mut section);
-    let formation = formation(&mut section, advertise.as_deref());
+    let formation = formation(&mut section, advertise.as_deref(), is_gateway);
     // A section with a mistake is there, but has no value.
     let tls = section.section("tls").map(|it| tls(it, true));
     let election_timeout_ms = section.number("election_timeout_ms", ELECTION_TIMEOUTS_MS);
@@ -77,9 +99,18 @@ fn key(section: &mut Section<'_>) -> Option<ClusterKey> {
     })
 }
 
-fn formation(section: &mut Section<'_>, advertise: Option<&str>) -> Formation {
+fn formation(section: &mut Section<'_>, advertise: Option<&str>, is_gateway: bool) -> Formation {
     let list: Vec<String> =
         section.texts("bootstrap").into_iter().map(|(_, address)| address).collect();
+    if is_gateway {
+        if list.is_empty() {
+            section.mistake(
+                "bootstrap",
+                "is missing: a gateway needs the address of at least one node",
+            );
+        }
+        return Formation::Gateway(list);
+    }
     if list.is_empty() {
         return Formation::Join;
     }
@@ -95,10 +126,14 @@ mod tests {
     use super::*;
 
     fn config(section: &str) -> Result<NodeConfig, String> {
+        config_with_role("voter", section)
+    }
+
+    fn config_with_role(role: &str, section: &str) -> Result<NodeConfig, String> {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("key"), ClusterKey::generate().0.to_text()).unwrap();
         fs::write(dir.path().join("none"), "cluster = 1").unwrap();
-        let text = format!("data_dir = \"data\"\n[cluster]\n{section}");
+        let text = format!("role = \"{role}\"\ndata_dir = \"data\"\n[cluster]\n{section}");
         NodeConfig::from_toml(&text, dir.path()).map_err(|mistakes| mistakes.to_string())
     }
 
@@ -123,6 +158,16 @@ mod tests {
         let founding = config(&founding).unwrap().cluster.unwrap();
         let list = vec!["a:7301".to_owned(), "b:7301".to_owned()];
         assert_eq!(founding.formation, Formation::Bootstrap(list));
+    }
+
+    #[test]
+    fn a_gateway_needs_the_addresses_of_other_nodes() {
+        let mistakes = config_with_role("gateway", GOOD).unwrap_err();
+        assert!(mistakes.contains("cluster.bootstrap: is missing"), "{mistakes}");
+        let gateway = config_with_role("gateway", &format!("{GOOD}bootstrap = [\"b:7301\"]\n"));
+        let formation = gateway.unwrap().cluster.unwrap().formation;
+        assert_eq!(formation, Formation::Gateway(vec!["b:7301".to_owned()]));
+        assert!(config_with_role("owner", GOOD).unwrap_err().contains("role: must be"));
     }
 
     #[test]

@@ -2,6 +2,8 @@
 
 use core::time::Duration;
 
+use espalier_orchestrator_core::channel::CellSize;
+
 use super::reader::Section;
 
 /// Limits on what clients may use.
@@ -9,6 +11,8 @@ use super::reader::Section;
 pub struct Limits {
     /// The most channels in the cluster.
     pub max_channels: usize,
+    /// The number of viewers with which a cell of a channel is full.
+    pub cell_size: CellSize,
     /// The most sessions of peers on this node.
     pub max_sessions: usize,
     /// The most calls that the node processes at the same time. Further calls are refused with
@@ -28,7 +32,7 @@ pub struct Limits {
     /// The most assignments, signals and notices that are queued for one peer. If there are more,
     /// the node ends the peer's session.
     pub session_queue: usize,
-    /// The most events that are queued for one channel's actor. Further events are refused with
+    /// The most events that are queued for one cell's actor. Further events are refused with
     /// RESOURCE_EXHAUSTED.
     pub channel_queue: usize,
     /// The highest upload rate that a peer may offer, in bit/s on the wire.
@@ -47,6 +51,7 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             max_channels: 10_000,
+            cell_size: CellSize::DEFAULT,
             max_sessions: 50_000,
             max_concurrent_calls: 4_096,
             calls_per_second_per_address: 500,
@@ -86,6 +91,9 @@ impl Limits {
             channel_queue in 16..=1_000_000;
             max_upload_bps in 1..=1_000_000_000_000;
             moves_per_second in 1..=1_000_000;
+        }
+        if let Some(viewers) = section.number("cell_size", 4..=8_000) {
+            limits.cell_size = CellSize(viewers);
         }
         if let Some(ms) = section.number("call_timeout_ms", 100..=600_000) {
             limits.call_timeout = Duration::from_millis(ms);

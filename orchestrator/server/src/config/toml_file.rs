@@ -69,7 +69,7 @@ fn read(root: &mut Section<'_>, base: &Path) -> NodeConfig {
         stun: root.section("stun").map(stun::read),
         web_origins: root.section("web").map_or(WebOrigins::Local, web::read),
         locality: root.section("locality").map(locality::read).unwrap_or_default(),
-        cluster: root.section("cluster").and_then(cluster::read),
+        cluster: cluster::read(root),
         limits: root.section("limits").map(Limits::read).unwrap_or_default(),
         records: match root.section("records") {
             Some(section) => records::read(section, base),
@@ -215,7 +215,7 @@ mod tests {
         let limits = limits.replace("\n# ", "\n");
         let shown = format!("data_dir = \"d\"\n[limits]{limits}");
         assert_eq!(NodeConfig::from_toml(&shown, base).unwrap().limits, config.limits);
-        assert_eq!(limits.matches(" = ").count(), 14, "a limit is missing from the sample");
+        assert_eq!(limits.matches(" = ").count(), 15, "a limit is missing from the sample");
     }
 
     #[test]

@@ -5,8 +5,8 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use espalier_orchestrator_core::ChannelId;
 use espalier_orchestrator_core::state::ConditionChange;
+use espalier_orchestrator_core::{ChannelId, Summary};
 use espalier_signer::{OriginState, OriginStatus, SignerStatus};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -15,7 +15,6 @@ use super::Event;
 use crate::access::Accounts;
 use crate::channels::directory::{Demand, User};
 use crate::channels::registry::Registry;
-use crate::owner::channel::ChannelView;
 
 /// The shortest time between two comparisons.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -86,7 +85,7 @@ fn of_origin(origin: &OriginStatus) -> Option<Finding> {
     Some(Finding::new((Condition::Origin, value), lasts, kind, text))
 }
 
-fn of_viewers(view: &ChannelView) -> Finding {
+fn of_viewers(view: &Summary) -> Finding {
     let (lasts, value, kind, text) = match view.audience.peers {
         0 => (2, 0, "viewer.last", "the last viewer has left"),
         _ => (0, 1, "viewer.first", "the first viewer has joined"),
@@ -95,7 +94,7 @@ fn of_viewers(view: &ChannelView) -> Finding {
 }
 
 /// The offload has fallen below half of what is possible, and has recovered at three quarters.
-fn of_offload(view: &ChannelView) -> Option<Finding> {
+fn of_offload(view: &Summary) -> Option<Finding> {
     let offload = view.audience.offload_permille;
     let possible = view.possible_offload.as_ref().map_or(0, |it| it.permille);
     let text =
@@ -111,8 +110,8 @@ fn of_offload(view: &ChannelView) -> Option<Finding> {
     }
 }
 
-fn of_budgets(view: &ChannelView) -> Finding {
-    let (value, kind, text) = match view.exceeded_budgets.first() {
+fn of_budgets(view: &Summary) -> Finding {
+    let (value, kind, text) = match view.exceeded_budgets().first() {
         Some(budget) => {
             let (roots, limit) = (budget.roots, budget.limit);
             let text = format!("the CDN feeds {roots} streams, and the policy allows {limit}");
@@ -130,7 +129,7 @@ pub(crate) struct Observer {
     pub(crate) incarnation: u64,
     pub(crate) demand: Demand,
     pub(crate) signer: watch::Receiver<SignerStatus>,
-    pub(crate) view: watch::Receiver<ChannelView>,
+    pub(crate) view: watch::Receiver<Summary>,
 }
 
 /// The values that differ from the recorded ones, and since when.
@@ -232,7 +231,7 @@ mod tests {
             (600, 800, Some((0, Some("offload.recovered")))),
             (0, 199, Some((0, None))),
         ] {
-            let mut view = ChannelView::default();
+            let mut view = Summary::default();
             view.audience.offload_permille = offload;
             view.possible_offload =
                 Some(PossibleOffload { permille: possible, losses: Vec::new() });

@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use espalier_orchestrator_core::gateway::demote_relay;
+use espalier_orchestrator_core::gateway::{demote_relay, enter_cell};
 use espalier_orchestrator_core::{ChannelId, Locality, PeerId, PeerRole, SessionOpened, TrackName};
 use espalier_proto::convert::Faults;
 use espalier_proto::v1::peer_message;
@@ -19,12 +19,12 @@ use super::locator::Locator;
 use super::send_queues::QueueGuard;
 use super::session::{Incoming, Session};
 use super::session_sender::{Closing, SessionSender};
-use super::shard_gateway::Attachment;
+use super::shard_gateway::SessionGuard;
 use crate::access::{Access, ClientAddress, CountedViewer};
 use crate::api::status::SessionError;
-use crate::channels::directory::{Channel, DemandGuard, Directory, User};
+use crate::channels::directory::{Channel, DemandGuard, Directory, LocalCell, User};
 use crate::config::Limits;
-use crate::owner::channel::HandleError;
+use crate::owner::cell::HandleError;
 use crate::records::{self, PeerRecord, Records};
 
 /// How long a peer may take to send its `Open`.
@@ -36,7 +36,7 @@ const ADMIT_WITHIN: Duration = Duration::from_secs(4);
 /// The versions of the protocol between peers that this release supports: the lowest and the
 /// highest.
 const SUPPORTED_VERSIONS: (u32, u32) = (1, 1);
-/// The longest ticket that is accepted, bytes. The nodes issue tickets of 41 bytes.
+/// The longest ticket that is accepted, bytes. The nodes issue tickets of up to 45 bytes.
 const MAX_TICKET: usize = 256;
 /// The longest name of a peer's software, bytes.
 const MAX_AGENT: usize = 128;
@@ -72,6 +72,7 @@ pub(crate) struct Admission {
 struct Admitted {
     session: Session,
     channel: Arc<Channel>,
+    cell: Arc<LocalCell>,
     claims: Claims,
     /// Whether the viewer measures itself.
     is_measured: bool,
@@ -92,11 +93,11 @@ impl Admission {
         };
         match admitted {
             Ok(admitted) => {
-                let attachment = Arc::clone(&admitted.session.attachment);
+                let guard = Arc::clone(&admitted.session.guard);
                 let withdrawal = self.withdraw(
-                    &admitted.channel,
+                    (&admitted.channel, &admitted.cell),
                     &admitted.claims,
-                    attachment,
+                    guard,
                     admitted.is_measured,
                 );
                 tokio::join!(withdrawal, Box::pin(admitted.session.run(incoming)));
@@ -115,7 +116,8 @@ impl Admission {
         let (parts, is_measured) = (core::mem::take(&mut open.parts), open.measured);
         // The token is checked first, so that a caller without a valid one learns nothing about the
         // channel.
-        let (id, claims, proven) = self.authorize(&open)?;
+        let (id, claims, previous) = self.authorize(&open)?;
+        let returns = previous.is_some();
         let limit = node.limits.max_sessions;
         let place = Arc::clone(&self.sessions)
             .try_acquire_owned()
@@ -131,13 +133,16 @@ impl Admission {
             .ok_or_else(|| SessionError::NoChannel(id.to_string()))?;
         let wanted = channel.demand.count(User::Viewer);
         self.apply_settings(&channel, &claims, &mut opened)?;
-        self.check_browser(&channel, opened.peer, is_measured, proven)?;
-        let counted = self.count(&id, proven)?;
+        self.check_browser(&channel, opened.peer, is_measured, returns)?;
+        let counted = self.count(&id, returns)?;
         self.begin_record(&channel, &opened, is_measured);
         let profile = opened.profile;
-        let attachment = self.attach(&channel, &claims, (opened, proven)).await?;
+        let cell = channel.cells.choose(opened.peer, &profile.locality, previous);
+        let cell = cell.ok_or_else(|| self.unavailable())?;
+        let proven = enter_cell(&mut opened, previous, cell.id.number);
+        let guard = self.open_session((&channel, &cell), &claims, (opened, proven)).await?;
         let session = Session {
-            attachment: Arc::new(attachment),
+            guard: Arc::new(guard),
             profile,
             here: node.locator.region(),
             sender: self.sender.clone(),
@@ -147,6 +152,7 @@ impl Admission {
         Ok(Admitted {
             session,
             channel,
+            cell,
             claims,
             is_measured,
             _place: place,
@@ -155,17 +161,17 @@ impl Admission {
         })
     }
 
-    /// Checks the viewer's token. Returns the channel, the token's claims, and whether a resume
-    /// ticket proves that the peer's id is its own.
-    fn authorize(&self, open: &v1::Open) -> Result<(ChannelId, Claims, bool), Status> {
+    /// Checks the viewer's token. Returns the channel, the token's claims, and the cell in which
+    /// a resume ticket proves that the peer's id is its own.
+    fn authorize(&self, open: &v1::Open) -> Result<(ChannelId, Claims, Option<u32>), Status> {
         let id = channel_of(open)?;
-        let proven = open.peer.parse().is_ok_and(|peer: PeerId| {
+        let previous = open.peer.parse().ok().and_then(|peer: PeerId| {
             let keys = Arc::clone(&self.node.access.keys.borrow());
-            keys.tickets.admits(&open.ticket, id.as_str(), peer.0, crate::access::time())
+            keys.tickets.cell_in(&open.ticket, &id, peer.0, crate::access::time())
         });
         let headers = self.metadata.as_ref();
-        let claims = self.node.access.viewer(headers, id.as_str(), proven)?;
-        Ok((id, claims, proven))
+        let claims = self.node.access.viewer(headers, id.as_str(), previous.is_some())?;
+        Ok((id, claims, previous))
     }
 
     /// Counts the peer for the channel's customer, if it has one.
@@ -234,19 +240,20 @@ impl Admission {
     }
 
     /// Adds the session to the gateway, and waits until the peer has been welcomed.
-    async fn attach(
+    async fn open_session(
         &self,
-        channel: &Arc<Channel>,
+        (channel, cell): (&Channel, &LocalCell),
         claims: &Claims,
         (opened, proven): (SessionOpened, bool),
-    ) -> Result<Attachment, Status> {
-        let welcome = self.welcome(channel, &claims.keys, opened.peer.0);
-        let attached =
-            channel.gateway().attach(&channel.id, (opened, proven), self.sender.clone(), welcome);
-        let (attachment, admitted) = attached.map_err(|error| {
+    ) -> Result<SessionGuard, Status> {
+        let welcome = self.welcome((channel, cell), &claims.keys, opened.peer.0);
+        let added =
+            cell.gateway().open_session(&cell.id, (opened, proven), self.sender.clone(), welcome);
+        let (guard, admitted) = added.map_err(|error| {
             let is_absent = matches!(error, SessionError::NoChannel(_));
-            match is_absent && self.node.directory.is_stopping() {
-                true => SessionError::Stopping,
+            // A cell other than the first may just have been merged.
+            match is_absent && (self.node.directory.is_stopping() || cell.id.number > 0) {
+                true => self.unavailable(),
                 false => error,
             }
         })?;
@@ -256,9 +263,9 @@ impl Admission {
             // ignored. It is sent only if there was no decision in time.
             return Err(SessionError::Channel(HandleError::NoOwner).into());
         }
-        let Attachment { peer, number, .. } = &attachment;
-        tracing::debug!(channel = %channel.id, %peer, attachment = number, proven, "session open");
-        Ok(attachment)
+        let SessionGuard { peer, number, .. } = &guard;
+        tracing::debug!(cell = %cell.id, %peer, attachment = number, proven, "session open");
+        Ok(guard)
     }
 
     /// Returns the error for a channel of which this node does not know whether it exists.
@@ -269,18 +276,23 @@ impl Admission {
         }
     }
 
-    fn welcome(&self, channel: &Channel, pinned: &[String], peer: u64) -> v1::Welcome {
+    fn welcome(
+        &self,
+        (channel, cell): (&Channel, &LocalCell),
+        pinned: &[String],
+        peer: u64,
+    ) -> v1::Welcome {
         let node = &self.node;
         let record = channel.record.borrow();
         let lifetime = node.limits.ticket_lifetime;
         let keys = Arc::clone(&node.access.keys.borrow());
-        let ticket = keys.tickets.seal(record.id.as_str(), peer, crate::access::time(), lifetime);
+        let ticket = keys.tickets.seal(&cell.id, peer, crate::access::time(), lifetime);
         // The external signer comes first, because its feed continues while all orchestrator nodes
         // are down. An empty string stands for this node.
         let elsewhere = record.signer_uri.clone();
         v1::Welcome {
             ticket,
-            incarnation: record.incarnation,
+            incarnation: cell.incarnation,
             report_interval_ms: u32::try_from(node.limits.report_interval.as_millis())
                 .unwrap_or(u32::MAX),
             public_keys: channel.public_keys(pinned),

@@ -6,22 +6,22 @@
 //! node, the sessions stay at this one.
 
 mod admission;
-pub(crate) mod link_wire;
 mod locator;
 mod move_pace;
-mod remote_link;
+mod remote_stream;
 mod round_trip;
 mod send_queues;
 mod session;
 mod session_sender;
 mod shard_gateway;
 mod signal_forwarder;
+pub(crate) mod stream_wire;
 mod withdrawal;
 
 pub(crate) use admission::{Admission, PeerNode};
 pub(crate) use locator::Locator;
 pub(crate) use move_pace::MovePace;
-pub(crate) use remote_link::LinkService;
+pub(crate) use remote_stream::StreamService;
 pub(crate) use send_queues::{SendOutcome, SendQueues};
 pub(crate) use session_sender::SessionSender;
 pub(crate) use shard_gateway::ShardGateway;

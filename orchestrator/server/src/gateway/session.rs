@@ -4,7 +4,7 @@ use core::num::NonZeroU32;
 use std::sync::Arc;
 
 use espalier_orchestrator_core::gateway::locate_by_round_trip;
-use espalier_orchestrator_core::link::PeerUpdate;
+use espalier_orchestrator_core::stream::PeerUpdate;
 use espalier_orchestrator_core::{Generation, PeerProfile};
 use espalier_proto::convert;
 use espalier_proto::v1::{self, peer_message::Kind, signal};
@@ -14,7 +14,7 @@ use tonic::Status;
 
 use super::admission::TrackSelection;
 use super::session_sender::{Closing, SessionSender};
-use super::shard_gateway::Attachment;
+use super::shard_gateway::SessionGuard;
 use crate::api::status::SessionError;
 use crate::node::metrics;
 use espalier_proto::convert::Faults;
@@ -37,7 +37,7 @@ impl<S> Incoming for S where
 
 /// One peer's session.
 pub(crate) struct Session {
-    pub(crate) attachment: Arc<Attachment>,
+    pub(crate) guard: Arc<SessionGuard>,
     /// The peer's properties and its location, as this gateway knows them.
     pub(crate) profile: PeerProfile,
     /// The region of this gateway; 0: not configured.
@@ -59,7 +59,7 @@ impl Session {
         sender.close(match outcome {
             Ok(()) => Closing::AfterQueue,
             Err(error) => {
-                tracing::debug!(peer = %self.attachment.peer, %error, "the session ends with an error");
+                tracing::debug!(peer = %self.guard.peer, %error, "the session ends with an error");
                 Closing::Now(Box::new(error.into()))
             }
         });
@@ -86,12 +86,12 @@ impl Session {
 
     /// Handles a message. Returns whether the session continues.
     fn handle(&mut self, kind: Kind) -> Result<bool, SessionError> {
-        let peer = self.attachment.peer;
-        if !self.attachment.is_current() {
+        let peer = self.guard.peer;
+        if !self.guard.is_current() {
             return Err(SessionError::Superseded);
         }
         if let Some(tracks) = self.track_selection.kept_back() {
-            self.attachment.update(PeerUpdate::WantTracks(tracks))?;
+            self.guard.update(PeerUpdate::WantTracks(tracks))?;
         }
         match kind {
             Kind::Open(_) => return Err(SessionError::OutOfOrder("Open was already sent")),
@@ -100,36 +100,36 @@ impl Session {
                     acknowledge.generation.map(convert::generation).ok_or_else(|| {
                         SessionError::Invalid(Faults::one("acknowledge.generation", "is missing"))
                     })?;
-                self.attachment.update(PeerUpdate::Acknowledged(generation))?;
+                self.guard.update(PeerUpdate::Acknowledged(generation))?;
                 self.place_by_round_trip(&generation)?;
             }
             Kind::Signal(signal) => self.signal(signal)?,
             Kind::Report(report) => {
-                self.attachment.report(convert::report(&report));
+                self.guard.report(convert::report(&report));
                 self.sender.record(|record, now| record.report(&report, now));
             }
             Kind::WantTracks(mut wanted) => {
                 let parts = core::mem::take(&mut wanted.parts);
                 let names = convert::want_tracks(&wanted).map_err(SessionError::Invalid)?;
                 let tracks = self.track_selection.change(names, parts);
-                self.attachment.update(PeerUpdate::WantTracks(tracks))?;
+                self.guard.update(PeerUpdate::WantTracks(tracks))?;
             }
             Kind::Profile(profile) => {
                 let locality = self.profile.locality;
                 self.profile = convert::profile(Some(&profile), locality);
-                self.attachment.update(PeerUpdate::Profile(self.profile))?;
+                self.guard.update(PeerUpdate::Profile(self.profile))?;
             }
             Kind::LinkEvent(event) => {
                 let report = convert::link_event(peer, &event).map_err(SessionError::Invalid)?;
                 tracing::debug!(%peer, neighbour = event.neighbour, state = ?event.state(), detail = event.detail, "link");
-                self.attachment.update(PeerUpdate::Link(report))?;
+                self.guard.update(PeerUpdate::Link(report))?;
             }
             Kind::SourceEvent(event) => {
                 let report = convert::source_event(peer, &event).map_err(SessionError::Invalid)?;
-                self.attachment.update(PeerUpdate::Source(report))?;
+                self.guard.update(PeerUpdate::Source(report))?;
             }
             Kind::Leave(_) => {
-                self.attachment.leave();
+                self.guard.leave();
                 return Ok(false);
             }
         }
@@ -141,7 +141,7 @@ impl Session {
         let took = self.sender.round_trip().acknowledged(generation);
         let (here, locality) = (self.here, &mut self.profile.locality);
         if took.is_some_and(|took| locate_by_round_trip(locality, here, took)) {
-            self.attachment.update(PeerUpdate::Profile(self.profile))?;
+            self.guard.update(PeerUpdate::Profile(self.profile))?;
         }
         Ok(())
     }
@@ -151,7 +151,7 @@ impl Session {
         let to = faults.parse("signal.peer", &signal.peer);
         check_signal(&mut faults, &signal);
         let to = faults.result(to).map_err(SessionError::Invalid)?;
-        self.attachment.signal(to, signal);
+        self.guard.signal(to, signal);
         Ok(())
     }
 }

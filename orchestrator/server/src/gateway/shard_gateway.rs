@@ -12,11 +12,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use espalier_orchestrator_core::gateway::{
-    AttachError, EndReason, ForwardedSignal, GatewayCommand, GatewaySessions, LinkFull, NewSession,
-    ReplaceStream,
+    AddError, EndReason, ForwardedSignal, GatewayCommand, GatewaySessions, NewSession,
+    ReplaceStream, StreamFull,
 };
-use espalier_orchestrator_core::link::{PeerUpdate, Refusal, ToGateway, ToOwner};
-use espalier_orchestrator_core::{ChannelId, NodeId, PeerId, PeerReport, SessionOpened, ShardId};
+use espalier_orchestrator_core::stream::{PeerUpdate, Refusal, ToGateway, ToOwner};
+use espalier_orchestrator_core::{CellId, NodeId, PeerId, PeerReport, SessionOpened, ShardId};
 use espalier_proto::convert;
 use espalier_proto::v1::{self, node_message::Kind, signal};
 use futures::future::OptionFuture;
@@ -26,7 +26,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::Sleep;
 
 use super::move_pace::WITHIN;
-use super::remote_link;
+use super::remote_stream;
 use super::session_sender::{Closing, SessionSender};
 use super::signal_forwarder::SignalForwarder;
 use crate::access::now_ms;
@@ -34,7 +34,7 @@ use crate::api::status::SessionError;
 use crate::lock;
 use crate::node::metrics;
 use crate::owner::ShardOwner;
-use crate::owner::channel::HandleError;
+use crate::owner::cell::HandleError;
 use crate::owner::ownership::Ownership;
 
 type Sessions = GatewaySessions<SessionHandle, v1::Signal>;
@@ -46,7 +46,7 @@ type PendingWelcome = (v1::Welcome, oneshot::Sender<()>);
 pub(crate) struct SessionHandle {
     peer: PeerId,
     sender: SessionSender,
-    /// The peer's first message, and the channel that reports when it has been queued.
+    /// The peer's first message, and the sender that reports when it has been queued.
     welcome: Arc<Mutex<Option<PendingWelcome>>>,
 }
 
@@ -64,9 +64,9 @@ pub(crate) struct ShardGateway {
 }
 
 /// A session in the gateway's engine. Dropping it removes the session.
-pub(crate) struct Attachment {
+pub(crate) struct SessionGuard {
     gateway: Arc<ShardGateway>,
-    channel: ChannelId,
+    cell: CellId,
     pub(crate) peer: PeerId,
     /// Of several attachments of one peer, the newest has the highest number.
     pub(crate) number: u64,
@@ -95,30 +95,30 @@ impl ShardGateway {
         self.this
     }
 
-    /// Lets peers attach to a channel of the shard.
-    pub(crate) fn add(&self, channel: &ChannelId) {
-        self.update(|sessions, _| sessions.add_channel(channel));
+    /// Lets peers attach to a cell of the shard.
+    pub(crate) fn add(&self, cell: &CellId) {
+        self.update(|sessions, _| sessions.add_cell(cell));
     }
 
-    /// Ends the sessions of a channel.
-    pub(crate) fn end(&self, channel: &ChannelId, reason: EndReason) {
-        self.update(|sessions, _| sessions.end_channel(channel, reason));
+    /// Ends the sessions of a cell.
+    pub(crate) fn end(&self, cell: &CellId, reason: EndReason) {
+        self.update(|sessions, _| sessions.end_cell(cell, reason));
     }
 
-    /// Adds a session. Returns its attachment, and a receiver that completes when the peer has been
+    /// Adds a session. Returns its guard, and a receiver that completes when the peer has been
     /// welcomed.
     ///
     /// # Errors
     /// Returns an error when the peer already has a session here that is newer or that the caller
-    /// may not replace, when the channel does not run here, or when too many messages wait for the
+    /// may not replace, when the cell does not run here, or when too many messages wait for the
     /// owner.
-    pub(crate) fn attach(
+    pub(crate) fn open_session(
         self: &Arc<Self>,
-        channel: &ChannelId,
+        cell: &CellId,
         (opened, proven): (SessionOpened, bool),
         sender: SessionSender,
         welcome: v1::Welcome,
-    ) -> Result<(Attachment, oneshot::Receiver<()>), SessionError> {
+    ) -> Result<(SessionGuard, oneshot::Receiver<()>), SessionError> {
         let (welcomed, admission) = oneshot::channel();
         let peer = opened.peer;
         let new_session = NewSession {
@@ -131,17 +131,16 @@ impl ShardGateway {
             proven,
             clock_ms: now_ms(),
         };
-        let attached = self.update(|sessions, _| sessions.attach(channel, new_session));
+        let added = self.update(|sessions, _| sessions.add_session(cell, new_session));
         self.signals.notify_one();
-        let number = attached.map_err(|error| match error {
-            AttachError::Full(LinkFull) => SessionError::Channel(HandleError::Busy),
-            AttachError::Taken => SessionError::PeerIdInUse(peer.to_string()),
-            AttachError::Superseded => SessionError::Superseded,
-            AttachError::NoChannel => SessionError::NoChannel(channel.to_string()),
+        let number = added.map_err(|error| match error {
+            AddError::Full(StreamFull) => SessionError::Channel(HandleError::Busy),
+            AddError::Taken => SessionError::PeerIdInUse(peer.to_string()),
+            AddError::Superseded => SessionError::Superseded,
+            AddError::NoCell => SessionError::NoChannel(cell.channel.to_string()),
         })?;
-        let attachment =
-            Attachment { gateway: Arc::clone(self), channel: channel.clone(), peer, number };
-        Ok((attachment, admission))
+        let guard = SessionGuard { gateway: Arc::clone(self), cell: cell.clone(), peer, number };
+        Ok((guard, admission))
     }
 
     /// Handles a signal that another gateway has forwarded.
@@ -247,7 +246,7 @@ impl ShardGateway {
             let accepted = local.accept_local(self, key, messages.boxed()).await;
             accepted.map_err(|refused| refused.to_string())
         } else if let Some(transport) = ownership.transport(node) {
-            remote_link::open(transport, self.this, self.shard, key, messages).await
+            remote_stream::open(transport, self.this, self.shard, key, messages).await
         } else {
             Err("it cannot be reached".to_owned())
         };
@@ -304,47 +303,48 @@ impl ShardGateway {
     }
 }
 
-impl Attachment {
+impl SessionGuard {
     /// Returns whether the session is its peer's newest one at this gateway.
     pub(crate) fn is_current(&self) -> bool {
-        lock(&self.gateway.sessions).is_current(&self.channel, self.peer, self.number)
+        lock(&self.gateway.sessions).is_current(&self.cell, self.peer, self.number)
     }
 
-    /// Forwards an update from the peer to the channel's owner.
+    /// Forwards an update from the peer to the cell's owner.
     ///
     /// # Errors
     /// Returns an error when too many messages wait for the owner.
     pub(crate) fn update(&self, update: PeerUpdate) -> Result<(), SessionError> {
-        let updated = self.gateway.update(|sessions, _| {
-            sessions.update_peer(&self.channel, self.peer, self.number, update)
-        });
-        updated.map_err(|LinkFull| SessionError::Channel(HandleError::Busy))
+        let updated = self
+            .gateway
+            .update(|sessions, _| sessions.update_peer(&self.cell, self.peer, self.number, update));
+        updated.map_err(|StreamFull| SessionError::Channel(HandleError::Busy))
     }
 
-    /// Forwards the peer's counters to the channel's owner, at most once per second.
+    /// Forwards the peer's counters to the cell's owner, at most once per second.
     pub(crate) fn report(&self, report: PeerReport) {
         self.gateway.update(|sessions, _| {
-            sessions.report(&self.channel, self.peer, self.number, report);
+            sessions.report(&self.cell, self.peer, self.number, report);
         });
     }
 
     /// Forwards a signal to another peer.
     pub(crate) fn signal(&self, to: PeerId, signal: v1::Signal) {
         self.gateway.update(|sessions, now| {
-            sessions.signal(&self.channel, (self.peer, to), signal, now);
+            sessions.signal(&self.cell, (self.peer, to), signal, now);
         });
         self.gateway.signals.notify_one();
     }
 
     /// Reports that the peer has left permanently.
     pub(crate) fn leave(&self) {
-        self.gateway.update(|sessions, _| sessions.leave(&self.channel, self.peer, self.number));
+        self.gateway.update(|sessions, _| sessions.leave(&self.cell, self.peer, self.number));
     }
 }
 
-impl Drop for Attachment {
+impl Drop for SessionGuard {
     fn drop(&mut self) {
-        self.gateway.update(|sessions, _| sessions.detach(&self.channel, self.peer, self.number));
+        self.gateway
+            .update(|sessions, _| sessions.remove_session(&self.cell, self.peer, self.number));
     }
 }
 
@@ -369,8 +369,8 @@ impl SessionHandle {
                 SessionError::SlowReader
             }
             EndReason::Refused(Refusal::Taken) => SessionError::PeerIdInUse(self.peer.to_string()),
-            // This node runs the channel, so the owner is about to start it too.
-            EndReason::Refused(Refusal::NoChannel) => SessionError::Channel(HandleError::NoOwner),
+            // This node runs the cell, so the owner is about to start it too.
+            EndReason::Refused(Refusal::NoCell) => SessionError::Channel(HandleError::NoOwner),
             EndReason::Deleted | EndReason::Stopped => {
                 let is_welcomed = lock(&self.welcome).is_none();
                 if reason == EndReason::Deleted && is_welcomed {

@@ -80,7 +80,7 @@ async fn run(
 
 fn signal_out(signal: ForwardedSignal<v1::Signal>, this: NodeId) -> wire::ForwardedSignal {
     wire::ForwardedSignal {
-        channel: signal.channel.to_string(),
+        channel: signal.cell.to_string(),
         from: signal.from.0,
         to: signal.to.0,
         gateway: this.0,
@@ -94,7 +94,7 @@ pub(crate) fn signal_in(
     forwarded: wire::ForwardedSignal,
 ) -> Option<(NodeId, ForwardedSignal<v1::Signal>)> {
     let signal = ForwardedSignal {
-        channel: forwarded.channel.parse().ok()?,
+        cell: forwarded.channel.parse().ok()?,
         from: PeerId(forwarded.from),
         to: PeerId(forwarded.to),
         knows_receiver: forwarded.knows_receiver,

@@ -1,4 +1,4 @@
-//! Ends the session of a peer that its channel starts to refuse.
+//! Ends the session of a peer that its channel starts to refuse, or whose cell closes.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -8,17 +8,22 @@ use espalier_proto::v1::channel_service_client::ChannelServiceClient;
 use espalier_token::Claims;
 use futures::future::OptionFuture;
 use tokio::sync::watch;
+use tokio::time::timeout;
 use tonic::Status;
 
 use super::admission::Admission;
 use super::session_sender::Closing;
-use super::shard_gateway::Attachment;
+use super::shard_gateway::SessionGuard;
 use crate::api::forwarded_for;
 use crate::api::status::{AccessError, SessionError};
-use crate::channels::directory::{Channel, Refused};
+use crate::channels::directory::{Channel, LocalCell, Refused};
 use crate::channels::registry::ChannelRecord;
-use crate::owner::channel::HandleError;
+use crate::owner::cell::HandleError;
 use crate::records::now;
+
+/// How long a peer that goes to another cell keeps its place in the old one. Its parents serve it
+/// until it has new ones.
+const KEEP_PLACE: Duration = Duration::from_secs(5);
 
 impl Admission {
     /// Removes the viewer from the trees and ends its session if the channel starts to refuse it.
@@ -26,12 +31,12 @@ impl Admission {
     /// experiment that no longer includes the viewer.
     pub(super) async fn withdraw(
         &self,
-        channel: &Channel,
+        (channel, cell): (&Channel, &LocalCell),
         claims: &Claims,
-        attachment: Arc<Attachment>,
+        guard: Arc<SessionGuard>,
         is_measured: bool,
     ) {
-        let peer = attachment.peer;
+        let peer = guard.peer;
         let mut record = channel.record.subscribe();
         let in_browser = self.attached.is_some();
         let refused = async {
@@ -58,17 +63,31 @@ impl Admission {
         let status = tokio::select! {
             Some(()) = OptionFuture::from(issuer) => AccessError::IssuerDeleted.into(),
             () = self.sender.closed() => return,
+            () = cell.closing.cancelled() => return Box::pin(self.leave_cell(channel, guard)).await,
             Some(status) = refused => status,
             () = expired(channel.record.subscribe(), claims.expires_at) => {
                 AccessError::Viewer(espalier_token::VerifyError::Expired).into()
             }
         };
-        attachment.leave();
+        guard.leave();
         self.sender.close(Closing::Now(Box::new(status)));
         let removed = channel.record.borrow().refusals.refuse_peer(peer);
         if removed && !channel.record.borrow().refusals.refuse(&claims.id, None) {
             Box::pin(self.revoke(channel, &claims.id)).await;
         }
+    }
+
+    /// Ends the session when it is the peer's turn. Its next one goes to another cell.
+    async fn leave_cell(&self, channel: &Channel, guard: Arc<SessionGuard>) {
+        let turn = channel.cell_size.turn_to_move(guard.peer);
+        if timeout(turn, self.sender.closed()).await.is_ok() {
+            return;
+        }
+        self.sender.close(Closing::AfterQueue);
+        tokio::spawn(async move {
+            tokio::time::sleep(KEEP_PLACE).await;
+            guard.leave();
+        });
     }
 
     /// Revokes the token of a removed viewer too. Otherwise the viewer could use the token to

@@ -35,7 +35,7 @@ use crate::channels::registry::{NodeSecrets, Registry};
 use crate::config::NodeConfig;
 use crate::events::deliver_all;
 use crate::gateway::Locator;
-use crate::owner::channel::Arbiters;
+use crate::owner::cell::Arbiters;
 use crate::owner::ownership::{Clustered, Ownership};
 use crate::records::{Records, watch_experiments};
 use crate::serving::admin::Admin;
@@ -334,6 +334,7 @@ fn membership(
     match &config.cluster {
         None => alone,
         Some(place) => ClusterConfig {
+            dir: if place.is_gateway() { data.gateway() } else { data.cluster() },
             listen: Some(place.listen),
             advertise: place.advertise.clone(),
             public_address: place.public_uri.clone(),

@@ -4,11 +4,11 @@
 
 use std::sync::{Arc, Mutex, Weak};
 
-use espalier_orchestrator_core::link::{ToGateway, ToOwner};
 use espalier_orchestrator_core::owner::{
     FromGateway, GatewayStreams, OwnerEvent, START_TIMEOUT, StreamCommand, StreamKey, StreamRouter,
 };
-use espalier_orchestrator_core::{ChannelId, NodeId};
+use espalier_orchestrator_core::stream::{ToGateway, ToOwner};
+use espalier_orchestrator_core::{CellId, NodeId};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, future};
 use tokio::sync::{Notify, mpsc};
@@ -28,7 +28,7 @@ const MAX_WAITING: usize = 32_768;
 
 /// Why a gateway's stream is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum LinkRefused {
+pub(crate) enum StreamRefused {
     /// This node does not own the shard, or its actors have not started yet.
     #[error("this node does not own the shard")]
     NotOwner,
@@ -52,7 +52,7 @@ impl ShardOwner {
         gateway: NodeId,
         opening: (u64, u64),
         incoming: BoxStream<'static, ToOwner>,
-    ) -> Result<FromOwner, LinkRefused> {
+    ) -> Result<FromOwner, StreamRefused> {
         let (queue, waiting) = mpsc::channel(MAX_WAITING);
         let sender = GatewaySender::Remote(queue);
         let cut = self.accept(gateway, opening, incoming, sender).await?;
@@ -71,7 +71,7 @@ impl ShardOwner {
         connection: &Arc<ShardGateway>,
         opening: (u64, u64),
         incoming: BoxStream<'static, ToOwner>,
-    ) -> Result<FromOwner, LinkRefused> {
+    ) -> Result<FromOwner, StreamRefused> {
         let sender = GatewaySender::Local(Arc::downgrade(connection), opening.1);
         let gateway = connection.this();
         let cut = self.accept(gateway, opening, incoming, sender).await?;
@@ -85,12 +85,12 @@ impl ShardOwner {
         opening: (u64, u64),
         incoming: BoxStream<'static, ToOwner>,
         sender: GatewaySender,
-    ) -> Result<CancellationToken, LinkRefused> {
+    ) -> Result<CancellationToken, StreamRefused> {
         let senders = tokio::time::timeout(START_TIMEOUT, self.wait_for_actors())
             .await
-            .map_err(|_elapsed| LinkRefused::NotOwner)?;
+            .map_err(|_elapsed| StreamRefused::NotOwner)?;
         let opened = senders.open(gateway, opening, sender);
-        let (key, cut) = opened.ok_or(LinkRefused::Stale)?;
+        let (key, cut) = opened.ok_or(StreamRefused::Stale)?;
         let reader = GatewayReader { owner: Arc::clone(self), senders, key };
         tracing::debug!(shard = %self.shard(), %gateway, stream = key.stream, "a gateway's stream is open");
         let ended = cut.clone();
@@ -118,15 +118,15 @@ impl GatewayReader {
         let mut router = StreamRouter::new(self.key);
         let mut chunks = incoming.ready_chunks(TAKEN_TOGETHER);
         while let Some(messages) = chunks.next().await {
-            let mut to_channels = Vec::new();
+            let mut to_cells = Vec::new();
             for command in router.receive(messages) {
-                // Channels do not wait for each other, but all other commands wait for them.
-                if !matches!(command, StreamCommand::ToChannel { .. }) {
-                    future::join_all(to_channels.drain(..)).await;
+                // Cells do not wait for each other, but all other commands wait for them.
+                if !matches!(command, StreamCommand::ToCell { .. }) {
+                    future::join_all(to_cells.drain(..)).await;
                 }
                 match command {
-                    StreamCommand::ToChannel { channel, messages, refusals } => {
-                        to_channels.push(self.pass(channel, messages, refusals))
+                    StreamCommand::ToCell { cell, messages, refusals } => {
+                        to_cells.push(self.pass(cell, messages, refusals))
                     }
                     StreamCommand::ToAll(message) => self.tell_all(message).await,
                     StreamCommand::Reply(message) => self.send(message),
@@ -136,12 +136,12 @@ impl GatewayReader {
                     }
                 }
             }
-            future::join_all(to_channels).await;
+            future::join_all(to_cells).await;
         }
     }
 
-    async fn pass(&self, channel: ChannelId, messages: Vec<FromGateway>, refusals: Vec<ToGateway>) {
-        let passed = match self.owner.channel(&channel) {
+    async fn pass(&self, cell: CellId, messages: Vec<FromGateway>, refusals: Vec<ToGateway>) {
+        let passed = match self.owner.cell(&cell) {
             Some(actor) => actor.send(OwnerEvent::Gateways(messages)).await.is_ok(),
             None => false,
         };
@@ -160,9 +160,8 @@ impl GatewayReader {
     }
 
     async fn tell_all(&self, from: FromGateway) {
-        let channels = self.owner.channels();
-        let sent =
-            channels.iter().map(|actor| actor.send(OwnerEvent::Gateways(vec![from.clone()])));
+        let cells = self.owner.cells();
+        let sent = cells.iter().map(|actor| actor.send(OwnerEvent::Gateways(vec![from.clone()])));
         future::join_all(sent).await;
     }
 }
@@ -171,7 +170,7 @@ impl GatewayReader {
 #[derive(Default)]
 pub(crate) struct GatewaySenders {
     streams: Mutex<GatewayStreams<GatewayStream>>,
-    /// Notified when the log has not accepted a decision. All channels of the shard must then
+    /// Notified when the log has not accepted a decision. All cells of the shard must then
     /// restart.
     pub(super) failed: Notify,
 }

@@ -7,7 +7,7 @@
 //! the actors are restarted, all streams are closed, so that the gateways open new ones and send
 //! their whole state again.
 
-pub(crate) mod channel;
+pub(crate) mod cell;
 mod gateway_streams;
 pub(crate) mod ownership;
 mod shard;

@@ -9,7 +9,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
 use espalier_cluster::groups::Leadership;
-use espalier_cluster::{ClusterHandle, ShardGroup};
+use espalier_cluster::{ClusterHandle, ShardGroup, is_gateway};
 use espalier_orchestrator_core::state::{NodePhase, PROGRAMS_FORMAT};
 use espalier_orchestrator_core::{ChannelId, NodeId, ShardId};
 use openraft::async_runtime::WatchReceiver as _;
@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tonic::transport::Channel;
 
 use crate::channels::registry::Registry;
-use crate::owner::channel::{GroupLog, Log};
+use crate::owner::cell::{GroupLog, Log};
 
 /// The cluster as one of its nodes sees it.
 pub(crate) trait Ownership: Send + Sync + 'static {
@@ -35,7 +35,7 @@ pub(crate) trait Ownership: Send + Sync + 'static {
     fn leading(&self, shard: ShardId) -> watch::Receiver<Option<u64>>;
     /// Returns a connection to the services that another node offers to nodes.
     fn transport(&self, node: NodeId) -> Option<Channel>;
-    /// Returns the nodes that can sign channels now, including this one. `None`: not all nodes can
+    /// Returns the nodes that can sign and own channels now: no gateways. `None`: not all nodes can
     /// share signers yet, so each node signs for itself.
     fn signers(&self) -> Option<Vec<NodeId>> {
         None
@@ -152,7 +152,8 @@ impl Ownership for Clustered {
             let there = |node: &NodeId| {
                 *node == this || neighbours.get(&node.0).is_some_and(|it| it.reachable)
             };
-            Some(state.nodes().keys().copied().filter(there).collect())
+            let voters = state.nodes().iter().filter(|(_, record)| !is_gateway(record));
+            Some(voters.map(|(node, _)| *node).filter(there).collect())
         })
     }
 
@@ -176,7 +177,9 @@ impl Ownership for Clustered {
                 .collect()
         });
         let serving = nodes.into_iter().filter(|(node, _)| !self.cluster.is_stopping(node.0));
-        let (ids, endpoints): (Vec<_>, Vec<_>) = serving.unzip();
+        let (ids, mut endpoints): (Vec<_>, Vec<_>) = serving.unzip();
+        // Gateways behind a load balancer share an address.
+        endpoints.dedup();
         // A peer needs no list that contains only the node that it is connected to.
         match ids.iter().any(|node| *node != self.this()) {
             true => endpoints,

@@ -1,12 +1,11 @@
-//! One shard at this node: its channels, and their actors while the node leads the shard.
+//! One shard at this node: its cells, and their actors while the node leads the shard.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 
-use espalier_orchestrator_core::ChannelId;
+use espalier_orchestrator_core::CellId;
 use espalier_orchestrator_core::owner::{ShardTerm, TermCommand};
-use espalier_orchestrator_core::state::ChannelState;
 use futures::future::OptionFuture;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -14,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::gateway_streams::GatewaySenders;
 use crate::channels::directory::Channel;
 use crate::lock;
-use crate::owner::channel::{Arbiters, ChannelHandle, HandleError, Log};
+use crate::owner::cell::{Arbiters, CellHandle, HandleError, Log};
 use espalier_orchestrator_core::ShardId;
 
 /// One shard at this node.
@@ -31,19 +30,20 @@ pub(crate) struct ShardOwner {
 
 #[derive(Default)]
 struct Inner {
-    channels: BTreeMap<ChannelId, Weak<Channel>>,
+    /// The shard's cells, each with its channel.
+    cells: BTreeMap<CellId, Weak<Channel>>,
     running: Option<Running>,
 }
 
 struct Running {
     term: u64,
     senders: Arc<GatewaySenders>,
-    actors: BTreeMap<ChannelId, Actor>,
+    actors: BTreeMap<CellId, Actor>,
 }
 
 #[derive(Clone)]
 struct Actor {
-    handle: ChannelHandle,
+    handle: CellHandle,
     ended: CancellationToken,
 }
 
@@ -90,7 +90,7 @@ impl ShardOwner {
                     Err(_) => return,
                 },
                 Some(()) = OptionFuture::from(senders.as_ref().map(|it| it.failed.notified())) => {
-                    tracing::warn!(shard = self.shard.0, "the log has not stored a decision: this node rebuilds the shard's channels");
+                    tracing::warn!(shard = self.shard.0, "the log has not stored a decision: this node rebuilds the shard's cells");
                     shard.failed()
                 }
                 Some((term, applied)) = &mut settling => {
@@ -107,7 +107,7 @@ impl ShardOwner {
         (term, self.log.propose(term, Vec::new()).await.is_ok())
     }
 
-    /// Starts the actor of every channel, then accepts the gateways' streams. Does nothing if the
+    /// Starts the actor of every cell, then accepts the gateways' streams. Does nothing if the
     /// actors already run.
     pub(crate) async fn start_actors(&self, term: u64) {
         let _changing = self.changing.lock().await;
@@ -115,14 +115,14 @@ impl ShardOwner {
             return;
         }
         let senders = Arc::new(GatewaySenders::default());
-        let channels: Vec<_> = {
+        let cells: Vec<_> = {
             let mut inner = lock(&self.inner);
             inner.running =
                 Some(Running { term, senders: Arc::clone(&senders), actors: BTreeMap::new() });
-            inner.channels.values().filter_map(Weak::upgrade).collect()
+            inner.cells.iter().filter_map(|(id, it)| Some((id.clone(), it.upgrade()?))).collect()
         };
-        for channel in channels {
-            self.start(&channel);
+        for (cell, channel) in cells {
+            self.start(cell, &channel);
         }
         tracing::info!(shard = self.shard.0, term, "this node owns the shard");
         self.open.send_replace(Some(senders));
@@ -149,25 +149,24 @@ impl ShardOwner {
         );
     }
 
-    /// Adds a channel, and starts its actor if this node leads the shard.
-    pub(crate) async fn add(&self, channel: &Arc<Channel>) {
+    /// Adds a cell, and starts its actor if this node leads the shard.
+    pub(crate) async fn add(&self, cell: CellId, channel: &Arc<Channel>) {
         let _changing = self.changing.lock().await;
-        let id = channel.id.clone();
-        lock(&self.inner).channels.insert(id, Arc::downgrade(channel));
+        lock(&self.inner).cells.insert(cell.clone(), Arc::downgrade(channel));
         if self.term().is_some() {
-            self.start(channel);
+            self.start(cell, channel);
         }
     }
 
-    /// Removes a channel and stops its actor. With `deleted`, the actor first informs every
+    /// Removes a cell and stops its actor. With `deleted`, the actor first informs every
     /// gateway.
-    pub(crate) async fn remove(&self, channel: &ChannelId, deleted: bool) {
+    pub(crate) async fn remove(&self, cell: &CellId, deleted: bool) {
         let _changing = self.changing.lock().await;
         let actor = {
             let mut inner = lock(&self.inner);
-            inner.channels.remove(channel);
+            inner.cells.remove(cell);
             let running = inner.running.as_mut();
-            running.and_then(|running| running.actors.remove(channel))
+            running.and_then(|running| running.actors.remove(cell))
         };
         if let Some(actor) = actor {
             actor.ended.cancel();
@@ -175,28 +174,22 @@ impl ShardOwner {
         }
     }
 
-    /// Returns a channel's records as they are now, if its actor runs here.
-    pub(crate) fn records(&self, channel: &ChannelId) -> Option<ChannelState> {
-        self.channel(channel)?;
-        Some(self.log.state(channel)?.state)
-    }
-
-    /// Returns a channel's actor, if it runs here.
-    pub(crate) fn channel(&self, channel: &ChannelId) -> Option<ChannelHandle> {
+    /// Returns a cell's actor, if it runs here.
+    pub(crate) fn cell(&self, cell: &CellId) -> Option<CellHandle> {
         let inner = lock(&self.inner);
-        let actor = inner.running.as_ref()?.actors.get(channel)?;
+        let actor = inner.running.as_ref()?.actors.get(cell)?;
         Some(actor.handle.clone())
     }
 
-    /// Returns a channel's actor.
+    /// Returns a cell's actor.
     ///
     /// # Errors
     /// Returns [`HandleError::NoOwner`] when the actor does not run here.
-    pub(crate) fn actor(&self, channel: &ChannelId) -> Result<ChannelHandle, HandleError> {
-        self.channel(channel).ok_or(HandleError::NoOwner)
+    pub(crate) fn actor(&self, cell: &CellId) -> Result<CellHandle, HandleError> {
+        self.cell(cell).ok_or(HandleError::NoOwner)
     }
 
-    pub(super) fn channels(&self) -> Vec<ChannelHandle> {
+    pub(super) fn cells(&self) -> Vec<CellHandle> {
         let inner = lock(&self.inner);
         let running = inner.running.iter();
         running
@@ -215,16 +208,16 @@ impl ShardOwner {
         }
     }
 
-    fn start(&self, channel: &Channel) {
+    fn start(&self, cell: CellId, channel: &Arc<Channel>) {
         let Some((term, senders)) = self.running() else {
             return;
         };
-        let config = channel.owner_config(term);
-        let handle = ChannelHandle::start(&self.arbiters, config, senders, Arc::clone(&self.log));
+        let config = channel.owner_config(&cell, term);
+        let handle = CellHandle::start(&self.arbiters, config, senders, Arc::clone(&self.log));
         let ended = CancellationToken::new();
-        channel.run_feeds(handle.clone(), ended.clone());
+        channel.run_feeds(cell.number, handle.clone(), ended.clone());
         if let Some(running) = &mut lock(&self.inner).running {
-            running.actors.insert(channel.id.clone(), Actor { handle, ended });
+            running.actors.insert(cell, Actor { handle, ended });
         }
     }
 

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use axum::middleware::from_fn_with_state;
 use espalier_cluster::{Certificates, ClusterHandle, Connection, UntrustedConnections};
+use espalier_proto::cluster::v1::cell_service_server::CellServiceServer;
 use espalier_proto::cluster::v1::gateway_link_service_server::GatewayLinkServiceServer;
 use espalier_proto::cluster::v1::record_file_service_server::RecordFileServiceServer;
 use espalier_proto::v1::access_service_server::AccessServiceServer;
@@ -40,9 +41,10 @@ use crate::api::{
     AccessApi, ChannelApi, ClusterApi, EventApi, MAX_BACKUP_PART, MAX_BATCH, MAX_PEER_MESSAGE,
     MAX_REQUEST, MeasurementApi, PeerApi, ReportApi, SignerApi, TopologyApi,
 };
+use crate::channels::coordinator::CellApi;
 use crate::channels::directory::Directory;
 use crate::config::NodeConfig;
-use crate::gateway::LinkService;
+use crate::gateway::StreamService;
 use crate::gateway::{Locator, PeerNode};
 use crate::node::StartError;
 use crate::node::readiness::Readiness;
@@ -235,11 +237,12 @@ fn common_services(
 /// Returns the services for other nodes.
 fn services_for_nodes(common: Routes, shared: &ServiceContext<'_>) -> Routes {
     let directory = shared.directory;
-    let links = LinkService { directory: Arc::clone(directory) };
+    let streams = StreamService { directory: Arc::clone(directory) };
     common
         .add_service(SignerServiceServer::new(SignerApi::new(directory, None)))
         .add_service(RecordFileServiceServer::new(FileService(shared.records.clone())))
-        .add_service(GatewayLinkServiceServer::new(links))
+        .add_service(CellServiceServer::new(CellApi { directory: Arc::clone(directory) }))
+        .add_service(GatewayLinkServiceServer::new(streams))
 }
 
 /// Returns the services for all clients.

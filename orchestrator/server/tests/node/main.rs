@@ -5,6 +5,7 @@
 
 mod browsers;
 mod budgets;
+mod cells;
 mod channels;
 mod cluster;
 mod cluster_service;

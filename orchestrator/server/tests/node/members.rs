@@ -101,6 +101,14 @@ impl ClusterDir {
         place
     }
 
+    /// Chooses addresses for a gateway and writes its configuration.
+    pub(crate) fn gateway(&self, number: usize) -> Place {
+        let place = self.place(number, loopback(), true);
+        let text = std::fs::read_to_string(&place.config).unwrap();
+        std::fs::write(&place.config, format!("role = \"gateway\"\n{text}")).unwrap();
+        place
+    }
+
     /// Writes the configuration of a node.
     pub(crate) fn configure(&self, place: &Place, founds: bool) {
         let Place { number, public, admin, between, .. } = place;

@@ -7,9 +7,9 @@ use std::time::Duration;
 use espalier_orchestrator_core::gateway::{
     EndReason, ForwardedSignal, GatewayCommand, GatewaySessions, NewSession, ReplaceStream,
 };
-use espalier_orchestrator_core::link::{Refusal, ToGateway};
 use espalier_orchestrator_core::state::ShardState;
-use espalier_orchestrator_core::{ChannelId, NodeId, PeerId, SessionOpened};
+use espalier_orchestrator_core::stream::{Refusal, ToGateway};
+use espalier_orchestrator_core::{CellId, NodeId, PeerId, SessionOpened};
 
 use super::NodeContext;
 use crate::connections::{ConnectionId, Down, Payload, PeerSignal, Side, Up};
@@ -20,8 +20,8 @@ pub(super) struct Gateway {
     me: NodeContext,
     /// The sessions. The handle of each is the connection to its peer.
     sessions: GatewaySessions<ConnectionId, PeerSignal>,
-    /// The channel, peer and attachment of each connection.
-    peers: BTreeMap<ConnectionId, (ChannelId, PeerId, u64)>,
+    /// The cell, peer and attachment of each connection.
+    peers: BTreeMap<ConnectionId, (CellId, PeerId, u64)>,
     /// The connections to other gateways.
     forwards: BTreeMap<u64, ConnectionId>,
     /// The connection to the owner of the shard.
@@ -137,24 +137,24 @@ impl Gateway {
         context: &mut Context,
     ) {
         if let Up::Open { channel, opened, proven } = up {
-            self.attach(connection, &channel, (opened, proven), context);
-        } else if let Some((channel, peer, attachment)) = self.peers.get(&connection).cloned() {
+            self.add_session(connection, &channel.cell(0), (opened, proven), context);
+        } else if let Some((cell, peer, attachment)) = self.peers.get(&connection).cloned() {
             let sessions = &mut self.sessions;
             match up {
                 Up::Open { .. } => {}
                 Up::Update(update) => {
-                    if sessions.update_peer(&channel, peer, attachment, update).is_err() {
+                    if sessions.update_peer(&cell, peer, attachment, update).is_err() {
                         self.lose(connection);
                         context.close(connection, Side::Called);
                     }
                 }
-                Up::Report(report) => sessions.report(&channel, peer, attachment, report),
+                Up::Report(report) => sessions.report(&cell, peer, attachment, report),
                 Up::Signal(to, signal) => {
                     let now = self.me.now(context);
-                    sessions.signal(&channel, (peer, to), signal, now);
+                    sessions.signal(&cell, (peer, to), signal, now);
                 }
                 Up::Leave => {
-                    sessions.leave(&channel, peer, attachment);
+                    sessions.leave(&cell, peer, attachment);
                     self.peers.remove(&connection);
                     context.close(connection, Side::Called);
                 }
@@ -163,30 +163,30 @@ impl Gateway {
         self.execute_commands(context);
     }
 
-    fn attach(
+    fn add_session(
         &mut self,
         connection: ConnectionId,
-        channel: &ChannelId,
+        cell: &CellId,
         (opened, proven): (SessionOpened, bool),
         context: &mut Context,
     ) {
-        let exists = |_, replica: &Audited<ShardState>| replica.state.channel(channel).is_some();
+        let exists = |_, replica: &Audited<ShardState>| replica.state.cell(cell).is_some();
         if self.me.group.read(exists) {
-            self.sessions.add_channel(channel);
+            self.sessions.add_cell(cell);
         }
         let peer = opened.peer;
         let new_session = NewSession { handle: connection, opened, proven, clock_ms: 0 };
-        match self.sessions.attach(channel, new_session) {
+        match self.sessions.add_session(cell, new_session) {
             Ok(attachment) => {
-                self.peers.insert(connection, (channel.clone(), peer, attachment));
+                self.peers.insert(connection, (cell.clone(), peer, attachment));
             }
             Err(_refused) => context.close(connection, Side::Called),
         }
     }
 
     fn lose(&mut self, connection: ConnectionId) {
-        if let Some((channel, peer, attachment)) = self.peers.remove(&connection) {
-            self.sessions.detach(&channel, peer, attachment);
+        if let Some((cell, peer, attachment)) = self.peers.remove(&connection) {
+            self.sessions.remove_session(&cell, peer, attachment);
         }
     }
 

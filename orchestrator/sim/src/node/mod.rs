@@ -10,7 +10,7 @@ mod running;
 use std::sync::Arc;
 use std::time::Duration;
 
-use espalier_cluster::groups::leader_replacement::LinkEvent;
+use espalier_cluster::groups::leader_replacement::ConnectionEvent;
 use espalier_cluster::groups::{GroupId, Leadership, RaftNodeId};
 use espalier_cluster::replace_leaders;
 use espalier_orchestrator_core::ChannelId;
@@ -45,7 +45,7 @@ pub(crate) type ShardGroup = GroupOf<ShardState>;
 #[derive(Debug)]
 pub(crate) enum NodeEvent {
     Leadership(Leadership),
-    Line(RaftNodeId, LinkEvent),
+    Line(RaftNodeId, ConnectionEvent),
     Connection(ConnectionId, Side, Payload),
     /// The outcome of a proposal: the run, the channel, the proposal and its index in the log.
     ProposalDone(u64, ChannelId, u64, Option<u64>),
@@ -96,7 +96,7 @@ pub(crate) struct Node {
     owner: Owner,
     /// Reports the changes of the connections to the other nodes to the task that replaces killed
     /// leaders.
-    lines: mpsc::UnboundedSender<(RaftNodeId, LinkEvent)>,
+    lines: mpsc::UnboundedSender<(RaftNodeId, ConnectionEvent)>,
     follow_at: Duration,
     armed: Option<Duration>,
     /// The start of the current window, and how often an event was due immediately in it.
@@ -235,7 +235,7 @@ impl Node {
     /// Returns the engines that run here, and whether each has no decision on its way to the log.
     pub(crate) fn engines(
         &self,
-    ) -> impl Iterator<Item = (&ChannelId, &espalier_orchestrator_core::ChannelEngine, bool)> {
+    ) -> impl Iterator<Item = (&ChannelId, &espalier_orchestrator_core::CellEngine, bool)> {
         let running = self.owner.running.iter();
         let actors = running.flat_map(|running| running.actors.iter());
         actors.map(|(channel, actor)| (channel, actor.owner.engine(), actor.owner.is_idle()))

@@ -1,5 +1,5 @@
 //! The part of a node that owns the shard's channels while the node leads. It runs the same engines
-//! as a production node, `ShardTerm` and `ChannelOwner`.
+//! as a production node, `ShardTerm` and `CellOwner`.
 //!
 //! Planted bug: an actor that continues after its term has ended.
 
@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use espalier_orchestrator_core::ChannelId;
-use espalier_orchestrator_core::link::ToOwner;
 use espalier_orchestrator_core::owner::{OwnerEvent, START_TIMEOUT, ShardTerm, TermCommand};
+use espalier_orchestrator_core::stream::ToOwner;
 use futures::channel::oneshot;
 use openraft::AsyncRuntime as _;
 

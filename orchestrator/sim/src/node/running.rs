@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use espalier_cluster::MetaError;
-use espalier_orchestrator_core::link::{ToGateway, ToOwner};
 use espalier_orchestrator_core::owner::{
-    ChannelOwner, FromGateway, GatewayStreams, OwnerCommand, OwnerConfig, OwnerEvent,
-    StreamCommand, StreamRouter,
+    CellOwner, FromGateway, GatewayStreams, OwnerCommand, OwnerConfig, OwnerEvent, StreamCommand,
+    StreamRouter,
 };
 use espalier_orchestrator_core::state::{Refusal, ShardOp};
-use espalier_orchestrator_core::{ChannelEvent, ChannelId, NodeId};
+use espalier_orchestrator_core::stream::{ToGateway, ToOwner};
+use espalier_orchestrator_core::{CellEvent, CellId, ChannelId, NodeId, Share};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared};
 
@@ -39,7 +39,7 @@ pub(super) struct Running {
 pub(crate) type Proposal = Shared<BoxFuture<'static, Result<u64, Option<Response>>>>;
 
 pub(super) struct Actor {
-    pub(super) owner: ChannelOwner,
+    pub(super) owner: CellOwner,
     pub(super) incarnation: u64,
     /// When the signer reports the tracks.
     pub(super) tracks_at: Option<Duration>,
@@ -73,11 +73,12 @@ impl Running {
     /// Starts a channel's actor.
     pub(super) fn start(&mut self, id: ChannelId, incarnation: u64, context: &mut Context) {
         let now = self.me.now(context);
-        let config = OwnerConfig { channel: id.clone(), incarnation, term: self.term };
-        let (group, of) = (self.me.group.clone(), id.clone());
-        let read_state = move || group.read(|_, replica| replica.state.channel(&of).cloned());
+        let config =
+            OwnerConfig { cell: id.cell(0), incarnation, term: self.term, share: Share::default() };
+        let (group, of) = (self.me.group.clone(), id.cell(0));
+        let read_state = move || group.read(|_, replica| replica.state.stored_cell(&of));
         let actor = Actor {
-            owner: ChannelOwner::new(config, Box::new(read_state), now),
+            owner: CellOwner::new(config, Box::new(read_state), now),
             incarnation,
             tracks_at: Some(now + context.rng.millis(0, 400)),
             touched: true,
@@ -123,7 +124,7 @@ impl Running {
         let gateway = router.key().gateway;
         for command in router.receive([message]) {
             match command {
-                StreamCommand::ToChannel { channel, messages, refusals } => {
+                StreamCommand::ToCell { cell: CellId { channel, .. }, messages, refusals } => {
                     if self.actors.contains_key(&channel) {
                         self.handle(&channel, OwnerEvent::Gateways(messages), context);
                     } else {
@@ -135,7 +136,7 @@ impl Running {
                 StreamCommand::Reply(message) => self.send(gateway, message, context),
                 StreamCommand::Close(gap) => {
                     let gap = gap.to_string();
-                    context.audit.violated("links lose no messages", gap);
+                    context.audit.violated("streams lose no messages", gap);
                 }
             }
         }
@@ -159,7 +160,7 @@ impl Running {
             let actor = self.actors.get_mut(&channel);
             if actor.is_some_and(|it| it.tracks_at.take_if(|due| *due <= now).is_some()) {
                 let tracks = context.tracks.get(&channel).cloned().unwrap_or_default();
-                let event = OwnerEvent::Channel(ChannelEvent::TracksChanged { tracks });
+                let event = OwnerEvent::Cell(CellEvent::TracksChanged { tracks });
                 self.handle(&channel, event, context);
             }
             let actor = self.actors.get(&channel);
@@ -196,7 +197,7 @@ impl Running {
                 OwnerCommand::Propose { proposal, ops } => {
                     self.propose(channel, (proposal, ops), context);
                 }
-                OwnerCommand::Raise(_) => {}
+                OwnerCommand::Raise(_) | OwnerCommand::Explain(_) => {}
                 OwnerCommand::Fail => self.failed = true,
                 OwnerCommand::EngineReplaced | OwnerCommand::EventDropped(_) => {
                     let detail = format!("{channel} at node {}: {command:?}", self.me.life.node);
@@ -207,7 +208,8 @@ impl Running {
     }
 
     fn audit(&self, message: &ToGateway, context: &mut Context) {
-        let ToGateway::Assigned { channel, peer, assignment, .. } = message else {
+        let ToGateway::Assigned { cell: CellId { channel, .. }, peer, assignment, .. } = message
+        else {
             return;
         };
         context.audit.assigned((&self.me.life, self.term), channel, *peer, assignment);

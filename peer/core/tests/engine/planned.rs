@@ -7,7 +7,7 @@ use std::time::Duration;
 use espalier_orchestrator_core as plan;
 use espalier_peer_core::{Counters, PeerId, SourceState};
 use espalier_peer_network::{MS, Network, Origin, Planned, TARGET, peer};
-use plan::{ChannelEvent, NodeView};
+use plan::{CellEvent, NodeView};
 
 pub(super) const MBIT: u64 = 1_000_000;
 const TRACK: &str = "main";
@@ -64,7 +64,7 @@ impl World {
     /// Adds a peer that wants these tracks.
     pub(super) fn join_for(&mut self, id: u64, upload_bps: u64, tracks: Vec<plan::TrackName>) {
         self.alive.insert(self.planned.network.add(id, upload_bps));
-        let opened = ChannelEvent::SessionOpened(plan::SessionOpened {
+        let opened = CellEvent::SessionOpened(plan::SessionOpened {
             peer: plan::PeerId(id),
             attachment: 1,
             role: plan::PeerRole::Contributor,
@@ -82,7 +82,7 @@ impl World {
     pub(super) fn kill(&mut self, id: PeerId) {
         self.planned.network.kill(id);
         self.alive.remove(&id);
-        self.planned.event(ChannelEvent::SessionLost { peer: plan::PeerId(id.0) });
+        self.planned.event(CellEvent::SessionLost { peer: plan::PeerId(id.0) });
     }
 
     pub(super) fn run(&mut self, time: Duration) {

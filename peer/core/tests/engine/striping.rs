@@ -3,7 +3,7 @@
 use espalier_orchestrator_core as plan;
 use espalier_peer_core::Counters;
 use espalier_peer_network::{MS, Origin, TARGET, peer};
-use plan::{ChannelEvent, TrackName};
+use plan::{CellEvent, TrackName};
 
 use super::planned::{MBIT, World};
 
@@ -84,7 +84,7 @@ fn another_number_of_stripes_neither_stops_viewers_nor_sends_them_much_twice() {
     for number in [2, 1] {
         let before: Vec<_> = (1..=VIEWERS).map(|id| counters(&world, id)).collect();
         let policy = plan::Policy::validate(&draft(Some(number))).expect("a policy");
-        world.planned.event(ChannelEvent::PolicyChanged { policy });
+        world.planned.event(CellEvent::PolicyChanged { policy });
         world.run(TARGET);
         for (id, before) in (1..).zip(before) {
             let twice = counters(&world, id).duplicate_bytes - before.duplicate_bytes;

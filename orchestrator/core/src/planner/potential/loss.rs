@@ -1,7 +1,9 @@
 //! The possible offload, and the reasons why less is reached, as users see them.
 
+use serde::{Deserialize, Serialize};
+
 /// The greatest offload that the uplinks of an audience allow.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct PossibleOffload {
     /// 1000 × the share of all bytes that the uplinks could carry together.
     pub permille: u32,
@@ -10,7 +12,7 @@ pub struct PossibleOffload {
 }
 
 /// A reason why the uplinks carry less than they could.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OffloadLoss {
     /// The reason.
     pub reason: LossReason,
@@ -22,7 +24,7 @@ pub struct OffloadLoss {
 }
 
 /// Why uplinks carry less than they could.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum LossReason {
     /// The peers' uplinks are too slow for one child of one stripe.
     SlowUplink,

@@ -22,13 +22,15 @@ const INCARNATION: u64 = 1;
 const TERM: u64 = 1;
 
 impl Planner {
-    /// Returns the channel's replicated state as if all of the planner's decisions were in the log.
+    /// Returns the cell's replicated state as if all of the planner's decisions were in the log.
     pub fn records(&self) -> ShardState {
         let policy = self.forest.policy.clone();
         let create = ShardOp::Create { channel: channel(), settings: settings(), policy };
         let (channel, entry) = (channel(), self.entry());
         let mut shard = ShardState::default();
-        for (index, op) in [create, ShardOp::Decide { channel, entry }].into_iter().enumerate() {
+        for (index, op) in
+            [create, ShardOp::Decide { cell: channel.cell(0), entry }].into_iter().enumerate()
+        {
             let index = index as u64;
             let outcomes =
                 shard.apply(&ShardEntry::new(TERM, vec![op]), LogPosition { term: TERM, index });

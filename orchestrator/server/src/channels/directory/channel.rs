@@ -4,30 +4,32 @@ use core::sync::atomic::{AtomicBool, Ordering};
 use core::time::Duration;
 use std::sync::Arc;
 
+use espalier_orchestrator_core::channel::{CellMembers as _, CellSize};
 use espalier_orchestrator_core::gateway::EndReason;
-use espalier_orchestrator_core::owner::OwnerConfig;
-use espalier_orchestrator_core::state::ChannelState;
-use espalier_orchestrator_core::{ChannelId, ShardId};
+use espalier_orchestrator_core::owner::{OwnerConfig, OwnerEvent};
+use espalier_orchestrator_core::state::incarnation_of_cell;
+use espalier_orchestrator_core::{CellEvent, CellId, ChannelId, PeerId, Policy, ShardId, Share};
 use espalier_signer::{Origin, OriginState, SignerHandle};
+use futures::FutureExt as _;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::LocalShard;
+use super::cells::{Cells, LocalCell};
 use super::demand::{Demand, DemandGuard, User};
 use crate::api::status::ChannelError;
-use crate::channels::registry::{ChannelRecord, Registry};
-use crate::channels::signing;
+use crate::channels::registry::{CellStates, ChannelRecord, Registry};
+use crate::channels::{coordinator, signing};
 use crate::events::Observer;
-use crate::gateway::ShardGateway;
-use crate::owner::channel::{ChannelHandle, HandleError};
+use crate::owner::cell::{CellHandle, HandleError};
+use crate::owner::ownership::Ownership;
 
 /// How long to wait for a channel's tasks to end.
 const END_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A running channel: its sessions at this node, its signer, and its actor if this node owns the
-/// channel.
+/// A running channel: its cells and its signer at this node.
 pub(crate) struct Channel {
     pub(crate) id: ChannelId,
     pub(crate) record: watch::Sender<ChannelRecord>,
@@ -40,7 +42,11 @@ pub(crate) struct Channel {
     pub(crate) ended: CancellationToken,
     /// Whether it ends because it was deleted, and not because the node stops.
     pub(super) is_deleted: AtomicBool,
+    pub(crate) cells: Cells,
+    pub(crate) cell_size: CellSize,
+    /// The shard of its settings and of its cell 0.
     pub(super) shard: Arc<LocalShard>,
+    pub(crate) ownership: Arc<dyn Ownership>,
     pub(super) registry: Arc<Registry>,
     pub(super) tasks: TaskTracker,
 }
@@ -53,11 +59,6 @@ impl Channel {
         let is_pinned = |key: &[u8; 32]| pinned.contains(&format!("{:x}", Sha256::digest(key)));
         let accepted = keys.filter(|key| pinned.is_empty() || is_pinned(key));
         accepted.map(Vec::from).collect()
-    }
-
-    /// Returns the connection that holds the channel's sessions at this node.
-    pub(crate) fn gateway(&self) -> &Arc<ShardGateway> {
-        &self.shard.gateway
     }
 
     /// Returns the channel's shard.
@@ -90,17 +91,31 @@ impl Channel {
         });
     }
 
-    /// Returns the channel's actor.
+    /// Returns the actor of cell 0, whose figures are those of the whole channel.
     ///
     /// # Errors
     /// Returns an error when this node does not own the channel.
-    pub(crate) fn actor(&self) -> Result<ChannelHandle, HandleError> {
-        self.shard.owner.actor(&self.id)
+    pub(crate) fn actor(&self) -> Result<CellHandle, HandleError> {
+        self.shard.owner.actor(&self.id.cell(0))
     }
 
-    /// Returns the channel's records as they are now. `None`: this node does not own the channel.
-    pub(crate) fn records(&self) -> Option<ChannelState> {
-        self.shard.owner.records(&self.id)
+    /// Returns the records of the channel's cells.
+    pub(crate) fn cell_states(&self) -> CellStates<'_> {
+        let incarnation = self.record.borrow().incarnation;
+        CellStates { registry: &self.registry, channel: &self.id, incarnation, home: self.shard() }
+    }
+
+    /// Returns the number of viewers in a cell's records.
+    pub(crate) fn viewers_in(&self, cell: u32) -> usize {
+        self.cell_states().count(cell).unwrap_or(0) as usize
+    }
+
+    /// Returns the cells whose records contain a peer. There are two while it moves.
+    pub(crate) fn cells_with(&self, peer: PeerId) -> Vec<Arc<LocalCell>> {
+        let (states, mut cells) = (self.cell_states(), self.cells.all());
+        cells
+            .retain(|cell| states.read(cell.id.number, |it| it.peer(peer).is_some()) == Some(true));
+        cells
     }
 
     /// Returns the error for those who use the channel when it ends.
@@ -113,44 +128,81 @@ impl Channel {
 
     pub(super) async fn end(&self, deleted: bool) {
         self.is_deleted.store(deleted, Ordering::Relaxed);
-        self.gateway().end(&self.id, EndReason::Stopped);
+        let cells = self.cells.all();
+        for cell in &cells {
+            let reason = if deleted { EndReason::Deleted } else { EndReason::Stopped };
+            cell.gateway().end(&cell.id, reason);
+        }
         self.ended.cancel();
         self.tasks.close();
         let ending = async {
             self.signer.shutdown().await;
             self.tasks.wait().await;
-            self.shard.owner.remove(&self.id, deleted).await;
+            futures::future::join_all(cells.iter().map(|cell| cell.end(deleted))).await;
         };
         if tokio::time::timeout(END_TIMEOUT, ending).await.is_err() {
             tracing::warn!(channel = %self.id, "the channel took too long to end");
         }
     }
 
-    /// Returns the configuration of the channel's owner in this term.
-    pub(crate) fn owner_config(&self, term: u64) -> OwnerConfig {
+    /// Returns the configuration of a cell's owner in this term.
+    pub(crate) fn owner_config(&self, cell: &CellId, term: u64) -> OwnerConfig {
+        let cells = self.cells.table.borrow().cells.len();
         OwnerConfig {
-            channel: self.id.clone(),
-            incarnation: self.record.borrow().incarnation,
+            cell: cell.clone(),
+            incarnation: incarnation_of_cell(self.record.borrow().incarnation, cell.number),
             term,
+            share: Share::new([(None, 1, cells as u64)]),
         }
     }
 
-    /// Runs the tasks that feed and observe the actor, until `ended` is cancelled.
-    pub(crate) fn run_feeds(&self, actor: ChannelHandle, ended: CancellationToken) {
-        let observer = Observer {
-            registry: Arc::clone(&self.registry),
-            channel: self.id.clone(),
-            incarnation: self.record.borrow().incarnation,
-            demand: self.demand.clone(),
-            signer: self.signer.watch_status(),
-            view: actor.watch(),
+    /// Runs the tasks that feed and observe the actor of a cell, until `ended` is cancelled.
+    pub(crate) fn run_feeds(
+        self: &Arc<Self>,
+        cell: u32,
+        actor: CellHandle,
+        ended: CancellationToken,
+    ) {
+        let tracks = signing::feed_engine(self.signer.clone(), actor.clone()).boxed();
+        let tasks = if cell == 0 {
+            let observer = Observer {
+                registry: Arc::clone(&self.registry),
+                channel: self.id.clone(),
+                incarnation: self.record.borrow().incarnation,
+                demand: self.demand.clone(),
+                signer: self.signer.watch_status(),
+                view: actor.watch(),
+            };
+            let divide = coordinator::divide(Arc::clone(self), actor.clone()).boxed();
+            let add_up = coordinator::add_up(Arc::clone(self), actor).boxed();
+            vec![tracks, observer.run().boxed(), divide, add_up]
+        } else {
+            let reading = self.demand.count(User::Viewer);
+            vec![tracks, feed_policy(self.record.subscribe(), actor, reading).boxed()]
         };
-        let observe = Box::pin(observer.run());
-        let feed = Box::pin(signing::feed_engine(self.signer.clone(), actor));
         self.spawn(async move {
             // If the actor ends first, its successor gets the tracks from the start.
-            let both = futures::future::join(feed, observe);
-            let _ended = ended.run_until_cancelled(both).await;
+            let _ended = ended.run_until_cancelled(futures::future::join_all(tasks)).await;
         });
+    }
+}
+
+/// Tells the actor of a cell other than cell 0 the channel's policy, whenever it may have changed. The
+/// signer reports the tracks only while it has a user.
+async fn feed_policy(
+    mut record: watch::Receiver<ChannelRecord>,
+    actor: CellHandle,
+    _reading: DemandGuard,
+) {
+    loop {
+        let policy = Policy::validate(&record.borrow_and_update().policy);
+        if let Ok(policy) = policy
+            && actor.send(OwnerEvent::Cell(CellEvent::PolicyChanged { policy })).await.is_err()
+        {
+            return;
+        }
+        if record.changed().await.is_err() {
+            return;
+        }
     }
 }

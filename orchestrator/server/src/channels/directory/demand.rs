@@ -1,18 +1,12 @@
-//! Counts who uses a channel's statements at this node, and chooses where the statements come from.
-//!
-//! Two nodes sign a channel that has viewers: its owner, and a second node that a hash of the
-//! channel's id selects. A node with viewers of the channel reads the statements of both, so that
-//! one can fail without a gap. Nodes that neither sign the channel nor have viewers of it do
-//! nothing. If callers only ask for a channel's state or watch it, its playlists are read, and no
-//! media.
+//! Counts who uses a channel's statements at this node, and connects the channel's signer to the
+//! sources that [`Signers::plan`] names.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use espalier_orchestrator_core::{ChannelId, NodeId, ShardId};
+use espalier_orchestrator_core::channel::{SignerDemand, SignerWork, Signers};
+use espalier_orchestrator_core::{ChannelId, ShardId};
 use espalier_signer::{Sources, Work};
-use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::transport::Channel as Transport;
@@ -46,7 +40,7 @@ struct Group {
 /// A kind of user.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum User {
-    /// A viewer at this node.
+    /// A viewer whose session or tree is at this node.
     Viewer,
     /// Another node that mirrors the signer.
     Node,
@@ -124,7 +118,7 @@ impl Drop for DemandGuard {
     }
 }
 
-/// Chooses where a channel's statements come from at this node.
+/// Follows where a channel's statements come from at this node.
 pub(super) struct SourceSelector {
     pub(super) channel: ChannelId,
     pub(super) shard: ShardId,
@@ -160,69 +154,28 @@ impl SourceSelector {
     }
 
     fn sources(&self, users: &Users) -> Sources {
-        let (here, nodes) = (users.here.is_there(), users.nodes.is_there());
-        let watched = users.watchers.is_there();
-        let work = |signs: bool| match signs {
-            true => Some(Work::Sign),
-            false => (watched && !here).then_some(Work::Look),
+        let signers = match (&self.external_signer, self.ownership.signers()) {
+            (Some(_), _) => Signers::External,
+            (None, None) => Signers::EachNode,
+            (None, Some(able)) => {
+                Signers::Shared { owner: *self.ownership.owner(self.shard).borrow(), able }
+            }
         };
-        if let Some(signer) = &self.external_signer {
-            let mirrors = (here || watched).then(|| (0, signer.clone()));
-            return Sources { work: None, mirrors: mirrors.into_iter().collect() };
-        }
-        let this = self.ownership.this();
-        let Some(able) = self.ownership.signers() else {
-            // While a node runs the first release, each node signs for itself: that release does
-            // not let others mirror its signer.
-            return Sources { work: work(here || nodes), mirrors: BTreeMap::new() };
+        let demand = SignerDemand {
+            viewers: users.here.is_there(),
+            nodes: users.nodes.is_there(),
+            watchers: users.watchers.is_there(),
         };
-        let owner = *self.ownership.owner(self.shard).borrow();
-        let signers = signers(&self.channel, owner, &able);
-        let others = signers.iter().filter(|node| here && **node != this);
+        let plan = signers.plan(&self.channel, self.ownership.this(), demand);
+        let external = self.external_signer.clone().filter(|_| plan.mirrors_external);
+        let nodes = plan.mirrored_nodes.iter();
+        let nodes = nodes.filter_map(|node| self.ownership.versioned_transport(*node));
         Sources {
-            work: work(nodes || (here && signers.contains(&this))),
-            mirrors: others.filter_map(|node| self.ownership.versioned_transport(*node)).collect(),
+            work: plan.work.map(|work| match work {
+                SignerWork::Look => Work::Look,
+                SignerWork::Sign => Work::Sign,
+            }),
+            mirrors: nodes.chain(external.map(|signer| (0, signer))).collect(),
         }
-    }
-}
-
-/// Returns the two nodes that sign a channel: its owner, and the node that comes first by a hash of
-/// channel and node. Each channel orders the nodes differently, so that adding or removing a node
-/// changes the choice for few channels (rendezvous hashing).
-fn signers(channel: &ChannelId, owner: Option<NodeId>, able: &[NodeId]) -> Vec<NodeId> {
-    let rank = |node: &NodeId| {
-        let text = format!("{channel}/{node}", node = node.0);
-        <[u8; 32]>::from(Sha256::digest(text))
-    };
-    let mut others: Vec<NodeId> =
-        able.iter().copied().filter(|node| Some(*node) != owner).collect();
-    others.sort_by_key(rank);
-    owner.into_iter().chain(others).take(2).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_owner_and_one_other_node_sign_each_channel() {
-        let nodes = [1, 2, 3, 4].map(NodeId);
-        let mut second = BTreeMap::new();
-        for number in 0..300 {
-            let channel: ChannelId = format!("channel-{number}").parse().unwrap();
-            let chosen = signers(&channel, Some(NodeId(1)), &nodes);
-            assert_eq!((chosen.len(), chosen[0]), (2, NodeId(1)));
-            assert_ne!(chosen[1], NodeId(1));
-            *second.entry(chosen[1].0).or_insert(0) += 1;
-            // Removing a node that was not chosen does not change the choice.
-            let left = nodes.iter().copied().filter(|node| *node != chosen[1]);
-            let gone = left.clone().find(|node| *node != NodeId(1)).unwrap();
-            let fewer: Vec<_> = nodes.iter().copied().filter(|node| *node != gone).collect();
-            assert_eq!(signers(&channel, Some(NodeId(1)), &fewer), chosen);
-        }
-        assert!(second.values().all(|count| (60..140).contains(count)), "{second:?}");
-        let channel: ChannelId = "news".parse().unwrap();
-        assert_eq!(signers(&channel, None, &nodes).len(), 2);
-        assert_eq!(signers(&channel, Some(NodeId(1)), &nodes[..1]), [NodeId(1)]);
     }
 }

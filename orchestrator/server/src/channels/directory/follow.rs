@@ -4,7 +4,6 @@ use core::sync::atomic::AtomicBool;
 use core::time::Duration;
 use std::sync::Arc;
 
-use espalier_orchestrator_core::gateway::EndReason;
 use espalier_orchestrator_core::{ChannelId, ShardId};
 use espalier_signer::Sources;
 use openraft::async_runtime::WatchReceiver as _;
@@ -12,6 +11,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::cells::Cells;
 use super::demand::{Demand, SourceSelector, User};
 use super::{Channel, Directory, LocalShard};
 use crate::channels::registry::{Changed, ChannelRecord, RecordError, RegistryError};
@@ -20,6 +20,9 @@ use crate::owner::ownership;
 
 /// The shortest time between two comparisons that follow applied entries.
 pub(super) const INTERVAL: Duration = Duration::from_millis(20);
+
+/// The pause between two searches for the states of closed cells.
+const TIDY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Why a channel of the cluster does not run at this node.
 #[derive(Debug, thiserror::Error)]
@@ -48,7 +51,8 @@ impl Directory {
             let gateway = Arc::clone(&local.gateway);
             let gateway = gateway.run(Arc::clone(&self.ownership), Arc::clone(&local.owner));
             let follow = Arc::clone(self).follow(*shard);
-            let all = async move { tokio::join!(following, follow, gateway, signals) };
+            let tidy = Arc::clone(self).delete_closed_cells(*shard);
+            let all = async move { tokio::join!(following, follow, gateway, signals, tidy) };
             tokio::spawn(stopping.clone().run_until_cancelled_owned(all));
             tokio::spawn(owner);
         }
@@ -107,6 +111,26 @@ impl Directory {
         }
     }
 
+    /// Deletes the states of the shard's cells that have closed or whose channel is deleted, whenever
+    /// this node leads the shard.
+    async fn delete_closed_cells(self: Arc<Self>, shard: ShardId) {
+        let mut leading = self.ownership.leading(shard);
+        while leading.wait_for(Option::is_some).await.is_ok() {
+            tokio::time::sleep(TIDY_INTERVAL).await;
+            for (cell, incarnation) in self.registry.further_cells(shard) {
+                let channel = self.find(cell.channel.as_str()).ok();
+                let local = channel.and_then(|channel| channel.cells.get(cell.number));
+                if local.is_none_or(|local| local.incarnation != incarnation)
+                    && let Err(error) =
+                        self.registry.delete_if_closed(shard, (cell, incarnation)).await
+                {
+                    tracing::debug!(shard = shard.0, %error, "closed cells cannot be deleted now");
+                    break;
+                }
+            }
+        }
+    }
+
     /// Finishes the changes of channels that an earlier owner left incomplete.
     async fn finish(&self, shard: ShardId) {
         let _changing = self.changing.write().await;
@@ -150,6 +174,17 @@ impl Directory {
                 tracing::error!(channel = %id, error, "the channel does not run here");
             }
         }
+        for (id, incarnation, table) in self.registry.cell_tables(shard) {
+            let running = self.read().get(&id).cloned();
+            let is_outdated = |channel: &Arc<Channel>| {
+                channel.record.borrow().incarnation == incarnation
+                    && channel.cells.table.borrow().revision != table.revision
+            };
+            if let Some(channel) = running.filter(is_outdated) {
+                let shard_of = |number| self.local_shard(self.shard_of_cell(&id.cell(number)));
+                channel.follow_cells(table, shard_of).await;
+            }
+        }
     }
 
     /// Starts a channel, or updates it if it already runs.
@@ -174,7 +209,6 @@ impl Directory {
         let Some(channel) = self.write().remove(id) else {
             return;
         };
-        channel.gateway().end(id, EndReason::Deleted);
         channel.end(true).await;
         tracing::info!(channel = %id, "the channel has ended");
     }
@@ -212,7 +246,6 @@ impl Directory {
             ownership: Arc::clone(&self.ownership),
         };
         let choosing = selector.run(demand.follow(), sender);
-        local.gateway.add(&id);
         let line = (id.clone(), record.incarnation);
         let channel = Arc::new(Channel {
             id: id.clone(),
@@ -222,15 +255,19 @@ impl Directory {
             demand,
             ended: CancellationToken::new(),
             is_deleted: AtomicBool::new(false),
+            cells: Cells::default(),
+            cell_size: self.limits.cell_size,
             shard: Arc::clone(local),
+            ownership: Arc::clone(&self.ownership),
             registry: Arc::clone(&self.registry),
             tasks: TaskTracker::new(),
         });
+        let first = channel.cells.add(&channel, 0, local);
         self.write().insert(id, Arc::clone(&channel));
         channel.spawn(choosing);
         let (signer, registry) = (channel.signer.clone(), Arc::clone(&self.registry));
         channel.spawn(signing::keep_state(signer, registry, shard, line));
-        local.owner.add(&channel).await;
+        local.owner.add(first, &channel).await;
         Ok(channel)
     }
 }

@@ -7,6 +7,7 @@
 //! Invariant: this node makes one change of a channel at a time.
 //! Invariant: a channel that is ending accepts no new sessions.
 
+mod cells;
 mod channel;
 mod demand;
 mod follow;
@@ -24,12 +25,13 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use espalier_orchestrator_core::owner::OwnerEvent;
 #[cfg(test)]
 use espalier_orchestrator_core::state::ChannelPhase;
-use espalier_orchestrator_core::state::{PROGRAMS_FORMAT, ShardOp};
-use espalier_orchestrator_core::{ChannelId, PolicyDraft, ShardId};
+use espalier_orchestrator_core::state::{PROGRAMS_FORMAT, ShardOp, shard_of_cell};
+use espalier_orchestrator_core::{CellId, ChannelId, PolicyDraft, ShardId};
 use espalier_signer::{OriginClient, SignerHandle, SignerLookup};
 use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
 use tokio::sync::{Mutex, MutexGuard, RwLockReadGuard};
 
+pub(crate) use self::cells::LocalCell;
 pub(crate) use self::channel::Channel;
 pub(crate) use self::demand::{Demand, DemandGuard, User};
 use crate::access::{Grant, now_ms, secret};
@@ -45,7 +47,7 @@ use crate::config::Limits;
 use crate::events::Event;
 use crate::gateway::{ShardGateway, SignalForwarder};
 use crate::owner::ShardOwner;
-use crate::owner::channel::Arbiters;
+use crate::owner::cell::Arbiters;
 use crate::owner::ownership::Ownership;
 
 /// How long a committed channel may take until it runs at every node that is connected to the
@@ -146,9 +148,10 @@ impl Directory {
         self.shards.get(&shard)
     }
 
-    /// Returns both sides of a channel's shard.
-    pub(crate) fn shard_of(&self, channel: &ChannelId) -> Option<&Arc<LocalShard>> {
-        self.local_shard(self.ownership.shard_of(channel))
+    /// Returns the shard that a cell belongs to, or would belong to.
+    pub(crate) fn shard_of_cell(&self, cell: &CellId) -> ShardId {
+        let shards = u32::try_from(self.shards.len()).unwrap_or(u32::MAX);
+        shard_of_cell(self.ownership.shard_of(&cell.channel), cell.number, shards)
     }
 
     /// Returns the gateway's side of each shard.

@@ -9,7 +9,7 @@ use super::Directory;
 use crate::api::policies::check_policy;
 use crate::api::status::ChannelError;
 use crate::channels::registry::{BackupChannel, RegistryError};
-use crate::owner::channel::HandleError;
+use crate::owner::cell::HandleError;
 
 /// The result of restoring channels at one node.
 #[derive(Default)]

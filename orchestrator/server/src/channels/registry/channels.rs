@@ -2,10 +2,11 @@
 //! here.
 
 use std::ops::Bound;
+use std::sync::Arc;
 
 use espalier_orchestrator_core::state::{
-    ChannelPhase, ChannelSettings, ChannelStep, EVENTS_FORMAT, MetaOp, MetaState, Quota, Refusal,
-    ShardOp, create_channel, delete_channel,
+    CellTable, ChannelPhase, ChannelSettings, ChannelStep, EVENTS_FORMAT, MetaOp, MetaState, Quota,
+    Refusal, ShardOp, create_channel, delete_channel,
 };
 use espalier_orchestrator_core::{ChannelId, Policy, PolicyDraft, ShardId};
 use espalier_signer::SignerState;
@@ -107,11 +108,27 @@ impl Registry {
         Differences { changed: changed.collect(), gone }
     }
 
-    /// Returns the policy of these settings, including the fields that are stored in sealed form. If
-    /// the sealed part cannot be read, these fields have their defaults.
-    pub(crate) fn whole_policy(&self, id: &ChannelId, settings: &ChannelSettings) -> PolicyDraft {
-        let record = ChannelRecord::open(id.clone(), settings.clone(), &self.sealer);
-        record.map_or_else(|_| settings.policy.clone(), |record| record.policy)
+    /// Returns a channel's policy, including the fields that are stored in sealed form. If the sealed
+    /// part cannot be read, these fields have their defaults.
+    pub(crate) fn whole_policy(&self, id: &ChannelId) -> Option<PolicyDraft> {
+        let group = self.group(self.shard_of(id)).ok()?;
+        let settings = group.read(|_, state| Some(state.channel(id)?.settings.clone()))?;
+        let stored = settings.policy.clone();
+        let record = ChannelRecord::open(id.clone(), settings, &self.sealer);
+        Some(record.map_or(stored, |record| record.policy))
+    }
+
+    /// Returns the lists of cells of a shard's channels that were ever divided.
+    pub(crate) fn cell_tables(&self, shard: ShardId) -> Vec<(ChannelId, u64, Arc<CellTable>)> {
+        let Ok(group) = self.group(shard) else {
+            return Vec::new();
+        };
+        group.read(|_, state| {
+            let divided = state.active_channels().filter(|(_, it)| it.cells.revision > 0);
+            let tables = divided
+                .map(|(id, it)| (id.clone(), it.settings.incarnation, Arc::clone(&it.cells)));
+            tables.collect()
+        })
     }
 
     /// Creates a channel. This node must lead the shard, and the shard must not have the channel

@@ -11,6 +11,7 @@
 
 mod accounts;
 mod backup;
+mod cells;
 mod channels;
 mod events;
 mod record;
@@ -31,6 +32,7 @@ use openraft_rt_tokio::TokioRuntime;
 use tokio::sync::watch;
 
 pub(crate) use backup::{BackupChannel, Part};
+pub(crate) use cells::CellStates;
 pub(crate) use channels::Changed;
 pub(crate) use events::delivery_key;
 pub use record::RecordError;

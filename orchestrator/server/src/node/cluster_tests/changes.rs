@@ -100,7 +100,7 @@ async fn a_new_owner_gets_the_whole_configured_policy() {
     };
     directory.create(wanted, &Grant::all()).await.unwrap();
     let ownership = directory.ownership();
-    let state = ownership.log(ownership.shard_of(&id)).state(&id);
-    assert_eq!(state.unwrap().settings.policy, policy);
+    let state = ownership.log(ownership.shard_of(&id)).state(&id.cell(0));
+    assert_eq!(state.policy, Some(policy));
     node.node.shutdown().await;
 }

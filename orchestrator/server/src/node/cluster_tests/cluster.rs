@@ -6,9 +6,9 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use espalier_orchestrator_core::state::{
-    ChannelSettings, LogPosition, Sealed, ShardChannel, ShardEntry, ShardOp, ShardState,
+    ChannelSettings, LogPosition, Sealed, ShardEntry, ShardOp, ShardState, StoredCell,
 };
-use espalier_orchestrator_core::{ChannelId, NodeId, Policy, PolicyDraft, ShardId};
+use espalier_orchestrator_core::{CellId, ChannelId, NodeId, Policy, PolicyDraft, ShardId};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tempfile::TempDir;
@@ -19,7 +19,7 @@ use tonic::transport::server::TcpIncoming;
 use super::support::{FakePeer, TestNode};
 use crate::channels::registry::RegistryError;
 use crate::node::TestOwnership;
-use crate::owner::channel::Log;
+use crate::owner::cell::Log;
 use crate::owner::ownership::Ownership;
 use crate::{Node, NodeConfig};
 
@@ -116,9 +116,8 @@ impl Ownership for View {
 }
 
 impl Log for SharedLog {
-    fn state(&self, channel: &ChannelId) -> Option<ShardChannel> {
-        let state = self.0.state.lock().unwrap();
-        state.shard.channel(channel).cloned()
+    fn state(&self, cell: &CellId) -> StoredCell {
+        self.0.state.lock().unwrap().shard.stored_cell(cell)
     }
 
     fn propose(
@@ -151,7 +150,7 @@ impl Log for SharedLog {
 
 /// Creates the channel of a decision. This has no effect if the channel exists.
 fn create(op: &ShardOp) -> Option<ShardOp> {
-    let ShardOp::Decide { channel, entry } = op else {
+    let ShardOp::Decide { cell, entry } = op else {
         return None;
     };
     let settings = ChannelSettings {
@@ -163,7 +162,7 @@ fn create(op: &ShardOp) -> Option<ShardOp> {
         etag: String::new(),
         signing: Sealed::default(),
     };
-    Some(ShardOp::Create { channel: channel.clone(), settings, policy: Policy::default() })
+    Some(ShardOp::Create { channel: cell.channel.clone(), settings, policy: Policy::default() })
 }
 
 /// Two nodes that know the channel `news` and the same secrets.

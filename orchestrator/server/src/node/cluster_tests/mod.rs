@@ -3,7 +3,7 @@
 
 mod changes;
 mod cluster;
-mod links;
+mod streams;
 
 #[path = "../../../tests/node/support.rs"]
 #[expect(dead_code, reason = "the tests from outside use the rest")]

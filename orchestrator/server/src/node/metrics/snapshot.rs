@@ -28,6 +28,15 @@ pub(crate) struct Snapshot(BTreeMap<&'static str, (&'static str, Vec<String>)>);
 /// those of the process. Names of counters end with `_total`.
 type Metric = (&'static str, &'static str);
 
+/// What the metrics say about a channel.
+#[derive(Debug, Clone, Copy, Default)]
+struct ChannelFigures {
+    audience: Audience,
+    possible_permille: Option<u32>,
+    exceeded_budgets: u64,
+    cells: u64,
+}
+
 impl Snapshot {
     fn set(&mut self, metric: Metric, value: impl Display) {
         self.set_of(metric, "", value);
@@ -144,8 +153,13 @@ impl Snapshot {
             let Ok(actor) = channel.actor() else { continue };
             let view = actor.watch();
             let view = view.borrow();
-            let possible = view.possible_offload.as_ref().map(|it| it.permille);
-            owned.push((channel.id.to_string(), view.audience, possible));
+            let figures = ChannelFigures {
+                audience: view.audience,
+                possible_permille: view.possible_offload.as_ref().map(|it| it.permille),
+                exceeded_budgets: view.exceeded_budgets().len() as u64,
+                cells: channel.cells.table.borrow().cells.len() as u64,
+            };
+            owned.push((channel.id.to_string(), figures));
             let state = channel.signer.status().origin.state;
             if matches!(
                 state,
@@ -166,20 +180,22 @@ impl Snapshot {
         self.audiences(owned);
     }
 
-    fn audiences(&mut self, mut owned: Vec<(String, Audience, Option<u32>)>) {
+    fn audiences(&mut self, mut owned: Vec<(String, ChannelFigures)>) {
         self.set(("channels", "Channels that this node owns"), owned.len());
-        let peers = owned.iter().map(|it| u64::from(it.1.peers));
+        let peers = owned.iter().map(|it| u64::from(it.1.audience.peers));
         self.set(("owned_peers", "Peers in all channels that this node owns"), peers.sum::<u64>());
-        owned.sort_by_key(|it| Reverse(it.1.peers));
-        for (channel, audience, possible) in owned.iter().take(MAX_CHANNELS) {
-            self.audience(&format!("channel=\"{channel}\""), audience, *possible);
+        owned.sort_by_key(|it| Reverse(it.1.audience.peers));
+        for (channel, figures) in owned.iter().take(MAX_CHANNELS) {
+            self.audience(&format!("channel=\"{channel}\""), *figures);
         }
     }
 
-    fn audience(&mut self, labels: &str, audience: &Audience, possible_permille: Option<u32>) {
+    fn audience(&mut self, labels: &str, figures: ChannelFigures) {
+        let ChannelFigures { audience, possible_permille, exceeded_budgets, cells } = figures;
         let (from_cdn, from_peers) = (audience.bytes_from_cdn, audience.bytes_from_peers);
         for (name, help, value) in [
             ("peers", "Peers in a channel", audience.peers.into()),
+            ("cells", "Cells into which a channel's audience is divided", cells),
             ("roots", "Peers of a channel that the CDN feeds", audience.roots.into()),
             ("tree_depth", "Depth of a channel's deepest tree", audience.max_depth.into()),
             (
@@ -190,7 +206,7 @@ impl Snapshot {
             (
                 "cdn_budgets_exceeded",
                 "Budgets of a channel's policy that are exceeded",
-                audience.exceeded_budgets.into(),
+                exceeded_budgets,
             ),
             (
                 "cdn_bytes_total",
@@ -238,7 +254,11 @@ mod tests {
         let channel = |number: u32| {
             let audience =
                 Audience { peers: if number == 4_000 { 7 } else { 0 }, ..Audience::default() };
-            (format!("c-{number}"), audience, (audience.peers > 0).then_some(875))
+            let possible_permille = (audience.peers > 0).then_some(875);
+            (
+                format!("c-{number}"),
+                ChannelFigures { audience, possible_permille, ..Default::default() },
+            )
         };
         let mut now = Snapshot::default();
         now.audiences((0..5_000).map(channel).collect());
@@ -252,6 +272,6 @@ mod tests {
         ] {
             assert!(text.lines().any(|it| it == line), "{line}");
         }
-        assert!(text.lines().count() < 2_500);
+        assert!(text.lines().count() < 2_700);
     }
 }

@@ -39,6 +39,12 @@ impl DataDir {
         self.path.join("cluster")
     }
 
+    /// Returns where a gateway keeps its copy of the cluster's data. It deletes them when it starts,
+    /// so they must not be in the directory that a voter has used.
+    pub(crate) fn gateway(&self) -> PathBuf {
+        self.path.join("gateway")
+    }
+
     /// Returns the cluster key that this node generated for itself. Generates it on the first
     /// start.
     ///

@@ -1,0 +1,44 @@
+//! `espalier channel tree --why`: why a peer has each of its sources.
+
+use espalier_process::{Failure, one_line};
+use espalier_proto::v1;
+
+use crate::connection::{Answer as _, Connection};
+use crate::output;
+use crate::topology::{Source, Topology, tree_name};
+
+/// Returns the places of one peer. This also works in a channel that is too large to show.
+pub(super) async fn places(
+    connection: &Connection,
+    channel: String,
+    peer: &str,
+) -> Result<Topology, Failure> {
+    let what = format!("the places of {peer} cannot be shown");
+    let request = v1::WatchTopologyRequest { channel, peer: peer.to_owned(), changes: false };
+    let mut states = connection.topologies().watch_topology(request).await.or_refused(&what)?;
+    let first = states.message().await.map(tonic::Response::new).or_refused(&what)?;
+    let topology = Topology::from(first.unwrap_or_default());
+    if topology.nodes.is_empty() {
+        return Err(Failure::failed(what)
+            .because("the peer is in none of the channel's trees")
+            .next("`espalier channel tree` without --why shows the peers"));
+    }
+    Ok(topology)
+}
+
+/// Prints a line for each place, with its source and the reason.
+pub(super) fn print(topology: &Topology) -> Result<(), Failure> {
+    let striped = topology.striped();
+    let lines = topology.nodes.iter().map(|node| {
+        let source = node.source.as_ref().map_or_else(|| "nobody".to_owned(), Source::to_string);
+        let reason = match node.reason.as_str() {
+            "" => "the node's release gives no reason".to_owned(),
+            name => format!("{} ({})", name.replace('_', " "), node.reason_detail),
+        };
+        let tree = tree_name(&node.track, node.stripe, &striped);
+        let line =
+            format!("{tree}, cell {}, depth {}, from {source}: {reason}", node.cell, node.depth);
+        one_line(&line).into_owned()
+    });
+    output::print(lines.collect::<Vec<_>>().join("\n"))
+}

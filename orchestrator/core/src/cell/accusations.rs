@@ -1,0 +1,49 @@
+//! Accusations of corrupt bytes, and their consequences.
+
+use espalier_protocol::PeerId;
+
+use super::CellEngine;
+use crate::cell::commands::Alarm;
+use crate::state::Accusation;
+
+impl CellEngine {
+    /// Separates the two peers permanently. The accusation counts against the suspect only if the
+    /// accuser could have received data from it.
+    pub(super) fn handle_accusation(&mut self, accuser: PeerId, suspect: PeerId) {
+        let linked = self.were_linked(accuser, suspect);
+        let first = self.forest.pairs.allowed(accuser, suspect);
+        self.forest.forbid(accuser, suspect);
+        self.forest.break_pair(accuser, suspect, self.now);
+        if !linked {
+            return;
+        }
+        if first {
+            self.raise(Alarm::PairSeparated { accuser, suspect });
+        }
+        let effects = self.suspects.accuse(accuser, suspect, self.now);
+        let accusation = Accusation { accuser, suspect };
+        self.suspect_changes.accusations.push(accusation);
+        self.suspect_changes.forgotten.extend(effects.forgotten);
+        for peer in effects.changed {
+            self.apply_quarantine(peer);
+        }
+        if effects.serial {
+            self.raise(Alarm::SerialAccuser { peer: accuser });
+            if let Some(known) = self.forest.find(accuser) {
+                self.forest.set_distrusted(known, true);
+            }
+        }
+    }
+
+    fn apply_quarantine(&mut self, peer: PeerId) {
+        let quarantined = self.suspects.is_quarantined(peer);
+        if let Some(known) = self.forest.find(peer) {
+            self.forest.set_quarantined(known, quarantined, self.now);
+        }
+        if quarantined {
+            let accusers = self.suspects.credible_accusers(peer);
+            let accusers = u32::try_from(accusers).unwrap_or(u32::MAX);
+            self.raise(Alarm::PeerQuarantined { peer, accusers });
+        }
+    }
+}

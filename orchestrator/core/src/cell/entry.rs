@@ -1,0 +1,219 @@
+//! Turns the changes of one event into one log entry and the assignments that belong to it.
+
+use core::time::Duration;
+
+use espalier_protocol::{
+    Assignment, CdnLease, ChildAssignment, Generation, Source, TrackAssignment,
+};
+
+use super::CellEngine;
+use crate::cell::commands::CellCommand;
+use crate::planner::node::{NodeRef, PeerRef, TreeKey};
+use crate::planner::reasons::ChangedSource;
+use crate::planner::{Changes, Forest};
+use crate::state::{
+    AssignmentRecord, DecidedEdgeChange, Edge, Entry, Offer, PeerChange, Separation, TrackRecord,
+};
+
+/// The default rate of the CDN lease, as a multiple of the rate of the peer's tracks. It applies if
+/// the policy sets no lease.
+const LEASE_RATES: u64 = 4;
+/// Default leases are rounded up to multiples of this, so that small changes of a track's rate
+/// cause no new assignments.
+const LEASE_STEP_BPS: u64 = 1_000_000;
+/// The lease's burst, in seconds of its rate.
+const LEASE_BURST_SECONDS: u64 = 4;
+/// The interval at which observations of NATs and of viewers' stays are written to the log.
+pub(super) const CHECKPOINT: Duration = Duration::from_secs(60);
+/// How long a lease is valid. It outlasts a long failure of the orchestrator.
+const LEASE_LIFETIME: Duration = Duration::from_secs(600);
+
+impl CellEngine {
+    /// Puts all changes since the last call into one entry.
+    pub(super) fn close_entry(&mut self) {
+        let changes = self.forest.take_changes();
+        let suspects = core::mem::take(&mut self.suspect_changes);
+        let mut entry = Entry {
+            policy: changes.policy.then(|| self.forest.policy.clone().into()),
+            tracks: self.changed_tracks(&changes),
+            peers: self.decided_peers(&changes),
+            edges: self.decided_edges(&changes),
+            accusations: suspects.accusations,
+            forgotten: suspects.forgotten,
+            previous_entries: Some(self.entries),
+            ..Entry::new(self.generation.incarnation, self.now)
+        };
+        let separated = changes.separated.into_iter();
+        let separation = |((one, other), until)| Separation { one, other, until };
+        entry.separated = separated.map(separation).collect();
+        entry.left = changes.left;
+        if self.forest.nats.has_changed() && self.now >= self.nats_logged_at + CHECKPOINT {
+            self.nats_logged_at = self.now;
+            entry.nats = self.forest.nats.take_changed();
+        }
+        for peer in changes.peers {
+            if let Some(known) = self.forest.find(peer)
+                && let Some(digest) = self.dispatch.stage(peer, assignment(&self.forest, known))
+            {
+                entry.assignments.push(AssignmentRecord { peer, digest });
+            }
+        }
+        if entry.is_empty() {
+            return;
+        }
+        // This record is not urgent, so it is only added to an entry that is written anyway.
+        if self.now >= self.churn_logged_at + CHECKPOINT {
+            self.churn_logged_at = self.now;
+            entry.churn = Some(self.forest.churn.into());
+        }
+        self.entries += 1;
+        self.dispatch.close_entry();
+        self.commands.push_back(CellCommand::Commit { entry });
+    }
+
+    fn changed_tracks(&mut self, changes: &Changes) -> Option<Vec<TrackRecord>> {
+        let tracks = changes.tracks.then(|| self.forest.track_records());
+        let tracks = tracks.filter(|tracks| *tracks != self.tracks)?;
+        self.tracks.clone_from(&tracks);
+        Some(tracks)
+    }
+
+    fn decided_peers(&self, changes: &Changes) -> Vec<PeerChange> {
+        let known = changes.offers.iter().filter_map(|peer| self.forest.find(*peer));
+        let records = known.map(|known| (known, self.forest.peer(known)));
+        let decided = records.map(|(known, record)| PeerChange {
+            peer: record.id,
+            record: Offer {
+                role: record.role,
+                upload_bps: record.upload_bps,
+                profile: record.profile,
+                wanted: record.wanted.clone(),
+                joined_at: record.joined_at,
+                lowered_to: self.forest.lowered_to(known),
+                helps_with: self.forest.helps_with(known),
+            },
+        });
+        decided.collect()
+    }
+
+    /// Returns the edges that changed. Edges of peers that have left are not listed: they end with
+    /// the peer's record.
+    fn decided_edges(&mut self, changes: &Changes) -> Vec<DecidedEdgeChange> {
+        let mut edges: Vec<DecidedEdgeChange> = Vec::new();
+        for (peer, TreeKey { track, stripe }) in &changes.removed {
+            let (peer, track, stripe, edge) = (*peer, *track, *stripe, None);
+            if changes.left.binary_search(&peer).is_err() {
+                edges.push(DecidedEdgeChange { peer, track, stripe, edge });
+            }
+        }
+        for node in &changes.nodes {
+            if let Some((decided, before)) = self.forest.decide(*node) {
+                self.note_recent_link(&decided, before);
+                let source = decided.edge.map(|edge| edge.source);
+                if let Some(source) = source.filter(|it| before.map(|it| it.source) != Some(*it)) {
+                    let DecidedEdgeChange { peer, track, stripe, .. } = decided;
+                    let reason = self.forest.reason_of(*node);
+                    self.changed_sources.push(ChangedSource {
+                        peer,
+                        track,
+                        stripe,
+                        source,
+                        reason,
+                    });
+                }
+                edges.push(decided);
+            }
+        }
+        edges.sort_by_key(|edge| (edge.peer, edge.track, edge.stripe));
+        edges
+    }
+
+    /// Remembers the source that a peer has just left, because a report about it may still be on
+    /// its way.
+    fn note_recent_link(&mut self, decided: &DecidedEdgeChange, before: Option<Edge>) {
+        let (Some(edge), Some(before)) = (decided.edge, before) else {
+            return;
+        };
+        for source in [Some(before.source), before.moving_from] {
+            if let Some(Source::Peer(parent)) = source
+                && Some(edge.source) != source
+                && edge.moving_from != source
+            {
+                self.recent_links.note((decided.peer, parent), self.now);
+            }
+        }
+    }
+
+    pub(super) fn handle_committed(&mut self, index: u64, entries: usize) {
+        let generation = Generation { index, ..self.generation };
+        let Some(send) = self.dispatch.committed(generation, entries) else {
+            return;
+        };
+        self.generation = generation;
+        for (peer, assignment) in send {
+            self.commands.push_back(CellCommand::Assign { peer, assignment });
+        }
+    }
+}
+
+/// Returns everything that the peer must do, according to the current plan. The assignment has no
+/// generation yet.
+pub(crate) fn assignment(forest: &Forest, peer: PeerRef) -> Assignment {
+    let mut tracks = Vec::new();
+    let mut children = Vec::new();
+    for node in forest.nodes_of(peer) {
+        tracks.extend(track_assignment(forest, node));
+        children.extend(child_assignments(forest, node));
+    }
+    tracks.sort_by(|one, other| (&one.track, one.stripe).cmp(&(&other.track, other.stripe)));
+    children.sort();
+    Assignment {
+        generation: Generation::default(),
+        tracks,
+        children,
+        cdn_lease: Some(lease(forest, peer)),
+    }
+}
+
+fn track_assignment(forest: &Forest, node: NodeRef) -> Option<TrackAssignment> {
+    let record = forest.node(node);
+    let tree = forest.tree_of(node);
+    Some(TrackAssignment {
+        track: tree.name.clone(),
+        stripe: tree.key.stripe,
+        stripes: forest.policy.stripes(),
+        source: Some(forest.source_at(record.source())?),
+        standby: forest.standby_of(node),
+        make_before_break: record.is_moving(),
+    })
+}
+
+/// Returns the node's children, the children that are leaving it, and the peers that would attach
+/// to it if their own parent failed.
+fn child_assignments(forest: &Forest, node: NodeRef) -> Vec<ChildAssignment> {
+    let tree = forest.tree_of(node);
+    let child = |child: NodeRef, standby| ChildAssignment {
+        track: tree.name.clone(),
+        stripe: tree.key.stripe,
+        peer: forest.id_of(child),
+        standby,
+    };
+    let served = forest.children(node).chain(forest.leaving(node));
+    let mut children: Vec<_> = served.map(|served| child(served, false)).collect();
+    for protected in forest.protected_by(node) {
+        let leaves = |waiting: &NodeRef| forest.leaving(node).any(|leaver| leaver == *waiting);
+        let waiting = forest.children(protected).filter(|waiting| !leaves(waiting));
+        let waiting = waiting.filter(|waiting| forest.may_turn_to(*waiting, node));
+        children.extend(waiting.map(|waiting| child(waiting, true)));
+    }
+    children
+}
+
+fn lease(forest: &Forest, peer: PeerRef) -> CdnLease {
+    let rates = forest.rate_of(peer).saturating_mul(LEASE_RATES);
+    let steps = rates.div_ceil(LEASE_STEP_BPS).max(1);
+    let lease_bps = forest.policy.cdn_lease_bps;
+    let rate_bps = lease_bps.unwrap_or_else(|| steps.saturating_mul(LEASE_STEP_BPS));
+    let burst_bytes = rate_bps.saturating_mul(LEASE_BURST_SECONDS) / 8;
+    CdnLease { rate_bps, burst_bytes, lifetime: LEASE_LIFETIME }
+}

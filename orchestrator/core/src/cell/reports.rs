@@ -1,0 +1,192 @@
+//! Peers' reports about their links and their sources.
+
+use core::time::Duration;
+
+use espalier_protocol::{
+    LinkReport, LinkState, PeerId, SessionOpened, Source, SourceReport, SourceState,
+};
+
+use super::CellEngine;
+use crate::planner::node::{Flow, NodeRef, NodeSource};
+
+/// How long a pair is kept apart after the child left its parent by itself, or lost the link.
+const AFTER_LOSS: Duration = Duration::from_secs(30);
+/// How long a pair is kept apart after its link did not open, or was too slow.
+const AFTER_FAILURE: Duration = Duration::from_secs(60);
+/// How long a pair is kept apart after one of the two violated the protocol.
+const AFTER_VIOLATION: Duration = Duration::from_secs(600);
+/// How long a peer gets no new children after a neighbour lost the link to it.
+const EXCLUSION: Duration = Duration::from_secs(10);
+
+impl CellEngine {
+    pub(super) fn handle_link_report(&mut self, report: LinkReport) {
+        let LinkReport { peer, neighbour, state } = report;
+        if peer == neighbour || self.forest.find(peer).is_none() {
+            return;
+        }
+        if matches!(state, LinkState::Up | LinkState::Failed)
+            && self.were_linked(peer, neighbour)
+            && let (Some(here), Some(there)) = (self.forest.find(peer), self.forest.find(neighbour))
+        {
+            let worked = state == LinkState::Up;
+            self.forest.observe_link(here, there, worked, self.now);
+        }
+        match state {
+            LinkState::Up => {}
+            LinkState::Failed => self.forbid_for(peer, neighbour, AFTER_FAILURE),
+            LinkState::Invalid => self.forbid_for(peer, neighbour, AFTER_VIOLATION),
+            LinkState::Dead => self.handle_silent_neighbour(peer, neighbour),
+            // Peers also close links because of a new assignment. So the other peer counts as dead
+            // only if the link is still planned, and its session is lost as well.
+            LinkState::Closed => {
+                if !self.forest.is_attached(neighbour) && self.forest.are_linked(peer, neighbour) {
+                    self.handle_silent_neighbour(peer, neighbour);
+                }
+            }
+            LinkState::Late => {
+                self.forest.learn_from_lateness(neighbour, peer, self.now);
+                if self.forest.relieve(peer, neighbour, self.now) {
+                    self.forest.forbid_until(peer, neighbour, self.now + AFTER_FAILURE);
+                }
+            }
+            LinkState::Corrupt => self.handle_accusation(peer, neighbour),
+        }
+    }
+
+    fn forbid_for(&mut self, one: PeerId, other: PeerId, how_long: Duration) {
+        self.forest.forbid_until(one, other, self.now + how_long);
+        self.forest.break_pair(one, other, self.now);
+    }
+
+    /// Whether the two have an edge or a standby link, or had an edge recently.
+    pub(super) fn were_linked(&self, one: PeerId, other: PeerId) -> bool {
+        self.forest.are_linked(one, other)
+            || self.recent_links.contains(&(one, other))
+            || self.recent_links.contains(&(other, one))
+    }
+
+    /// Handles a neighbour's report that a peer is silent. If the peer has no session either, it is
+    /// presumed gone. Otherwise the pair is separated, and the peer gets no new children for a
+    /// while.
+    fn handle_silent_neighbour(&mut self, peer: PeerId, neighbour: PeerId) {
+        let Some(lost) = self.forest.find(neighbour) else {
+            return;
+        };
+        if !self.were_linked(peer, neighbour) {
+            return;
+        }
+        if !self.forest.is_attached(neighbour) {
+            self.remove_absent(&[neighbour], true);
+            return;
+        }
+        self.reported_dead.note(neighbour, self.now);
+        self.forest.exclude_as_parent(lost, self.now + EXCLUSION);
+        self.forbid_for(peer, neighbour, AFTER_LOSS);
+    }
+
+    pub(super) fn handle_source_report(&mut self, report: &SourceReport) {
+        let Some(node) = self.forest.find_node(report.peer, &report.track, report.stripe) else {
+            return;
+        };
+        let flows = report.state == SourceState::Flowing;
+        self.forest.record_reported_source(node, flows.then_some(report.source));
+        match report.state {
+            SourceState::Repairing => {
+                // A silent parent may resume. A parent without a session will not, so the peer's
+                // own choice is adopted.
+                if self.has_lost_its_parent(node) {
+                    self.handle_switch(node, report);
+                }
+                self.forest.set_flow(node, Flow::Repairing);
+            }
+            SourceState::Bypass => self.forest.set_flow(node, Flow::Bypass),
+            SourceState::Flowing => self.handle_flowing(node, report),
+        }
+    }
+
+    /// Adopts the sources to which a peer switched by itself while it had no session.
+    pub(super) fn adopt_held_sources(&mut self, opened: &SessionOpened) {
+        for held in &opened.held {
+            let node = self.forest.find_node(opened.peer, &held.track, held.stripe);
+            let Some(node) = node else {
+                continue;
+            };
+            let record = self.forest.node(node);
+            let place = self.place_of(node, held.source);
+            let former = self.forest.former(node);
+            let known = [Some(record.source()), former.map(|former| former.source)];
+            let (from, has_data) = (record.source(), record.has_data());
+            let knows = self.dispatch.knows_source(
+                opened.peer,
+                &held.track,
+                held.stripe,
+                opened.generation,
+            );
+            if has_data && knows && !known.contains(&place) {
+                self.adopt_switch(node, from, place);
+            }
+        }
+    }
+
+    fn handle_flowing(&mut self, node: NodeRef, report: &SourceReport) {
+        let record = self.forest.node(node);
+        let (source, has_data) = (record.source(), record.has_data());
+        let former = self.forest.former(node);
+        let place = self.place_of(node, report.source);
+        if place == Some(source) {
+            self.forest.arrived(node);
+            if !has_data {
+                self.forest.raise_relay(node, self.now);
+            }
+        } else if former.is_some_and(|former| Some(former.source) == place) {
+            self.forest.set_flow(node, Flow::Flowing);
+        } else {
+            self.handle_switch(node, report);
+        }
+    }
+
+    fn has_lost_its_parent(&self, node: NodeRef) -> bool {
+        let parent = self.forest.node(node).parent();
+        parent.is_some_and(|parent| !self.forest.is_attached(self.forest.id_of(parent)))
+    }
+
+    /// Handles a report that a peer receives a stripe from another source than planned.
+    fn handle_switch(&mut self, node: NodeRef, report: &SourceReport) {
+        let record = self.forest.node(node);
+        let (from, has_data) = (record.source(), record.has_data());
+        let place = self.place_of(node, report.source);
+        // A newcomer takes its first objects from the CDN, whatever its planned source is. A peer
+        // that has not received its newest source yet will switch to it when it does. In both cases
+        // there is no switch to adopt.
+        let starts = !has_data && place == Some(NodeSource::Cdn);
+        let knows = self.dispatch.knows_source(
+            report.peer,
+            &report.track,
+            report.stripe,
+            report.generation,
+        );
+        if knows && !starts && place != Some(from) {
+            self.adopt_switch(node, from, place);
+        }
+    }
+
+    fn adopt_switch(&mut self, node: NodeRef, from: NodeSource, to: Option<NodeSource>) {
+        if let NodeSource::Parent(parent) = from {
+            let (one, other) = (self.forest.id_of(node), self.forest.id_of(parent));
+            self.forest.forbid_until(one, other, self.now + AFTER_LOSS);
+        }
+        self.forest.adopt_switch(node, to, self.now);
+    }
+
+    /// Returns the place that belongs to a source, if the node's tree has such a place.
+    fn place_of(&self, node: NodeRef, source: Source) -> Option<NodeSource> {
+        match source {
+            Source::Cdn => Some(NodeSource::Cdn),
+            Source::Peer(parent) => {
+                let key = self.forest.tree_of(node).key;
+                let parent = self.forest.node_of(self.forest.find(parent)?, key);
+                parent.map(NodeSource::Parent)
+            }
+        }
+    }
+}

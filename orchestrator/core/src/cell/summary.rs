@@ -1,0 +1,131 @@
+//! The figures of one cell, or of several together. Their size does not grow with the audience.
+//!
+//! Counts of several cells are added. Ratios and quartiles are averaged, with each cell's viewers as
+//! its weight.
+
+use core::cmp::Reverse;
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::audience::Audience;
+use super::census::Census;
+use super::view::{ExceededBudget, Suspect};
+use crate::planner::potential::{MAX_LOSSES, OffloadLoss, PossibleOffload};
+
+/// The most suspects of several cells that are listed: those with the most accusers.
+const MAX_SUSPECTS: usize = 1_024;
+
+/// The figures of one cell, or of several together. Nodes send them to each other as JSON.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Summary {
+    /// When the owner began to count, since the Unix epoch.
+    pub started: Duration,
+    /// The number of stripes per track that most viewers have; 0 if it is unknown.
+    pub stripes: u8,
+    /// The audience's totals.
+    pub audience: Audience,
+    /// The audience's composition.
+    pub census: Census,
+    /// The offload that the audience's uplinks allow; `None` without peers.
+    pub possible_offload: Option<PossibleOffload>,
+    /// Peers that others accuse of sending corrupt data. Their times count from the Unix epoch.
+    pub suspects: Vec<Suspect>,
+    /// The CDN's budgets, ordered by region.
+    pub budgets: Vec<BudgetUse>,
+    /// Whether an engine has dropped an event because handling it caused a panic.
+    pub degraded: bool,
+}
+
+/// How much of one of the CDN's budgets is used.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BudgetUse {
+    /// The region of the budget; `None`: that of the whole audience.
+    pub region: Option<u16>,
+    /// The peers that it is for.
+    pub peers: u32,
+    /// 1000 × the number of whole streams that the CDN feeds to them.
+    pub fed_permille: u64,
+    /// The number of whole streams that the policy allows in the whole channel.
+    pub limit: u32,
+}
+
+impl Summary {
+    /// Returns the figures of several cells together.
+    pub fn of_all(cells: &[&Self]) -> Self {
+        let mut by_stripes: BTreeMap<u8, u32> = BTreeMap::new();
+        for cell in cells.iter().filter(|cell| cell.stripes > 0) {
+            *by_stripes.entry(cell.stripes).or_default() += cell.audience.peers;
+        }
+        let censuses: Vec<_> = cells.iter().map(|it| (&it.census, it.audience.peers)).collect();
+        let mut sum = Self {
+            started: cells.first().map(|cell| cell.started).unwrap_or_default(),
+            stripes: by_stripes.into_iter().max_by_key(|(_, peers)| *peers).map_or(0, |it| it.0),
+            audience: Audience::of_all(cells.iter().map(|cell| &cell.audience)),
+            census: Census::of_all(&censuses),
+            possible_offload: possible_offload(cells),
+            suspects: cells.iter().flat_map(|cell| &cell.suspects).cloned().collect(),
+            budgets: budgets(cells),
+            degraded: cells.iter().any(|cell| cell.degraded),
+        };
+        sum.suspects.sort_by_key(|suspect| Reverse(suspect.accusers));
+        sum.suspects.truncate(MAX_SUSPECTS);
+        sum.suspects.sort_by_key(|suspect| suspect.peer);
+        sum
+    }
+
+    /// Returns the budgets that are exceeded.
+    pub fn exceeded_budgets(&self) -> Vec<ExceededBudget> {
+        let used = self.budgets.iter().map(|budget| ExceededBudget {
+            region: budget.region,
+            roots: u32::try_from(budget.fed_permille.div_ceil(1000)).unwrap_or(u32::MAX),
+            limit: budget.limit,
+        });
+        used.filter(|budget| budget.roots > budget.limit).collect()
+    }
+}
+
+/// Returns the mean of values with weights; `None` without values.
+pub(super) fn weighted_mean(values: impl Iterator<Item = (u32, u32)>) -> Option<u32> {
+    let (sum, weights) = values.fold((0, 0), |(sum, weights): (u128, u128), (value, weight)| {
+        (sum + u128::from(value) * u128::from(weight), weights + u128::from(weight))
+    });
+    u32::try_from((sum + weights / 2).checked_div(weights)?).ok()
+}
+
+fn possible_offload(cells: &[&Summary]) -> Option<PossibleOffload> {
+    let known = || {
+        let cells = cells.iter();
+        cells.filter_map(|cell| Some((cell.possible_offload.as_ref()?, cell.audience.peers)))
+    };
+    let mut peers = BTreeMap::new();
+    for loss in known().flat_map(|(possible, _)| &possible.losses) {
+        *peers.entry(loss.reason).or_default() += loss.peers;
+    }
+    let loss = |(reason, peers)| {
+        let cost = |possible: &PossibleOffload| {
+            let mut losses = possible.losses.iter();
+            losses.find(|loss| loss.reason == reason).map_or(0, |loss| loss.permille)
+        };
+        let permille = weighted_mean(known().map(|(possible, peers)| (cost(possible), peers)));
+        OffloadLoss { reason, peers, permille: permille.unwrap_or(0) }
+    };
+    let mut losses: Vec<_> = peers.into_iter().map(loss).collect();
+    losses.sort_by_key(|loss| (Reverse((loss.permille, loss.peers)), loss.reason));
+    losses.truncate(MAX_LOSSES);
+    let permille = weighted_mean(known().map(|(possible, peers)| (possible.permille, peers)))?;
+    Some(PossibleOffload { permille, losses })
+}
+
+fn budgets(cells: &[&Summary]) -> Vec<BudgetUse> {
+    let mut sums = BTreeMap::new();
+    for budget in cells.iter().flat_map(|cell| &cell.budgets) {
+        let nothing = BudgetUse { peers: 0, fed_permille: 0, ..*budget };
+        let sum = sums.entry(budget.region).or_insert(nothing);
+        sum.peers += budget.peers;
+        sum.fed_permille += budget.fed_permille;
+    }
+    sums.into_values().collect()
+}

@@ -1,0 +1,125 @@
+//! The tracks that a channel's cells plan, and which of them a viewer gets by default.
+
+use std::collections::BTreeSet;
+
+use espalier_media::{MasterHeader, Track, TrackKind};
+use espalier_protocol::TrackIndex;
+
+use crate::cell::events::{CellEvent, TrackInfo};
+
+/// A track as the signer has seen it.
+#[derive(Debug, Clone, Copy)]
+pub struct MeasuredTrack<'a> {
+    /// Its number.
+    pub index: TrackIndex,
+    /// Its name.
+    pub name: &'a str,
+    /// Its payload rate in bit/s; 0: not measured yet.
+    pub rate_bps: u64,
+}
+
+/// Returns the tracks of the master playlist, and after them those that carry some in parts.
+pub fn tracks_to_plan(master: &MasterHeader, measured: &[MeasuredTrack<'_>]) -> Vec<TrackInfo> {
+    let defaults = default_tracks(master);
+    let info = |track: &Track| {
+        let known = measured.iter().find(|known| known.index.0 == track.index.0);
+        let measured = known.map_or(0, |known| known.rate_bps);
+        Some(TrackInfo {
+            index: TrackIndex(track.index.0),
+            name: track.name.parse().ok()?,
+            // Until three segments have been measured, the bandwidth that the origin declares is
+            // the better estimate.
+            rate_bps: if measured == 0 { track.bandwidth_bps } else { measured },
+            default: defaults.contains(&track.index),
+            rendition: track.kind == TrackKind::Variant,
+        })
+    };
+    let whole: Vec<TrackInfo> = master.tracks.iter().filter_map(info).collect();
+    let in_parts = |track: &TrackInfo| {
+        let index = track.index.parts();
+        let parts = measured.iter().find(|it| it.index == index)?;
+        Some(TrackInfo {
+            index,
+            name: parts.name.parse().ok()?,
+            // A peer that asks for parts gets this track instead of the one with whole segments.
+            default: false,
+            rendition: false,
+            ..track.clone()
+        })
+    };
+    let parts: Vec<TrackInfo> = whole.iter().filter_map(in_parts).collect();
+    whole.into_iter().chain(parts).collect()
+}
+
+/// Returns the first variant and, from each rendition group that it refers to, the default
+/// rendition, or the first one if there is no default.
+fn default_tracks(master: &MasterHeader) -> BTreeSet<espalier_media::TrackIndex> {
+    let variant = master.tracks.iter().find(|track| track.kind == TrackKind::Variant);
+    let Some(variant) = variant.or(master.tracks.first()) else {
+        return BTreeSet::new();
+    };
+    let rendition = |group: &String| {
+        let of_group = || {
+            master
+                .tracks
+                .iter()
+                .filter(move |track| track.kind != TrackKind::Variant && track.group == *group)
+        };
+        of_group().find(|track| track.default_rendition).or_else(|| of_group().next())
+    };
+    let beside = variant.plays_with.iter().filter_map(rendition).map(|track| track.index);
+    std::iter::once(variant.index).chain(beside).collect()
+}
+
+/// Returns the events that tell an engine with the tracks `before` about those `after`.
+pub fn track_changes(before: &[TrackInfo], after: &[TrackInfo]) -> Vec<CellEvent> {
+    if after.is_empty() {
+        // The playlist has not been read yet, so the engine keeps the tracks that it has.
+        return Vec::new();
+    }
+    let shape = |track: &TrackInfo| {
+        let TrackInfo { index, name, default, rendition, .. } = track;
+        (*index, name.clone(), *default, *rendition)
+    };
+    if !before.iter().map(shape).eq(after.iter().map(shape)) {
+        return vec![CellEvent::TracksChanged { tracks: after.to_vec() }];
+    }
+    before
+        .iter()
+        .zip(after)
+        .filter(|(old, new)| old.rate_bps != new.rate_bps)
+        .map(|(_, new)| CellEvent::TrackRate { track: new.index, rate_bps: new.rate_bps })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn info(index: u32, rate_bps: u64) -> TrackInfo {
+        TrackInfo {
+            index: TrackIndex(index),
+            name: format!("t{index}").parse().unwrap(),
+            rate_bps,
+            default: index == 0,
+            rendition: true,
+        }
+    }
+
+    #[test]
+    fn a_new_rate_is_reported_without_the_other_tracks() {
+        let before = [info(0, 1), info(1, 2)];
+        assert_eq!(track_changes(&before, &before), []);
+        assert_eq!(track_changes(&before, &[]), []);
+        assert_eq!(
+            track_changes(&before, &[info(0, 1), info(1, 3)]),
+            [CellEvent::TrackRate { track: TrackIndex(1), rate_bps: 3 }]
+        );
+        for after in [vec![info(0, 1)], vec![info(0, 1), info(2, 2)]] {
+            assert_eq!(
+                track_changes(&before, &after),
+                [CellEvent::TracksChanged { tracks: after.clone() }]
+            );
+        }
+    }
+}

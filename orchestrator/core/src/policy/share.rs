@@ -1,0 +1,48 @@
+//! A cell's share of the roots that the policy allows for the whole channel.
+
+use serde::{Deserialize, Serialize};
+
+use super::Policy;
+
+/// The share of a channel's only cell.
+const WHOLE: u64 = 1 << 32;
+
+/// A cell's share of the policy's roots and budgets. The default is everything.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Share(Vec<(Option<u16>, u64)>);
+
+impl Share {
+    /// Makes a share from the viewers that the cell has and that all cells have, in a region or
+    /// (`None`) everywhere.
+    pub fn new(viewers: impl IntoIterator<Item = (Option<u16>, u64, u64)>) -> Self {
+        let parts = viewers.into_iter().filter(|(_, _, all)| *all > 0);
+        Self(parts.map(|(region, own, all)| (region, (own * WHOLE).div_ceil(all))).collect())
+    }
+
+    /// Returns the cell's part of a number of roots. It is rounded down, but each cell needs one.
+    fn of(&self, roots: u32, region: Option<u16>) -> u32 {
+        let part = |region| self.0.iter().find(|(of, _)| *of == region).map(|(_, part)| *part);
+        let part = part(region).or_else(|| part(None)).unwrap_or(WHOLE).min(WHOLE);
+        u32::try_from(u64::from(roots) * part / WHOLE).unwrap_or(roots).max(roots.min(1))
+    }
+}
+
+impl Policy {
+    /// Returns the policy of a cell that has this share.
+    #[must_use]
+    pub fn for_cell(mut self, share: &Share) -> Self {
+        self.target_roots = share.of(self.target_roots, None);
+        self.max_planned_roots = self.max_planned_roots.map(|most| share.of(most, None));
+        for budget in &mut self.cdn_budget_by_region {
+            budget.roots = share.of(budget.roots, Some(budget.region));
+        }
+        self
+    }
+
+    /// Returns the budget of a region, or (`None`) that of the whole audience, in whole streams.
+    pub(crate) fn budget(&self, region: Option<u16>) -> Option<u32> {
+        let Some(region) = region else { return self.max_planned_roots };
+        let mut budgets = self.cdn_budget_by_region.iter();
+        budgets.find(|budget| budget.region == region).map(|budget| budget.roots)
+    }
+}

@@ -1,0 +1,171 @@
+//! What the owner of a channel's cell 0 does for the whole channel. It is the shell of [`Division`],
+//! which adds and closes cells, and of [`Totals`], for which it exchanges figures with the owners of
+//! the other cells.
+//!
+//! Viewers do not depend on it: without it, gateways keep using the cells that exist.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use espalier_orchestrator_core::channel::{Division, Totals};
+use espalier_orchestrator_core::owner::OwnerEvent;
+use espalier_orchestrator_core::state::CELLS_FORMAT;
+use espalier_orchestrator_core::{NodeId, Share, Summary};
+use espalier_proto::cluster::v1 as wire;
+use espalier_proto::cluster::v1::cell_service_client::CellServiceClient;
+use espalier_proto::cluster::v1::cell_service_server::CellService;
+use futures::future::join_all;
+use tokio::time::{Instant, sleep, timeout};
+use tonic::{Request, Response, Status};
+
+use super::directory::{Channel, Directory, User};
+use crate::api::MAX_ANSWER;
+use crate::owner::cell::CellHandle;
+
+/// The pause between two plans of the cells.
+const PLAN_INTERVAL: Duration = Duration::from_millis(250);
+/// The pause between two exchanges of figures, and what each cell adds to it.
+const EXCHANGE_INTERVAL: Duration = Duration::from_secs(1);
+const PAUSE_PER_CELL: Duration = Duration::from_millis(1);
+/// How long a node may take to answer. Its cells then count with their previous figures.
+const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The shortest time between two new shares. Each makes a cell plan its roots again.
+const SHARE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Adds and closes the channel's cells, until the actor of cell 0 has ended.
+pub(crate) async fn divide(channel: Arc<Channel>, first: CellHandle) {
+    let mut division = Division::new(channel.cell_size);
+    let (begun, mut summary) = (Instant::now(), first.watch());
+    let mut reading = None;
+    loop {
+        let peers = summary.borrow_and_update().audience.peers;
+        // The planner needs the tracks, also if all sessions are at other nodes.
+        if (peers > 0) != reading.is_some() {
+            reading = (peers > 0).then(|| channel.demand.count(User::Viewer));
+        }
+        let table = Arc::clone(&channel.cells.table.borrow());
+        let states = channel.cell_states();
+        let next = division.plan(&table, &states, begun.elapsed());
+        if let Some(next) = next.filter(|_| states.registry.format() >= CELLS_FORMAT)
+            && let Err(error) = Box::pin(states.set_table(next)).await
+        {
+            tracing::debug!(channel = %channel.id, %error, "the channel's cells are not changed yet");
+        }
+        sleep(PLAN_INTERVAL).await;
+        let is_small =
+            !channel.cells.table.borrow().is_divided() && peers < channel.cell_size.0 / 8;
+        if is_small && summary.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Tells the actor of cell 0 the figures of all other cells, and every cell its share of the budgets,
+/// until the actor has ended.
+pub(crate) async fn add_up(channel: Arc<Channel>, first: CellHandle) {
+    let mut table = channel.cells.table.subscribe();
+    let mut totals = Totals::default();
+    while table.wait_for(|table| table.is_divided()).await.is_ok() {
+        if Box::pin(add_up_while_divided(&channel, &first, &mut totals)).await.is_none() {
+            return;
+        }
+    }
+}
+
+async fn add_up_while_divided(
+    channel: &Channel,
+    first: &CellHandle,
+    totals: &mut Totals,
+) -> Option<()> {
+    let (mut shares, mut next_shares) = (BTreeMap::new(), Instant::now());
+    loop {
+        for (number, summary) in exchange(channel, &core::mem::take(&mut shares)).await {
+            totals.update(number, summary);
+        }
+        let table = Arc::clone(&channel.cells.table.borrow());
+        totals.retain(&table);
+        let own = first.set_other_cells(totals.sum()).await.ok()?;
+        if next_shares <= Instant::now() || !table.is_divided() {
+            next_shares = Instant::now() + SHARE_INTERVAL;
+            shares = totals.shares(&own);
+            first.send(OwnerEvent::Share(shares.remove(&0).unwrap_or_default())).await.ok()?;
+        }
+        if !table.is_divided() {
+            return Some(());
+        }
+        let cells = u32::try_from(table.cells.len()).unwrap_or(u32::MAX);
+        sleep(EXCHANGE_INTERVAL + PAUSE_PER_CELL * cells).await;
+    }
+}
+
+/// Sends the shares to the owners of the cells, and returns the figures of those that answer.
+async fn exchange(channel: &Channel, shares: &BTreeMap<u32, Share>) -> Vec<(u32, Summary)> {
+    let ownership = &channel.ownership;
+    let shards: BTreeSet<_> = channel.cells.all().iter().map(|cell| cell.shard()).collect();
+    let owners = shards.into_iter().filter_map(|shard| *ownership.owner(shard).borrow());
+    let owners: BTreeSet<NodeId> = owners.collect();
+    let ask = async |node: NodeId| match node == ownership.this() {
+        true => Some(exchange_here(channel, shares)),
+        false => exchange_with(ownership.transport(node)?, channel, shares).await,
+    };
+    let answers = join_all(owners.into_iter().map(|node| timeout(EXCHANGE_TIMEOUT, ask(node))));
+    answers.await.into_iter().filter_map(|answer| answer.ok().flatten()).flatten().collect()
+}
+
+fn exchange_here(channel: &Channel, shares: &BTreeMap<u32, Share>) -> Vec<(u32, Summary)> {
+    let mut summaries = Vec::new();
+    for cell in channel.cells.all().iter().filter(|cell| cell.id.number > 0) {
+        let Ok(actor) = cell.actor() else { continue };
+        if let Some(share) = shares.get(&cell.id.number) {
+            // An actor that is busy gets its share the next time.
+            let _busy = actor.try_send(OwnerEvent::Share(share.clone()));
+        }
+        let summary = actor.watch().borrow().clone();
+        // Otherwise the actor has not published its figures yet.
+        if summary.stripes > 0 {
+            summaries.push((cell.id.number, summary));
+        }
+    }
+    summaries
+}
+
+async fn exchange_with(
+    node: tonic::transport::Channel,
+    channel: &Channel,
+    shares: &BTreeMap<u32, Share>,
+) -> Option<Vec<(u32, Summary)>> {
+    let request = wire::CellShares { channel: channel.id.to_string(), shares: encode(shares) };
+    let mut client = CellServiceClient::new(node).max_decoding_message_size(MAX_ANSWER);
+    let answer = client.exchange_figures(request).await.ok()?;
+    Some(decode(answer.into_inner().summaries).into_iter().collect())
+}
+
+/// Implements the gRPC service `espalier.cluster.v1.CellService`.
+pub(crate) struct CellApi {
+    pub(crate) directory: Arc<Directory>,
+}
+
+#[tonic::async_trait]
+impl CellService for CellApi {
+    async fn exchange_figures(
+        &self,
+        request: Request<wire::CellShares>,
+    ) -> Result<Response<wire::CellSummaries>, Status> {
+        let wire::CellShares { channel, shares } = request.into_inner();
+        let channel = self.directory.find(&channel)?;
+        let summaries = exchange_here(&channel, &decode(shares)).into_iter().collect();
+        Ok(Response::new(wire::CellSummaries { summaries: encode(&summaries) }))
+    }
+}
+
+fn encode<T: serde::Serialize>(cells: &BTreeMap<u32, T>) -> BTreeMap<u32, Vec<u8>> {
+    let each = cells.iter().map(|(number, value)| Some((*number, serde_json::to_vec(value).ok()?)));
+    each.flatten().collect()
+}
+
+/// Leaves out what cannot be read, because it is from a newer release.
+fn decode<T: serde::de::DeserializeOwned>(cells: BTreeMap<u32, Vec<u8>>) -> BTreeMap<u32, T> {
+    let read = |(number, json): (u32, Vec<u8>)| Some((number, serde_json::from_slice(&json).ok()?));
+    cells.into_iter().filter_map(read).collect()
+}

@@ -1,0 +1,124 @@
+//! The cells of a channel at this node. Every node accepts sessions for every cell, and runs the
+//! actors of those whose shards it leads.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use espalier_orchestrator_core::gateway::EndReason;
+use espalier_orchestrator_core::state::{CellPhase, CellTable, incarnation_of_cell};
+use espalier_orchestrator_core::{CellId, Locality, PeerId, ShardId};
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use super::{Channel, LocalShard};
+use crate::gateway::ShardGateway;
+use crate::lock;
+use crate::owner::cell::{CellHandle, HandleError};
+
+/// A cell at this node.
+pub(crate) struct LocalCell {
+    pub(crate) id: CellId,
+    pub(crate) incarnation: u64,
+    /// Cancelled when the cell's viewers have to move to other cells.
+    pub(crate) closing: CancellationToken,
+    shard: Arc<LocalShard>,
+}
+
+/// The cells of a channel at this node.
+#[derive(Default)]
+pub(crate) struct Cells {
+    /// The list, as far as this node has applied it.
+    pub(crate) table: watch::Sender<Arc<CellTable>>,
+    /// Contains at least the cells of the list, unless the channel is starting or has ended.
+    local: Mutex<BTreeMap<u32, Arc<LocalCell>>>,
+}
+
+impl LocalCell {
+    /// Returns the gateway that holds the cell's sessions at this node.
+    pub(crate) fn gateway(&self) -> &Arc<ShardGateway> {
+        &self.shard.gateway
+    }
+
+    pub(crate) fn shard(&self) -> ShardId {
+        self.shard.owner.shard()
+    }
+
+    /// Returns the cell's actor.
+    ///
+    /// # Errors
+    /// Returns an error when this node does not own the cell.
+    pub(crate) fn actor(&self) -> Result<CellHandle, HandleError> {
+        self.shard.owner.actor(&self.id)
+    }
+
+    /// Ends the cell's sessions here, and its actor. With `deleted`, the actor first tells the
+    /// gateways that the channel is deleted.
+    pub(super) async fn end(&self, deleted: bool) {
+        self.gateway().end(&self.id, EndReason::Stopped);
+        self.shard.owner.remove(&self.id, deleted).await;
+    }
+}
+
+impl Cells {
+    pub(crate) fn get(&self, number: u32) -> Option<Arc<LocalCell>> {
+        lock(&self.local).get(&number).cloned()
+    }
+
+    /// Returns all cells, ordered by number.
+    pub(crate) fn all(&self) -> Vec<Arc<LocalCell>> {
+        lock(&self.local).values().cloned().collect()
+    }
+
+    /// Returns the cell for a viewer: see [`CellTable::choose`].
+    pub(crate) fn choose(
+        &self,
+        peer: PeerId,
+        locality: &Locality,
+        previous: Option<u32>,
+    ) -> Option<Arc<LocalCell>> {
+        let table = self.table.borrow();
+        self.get(table.choose(peer, locality, previous))
+    }
+
+    /// Adds a cell, and lets the gateway accept sessions for it.
+    pub(super) fn add(&self, channel: &Channel, number: u32, shard: &Arc<LocalShard>) -> CellId {
+        let id = channel.id.cell(number);
+        shard.gateway.add(&id);
+        let cell = LocalCell {
+            id: id.clone(),
+            incarnation: incarnation_of_cell(channel.record.borrow().incarnation, number),
+            closing: CancellationToken::new(),
+            shard: Arc::clone(shard),
+        };
+        lock(&self.local).insert(number, Arc::new(cell));
+        id
+    }
+}
+
+impl Channel {
+    /// Starts and ends cells so that they match a new list. `shard_of` finds the shard of a cell.
+    pub(super) async fn follow_cells<'a>(
+        self: &Arc<Self>,
+        table: Arc<CellTable>,
+        shard_of: impl Fn(u32) -> Option<&'a Arc<LocalShard>>,
+    ) {
+        let new = table.cells.iter().filter(|cell| self.cells.get(cell.number).is_none());
+        let new: Vec<_> = new.filter_map(|it| Some((it.number, shard_of(it.number)?))).collect();
+        let new: Vec<_> =
+            new.into_iter().map(|(it, shard)| (self.cells.add(self, it, shard), shard)).collect();
+        self.cells.table.send_replace(Arc::clone(&table));
+        for (id, shard) in new {
+            shard.owner.add(id, self).await;
+        }
+        for cell in self.cells.all() {
+            match table.cell(cell.id.number).map(|known| known.phase) {
+                Some(CellPhase::Closing) => cell.closing.cancel(),
+                Some(CellPhase::Starting | CellPhase::Open | CellPhase::Full) => {}
+                None => {
+                    lock(&self.cells.local).remove(&cell.id.number);
+                    cell.end(false).await;
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,19 @@
+//! The actor of each cell that this node owns, and the handle through which the rest of the node
+//! uses it.
+//!
+//! The actor decides nothing. It gives the cell's
+//! [`CellOwner`](espalier_orchestrator_core::owner::CellOwner) events with the current time
+//! and executes its commands: it proposes decisions to the [`Log`] and sends messages to gateways.
+//!
+//! Invariant: only the actor accesses the `CellOwner`, so events are handled one at a time, in
+//! the order of the mailbox.
+
+mod actor;
+mod arbiters;
+mod log;
+mod view;
+
+pub(crate) use actor::{CellHandle, HandleError};
+pub(crate) use arbiters::Arbiters;
+pub(crate) use log::{GroupLog, Log};
+pub(crate) use view::{AudienceHistory, Trees};
