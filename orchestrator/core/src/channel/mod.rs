@@ -13,7 +13,7 @@ mod tracks;
 pub use division::{CellMembers, CellSize, Division};
 pub use signers::{SignerDemand, SignerPlan, SignerWork, Signers};
 pub use totals::Totals;
-pub use tracks::{MeasuredTrack, track_changes, tracks_to_plan};
+pub use tracks::{ListedTrack, MeasuredTrack, track_changes, tracks_to_plan};
 
 #[cfg(test)]
 mod tests;

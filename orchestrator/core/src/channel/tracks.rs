@@ -2,10 +2,28 @@
 
 use std::collections::BTreeSet;
 
-use espalier_media::{MasterHeader, Track, TrackKind};
 use espalier_protocol::TrackIndex;
 
 use crate::cell::events::{CellEvent, TrackInfo};
+
+/// A track as the master playlist lists it.
+#[derive(Debug, Clone, Copy)]
+pub struct ListedTrack<'a> {
+    /// Its number.
+    pub index: TrackIndex,
+    /// Its name.
+    pub name: &'a str,
+    /// The peak rate that the origin declares, in bit/s.
+    pub bandwidth_bps: u64,
+    /// Whether it is a variant, and not a member of a rendition group.
+    pub is_variant: bool,
+    /// The rendition groups that play with a variant.
+    pub plays_with: &'a [String],
+    /// Its rendition group.
+    pub group: &'a str,
+    /// Whether it is the default of its group.
+    pub is_default: bool,
+}
 
 /// A track as the signer has seen it.
 #[derive(Debug, Clone, Copy)]
@@ -19,22 +37,25 @@ pub struct MeasuredTrack<'a> {
 }
 
 /// Returns the tracks of the master playlist, and after them those that carry some in parts.
-pub fn tracks_to_plan(master: &MasterHeader, measured: &[MeasuredTrack<'_>]) -> Vec<TrackInfo> {
-    let defaults = default_tracks(master);
-    let info = |track: &Track| {
-        let known = measured.iter().find(|known| known.index.0 == track.index.0);
+pub fn tracks_to_plan(
+    listed: &[ListedTrack<'_>],
+    measured: &[MeasuredTrack<'_>],
+) -> Vec<TrackInfo> {
+    let defaults = default_tracks(listed);
+    let info = |track: &ListedTrack<'_>| {
+        let known = measured.iter().find(|known| known.index == track.index);
         let measured = known.map_or(0, |known| known.rate_bps);
         Some(TrackInfo {
-            index: TrackIndex(track.index.0),
+            index: track.index,
             name: track.name.parse().ok()?,
             // Until three segments have been measured, the bandwidth that the origin declares is
             // the better estimate.
             rate_bps: if measured == 0 { track.bandwidth_bps } else { measured },
             default: defaults.contains(&track.index),
-            rendition: track.kind == TrackKind::Variant,
+            rendition: track.is_variant,
         })
     };
-    let whole: Vec<TrackInfo> = master.tracks.iter().filter_map(info).collect();
+    let whole: Vec<TrackInfo> = listed.iter().filter_map(info).collect();
     let in_parts = |track: &TrackInfo| {
         let index = track.index.parts();
         let parts = measured.iter().find(|it| it.index == index)?;
@@ -53,19 +74,13 @@ pub fn tracks_to_plan(master: &MasterHeader, measured: &[MeasuredTrack<'_>]) -> 
 
 /// Returns the first variant and, from each rendition group that it refers to, the default
 /// rendition, or the first one if there is no default.
-fn default_tracks(master: &MasterHeader) -> BTreeSet<espalier_media::TrackIndex> {
-    let variant = master.tracks.iter().find(|track| track.kind == TrackKind::Variant);
-    let Some(variant) = variant.or(master.tracks.first()) else {
+fn default_tracks(listed: &[ListedTrack<'_>]) -> BTreeSet<TrackIndex> {
+    let Some(variant) = listed.iter().find(|track| track.is_variant).or(listed.first()) else {
         return BTreeSet::new();
     };
     let rendition = |group: &String| {
-        let of_group = || {
-            master
-                .tracks
-                .iter()
-                .filter(move |track| track.kind != TrackKind::Variant && track.group == *group)
-        };
-        of_group().find(|track| track.default_rendition).or_else(|| of_group().next())
+        let of_group = || listed.iter().filter(move |it| !it.is_variant && it.group == group);
+        of_group().find(|track| track.is_default).or_else(|| of_group().next())
     };
     let beside = variant.plays_with.iter().filter_map(rendition).map(|track| track.index);
     std::iter::once(variant.index).chain(beside).collect()

@@ -7,8 +7,10 @@
 
 use std::sync::Arc;
 
-use espalier_media::{KeyError, PublicKey, StatementKey};
-use espalier_orchestrator_core::channel::{MeasuredTrack, track_changes, tracks_to_plan};
+use espalier_media::{KeyError, PublicKey, StatementKey, TrackKind};
+use espalier_orchestrator_core::channel::{
+    ListedTrack, MeasuredTrack, track_changes, tracks_to_plan,
+};
 use espalier_orchestrator_core::owner::OwnerEvent;
 use espalier_orchestrator_core::{ChannelId, ShardId, TrackIndex, TrackInfo};
 use espalier_signer::{
@@ -124,7 +126,17 @@ pub(crate) async fn feed_engine(signer: SignerHandle, cell: CellHandle) {
             rate_bps: track.rate_bps,
         });
         let measured: Vec<_> = measured.collect();
-        let tracks = signer.master().map(|it| tracks_to_plan(&it, &measured)).unwrap_or_default();
+        let master = signer.master();
+        let listed = master.iter().flat_map(|master| &master.tracks).map(|track| ListedTrack {
+            index: TrackIndex(track.index.0),
+            name: &track.name,
+            bandwidth_bps: track.bandwidth_bps,
+            is_variant: track.kind == TrackKind::Variant,
+            plays_with: &track.plays_with,
+            group: &track.group,
+            is_default: track.default_rendition,
+        });
+        let tracks = tracks_to_plan(&listed.collect::<Vec<_>>(), &measured);
         for event in track_changes(&sent, &tracks) {
             if cell.send(OwnerEvent::Cell(event)).await.is_err() {
                 return;
