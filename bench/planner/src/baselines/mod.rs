@@ -1,4 +1,4 @@
-//! The baselines that the planner is compared with: four simpler ways to build a tree, and none.
+//! The baselines that the planner is compared with: three published ways to build a tree, and none.
 //! Each of them sees the whole audience here, which no distributed protocol does.
 //!
 //! - *Nobody*: the CDN feeds everyone. The cost of such a run is the simulator's own cost.
@@ -6,12 +6,10 @@
 //! - *Minimum depth*: the shallowest free upload slot (Sripanidkulchai et al., SIGCOMM 2004).
 //! - *ROST*: minimum depth, but a child swaps places with its parent when its uplink times its age
 //!   is greater (Tan and Jarvis, 2007).
-//! - *Best tree*: see `best_tree`.
 //!
 //! As with the planner, a peer serves others only after it has received data itself, and an orphan
 //! keeps its subtree. The only standby is the CDN.
 
-mod best_tree;
 mod overlay;
 
 use std::time::Duration;
@@ -39,8 +37,6 @@ pub enum Rule {
     MinimumDepth,
     /// Minimum depth, and peers with a fast uplink and a high age move up.
     Rost,
-    /// Moves towards the best tree for the same viewers; for up to some thousands of them.
-    BestTree,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -54,7 +50,6 @@ struct Node {
     children: Vec<PeerSlot>,
     /// Its index in the list of peers with a free upload slot at its depth, if it has one.
     open_at: Option<usize>,
-    ideal: Option<best_tree::Ideal>,
 }
 
 /// A tree that is built by a rule.
@@ -74,9 +69,6 @@ pub(crate) struct Baseline {
     /// The peer that was visited last. `turned` is the time of the last tick.
     cursor: u32,
     turned: Duration,
-    /// With [`Rule::BestTree`]: the moves that are allowed, and a newcomer's depth by its capacity.
-    moves: f64,
-    newcomer_depths: Vec<u32>,
 }
 
 impl Baseline {
@@ -94,8 +86,6 @@ impl Baseline {
             rng: SimRng::new(seed),
             cursor: 0,
             turned: Duration::ZERO,
-            moves: 0.0,
-            newcomer_depths: Vec::new(),
         }
     }
 
@@ -137,7 +127,6 @@ impl Baseline {
         match self.rule {
             Rule::Nobody => None,
             Rule::Random => self.find_any(child),
-            Rule::BestTree => self.find_ideal(child),
             Rule::MinimumDepth | Rule::Rost => self.find_shallowest(child),
         }
     }

@@ -101,9 +101,6 @@ impl Overlay for Baseline {
                 }
             }
         }
-        if self.rule == Rule::BestTree {
-            self.approach_best_tree(now.saturating_sub(self.turned));
-        }
         self.turned = now;
     }
 

@@ -7,10 +7,11 @@
 use std::future::Future;
 use std::io::{self, Read};
 use std::pin::pin;
+use std::time::Duration;
 
 use crate::groups::{
-    ANSWER_INTERVAL, GroupId, NodeInfo, OpenAppends, RaftNodeId, SnapshotFile, Vote, encode_meta,
-    is_reading,
+    ANSWER_INTERVAL, GroupId, NodeInfo, OpenAppends, PAYLOAD_ENTRIES, RaftNodeId, SnapshotFile,
+    Vote, encode_meta, is_reading,
 };
 use bytes::Bytes;
 use espalier_proto::cluster::v1 as proto;
@@ -39,6 +40,9 @@ use crate::wire::{
 /// The size of a snapshot's parts in transit, and how many of them are read ahead.
 const PART_BYTES: usize = 256 << 10;
 const PARTS_AHEAD: usize = 8;
+/// How long a shard's entries are collected for a gateway. No commit waits for a gateway, and one
+/// append with many entries costs both sides much less than many appends with one.
+const GATEWAY_PAUSE: Duration = Duration::from_millis(200);
 
 type Rpc = RPCError<Types>;
 
@@ -110,6 +114,26 @@ impl Line {
         decode(&body).map_err(|error| network(&error.to_string()))
     }
 
+    /// Adds a pause after each append of entries to a gateway, unless the gateway is far behind.
+    fn paced<S>(&self, requests: S) -> impl Stream<Item = Append> + Send + Unpin + use<S>
+    where
+        S: Stream<Item = Append> + Send + Unpin + 'static,
+    {
+        let (to, is_shard) = (self.to, self.group != GroupId::META);
+        let start = (requests, self.connections.clone(), 0);
+        let paced =
+            futures::stream::unfold(start, move |(mut requests, connections, sent)| async move {
+                let is_partial = (1..PAYLOAD_ENTRIES).contains(&sent);
+                if is_shard && is_partial && connections.gateways().contains(&to) {
+                    tokio::time::sleep(GATEWAY_PAUSE).await;
+                }
+                let request = requests.next().await?;
+                let sent = request.entries.len() as u64;
+                Some((request, (requests, connections, sent)))
+            });
+        Box::pin(paced.fuse())
+    }
+
     async fn open_appends<S>(&self, requests: S) -> Result<Streaming<proto::RaftMessage>, Rpc>
     where
         S: Stream<Item = Append> + Send + 'static,
@@ -155,6 +179,7 @@ impl RaftNetworkV2<Types> for Line {
         if self.heartbeats {
             return stream_append_sequential(self, input, option);
         }
+        let input = self.paced(input);
         async move {
             let open = OpenAppends::<TokioRuntime>::new(is_reading);
             let mut input = open.requests(input);

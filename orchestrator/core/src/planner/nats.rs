@@ -1,78 +1,327 @@
-//! Records which links between NATs come up, and tries links that NATs have blocked so far.
+//! Learns which NATs can connect to each other. Their classes decide until observations say
+//! otherwise.
 //!
-//! The planner tries a blocked link only for a root that finds no other parent. The CDN feeds the
-//! root until data flows from the new parent, so a failed attempt does not interrupt playback.
+//! Observations are kept per pair of *groups*. A group is a class of NAT in one network. A pair is
+//! kept only while its observations differ from what the classes promise:
+//!
+//! | the remembered outcomes of links between two groups | the planner |
+//! |---|---|
+//! | the last [`MIN_TO_PAIR`] all worked | links their peers |
+//! | at least [`MIN_TO_REFUSE`] are known, and at most one worked | does not link their peers |
+//! | anything else | keeps its last decision; at first, it follows the classes |
+//!
+//! Each peer takes part in at most one of the [`MAX_OUTCOMES`] remembered outcomes, at either end
+//! and whatever it reports. So a few lying peers cannot close a pair of groups, and one that they
+//! open is closed again after at most fifteen peers have tried it in vain.
+//!
+//! Peers without any other parent try a refused pair of groups from time to time
+//! ([`NatPairs::is_due`]). Each failed attempt makes the next one rarer.
+//!
+//! Invariant: at most [`MAX`] pairs of groups are kept. Beyond that, the pair that was observed
+//! least recently is forgotten.
+
+use espalier_protocol::{NatClass, PeerId, PeerProfile};
 
 use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use espalier_protocol::NatClass;
+use crate::state::{NatGroup, NatGroupPair, NatOutcomes, NatRecord};
 
-use super::Forest;
-use super::node::{NodeRef, NodeSource, PeerRef};
-use crate::state::NatGroup;
+/// The number of pairs of groups that are remembered.
+pub(crate) const MAX: usize = 4096;
+/// The number of outcomes that are remembered for each pair.
+const MAX_OUTCOMES: u8 = 16;
+const MIN_TO_REFUSE: u8 = 12;
+const MIN_TO_PAIR: u8 = 4;
+/// The pause between two attempts at a refused pair. Each failure doubles it, up to about an hour
+/// and a half.
+const PAUSE: Duration = Duration::from_secs(10);
+const MAX_DOUBLED: u32 = 9;
 
-/// The pause between two attempts in one cell, also after a search that found no parent to try.
-const PAUSE: Duration = Duration::from_millis(500);
+/// The observations of all pairs of groups.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct NatPairs {
+    observed: BTreeMap<NatGroupPair, Observed>,
+    /// The pairs, ordered by their last observation.
+    order: BTreeSet<(u64, NatGroupPair)>,
+    last_touch: u64,
+    /// Pairs that are refused although their classes promise a connection. Each is stored in both
+    /// directions.
+    closed: BTreeSet<NatGroupPair>,
+    /// Pairs that are linked although their classes do not promise it. Each is stored in both
+    /// directions.
+    opened: BTreeSet<NatGroupPair>,
+    /// Pairs that have changed since [`Self::take_changed`] was last called.
+    changed: BTreeSet<NatGroupPair>,
+}
 
-impl Forest {
-    /// Records whether a link between two peers came up. Links behind one public address do not
-    /// count, because they do not pass through the NAT.
-    pub(crate) fn observe_link(
+#[derive(Debug, Clone)]
+struct Observed {
+    seen: NatOutcomes,
+    /// The peers that took part in the outcomes, oldest first. Outcomes from an earlier owner have
+    /// no peers here.
+    peers: VecDeque<(PeerId, PeerId)>,
+    last_touch: u64,
+    /// For a refused pair: the earliest time of the next attempt, and the number of attempts since
+    /// a link last worked.
+    due: Duration,
+    attempts: u32,
+}
+
+/// Whether datagrams can pass between two NATs of these classes, whichever one starts.
+pub(crate) fn passes(one: NatClass, other: NatClass) -> bool {
+    use NatClass::{NoUdp, Open, PortRestricted, Symmetric, Unknown};
+    match (one, other) {
+        (NoUdp, _) | (_, NoUdp) => false,
+        (Symmetric, Symmetric | PortRestricted) | (PortRestricted, Symmetric) => false,
+        (Unknown | Open, _) | (_, Unknown | Open) | (PortRestricted, PortRestricted) => true,
+    }
+}
+
+fn should_connect((one, other): NatGroupPair) -> bool {
+    passes(one.class, other.class)
+}
+
+/// Returns how long a refused pair is not tried again after this many attempts.
+fn pause(attempts: u32) -> Duration {
+    PAUSE * (1 << attempts.min(MAX_DOUBLED))
+}
+
+fn ordered(one: NatGroup, other: NatGroup) -> NatGroupPair {
+    (one.min(other), one.max(other))
+}
+
+impl From<&PeerProfile> for NatGroup {
+    fn from(profile: &PeerProfile) -> Self {
+        let (class, asn) = (profile.nat, profile.locality.asn);
+        Self { class, asn }
+    }
+}
+
+impl NatOutcomes {
+    fn take(&mut self, worked: bool) {
+        self.worked = self.worked << 1 | u16::from(worked);
+        self.count = (self.count + 1).min(MAX_OUTCOMES);
+        if self.worked.trailing_ones() >= u32::from(MIN_TO_PAIR) {
+            self.paired = true;
+        } else if self.count >= MIN_TO_REFUSE && self.worked.count_ones() <= 1 {
+            self.paired = false;
+        }
+    }
+
+    fn all_worked(&self) -> bool {
+        self.count >= MIN_TO_PAIR && self.worked.count_ones() == u32::from(self.count)
+    }
+
+    /// Returns how many of the latest outcomes in a row were failures.
+    fn latest_failures(&self) -> u32 {
+        self.worked.trailing_zeros().min(self.count.into())
+    }
+}
+
+impl NatPairs {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.observed.is_empty()
+    }
+
+    /// Whether every pair of groups behaves as its classes promise.
+    pub(crate) fn is_usual(&self) -> bool {
+        self.closed.is_empty() && self.opened.is_empty()
+    }
+
+    /// Whether the planner links peers of the two groups.
+    pub(crate) fn pairs(&self, one: NatGroup, other: NatGroup) -> bool {
+        let groups = ordered(one, other);
+        match should_connect(groups) {
+            true => self.closed.is_empty() || !self.closed.contains(&groups),
+            false => !self.opened.is_empty() && self.opened.contains(&groups),
+        }
+    }
+
+    /// Whether peers of this group can be linked with others although the classes do not promise
+    /// it.
+    pub(crate) fn opens_more(&self, group: NatGroup) -> bool {
+        let lowest = NatGroup { class: NatClass::Unknown, asn: 0 };
+        let next = self.opened.range((group, lowest)..).next();
+        next.is_some_and(|(one, _)| *one == group)
+    }
+
+    /// Records whether a link between two peers came up. A pair that behaves as promised needs no
+    /// record.
+    pub(crate) fn observe(
         &mut self,
-        one: PeerRef,
-        other: PeerRef,
+        (one, here): (PeerId, NatGroup),
+        (other, there): (PeerId, NatGroup),
         worked: bool,
         now: Duration,
     ) {
-        if worked && self.nats.is_empty() {
+        let groups = ordered(here, there);
+        if worked && should_connect(groups) && !self.observed.contains_key(&groups) {
             return;
         }
-        let (here, there) = (self.peer(one), self.peer(other));
-        if here.is_reachable() && there.is_reachable() && !self.peers_share_lan(one, other) {
-            let (here, there) = ((here.id, self.side_of(one)), (there.id, self.side_of(other)));
-            self.nats.observe(here, there, worked, now);
+        let pair = self.touch(groups);
+        if pair.knows(one) || pair.knows(other) {
+            return;
         }
-    }
-
-    fn side_of(&self, peer: PeerRef) -> NatGroup {
-        NatGroup::from(&self.peer(peer).profile)
-    }
-
-    /// Whether links between the two peers' NATs work, as far as is known. While
-    /// [`Forest::try_blocked_link`] searches, blocked links that are due for an attempt also count.
-    pub(super) fn nats_pair(&self, one: PeerRef, other: PeerRef) -> bool {
-        let (here, there) = (self.side_of(one), self.side_of(other));
-        let tries = |now| self.nats.is_due(here, there, now);
-        self.nats.pairs(here, there) || self.blocked_search_at.is_some_and(tries)
-    }
-
-    /// Whether the node may find parents outside the NAT groups that its own class of NAT can
-    /// normally reach.
-    pub(super) fn looks_further(&self, node: NodeRef) -> bool {
-        let peer = self.node(node).peer;
-        self.blocked_search_at.is_some()
-            || (!self.nats.is_usual() && self.nats.opens_more(self.side_of(peer)))
-    }
-
-    /// Moves a root that finds no parent to one that was blocked by a NAT so far. Returns whether
-    /// it moves.
-    pub(super) fn try_blocked_link(&mut self, node: NodeRef, now: Duration) -> bool {
-        let class = self.side_of(self.node(node).peer).class;
-        if now < self.next_blocked_attempt || class == NatClass::NoUdp {
-            return false;
-        }
-        self.next_blocked_attempt = now + PAUSE;
-        self.blocked_search_at = Some(now);
-        let slot = self.find_slot(node);
-        self.blocked_search_at = None;
-        let Some(parent) = slot else {
-            return false;
+        pair.seen.take(worked);
+        pair.attempts = match worked {
+            true => 0,
+            false => pair.attempts.max(pair.seen.latest_failures()),
         };
-        let [here, there] = [node, parent].map(|node| self.side_of(self.node(node).peer));
-        if !self.nats.pairs(here, there) {
-            self.nats.tries(here, there, now);
+        let due = now + pause(pair.attempts);
+        pair.due = if worked { due } else { pair.due.max(due) };
+        pair.peers.push_back((one, other));
+        if pair.peers.len() > usize::from(MAX_OUTCOMES) {
+            pair.peers.pop_front();
         }
-        self.move_to(node, NodeSource::Parent(parent), false, now);
-        true
+        let seen = pair.seen;
+        self.changed.insert(groups);
+        if should_connect(groups) && seen.all_worked() {
+            self.forget(groups);
+        } else {
+            self.note(groups, seen.paired);
+        }
+    }
+
+    /// Whether a refused pair may be tried again now, to learn whether it works by now. A group
+    /// without UDP is never tried.
+    pub(crate) fn is_due(&self, one: NatGroup, other: NatGroup, now: Duration) -> bool {
+        let udp = one.class != NatClass::NoUdp && other.class != NatClass::NoUdp;
+        let pair = self.observed.get(&ordered(one, other));
+        udp && pair.is_none_or(|pair| pair.due <= now)
+    }
+
+    /// Records that a refused pair is being tried, so that other peers wait for the outcome.
+    pub(crate) fn tries(&mut self, one: NatGroup, other: NatGroup, now: Duration) {
+        let pair = self.touch(ordered(one, other));
+        pair.due = now + pause(pair.attempts);
+        pair.attempts += 1;
+    }
+
+    /// Returns the pair of two groups and marks it as the latest observed.
+    fn touch(&mut self, groups: NatGroupPair) -> &mut Observed {
+        self.last_touch += 1;
+        let last_touch = self.last_touch;
+        if let Some(pair) = self.observed.get(&groups) {
+            self.order.remove(&(pair.last_touch, groups));
+        } else if self.observed.len() >= MAX
+            && let Some((_, oldest)) = self.order.first().copied()
+        {
+            self.forget(oldest);
+        }
+        self.order.insert((last_touch, groups));
+        let pair = self.observed.entry(groups).or_insert_with(|| Observed {
+            seen: NatOutcomes { worked: 0, count: 0, paired: should_connect(groups) },
+            peers: VecDeque::new(),
+            last_touch,
+            due: Duration::ZERO,
+            attempts: 0,
+        });
+        pair.last_touch = last_touch;
+        pair
+    }
+
+    fn note(&mut self, groups: NatGroupPair, paired: bool) {
+        let table = match should_connect(groups) {
+            true => &mut self.closed,
+            false => &mut self.opened,
+        };
+        for way in [groups, (groups.1, groups.0)] {
+            if paired == should_connect(groups) {
+                table.remove(&way);
+            } else {
+                table.insert(way);
+            }
+        }
+    }
+
+    fn forget(&mut self, groups: NatGroupPair) {
+        if let Some(pair) = self.observed.remove(&groups) {
+            self.order.remove(&(pair.last_touch, groups));
+            self.note(groups, should_connect(groups));
+            self.changed.insert(groups);
+        }
+    }
+
+    /// Whether anything has changed since [`Self::take_changed`] was last called.
+    pub(crate) fn has_changed(&self) -> bool {
+        !self.changed.is_empty()
+    }
+
+    /// Returns the records that have changed since the last call.
+    pub(crate) fn take_changed(&mut self) -> Vec<NatRecord> {
+        let changed = core::mem::take(&mut self.changed);
+        let record = |groups: NatGroupPair| NatRecord {
+            one: groups.0,
+            other: groups.1,
+            seen: self.seen(groups),
+        };
+        changed.into_iter().map(record).collect()
+    }
+
+    fn seen(&self, groups: NatGroupPair) -> Option<NatOutcomes> {
+        let seen = self.observed.get(&groups).map(|pair| pair.seen);
+        seen.filter(|seen| seen.count > 0)
+    }
+
+    /// Returns all observations, ordered by groups.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (NatGroupPair, NatOutcomes)> + '_ {
+        let all = self.observed.keys();
+        all.filter_map(|groups| Some((*groups, self.seen(*groups)?)))
+    }
+
+    /// Makes the table of a new owner from the observations of its predecessor.
+    pub(crate) fn restore(
+        seen: impl Iterator<Item = (NatGroupPair, NatOutcomes)>,
+        now: Duration,
+    ) -> Self {
+        let mut pairs = Self::default();
+        for (groups, seen) in seen {
+            let pair = pairs.touch(groups);
+            (pair.seen, pair.attempts) = (seen, seen.latest_failures());
+            pair.due = now + pause(pair.attempts);
+            pairs.note(groups, seen.paired);
+        }
+        pairs.changed.clear();
+        pairs
+    }
+
+    /// Returns the violated invariants of the table itself.
+    pub(crate) fn findings(&self) -> Vec<String> {
+        let mut findings = Vec::new();
+        if self.observed.len() > MAX || self.order.len() != self.observed.len() {
+            findings.push(format!(
+                "{} pairs of groups are stored: too many, or not all are in the order",
+                self.observed.len()
+            ));
+        }
+        for (groups, pair) in &self.observed {
+            if self.pairs(groups.0, groups.1) != pair.seen.paired {
+                findings.push(format!(
+                    "the decision about {groups:?} differs from the stored outcomes"
+                ));
+            }
+            let peers = pair.peers.iter().flat_map(|(one, other)| [one, other]);
+            let different: BTreeSet<_> = peers.collect();
+            if different.len() != 2 * pair.peers.len() {
+                findings
+                    .push(format!("a peer counts more than once in the outcomes of {groups:?}"));
+            }
+        }
+        let mut exceptions = self.closed.iter().chain(&self.opened);
+        if exceptions.any(|(one, other)| !self.observed.contains_key(&ordered(*one, *other))) {
+            findings.push("an exception has no stored outcomes".to_owned());
+        }
+        findings
     }
 }
+
+impl Observed {
+    fn knows(&self, peer: PeerId) -> bool {
+        let mut peers = self.peers.iter();
+        peers.any(|(one, other)| *one == peer || *other == peer)
+    }
+}
+
+#[cfg(test)]
+mod tests;
