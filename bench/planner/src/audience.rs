@@ -29,6 +29,8 @@ pub(crate) struct TreePosition {
     pub(crate) token: u32,
     /// Whether another peer currently sends data to this position.
     pub(crate) fed: bool,
+    /// Whether data has ever arrived at this position.
+    pub(crate) has_data: bool,
 }
 
 pub(crate) const NO_SOURCE: u32 = u32::MAX;
@@ -36,7 +38,7 @@ pub(crate) const CDN: u32 = u32::MAX - 1;
 
 impl Default for TreePosition {
     fn default() -> Self {
-        Self { source: NO_SOURCE, token: 0, fed: false }
+        Self { source: NO_SOURCE, token: 0, fed: false, has_data: false }
     }
 }
 

@@ -37,7 +37,6 @@ pub(crate) struct Cells {
     plan_at: Duration,
     share_at: Duration,
     changes: Vec<EdgeChange>,
-    work: u32,
 }
 
 #[derive(Debug)]
@@ -101,7 +100,6 @@ impl Cells {
             plan_at: Duration::ZERO,
             share_at: Duration::ZERO,
             changes: Vec::new(),
-            work: 0,
         };
         cells.start_cells(Duration::ZERO);
         cells
@@ -122,14 +120,12 @@ impl Cells {
     fn in_cell(&mut self, number: u32, event: impl FnOnce(&mut Cell)) {
         let Some(cell) = &mut self.cells[number as usize] else { return };
         event(cell);
-        self.work = cell.planner.work().total();
         let mut changes = Vec::new();
         cell.planner.take_changes(&mut changes);
         self.changes.extend(changes.into_iter().filter_map(|change| {
             Some(EdgeChange {
                 peer: cell.in_channel(change.peer)?,
                 source: change.source.and_then(|source| cell.source_in_channel(source)),
-                standby: change.standby.and_then(|source| cell.source_in_channel(source)),
                 ..change
             })
         }));
@@ -282,10 +278,6 @@ impl Trees for Cells {
         all
     }
 
-    fn bytes(&self) -> Option<usize> {
-        Some(self.all().map(|cell| cell.planner.bytes().trees).sum())
-    }
-
     fn cell_sizes(&self) -> Vec<u32> {
         self.all().map(|cell| cell.count).collect()
     }
@@ -376,10 +368,6 @@ impl Overlay for Cells {
     fn standby(&self, peer: PeerSlot, tree: TreeId) -> Option<SourceSlot> {
         let (cell, slot) = self.find(peer)?;
         cell.source_in_channel(cell.planner.standby(slot, tree)?)
-    }
-
-    fn work(&self) -> u32 {
-        self.work
     }
 
     fn findings(&self) -> Vec<String> {

@@ -19,7 +19,6 @@ pub(crate) struct Counts {
     pub(crate) stalls: u64,
     /// How many seconds parents had more children than they can serve, summed over all parents.
     pub(crate) overloaded_seconds: u64,
-    pub(crate) most_work: u32,
     /// Edges whose source fell silent. `break_ms` is how long they carried no data, in total.
     pub(crate) breaks: u64,
     pub(crate) break_ms: u64,

@@ -1,21 +1,23 @@
-//! `planner-bench figures`: runs every scenario and prints the results beside their targets, as
-//! Markdown. It can also write them to the page that shows them, with new pictures.
+//! `planner-bench figures`: runs every scenario with the viewers of one cell, and prints the results
+//! beside their targets, as Markdown.
+//! It can also write them to the page that shows them, with new pictures.
 
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use espalier_orchestrator_core::channel::CellSize;
 use espalier_planner_bench::{
     Engine, PlannerRun, Report, Rule, Scenario, Subject, draw, overview, rules, targets,
 };
 use espalier_process::{Failure, OrFail as _, say};
 
-use crate::run_command::{all_sound, with_progress};
+use crate::run_command::{all_sound, most_viewers, with_progress};
 
 /// Scenarios whose results vary a lot between seeds, each with the number of seeds to run.
 const SEVERAL: [(&str, u64); 2] = [("flash", 3), ("region-loss", 3)];
 /// The number of viewers in the runs that compare real relay engines with the fluid model. These
 /// warm up for one minute and are measured for two.
-const RELAYS: u32 = 400;
+const RELAYS: u32 = 300;
 /// The lines of a page between which the figures are.
 const BEGIN: &str = "<!-- The figures: `planner-bench figures --page` writes everything from here to the end mark. -->";
 const END: &str = "<!-- The end of the figures. -->";
@@ -29,9 +31,6 @@ pub(crate) struct FiguresArguments {
     /// Run only this scenario; can be repeated
     #[arg(long = "only", value_name = "SCENARIO")]
     only: Vec<String>,
-    /// Run with a hundredth of the viewers, for quick results
-    #[arg(long)]
-    small: bool,
     /// Also write the reports to this directory, as JSON
     #[arg(long)]
     reports: Option<PathBuf>,
@@ -48,10 +47,7 @@ pub(crate) fn figures(arguments: &FiguresArguments) -> Result<(), Failure> {
     let page = arguments.page.as_deref().map(Page::read).transpose()?;
     let mut planner = Vec::new();
     for name in Scenario::built_in().filter(|name| asked(name)) {
-        let mut scenario = load(name)?;
-        if arguments.small {
-            scenario = hundredth(scenario);
-        }
+        let scenario = one_cell(load(name)?);
         let several = SEVERAL.iter().find(|(several, _)| *several == name);
         for seed in 0..several.map_or(1, |(_, seeds)| *seeds) {
             planner.push(with_progress(&PlannerRun {
@@ -62,8 +58,7 @@ pub(crate) fn figures(arguments: &FiguresArguments) -> Result<(), Failure> {
     }
     let mut relays = Vec::new();
     for engine in [Engine::Relay, Engine::Fluid] {
-        let peers = if arguments.small { RELAYS / 10 } else { RELAYS };
-        let mut scenario = load("steady")?.with_peers(peers);
+        let mut scenario = load("steady")?.with_peers(RELAYS);
         (scenario.warm_seconds, scenario.seconds) = (60, 120);
         relays.push(with_progress(&PlannerRun {
             engine,
@@ -84,23 +79,22 @@ pub(crate) fn figures(arguments: &FiguresArguments) -> Result<(), Failure> {
         }
         Some(page) => {
             let compared = compare(arguments, &page.pictures())?;
-            page.write(&sections(arguments.small, [&planner, &compared, &relays]))?;
+            page.write(&sections([&planner, &compared, &relays]))?;
         }
     }
     all_sound(all())
 }
 
-fn hundredth(scenario: Scenario) -> Scenario {
-    let peers = (scenario.peers / 100).max(100);
-    scenario.with_peers(peers)
+/// Scales a scenario to the audience of one full cell.
+fn one_cell(scenario: Scenario) -> Scenario {
+    let peers = u64::from(scenario.peers) * u64::from(CellSize::DEFAULT.0);
+    let peers = u32::try_from(peers / u64::from(most_viewers(&scenario)));
+    scenario.with_peers(peers.unwrap_or(CellSize::DEFAULT.0))
 }
 
 /// Runs the same audience with the planner and with three published rules, and draws the results.
 fn compare(arguments: &FiguresArguments, pictures: &Path) -> Result<Vec<Report>, Failure> {
-    let mut scenario = load("steady")?;
-    if arguments.small {
-        scenario = hundredth(scenario);
-    }
+    let mut scenario = one_cell(load("steady")?);
     (scenario.warm_seconds, scenario.seconds) = (200, 240);
     let rules = [Rule::Random, Rule::MinimumDepth, Rule::Rost].map(Subject::Baseline);
     let subjects = [Subject::Planner].into_iter().chain(rules);
@@ -113,12 +107,7 @@ fn compare(arguments: &FiguresArguments, pictures: &Path) -> Result<Vec<Report>,
 }
 
 /// Returns the part of the page that has the figures.
-fn sections(small: bool, [planner, compared, relays]: [&[Report]; 3]) -> String {
-    let audience = if small {
-        "These runs had a hundredth of the viewers, so depths, times and memory are not those of a large audience."
-    } else {
-        "These runs had all viewers of the scenarios."
-    };
+fn sections([planner, compared, relays]: [&[Report]; 3]) -> String {
     let viewers = compared.first().map_or(0, |report| report.peers);
     let picture = |what: &str, file: &str| format!("![{what}](planner/steady-{file}.svg)");
     let pictures = [
@@ -137,7 +126,6 @@ fn sections(small: bool, [planner, compared, relays]: [&[Report]; 3]) -> String 
     ];
     let pictures = pictures.map(|[left, right]| format!("| {left} | {right} |"));
     [
-        audience.to_owned(),
         format!("| | |\n|---|---|\n{}", pictures.join("\n")),
         "### Targets".to_owned(),
         targets(planner),

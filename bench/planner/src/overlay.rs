@@ -19,10 +19,6 @@ pub(crate) trait Trees {
     fn root_count(&self, tree: TreeId) -> u32 {
         self.levels(tree).get(1).copied().unwrap_or(0)
     }
-    /// Returns the memory of the trees and their indices, if it is known.
-    fn bytes(&self) -> Option<usize> {
-        None
-    }
     /// Returns the number of viewers in each cell, if the audience is divided.
     fn cell_sizes(&self) -> Vec<u32> {
         Vec::new()
@@ -46,10 +42,6 @@ pub(crate) trait Overlay: Trees {
     fn next_timeout(&self) -> Option<Duration>;
     fn take_changes(&mut self, into: &mut Vec<EdgeChange>);
     fn standby(&self, peer: PeerSlot, tree: TreeId) -> Option<SourceSlot>;
-    /// Returns the work that the last event caused, in the planner's units.
-    fn work(&self) -> u32 {
-        0
-    }
     fn findings(&self) -> Vec<String>;
 
     /// Takes a snapshot, creates two planners from it, and compares their states. Returns `None` if
@@ -83,10 +75,6 @@ impl Trees for Planner {
 
     fn levels(&self, tree: TreeId) -> Vec<u32> {
         Self::levels(self, tree)
-    }
-
-    fn bytes(&self) -> Option<usize> {
-        Some(Self::bytes(self).trees)
     }
 
     fn state_hash(&self) -> u64 {
@@ -141,10 +129,6 @@ impl Overlay for Planner {
 
     fn standby(&self, peer: PeerSlot, tree: TreeId) -> Option<SourceSlot> {
         Self::standby(self, peer, tree)
-    }
-
-    fn work(&self) -> u32 {
-        Self::work(self).total()
     }
 
     fn findings(&self) -> Vec<String> {

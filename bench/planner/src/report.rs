@@ -72,8 +72,6 @@ pub struct Speed {
     pub simulator_ns_per_event: f64,
     /// Events per second of processor time. Other load on the machine does not affect this.
     pub events_per_processor_second: f64,
-    /// The most work that one event caused, in the planner's work units.
-    pub most_work: u32,
 }
 
 /// The viewers' latency behind the CDN, in milliseconds.
@@ -148,8 +146,6 @@ pub struct Report {
     pub leave_p99_us: f64,
     /// The longest call except those of mass events.
     pub worst_event_us: f64,
-    /// The memory of the trees and their indices, in bytes per position in a tree.
-    pub bytes_per_peer: Option<f64>,
     /// Moves away from a working source, per viewer-hour.
     pub planned_moves_per_viewer_hour: f64,
     /// Stalls of playback, per viewer-hour.
@@ -209,9 +205,7 @@ impl Report {
         let hours = run.samples.viewer_hours();
         let (counts, stopwatch) = (run.counts, run.stopwatch);
         let crowd = run.samples.crowd.clone();
-        let places: u32 =
-            run.trees.iter().map(|tree| run.overlay.levels(*tree).iter().sum::<u32>()).sum();
-        let (bytes, cells) = (run.overlay.bytes(), run.overlay.cell_sizes());
+        let cells = run.overlay.cell_sizes();
         let (latency, behind_live) = latency_of(run, seed);
         Self {
             scenario: run.scenario.name.clone(),
@@ -241,7 +235,6 @@ impl Report {
             join_p99_us: stopwatch.quantile_us(Kind::Join, 0.99),
             leave_p99_us: stopwatch.quantile_us(Kind::Leave, 0.99),
             worst_event_us: stopwatch.worst_us(),
-            bytes_per_peer: bytes.map(|bytes| float(bytes as u64) / f64::from(places.max(1))),
             planned_moves_per_viewer_hour: float(counts.planned) / hours,
             stalls_per_viewer_hour: float(counts.stalls) / hours,
             state_hash: format!("{:016x}", run.overlay.state_hash()),
@@ -332,7 +325,6 @@ fn speed<O: Trees>(run: &Played<'_, O>) -> Speed {
         planner_ns_per_event: planner / events,
         simulator_ns_per_event: (all - planner) / events,
         events_per_processor_second: events / run.spent.processor.as_secs_f64(),
-        most_work: run.counts.most_work,
     }
 }
 

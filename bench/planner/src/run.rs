@@ -35,7 +35,6 @@ impl Subject {
             Self::Baseline(Rule::Random) => "random",
             Self::Baseline(Rule::MinimumDepth) => "minimum-depth",
             Self::Baseline(Rule::Rost) => "rost",
-            Self::Baseline(Rule::BestTree) => "best-tree",
             Self::Baseline(Rule::Nobody) => "nobody",
         }
     }

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use espalier_orchestrator_core::channel::CellSize;
 use espalier_planner_bench::{Engine, PlannerRun, Report, Rule, Scenario, Subject, draw};
 use espalier_process::{Failure, OrFail as _, say};
 use indicatif::{ProgressBar, ProgressStyle};
@@ -36,12 +37,12 @@ pub(crate) struct RunArguments {
     /// some thousands of peers
     #[arg(long, value_enum, default_value_t = Engine::Fluid)]
     engine: Engine,
-    /// Also run the same audience with random, minimum-depth and ROST trees; with moves towards
-    /// the best tree, up to 8000 viewers; and with the fluid model if the engines are real
+    /// Also run the same audience with random, minimum-depth and ROST trees, and with the fluid
+    /// model if the engines are real
     #[arg(long)]
     compare: bool,
-    /// Divide the audience into cells of this size, as a node does with 4000. Without this, one
-    /// planner has all viewers
+    /// Divide the audience into cells of this size, as a node does with 4000. That is the default
+    /// for more than 8000 viewers; one planner has all viewers of a smaller audience
     #[arg(long, value_parser = clap::value_parser!(u32).range(4..=8_000))]
     cell_size: Option<u32>,
     /// Let the CDN feed everyone, to measure the simulator's own cost
@@ -52,7 +53,7 @@ pub(crate) struct RunArguments {
     check_every: Option<u64>,
     /// Rebuild the planner from its snapshot four times during the run, then repeat the whole run:
     /// all states must be equal
-    #[arg(long)]
+    #[arg(long, conflicts_with = "cell_size")]
     replay_from_snapshot: bool,
     /// Write the report to this file, as JSON
     #[arg(long)]
@@ -107,11 +108,21 @@ pub(crate) fn all_sound<'a>(reports: impl IntoIterator<Item = &'a Report>) -> Re
     }
 }
 
+/// Returns about how many viewers a scenario has at its peak.
+pub(crate) fn most_viewers(scenario: &Scenario) -> u32 {
+    let crowd = scenario.arrivals.flash.map_or(0, |flash| flash.peers);
+    let growth = if scenario.arrivals.day.is_some() { 20 } else { 1 };
+    scenario.peers.saturating_mul(growth).saturating_add(crowd)
+}
+
 fn subjects(arguments: &RunArguments, scenario: &Scenario) -> Vec<(Subject, Engine)> {
     if arguments.nobody {
         return vec![(Subject::Baseline(Rule::Nobody), arguments.engine)];
     }
-    let planner = arguments.cell_size.map_or(Subject::Planner, Subject::Cells);
+    let is_large = most_viewers(scenario) > 2 * CellSize::DEFAULT.0;
+    let usual = (is_large && !arguments.replay_from_snapshot && arguments.engine == Engine::Fluid)
+        .then_some(CellSize::DEFAULT.0);
+    let planner = arguments.cell_size.or(usual).map_or(Subject::Planner, Subject::Cells);
     let mut subjects = vec![(planner, arguments.engine)];
     if arguments.compare && arguments.engine == Engine::Relay {
         subjects.push((Subject::Planner, Engine::Fluid));
@@ -120,9 +131,6 @@ fn subjects(arguments: &RunArguments, scenario: &Scenario) -> Vec<(Subject, Engi
     if arguments.compare && scenario.is_one_tree() {
         let rules = [Rule::Random, Rule::MinimumDepth, Rule::Rost];
         subjects.extend(rules.map(|rule| (Subject::Baseline(rule), Engine::Fluid)));
-        if scenario.peers <= 8_000 {
-            subjects.push((Subject::Baseline(Rule::BestTree), Engine::Fluid));
-        }
     }
     subjects
 }

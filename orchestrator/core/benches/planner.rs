@@ -1,6 +1,6 @@
-//! Measures the planner's events with a large audience: a join, a leave, the loss of a region, a
+//! Measures the planner's events in a full cell: a join, a leave, the loss of a region, a
 //! rebuild, and how long it takes to compute the possible offload. `cargo bench --bench planner`;
-//! `PEERS=100000` uses a smaller audience.
+//! `PEERS=8000` uses another audience.
 #![expect(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
 
 use core::time::Duration;
@@ -141,7 +141,7 @@ impl Audience {
 
 fn peers() -> u64 {
     let given = std::env::var("PEERS").ok();
-    given.and_then(|text| text.parse().ok()).unwrap_or(1_000_000)
+    given.and_then(|text| text.parse().ok()).unwrap_or(4_000)
 }
 
 fn events(criterion: &mut Criterion) {

@@ -1,4 +1,4 @@
-//! Measures the operations on a channel of a million peers: applying entries; taking, writing and
+//! Measures the operations on a full cell: applying entries; taking, writing and
 //! reading a snapshot; and rebuilding a new owner's engine. `cargo bench --bench rebuild [--
 //! PEERS]`
 #![expect(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
@@ -190,7 +190,7 @@ fn resident() -> u64 {
 
 fn main() {
     let given = std::env::args().find_map(|argument| argument.parse().ok());
-    let audience = Audience { peers: given.unwrap_or(1_000_000) };
+    let audience = Audience { peers: given.unwrap_or(4_000) };
     println!("{} peers, random ids, {FANOUT} children each", audience.peers);
 
     let mut shard = ShardState::default();

@@ -26,6 +26,7 @@ mod entry;
 pub(crate) mod events;
 pub(crate) mod history;
 mod membership;
+pub(crate) mod potential;
 mod rebuild;
 mod reports;
 pub(crate) mod summary;
@@ -47,12 +48,12 @@ use crate::cell::census::Census;
 use crate::cell::commands::{Alarm, CellCommand};
 use crate::cell::dispatch::Dispatch;
 use crate::cell::events::CellEvent;
+use crate::cell::potential::PossibleOffload;
 use crate::cell::summary::Summary;
 use crate::cell::suspects::Suspects;
 use crate::cell::view::{ExceededBudget, Finding, NodeView, Suspect};
-use crate::planner::potential::PossibleOffload;
-use crate::planner::reasons::ChangedSource;
-use crate::planner::{Forest, Work};
+use crate::planner::Forest;
+use crate::planner::changes::ChangedSource;
 use crate::state::{Accusation, TrackRecord, millis};
 
 /// The interval at which unfinished work is tried again.
@@ -94,7 +95,6 @@ pub struct CellEngine {
     /// The sources that the last event has changed.
     changed_sources: Vec<ChangedSource>,
     broken: bool,
-    work: Work,
 }
 
 /// The possible offload as it was last computed, and until when it counts.
@@ -137,15 +137,15 @@ impl CellEngine {
             CellEvent::Report { peer, report } => {
                 if self.forest.is_attached(peer) {
                     self.counters.take(peer, report, self.now);
-                    self.forest.learn_from_report(peer, &report, self.now);
+                    self.forest.learn_from_report(peer, &report);
                 }
             }
-            CellEvent::TracksChanged { tracks } => self.forest.set_tracks(&tracks, self.now),
+            CellEvent::TracksChanged { tracks } => self.forest.set_tracks(&tracks),
             CellEvent::TrackRate { track, rate_bps } => {
-                self.forest.set_rate(track, rate_bps, self.now);
+                self.forest.set_rate(track, rate_bps);
             }
             CellEvent::PolicyChanged { policy } => {
-                self.forest.change_policy(policy, self.now);
+                self.forest.change_policy(policy);
             }
             CellEvent::Committed { index, entries } => self.handle_committed(index, entries),
             CellEvent::CommitFailed => {
@@ -174,12 +174,11 @@ impl CellEngine {
     }
 
     fn settle(&mut self) {
-        self.forest.settle(self.now);
+        self.forest.settle();
         for crossing in self.forest.crossings() {
             self.raise(crossing.into_alarm());
         }
         self.close_entry();
-        self.work = self.forest.take_work();
     }
 
     fn raise(&mut self, alarm: Alarm) {
@@ -270,7 +269,7 @@ impl CellEngine {
             peers,
             roots,
             max_depth,
-            lowered: u32::try_from(self.forest.lowered_count()).unwrap_or(u32::MAX),
+            lowered: self.forest.lowered_count(),
             late: self.forest.late_count(),
             ..self.counters.totals(self.cell_time(now))
         }
@@ -300,7 +299,7 @@ impl CellEngine {
     /// Returns the peer's profile, as its newest session reports it.
     pub fn profile(&self, peer: PeerId) -> PeerProfile {
         let known = self.forest.find(peer);
-        known.map_or_else(PeerProfile::default, |peer| self.forest.peer(peer).profile)
+        known.map_or_else(PeerProfile::default, |peer| self.forest[peer].profile)
     }
 
     /// Returns the peers that others accuse, ordered by id.
@@ -319,7 +318,7 @@ impl CellEngine {
     }
 
     #[cfg(test)]
-    pub(crate) fn pairs(&self) -> &crate::planner::forbidden_pairs::Pairs {
+    pub(crate) fn pairs(&self) -> &crate::state::Pairs {
         &self.forest.pairs
     }
 
@@ -327,12 +326,6 @@ impl CellEngine {
     #[cfg(test)]
     pub(crate) fn pairs_nats(&self, one: PeerProfile, other: PeerProfile) -> bool {
         self.forest.nats.pairs((&one).into(), (&other).into())
-    }
-
-    /// Returns how much work the last event caused in the planner.
-    #[cfg(test)]
-    pub(crate) fn last_work(&self) -> Work {
-        self.work
     }
 }
 

@@ -25,6 +25,7 @@ pub mod gateway;
 pub mod owner;
 mod planner;
 mod policy;
+pub mod standalone;
 pub mod state;
 pub mod stream;
 
@@ -34,6 +35,7 @@ pub use cell::census::{Census, Counts, PlayerStates, Quartiles};
 pub use cell::commands::{Alarm, CellCommand};
 pub use cell::events::{CellEvent, TrackInfo};
 pub use cell::history::{History, Sample};
+pub use cell::potential::{LossReason, OffloadLoss, PossibleOffload};
 pub use cell::summary::{BudgetUse, Summary};
 pub use cell::view::{ExceededBudget, Finding, NodeState, NodeView, Suspect};
 pub use cell::what_if::{PlanFigures, WhatIf, plan_audience, what_if};
@@ -43,9 +45,7 @@ pub use espalier_protocol::{
     PeerReport, PeerRole, SessionOpened, ShardId, Source, SourceReport, SourceState,
     TrackAssignment, TrackIndex, TrackName, region_from, region_name,
 };
-pub use planner::potential::{LossReason, OffloadLoss, PossibleOffload};
-pub use planner::reasons::{ChangedSource, Reason};
-pub use planner::standalone;
+pub use planner::changes::{ChangedSource, Reason};
 pub use policy::{
     Policy, PolicyDraft, PolicyError, PolicyMistake, Privacy, RegionBudget, SealedPolicy, Share,
     SiteRule, SiteTable,

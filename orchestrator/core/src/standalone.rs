@@ -18,15 +18,16 @@ use espalier_protocol::{PeerId, PeerProfile, PeerReport, PeerRole, TrackName};
 use twox_hash::XxHash3_64;
 
 use crate::cell::events::TrackInfo;
+use crate::cell::potential::PossibleOffload;
 use crate::cell::view::Finding;
-use crate::planner::node::{Node, NodeRef, NodeSource, Peer, Session};
-use crate::planner::potential::PossibleOffload;
-use crate::planner::{Forest, Tree};
+use crate::planner::Forest;
+use crate::planner::records::{Node, NodeRef, NodeSource, Session};
+use crate::planner::tree::Tree;
 use crate::policy::Policy;
 
 pub use crate::cell::absences::MAX_REMOVED_PER_EVENT;
-pub use crate::planner::Work;
-pub use crate::planner::node::{PeerRef as PeerSlot, TreeKey as TreeId};
+pub use crate::planner::records::PeerRef as PeerSlot;
+pub use crate::planner::tree::TreeKey as TreeId;
 
 /// How often unfinished work is tried again.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
@@ -66,88 +67,35 @@ pub struct EdgeChange {
     pub tree: TreeId,
     /// The new source; `None` if the peer left the tree.
     pub source: Option<SourceSlot>,
-    /// The source to use if `source` fails; `None` for a root.
-    pub standby: Option<SourceSlot>,
     /// Whether this is a make-before-break move away from a source that worked.
     pub planned: bool,
-}
-
-impl Work {
-    /// Returns the sum of all counts.
-    pub fn total(self) -> u32 {
-        self.examined + self.edges + self.relabelled
-    }
-}
-
-/// The memory that the planner uses, in bytes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Memory {
-    /// The nodes of the trees, with all indices.
-    pub trees: usize,
-    /// The records of the peers.
-    pub records: usize,
-    /// The map from ids to peers.
-    pub ids: usize,
-}
-
-/// An edge as it was last reported, in eight bytes, because every event reads some.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct ReportedEdge {
-    source: u32,
-    standby: u32,
-}
-
-impl ReportedEdge {
-    const CDN: u32 = u32::MAX - 1;
-    const NOTHING: Self = Self { source: u32::MAX, standby: u32::MAX };
-
-    fn of(source: SourceSlot, standby: Option<SourceSlot>) -> Self {
-        let packed = |source| match source {
-            SourceSlot::Cdn => Self::CDN,
-            SourceSlot::Peer(PeerSlot(slot)) => slot,
-        };
-        let (source, standby) = (packed(source), standby.map_or(u32::MAX, packed));
-        Self { source, standby }
-    }
-
-    fn source(self) -> Option<SourceSlot> {
-        match self.source {
-            u32::MAX => None,
-            Self::CDN => Some(SourceSlot::Cdn),
-            slot => Some(SourceSlot::Peer(PeerSlot(slot))),
-        }
-    }
 }
 
 /// Production's planner with dense slots instead of ids.
 #[derive(Debug)]
 pub struct Planner {
     forest: Forest,
-    /// The last reported edge of each node.
-    reported: Vec<ReportedEdge>,
-    now: Duration,
-    work: Work,
 }
 
 impl Planner {
     /// Creates the planner of a cell with these tracks and no peers.
     pub fn new(policy: Policy, tracks: &[TrackInfo], now: Duration) -> Self {
-        let mut forest = Forest::new(policy);
-        forest.set_tracks(tracks, now);
+        let mut forest = Forest::new(policy, now);
+        forest.set_tracks(tracks);
         drop(forest.take_changes());
-        Self { forest, reported: Vec::new(), now, work: Work::default() }
+        Self { forest }
     }
 
     /// Adds a peer. The planner must not have a peer with this id yet.
     pub fn join(&mut self, newcomer: Newcomer, now: Duration) -> PeerSlot {
-        self.pass_time(now);
+        self.forest.pass_time(now);
         let Newcomer { id, role, upload_bps, profile, wanted } = newcomer;
         let planned = self.forest.upload_for_claim(id, role, upload_bps);
         let offered = (role, planned, profile);
-        let peer = self.forest.add_peer(id, offered, self.now);
-        self.forest.want(peer, wanted, self.now);
-        self.forest.start_upload(id, upload_bps, self.now);
-        self.settle();
+        let peer = self.forest.add_peer(id, offered);
+        self.forest.want(peer, wanted);
+        self.forest.start_upload(id, upload_bps);
+        self.forest.settle();
         peer
     }
 
@@ -155,211 +103,166 @@ impl Planner {
     /// mark all lost peers before the first one leaves, so that none of them becomes another's new
     /// parent. Production does the same: sessions end before their peers are removed.
     pub fn lose(&mut self, peers: &[PeerSlot], now: Duration) {
-        self.pass_time(now);
+        self.forest.pass_time(now);
         for slot in peers {
             if let Some(peer) = self.peer(*slot) {
                 self.forest.set_session(peer, Session::Missing);
             }
         }
-        self.work = self.forest.take_work();
     }
 
     /// Removes peers and repairs the trees. The work grows with the number of peers, so pass a mass
     /// event in slices of at most [`MAX_REMOVED_PER_EVENT`], after [`Planner::lose`].
     pub fn leave(&mut self, peers: &[PeerSlot], now: Duration) {
-        self.pass_time(now);
+        self.forest.pass_time(now);
         let peers: Vec<_> = peers.iter().filter_map(|slot| self.peer(*slot)).collect();
         for peer in &peers {
-            self.forest.forget_upload(self.forest.peer(*peer).id);
+            self.forest.forget_upload(self.forest[*peer].id);
         }
-        self.forest.remove_peers(&peers, self.now);
-        self.settle();
+        self.forest.remove_peers(&peers);
+        self.forest.settle();
     }
 
     /// Records that data flows to the peer from its assigned source.
     pub fn arrived(&mut self, peer: PeerSlot, tree: TreeId, now: Duration) {
-        self.pass_time(now);
+        self.forest.pass_time(now);
         if let Some(node) = self.node(peer, tree) {
-            let record = self.forest.node(node);
-            let (has_data, parent) = (record.has_data(), record.parent());
+            let record = &self.forest[node];
+            let (has_data, parent) = (record.has_data, record.parent());
             if let Some(parent) = parent.filter(|_| !has_data || record.is_moving()) {
-                let (child, parent) = (record.peer, self.forest.node(parent).peer);
-                self.forest.observe_link(child, parent, true, self.now);
+                let (child, parent) = (record.peer, self.forest[parent].peer);
+                self.forest.observe_link(child, parent, true);
             }
             self.forest.arrived(node);
-            if !has_data {
-                self.forest.raise_relay(node, self.now);
-            }
         }
-        self.settle();
+        self.forest.settle();
     }
 
     /// Records that the child reports its link to the parent as broken.
     pub fn failed(&mut self, child: PeerSlot, parent: PeerSlot, now: Duration) {
-        self.pass_time(now);
+        self.forest.pass_time(now);
         if let (Some(one), Some(other)) = (self.peer(child), self.peer(parent)) {
-            self.forest.observe_link(one, other, false, self.now);
-            let [child, parent] = [one, other].map(|peer| self.forest.peer(peer).id);
-            self.forest.forbid_until(child, parent, self.now + AFTER_FAILURE);
-            self.forest.break_pair(child, parent, self.now);
+            self.forest.observe_link(one, other, false);
+            let [child, parent] = [one, other].map(|peer| self.forest[peer].id);
+            self.forest.forbid_until(child, parent, self.forest.now + AFTER_FAILURE);
+            self.forest.break_pair(child, parent);
         }
-        self.settle();
+        self.forest.settle();
     }
 
     /// Records that the child reports a link to the parent that works but is too slow for its
     /// share.
     pub fn late(&mut self, child: PeerSlot, parent: PeerSlot, now: Duration) {
-        self.pass_time(now);
+        self.forest.pass_time(now);
         if let (Some(child), Some(parent)) = (self.id(child), self.id(parent)) {
-            self.forest.learn_from_lateness(parent, child, self.now);
-            if self.forest.relieve(child, parent, self.now) {
-                self.forest.forbid_until(child, parent, self.now + AFTER_FAILURE);
+            self.forest.learn_from_lateness(parent, child);
+            if self.forest.relieve(child, parent) {
+                self.forest.forbid_until(child, parent, self.forest.now + AFTER_FAILURE);
             }
         }
-        self.settle();
+        self.forest.settle();
     }
 
     /// Takes a peer's report. The planner learns the peer's upload from it if the policy says so.
     pub fn report(&mut self, peer: PeerSlot, report: &PeerReport, now: Duration) {
-        self.pass_time(now);
+        self.forest.pass_time(now);
         if let Some(id) = self.id(peer) {
-            self.forest.learn_from_report(id, report, self.now);
+            self.forest.learn_from_report(id, report);
         }
-        self.settle();
+        self.forest.settle();
     }
 
     /// Sets the tracks that the peer watches; empty for the default tracks.
     pub fn want(&mut self, peer: PeerSlot, tracks: Vec<TrackName>, now: Duration) {
-        self.pass_time(now);
+        self.forest.pass_time(now);
         if let Some(peer) = self.peer(peer) {
-            self.forest.want(peer, tracks, self.now);
+            self.forest.want(peer, tracks);
         }
-        self.settle();
+        self.forest.settle();
     }
 
     /// Replaces the channel's policy.
     pub fn set_policy(&mut self, policy: Policy, now: Duration) {
-        self.pass_time(now);
-        self.forest.change_policy(policy, self.now);
-        self.settle();
+        self.forest.pass_time(now);
+        self.forest.change_policy(policy);
+        self.forest.settle();
     }
 
     /// Does the work that is due at this time.
     pub fn tick(&mut self, now: Duration) {
-        self.pass_time(now);
-        self.settle();
+        self.forest.pass_time(now);
+        self.forest.settle();
     }
 
     /// Returns when [`Planner::tick`] is due.
     pub fn next_timeout(&self) -> Option<Duration> {
         let occupied = self.forest.peer_count() > 0 && self.forest.has_undone_work();
-        let maintenance = occupied.then(|| self.now + MAINTENANCE_INTERVAL);
+        let maintenance = occupied.then(|| self.forest.now + MAINTENANCE_INTERVAL);
         let due = [self.forest.next_timeout(), maintenance];
         due.into_iter().flatten().min()
     }
 
     /// Appends every edge that changed since the last call.
     pub fn take_changes(&mut self, into: &mut Vec<EdgeChange>) {
-        while let Some((node, peer, key)) = self.forest.take_dropped() {
-            let edge = self.reported.get_mut(node.index());
-            let edge = edge.map(|edge| core::mem::replace(edge, ReportedEdge::NOTHING));
-            if edge.is_some_and(|edge| edge != ReportedEdge::NOTHING) {
-                into.push(left(peer, key));
+        let changes = self.forest.take_changes();
+        for ((_, tree), peer) in changes.removed {
+            into.push(EdgeChange { peer, tree, source: None, planned: false });
+        }
+        for node in changes.nodes {
+            let Some((decided, before)) = self.forest.decide(node) else { continue };
+            let before = before.map(|edge| edge.source);
+            if let Some(edge) = decided.edge.filter(|edge| Some(edge.source) != before) {
+                let Node { peer, tree, source, .. } = self.forest[node];
+                let planned = before.is_some() && edge.moving_from == before;
+                into.push(EdgeChange { peer, tree, source: self.slot_of(source), planned });
             }
         }
-        let nodes = self.forest.take_changed_nodes();
-        for node in &nodes {
-            self.report_edge(*node, into);
-        }
-        self.forest.give_back(nodes);
-    }
-
-    fn report_edge(&mut self, node: NodeRef, into: &mut Vec<EdgeChange>) {
-        let record = self.forest.node(node);
-        let Some(source) = self.source_of(record) else {
-            return;
-        };
-        let standby = record.parent().map(|parent| {
-            let standby = self.forest.node(parent).successor();
-            let standby = standby.filter(|standby| self.forest.may_turn_to(node, *standby));
-            standby.map_or(SourceSlot::Cdn, |standby| self.slot_of(standby))
-        });
-        let at = node.index();
-        if self.reported.len() <= at {
-            self.reported.resize(at + 1, ReportedEdge::NOTHING);
-        }
-        let edge = ReportedEdge::of(source, standby);
-        let before = core::mem::replace(&mut self.reported[at], edge);
-        if before == edge {
-            return;
-        }
-        let former = self.forest.former(node).map(|former| self.source_at(former.source));
-        let before = before.source();
-        into.push(EdgeChange {
-            peer: record.peer,
-            tree: self.forest.tree_of(node).key,
-            source: Some(source),
-            standby,
-            planned: before.is_some() && before != Some(source) && former == Some(before),
-        });
     }
 
     /// Returns the peer's source in the tree.
     pub fn source(&self, peer: PeerSlot, tree: TreeId) -> Option<SourceSlot> {
-        self.source_of(self.forest.node(self.node(peer, tree)?))
+        self.slot_of(self.forest[self.node(peer, tree)?].source)
     }
 
     /// Returns the source that the peer would switch to if its parent failed; `None` for a root.
     pub fn standby(&self, peer: PeerSlot, tree: TreeId) -> Option<SourceSlot> {
         let node = self.node(peer, tree)?;
-        let parent = self.forest.node(node).parent()?;
-        let standby = self.forest.node(parent).successor();
-        let standby = standby.filter(|standby| self.forest.may_turn_to(node, *standby));
-        Some(standby.map_or(SourceSlot::Cdn, |standby| self.slot_of(standby)))
+        self.forest[node].parent()?;
+        self.slot_of(self.forest.standby_node(node).map_or(NodeSource::Cdn, NodeSource::Parent))
     }
 
     /// Returns the peer's depth in the tree: 1 for a root, 0 if it is not in the tree.
     pub fn depth(&self, peer: PeerSlot, tree: TreeId) -> u32 {
         let node = self.node(peer, tree);
-        node.map_or(0, |node| self.forest.node(node).depth())
+        node.map_or(0, |node| self.forest[node].depth)
     }
 
     /// Iterates over the peer's children in the tree.
     pub fn children(&self, peer: PeerSlot, tree: TreeId) -> impl Iterator<Item = PeerSlot> {
         let node = self.node(peer, tree);
-        let children = node.into_iter().flat_map(|node| self.forest.children(node));
-        children.map(|child| self.slot_of_peer(child))
+        let children = node.into_iter().flat_map(|node| &self.forest[node].children);
+        children.map(|child| self.forest[*child].peer)
     }
 
     /// Returns the number of peers that the CDN feeds in the tree.
     pub fn root_count(&self, tree: TreeId) -> u32 {
-        self.forest.find_tree(tree).map_or(0, Tree::fed_count)
+        self.forest.trees.get(&tree).map_or(0, Tree::fed_count)
     }
 
     /// Returns the number of nodes at each depth; depth 0 is always 0.
     pub fn levels(&self, tree: TreeId) -> Vec<u32> {
-        let Some(tree) = self.forest.find_tree(tree) else {
+        let Some(tree) = self.forest.trees.get(&tree) else {
             return Vec::new();
         };
-        let deepest = usize::try_from(tree.deepest()).unwrap_or(0);
-        tree.depths()[..=deepest].to_vec()
+        (0..=tree.deepest())
+            .map(|depth| tree.lists.depths.get(&depth).map_or(0, |it| *it))
+            .collect()
     }
 
     /// Returns the offload that the uplinks allow, and why the trees reach less; `None` without
     /// peers.
     pub fn possible_offload(&self) -> Option<PossibleOffload> {
         self.forest.possible_offload(None)
-    }
-
-    /// Returns the work that the last event caused.
-    pub fn work(&self) -> Work {
-        self.work
-    }
-
-    /// Returns the memory that the planner uses.
-    pub fn bytes(&self) -> Memory {
-        let (trees, ids) = self.forest.bytes();
-        Memory { trees, records: self.forest.peer_count() * size_of::<Peer>(), ids }
     }
 
     /// Checks every invariant of the trees and returns the violations.
@@ -370,18 +273,19 @@ impl Planner {
     /// Returns a hash of all edges and depths, and of which nodes have received data.
     pub fn state_hash(&self) -> u64 {
         let mut bytes = Vec::new();
-        for (id, peer) in self.forest.peers() {
+        for peer in self.forest.peers() {
+            let id = self.forest[peer].id;
             for node in self.forest.nodes_of(peer) {
-                let record = self.forest.node(node);
+                let record = &self.forest[node];
                 let TreeId { track, stripe } = self.forest.tree_of(node).key;
                 bytes.extend(id.0.to_le_bytes());
                 bytes.extend(track.0.to_le_bytes());
                 bytes.push(stripe);
-                bytes.extend(record.depth().to_le_bytes());
-                bytes.push(u8::from(record.has_data()));
-                match record.source() {
+                bytes.extend(record.depth.to_le_bytes());
+                bytes.push(u8::from(record.has_data));
+                match record.source {
                     NodeSource::Parent(parent) => {
-                        bytes.extend(self.forest.id_of(parent).0.to_le_bytes())
+                        bytes.extend(self.forest.peer_of(parent).id.0.to_le_bytes())
                     }
                     NodeSource::Cdn => bytes.push(1),
                     NodeSource::None => bytes.push(0),
@@ -391,51 +295,26 @@ impl Planner {
         XxHash3_64::oneshot(&bytes)
     }
 
-    fn pass_time(&mut self, now: Duration) {
-        self.now = self.now.max(now);
-        self.forest.pass_time(self.now);
-    }
-
-    fn settle(&mut self) {
-        self.forest.settle(self.now);
-        self.work = self.forest.take_work();
-    }
-
     fn peer(&self, slot: PeerSlot) -> Option<PeerSlot> {
-        self.forest.peer_at(slot.0)
+        self.forest.has(slot).then_some(slot)
     }
 
     fn id(&self, slot: PeerSlot) -> Option<PeerId> {
-        self.peer(slot).map(|peer| self.forest.peer(peer).id)
+        self.peer(slot).map(|peer| self.forest[peer].id)
     }
 
     fn node(&self, slot: PeerSlot, tree: TreeId) -> Option<NodeRef> {
-        self.forest.node_of(self.peer(slot)?, tree)
+        self.forest.node_in(self.peer(slot)?, tree)
     }
 
-    fn source_of(&self, node: &Node) -> Option<SourceSlot> {
-        self.source_at(node.source())
-    }
-
-    fn source_at(&self, place: NodeSource) -> Option<SourceSlot> {
-        match place {
+    fn slot_of(&self, source: NodeSource) -> Option<SourceSlot> {
+        match source {
             NodeSource::None => None,
             NodeSource::Cdn => Some(SourceSlot::Cdn),
-            NodeSource::Parent(parent) => Some(self.slot_of(parent)),
+            NodeSource::Parent(parent) => Some(SourceSlot::Peer(self.forest[parent].peer)),
         }
     }
-
-    fn slot_of(&self, node: NodeRef) -> SourceSlot {
-        SourceSlot::Peer(self.slot_of_peer(node))
-    }
-
-    fn slot_of_peer(&self, node: NodeRef) -> PeerSlot {
-        self.forest.node(node).peer
-    }
 }
 
-fn left(peer: PeerSlot, tree: TreeId) -> EdgeChange {
-    EdgeChange { peer, tree, source: None, standby: None, planned: false }
-}
 #[cfg(test)]
 mod tests;

@@ -229,7 +229,6 @@ impl Baseline {
             peer: at,
             tree: TREE,
             source: self.node(at).source,
-            standby: None,
             planned,
         });
     }

@@ -86,7 +86,8 @@ impl<O: Overlay> Driver<O> {
             return;
         };
         let tree = u8::try_from(tree).unwrap_or(0);
-        let TreePosition { source: before, token, fed } = *self.audience.place(change.peer, tree);
+        let TreePosition { source: before, token, fed, .. } =
+            *self.audience.place(change.peer, tree);
         let source = match change.source {
             None => NO_SOURCE,
             Some(SourceSlot::Cdn) => CDN,
@@ -102,6 +103,7 @@ impl<O: Overlay> Driver<O> {
         let token = token.wrapping_add(1);
         let place = self.audience.place_mut(change.peer, tree);
         (place.source, place.token) = (source, token);
+        place.has_data &= source != NO_SOURCE;
         self.audience.count_child(before, false);
         self.audience.count_child(source, true);
         if source == NO_SOURCE {

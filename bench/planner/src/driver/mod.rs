@@ -201,7 +201,6 @@ impl<O: Overlay> Driver<O> {
     fn ask<T>(&mut self, kind: Kind, event: impl FnOnce(&mut O, Duration) -> T) -> T {
         let (overlay, now) = (&mut self.overlay, millis(self.now));
         let answer = self.stopwatch.measure(kind, || event(overlay, now));
-        self.counts.most_work = self.counts.most_work.max(self.overlay.work());
         self.counts.events += 1;
         answer
     }

@@ -56,7 +56,12 @@ impl<O: Overlay> Driver<O> {
         let parent = PeerSlot(place.source);
         if place.source != CDN && !self.can_serve(slot, parent) {
             self.ask(Kind::Other, |overlay, now| overlay.failed(slot, parent, now));
+        } else if place.source != CDN && !self.audience.place(parent, tree).has_data {
+            // The link is open, but the parent has nothing to send yet.
+            let again = self.now + self.round_trip(slot, parent).max(1);
+            self.event_queue.add(again, Event::Due { slot, tree, token });
         } else {
+            self.audience.place_mut(slot, tree).has_data = true;
             let id = self.trees[usize::from(tree)];
             self.ask(Kind::Other, |overlay, now| overlay.arrived(slot, id, now));
             self.feed(slot, tree, place.source != CDN);

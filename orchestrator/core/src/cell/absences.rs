@@ -2,7 +2,7 @@
 //!
 //! An absent peer is not dead: it is presumed gone only after [`Absences::grace`], which grows with
 //! the number of peers that are absent at the same time. A peer's
-//! [`Session`](crate::planner::node::Session) says whether it has one. A peer without a session
+//! [`Session`](crate::planner::records::Session) says whether it has one. A peer without a session
 //! does not always count as absent: see
 //! [`CellEvent::AbsenceCounts`](crate::CellEvent::AbsenceCounts).
 

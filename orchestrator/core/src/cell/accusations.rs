@@ -12,8 +12,8 @@ impl CellEngine {
     pub(super) fn handle_accusation(&mut self, accuser: PeerId, suspect: PeerId) {
         let linked = self.were_linked(accuser, suspect);
         let first = self.forest.pairs.allowed(accuser, suspect);
-        self.forest.forbid(accuser, suspect);
-        self.forest.break_pair(accuser, suspect, self.now);
+        self.forest.forbid_until(accuser, suspect, core::time::Duration::MAX);
+        self.forest.break_pair(accuser, suspect);
         if !linked {
             return;
         }
@@ -38,7 +38,7 @@ impl CellEngine {
     fn apply_quarantine(&mut self, peer: PeerId) {
         let quarantined = self.suspects.is_quarantined(peer);
         if let Some(known) = self.forest.find(peer) {
-            self.forest.set_quarantined(known, quarantined, self.now);
+            self.forest.set_quarantined(known, quarantined);
         }
         if quarantined {
             let accusers = self.suspects.credible_accusers(peer);

@@ -8,11 +8,12 @@ use espalier_protocol::{
 
 use super::CellEngine;
 use crate::cell::commands::CellCommand;
-use crate::planner::node::{NodeRef, PeerRef, TreeKey};
-use crate::planner::reasons::ChangedSource;
-use crate::planner::{Changes, Forest};
+use crate::planner::Forest;
+use crate::planner::changes::{ChangedSource, Changes};
+use crate::planner::records::{NodeRef, PeerRef};
+use crate::planner::tree::TreeKey;
 use crate::state::{
-    AssignmentRecord, DecidedEdgeChange, Edge, Entry, Offer, PeerChange, Separation, TrackRecord,
+    AssignmentRecord, DecidedEdgeChange, Edge, Entry, PeerChange, Separation, TrackRecord,
 };
 
 /// The default rate of the CDN lease, as a multiple of the rate of the peer's tracks. It applies if
@@ -46,7 +47,7 @@ impl CellEngine {
         let separated = changes.separated.into_iter();
         let separation = |((one, other), until)| Separation { one, other, until };
         entry.separated = separated.map(separation).collect();
-        entry.left = changes.left;
+        entry.left = changes.left.into_iter().collect();
         if self.forest.nats.has_changed() && self.now >= self.nats_logged_at + CHECKPOINT {
             self.nats_logged_at = self.now;
             entry.nats = self.forest.nats.take_changed();
@@ -72,7 +73,7 @@ impl CellEngine {
     }
 
     fn changed_tracks(&mut self, changes: &Changes) -> Option<Vec<TrackRecord>> {
-        let tracks = changes.tracks.then(|| self.forest.track_records());
+        let tracks = changes.tracks.then(|| self.forest.tracks().cloned().collect::<Vec<_>>());
         let tracks = tracks.filter(|tracks| *tracks != self.tracks)?;
         self.tracks.clone_from(&tracks);
         Some(tracks)
@@ -80,29 +81,16 @@ impl CellEngine {
 
     fn decided_peers(&self, changes: &Changes) -> Vec<PeerChange> {
         let known = changes.offers.iter().filter_map(|peer| self.forest.find(*peer));
-        let records = known.map(|known| (known, self.forest.peer(known)));
-        let decided = records.map(|(known, record)| PeerChange {
-            peer: record.id,
-            record: Offer {
-                role: record.role,
-                upload_bps: record.upload_bps,
-                profile: record.profile,
-                wanted: record.wanted.clone(),
-                joined_at: record.joined_at,
-                lowered_to: self.forest.lowered_to(known),
-                helps_with: self.forest.helps_with(known),
-            },
-        });
-        decided.collect()
+        known.map(|known| self.forest.peer_record(known)).collect()
     }
 
     /// Returns the edges that changed. Edges of peers that have left are not listed: they end with
     /// the peer's record.
     fn decided_edges(&mut self, changes: &Changes) -> Vec<DecidedEdgeChange> {
         let mut edges: Vec<DecidedEdgeChange> = Vec::new();
-        for (peer, TreeKey { track, stripe }) in &changes.removed {
+        for (peer, TreeKey { track, stripe }) in changes.removed.keys() {
             let (peer, track, stripe, edge) = (*peer, *track, *stripe, None);
-            if changes.left.binary_search(&peer).is_err() {
+            if !changes.left.contains(&peer) {
                 edges.push(DecidedEdgeChange { peer, track, stripe, edge });
             }
         }
@@ -112,7 +100,7 @@ impl CellEngine {
                 let source = decided.edge.map(|edge| edge.source);
                 if let Some(source) = source.filter(|it| before.map(|it| it.source) != Some(*it)) {
                     let DecidedEdgeChange { peer, track, stripe, .. } = decided;
-                    let reason = self.forest.reason_of(*node);
+                    let reason = self.forest[*node].reason;
                     self.changed_sources.push(ChangedSource {
                         peer,
                         track,
@@ -176,13 +164,13 @@ pub(crate) fn assignment(forest: &Forest, peer: PeerRef) -> Assignment {
 }
 
 fn track_assignment(forest: &Forest, node: NodeRef) -> Option<TrackAssignment> {
-    let record = forest.node(node);
+    let record = &forest[node];
     let tree = forest.tree_of(node);
     Some(TrackAssignment {
-        track: tree.name.clone(),
+        track: tree.track.name.clone(),
         stripe: tree.key.stripe,
         stripes: forest.policy.stripes(),
-        source: Some(forest.source_at(record.source())?),
+        source: Some(forest.source_at(record.source)?),
         standby: forest.standby_of(node),
         make_before_break: record.is_moving(),
     })
@@ -193,18 +181,18 @@ fn track_assignment(forest: &Forest, node: NodeRef) -> Option<TrackAssignment> {
 fn child_assignments(forest: &Forest, node: NodeRef) -> Vec<ChildAssignment> {
     let tree = forest.tree_of(node);
     let child = |child: NodeRef, standby| ChildAssignment {
-        track: tree.name.clone(),
+        track: tree.track.name.clone(),
         stripe: tree.key.stripe,
-        peer: forest.id_of(child),
+        peer: forest.peer_of(child).id,
         standby,
     };
-    let served = forest.children(node).chain(forest.leaving(node));
-    let mut children: Vec<_> = served.map(|served| child(served, false)).collect();
-    for protected in forest.protected_by(node) {
-        let leaves = |waiting: &NodeRef| forest.leaving(node).any(|leaver| leaver == *waiting);
-        let waiting = forest.children(protected).filter(|waiting| !leaves(waiting));
-        let waiting = waiting.filter(|waiting| forest.may_turn_to(*waiting, node));
-        children.extend(waiting.map(|waiting| child(waiting, true)));
+    let record = &forest[node];
+    let served = record.children.iter().chain(&record.leaving);
+    let mut children: Vec<_> = served.map(|served| child(*served, false)).collect();
+    for waiting in record.protects.iter().flat_map(|protected| &forest[*protected].children) {
+        if !record.leaving.contains(waiting) && forest.standby_node(*waiting).is_some() {
+            children.push(child(*waiting, true));
+        }
     }
     children
 }

@@ -6,7 +6,7 @@ use espalier_protocol::{
 
 use super::{CellEngine, assignment};
 use crate::cell::commands::{Alarm, CellCommand};
-use crate::planner::node::{PeerRef, Session};
+use crate::planner::records::{PeerRef, Session};
 use crate::stream::neighbours_held;
 
 impl CellEngine {
@@ -28,18 +28,18 @@ impl CellEngine {
             Some(known) => self.resume(known, opened, missing),
             None if opened.held.is_empty() => self.join(opened),
             None => {
-                self.forest.adopt(opened, self.now);
+                self.forest.adopt(opened);
                 self.apply_record(peer);
             }
         }
-        self.forest.start_upload(peer, claim, self.now);
+        self.forest.start_upload(peer, claim);
     }
 
     fn join(&mut self, opened: SessionOpened) {
         let offered = (opened.role, opened.upload_bps, opened.profile);
-        let peer = self.forest.add_peer(opened.peer, offered, self.now);
+        let peer = self.forest.add_peer(opened.peer, offered);
         self.apply_record(opened.peer);
-        self.forest.want(peer, opened.tracks, self.now);
+        self.forest.want(peer, opened.tracks);
     }
 
     /// Continues with a peer that is in the trees already. `missing` is the generation of its last
@@ -53,18 +53,18 @@ impl CellEngine {
             self.commands.push_back(CellCommand::Assign { peer, assignment });
         }
         if !self.dispatch.was_sent(peer) {
-            self.forest.mark_assignment_dirty(peer);
+            self.forest.touch(known);
         }
         // A measured region stays valid as long as the peer's address does.
-        let before = self.forest.peer(known).profile.locality;
+        let before = self.forest[known].profile.locality;
         let locality = &mut opened.profile.locality;
         if before.measured && locality.region == 0 && locality.lan == before.lan {
             (locality.region, locality.measured) = (before.region, true);
         }
         self.forest.set_session(known, Session::Open);
         let offered = (opened.role, opened.upload_bps, opened.profile);
-        self.forest.set_offer(known, offered, self.now);
-        self.forest.want(known, opened.tracks.clone(), self.now);
+        self.forest.set_offer(known, offered);
+        self.forest.want(known, opened.tracks.clone());
         self.adopt_held_sources(&opened);
     }
 
@@ -74,7 +74,7 @@ impl CellEngine {
         let named = neighbours_held(&opened.held);
         let mut nodes = self.forest.nodes_of(peer);
         nodes.any(|node| {
-            let source = self.forest.source_at(self.forest.node(node).source());
+            let source = self.forest.source_at(self.forest[node].source);
             let sources = [source, self.forest.standby_of(node)].into_iter();
             let mut peers = sources.flatten().filter_map(Source::peer);
             peers.any(|peer| !named.contains(&peer))
@@ -84,9 +84,9 @@ impl CellEngine {
     /// Applies a peer's new profile.
     pub(super) fn change_profile(&mut self, peer: PeerId, profile: PeerProfile) {
         if let Some(known) = self.forest.find(peer) {
-            let record = self.forest.peer(known);
+            let record = &self.forest[known];
             let offered = (record.role, record.upload_bps, profile);
-            self.forest.set_offer(known, offered, self.now);
+            self.forest.set_offer(known, offered);
         }
     }
 
@@ -94,7 +94,7 @@ impl CellEngine {
     pub(super) fn apply_record(&mut self, peer: PeerId) {
         if let Some(known) = self.forest.find(peer) {
             if self.suspects.is_quarantined(peer) {
-                self.forest.set_quarantined(known, true, self.now);
+                self.forest.set_quarantined(known, true);
             }
             self.forest.set_distrusted(known, self.suspects.is_serial_accuser(peer));
         }
@@ -104,7 +104,7 @@ impl CellEngine {
         let Some(known) = self.forest.find(peer) else {
             return;
         };
-        if !self.forest.peer(known).is_attached() {
+        if !self.forest[known].is_attached() {
             return;
         }
         self.absences.begin(peer, self.now);
@@ -119,16 +119,16 @@ impl CellEngine {
     pub(super) fn silence(&mut self, peer: PeerId) {
         self.dispatch.stop_sending(peer);
         let known = self.forest.find(peer);
-        if let Some(known) = known.filter(|known| self.forest.peer(*known).is_attached()) {
+        if let Some(known) = known.filter(|known| self.forest[*known].is_attached()) {
             self.forest.set_session(known, Session::Silent);
         }
     }
 
     /// Counts every peer without a session as absent from now on, unless it is absent already.
     pub(super) fn count_absence(&mut self) {
-        for (id, peer) in self.forest.peers() {
-            if !self.forest.peer(peer).is_attached() {
-                self.absences.begin(id, self.now);
+        for peer in self.forest.peers() {
+            if !self.forest[peer].is_attached() {
+                self.absences.begin(self.forest[peer].id, self.now);
             }
         }
     }
@@ -148,12 +148,12 @@ impl CellEngine {
             self.forest.forget_upload(*peer);
         }
         let known: Vec<_> = peers.iter().filter_map(|peer| self.forest.find(*peer)).collect();
-        self.forest.remove_peers(&known, self.now);
+        self.forest.remove_peers(&known);
     }
 
     pub(super) fn want(&mut self, peer: PeerId, tracks: Vec<TrackName>) {
         if let Some(known) = self.forest.find(peer) {
-            self.forest.want(known, tracks, self.now);
+            self.forest.want(known, tracks);
         }
     }
 }

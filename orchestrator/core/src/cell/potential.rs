@@ -14,12 +14,14 @@
 //! them grows with the audience, like that of the views in [`crate::cell::view`].
 
 use core::cmp::Reverse;
+use core::time::Duration;
 use std::collections::BTreeMap;
 
 use espalier_protocol::{DeviceClass, PeerRole};
 
-use super::Forest;
-use super::node::{NodeRef, Peer, PeerRef};
+use crate::planner::records::{NodeRef, Peer, PeerRef};
+use crate::planner::tree::Tree;
+use crate::planner::{Forest, count};
 use crate::policy::Privacy;
 
 mod loss;
@@ -30,8 +32,10 @@ pub use loss::{LossReason, OffloadLoss, PossibleOffload};
 pub(crate) const MAX_LOSSES: usize = 4;
 /// Smaller losses are not listed, in thousandths of all bytes.
 const MIN_LOSS_PERMILLE: u32 = 10;
-/// How long a peer counts as new, in tenths of a second.
-const NEW_PEER_TIME: u32 = 150;
+/// How long a peer counts as new.
+const NEW_PEER_TIME: Duration = Duration::from_secs(15);
+/// How many nodes with a slot are examined to explain why a root has no parent.
+const MAX_EXAMINED: usize = 64;
 
 /// How many peers a reason concerns, and how much upload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -115,9 +119,9 @@ impl Forest {
 
     fn received(&self) -> Received {
         let mut sum = Received::default();
-        for tree in self.trees() {
-            let cost = self.policy.stripe_cost(tree.rate_bps);
-            let members = tree.members.saturating_sub(tree.bridge_count);
+        for tree in self.trees.values() {
+            let cost = self.cdn_cost(tree);
+            let members = tree.size() - count(tree.lists.bridges.len());
             let wanted = tree.fed_target(&self.policy).min(members);
             let copies = |peers: u32| cost.saturating_mul(u64::from(peers));
             sum.all = sum.all.saturating_add(copies(members));
@@ -129,21 +133,21 @@ impl Forest {
 
     fn all_uplinks(&self) -> Uplinks {
         let mut uplinks = Uplinks::default();
-        for (_, peer) in self.peers() {
+        for peer in self.peers() {
             self.add_uplink(peer, &mut uplinks);
         }
         uplinks
     }
 
     fn add_uplink(&self, peer: PeerRef, uplinks: &mut Uplinks) {
-        let record = self.peer(peer);
+        let record = &self[peer];
         let upload = self.expected_upload(peer);
         uplinks.all = uplinks.all.saturating_add(upload);
         let mut lose = |reason, bps| add(&mut uplinks.unusable, reason, bps);
         let slot = self.slot_cost(peer);
         let slots = upload / slot;
-        let is_new = || !self.nodes_of(peer).any(|node| self.node(node).has_data());
-        let unusable = if !self.contributes(record) {
+        let is_new = || !self.nodes_of(peer).any(|node| self[node].has_data);
+        let unusable = if !self.contributes(peer) {
             Some(self.why_barred(record))
         } else if slots == 0 {
             Some(LossReason::SlowUplink)
@@ -166,11 +170,7 @@ impl Forest {
         if tested < slots {
             lose(LossReason::UntestedUplink, (slots - tested) * carried);
         }
-        let tracks = self.nodes_of(peer).filter(|node| {
-            let is_first = self.tree_of(*node).key.stripe == 0;
-            is_first && !self.is_bridge(*node)
-        });
-        let tracks = u64::try_from(tracks.count()).unwrap_or(u64::MAX).max(1);
+        let tracks = u64::from(count(self.watched(peer).count())).max(1);
         let allowed = u64::from(self.policy.max_children(record.role)) / tracks;
         if allowed < tested {
             lose(LossReason::MaxChildren, (tested - allowed) * carried);
@@ -201,18 +201,12 @@ impl Forest {
     /// keeps them at the CDN.
     fn surplus_roots(&self) -> Amounts {
         let mut kept: BTreeMap<(LossReason, PeerRef), u64> = BTreeMap::new();
-        for tree in self.tree_indices() {
-            let record = self.tree(tree);
-            let wanted = record.fed_target(&self.policy);
-            if record.fed_count() <= wanted {
-                continue;
-            }
-            let cost = self.policy.stripe_cost(record.rate_bps);
-            let open = self.some_open(tree);
-            let roots = self.strongest_roots(tree).filter(|root| !self.is_bridge(*root));
-            for root in roots.skip(wanted as usize) {
+        for tree in self.trees.values() {
+            let cost = self.cdn_cost(tree);
+            let open: Vec<_> = tree.open().take(MAX_EXAMINED).collect();
+            for root in tree.roots().rev().skip(tree.fed_target(&self.policy) as usize) {
                 if let Some(reason) = self.why_fed(root, &open) {
-                    *kept.entry((reason, self.node(root).peer)).or_default() += cost;
+                    *kept.entry((reason, self[root].peer)).or_default() += cost;
                 }
             }
         }
@@ -223,34 +217,29 @@ impl Forest {
         amounts
     }
 
-    /// Two of the shallowest nodes of each area of the tree that can take a child.
-    fn some_open(&self, tree: u8) -> Vec<NodeRef> {
-        let areas = self.tree(tree).index.open_areas();
-        let first = |area| self.shallow_open_in(tree, |one| one == area, 1, 2);
-        areas.flat_map(first).collect()
-    }
-
     /// Why the root has not moved below one of the `open` nodes, which can take a child. `None` if
     /// nobody has room for it.
     fn why_fed(&self, root: NodeRef, open: &[NodeRef]) -> Option<LossReason> {
-        let record = self.node(root);
+        let record = &self[root];
         let open = || {
             let others = open.iter().copied();
-            others.filter(|node| self.node(*node).peer != record.peer)
+            others.filter(|node| self[*node].peer != record.peer)
         };
         let reachable = || open().filter(|node| self.can_connect(root, *node));
         let allowed = || reachable().filter(|node| self.keeps_privacy(root, *node));
-        Some(if !self.peer(record.peer).is_reachable() {
+        Some(if !self[record.peer].is_reachable() {
             LossReason::NoSession
-        } else if self.now_tenths < record.joined_at.saturating_add(NEW_PEER_TIME) {
+        } else if self.now < self.peer_of(root).joined_at + NEW_PEER_TIME {
             LossReason::New
         } else if open().next().is_none() {
-            return self.has_room_elsewhere(record.tree).then_some(LossReason::OtherRendition);
+            return self
+                .has_room_elsewhere(self.tree_of(root))
+                .then_some(LossReason::OtherRendition);
         } else if reachable().next().is_none() {
             LossReason::Nat
         } else if allowed().next().is_none() {
             LossReason::Privacy
-        } else if allowed().any(|node| self.keeps_depth(self.node(node).depth(), root)) {
+        } else if allowed().map(|node| self[node].depth).min() <= Some(self.deepest_parent(root)) {
             LossReason::Moving
         } else if self.greatest_depth(root) < self.policy.max_depth() {
             LossReason::LatencyTarget
@@ -260,12 +249,11 @@ impl Forest {
     }
 
     /// Whether a viewer of another rendition than this tree's can take a child.
-    fn has_room_elsewhere(&self, tree: u8) -> bool {
-        let track = self.tree(tree).key.track.whole();
-        let mut others = self.trees().filter(|other| other.rendition);
-        self.tree(tree).rendition
-            && others
-                .any(|other| other.key.track.whole() != track && other.shallowest_open().is_some())
+    fn has_room_elsewhere(&self, tree: &Tree) -> bool {
+        let track = tree.key.track.whole();
+        let mut others = self.trees.values().filter(|other| other.track.rendition);
+        tree.track.rendition
+            && others.any(|other| other.key.track.whole() != track && !other.lists.open.is_empty())
     }
 }
 

@@ -14,7 +14,7 @@ use super::{CellEngine, RecentSet, SuspectChanges, whole_millis};
 use crate::cell::absences::Absences;
 use crate::cell::audience::Counters;
 use crate::cell::dispatch::{Dispatch, LastAssignment, Since, SourceSince};
-use crate::planner::{Forest, Work};
+use crate::planner::Forest;
 use crate::state::{CellState, LogPosition, PeerRecord, TrackRecord};
 
 impl CellEngine {
@@ -48,7 +48,6 @@ impl CellEngine {
             commands: VecDeque::new(),
             changed_sources: Vec::new(),
             broken: false,
-            work: Work::default(),
         };
         engine.apply_accusations();
         engine

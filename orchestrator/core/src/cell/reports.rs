@@ -7,7 +7,7 @@ use espalier_protocol::{
 };
 
 use super::CellEngine;
-use crate::planner::node::{Flow, NodeRef, NodeSource};
+use crate::planner::records::{Flow, NodeRef, NodeSource};
 
 /// How long a pair is kept apart after the child left its parent by itself, or lost the link.
 const AFTER_LOSS: Duration = Duration::from_secs(30);
@@ -29,7 +29,7 @@ impl CellEngine {
             && let (Some(here), Some(there)) = (self.forest.find(peer), self.forest.find(neighbour))
         {
             let worked = state == LinkState::Up;
-            self.forest.observe_link(here, there, worked, self.now);
+            self.forest.observe_link(here, there, worked);
         }
         match state {
             LinkState::Up => {}
@@ -44,8 +44,8 @@ impl CellEngine {
                 }
             }
             LinkState::Late => {
-                self.forest.learn_from_lateness(neighbour, peer, self.now);
-                if self.forest.relieve(peer, neighbour, self.now) {
+                self.forest.learn_from_lateness(neighbour, peer);
+                if self.forest.relieve(peer, neighbour) {
                     self.forest.forbid_until(peer, neighbour, self.now + AFTER_FAILURE);
                 }
             }
@@ -55,7 +55,7 @@ impl CellEngine {
 
     fn forbid_for(&mut self, one: PeerId, other: PeerId, how_long: Duration) {
         self.forest.forbid_until(one, other, self.now + how_long);
-        self.forest.break_pair(one, other, self.now);
+        self.forest.break_pair(one, other);
     }
 
     /// Whether the two have an edge or a standby link, or had an edge recently.
@@ -80,7 +80,7 @@ impl CellEngine {
             return;
         }
         self.reported_dead.note(neighbour, self.now);
-        self.forest.exclude_as_parent(lost, self.now + EXCLUSION);
+        self.forest.exclude_as_parent(lost, Some(self.now + EXCLUSION));
         self.forbid_for(peer, neighbour, AFTER_LOSS);
     }
 
@@ -89,7 +89,7 @@ impl CellEngine {
             return;
         };
         let flows = report.state == SourceState::Flowing;
-        self.forest.record_reported_source(node, flows.then_some(report.source));
+        self.forest[node].reported = flows.then_some(report.source);
         match report.state {
             SourceState::Repairing => {
                 // A silent parent may resume. A parent without a session will not, so the peer's
@@ -111,11 +111,11 @@ impl CellEngine {
             let Some(node) = node else {
                 continue;
             };
-            let record = self.forest.node(node);
+            let record = &self.forest[node];
             let place = self.place_of(node, held.source);
-            let former = self.forest.former(node);
-            let known = [Some(record.source()), former.map(|former| former.source)];
-            let (from, has_data) = (record.source(), record.has_data());
+            let former = self.forest[node].former;
+            let known = [Some(record.source), former.map(|former| former.source)];
+            let (from, has_data) = (record.source, record.has_data);
             let knows = self.dispatch.knows_source(
                 opened.peer,
                 &held.track,
@@ -129,15 +129,11 @@ impl CellEngine {
     }
 
     fn handle_flowing(&mut self, node: NodeRef, report: &SourceReport) {
-        let record = self.forest.node(node);
-        let (source, has_data) = (record.source(), record.has_data());
-        let former = self.forest.former(node);
+        let record = &self.forest[node];
+        let (source, former) = (record.source, record.former);
         let place = self.place_of(node, report.source);
         if place == Some(source) {
             self.forest.arrived(node);
-            if !has_data {
-                self.forest.raise_relay(node, self.now);
-            }
         } else if former.is_some_and(|former| Some(former.source) == place) {
             self.forest.set_flow(node, Flow::Flowing);
         } else {
@@ -146,14 +142,14 @@ impl CellEngine {
     }
 
     fn has_lost_its_parent(&self, node: NodeRef) -> bool {
-        let parent = self.forest.node(node).parent();
-        parent.is_some_and(|parent| !self.forest.is_attached(self.forest.id_of(parent)))
+        let parent = self.forest[node].parent();
+        parent.is_some_and(|parent| !self.forest.is_attached(self.forest.peer_of(parent).id))
     }
 
     /// Handles a report that a peer receives a stripe from another source than planned.
     fn handle_switch(&mut self, node: NodeRef, report: &SourceReport) {
-        let record = self.forest.node(node);
-        let (from, has_data) = (record.source(), record.has_data());
+        let record = &self.forest[node];
+        let (from, has_data) = (record.source, record.has_data);
         let place = self.place_of(node, report.source);
         // A newcomer takes its first objects from the CDN, whatever its planned source is. A peer
         // that has not received its newest source yet will switch to it when it does. In both cases
@@ -172,21 +168,14 @@ impl CellEngine {
 
     fn adopt_switch(&mut self, node: NodeRef, from: NodeSource, to: Option<NodeSource>) {
         if let NodeSource::Parent(parent) = from {
-            let (one, other) = (self.forest.id_of(node), self.forest.id_of(parent));
+            let (one, other) = (self.forest.peer_of(node).id, self.forest.peer_of(parent).id);
             self.forest.forbid_until(one, other, self.now + AFTER_LOSS);
         }
-        self.forest.adopt_switch(node, to, self.now);
+        self.forest.adopt_switch(node, to);
     }
 
     /// Returns the place that belongs to a source, if the node's tree has such a place.
     fn place_of(&self, node: NodeRef, source: Source) -> Option<NodeSource> {
-        match source {
-            Source::Cdn => Some(NodeSource::Cdn),
-            Source::Peer(parent) => {
-                let key = self.forest.tree_of(node).key;
-                let parent = self.forest.node_of(self.forest.find(parent)?, key);
-                parent.map(NodeSource::Parent)
-            }
-        }
+        self.forest.source_in(self.forest[node].tree, source)
     }
 }

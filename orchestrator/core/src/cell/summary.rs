@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::audience::Audience;
 use super::census::Census;
 use super::view::{ExceededBudget, Suspect};
-use crate::planner::potential::{MAX_LOSSES, OffloadLoss, PossibleOffload};
+use crate::cell::potential::{MAX_LOSSES, OffloadLoss, PossibleOffload};
 
 /// The most suspects of several cells that are listed: those with the most accusers.
 const MAX_SUSPECTS: usize = 1_024;

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::cell::audience::Counters;
 use crate::cell::commands::Alarm;
 use crate::planner::Forest;
-use crate::planner::node::{Flow, Node, NodeRef};
-use crate::planner::reasons::Reason;
+use crate::planner::changes::Reason;
+use crate::planner::records::{Flow, Node, NodeRef};
 
 /// One peer's place in one tree. There is a tree for each stripe of each track.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -113,23 +113,24 @@ pub struct Finding {
 /// Returns a row for each node of each tree.
 pub(crate) fn rows(forest: &Forest, counters: &Counters) -> Vec<NodeView> {
     let peers = forest.peers().into_iter();
-    let nodes = peers.flat_map(|(_, peer)| forest.nodes_of(peer));
+    let nodes = peers.flat_map(|peer| forest.nodes_of(peer));
     nodes.map(|node| row(forest, node, counters)).collect()
 }
 
 fn row(forest: &Forest, at: NodeRef, counters: &Counters) -> NodeView {
-    let node = forest.node(at);
-    let peer = forest.peer(node.peer);
-    let mut children: Vec<_> = forest.children(at).map(|child| forest.id_of(child)).collect();
+    let node = &forest[at];
+    let peer = &forest[node.peer];
+    let mut children: Vec<_> =
+        node.children.iter().map(|child| forest.peer_of(*child).id).collect();
     children.sort();
     NodeView {
         peer: peer.id,
-        track: forest.tree_of(at).name.clone(),
+        track: forest.tree_of(at).track.name.clone(),
         stripe: forest.tree_of(at).key.stripe,
-        source: forest.source_at(node.source()),
-        reason: forest.reason_of(at),
+        source: forest.source_at(node.source),
+        reason: node.reason,
         standby: forest.standby_of(at),
-        depth: node.depth(),
+        depth: node.depth,
         children,
         state: state(node),
         role: peer.role,
@@ -141,10 +142,10 @@ fn row(forest: &Forest, at: NodeRef, counters: &Counters) -> NodeView {
 }
 
 fn state(node: &Node) -> NodeState {
-    match node.flow() {
+    match node.flow {
         Flow::Bypass => NodeState::Bypass,
         Flow::Repairing => NodeState::Repairing,
-        Flow::Flowing if !node.has_data() => NodeState::Joining,
+        Flow::Flowing if !node.has_data => NodeState::Joining,
         Flow::Flowing if node.is_moving() => NodeState::Moving,
         Flow::Flowing => NodeState::Active,
     }

@@ -229,7 +229,7 @@ fn the_cells_share_the_roots_and_the_budget_by_their_viewers() {
     let shares = totals.shares(&summary(699, 0, 0));
     let cells = shares.values().map(|share| policy.clone().for_cell(share));
     let limits: Vec<_> = cells.map(|it| (it.target_roots(), it.budget(None))).collect();
-    assert_eq!(limits, [(6, Some(69)), (3, Some(30)), (1, Some(1))]);
+    assert_eq!(limits, [(7, Some(69)), (3, Some(30)), (1, Some(1))]);
 }
 
 #[test]

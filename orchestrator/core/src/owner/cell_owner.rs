@@ -17,7 +17,7 @@ use crate::cell::CellEngine;
 use crate::cell::commands::{Alarm, CellCommand};
 use crate::cell::events::{CellEvent, TrackInfo};
 use crate::cell::summary::Summary;
-use crate::planner::reasons::ChangedSource;
+use crate::planner::changes::ChangedSource;
 use crate::policy::{Policy, Share};
 use crate::state::{CellState, ShardOp, StoredCell};
 use crate::stream::{Change, ToGateway};

@@ -1,8 +1,7 @@
-//! Make-before-break moves.
+//! Changes of edges, and make-before-break moves.
 //!
 //! A move adds the new edge and keeps the old one, which still counts against the old parent's
-//! budget, until the child reports that data flows from the new source. If no data arrives in time,
-//! the move is reverted.
+//! budget, until the child reports that data flows from the new source.
 //!
 //! ```text
 //!   at P ──move_to(Q)──► at Q, formerly P ──arrived──► at Q
@@ -12,235 +11,209 @@
 
 use core::time::Duration;
 
-use espalier_protocol::Source;
-
-use super::Forest;
-use super::node::{Flags, Flow, FormerSource, NodeRef, NodeSource};
-use super::reasons::Reason;
+use super::records::{Flow, FormerSource, NodeRef, NodeSource};
+use super::{Forest, Reason, Timer};
 
 /// The time limit for a join or a move.
-pub(crate) const MOVE_TIMEOUT: Duration = Duration::from_secs(15);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a node stays where it is after its move failed.
 const HOLD: Duration = Duration::from_secs(30);
-/// The same if the CDN feeds the node after the failure. The hold is short because each second at
-/// the CDN costs. The two peers are kept apart, so the next attempt uses another parent.
+/// The same if the CDN feeds the node then, because each second there costs.
 const HOLD_AT_CDN: Duration = Duration::from_secs(3);
 /// How long two peers that could not connect are kept apart.
 const SEPARATION: Duration = Duration::from_secs(60);
-/// How many expired deadlines one event handles. The next ticks handle the rest.
-const MAX_GIVEN_UP: usize = 32;
 
 impl Forest {
-    pub(super) fn set_deadline(&mut self, node: NodeRef, deadline: Option<Duration>) {
-        let flags = &mut self.node_mut(node).flags;
-        let was_timed = flags.has(Flags::TIMED);
-        if deadline.is_none() && !was_timed {
-            return;
+    /// Gives a node without a source its source. The caller has checked that it fits there.
+    pub(super) fn set_source(&mut self, node: NodeRef, source: NodeSource, reason: Reason) {
+        (self[node].source, self[node].reason) = (source, reason);
+        self.relabel(node, source.parent().map_or(1, |parent| self[parent].depth + 1));
+        self.changed(node);
+        self.note_change(self[node].tree);
+        if let Some(parent) = source.parent() {
+            self[parent].children.push(node);
+            self.release_captured_successors(node, parent);
+            self.edges_changed(parent);
+        } else {
+            self.roots_so_far += 1;
+            self[node].root_since = self.roots_so_far;
+            let (tree, now) = (self[node].tree, self.now);
+            self[tree].pace.newest_root_at = now;
         }
-        flags.set(Flags::TIMED, deadline.is_some());
-        self.mark_edge_dirty(node);
-        self.deadlines.set(node, deadline);
     }
 
-    pub(super) fn set_former(&mut self, node: NodeRef, former: FormerSource) {
-        self.node_mut(node).flags.set(Flags::MOVING, true);
-        self.former_sources.insert(node, former);
-        if let NodeSource::Parent(parent) = former.source {
-            self.leaving.insert((parent, node));
-            self.node_mut(parent).leaving += 1;
-            self.touched_by_node(parent);
+    /// Removes a node's source. The same event must give it another one or remove the node.
+    pub(super) fn clear_source(&mut self, node: NodeRef) {
+        let source = core::mem::take(&mut self[node].source);
+        self.relist(node);
+        self.changed(node);
+        if let Some(parent) = source.parent() {
+            self[parent].children.retain(|child| *child != node);
             self.edges_changed(parent);
         }
-        self.changed(node);
     }
 
-    pub(super) fn release_former(&mut self, node: NodeRef) {
-        let Some(former) = self.former(node) else {
-            return;
-        };
-        self.node_mut(node).flags.set(Flags::MOVING, false);
-        self.former_sources.remove(&node);
-        if let NodeSource::Parent(parent) = former.source {
-            self.leaving.remove(&(parent, node));
-            self.node_mut(parent).leaving -= 1;
-            self.touched_by_node(parent);
-            self.edges_changed(parent);
-        }
-        self.changed(node);
-    }
-
-    /// Begins a move. The node keeps its old source while data flows from there. The caller has
-    /// checked that the new place is legal.
-    pub(super) fn move_to(&mut self, node: NodeRef, to: NodeSource, evicted: bool, now: Duration) {
-        self.leave_for_another(node, evicted);
-        if self.former(node).is_some_and(|former| former.source == to) {
-            self.release_former(node);
-        }
-        match to {
-            NodeSource::Parent(parent) => self.take_slot(node, Some(parent), now),
-            NodeSource::Cdn | NodeSource::None => {
-                self.take_slot(node, None, now);
-                let moving = self.node(node).is_moving();
-                self.set_deadline(node, moving.then_some(now + MOVE_TIMEOUT));
+    fn relabel(&mut self, node: NodeRef, depth: u32) {
+        let before = core::mem::replace(&mut self[node].depth, depth);
+        self.relist(node);
+        if before != depth {
+            for at in 0..self[node].children.len() {
+                self.relabel(self[node].children[at], depth + 1);
             }
         }
     }
 
-    /// Removes the node's source. If data flows from it, it is kept as the source that the move is
-    /// leaving. A node that is already moving keeps the one that it left first.
-    pub(super) fn leave_for_another(&mut self, node: NodeRef, evicted: bool) {
-        let record = self.node(node);
-        let (from, first) = (record.source(), !record.is_moving());
-        let flows = record.has_data() || from == NodeSource::Cdn;
-        self.clear_source(node);
-        if first && flows {
-            let place = from;
-            self.set_former(node, FormerSource { source: place, evicted });
+    /// Updates everything that depends on the edges that a node serves.
+    fn edges_changed(&mut self, parent: NodeRef) {
+        let peer = self[parent].peer;
+        self.touch(peer);
+        self.fit_reservations(peer);
+        self.relist_peer(peer);
+        match self[parent].successor {
+            Some(_) if self[parent].children.is_empty() => self.release_successor(parent),
+            // The successor accepts links from the children, so its assignment changes with them.
+            Some(successor) => {
+                self.touch(self[successor].peer);
+                self.fit_reservations(self[successor].peer);
+            }
+            None => {}
         }
+    }
+
+    /// Sets the source that the node is leaving.
+    pub(super) fn set_former(&mut self, node: NodeRef, former: Option<FormerSource>) {
+        let before = self[node].former_parent();
+        if core::mem::replace(&mut self[node].former, former) == former {
+            return;
+        }
+        self.changed(node);
+        if let Some(parent) = before {
+            self[parent].leaving.retain(|child| *child != node);
+            self.edges_changed(parent);
+        }
+        if let Some(parent) = self[node].former_parent() {
+            self[parent].leaving.push(node);
+            self.edges_changed(parent);
+        }
+    }
+
+    pub(super) fn set_deadline(&mut self, node: NodeRef, deadline: Option<Duration>) {
+        let before = core::mem::replace(&mut self[node].deadline, deadline);
+        self.reset_timer(Timer::Deadline(node), before, deadline);
+        self.changes.nodes.insert(node);
+    }
+
+    /// Gives a node without a source its source, from which data has to arrive in time.
+    pub(super) fn connect(&mut self, node: NodeRef, source: NodeSource, reason: Reason) {
+        if self[node].former.is_some_and(|former| former.source == source) {
+            self.set_former(node, None);
+        }
+        self.set_source(node, source, reason);
+        let waits = source != NodeSource::Cdn || self[node].is_moving();
+        self.set_deadline(node, waits.then_some(self.now + MOVE_TIMEOUT));
+    }
+
+    /// Removes the node's source, but keeps it as the former one if data flows from it. A node that
+    /// is already moving keeps the one that it left first.
+    pub(super) fn begin_move(&mut self, node: NodeRef, evicted: bool) {
+        let record = &self[node];
+        let source = record.source;
+        let keeps = !record.is_moving() && (record.has_data || source == NodeSource::Cdn);
+        self.clear_source(node);
+        if keeps {
+            self.set_former(node, Some(FormerSource { source, evicted }));
+        }
+    }
+
+    /// Moves a node with its subtree. The caller has checked that the new source is legal.
+    pub(super) fn move_to(&mut self, node: NodeRef, source: NodeSource, reason: Reason) {
+        self.begin_move(node, false);
+        self.connect(node, source, reason);
+    }
+
+    /// Moves a node away from a parent that it may not keep: to the best slot, or to the CDN.
+    pub(super) fn evict(&mut self, node: NodeRef, reason: Reason) {
+        let source = NodeSource::or_cdn(self.find_slot(node));
+        self.begin_move(node, true);
+        self.connect(node, source, reason);
+    }
+
+    /// Whether a node that has a working source may get another one now.
+    pub(super) fn is_movable(&self, node: NodeRef) -> bool {
+        let record = &self[node];
+        !record.is_moving()
+            && record.hold_until <= self.now
+            && record.flow == Flow::Flowing
+            && self.peer_of(node).is_reachable()
+    }
+
+    /// Lets the node keep its source for a time.
+    pub(super) fn hold(&mut self, node: NodeRef, time: Duration) {
+        self[node].hold_until = self.now + time;
+        self.changes.nodes.insert(node);
     }
 
     /// Records that data flows from the node's source, which completes a join or a move.
     pub(crate) fn arrived(&mut self, node: NodeRef) {
-        self.release_former(node);
+        self.set_former(node, None);
         self.set_deadline(node, None);
-        self.warm_up(node);
+        self.note_data(node);
         self.set_flow(node, Flow::Flowing);
     }
 
-    /// Records the source that the peer reports data from.
-    pub(crate) fn record_reported_source(&mut self, node: NodeRef, reported: Option<Source>) {
-        let here = reported.is_some() && reported == self.source_at(self.node(node).source());
-        let elsewhere = reported.filter(|_| !here);
-        match elsewhere {
-            Some(reported) => drop(self.reported_sources.insert(node, reported)),
-            None => drop(self.reported_sources.remove(&node)),
-        }
-        let flags = &mut self.node_mut(node).flags;
-        flags.set(Flags::REPORTED_CURRENT, here);
-        flags.set(Flags::REPORTED_OTHER, elsewhere.is_some());
-    }
-
-    /// Keeps the peer's report about the node's source before the node gets another source.
-    pub(super) fn keep_reported_source(&mut self, node: NodeRef) {
-        let record = self.node(node);
-        if record.flags.has(Flags::REPORTED_CURRENT)
-            && let Some(source) = self.source_at(record.source())
-        {
-            self.reported_sources.insert(node, source);
-            let flags = &mut self.node_mut(node).flags;
-            flags.set(Flags::REPORTED_CURRENT, false);
-            flags.set(Flags::REPORTED_OTHER, true);
+    /// Records that data has flowed to the node, and so to those above it.
+    pub(super) fn note_data(&mut self, node: NodeRef) {
+        if !core::mem::replace(&mut self[node].has_data, true) {
+            self.changes.nodes.insert(node);
+            self.relist(node);
+            self[node].parent().into_iter().for_each(|parent| self.note_data(parent));
         }
     }
 
-    /// Completes the joins and moves of this event if the peers have already reported data from the
-    /// new source.
-    pub(crate) fn complete_reported_moves(&mut self) {
-        if self.reported_sources.is_empty() {
-            return;
-        }
-        let nodes: Vec<_> = self.noted_nodes().collect();
-        for node in nodes {
-            let record = self.node(node);
-            if !record.flags.has(Flags::REPORTED_OTHER) {
-                continue;
-            }
-            let reported = self.reported_sources.get(&node).copied();
-            if reported != self.source_at(record.source()) {
-                continue;
-            }
-            let unsettled = record.is_moving() || !record.has_data();
-            self.record_reported_source(node, reported);
-            if unsettled {
-                self.arrived(node);
-            }
+    /// Records how the node's source is doing.
+    pub(crate) fn set_flow(&mut self, node: NodeRef, flow: Flow) {
+        self[node].flow = flow;
+        self.relist(node);
+    }
+
+    /// Completes this event's joins and moves to sources that the peers already report data from.
+    pub(super) fn complete_reported_moves(&mut self) {
+        let is_complete = |node: &NodeRef| {
+            let record = &self[*node];
+            (record.is_moving() || !record.has_data)
+                && record.reported == self.source_at(record.source)
+        };
+        let nodes = self.changes.nodes.iter().copied();
+        for node in nodes.filter(is_complete).collect::<Vec<_>>() {
+            self.arrived(node);
         }
     }
 
     /// Reverts a move: to the old source if that still has a slot, otherwise to the CDN.
-    pub(super) fn go_back(&mut self, node: NodeRef, now: Duration) {
-        let former = self.former(node);
-        self.release_former(node);
+    pub(super) fn go_back(&mut self, node: NodeRef, reason: Reason) {
+        let parent = self[node].former_parent();
         self.clear_source(node);
-        let parent = former.filter(|former| !former.evicted).map(|former| former.source);
-        match parent {
-            Some(NodeSource::Parent(parent)) if self.fits(parent, node) => {
-                self.make_room(parent);
-                self.set_source(node, NodeSource::Parent(parent));
-            }
-            Some(NodeSource::Parent(_) | NodeSource::Cdn | NodeSource::None) | None => {
-                self.set_source(node, NodeSource::Cdn);
-            }
-        }
+        self.set_former(node, None);
+        let parent = parent.filter(|parent| self.fits(*parent, node));
+        self.set_source(node, NodeSource::or_cdn(parent), reason);
         self.set_deadline(node, None);
-        let hold = match self.node(node).source() {
-            NodeSource::Cdn => HOLD_AT_CDN,
-            NodeSource::Parent(_) | NodeSource::None => HOLD,
+        self.hold(node, if parent.is_some() { HOLD } else { HOLD_AT_CDN });
+        self[node].rests_until = Duration::ZERO;
+    }
+
+    /// Gives up a join or a move whose time limit has passed.
+    pub(super) fn give_up(&mut self, node: NodeRef) {
+        self.set_deadline(node, None);
+        // A peer without a session gets no assignment. It has chosen a source by itself.
+        let Some(parent) = self[node].parent().filter(|_| self.peer_of(node).is_reachable()) else {
+            return self.set_former(node, None);
         };
-        self.hold(node, now + hold);
-    }
-
-    pub(super) fn hold(&mut self, node: NodeRef, until: Duration) {
-        self.drop_hold(node);
-        self.node_mut(node).flags.set(Flags::HELD, true);
-        self.holds.insert(node, until);
-        self.hold_ends.insert((until, node));
-        self.mark_edge_dirty(node);
-    }
-
-    pub(super) fn drop_hold(&mut self, node: NodeRef) {
-        let flags = &mut self.node_mut(node).flags;
-        if flags.has(Flags::HELD) {
-            flags.set(Flags::HELD, false);
-            if let Some(until) = self.holds.remove(&node) {
-                self.hold_ends.remove(&(until, node));
-            }
-        }
-    }
-
-    /// Whether the node is excluded from planned moves.
-    pub(super) fn is_held(&self, node: NodeRef, now: Duration) -> bool {
-        let held = self.node(node).flags.has(Flags::HELD);
-        held && self.holds.get(&node).is_some_and(|until| *until > now)
-    }
-
-    /// Removes the expired holds. This changes no record.
-    pub(super) fn expire_holds(&mut self, now: Duration) {
-        for _ in 0..super::peers::MAX_EXPIRED {
-            match self.hold_ends.first().copied() {
-                Some((until, node)) if until <= now => self.drop_hold(node),
-                Some(_) | None => return,
-            }
-        }
-    }
-
-    /// Gives up the joins and moves whose time limit has passed.
-    pub(crate) fn give_up(&mut self, now: Duration) {
-        for _ in 0..MAX_GIVEN_UP {
-            let Some(node) = self.deadlines.take_due(now) else {
-                return;
-            };
-            self.give_up_on(node, now);
-        }
-    }
-
-    fn give_up_on(&mut self, node: NodeRef, now: Duration) {
-        self.reason = Reason::NoData;
-        self.set_deadline(node, None);
-        match self.node(node).parent() {
-            // A peer without a session gets no assignment. It has chosen a source by itself.
-            Some(parent) if self.peer(self.node(node).peer).is_reachable() => {
-                self.forbid_until(self.id_of(parent), self.id_of(node), now + SEPARATION);
-                if self.node(node).is_moving() {
-                    self.forget_move(node);
-                    self.go_back(node, now);
-                } else if !self.node(node).has_data() {
-                    self.clear_source(node);
-                    let slot = self.find_slot(node);
-                    self.take_slot(node, slot, now);
-                }
-            }
-            Some(_) | None => self.release_former(node),
+        self.forbid_until(self.peer_of(parent).id, self.peer_of(node).id, self.now + SEPARATION);
+        if self[node].is_moving() {
+            self.go_back(node, Reason::NoData);
+        } else if !self[node].has_data {
+            self.clear_source(node);
+            self.find_new_source(node, None, Reason::NoData);
         }
     }
 }

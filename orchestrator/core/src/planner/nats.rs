@@ -25,6 +25,8 @@ use espalier_protocol::{NatClass, PeerId, PeerProfile};
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use super::Forest;
+use super::records::{NodeRef, PeerRef};
 use crate::state::{NatGroup, NatGroupPair, NatOutcomes, NatRecord};
 
 /// The number of pairs of groups that are remembered.
@@ -37,20 +39,16 @@ const MIN_TO_PAIR: u8 = 4;
 /// and a half.
 const PAUSE: Duration = Duration::from_secs(10);
 const MAX_DOUBLED: u32 = 9;
+/// The pause between two attempts in one cell.
+const PAUSE_IN_CELL: Duration = Duration::from_millis(500);
 
 /// The observations of all pairs of groups.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct NatPairs {
     observed: BTreeMap<NatGroupPair, Observed>,
-    /// The pairs, ordered by their last observation.
-    order: BTreeSet<(u64, NatGroupPair)>,
     last_touch: u64,
-    /// Pairs that are refused although their classes promise a connection. Each is stored in both
-    /// directions.
-    closed: BTreeSet<NatGroupPair>,
-    /// Pairs that are linked although their classes do not promise it. Each is stored in both
-    /// directions.
-    opened: BTreeSet<NatGroupPair>,
+    /// No refused link is tried before this time.
+    next_attempt: Duration,
     /// Pairs that have changed since [`Self::take_changed`] was last called.
     changed: BTreeSet<NatGroupPair>,
 }
@@ -120,30 +118,10 @@ impl NatOutcomes {
 }
 
 impl NatPairs {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.observed.is_empty()
-    }
-
-    /// Whether every pair of groups behaves as its classes promise.
-    pub(crate) fn is_usual(&self) -> bool {
-        self.closed.is_empty() && self.opened.is_empty()
-    }
-
     /// Whether the planner links peers of the two groups.
     pub(crate) fn pairs(&self, one: NatGroup, other: NatGroup) -> bool {
         let groups = ordered(one, other);
-        match should_connect(groups) {
-            true => self.closed.is_empty() || !self.closed.contains(&groups),
-            false => !self.opened.is_empty() && self.opened.contains(&groups),
-        }
-    }
-
-    /// Whether peers of this group can be linked with others although the classes do not promise
-    /// it.
-    pub(crate) fn opens_more(&self, group: NatGroup) -> bool {
-        let lowest = NatGroup { class: NatClass::Unknown, asn: 0 };
-        let next = self.opened.range((group, lowest)..).next();
-        next.is_some_and(|(one, _)| *one == group)
+        self.observed.get(&groups).map_or_else(|| should_connect(groups), |pair| pair.seen.paired)
     }
 
     /// Records whether a link between two peers came up. A pair that behaves as promised needs no
@@ -178,8 +156,6 @@ impl NatPairs {
         self.changed.insert(groups);
         if should_connect(groups) && seen.all_worked() {
             self.forget(groups);
-        } else {
-            self.note(groups, seen.paired);
         }
     }
 
@@ -202,14 +178,10 @@ impl NatPairs {
     fn touch(&mut self, groups: NatGroupPair) -> &mut Observed {
         self.last_touch += 1;
         let last_touch = self.last_touch;
-        if let Some(pair) = self.observed.get(&groups) {
-            self.order.remove(&(pair.last_touch, groups));
-        } else if self.observed.len() >= MAX
-            && let Some((_, oldest)) = self.order.first().copied()
-        {
-            self.forget(oldest);
+        if self.observed.len() >= MAX && !self.observed.contains_key(&groups) {
+            let oldest = self.observed.iter().min_by_key(|(_, pair)| pair.last_touch);
+            oldest.map(|(groups, _)| *groups).into_iter().for_each(|oldest| self.forget(oldest));
         }
-        self.order.insert((last_touch, groups));
         let pair = self.observed.entry(groups).or_insert_with(|| Observed {
             seen: NatOutcomes { worked: 0, count: 0, paired: should_connect(groups) },
             peers: VecDeque::new(),
@@ -221,26 +193,9 @@ impl NatPairs {
         pair
     }
 
-    fn note(&mut self, groups: NatGroupPair, paired: bool) {
-        let table = match should_connect(groups) {
-            true => &mut self.closed,
-            false => &mut self.opened,
-        };
-        for way in [groups, (groups.1, groups.0)] {
-            if paired == should_connect(groups) {
-                table.remove(&way);
-            } else {
-                table.insert(way);
-            }
-        }
-    }
-
     fn forget(&mut self, groups: NatGroupPair) {
-        if let Some(pair) = self.observed.remove(&groups) {
-            self.order.remove(&(pair.last_touch, groups));
-            self.note(groups, should_connect(groups));
-            self.changed.insert(groups);
-        }
+        self.observed.remove(&groups);
+        self.changed.insert(groups);
     }
 
     /// Whether anything has changed since [`Self::take_changed`] was last called.
@@ -259,7 +214,7 @@ impl NatPairs {
         changed.into_iter().map(record).collect()
     }
 
-    fn seen(&self, groups: NatGroupPair) -> Option<NatOutcomes> {
+    pub(crate) fn seen(&self, groups: NatGroupPair) -> Option<NatOutcomes> {
         let seen = self.observed.get(&groups).map(|pair| pair.seen);
         seen.filter(|seen| seen.count > 0)
     }
@@ -280,39 +235,9 @@ impl NatPairs {
             let pair = pairs.touch(groups);
             (pair.seen, pair.attempts) = (seen, seen.latest_failures());
             pair.due = now + pause(pair.attempts);
-            pairs.note(groups, seen.paired);
         }
         pairs.changed.clear();
         pairs
-    }
-
-    /// Returns the violated invariants of the table itself.
-    pub(crate) fn findings(&self) -> Vec<String> {
-        let mut findings = Vec::new();
-        if self.observed.len() > MAX || self.order.len() != self.observed.len() {
-            findings.push(format!(
-                "{} pairs of groups are stored: too many, or not all are in the order",
-                self.observed.len()
-            ));
-        }
-        for (groups, pair) in &self.observed {
-            if self.pairs(groups.0, groups.1) != pair.seen.paired {
-                findings.push(format!(
-                    "the decision about {groups:?} differs from the stored outcomes"
-                ));
-            }
-            let peers = pair.peers.iter().flat_map(|(one, other)| [one, other]);
-            let different: BTreeSet<_> = peers.collect();
-            if different.len() != 2 * pair.peers.len() {
-                findings
-                    .push(format!("a peer counts more than once in the outcomes of {groups:?}"));
-            }
-        }
-        let mut exceptions = self.closed.iter().chain(&self.opened);
-        if exceptions.any(|(one, other)| !self.observed.contains_key(&ordered(*one, *other))) {
-            findings.push("an exception has no stored outcomes".to_owned());
-        }
-        findings
     }
 }
 
@@ -323,5 +248,41 @@ impl Observed {
     }
 }
 
-#[cfg(test)]
-mod tests;
+impl Forest {
+    /// Records whether a link between two peers came up. Links within a LAN pass no NAT.
+    pub(crate) fn observe_link(&mut self, one: PeerRef, other: PeerRef, worked: bool) {
+        if self[one].is_reachable() && self[other].is_reachable() && !self.share_lan(one, other) {
+            let [here, there] = [one, other].map(|it| (self[it].id, (&self[it].profile).into()));
+            self.nats.observe(here, there, worked, self.now);
+        }
+    }
+
+    fn group_of(&self, node: NodeRef) -> NatGroup {
+        (&self.peer_of(node).profile).into()
+    }
+
+    /// Whether a link between the peers of two nodes can come up, as far as is known.
+    pub(crate) fn can_connect(&self, one: NodeRef, other: NodeRef) -> bool {
+        self.nats.pairs(self.group_of(one), self.group_of(other))
+            || self.share_lan(self[one].peer, self[other].peer)
+    }
+
+    /// Returns a parent to try for a root that NATs keep from all others. The CDN feeds the root
+    /// meanwhile, so a failed attempt does not interrupt playback.
+    pub(super) fn find_blocked_link(&mut self, root: NodeRef) -> Option<NodeRef> {
+        let (here, now) = (self.group_of(root), self.now);
+        if now < self.nats.next_attempt || here.class == NatClass::NoUdp {
+            return None;
+        }
+        self.nats.next_attempt = now + PAUSE_IN_CELL;
+        let deepest = self.deepest_parent(root);
+        let parent = self.tree_of(root).open().find(|parent| {
+            self[*parent].depth <= deepest
+                && self.nats.is_due(here, self.group_of(*parent), now)
+                && self.is_allowed(root, *parent)
+                && self.is_clear_of(*parent, root)
+        })?;
+        self.nats.tries(here, self.group_of(parent), now);
+        Some(parent)
+    }
+}

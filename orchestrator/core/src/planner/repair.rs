@@ -2,17 +2,15 @@
 //!
 //! Such a node goes to its standby if possible, otherwise to a free slot, otherwise to the CDN.
 //! Until data flows from a free slot, the CDN feeds the node, because it has already switched there
-//! by itself. Only the top of a subtree moves; the nodes below it keep their parents and continue
-//! to play.
+//! by itself. Only the top of a subtree moves; the nodes below it keep their parents.
 
 use core::cmp::Reverse;
 use core::time::Duration;
 
 use espalier_protocol::PeerId;
 
-use super::Forest;
-use super::node::{Flags, Flow, FormerSource, NodeRef, NodeSource, PeerRef, Session};
-use super::reasons::Reason;
+use super::records::{Flow, FormerSource, NodeRef, NodeSource, PeerRef};
+use super::{Forest, Reason, count};
 
 /// How long a node that switched to the CDN by itself stays there.
 const HOLD_AFTER_SWITCH: Duration = Duration::from_secs(2);
@@ -20,138 +18,85 @@ const HOLD_AFTER_SWITCH: Duration = Duration::from_secs(2);
 const HOLD_AFTER_RELIEF: Duration = Duration::from_secs(30);
 
 impl Forest {
-    /// Removes peers and repairs the trees. All of them are taken out of the indices before the
-    /// first repair, so that none of them becomes another's new parent.
-    pub(crate) fn remove_peers(&mut self, peers: &[PeerRef], now: Duration) {
-        if peers.is_empty() {
-            return;
+    /// Removes a node from its tree. Its successor takes over its position and its children.
+    pub(super) fn remove_node(&mut self, node: NodeRef) {
+        let (tree, source, depth) = (self[node].tree, self[node].source, self[node].depth);
+        let replacement = self[node].replaced_by.and_then(|it| self.node_in(self.find(it)?, tree));
+        let replacement =
+            replacement.filter(|it| *it != node && self.serves(*it) && self[*it].carried() > 0);
+        let (mut orphans, successor) = self.orphan_children(node);
+        self.drop_node(node);
+        if !orphans.is_empty() {
+            self.disturb(tree);
         }
-        self.is_urgent = true;
-        self.amid_mass_event |= peers.len() >= crate::cell::absences::MAX_REMOVED_PER_EVENT;
-        for peer in peers {
-            self.set_session(*peer, Session::Missing);
+        let follower = successor.or(replacement).or_else(|| self.find_substitute(source, &orphans));
+        if let Some(follower) =
+            follower.filter(|it| self[*it].depth > depth && self.may_follow(*it, source))
+        {
+            self.spend(tree, 1);
+            // If its own path led through the node, its source has failed too.
+            let has_path = self.upwards(follower).any(|it| self[it].source == NodeSource::Cdn);
+            self.move_to(follower, source, Reason::Succession);
+            if !has_path && source == NodeSource::Cdn {
+                self.set_former(follower, None);
+                self.set_deadline(follower, None);
+            }
         }
-        for peer in peers {
-            if let Some(node) = self.peer(*peer).first_node.get() {
-                self.observe_leaver(node);
-            }
-            while let Some(node) = self.peer(*peer).first_node.get() {
-                self.remove_node(node, now);
-            }
-            self.leave_lan(*peer);
-            self.set_lowered(*peer, None);
-            self.set_help(*peer, None);
-            self.changing_rendition.remove(peer);
-            let record =
-                self.peers[peer.index()].take().expect("invariant: the peer is in the forest");
-            if let Some(until) = record.excluded_until {
-                self.excluded.remove(&(until, *peer));
-            }
-            self.by_id.remove(record.id);
-            self.free_peers.push(*peer);
-            self.changes.gone(record.id);
+        // If the tree still lacks a root, the strongest child becomes one.
+        let strength =
+            |it: NodeRef| self.merit(it, self.room(it, self.expected_upload(self[it].peer), |_| 0));
+        let able = orphans.iter().filter(|it| self.serves(**it) && self.is_wanted_as_root(**it));
+        if let Some(&root) = able.max_by_key(|it| (strength(**it), Reverse(self[**it].peer))) {
+            orphans.retain(|other| *other != root);
+            self.set_former(root, None);
+            self.connect(root, NodeSource::Cdn, Reason::ParentLeft);
+        }
+        for orphan in orphans {
+            self.find_new_source(orphan, successor, Reason::ParentLeft);
         }
     }
 
-    /// Removes a node from its tree. Its successor, or another suitable node, takes over its
-    /// position and its children.
-    pub(super) fn remove_node(&mut self, node: NodeRef, now: Duration) {
-        let record = self.node_mut(node);
-        record.flags.set(Flags::HAS_DATA, false);
-        let (tree, place, depth) = (record.tree, record.source(), record.depth());
-        let is_interior = record.children > 0;
-        self.reindex(node);
-        if is_interior {
-            self.note_repair(tree, now);
-        }
-        self.release_former(node);
-        let (mut orphans, successor) = self.orphan_children(node);
-        self.clear_source(node);
-        let promoted =
-            successor.filter(|successor| self.promote_successor(*successor, place, depth, now));
-        self.reason = Reason::ParentLeft;
-        if promoted.is_none() && place == NodeSource::Cdn {
-            self.promote_orphan(tree, &mut orphans);
-        }
-        for orphan in orphans {
-            self.find_new_source(orphan, successor, now);
-        }
-        self.drop_node(node);
+    fn may_follow(&self, node: NodeRef, source: NodeSource) -> bool {
+        source.parent().map_or_else(|| self.is_wanted_as_root(node), |it| self.may_take(it, node))
+    }
+
+    /// Finds a node for the position of one that had several branches but no successor, such as the
+    /// only root of a tree. Otherwise the branches would move far down.
+    fn find_substitute(&self, source: NodeSource, orphans: &[NodeRef]) -> Option<NodeRef> {
+        let branches = count(orphans.iter().filter(|it| !self[**it].children.is_empty()).count());
+        let open = self.tree_of(*orphans.first().filter(|_| branches > 2)?).open();
+        let able =
+            open.filter(|it| self.slots(*it) > (branches / 2).max(2) && self.is_movable(*it));
+        let is_outside = |it: NodeRef| self.upwards(it).all(|above| !orphans.contains(&above));
+        let able = able.filter(|it| self.may_follow(*it, source));
+        able.max_by_key(|it| (self.slots(*it).min(branches), is_outside(*it), self[*it].merit))
     }
 
     /// Moves all children away from a peer that may not have any.
-    pub(crate) fn remove_children(&mut self, peer: PeerRef, now: Duration) {
-        self.refresh_peer(peer);
-        let nodes: Vec<_> = self.nodes_of(peer).collect();
-        for node in nodes {
-            self.reason = Reason::ParentBarred;
+    pub(super) fn remove_children(&mut self, peer: PeerRef) {
+        for node in self[peer].nodes.clone() {
             let (orphans, successor) = self.orphan_children(node);
             for orphan in orphans {
-                self.find_new_source(orphan, successor, now);
+                self.find_new_source(orphan, successor, Reason::ParentBarred);
             }
         }
-        self.refresh_peer(peer);
     }
 
-    /// Notes that the tree is being repaired, which postpones improvements.
-    pub(super) fn note_repair(&mut self, tree: u8, now: Duration) {
-        self.tree_mut(tree).repaired_at = now;
+    /// Ends all edges and reservations below a node. Returns the children, those with the most
+    /// children first, and the node that should take them over.
+    pub(super) fn orphan_children(&mut self, node: NodeRef) -> (Vec<NodeRef>, Option<NodeRef>) {
+        let successor = self[node].successor.filter(|successor| self.serves(*successor));
+        let mut orphans = self[node].children.clone();
+        orphans.sort_by_key(|orphan| (Reverse(self[*orphan].children.len()), *orphan));
+        let protected = self[node].protects.clone().into_iter().chain([node]);
+        protected.for_each(|other| self.release_successor(other));
+        self[node].leaving.clone().into_iter().for_each(|child| self.set_former(child, None));
+        orphans.iter().for_each(|orphan| self.clear_source(*orphan));
+        (orphans, successor)
     }
 
-    /// Detaches all children of a node and releases all reservations at it. Returns the children,
-    /// those with the most children first, and the node that should take them over.
-    fn orphan_children(&mut self, node: NodeRef) -> (Vec<NodeRef>, Option<NodeRef>) {
-        let record = self.node(node);
-        let successor = match record.successor.get() {
-            None if record.children > 0 => self.find_successor(node, true),
-            appointed => appointed,
-        };
-        let mut orphans: Vec<_> = self.children(node).collect();
-        orphans.sort_by_key(|orphan| (Reverse(self.node(*orphan).children), *orphan));
-        let leaving: Vec<_> = self.leaving(node).collect();
-        for leaver in leaving {
-            self.release_former(leaver);
-        }
-        while let Some(protected) = self.node(node).protects.get() {
-            self.release_successor(protected);
-        }
-        self.release_successor(node);
-        for orphan in &orphans {
-            self.clear_source(*orphan);
-        }
-        let serves = |successor: &NodeRef| self.node(*successor).serves();
-        (orphans, successor.filter(serves))
-    }
-
-    /// Moves a successor up into a free position, so that the children that it takes over keep
-    /// their depth. Returns whether it is there, or was higher already.
-    fn promote_successor(
-        &mut self,
-        successor: NodeRef,
-        place: NodeSource,
-        depth: u32,
-        now: Duration,
-    ) -> bool {
-        self.reason = Reason::Succession;
-        let record = self.node(successor);
-        if record.depth() <= depth {
-            return true;
-        }
-        let tree = record.tree;
-        self.spend(tree, 1);
-        match place {
-            NodeSource::Cdn if self.lacks_roots(tree) && self.has_cdn_room(successor, 0) => {
-                self.move_to(successor, NodeSource::Cdn, false, now);
-                true
-            }
-            NodeSource::Parent(parent)
-                if self.node(parent).serves() && self.legal(parent, successor) =>
-            {
-                self.move_to(successor, place, false, now);
-                true
-            }
-            NodeSource::Cdn | NodeSource::Parent(_) | NodeSource::None => false,
-        }
+    fn may_take(&self, parent: NodeRef, child: NodeRef) -> bool {
+        self.serves(parent) && self.fits(parent, child) && self.may_move_below(parent, child)
     }
 
     /// Gives a node that lost its source another one.
@@ -159,134 +104,104 @@ impl Forest {
         &mut self,
         node: NodeRef,
         standby: Option<NodeRef>,
-        now: Duration,
+        reason: Reason,
     ) {
-        let record = self.node(node);
-        let (has_data, reachable) = (record.has_data(), self.peer(record.peer).is_reachable());
-        if record.is_moving() {
-            match self.find_slot(node) {
-                Some(slot) if reachable => self.take_slot(node, Some(slot), now),
-                Some(_) | None => self.go_back(node, now),
-            }
-            return;
-        }
-        let able = |standby: &NodeRef| self.node(*standby).serves();
-        if let Some(standby) = standby.filter(able).filter(|s| self.legal(*s, node)) {
-            self.take_slot(node, Some(standby), now);
+        let (has_data, is_moving) = (self[node].has_data, self[node].is_moving());
+        if let Some(standby) = standby.filter(|it| !is_moving && self.may_take(*it, node)) {
+            self.connect(node, NodeSource::Parent(standby), reason);
             if has_data {
                 self.set_deadline(node, None);
             }
             return;
         }
-        let slot = if reachable { self.find_slot(node) } else { None };
-        if slot.is_some() && has_data {
-            self.set_former(node, FormerSource { source: NodeSource::Cdn, evicted: false });
+        let slot = if self.peer_of(node).is_reachable() { self.find_slot(node) } else { None };
+        if is_moving && slot.is_none() {
+            return self.go_back(node, reason);
         }
-        self.take_slot(node, slot, now);
+        if has_data && !is_moving && slot.is_some() {
+            self.set_former(node, Some(FormerSource { source: NodeSource::Cdn, evicted: false }));
+        }
+        self.connect(node, NodeSource::or_cdn(slot), reason);
     }
 
     /// Replaces every edge between two peers whose link does not work.
-    pub(crate) fn break_pair(&mut self, one: PeerId, other: PeerId, now: Duration) {
-        self.reason = Reason::LinkFailed;
-        self.mark_assignment_dirty(one);
-        self.mark_assignment_dirty(other);
-        for (child, parent) in [(one, other), (other, one)] {
-            for (node, above) in self.node_pairs(child, parent) {
-                let leaves = self.former(node).map(|former| former.source);
-                if leaves == Some(NodeSource::Parent(above)) {
-                    self.release_former(node);
-                }
-                if self.node(node).parent() == Some(above) {
-                    let standby = self.node(above).successor.get();
-                    self.clear_source(node);
-                    self.find_new_source(node, standby, now);
-                }
+    pub(crate) fn break_pair(&mut self, one: PeerId, other: PeerId) {
+        for (node, above) in [self.node_pairs(one, other), self.node_pairs(other, one)].concat() {
+            if self[node].former_parent() == Some(above) {
+                self.set_former(node, None);
+            }
+            if self[node].parent() == Some(above) {
+                let standby = self[above].successor;
+                self.disturb(self[node].tree);
+                self.clear_source(node);
+                self.find_new_source(node, standby, Reason::LinkFailed);
             }
         }
     }
 
-    /// Moves a child away from a parent whose link works but is too slow. The child keeps its
-    /// source until the new one works. Returns whether it moves. If there is no other parent it
-    /// stays, and gets the missing data from its standby or the CDN.
-    pub(crate) fn relieve(&mut self, child: PeerId, parent: PeerId, now: Duration) -> bool {
-        self.reason = Reason::ParentLate;
+    /// Moves a child away from a parent whose link works but is too slow. Returns whether it moves.
+    /// If there is no other parent it stays, and gets the missing data from its standby or the CDN.
+    pub(crate) fn relieve(&mut self, child: PeerId, parent: PeerId) -> bool {
         let mut moves = false;
         for (node, above) in self.node_pairs(child, parent) {
-            let record = self.node(node);
-            let settled = !record.is_moving() && !self.is_held(node, now);
+            let record = &self[node];
             if record.parent() == Some(above)
-                && settled
+                && !record.is_moving()
+                && record.hold_until <= self.now
                 && let Some(slot) = self.find_slot(node)
             {
-                self.move_to(node, NodeSource::Parent(slot), false, now);
-                self.hold(node, now + HOLD_AFTER_RELIEF);
+                self.move_to(node, NodeSource::Parent(slot), Reason::ParentLate);
+                self.hold(node, HOLD_AFTER_RELIEF);
                 moves = true;
             }
         }
         moves
     }
 
-    pub(super) fn evict(&mut self, child: NodeRef, now: Duration) {
-        let to = self.find_slot(child).map_or(NodeSource::Cdn, NodeSource::Parent);
-        self.move_to(child, to, true, now);
-    }
-
     /// Returns the nodes of the two peers that are in the same tree, in pairs.
-    fn node_pairs(&self, child: PeerId, parent: PeerId) -> Vec<(NodeRef, NodeRef)> {
-        let (Some(child), Some(parent)) = (self.find(child), self.find(parent)) else {
-            return Vec::new();
-        };
-        let pair = |node| Some((node, self.node_in(parent, self.node(node).tree)?));
-        self.nodes_of(child).filter_map(pair).collect()
+    pub(super) fn node_pairs(&self, child: PeerId, parent: PeerId) -> Vec<(NodeRef, NodeRef)> {
+        let nodes = self.find(child).into_iter().flat_map(|child| self.nodes_of(child));
+        let parent = self.find(parent);
+        nodes.filter_map(|node| Some((node, self.node_in(parent?, self[node].tree)?))).collect()
     }
 
     /// Whether the plan has a link between the two peers: an edge, an edge that a move is leaving,
     /// or a standby.
     pub(crate) fn are_linked(&self, one: PeerId, other: PeerId) -> bool {
-        let ways = [(one, other), (other, one)].into_iter();
-        let mut pairs = ways.flat_map(|(child, parent)| self.node_pairs(child, parent));
-        pairs.any(|(node, above)| {
-            let leaves = self.former(node).map(|former| former.source);
-            let parent = self.node(node).parent();
-            let standby = parent.and_then(|parent| self.node(parent).successor.get());
-            parent == Some(above)
-                || leaves == Some(NodeSource::Parent(above))
-                || standby == Some(above)
+        let pairs = [self.node_pairs(one, other), self.node_pairs(other, one)].concat();
+        pairs.into_iter().any(|(node, above)| {
+            let parent = self[node].parent();
+            let standby = parent.and_then(|parent| self[parent].successor);
+            [parent, self[node].former_parent(), standby].contains(&Some(above))
         })
     }
 
-    /// Attaches a node to a parent that already sends it data. This proves that the parent has data
-    /// itself.
-    pub(super) fn set_source_as_found(&mut self, node: NodeRef, parent: NodeRef) {
-        self.warm_up(parent);
-        self.make_room(parent);
-        self.set_source(node, NodeSource::Parent(parent));
+    /// Gives a node a source that already sends it data.
+    pub(super) fn adopt_source(&mut self, node: NodeRef, source: NodeSource, reason: Reason) {
+        source.parent().into_iter().for_each(|parent| self.note_data(parent));
+        self.set_source(node, source, reason);
+        self.set_deadline(node, None);
     }
 
     /// Adopts the source that a child has switched to by itself, if it is legal. Otherwise it gets
     /// another one.
-    pub(crate) fn adopt_switch(&mut self, node: NodeRef, to: Option<NodeSource>, now: Duration) {
-        self.reason = Reason::Switched;
-        self.note_repair(self.node(node).tree, now);
-        self.warm_up(node);
-        self.release_former(node);
-        let from = self.node(node).parent();
-        self.clear_source(node);
-        if let (Some(from), Some(NodeSource::Parent(to))) = (from, to) {
-            self.use_reservation(from, to);
+    pub(crate) fn adopt_switch(&mut self, node: NodeRef, to: Option<NodeSource>) {
+        self.disturb(self[node].tree);
+        if let (Some(parent), Some(successor)) =
+            (self[node].parent(), to.and_then(NodeSource::parent))
+            && self[parent].successor == Some(successor)
+        {
+            self[parent].replaced_by = Some(self.peer_of(successor).id);
         }
-        match to {
-            Some(NodeSource::Parent(parent)) if self.fits(parent, node) => {
-                self.set_source_as_found(node, parent);
-                self.set_deadline(node, None);
-            }
-            Some(NodeSource::Cdn) => {
-                self.take_slot(node, None, now);
-                self.hold(node, now + HOLD_AFTER_SWITCH);
-            }
-            Some(NodeSource::Parent(_) | NodeSource::None) | None => {
-                self.find_new_source(node, None, now)
-            }
+        self.set_former(node, None);
+        self.clear_source(node);
+        self.note_data(node);
+        match to.filter(|to| to.parent().is_none_or(|parent| self.fits(parent, node))) {
+            Some(source) => self.adopt_source(node, source, Reason::Switched),
+            None => self.find_new_source(node, None, Reason::Switched),
+        }
+        if to == Some(NodeSource::Cdn) {
+            self.hold(node, HOLD_AFTER_SWITCH);
         }
         self.set_flow(node, Flow::Flowing);
     }

@@ -2,7 +2,7 @@
 //!
 //! The peer's own claim is only an upper limit: the planner never uses more. Current peers measure
 //! what their uplink can spare, and each report has this rate. It replaces the claim with which the
-//! session began. `planner::uploads` chooses the budget of a newcomer. From then on the peer's
+//! session began. `planner::capacity` chooses the budget of a newcomer. From then on the peer's
 //! reports adjust it, at most once a second:
 //!
 //! | condition | effect on the budget |

@@ -19,11 +19,14 @@ impl Share {
         Self(parts.map(|(region, own, all)| (region, (own * WHOLE).div_ceil(all))).collect())
     }
 
-    /// Returns the cell's part of a number of roots. It is rounded down, but each cell needs one.
-    fn of(&self, roots: u32, region: Option<u16>) -> u32 {
+    /// Returns the cell's part of a number of roots. Each cell needs one. `rounding` is added
+    /// before the part is rounded down.
+    fn of(&self, roots: u32, region: Option<u16>, rounding: u64) -> u32 {
         let part = |region| self.0.iter().find(|(of, _)| *of == region).map(|(_, part)| *part);
         let part = part(region).or_else(|| part(None)).unwrap_or(WHOLE).min(WHOLE);
-        u32::try_from(u64::from(roots) * part / WHOLE).unwrap_or(roots).max(roots.min(1))
+        u32::try_from((u64::from(roots) * part + rounding) / WHOLE)
+            .unwrap_or(roots)
+            .max(roots.min(1))
     }
 }
 
@@ -31,10 +34,11 @@ impl Policy {
     /// Returns the policy of a cell that has this share.
     #[must_use]
     pub fn for_cell(mut self, share: &Share) -> Self {
-        self.target_roots = share.of(self.target_roots, None);
-        self.max_planned_roots = self.max_planned_roots.map(|most| share.of(most, None));
+        self.target_roots = share.of(self.target_roots, None, WHOLE / 2);
+        self.max_planned_roots = self.max_planned_roots.map(|most| share.of(most, None, 0));
+        self.target_roots = self.target_roots.min(self.max_planned_roots.unwrap_or(u32::MAX));
         for budget in &mut self.cdn_budget_by_region {
-            budget.roots = share.of(budget.roots, Some(budget.region));
+            budget.roots = share.of(budget.roots, Some(budget.region), 0);
         }
         self
     }

@@ -9,13 +9,13 @@ use core::time::Duration;
 
 use espalier_protocol::{ChannelId, PeerId};
 
-use super::{PeerSlot, Planner, Work};
+use super::{PeerSlot, Planner};
 use crate::planner::Forest;
-use crate::planner::node::{PeerRef, Session, TreeKey};
+use crate::planner::records::Session;
 use crate::policy::PolicyDraft;
 use crate::state::{
-    ChannelSettings, DecidedEdgeChange, Entry, LogPosition, NatRecord, Offer, PeerChange, Sealed,
-    Separation, ShardEntry, ShardOp, ShardState, SnapshotError,
+    ChannelSettings, Entry, LogPosition, NatRecord, Sealed, Separation, ShardEntry, ShardOp,
+    ShardState, SnapshotError,
 };
 
 const INCARNATION: u64 = 1;
@@ -64,13 +64,8 @@ impl Planner {
     pub fn from_records(records: &ShardState, now: Duration) -> Self {
         let known = records.channel(&channel()).expect("invariant: the records are a planner's");
         let mut forest = Forest::restore(&known.state, now);
-        let peers: Vec<PeerRef> = forest.peers().into_iter().map(|(_, peer)| peer).collect();
-        for peer in peers {
-            forest.set_session(peer, Session::Open);
-        }
-        let mut planner = Self { forest, reported: Vec::new(), now, work: Work::default() };
-        planner.mark_reported();
-        planner
+        forest.peers().into_iter().for_each(|peer| forest.set_session(peer, Session::Open));
+        Self { forest }
     }
 
     /// Returns a peer's slot.
@@ -78,32 +73,16 @@ impl Planner {
         self.forest.find(peer)
     }
 
-    /// Marks all current edges as reported, so that [`Planner::take_changes`] returns only new
-    /// ones.
-    fn mark_reported(&mut self) {
-        let mut known = Vec::new();
-        for (_, peer) in self.forest.peers() {
-            let nodes: Vec<_> = self.forest.nodes_of(peer).collect();
-            for node in nodes {
-                self.report_edge(node, &mut known);
-            }
-        }
-    }
-
     fn entry(&self) -> Entry {
         let forest = &self.forest;
         let mut entry = Entry {
             policy: Some(forest.policy.clone().into()),
-            tracks: Some(forest.track_records()),
-            ..Entry::new(INCARNATION, self.now)
+            tracks: Some(forest.tracks().cloned().collect()),
+            ..Entry::new(INCARNATION, forest.now)
         };
-        for (id, peer) in forest.peers() {
-            entry.peers.push(self.decided_peer(id, peer));
-            for node in forest.nodes_of(peer) {
-                let TreeKey { track, stripe } = forest.tree_of(node).key;
-                let edge = forest.edge_of(node);
-                entry.edges.push(DecidedEdgeChange { peer: id, track, stripe, edge });
-            }
+        for peer in forest.peers() {
+            entry.peers.push(forest.peer_record(peer));
+            entry.edges.extend(forest.nodes_of(peer).map(|node| forest.edge_record(node)));
         }
         let separated = forest.pairs.iter();
         let separation = |((one, other), until)| Separation { one, other, until };
@@ -116,22 +95,6 @@ impl Planner {
         entry.nats = seen.collect();
         entry.churn = Some(forest.churn.into());
         entry
-    }
-
-    fn decided_peer(&self, peer: PeerId, known: PeerRef) -> PeerChange {
-        let record = self.forest.peer(known);
-        PeerChange {
-            peer,
-            record: Offer {
-                role: record.role,
-                upload_bps: record.upload_bps,
-                profile: record.profile,
-                wanted: record.wanted.clone(),
-                joined_at: record.joined_at,
-                lowered_to: self.forest.lowered_to(known),
-                helps_with: self.forest.helps_with(known),
-            },
-        }
     }
 }
 

@@ -25,9 +25,9 @@ use super::entry::{
 use super::hash::{Kind, StateHash};
 use super::outcome::{LogPosition, Outcome, Refusal};
 use crate::cell::suspects::{SuspectRecord, Suspects};
-use crate::planner::forbidden_pairs::Pairs;
 use crate::policy::Policy;
 use crate::state::ChurnModel;
+use crate::state::Pairs;
 use crate::state::{NatGroupPair, NatOutcomes, NatRecord};
 
 /// The most tracks that a cell may have.

@@ -1,6 +1,8 @@
 //! Pairs of peers that must not be linked: for a while after a link failed, permanently after
 //! corrupt data.
 //!
+//! The pairs are stored, so these rules are a part of the data format.
+//!
 //! Invariant: at most [`MAX`] pairs. Beyond that, the pair that would expire first is removed.
 
 use espalier_protocol::PeerId;
@@ -38,22 +40,9 @@ pub(crate) struct Pairs {
     /// When each pair expires; `Duration::MAX` for a permanent one.
     until: BTreeMap<Pair, Duration>,
     ends: BTreeSet<(Duration, Pair)>,
-    /// Each pair in both orders, to look it up by either peer.
-    both: BTreeSet<Pair>,
 }
 
 impl Pairs {
-    /// Whether there are no pairs.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.until.is_empty()
-    }
-
-    /// Whether the peer is in any of the pairs.
-    pub(crate) fn have(&self, peer: PeerId) -> bool {
-        let all = (peer, PeerId(0))..=(peer, PeerId(u64::MAX));
-        !self.is_empty() && self.both.range(all).next().is_some()
-    }
-
     pub(crate) fn allowed(&self, one: PeerId, other: PeerId) -> bool {
         !self.until.contains_key(&ordered(one, other))
     }
@@ -68,29 +57,17 @@ impl Pairs {
         let replaced = old.map(|old| (pair, old));
         old.map(|old| self.ends.remove(&(old, pair)));
         self.until.insert(pair, until);
-        self.both.extend([pair, (pair.1, pair.0)]);
         self.ends.insert((until, pair));
         let full = self.until.len() > MAX;
         let first = if full { self.ends.pop_first() } else { None };
         if let Some((_, first)) = first {
-            self.forget(first);
+            self.until.remove(&first);
         }
         Change {
             added: Some((pair, until)),
             replaced,
             forgotten: first.map(|(until, pair)| (pair, until)),
         }
-    }
-
-    fn forget(&mut self, pair: Pair) {
-        self.until.remove(&pair);
-        self.both.remove(&pair);
-        self.both.remove(&(pair.1, pair.0));
-    }
-
-    /// Keeps two peers apart permanently.
-    pub(crate) fn forbid(&mut self, one: PeerId, other: PeerId) -> Change {
-        self.forbid_until(one, other, Duration::MAX)
     }
 
     /// Whether the two peers are kept apart permanently.
@@ -108,7 +85,7 @@ impl Pairs {
         let mut over = Vec::new();
         while let Some((until, pair)) = self.ends.first().copied().filter(|(at, _)| *at <= now) {
             self.ends.remove(&(until, pair));
-            self.forget(pair);
+            self.until.remove(&pair);
             over.push((pair, until));
         }
         over
@@ -142,7 +119,7 @@ mod tests {
     fn a_permanent_pair_never_expires() {
         let mut pairs = Pairs::default();
         let (a, b) = (PeerId(1), PeerId(2));
-        pairs.forbid(a, b);
+        pairs.forbid_until(a, b, Duration::MAX);
         pairs.forbid_until(a, b, Duration::from_secs(1));
         assert_eq!(pairs.next_timeout(), None);
         assert_eq!(pairs.expire(Duration::from_secs(1_000_000)), []);

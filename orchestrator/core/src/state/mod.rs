@@ -30,6 +30,7 @@ mod codec;
 mod cow_map;
 mod entry;
 mod events;
+mod forbidden_pairs;
 mod format;
 mod hash;
 mod learned;
@@ -56,6 +57,7 @@ pub use entry::{
     Separation, TrackRecord,
 };
 pub use events::{ConditionChange, Conditions, EventLog, KEPT_EVENTS, NewEvent};
+pub(crate) use forbidden_pairs::{Pair, Pairs};
 pub use format::{CELLS_FORMAT, EVENTS_FORMAT, FIRST_FORMAT, NEWEST_FORMAT, PROGRAMS_FORMAT};
 pub use hash::StateHash;
 pub(crate) use learned::{AGES, AgeBand, NatGroupPair};

@@ -54,7 +54,7 @@ impl Scenario {
         if order == JoinOrder::Last {
             world.join_quietly(ADVERSARY, Contributor, claimed_bps);
         }
-        world.run(120);
+        world.run(SECONDS);
         let harm = Harm::default();
         Self { world, harm }
     }
@@ -67,7 +67,8 @@ impl Scenario {
         let mut kept = BTreeMap::new();
         for entry in &self.world.entries[entries..] {
             for decided in &entry.edges {
-                if let Some(edge) = decided.edge {
+                let was = before.get(&(decided.peer, track("v0"))).copied().flatten();
+                if let Some(edge) = decided.edge.filter(|edge| Some(edge.source) != was) {
                     kept.entry(decided.peer).or_insert(edge.moving_from);
                 }
             }
@@ -153,7 +154,8 @@ fn a_peer_that_keeps_leaving_breaks_only_the_edges_of_its_children() {
         }
         println!("{times} times {stays} s: {children} children, {:?}", scenario.harm);
         assert!(children > 0, "it served somebody");
-        assert!(scenario.harm.broken <= children, "{:?}", scenario.harm);
+        // It is the only root at first. The peer that follows it there switches to the CDN at once.
+        assert!(scenario.harm.broken <= children + 1, "{:?}", scenario.harm);
         assert!(scenario.harm.moved <= PLANNED_PER_SECOND * SECONDS);
     }
 }

@@ -1,13 +1,11 @@
 //! The trees that result without faults or malicious peers: as few roots as the audience's upload
-//! allows, shallow trees, few changed edges, and a bounded amount of work for any size of the
-//! audience.
+//! allows, shallow trees, and few changed edges in each event.
 
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
 use super::world::*;
-use crate::planner::Work;
 use crate::*;
 use PeerRole::{Consumer, Contributor};
 
@@ -132,8 +130,8 @@ fn the_death_of_an_interior_peer_moves_only_its_children() {
     }
 }
 
-/// Returns the most work that one event caused with an audience of this size.
-fn most_work(peers: u64) -> Work {
+/// Returns the most sources that one event changed with an audience of this size.
+fn most_changed(peers: u64) -> usize {
     let mut world = World::new(deep_policy());
     for id in 1..=peers {
         let role = if id % 3 == 0 { Consumer } else { Contributor };
@@ -142,16 +140,13 @@ fn most_work(peers: u64) -> Work {
     for id in (1..=peers).step_by(5) {
         world.leave_quietly(id);
     }
-    world.most
+    world.most_changed
 }
 
 #[test]
-fn the_work_of_an_event_does_not_grow_with_the_audience() {
-    // The depths of all nodes below a node that moves are updated. Only that work may grow.
-    let (small, large) = (most_work(250), most_work(2000));
-    for work in [small, large] {
-        assert!(work.examined <= 600, "{work:?}");
-        assert!(work.edges <= 24, "{work:?}");
+fn the_edges_that_an_event_changes_do_not_grow_with_the_audience() {
+    for peers in [250, 2000] {
+        let changed = most_changed(peers);
+        assert!((1..=24).contains(&changed), "{changed} with {peers} peers");
     }
-    assert!(large.examined <= (small.examined * 2).max(256), "{small:?}, then {large:?}");
 }

@@ -134,6 +134,7 @@ fn a_peer_that_is_moving_to_another_parent_is_sent_its_assignment_again() {
     while !world.actors.values().any(|actor| is_moving(&actor)) {
         assert!(world.now < Duration::from_secs(20));
         world.run(1);
+        world.roots().into_iter().for_each(|root| world.flow(root));
     }
     let moving: Vec<Assignment> =
         world.actors.values().filter(is_moving).filter_map(|it| it.assignment.clone()).collect();

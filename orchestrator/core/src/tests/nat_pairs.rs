@@ -1,6 +1,13 @@
+//! What the planner learns about pairs of NATs from the outcomes of links.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
 use proptest::prelude::*;
 
-use super::*;
+use crate::planner::nats::{MAX, NatPairs, passes};
+use crate::state::{NatGroup, NatRecord};
+use crate::{NatClass, PeerId};
 use NatClass::{NoUdp, Open, PortRestricted, Symmetric, Unknown};
 
 fn group(class: NatClass, asn: u32) -> NatGroup {
@@ -16,7 +23,6 @@ fn observe(pairs: &mut NatPairs, here: NatGroup, there: NatGroup, outcomes: &[bo
     for (number, worked) in (first..).zip(outcomes) {
         let (one, other) = (PeerId(2 * number), PeerId(2 * number + 1));
         pairs.observe((one, here), (other, there), *worked, Duration::ZERO);
-        assert_eq!(pairs.findings(), Vec::<String>::new());
     }
 }
 
@@ -49,20 +55,18 @@ fn links_that_fail_repeatedly_are_refused_between_these_networks_only() {
     assert!(!pairs.pairs(here, there));
     observe(&mut pairs, here, there, &[true], 300);
     assert!(pairs.pairs(here, there), "it works again");
-    assert!(pairs.is_usual());
 }
 
 #[test]
 fn groups_whose_links_work_are_paired_whatever_their_classes() {
     let mut pairs = NatPairs::default();
     let (here, there) = (group(Symmetric, 1), group(PortRestricted, 2));
-    assert!(!pairs.pairs(here, there) && !pairs.opens_more(here));
+    assert!(!pairs.pairs(here, there));
     observe(&mut pairs, here, there, &[true; 4], 0);
     assert!(pairs.pairs(here, there));
-    assert!(pairs.opens_more(here) && pairs.opens_more(there));
-    assert!(!pairs.opens_more(group(Symmetric, 2)) && !pairs.opens_more(group(Symmetric, 0)));
+    assert!(!pairs.pairs(group(Symmetric, 2), there) && !pairs.pairs(group(Symmetric, 0), there));
     observe(&mut pairs, here, there, &[false; 15], 100);
-    assert!(!pairs.pairs(here, there) && pairs.is_usual());
+    assert!(!pairs.pairs(here, there));
 }
 
 #[test]
@@ -124,7 +128,6 @@ proptest! {
             let other = PeerId(10_000 + other);
             pairs.observe((PeerId(one), here), (other, there), worked, Duration::ZERO);
             prop_assert!(pairs.pairs(here, there));
-            prop_assert_eq!(pairs.findings(), Vec::<String>::new());
         }
     }
 
@@ -149,9 +152,7 @@ proptest! {
                     }
                 }
                 let again = NatPairs::restore(log.iter().map(|(groups, seen)| (*groups, *seen)), at(9));
-                prop_assert_eq!(again.findings(), Vec::<String>::new());
-                prop_assert_eq!(&again.opened, &pairs.opened);
-                prop_assert_eq!(&again.closed, &pairs.closed);
+                prop_assert_eq!(again.pairs(here, there), pairs.pairs(here, there));
                 prop_assert!(again.iter().eq(pairs.iter()));
             }
         }

@@ -92,8 +92,9 @@ fn refused(links_work: bool) -> World {
     for id in 201..=206 {
         world.join(id, Consumer, 0);
     }
+    world.run(8);
     let tried = (201..=206).filter(|id| parent_of(&world, *id).is_some());
-    assert_eq!(tried.count(), 1, "one of them tries at once");
+    assert_eq!(tried.count(), 1, "one of them tries first");
     world
 }
 

@@ -255,7 +255,7 @@ fn a_peer_at_the_cdn_whose_move_fails_soon_gets_another_parent() {
     let first = world.row(fallen.0);
     assert_eq!(first.state, NodeState::Moving);
     // No data flows from the new parent, and no peer reports a reason.
-    world.run(14);
+    world.run(15);
     assert_eq!(world.row(fallen.0).source, CDN);
     world.follows_assignments = true;
     world.run(6);
@@ -315,4 +315,19 @@ fn a_frozen_peer_with_a_session_gets_no_new_children_for_a_while() {
     world.run(1);
     world.join(9, Contributor, 4 * MBIT);
     assert_eq!(world.row(9).source, under(1));
+}
+
+#[test]
+fn a_successor_that_the_children_have_switched_to_rises_when_their_parent_is_removed() {
+    let mut world = contributors(1..=12, 4 * MBIT);
+    let dead = world.engine.topology().into_iter().rfind(|row| row.depth == 2).unwrap();
+    let standby = world.row(dead.children[0].0).standby.unwrap();
+    for child in &dead.children {
+        world.report_source(*child, &track("v0"), standby, SourceState::Flowing);
+    }
+    assert!(world.engine.audience(world.now).max_depth > 4);
+    world.leave(dead.peer.0);
+    let successor = world.row(standby.peer().unwrap().0);
+    assert_eq!((successor.source, successor.reason), (dead.source, Reason::Succession));
+    assert_eq!(world.engine.audience(world.now).max_depth, 4);
 }

@@ -156,8 +156,8 @@ fn a_tree_is_never_deeper_than_the_policy_allows() {
     world.run(5);
     assert_eq!(world.engine.audience(world.now).max_depth, 3);
     assert_eq!(world.roots().len(), 3, "chains of three");
-    let policy = Policy::validate(&PolicyDraft { max_depth: Some(2), ..PolicyDraft::default() });
-    world.event(CellEvent::PolicyChanged { policy: policy.unwrap() });
+    let draft = PolicyDraft { max_depth: Some(2), stripes: Some(1), ..PolicyDraft::default() };
+    world.event(CellEvent::PolicyChanged { policy: with_known_uploads(&draft) });
     world.run(5);
     assert_eq!(world.roots().len(), 4, "chains of two");
 }

@@ -4,7 +4,6 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use crate::planner::Work;
 use crate::state::{CellState, DecidedEdgeChange, Edge, Entry, LogPosition};
 use crate::*;
 
@@ -79,8 +78,8 @@ pub(super) struct World {
     pub(super) sent: Vec<(PeerId, Assignment)>,
     /// Whether peers report by themselves that they receive data from their assigned sources.
     pub(super) follows_assignments: bool,
-    /// The most work that one event caused in the planner.
-    pub(super) most: Work,
+    /// The most sources that one event has changed.
+    pub(super) most_changed: usize,
     quiet: bool,
     /// The moves from the CDN to a parent, as pairs of child and parent.
     tried: BTreeSet<(PeerId, PeerId)>,
@@ -140,7 +139,7 @@ impl World {
             entries: Vec::new(),
             sent: Vec::new(),
             follows_assignments: true,
-            most: Work::default(),
+            most_changed: 0,
             quiet: false,
             tried: BTreeSet::new(),
             profile: |_| PeerProfile::default(),
@@ -273,10 +272,7 @@ impl World {
         self.engine.handle(event, self.now);
         let changed = self.engine.changed_sources();
         assert!(changed.iter().all(|it| it.reason != Reason::Inherited), "no reason: {changed:?}");
-        let work = self.engine.last_work();
-        self.most.examined = self.most.examined.max(work.examined);
-        self.most.edges = self.most.edges.max(work.edges);
-        self.most.relabelled = self.most.relabelled.max(work.relabelled);
+        self.most_changed = self.most_changed.max(changed.len());
     }
 
     pub(super) fn verify(&self, what: &str) {
