@@ -106,6 +106,14 @@ fn better(current: u8, uplink: u64) -> u8 {
     }
 }
 
+/// The number of stripes for the median of these uplinks. It changes only for more than half of
+/// them, because a change can interrupt viewers who have little buffered.
+fn better_for(current: u8, mut uplinks: Vec<u64>) -> u8 {
+    uplinks.sort_unstable();
+    let at = |index: usize| uplinks.get(index).map_or(current, |uplink| better(current, *uplink));
+    at(uplinks.len() / 2).max(at(uplinks.len().saturating_sub(1) / 2).min(current))
+}
+
 impl Forest {
     /// Takes a child's report that its parent is late. The links count as slow if a quarter of the
     /// viewers report this, and not all about the same parent.
@@ -180,8 +188,7 @@ impl Forest {
             self.watched_trees().map(|it| self.policy.edge_cost(it.track.rate_bps)).max()?;
         let carried = u8::try_from(dearest.div_ceil(MAX_STRIPE)).unwrap_or(u8::MAX);
         let would_be_deep = tree.size() / self.policy.target_roots().max(1) > SHORT_CHAIN;
-        let uplink = self.typical_uplink(tree).filter(|_| would_be_deep);
-        let shallow = uplink.map_or(current, |uplink| better(current, uplink));
+        let shallow = if would_be_deep { better_for(current, self.uplinks(tree)) } else { current };
         Some(shallow.max(carried.clamp(1, MAX_STRIPES)))
     }
 
@@ -206,9 +213,9 @@ impl Forest {
         (children.sum::<u64>() * 100 / stripes).min(needed)
     }
 
-    /// The median uplink of the viewers in a tree that can serve others, in hundredths of what each
-    /// of them receives. A new viewer that has not reported yet probably has what it claims.
-    fn typical_uplink(&self, tree: &Tree) -> Option<u64> {
+    /// The uplinks of the viewers in a tree that can serve others, in hundredths of what each of
+    /// them receives. A new viewer that has not reported yet probably has what it claims.
+    fn uplinks(&self, tree: &Tree) -> Vec<u64> {
         let viewers = self.servers(tree).filter(|peer| self[*peer].role == PeerRole::Contributor);
         let uplinks = viewers.map(|peer| {
             let is_new = self.now < self[peer].joined_at + CLAIM_LIFETIME;
@@ -216,15 +223,22 @@ impl Forest {
             let upload = unreported.map_or_else(|| self.expected_upload(peer), Upload::claimed_bps);
             upload.saturating_mul(100) / self.policy.edge_cost(self.rate_of(peer))
         });
-        let mut uplinks: Vec<u64> = uplinks.filter(|uplink| *uplink > 0).collect();
-        uplinks.sort_unstable();
-        uplinks.get(uplinks.len() / 2).copied()
+        uplinks.filter(|uplink| *uplink > 0).collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::better;
+    use super::{better, better_for};
+
+    #[test]
+    fn the_number_changes_only_for_more_than_half_of_the_uplinks() {
+        assert_eq!(better_for(2, vec![400, 160, 400, 160]), 2);
+        assert_eq!(better_for(1, vec![400, 160, 400, 160]), 1);
+        assert_eq!(better_for(2, vec![400, 160, 400]), 1);
+        assert_eq!(better_for(1, vec![160, 400, 160]), 2);
+        assert_eq!(better_for(4, Vec::new()), 4);
+    }
 
     #[test]
     fn the_number_follows_from_the_uplink_and_the_number_before() {
