@@ -109,7 +109,7 @@ async fn a_large_audience_is_divided_and_is_still_one_channel() {
 #[tokio::test]
 async fn a_killed_owner_affects_only_its_cells_and_they_keep_their_peers() {
     let (_cluster, mut members) = ClusterDir::founded::<3>(LIMITS).await;
-    let Audience { token, peers } = audience(&members).await;
+    let Audience { token, mut peers } = audience(&members).await;
     let is_balanced = |cluster: &v1::Cluster| {
         let leads = |node| cluster.shards.iter().filter(|it| it.leader == name(node)).count();
         (1..=3).all(|node| leads(node) >= 5)
@@ -134,8 +134,17 @@ async fn a_killed_owner_affects_only_its_cells_and_they_keep_their_peers() {
 
     let after = cells(&members[1]).await;
     let was_at_killed = |id: u64| usize::try_from(id - 1).unwrap() % 3 == killed;
-    for id in (1..=PEERS).filter(|id| !was_at_killed(*id)) {
-        assert!(after.contains_key(&hex(id)), "{id} is lost");
+    for id in (1..=PEERS).filter(|id| !was_at_killed(*id) && !after.contains_key(&hex(*id))) {
+        // Its node may still be passing the session to the new owner. Or its cell was small and has
+        // been merged, which tells the peer to join again.
+        let has_it = || async { cells(&members[1]).await.contains_key(&hex(id)).then_some(()) };
+        let fellows = before.values().filter(|cell| before.get(&hex(id)) == Some(*cell)).count();
+        tokio::select! {
+            () = until(has_it) => {}
+            end = peers.get_mut(&id).unwrap().end(), if fellows <= 3 => {
+                assert_eq!(end.code(), Code::Ok, "{id} is lost");
+            }
+        }
     }
     let _newcomer = join(&members[1], &token, open("news", 99)).await;
 }
