@@ -41,6 +41,9 @@ const SHORT_REST: Duration = Duration::from_secs(5);
 const MAX_WAIT: Duration = Duration::from_secs(45);
 /// A tree as deep as the best one is left alone unless its members are so many levels off together.
 const MIN_DISTANCE: u32 = 16;
+/// A tree of parts with this depth counts as the best one. Its viewers have little buffered, and a
+/// level less would use a single uplink to its limit.
+const SHALLOW_PARTS: u32 = 3;
 /// The best tree is computed at once after one change for so many members.
 const OUTDATED: u32 = 12;
 /// How many nodes one event or round examines, and how many roots one event moves.
@@ -254,7 +257,8 @@ impl Forest {
             (1, 2..) if self.peer_of(*node).role == PeerRole::Relay => MIN_DISTANCE,
             (level, depth) => level.abs_diff(depth),
         };
-        record.deepest() <= record.best.depth()
+        let shallow = if tree.track.is_parts() { SHALLOW_PARTS } else { 0 };
+        record.deepest() <= record.best.depth().max(shallow)
             && record.fed_count() + count(record.lists.bridges.len()) <= record.best.roots()
             && record.members.iter().map(distance).sum::<u32>() < MIN_DISTANCE
     }

@@ -423,3 +423,18 @@ proptest! {
         prop_assert_eq!(copies(&world, "v0"), 1);
     }
 }
+
+#[test]
+fn only_a_tree_of_whole_segments_is_rebuilt_to_go_from_three_levels_to_two() {
+    for (tracks, depth) in [(PARTS, 3), (WHOLE, 2)] {
+        let mut world = world(PolicyDraft { stripes: Some(1), ..PolicyDraft::default() });
+        for id in 1..=7 {
+            world.join_for(id, Contributor, if id < 7 { 5 * MBIT } else { 100 * MBIT }, tracks);
+            (0..5).for_each(|_| world.run(1));
+        }
+        (0..120).for_each(|_| world.run(1));
+        let rows = world.engine.topology();
+        let video = rows.iter().filter(|row| row.track.to_string().starts_with("v0"));
+        assert_eq!(video.map(|row| row.depth).max(), Some(depth), "{tracks:?}");
+    }
+}
