@@ -2,7 +2,8 @@
 //!
 //! The uplink also carries what else the viewer's household sends. The engine therefore notices its
 //! own queue before packets are lost, like LEDBAT (RFC 6817): it pings a neighbour directly before
-//! it sends a message. An uplink that keeps up is empty at that time. The answer has the time at
+//! it sends a message. An uplink that keeps up is empty at that time. After a pause, any uplink is
+//! empty, so a ping waits for a message that the pacer has held back. The answer has the time at
 //! which the ping arrived, on the neighbour's clock. So a later arrival than the earliest one,
 //! compared with the time of sending, shows how long data waits. The rate then changes:
 //!
@@ -38,6 +39,8 @@ const PROBES: usize = 4;
 /// The time between two pings, and after one that has waited.
 const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 const NEXT_PROBE: Duration = Duration::from_millis(100);
+/// After so many of these intervals, a ping is also sent after a pause.
+const OVERDUE: u32 = 3;
 /// How long to wait for the answer to a ping. Then it counts as one that has waited that long,
 /// because a full queue drops packets.
 const PROBE_LIFETIME: Duration = Duration::from_secs(1);
@@ -113,6 +116,8 @@ pub(crate) struct Uplink {
     has_waited: bool,
     /// Whether data waits for the pacer now.
     waits_now: bool,
+    /// Whether the pacer has held back the next message.
+    is_held: bool,
 }
 
 impl Uplink {
@@ -136,6 +141,7 @@ impl Uplink {
             probed_at: None,
             has_waited: false,
             waits_now: false,
+            is_held: false,
         }
     }
 
@@ -189,6 +195,7 @@ impl Uplink {
         let is_ready = self.pacer.is_ready(now);
         self.waits_now = !is_ready;
         self.has_waited |= !is_ready;
+        self.is_held |= !is_ready;
         is_ready
     }
 
@@ -222,13 +229,14 @@ impl Uplink {
         let bytes = wire_cost(length) + acknowledgements.min(length / 3);
         self.pacer.take(bytes, now);
         self.sent += bytes;
+        self.is_held = false;
     }
 
     /// Returns whether a neighbour should be pinged before the next message.
     pub(crate) fn wants_probe(&self, now: Duration) -> bool {
         let has_waited = self.waits[0] > TARGET;
         let interval = if has_waited { NEXT_PROBE } else { PROBE_INTERVAL };
-        let is_due = |at: Duration| now >= at + interval;
+        let is_due = |at: Duration| now >= at + interval * if self.is_held { 1 } else { OVERDUE };
         let is_lost = |probe: Probe| now >= probe.at + PROBE_LIFETIME;
         self.probed_at.is_none_or(is_due) && self.probe.is_none_or(is_lost)
     }
@@ -377,9 +385,10 @@ mod tests {
         reads: bool,
         /// For how long in each two seconds a segment arrives at 50 Mbit/s.
         download: Duration,
-        /// The bytes to send in each two seconds, and what is left of them.
+        /// The bytes to send in each period, and what is left of them.
         segment: u64,
         unsent: u64,
+        period_ms: u64,
         pongs: VecDeque<(Duration, u64)>,
         sent_bits: u64,
         probes: u32,
@@ -402,6 +411,7 @@ mod tests {
                 download: Duration::ZERO,
                 segment: u64::MAX,
                 unsent: 0,
+                period_ms: 2_000,
                 pongs: VecDeque::new(),
                 sent_bits: 0,
                 probes: 0,
@@ -434,7 +444,7 @@ mod tests {
                 while let Some((_, nonce)) = self.pongs.pop_front_if(|(at, _)| *at <= self.now) {
                     self.uplink.on_pong(nonce, &mut self.shortest, self.now);
                 }
-                if self.now.as_millis() % 2_000 == 1 {
+                if self.now.as_millis() % u128::from(self.period_ms) == 1 {
                     self.unsent = self.segment;
                 }
                 if self.now.as_millis() % 2_000 < self.download.as_millis() {
@@ -534,11 +544,18 @@ mod tests {
 
     #[test]
     fn bursts_that_end_before_the_next_ping_do_not_make_a_line_look_faster_than_it_is() {
-        let mut line = Line::new(false, 3 * MBIT, 5 * MBIT);
-        line.segment = 100_000;
-        line.send(60);
-        let spare = line.uplink.spare_bps();
-        assert!((3 * MBIT..5 * MBIT).contains(&spare), "{spare}");
+        for period_ms in [100, 250, 500, 1_000, 2_000] {
+            for used_mbit in 1..=4 {
+                let mut line = Line::new(false, 3 * MBIT, 5 * MBIT);
+                (line.period_ms, line.segment) = (period_ms, used_mbit * period_ms * 125);
+                line.send(30);
+                let longest = line.send(30);
+                let spare = line.uplink.spare_bps() * 100 / (5 * MBIT);
+                let case = format!("{used_mbit} Mbit/s in bursts every {period_ms} ms");
+                assert!((70..105).contains(&spare), "{spare} % with {case}");
+                assert!(longest < 55 * MS, "{longest:?} with {case}");
+            }
+        }
     }
 
     #[test]

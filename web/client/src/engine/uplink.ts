@@ -12,6 +12,7 @@ const TARGET = 6;
 const PROBES = 4;
 const PROBE_INTERVAL = 200;
 const NEXT_PROBE = 100;
+const OVERDUE = 3;
 const PROBE_LIFETIME = 1_000;
 /** The changes of the rate per mille. */
 const RISE = 60;
@@ -61,6 +62,8 @@ export class Uplink {
   /** Whether data has waited for the pacer since the last answer, and whether it does so now. */
   private hasWaited = false;
   waitsNow = false;
+  /** Whether the pacer has held back the next message. */
+  private isHeld = false;
 
   constructor(private readonly isLimited: boolean) {}
 
@@ -107,6 +110,7 @@ export class Uplink {
     const isReady = this.pacer.isReady(now);
     this.waitsNow = !isReady;
     this.hasWaited ||= !isReady;
+    this.isHeld ||= !isReady;
     return isReady;
   }
 
@@ -141,13 +145,14 @@ export class Uplink {
     this.received = 0;
     this.pacer.take(bytes, now);
     this.sent += bytes;
+    this.isHeld = false;
   }
 
   /** Returns whether a neighbour should be pinged before the next message. */
   wantsProbe(now: number): boolean {
     const isOpen = this.pinged && now < this.pinged.at + PROBE_LIFETIME;
     const interval = (this.waits[0] ?? 0) > TARGET ? NEXT_PROBE : PROBE_INTERVAL;
-    return now >= this.pingedAt + interval && !isOpen;
+    return now >= this.pingedAt + interval * (this.isHeld ? 1 : OVERDUE) && !isOpen;
   }
 
   /** Returns which of the neighbours gets the next ping. Idle links take turns if there are several. */
