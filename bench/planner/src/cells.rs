@@ -282,6 +282,10 @@ impl Trees for Cells {
         self.all().map(|cell| cell.count).collect()
     }
 
+    fn cell_of(&self, peer: PeerSlot) -> u32 {
+        self.viewers[peer.0 as usize].cell
+    }
+
     fn state_hash(&self) -> u64 {
         self.all().fold(0, |hash, cell| mix(hash ^ cell.planner.state_hash()))
     }

@@ -23,6 +23,10 @@ pub(crate) trait Trees {
     fn cell_sizes(&self) -> Vec<u32> {
         Vec::new()
     }
+    /// Returns the number of a viewer's cell.
+    fn cell_of(&self, _peer: PeerSlot) -> u32 {
+        0
+    }
     fn state_hash(&self) -> u64;
 }
 

@@ -21,14 +21,19 @@ impl<O: Overlay> Driver<O> {
             let viewer = self.audience.viewer(*slot);
             viewer.occupied && viewer.serial == *serial
         };
-        let lost: Vec<_> = lost.filter(there).map(|(slot, _)| slot).collect();
+        let mut lost: Vec<_> = lost.filter(there).map(|(slot, _)| slot).collect();
+        // As in production, each cell removes its own peers in full slices.
+        let cell = |slot: &PeerSlot| self.overlay.cell_of(*slot);
+        lost.sort_by_key(cell);
+        let by_cell = lost.chunk_by(|one, other| cell(one) == cell(other));
+        let slices: Vec<_> = by_cell.flat_map(|it| it.chunks(MAX_REMOVED_PER_EVENT)).collect();
         let before = self.counts.edges;
         self.record_orphans(&lost);
-        for slice in lost.chunks(MAX_REMOVED_PER_EVENT) {
+        for slice in &slices {
             let (overlay, now) = (&mut self.overlay, super::millis(self.now));
             self.stopwatch.measure(Kind::Mass, || overlay.lose(slice, now));
         }
-        for slice in lost.chunks(MAX_REMOVED_PER_EVENT) {
+        for slice in slices {
             self.ask(Kind::Mass, |overlay, now| overlay.leave(slice, now));
             self.check_now_and_then();
             for slot in slice {

@@ -249,6 +249,8 @@ impl RelayEngine {
             !stripe.decision.repairing && !share.is_refused_by(*parent) && self.can_ask(*parent)
         });
         match (parent, share.asked) {
+            // A player of parts has less buffered than it would have to wait.
+            _ if track.is_in_parts() => Remedy::Cdn,
             (Some(_), Some(_)) if waited < PLAYER_TIMEOUT => Remedy::Wait,
             (Some(parent), None) if waited < PLAYER_TIMEOUT => Remedy::Ask(parent),
             (Some(_), _) => Remedy::Cdn,

@@ -141,6 +141,8 @@ function remedyForPlayer(
     canAsk(e, active)
       ? active
       : undefined;
+  // A player of parts has less buffered than it would have to wait.
+  if (track.isInParts) return "cdn";
   if (parent !== undefined) {
     if (waited >= PLAYER_TIMEOUT) return "cdn";
     return share.asked ? "wait" : { ask: parent };

@@ -45,6 +45,7 @@ pub(crate) fn all() -> Value {
         limits::slow_child(),
         parts::relayed(),
         parts::late(),
+        parts::unlinked(),
         parts::root(),
         parts::helped(),
         parts::near(),

@@ -193,6 +193,20 @@ pub(super) fn late() -> Value {
     script.done()
 }
 
+pub(super) fn unlinked() -> Value {
+    let name = "a newcomer without a link reads all parts of its first segment from the CDN at once";
+    let mut script = begin(name, json!(id(PARENT)), &[]);
+    script.wait(10).feed("opened");
+    for statement in ["master", "parts", "p1.0", "p1.1", "p1.2", "p1.3"] {
+        script.said(statement);
+    }
+    script.feed("caught_up").idle(100);
+    for number in 0..PARTS {
+        script.answer(u64::from(number) + 1, part(1, number), LENGTH);
+    }
+    script.done()
+}
+
 pub(super) fn helped() -> Value {
     let name = "a part that the parent does not send is asked of the standby, and then of the CDN";
     let mut script = begin_with(name, json!(id(PARENT)), json!(id(STANDBY)), &[]);
