@@ -96,6 +96,11 @@ impl Forest {
         self[tree].pace.busy_until = self.now + REST + SHORT_REST;
     }
 
+    pub(super) fn note_change_in_all_trees(&mut self) {
+        let trees: Vec<_> = self.trees.keys().copied().collect();
+        trees.into_iter().for_each(|tree| self.note_change(tree));
+    }
+
     /// Postpones the tree's planned moves, because its members are changing.
     pub(super) fn disturb(&mut self, tree: TreeKey) {
         let (now, members) = (self.now, self[tree].size());

@@ -114,12 +114,7 @@ impl Forest {
             self.plan_upload(peer);
         }
         peers.iter().for_each(|peer| self.shed(*peer));
-        self.trees
-            .keys()
-            .copied()
-            .collect::<Vec<_>>()
-            .into_iter()
-            .for_each(|it| self.note_change(it));
+        self.note_change_in_all_trees();
     }
 
     /// The trees of the first stripes of what the peer watches. What a bridge feeds is left out.
@@ -154,12 +149,7 @@ impl Forest {
         if learned != self.policy.learn_upload() {
             self.restart_learning();
         }
-        self.trees
-            .keys()
-            .copied()
-            .collect::<Vec<_>>()
-            .into_iter()
-            .for_each(|it| self.note_change(it));
+        self.note_change_in_all_trees();
     }
 
     pub(super) fn plan_with_policy(&mut self, policy: Policy) {
