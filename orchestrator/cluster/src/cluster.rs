@@ -29,6 +29,7 @@ use crate::member::Member;
 use crate::network::connections::Connections;
 use crate::network::incoming::{Host, Incoming};
 use crate::node_status::{NodeStatus, starting};
+use crate::outlines::send_outlines;
 use crate::progress::Progress;
 use crate::snapshots::DiskSnapshots;
 use crate::start::{Starter, founders, identity, listen, open_store, prepare};
@@ -203,6 +204,7 @@ impl Cluster {
         incoming.cluster.get_or_init(|| handle.clone());
         let monitor = HealthMonitor {
             groups: Arc::clone(&handle.groups),
+            is_gateway,
             store: Arc::clone(&store),
             leader_contact: host.leader_contact.clone(),
             replicating: handle.replicating.clone(),
@@ -213,6 +215,10 @@ impl Cluster {
         if config.listen.is_some() && !is_gateway {
             let counting = progress.run(config.dir.clone(), handle.clone());
             tokio::spawn(until(host.stopping.clone(), counting));
+            for shard in handle.shards() {
+                let outlines = send_outlines(handle.clone(), shard.clone());
+                tokio::spawn(until(host.stopping.clone(), outlines));
+            }
         }
         let membership = until(host.stopping.clone(), tasks.membership);
         let cluster = Cluster {

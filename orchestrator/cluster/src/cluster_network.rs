@@ -32,9 +32,6 @@ pub trait ClusterNetwork: Clone + Send + Sync + 'static {
     /// Updates the addresses to those that the cluster has recorded.
     fn follow(&self, nodes: &BTreeMap<RaftNodeId, String>);
 
-    /// Takes note of the nodes that are gateways.
-    fn follow_gateways(&self, _gateways: Vec<RaftNodeId>) {}
-
     /// Returns all nodes with the addresses that the cluster has recorded.
     fn known(&self) -> BTreeMap<RaftNodeId, String>;
 

@@ -1,4 +1,5 @@
-//! Gateways: nodes that receive the logs, have no vote, and join and leave the cluster by themselves.
+//! Gateways: nodes that have no vote, and join and leave the cluster by themselves. They receive the
+//! log of the meta group, and [outlines](crate::outlines) of the shards.
 //!
 //! A gateway keeps no data from one start to the next, so it gets a new id each time. It asks a node
 //! to add it, and removes itself when it stops. The leader of the meta group removes one that has
@@ -35,6 +36,12 @@ pub fn is_gateway(record: &NodeRecord) -> bool {
 }
 
 impl<N: ClusterNetwork> ClusterHandle<N> {
+    /// Whether this node is a gateway.
+    #[must_use]
+    pub fn is_gateway(&self) -> bool {
+        self.meta_client.state().nodes().get(&NodeId(self.identity.node)).is_some_and(is_gateway)
+    }
+
     /// Adds the gateway that waits at this address, in place of an earlier one that had the address.
     pub(crate) async fn add_gateway(&self, address: &str) -> Result<(), ChangeError> {
         let unfit = |reason: &str| ChangeError::Unfit {
@@ -71,7 +78,7 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
     /// Removes this node from the cluster if it is a gateway.
     pub(crate) async fn leave_if_gateway(&self) -> Result<(), MetaError> {
         let node = NodeId(self.identity.node);
-        match self.meta_client.state().nodes().get(&node).is_some_and(is_gateway) {
+        match self.is_gateway() {
             true => self.change(vec![MetaOp::RemoveNode { node }]).await,
             false => Ok(()),
         }

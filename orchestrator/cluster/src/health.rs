@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::groups::Leadership;
+use crate::groups::{GroupId, Leadership};
 use espalier_raft_store::{Figures, Health, Store};
 use tokio::sync::watch;
 
@@ -35,6 +35,8 @@ pub(crate) struct Replication {
 /// The inputs and outputs of the task.
 pub(crate) struct HealthMonitor {
     pub(crate) groups: Arc<[Arc<dyn ManagedGroup>]>,
+    /// A gateway gets no heartbeats from the leaders of shards.
+    pub(crate) is_gateway: bool,
     pub(crate) store: Arc<Store>,
     pub(crate) leader_contact: LeaderContact,
     pub(crate) replicating: watch::Sender<Replication>,
@@ -64,6 +66,9 @@ impl HealthMonitor {
     }
 
     fn is_in_touch(&self, group: &dyn ManagedGroup) -> bool {
+        if self.is_gateway && group.group() != GroupId::META {
+            return group.leadership().is_led();
+        }
         group.leads_a_majority(CONTACT_TIMEOUT)
             || self.leader_contact.is_recent(group.group(), CONTACT_TIMEOUT)
     }

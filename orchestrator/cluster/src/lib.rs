@@ -32,6 +32,7 @@ mod membership_controller;
 mod meta_client;
 mod network;
 mod node_status;
+mod outlines;
 mod progress;
 mod replacement_task;
 mod shard_changes;

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 
 use crate::changes::new_node;
 use crate::cluster_network::{Clock, ClusterNetwork};
-use crate::gateways::{LostGateways, is_gateway};
+use crate::gateways::LostGateways;
 use crate::groups::balance::{LedGroup, Move, led_groups, plan_moves};
 use crate::groups::reconcile::{Step, next_step, note_nodes};
 use crate::groups::{GroupStatus, Leadership, RaftNodeId, addresses, register_addresses};
@@ -117,8 +117,6 @@ impl<N: ClusterNetwork> MembershipController<N> {
     fn publish_addresses(&self, state: &MetaState, statuses: &[GroupStatus]) {
         let nodes = addresses(&self.founders, state, statuses);
         self.handle.meta_client.network.follow(&nodes);
-        let gateways = state.nodes().iter().filter(|(_, record)| is_gateway(record));
-        self.handle.meta_client.network.follow_gateways(gateways.map(|(node, _)| node.0).collect());
         self.nodes.send_if_modified(|known| replace(known, nodes));
     }
 

@@ -42,7 +42,7 @@ pub use inbound::{Appends, Inbound};
 pub use leadership::Leadership;
 pub use machine::{Builder, Machine};
 pub use replica::{Halt, Replica};
-pub use settings::{MAX_COMMAND, PAYLOAD_ENTRIES, Settings};
+pub use settings::{MAX_COMMAND, Settings};
 pub use snapshot_publisher::{decode_meta, encode_meta};
 pub use snapshots::{SnapshotFile, SnapshotStore, Spool};
 pub use status::GroupStatus;

@@ -49,14 +49,14 @@ pub fn info(record: &NodeRecord) -> NodeInfo {
     }
 }
 
-/// Returns the nodes that should be members of the groups, and whether each should vote.
-fn wanted(state: &MetaState) -> BTreeMap<RaftNodeId, (NodeInfo, bool)> {
+/// Returns the nodes that should be members of a group, and whether each should vote.
+fn wanted(state: &MetaState, group: GroupId) -> BTreeMap<RaftNodeId, (NodeInfo, bool)> {
     let nodes = state.nodes().iter();
     nodes
         .filter(|(_, record)| record.phase != NodePhase::Leaving)
         .filter_map(|(id, record)| match record.membership {
             Membership::Voter => Some((id.0, (info(record), true))),
-            Membership::Learner => Some((id.0, (info(record), false))),
+            Membership::Learner => (group == GroupId::META).then(|| (id.0, (info(record), false))),
             Membership::Gateway => None,
         })
         .collect()
@@ -65,7 +65,7 @@ fn wanted(state: &MetaState) -> BTreeMap<RaftNodeId, (NodeInfo, bool)> {
 /// Returns the next step of a group that this node leads.
 #[must_use]
 pub fn next_step(state: &MetaState, group: &GroupStatus) -> Option<Step> {
-    let wanted = wanted(state);
+    let wanted = wanted(state, group.group);
     if state.cluster().is_none() || !wanted.values().any(|(_, votes)| *votes) {
         return None;
     }
@@ -139,8 +139,7 @@ pub fn note_nodes(state: &MetaState, groups: &[GroupStatus]) -> Vec<MetaOp> {
                 (votes && has_log).then(|| activate(*node))
             }
             (NodePhase::Joining, Membership::Learner) => {
-                let member = groups.iter().all(|group| group.members.contains_key(&node.0));
-                member.then(|| activate(*node))
+                groups.first()?.members.contains_key(&node.0).then(|| activate(*node))
             }
             (NodePhase::Leaving, _) => {
                 let (meta, shards) = groups.split_first()?;
@@ -286,6 +285,18 @@ mod tests {
         assert_eq!(note_nodes(&leaving, &[meta.clone(), unknown]), vec![]);
         let left = group(&[1, 2], &[], &[]);
         assert_eq!(note_nodes(&leaving, &[meta, left]), vec![remove]);
+    }
+
+    #[test]
+    fn a_gateway_is_a_member_of_the_meta_group_alone() {
+        let mut state = state(&[(1, Active)]);
+        let gateway = crate::changes::new_node(NodeId(2), "n2:7301", Membership::Learner);
+        state.apply(&MetaEntry::new(1, vec![gateway]), LogPosition { term: 1, index: 9 });
+        let meta = |learners| GroupStatus { group: GroupId::META, ..group(&[1], learners, &[]) };
+        let added = Step::AddLearner(2, info(&record(2, Joining)));
+        assert_eq!(next_step(&state, &meta(&[])), Some(added));
+        assert_eq!(next_step(&state, &group(&[1], &[], &[])), None);
+        assert_eq!(note_nodes(&state, &[meta(&[2]), group(&[1], &[], &[])]), [activate(NodeId(2))]);
     }
 
     #[test]

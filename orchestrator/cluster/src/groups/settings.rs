@@ -6,7 +6,7 @@ use openraft::{Config, ConfigError, SnapshotPolicy};
 /// message.
 pub const MAX_COMMAND: usize = 16 << 20;
 /// The maximum number of entries in one append to a follower.
-pub const PAYLOAD_ENTRIES: u64 = 256;
+const PAYLOAD_ENTRIES: u64 = 256;
 
 /// The timing and the snapshot sizes of a group.
 ///

@@ -42,10 +42,6 @@ impl ClusterNetwork for Connections {
         addresses.follow(nodes.clone());
     }
 
-    fn follow_gateways(&self, gateways: Vec<RaftNodeId>) {
-        *self.gateways() = gateways;
-    }
-
     fn known(&self) -> BTreeMap<RaftNodeId, String> {
         self.addresses().known().clone()
     }

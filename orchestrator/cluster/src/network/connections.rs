@@ -42,8 +42,6 @@ struct Inner {
     own_address: String,
     nodes: Mutex<BTreeMap<RaftNodeId, Node>>,
     addresses: Mutex<AddressBook>,
-    /// The nodes that have no vote.
-    gateways: Mutex<Vec<RaftNodeId>>,
 }
 
 #[derive(Clone)]
@@ -86,7 +84,6 @@ impl Connections {
                 own_address,
                 nodes: Mutex::default(),
                 addresses: Mutex::default(),
-                gateways: Mutex::default(),
             }),
         }
     }
@@ -108,10 +105,6 @@ impl Connections {
 
     pub(super) fn addresses(&self) -> MutexGuard<'_, AddressBook> {
         lock(&self.inner.addresses)
-    }
-
-    pub(super) fn gateways(&self) -> MutexGuard<'_, Vec<RaftNodeId>> {
-        lock(&self.inner.gateways)
     }
 
     /// Returns a node's current address, or `otherwise` if none is known.

@@ -10,8 +10,8 @@ use std::pin::pin;
 use std::time::Duration;
 
 use crate::groups::{
-    ANSWER_INTERVAL, GroupId, NodeInfo, OpenAppends, PAYLOAD_ENTRIES, RaftNodeId, SnapshotFile,
-    Vote, encode_meta, is_reading,
+    ANSWER_INTERVAL, GroupId, NodeInfo, OpenAppends, RaftNodeId, SnapshotFile, Vote, encode_meta,
+    is_reading,
 };
 use bytes::Bytes;
 use espalier_proto::cluster::v1 as proto;
@@ -31,6 +31,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Response, Status, Streaming};
 
 use super::connections::{Client, Connections, client};
+use crate::outlines::Outline;
 use crate::snapshots::DiskSnapshot;
 use crate::wire::{
     Append, Appended, Installed, Transfer, Transferred, Types, VoteAnswered, VoteAsked, decode,
@@ -40,9 +41,8 @@ use crate::wire::{
 /// The size of a snapshot's parts in transit, and how many of them are read ahead.
 const PART_BYTES: usize = 256 << 10;
 const PARTS_AHEAD: usize = 8;
-/// How long a shard's entries are collected for a gateway. No commit waits for a gateway, and one
-/// append with many entries costs both sides much less than many appends with one.
-const GATEWAY_PAUSE: Duration = Duration::from_millis(200);
+/// How long a gateway may take to receive and install an outline.
+const OUTLINE_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Rpc = RPCError<Types>;
 
@@ -114,26 +114,6 @@ impl Line {
         decode(&body).map_err(|error| network(&error.to_string()))
     }
 
-    /// Adds a pause after each append of entries to a gateway, unless the gateway is far behind.
-    fn paced<S>(&self, requests: S) -> impl Stream<Item = Append> + Send + Unpin + use<S>
-    where
-        S: Stream<Item = Append> + Send + Unpin + 'static,
-    {
-        let (to, is_shard) = (self.to, self.group != GroupId::META);
-        let start = (requests, self.connections.clone(), 0);
-        let paced =
-            futures::stream::unfold(start, move |(mut requests, connections, sent)| async move {
-                let is_partial = (1..PAYLOAD_ENTRIES).contains(&sent);
-                if is_shard && is_partial && connections.gateways().contains(&to) {
-                    tokio::time::sleep(GATEWAY_PAUSE).await;
-                }
-                let request = requests.next().await?;
-                let sent = request.entries.len() as u64;
-                Some((request, (requests, connections, sent)))
-            });
-        Box::pin(paced.fuse())
-    }
-
     async fn open_appends<S>(&self, requests: S) -> Result<Streaming<proto::RaftMessage>, Rpc>
     where
         S: Stream<Item = Append> + Send + 'static,
@@ -179,7 +159,6 @@ impl RaftNetworkV2<Types> for Line {
         if self.heartbeats {
             return stream_append_sequential(self, input, option);
         }
-        let input = self.paced(input);
         async move {
             let open = OpenAppends::<TokioRuntime>::new(is_reading);
             let mut input = open.requests(input);
@@ -253,6 +232,26 @@ impl RaftNetworkV2<Types> for Line {
         }
         let body = answer.map_err(|status| lost(status.to_string()))?.into_inner().body;
         decode(&body).map_err(|error| lost(error.to_string()))
+    }
+}
+
+/// Sends a shard's outline to a gateway, in the same way as a snapshot.
+pub(crate) async fn send_outline(
+    connections: &Connections,
+    gateway: RaftNodeId,
+    shard: GroupId,
+    Outline { vote, meta, content }: Outline,
+) -> Result<(), String> {
+    let to = Some(connections.destination(gateway, shard));
+    let first = proto::SnapshotPart { to, vote: encode(&vote).into(), meta, content: Bytes::new() };
+    let pieces = content.chunks(PART_BYTES).map(|it| content.slice_ref(it)).chain([Bytes::new()]);
+    let rest = pieces.map(|content| proto::SnapshotPart { content, ..Default::default() });
+    let parts: Vec<_> = std::iter::once(first).chain(rest).collect();
+    let mut client = client(connections.to(gateway, "").map_err(|bad| bad.to_string())?.bulk);
+    let sending = client.snapshot(futures::stream::iter(parts));
+    match tokio::time::timeout(OUTLINE_TIMEOUT, sending).await {
+        Ok(answer) => answer.map(drop).map_err(|status| status.to_string()),
+        Err(_elapsed) => Err("no answer in time".to_owned()),
     }
 }
 

@@ -183,6 +183,28 @@ fn divided() -> ShardState {
 }
 
 #[test]
+fn an_outline_has_no_peers_and_changes_only_with_the_channels() {
+    let mut shard = divided();
+    let outline = shard.outline();
+    let (whole, outlined) = (shard.channel(&news()).unwrap(), outline.channel(&news()).unwrap());
+    assert_eq!((&outlined.settings, &outlined.cells), (&whole.settings, &whole.cells));
+    assert_eq!((whole.state.peer_count(), outlined.state.peer_count()), (2, 0));
+    assert_eq!(outline.further_cells().count(), 0);
+    let settings = ChannelSettings { etag: "another".to_owned(), ..settings() };
+    for (op, changes) in [
+        (delete_cell(incarnation_of_cell(7, 1)), false),
+        (set_cells(2), true),
+        (ShardOp::Update { channel: news(), expected_etag: None, settings }, true),
+        (ShardOp::Retire { channel: news(), incarnation: 7 }, true),
+        (ShardOp::Delete { channel: news(), incarnation: 7 }, true),
+    ] {
+        let before = shard.outline_hash();
+        assert_eq!(shard.apply(&ShardEntry::new(AT.term, vec![op.clone()]), AT), [Ok(())]);
+        assert_eq!(shard.outline_hash() != before, changes, "{op:?}");
+    }
+}
+
+#[test]
 fn late_operations_on_cells_change_nothing() {
     let mut shard = divided();
     let before = shard.hash();

@@ -78,7 +78,7 @@ pub struct NodeAddresses {
 pub enum Membership {
     /// It stores the logs and votes.
     Voter,
-    /// It stores the logs and does not vote: a node with the role of a gateway.
+    /// It stores only the meta group's log, and does not vote: a node with the role of a gateway.
     Learner,
     /// It stores no logs. No release makes such nodes.
     Gateway,

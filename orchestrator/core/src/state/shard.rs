@@ -6,6 +6,7 @@
 //! changes nothing.
 //! Invariant: a channel's entries apply only to the incarnation for which they were made.
 
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
 use espalier_protocol::{CellId, ChannelId};
@@ -252,6 +253,29 @@ impl ShardState {
             hash.add(StateHash::of(Kind::Cell, &(id, state.hash())));
         }
         hash
+    }
+
+    /// Returns what a gateway needs: the channels without their peers and their signers' states.
+    #[must_use]
+    pub fn outline(&self) -> Self {
+        let mut outline = Self::default();
+        for (id, channel) in self.channels() {
+            let state = CellState::new(channel.state.incarnation(), channel.state.policy().clone());
+            let channel =
+                ShardChannel { signer_state: Sealed::default(), state, ..channel.clone() };
+            outline.channels.insert(id.clone(), Arc::new(channel));
+        }
+        outline
+    }
+
+    /// Returns a hash that changes when a channel's settings, phase or list of cells changes.
+    pub fn outline_hash(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        for (id, ShardChannel { settings, lifecycle, cells, .. }) in self.channels() {
+            let is_active = *lifecycle == Lifecycle::Active;
+            (id, settings.incarnation, &settings.etag, is_active, cells.revision).hash(&mut hasher);
+        }
+        hasher.finish()
     }
 
     /// Applies an entry that is committed at this position; returns one outcome for each operation.

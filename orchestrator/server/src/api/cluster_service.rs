@@ -1,8 +1,9 @@
 //! The service `espalier.v1.ClusterService`.
 //!
 //! Any node can answer, because it writes changes to the meta group wherever the group's leader is.
-//! Two methods also need other nodes: `TransferShard` is forwarded to the shard's leader, and
-//! `Restore` sends each part of a backup to the owners of its channels.
+//! Three methods also need other nodes: `TransferShard` is forwarded to the shard's leader, a gateway
+//! forwards `Backup` to the meta group's leader, and `Restore` sends each part of a backup to the
+//! owners of its channels.
 
 use core::pin::Pin;
 use std::sync::Arc;
@@ -24,9 +25,12 @@ use super::watch;
 use crate::access::Caller;
 use crate::api::status::{ClusterError, invalid};
 use crate::channels::directory::Directory;
-use crate::channels::registry::Part;
+use crate::channels::registry::{Part, RegistryError};
 use crate::owner::cell::HandleError;
 use espalier_proto::convert::Faults;
+
+/// The largest part of a backup that a gateway passes on. `espalier` accepts no larger one.
+const MAX_BACKUP_PART: usize = 16 << 20;
 
 /// Implements the service.
 #[derive(Clone)]
@@ -187,6 +191,14 @@ impl ClusterService for ClusterApi {
         &self,
         request: Request<v1::BackupRequest>,
     ) -> Result<Response<Self::BackupStream>, Status> {
+        if self.cluster.is_gateway() {
+            let leader = self.cluster.meta().current_leadership().other();
+            let transport = leader.and_then(|leader| self.cluster.transport(leader));
+            let mut client = ClusterServiceClient::new(transport.ok_or(RegistryError::NoLeader)?)
+                .max_decoding_message_size(MAX_BACKUP_PART);
+            let request = forwarded_for(Caller::of(&request)?, v1::BackupRequest {});
+            return Ok(Response::new(Box::pin(answer(client.backup(request).await)?.into_inner())));
+        }
         let cluster = &self.cluster.identity().cluster;
         let backup = self.directory.registry().backup().await?;
         // A cluster whose disks are full stores no event, and needs its backup most.

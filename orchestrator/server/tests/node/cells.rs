@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use espalier_proto::v1;
 use espalier_proto::v1::node_message::Kind;
+use futures::TryStreamExt as _;
 use tonic::Code;
 
 use crate::members::{ClusterDir, Member, name};
@@ -207,6 +208,12 @@ async fn gateways_hold_sessions_and_come_and_go_by_themselves() {
     assert_eq!(listed.len(), 2);
     assert!(state.shards.iter().all(|shard| listed.iter().all(|it| it.name != shard.leader)));
 
+    // They are members of the meta group alone, and get all else from the shards' leaders.
+    assert!(state.shards[1..].iter().all(|shard| shard.learners.is_empty()), "{state:?}");
+    let parts = gateways[0].clusters().backup(v1::BackupRequest {}).await.unwrap();
+    let parts: Vec<_> = parts.into_inner().try_collect().await.unwrap();
+    assert_eq!(parts.iter().map(|part| part.channels).sum::<u32>(), 1);
+
     // One that stops removes itself, and its peers continue at another.
     gateways[0].ask_to_end();
     assert!(gateways[0].ended().await.success());
@@ -227,4 +234,28 @@ async fn gateways_hold_sessions_and_come_and_go_by_themselves() {
     drop(voters.pop());
     let request = create_request("sport", &origin().await);
     until(|| async { voters[0].channels().create_channel(request.clone()).await.ok() }).await;
+}
+
+#[tokio::test]
+async fn a_gateway_follows_new_owners_and_changes_of_channels() {
+    let (cluster, mut voters) = ClusterDir::founded::<3>(LIMITS).await;
+    let gateways = [cluster.start(&cluster.gateway(4))];
+    let Audience { token, mut peers } = audience(&gateways).await;
+    let home = channel(&gateways[0]).await.unwrap().cells[0].shard.clone();
+    let request = v1::TransferShardRequest { name: home, node: name(3) };
+    until(|| async { gateways[0].clusters().transfer_shard(request.clone()).await.ok() }).await;
+    drop(voters.pop());
+    assert!(!cells(&gateways[0]).await.is_empty());
+    let mut newcomer = join(&gateways[0], &token, open("news", 99)).await;
+
+    let request = v1::RemoveViewerRequest { channel: "channels/news".to_owned(), peer: hex(1) };
+    until(|| async { voters[0].channels().remove_viewer(request.clone()).await.ok() }).await;
+    assert_eq!(peers.remove(&1).unwrap().end().await.code(), Code::PermissionDenied);
+
+    let name = "channels/news".to_owned();
+    let request = v1::DeleteChannelRequest { name, ..Default::default() };
+    voters[0].channels().delete_channel(request).await.unwrap();
+    assert_eq!(newcomer.end().await.code(), Code::Ok);
+    let attach = || FakePeer::attach(&gateways[0].transport, &token, open("news", 100));
+    until(|| async { attach().await.err().filter(|it| it.code() == Code::NotFound) }).await;
 }

@@ -129,7 +129,8 @@ impl Snapshot {
             let labels = format!("node=\"{node}\"");
             let reachable = ("node_reachable", "1 while this node reaches another one");
             self.set_of(reachable, &labels, u8::from(neighbour.reachable));
-            let led = groups.iter().filter(|it| it.leader == Some(me));
+            let led =
+                groups.iter().filter(|it| it.leader == Some(me) && it.members.contains_key(node));
             let lags = led.map(|it| {
                 it.last_log_index.saturating_sub(it.matched.get(node).copied().unwrap_or(0))
             });

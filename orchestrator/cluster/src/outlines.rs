@@ -1,0 +1,115 @@
+//! Keeps the gateways informed about the shards that this node leads.
+//!
+//! A gateway needs a shard's leader, the settings of its channels and the lists of their cells. It
+//! does not need the decisions about peers, which are nearly all of the log. So it is no member of
+//! the shard. The leader sends it an *outline* instead, whenever that has changed: a snapshot without
+//! these decisions. The gateway's idle replica installs it like any other snapshot.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use espalier_orchestrator_core::state::MetaState;
+use futures::future::OptionFuture;
+use openraft::async_runtime::WatchReceiver as _;
+use openraft_rt_tokio::TokioRuntime;
+use tokio::sync::watch;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::cluster::ShardGroup;
+use crate::gateways::is_gateway;
+use crate::groups::{GroupId, RaftNodeId, Vote, encode_meta, lock};
+use crate::handle::ClusterHandle;
+use crate::network::connections::Connections;
+use crate::network::outgoing::send_outline;
+
+/// The shortest time between two looks at a shard.
+const INTERVAL: Duration = Duration::from_millis(50);
+/// The pause after an outline could not be sent.
+const RETRY: Duration = Duration::from_millis(250);
+
+/// A shard's outline, as it is sent.
+#[derive(Clone)]
+pub(crate) struct Outline {
+    pub(crate) vote: Vote<TokioRuntime>,
+    pub(crate) meta: Vec<u8>,
+    pub(crate) content: Bytes,
+}
+
+/// Sends a shard's outlines whenever this node leads it. Ends when the group stops.
+pub(crate) async fn send_outlines(cluster: ClusterHandle, shard: ShardGroup) {
+    let mut leadership = shard.leadership();
+    while let Ok(led) = leadership.wait_until(|it| it.leading_term().is_some()).await
+        && let Some(term) = led.leading_term()
+    {
+        tokio::select! {
+            () = send_in_term(&cluster, &shard, term) => return,
+            _ = leadership.wait_until(|it| it.leading_term() != Some(term)) => {}
+        }
+    }
+}
+
+/// Runs a task for each gateway, and gives them the newest outline. Ends when a group stops.
+async fn send_in_term(cluster: &ClusterHandle, shard: &ShardGroup, term: u64) {
+    let (mut meta_applied, mut applied) = (cluster.meta().applied(), shard.applied());
+    let (newest, mut version) = (watch::Sender::new(None), None);
+    let mut tasks = BTreeMap::new();
+    loop {
+        let gateways = cluster.meta().read(|_, state| gateways(state));
+        tasks.retain(|gateway, _| gateways.contains(gateway));
+        let (meta, state) = lock(&shard.inner.shared.state).freeze();
+        // Entries of a later term must not be sent with this term's vote.
+        let is_in_term = meta.last_log_id.is_some_and(|id| **id.committed_leader_id() == term);
+        if is_in_term && !gateways.is_empty() {
+            let now = Some((*meta.last_membership.log_id(), state.outline_hash()));
+            let mut content = Vec::new();
+            if std::mem::replace(&mut version, now) != now
+                && let Ok(meta) = encode_meta::<TokioRuntime>(&meta)
+                && state.outline().write_snapshot(&mut content).is_ok()
+            {
+                let vote = openraft::Vote::new_committed(term, shard.node());
+                newest.send_replace(Some(Outline { vote, meta, content: content.into() }));
+            }
+            for gateway in gateways {
+                tasks.entry(gateway).or_insert_with(|| {
+                    let to = (cluster.meta_client.network.clone(), gateway, shard.id());
+                    AbortOnDropHandle::new(tokio::spawn(keep_informed(to, newest.subscribe())))
+                });
+            }
+        }
+        // While a copy exists, the next entries would have to copy what they change.
+        drop(state);
+        tokio::time::sleep(INTERVAL).await;
+        let entries = OptionFuture::from((!tasks.is_empty()).then(|| applied.changed()));
+        let changed = tokio::select! {
+            changed = meta_applied.changed() => changed,
+            Some(changed) = entries => changed,
+        };
+        if changed.is_err() {
+            return;
+        }
+    }
+}
+
+fn gateways(state: &MetaState) -> Vec<RaftNodeId> {
+    let gateways = state.nodes().iter().filter(|(_, record)| is_gateway(record));
+    gateways.map(|(node, _)| node.0).collect()
+}
+
+/// Sends the newest outline to a gateway until it has arrived, and then waits for the next one.
+async fn keep_informed(
+    (connections, gateway, shard): (Connections, RaftNodeId, GroupId),
+    mut newest: watch::Receiver<Option<Outline>>,
+) {
+    loop {
+        let outline = newest.borrow_and_update().clone();
+        if let Some(outline) = outline
+            && let Err(error) = send_outline(&connections, gateway, shard, outline).await
+        {
+            tracing::debug!(gateway, %shard, error, "a gateway has not received an outline");
+            tokio::time::sleep(RETRY).await;
+        } else if newest.changed().await.is_err() {
+            return;
+        }
+    }
+}
