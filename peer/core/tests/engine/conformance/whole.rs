@@ -197,8 +197,8 @@ pub(super) fn late_parts() -> Value {
     }
     script.idle_with(PARENT, 750);
     let (from, rest) = (CHUNK, LENGTH - CHUNK);
-    script.started(1, true).body(1, 4, from, rest);
-    script.fetch(1, "end");
+    script.started(2, true).body(2, 4, from, rest);
+    script.fetch(2, "end");
     comes(&mut script, 4, PARTS - 1);
     script.idle(100);
     script.done()
