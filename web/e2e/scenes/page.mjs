@@ -1,7 +1,7 @@
 // The node's own player page. It must reveal nothing to others before the viewer has agreed. Then
 // it must play from a native peer, serve another page, and show both. Screenshots go to
 // docs/player/ if PICTURES is set, else to target/pictures/player/.
-import { mkdir } from "node:fs/promises";
+import { mkdir, writeFile } from "node:fs/promises";
 import { until } from "../processes.mjs";
 
 const PICTURES = process.env.PICTURES ? "docs" : "target/pictures";
@@ -9,6 +9,10 @@ const pictures = new URL(`../../../${PICTURES}/player/`, import.meta.url).pathna
 
 export default async function page(stage, say) {
   await mkdir(pictures, { recursive: true });
+  // The viewers stay in a chain. Otherwise the first page becomes the root once its uplink is known.
+  const policy = `${stage.directory}/page.toml`;
+  await writeFile(policy, "max_children = 1\n");
+  await stage.cli("channel", "update", stage.watched, "--policy", policy);
   const native = await stage.native({ upload: "2mbit" });
   const uri = `${stage.endpoint}/watch/page`;
   const size = { viewport: { width: 1280, height: 860 } };
