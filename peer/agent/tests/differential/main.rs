@@ -21,6 +21,9 @@ use crate::view::{read, read_master};
 pub(crate) const SEGMENT_CHUNKS: usize = 1;
 /// How many streams are played. Each has different features.
 const STREAMS: u64 = 24;
+/// How many are played at the same time. With more, renditions fall behind on a slow machine, and a
+/// peer lists others in their place.
+const AT_ONCE: usize = 8;
 /// How many segments of each stream are compared at least.
 const SEGMENTS: usize = 10;
 
@@ -28,12 +31,12 @@ const SEGMENTS: usize = 10;
 async fn a_player_sees_through_a_peer_what_the_origin_has() {
     let streams: Vec<Arc<Stream>> = (0..STREAMS).map(|seed| Arc::new(Stream::new(seed))).collect();
     let base = serve(streams.clone()).await;
-    let compared = streams.into_iter().map(|stream| {
-        let uri = format!("{base}/{}/{}", stream.seed, stream.entry());
-        tokio::spawn(play(stream, uri))
-    });
-    for compared in compared.collect::<Vec<_>>() {
-        compared.await.unwrap();
+    for streams in streams.chunks(AT_ONCE) {
+        let compared = streams.iter().map(|stream| {
+            let uri = format!("{base}/{}/{}", stream.seed, stream.entry());
+            tokio::spawn(play(Arc::clone(stream), uri))
+        });
+        futures::future::try_join_all(compared).await.unwrap();
     }
 }
 
