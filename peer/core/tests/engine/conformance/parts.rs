@@ -194,7 +194,8 @@ pub(super) fn late() -> Value {
 }
 
 pub(super) fn unlinked() -> Value {
-    let name = "a newcomer without a link reads all parts of its first segment from the CDN at once";
+    let name =
+        "a newcomer without a link reads all parts of its first segment from the CDN at once";
     let mut script = begin(name, json!(id(PARENT)), &[]);
     script.wait(10).feed("opened");
     for statement in ["master", "parts", "p1.0", "p1.1", "p1.2", "p1.3"] {
