@@ -194,6 +194,7 @@ impl Cluster {
                 public: vec![config.public_address.clone()],
                 admin: Vec::new(),
             },
+            is_gateway,
             network: host.connections.clone(),
             meta,
             shards,

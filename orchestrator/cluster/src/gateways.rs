@@ -36,10 +36,10 @@ pub fn is_gateway(record: &NodeRecord) -> bool {
 }
 
 impl<N: ClusterNetwork> ClusterHandle<N> {
-    /// Whether this node is a gateway.
+    /// Whether this node is a gateway. It is one before the cluster has its record, and afterwards.
     #[must_use]
     pub fn is_gateway(&self) -> bool {
-        self.meta_client.state().nodes().get(&NodeId(self.identity.node)).is_some_and(is_gateway)
+        self.is_gateway
     }
 
     /// Adds the gateway that waits at this address, in place of an earlier one that had the address.
@@ -78,7 +78,8 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
     /// Removes this node from the cluster if it is a gateway.
     pub(crate) async fn leave_if_gateway(&self) -> Result<(), MetaError> {
         let node = NodeId(self.identity.node);
-        match self.is_gateway() {
+        let has_record = self.meta_client.state().nodes().contains_key(&node);
+        match self.is_gateway && has_record {
             true => self.change(vec![MetaOp::RemoveNode { node }]).await,
             false => Ok(()),
         }

@@ -38,6 +38,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub struct ClusterHandle<N: ClusterNetwork = Connections> {
     pub(crate) identity: Identity,
+    pub(crate) is_gateway: bool,
     pub(crate) shards: Arc<[GroupOn<N, ShardState>]>,
     pub(crate) meta_client: MetaClient<N>,
     pub(crate) nodes: watch::Receiver<BTreeMap<RaftNodeId, String>>,

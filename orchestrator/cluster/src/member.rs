@@ -28,6 +28,8 @@ pub struct Member<N: ClusterNetwork> {
     pub founders: BTreeMap<RaftNodeId, String>,
     /// The node's addresses.
     pub addresses: NodeAddresses,
+    /// Whether the node is configured as a gateway.
+    pub is_gateway: bool,
     /// The other nodes.
     pub network: N,
     /// The meta group.
@@ -68,6 +70,7 @@ impl<N: ClusterNetwork> Member<N> {
         }
         let handle = ClusterHandle {
             identity: self.identity,
+            is_gateway: self.is_gateway,
             shards: self.shards.into(),
             meta_client: MetaClient { meta: self.meta, network: self.network },
             nodes,

@@ -31,6 +31,8 @@ pub struct Settings {
     /// hold. It would replace them, and acknowledged writes would be lost. Only for simulators that
     /// plant bugs.
     pub restores_leader: bool,
+    /// Whether the replica checks its timers, fifty times a second. One that never votes has none.
+    pub has_timers: bool,
 }
 
 impl Default for Settings {
@@ -42,6 +44,7 @@ impl Default for Settings {
             snapshot_log_bytes: 64 << 20,
             kept_entries: 1_024,
             restores_leader: false,
+            has_timers: true,
         }
     }
 }
@@ -69,6 +72,7 @@ impl Settings {
         let config = Config {
             cluster_name: name,
             heartbeat_interval: self.heartbeat_ms,
+            enable_tick: self.has_timers,
             election_timeout_min: self.election_min_ms,
             election_timeout_max: self.election_max_ms,
             // A node that returns after a partition must not force a new term on the others.

@@ -105,6 +105,7 @@ impl Node {
         let member = Member {
             identity,
             founders,
+            is_gateway: false,
             addresses: NodeAddresses {
                 cluster: vec![address.clone()],
                 public: vec![format!("{address}:443")],
