@@ -242,10 +242,12 @@ impl Uplink {
     }
 
     /// Returns which of the neighbours gets the next ping. Each comes with the bytes in flight to it.
-    /// On a slow link a ping waits behind these, so idle links take turns if there are several.
+    /// On a slow link a ping waits behind these, so idle links take turns. If there is only one, the
+    /// others are asked too after a late answer, because its neighbour may be busy.
     pub(crate) fn turn<T: Copy>(&self, neighbours: &[(T, u64)]) -> Option<T> {
         let idle: Vec<_> = neighbours.iter().filter(|it| it.1 == 0).copied().collect();
-        let among = if idle.len() > 1 { &idle } else { neighbours };
+        let is_enough = idle.len() > usize::from(self.waits[0] > TARGET);
+        let among = if is_enough { &idle } else { neighbours };
         let turn = (self.probes as usize).checked_rem(among.len())?;
         among.get(turn).map(|(neighbour, _)| *neighbour)
     }
@@ -568,11 +570,18 @@ mod tests {
     }
 
     #[test]
-    fn idle_links_are_pinged_in_turn_if_there_are_several() {
-        for (in_flight, expected) in [([0, 9, 0], "acac"), ([0, 9, 9], "abca")] {
+    fn idle_links_are_pinged_in_turn_and_the_others_only_if_the_only_one_was_late() {
+        for (in_flight, waited_ms, expected) in [
+            ([0, 9, 0], 0, "acac"),
+            ([0, 9, 0], 50, "acac"),
+            ([0, 9, 9], 0, "aaaa"),
+            ([0, 9, 9], 50, "abca"),
+            ([9, 9, 9], 0, "abca"),
+        ] {
             let mut uplink = Uplink::new(false);
             let neighbours: Vec<_> = "abc".chars().zip(in_flight).collect();
             let next = |_| {
+                uplink.waits[0] = waited_ms * MS;
                 let turn = uplink.turn(&neighbours);
                 uplink.probe(Duration::ZERO);
                 turn.unwrap()

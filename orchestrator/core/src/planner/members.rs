@@ -33,6 +33,7 @@ impl Forest {
             quarantined: false,
             distrusted: false,
             excluded_until: None,
+            link_share: None,
         })));
         self.by_id.insert(id, peer);
         self.set_in_lan(peer, true);

@@ -11,7 +11,7 @@ use espalier_protocol::{Locality, NatClass};
 use super::best::SURE;
 use super::records::{NodeRef, NodeSource, PeerRef};
 use super::tree::{DEEPEST, Slots};
-use super::{Forest, Reason};
+use super::{Forest, Reason, count};
 use crate::policy::Privacy;
 
 /// The cost of each level by which a node would be deeper or higher than in the best tree.
@@ -22,6 +22,8 @@ pub(super) const FAR: u64 = 150;
 const NO_DATA: u64 = 100;
 /// With more newcomers than this that wait for their first data, a crowd is arriving.
 const CROWD: usize = 16;
+/// After each such time, a link that was too slow is tried with one stripe more.
+const REGAIN_AFTER: Duration = Duration::from_secs(300);
 /// How many near parents of one depth a search compares, and how many others at most.
 const MAX_NEAR: usize = 8;
 const MAX_FAR: usize = 128;
@@ -146,7 +148,26 @@ impl Forest {
     pub(super) fn may_move_below(&self, parent: NodeRef, child: NodeRef) -> bool {
         ![self[child].parent(), self[child].former_parent()].contains(&Some(parent))
             && self.may_meet(child, parent)
+            && self.link_carries(parent, child)
             && self.is_clear_of(parent, child)
+    }
+
+    /// The number of stripes of the child's track on the link from this parent, with the child's own.
+    pub(super) fn stripes_on_link(&self, parent: NodeRef, child: NodeRef) -> u32 {
+        let shares_link = |other: &NodeRef| {
+            self[*other].tree.track == self[child].tree.track
+                && self[*other].parent().is_some_and(|it| self[it].peer == self[parent].peer)
+        };
+        count(self.nodes_of(self[child].peer).filter(|it| *it == child || shares_link(it)).count())
+    }
+
+    /// Whether the link from this parent can carry the child's stripe beside the others.
+    pub(super) fn link_carries(&self, parent: NodeRef, child: NodeRef) -> bool {
+        self.peer_of(child).link_share.is_none_or(|(share, at)| {
+            let regained = self.now.saturating_sub(at).as_secs() / REGAIN_AFTER.as_secs();
+            let most = u64::from((share * u32::from(self.policy.stripes()) / 1_000).max(1));
+            u64::from(self.stripes_on_link(parent, child)) <= most + regained
+        })
     }
 
     /// Whether the child can have this parent, which may be its current or its former one.

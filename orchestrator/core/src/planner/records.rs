@@ -88,6 +88,8 @@ pub(crate) struct Peer {
     pub(crate) distrusted: bool,
     /// Until when it gets no new children, because a neighbour lost its connection to it.
     pub(crate) excluded_until: Option<Duration>,
+    /// The share of a track that one link to it carries, per mille, and when this was learned.
+    pub(crate) link_share: Option<(u32, Duration)>,
 }
 
 impl Peer {

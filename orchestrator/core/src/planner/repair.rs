@@ -16,6 +16,8 @@ use super::{Forest, Reason, count};
 const HOLD_AFTER_SWITCH: Duration = Duration::from_secs(2);
 /// How long a node that was moved away from a slow parent stays where it is.
 const HOLD_AFTER_RELIEF: Duration = Duration::from_secs(30);
+/// For so long after a link has lost stripes, reports of lateness may be about the time before.
+const LIGHTEN_PAUSE: Duration = Duration::from_secs(8);
 
 impl Forest {
     /// Removes a node from its tree. Its successor takes over its position and its children.
@@ -141,12 +143,19 @@ impl Forest {
 
     /// Moves a child away from a parent whose link works but is too slow. Returns whether it moves.
     /// If there is no other parent it stays, and gets the missing data from its standby or the CDN.
+    /// A link with several stripes first loses some of them.
     pub(crate) fn relieve(&mut self, child: PeerId, parent: PeerId) -> bool {
+        let mut edges = self.node_pairs(child, parent);
+        edges.retain(|(node, above)| self[*node].parent() == Some(*above));
+        let stripes = edges.iter().map(|(node, above)| self.stripes_on_link(*above, *node)).max();
+        if let Some(stripes @ 2..) = stripes {
+            self.lighten(edges, stripes);
+            return false;
+        }
         let mut moves = false;
-        for (node, above) in self.node_pairs(child, parent) {
+        for (node, _) in edges {
             let record = &self[node];
-            if record.parent() == Some(above)
-                && !record.is_moving()
+            if !record.is_moving()
                 && record.hold_until <= self.now
                 && let Some(slot) = self.find_slot(node)
             {
@@ -156,6 +165,22 @@ impl Forest {
             }
         }
         moves
+    }
+
+    /// Takes a third of the stripes from a link that is too slow for them. Its child gets no more on
+    /// any other link, because its own line is the likely cause.
+    fn lighten(&mut self, mut edges: Vec<(NodeRef, NodeRef)>, stripes: u32) {
+        let (peer, now) = (self[edges[0].0].peer, self.now);
+        if self[peer].link_share.is_none_or(|(_, at)| now >= at + LIGHTEN_PAUSE) {
+            let share = (stripes * 2 / 3 * 1_000).div_ceil(self.policy.stripes().into());
+            self[peer].link_share = Some((share, now));
+        }
+        edges.sort_by_key(|(node, _)| Reverse(self[*node].children.len()));
+        for (node, above) in edges {
+            if !self[node].is_moving() && !self.link_carries(above, node) {
+                self.evict(node, Reason::ParentLate);
+            }
+        }
     }
 
     /// Returns the nodes of the two peers that are in the same tree, in pairs.

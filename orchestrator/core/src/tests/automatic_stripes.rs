@@ -201,6 +201,25 @@ fn slow_links_of_many_viewers_get_the_smallest_stripes_for_a_while() {
 }
 
 #[test]
+fn a_late_link_loses_a_third_of_its_stripes_and_gets_one_back_every_five_minutes() {
+    let mut world = world(draft(Some(8)));
+    world.join(1, Contributor, WIDE);
+    world.join(2, Contributor, 0);
+    let on_link = |world: &mut World, seconds: u64| {
+        (0..seconds).for_each(|_| world.run(1));
+        let rows = world.engine.topology().into_iter();
+        rows.filter(|row| row.source == Some(Source::Peer(peer(1)))).count()
+    };
+    assert_eq!(on_link(&mut world, 20), 8);
+    for expected in [5, 3, 2, 1, 1] {
+        // The child reports each of its stripes.
+        (0..3).for_each(|_| world.report_link(2, 1, LinkState::Late));
+        assert_eq!(on_link(&mut world, 10), expected);
+    }
+    assert_eq!([270, 30, 300].map(|seconds| on_link(&mut world, seconds)), [1, 2, 3]);
+}
+
+#[test]
 fn uplinks_near_a_limit_do_not_change_the_number_again() {
     let mut world = viewers(draft(None), &[5_100_000; 12], 0);
     world.run(60);

@@ -225,7 +225,7 @@ impl RelayEngine {
             Some(helper) if late => Remedy::Ask(helper),
             None if share.refusers().any(is_awaited) => Remedy::Cdn,
             None if behind => {
-                self.other_parent(track, stripe, share).map_or(Remedy::Wait, Remedy::Ask)
+                self.other_parent(track, number, object).map_or(Remedy::Wait, Remedy::Ask)
             }
             Some(_) | None => Remedy::Wait,
         }
@@ -270,12 +270,21 @@ impl RelayEngine {
     }
 
     /// Returns a parent of another stripe if missing chunks can be requested from it now. It has all
-    /// chunks of the track, but maybe later than this stripe's parent.
-    fn other_parent(&self, track: &Track, stripe: &Stripe, share: &Share) -> Option<PeerId> {
+    /// chunks of the track, but maybe later than this stripe's parent. One that still owes chunks of the
+    /// object is not asked, because these would be late too.
+    fn other_parent(&self, track: &Track, number: usize, object: &Object) -> Option<PeerId> {
+        let (stripe, share) = (&track.stripes[number], object.share(number));
         let recently = share.asked.is_some_and(|(_, at)| self.now < at + ASK_AGAIN);
-        let sources = track.stripes.iter().filter_map(|it| it.decision.active);
-        let mut parents = sources.filter_map(Source::peer);
-        parents.find(|peer| !recently && self.may_help(*peer, stripe, share))
+        let parent = |it: &Stripe| it.decision.active.and_then(Source::peer);
+        let owes = |peer: PeerId| {
+            track.stripes.iter().enumerate().any(|(number, it)| {
+                let share = object.share(number);
+                let is_asked = share.asked.is_some_and(|(asked, _)| asked == peer);
+                share.missing() > 0 && (is_asked || parent(it) == Some(peer))
+            })
+        };
+        let mut parents = track.stripes.iter().filter_map(parent);
+        parents.find(|peer| !recently && !owes(*peer) && self.may_help(*peer, stripe, share))
     }
 
     /// Returns whether a peer can be asked for chunks of a stripe that it does not send by itself.

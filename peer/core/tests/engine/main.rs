@@ -9,6 +9,7 @@ mod hostile;
 mod mixed;
 mod parts;
 mod planned;
+mod slow_links;
 mod start;
 mod stripes;
 mod striping;

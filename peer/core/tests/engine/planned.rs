@@ -29,7 +29,7 @@ impl World {
         Self::under(&draft, segment)
     }
 
-    fn under(draft: &plan::PolicyDraft, segment: usize) -> Self {
+    pub(super) fn under(draft: &plan::PolicyDraft, segment: usize) -> Self {
         let track = plan::TrackInfo {
             index: plan::TrackIndex(0),
             name: TRACK.parse().expect("a name"),
@@ -57,7 +57,7 @@ impl World {
         Self { planned: Planned::new(network, policy, tracks, Some(1)), alive: BTreeSet::new() }
     }
 
-    fn join(&mut self, id: u64, upload_bps: u64) {
+    pub(super) fn join(&mut self, id: u64, upload_bps: u64) {
         self.join_for(id, upload_bps, Vec::new());
     }
 

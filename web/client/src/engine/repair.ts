@@ -118,7 +118,7 @@ function remedyFor(
   const helper = helperOf(e, stripe, share);
   if (helper !== undefined) return behind || stalled || refused ? { ask: helper } : "wait";
   if (share.refusedBy.some(awaited)) return "cdn";
-  const parent = behind ? otherParent(e, track, stripe, share) : undefined;
+  const parent = behind ? otherParent(e, track, number, object) : undefined;
   return parent === undefined ? "wait" : { ask: parent };
 }
 
@@ -162,18 +162,26 @@ function helperOf(e: RelayEngine, stripe: Stripe, share: Share): string | undefi
 
 /**
  * Returns a parent of another stripe if missing chunks can be requested from it now. It has all
- * chunks of the track, but maybe later than this stripe's parent.
+ * chunks of the track, but maybe later than this stripe's parent. One that still owes chunks of the
+ * object is not asked, because these would be late too.
  */
 function otherParent(
   e: RelayEngine,
   track: Track,
-  stripe: Stripe,
-  share: Share,
+  number: number,
+  object: RingObject,
 ): string | undefined {
+  const [stripe, share] = [track.stripe(number), object.share(number)];
   if (share.asked && e.now < share.asked.at + ASK_AGAIN) return undefined;
-  return track.stripes
-    .map(({ decision }) => peerOf(decision.active))
-    .find((peer) => peer !== undefined && mayHelp(e, peer, stripe, share));
+  const parents = track.stripes.map(({ decision }) => peerOf(decision.active));
+  const owes = (peer: string): boolean =>
+    parents.some((parent, other) => {
+      const { asked, missing } = object.share(other);
+      return missing > 0 && (asked?.peer === peer || parent === peer);
+    });
+  return parents.find(
+    (peer) => peer !== undefined && !owes(peer) && mayHelp(e, peer, stripe, share),
+  );
 }
 
 /** Returns whether a peer can be asked for chunks of a stripe that it does not send by itself. */

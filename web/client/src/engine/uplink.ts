@@ -155,10 +155,10 @@ export class Uplink {
     return now >= this.pingedAt + interval * (this.isHeld ? 1 : OVERDUE) && !isOpen;
   }
 
-  /** Returns which of the neighbours gets the next ping. Idle links take turns if there are several. */
+  /** Returns which of the neighbours gets the next ping. Idle links take turns if there are enough. */
   turn(neighbours: readonly (readonly [string, { inFlight: number }])[]): string | undefined {
     const idle = neighbours.filter(([, link]) => link.inFlight === 0);
-    const among = idle.length > 1 ? idle : neighbours;
+    const among = idle.length > Number((this.waits[0] ?? 0) > TARGET) ? idle : neighbours;
     return among[this.pings % among.length]?.[0];
   }
 
