@@ -71,6 +71,9 @@ const MOST_FRAGMENTS: u64 = 8;
 /// Without a burst, a fast uplink would wait for a timer after every message.
 const AT_ONCE: Duration = Duration::from_millis(5);
 
+/// With so many bytes in flight, a link still sends a ping at once: SCTP's window is never smaller.
+const IDLE: u64 = 2_400;
+
 /// For so many received bytes, about one byte of acknowledgements is sent, by TCP as by SCTP.
 const ACKNOWLEDGED: u64 = 25;
 
@@ -242,10 +245,12 @@ impl Uplink {
     }
 
     /// Returns which of the neighbours gets the next ping. Each comes with the bytes in flight to it.
-    /// On a slow link a ping waits behind these, so idle links take turns. If there is only one, the
-    /// others are asked too after a late answer, because its neighbour may be busy.
+    /// On a slow link a ping waits behind these, so the idle links take turns, or else the one with
+    /// the least is asked. If that is only one, the others are asked too after a late answer, because
+    /// its neighbour may be busy.
     pub(crate) fn turn<T: Copy>(&self, neighbours: &[(T, u64)]) -> Option<T> {
-        let idle: Vec<_> = neighbours.iter().filter(|it| it.1 == 0).copied().collect();
+        let most = neighbours.iter().map(|it| it.1).min()?.max(IDLE);
+        let idle: Vec<_> = neighbours.iter().filter(|it| it.1 <= most).copied().collect();
         let is_enough = idle.len() > usize::from(self.waits[0] > TARGET);
         let among = if is_enough { &idle } else { neighbours };
         let turn = (self.probes as usize).checked_rem(among.len())?;
@@ -572,11 +577,12 @@ mod tests {
     #[test]
     fn idle_links_are_pinged_in_turn_and_the_others_only_if_the_only_one_was_late() {
         for (in_flight, waited_ms, expected) in [
-            ([0, 9, 0], 0, "acac"),
-            ([0, 9, 0], 50, "acac"),
-            ([0, 9, 9], 0, "aaaa"),
-            ([0, 9, 9], 50, "abca"),
-            ([9, 9, 9], 0, "abca"),
+            ([0, 9_000, 300], 0, "acac"),
+            ([0, 9_000, 300], 50, "acac"),
+            ([0, 9_000, 9_000], 0, "aaaa"),
+            ([0, 9_000, 9_000], 50, "abca"),
+            ([9_000, 8_000, 9_000], 0, "bbbb"),
+            ([9_000, 8_000, 9_000], 50, "abca"),
         ] {
             let mut uplink = Uplink::new(false);
             let neighbours: Vec<_> = "abc".chars().zip(in_flight).collect();

@@ -27,6 +27,7 @@ const CARRIED_OVER = 3_000;
 const LONGEST_MESSAGE = 20;
 const MOST_FRAGMENTS = 8;
 const AT_ONCE = 5;
+const IDLE = 2_400;
 const ACKNOWLEDGED = 25;
 const READING = 100;
 
@@ -157,7 +158,8 @@ export class Uplink {
 
   /** Returns which of the neighbours gets the next ping. Idle links take turns if there are enough. */
   turn(neighbours: readonly (readonly [string, { inFlight: number }])[]): string | undefined {
-    const idle = neighbours.filter(([, link]) => link.inFlight === 0);
+    const most = Math.max(Math.min(...neighbours.map(([, link]) => link.inFlight)), IDLE);
+    const idle = neighbours.filter(([, link]) => link.inFlight <= most);
     const among = idle.length > Number((this.waits[0] ?? 0) > TARGET) ? idle : neighbours;
     return among[this.pings % among.length]?.[0];
   }
