@@ -3,7 +3,7 @@ import js from "@eslint/js";
 import tseslint from "typescript-eslint";
 
 export default tseslint.config(
-  { ignores: ["**/dist/**", "**/gen/**", "dashboard/**"] },
+  { ignores: ["**/dist/**", "**/gen/**", "dashboard/**", "released/**"] },
   js.configs.recommended,
   {
     files: ["client/src/**/*.ts", "hls/src/**/*.ts", "player/src/**/*.ts"],

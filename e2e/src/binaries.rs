@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail};
 
 /// The command that builds the programs under test.
-const BUILD: &str = "cargo build --release -p espalier-orchestrator -p espalier-signer \
+const BUILD: &str = "cargo build -p espalier-orchestrator -p espalier-signer \
                      -p espalier-peer -p espalier-cli";
 
 /// Returns the directory of the programs under test, which is the one that contains the test
@@ -66,6 +66,6 @@ fn package(tool: &str) -> &str {
 /// # Errors
 /// When the target directory cannot be determined.
 pub fn report_directory() -> Result<PathBuf> {
-    let release = directory()?;
-    Ok(release.parent().unwrap_or(Path::new(".")).join("e2e"))
+    let programs = directory()?;
+    Ok(programs.parent().unwrap_or(Path::new(".")).join("e2e"))
 }

@@ -13,7 +13,7 @@ import { Origin } from "./origin.mjs";
 import { DEADLINE, Program, freePorts, until } from "./processes.mjs";
 
 const ROOT = new URL("../..", import.meta.url).pathname;
-export const PROGRAMS = process.env.ESPALIER_BIN_DIR ?? join(ROOT, "target/release");
+export const PROGRAMS = process.env.ESPALIER_BIN_DIR ?? join(ROOT, "target/debug");
 /**
  * Flags by which Playwright makes hidden tabs run like visible ones. They are removed here, so that
  * tabs behave as they do for users.

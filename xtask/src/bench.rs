@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result, bail, ensure};
 
+use crate::cargo::Profile;
 use crate::console::say;
 use crate::dist::deployment;
 use crate::pages;
@@ -97,6 +98,7 @@ pub(crate) fn run(name: Option<&str>) -> Result<()> {
                 continue;
             }
             let mut command = action.command().context("there is no command")?;
+            command.env("ESPALIER_BIN_DIR", Profile::Release.directory()?);
             let status = command.status().with_context(|| format!("{shown} did not run"))?;
             ensure!(status.success(), "{} failed: {shown}", bench.name);
         }

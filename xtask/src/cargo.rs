@@ -57,9 +57,37 @@ pub(crate) fn workspace() -> &'static Path {
     own.parent().unwrap_or(own)
 }
 
-/// Returns the directory of release builds. It depends on the environment and on cargo's
-/// configuration.
-pub(crate) fn release_directory() -> Result<PathBuf> {
+/// Builds the programs with a profile, showing cargo's progress. Returns their directory.
+pub(crate) fn build_programs(profile: Profile) -> Result<PathBuf> {
+    let packages = PROGRAMS.iter().flat_map(|package| ["--package", *package]);
+    let release = (profile == Profile::Release).then_some("--release");
+    let status = cargo(["build"].into_iter().chain(release).chain(packages))
+        .status()
+        .context("cargo build did not run")?;
+    ensure!(status.success(), "the build failed: see above");
+    profile.directory()
+}
+
+/// A profile of the workspace's `Cargo.toml`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Profile {
+    /// For the demo and the checks.
+    Dev,
+    /// For packages and benchmarks.
+    Release,
+}
+
+impl Profile {
+    /// Returns the directory of the programs.
+    pub(crate) fn directory(self) -> Result<PathBuf> {
+        let dev = programs_directory()?;
+        Ok(if self == Self::Dev { dev } else { dev.with_file_name("release") })
+    }
+}
+
+/// Returns the directory of the programs that the demo and the checks use. It depends on the
+/// environment and on cargo's configuration.
+pub(crate) fn programs_directory() -> Result<PathBuf> {
     let output = cargo(["metadata", "--no-deps", "--format-version=1"])
         .output()
         .context("cargo metadata did not run")?;
@@ -67,7 +95,7 @@ pub(crate) fn release_directory() -> Result<PathBuf> {
     let metadata: serde_json::Value = serde_json::from_slice(&output.stdout)
         .context("the output of cargo metadata is not JSON")?;
     let target = metadata["target_directory"].as_str().context("there is no target directory")?;
-    Ok(Path::new(target).join("release"))
+    Ok(Path::new(target).join("debug"))
 }
 
 #[cfg(test)]

@@ -3,9 +3,9 @@
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 
-use crate::cargo::{PROGRAMS, cargo, release_directory};
+use crate::cargo::{Profile, build_programs};
 use crate::console::say;
 use crate::{pages, tools};
 
@@ -21,13 +21,8 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     }
     tools::set_up_build()?;
     pages::refresh()?;
-    say("building the programs in release mode; the first build takes several minutes");
-    let packages = PROGRAMS.iter().flat_map(|package| ["--package", *package]);
-    let status = cargo(["build", "--release"].into_iter().chain(packages))
-        .status()
-        .context("cargo build did not run")?;
-    ensure!(status.success(), "the build failed: see above");
-    let program = release_directory()?.join("espalier");
+    say("building the programs; the first build takes several minutes");
+    let program = build_programs(Profile::Dev)?.join("espalier");
     let error = Command::new(&program).arg("demo").args(arguments).exec();
     Err(error).with_context(|| format!("{} did not start", program.display()))
 }

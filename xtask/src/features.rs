@@ -70,7 +70,7 @@ fn packages() -> Result<Vec<String>> {
 /// Returns the libraries that cargo would compile for a selection of packages. Test builds of
 /// libraries are left out.
 fn units(selection: &[&str]) -> Result<BTreeSet<Unit>> {
-    let words = ["build", "--release", "--unit-graph", "-Zunstable-options"];
+    let words = ["build", "--unit-graph", "-Zunstable-options"];
     // `--unit-graph` is unstable. `RUSTC_BOOTSTRAP` makes a stable cargo accept it.
     let output = cargo(words.into_iter().chain(selection.iter().copied()))
         .env("RUSTC_BOOTSTRAP", "1")

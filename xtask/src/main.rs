@@ -14,6 +14,7 @@ mod pages;
 mod picture;
 mod purity;
 mod runner;
+mod samples;
 mod soak;
 mod steps;
 mod tools;
@@ -40,7 +41,8 @@ Examples:
   cargo xtask test --only lint
   cargo xtask bench datapath
   cargo xtask soak --minutes 10
-  cargo xtask dist";
+  cargo xtask dist
+  cargo xtask samples";
 
 #[derive(Debug, Subcommand)]
 enum Command {
@@ -63,9 +65,10 @@ enum Command {
     },
     /// Run the cluster simulator with new seeds; fails if a run violates an invariant
     Soak(soak::SoakArgs),
-    /// Make release packages in target/dist from the programs that `cargo build --release` has
-    /// built
+    /// Make release packages in target/dist
     Dist(dist::DistArgs),
+    /// Store the samples with which later versions are checked against a release
+    Samples(samples::SamplesArgs),
     /// Test the installed packages; part of `cargo xtask test --all`
     #[command(hide = true)]
     Installation(dist::installation::InsideArgs),
@@ -85,6 +88,7 @@ fn main() -> ExitCode {
         Command::Bench { name, list: false } => bench::run(name.as_deref()),
         Command::Soak(args) => soak::run(&args),
         Command::Dist(args) => dist::run(&args).map(drop),
+        Command::Samples(args) => samples::run(&args),
         Command::Installation(args) => dist::installation::run(&args),
         Command::Picture { after } => picture::take(Duration::from_secs(after)),
     };

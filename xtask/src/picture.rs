@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::cargo::{release_directory, workspace};
+use crate::cargo::{programs_directory, workspace};
 use crate::console::say;
 
 const COLUMNS: usize = 128;
@@ -33,7 +33,7 @@ const MARGIN: usize = 12;
 ///
 /// When tmux is missing, or the demo shows no tree.
 pub(crate) fn take(after: Duration) -> Result<()> {
-    let program = release_directory()?.join("espalier");
+    let program = programs_directory()?.join("espalier");
     ensure!(program.is_file(), "build the programs first: cargo xtask demo");
     let size = [COLUMNS.to_string(), ROWS.to_string()];
     let demo = format!("exec '{}' demo", program.display());

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use crate::cargo::{cargo, release_directory, workspace};
+use crate::cargo::{cargo, programs_directory, workspace};
 use crate::dist::{deployment, installation, quick_start};
 use crate::{features, pages, purity, tools};
 
@@ -59,17 +59,17 @@ pub(crate) const STEPS: &[Step] = &[
     Step { name: "protocols", always: true, what: "the protocols are compatible with those of released programs",
            action: Npm("web", &["run", "protocols"]) },
     Step { name: "lint", always: true, what: "clippy has no warnings",
-           action: Cargo(&["clippy", "--release", "--workspace", "--all-targets", "--", "-D", "warnings"]) },
+           action: Cargo(&["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]) },
     Step { name: "docs", always: true, what: "rustdoc has no warnings",
-           action: CargoWith(&["doc", "--release", "--workspace", "--no-deps"], ("RUSTDOCFLAGS", "-D warnings")) },
+           action: CargoWith(&["doc", "--workspace", "--no-deps"], ("RUSTDOCFLAGS", "-D warnings")) },
     // Clippy checks the benchmarks. Only `cargo xtask bench` builds them.
     Step { name: "build", always: true, what: "the programs and tests can be built",
-           action: Cargo(&["build", "--release", "--workspace", "--lib", "--bins", "--tests"]) },
+           action: Cargo(&["build", "--workspace", "--lib", "--bins", "--tests"]) },
     Step { name: "unit", always: true, what: "unit, property and integration tests",
-           action: Cargo(&["nextest", "run", "--release", "--workspace", "--status-level=pass",
+           action: Cargo(&["nextest", "run", "--workspace", "--status-level=pass",
                            "--filterset", "not binary(scenarios)"]) },
     Step { name: "doctests", always: true, what: "the examples in the documentation work",
-           action: Cargo(&["test", "--release", "--workspace", "--doc"]) },
+           action: Cargo(&["test", "--workspace", "--doc"]) },
     Step { name: "web: lint", always: true, what: "TypeScript's compiler, eslint and prettier have no findings",
            action: Npm("web", &["run", "lint"]) },
     Step { name: "web: unit", always: true, what: "unit, vector and conformance tests in TypeScript",
@@ -81,7 +81,7 @@ pub(crate) const STEPS: &[Step] = &[
     Step { name: "quick start", always: true, what: "the README's first commands work with the tarball in an empty directory",
            action: Own(quick_start::check_tarball) },
     Step { name: "e2e", always: true, what: "what the README promises, with real processes",
-           action: Cargo(&["nextest", "run", "--release", "--workspace", "--status-level=pass", "--test-threads=2",
+           action: Cargo(&["nextest", "run", "--workspace", "--status-level=pass", "--test-threads=2",
                            "--filterset", "binary(scenarios) & test(/^promises::/)"]) },
     Step { name: "web: more", always: false, what: "all other scenarios in Chromium and Firefox",
            action: Npm("web", &["run", "browser", "--", "--others"]) },
@@ -104,10 +104,10 @@ pub(crate) const STEPS: &[Step] = &[
     Step { name: "cargo install", always: false, what: "the programs that cargo installs from the repository's address work",
            action: Own(quick_start::check_cargo_install) },
     Step { name: "e2e: more", always: false, what: "all other scenarios with real processes",
-           action: Cargo(&["nextest", "run", "--release", "--workspace", "--status-level=pass", "--test-threads=2",
+           action: Cargo(&["nextest", "run", "--workspace", "--status-level=pass", "--test-threads=2",
                            "--filterset", "binary(scenarios) & not test(/^(promises|figures|releases)::/)"]) },
     Step { name: "e2e: releases", always: false, what: "programs of the previous release and of this one: nodes in a cluster, peers in a tree",
-           action: CargoBesideReleased(&["nextest", "run", "--release", "--workspace", "--status-level=pass", "--test-threads=2",
+           action: CargoBesideReleased(&["nextest", "run", "--workspace", "--status-level=pass", "--test-threads=2",
                                          "--filterset", "binary(scenarios) & test(/^releases::/)"]) },
 ];
 
@@ -125,7 +125,7 @@ impl Action {
                     .env("PATH", tools::path())
                     .current_dir(workspace().join(package))
                     .args(*arguments);
-                if let Ok(programs) = release_directory() {
+                if let Ok(programs) = programs_directory() {
                     command.env("ESPALIER_BIN_DIR", programs);
                 }
                 Some(command)
@@ -200,10 +200,7 @@ mod tests {
         let shown =
             |name: &str| STEPS.iter().find(|step| step.name == name).unwrap().action.shown(name);
         assert_eq!(shown("format"), "cargo fmt --all --check");
-        assert_eq!(
-            shown("docs"),
-            "RUSTDOCFLAGS='-D warnings' cargo doc --release --workspace --no-deps"
-        );
+        assert_eq!(shown("docs"), "RUSTDOCFLAGS='-D warnings' cargo doc --workspace --no-deps");
         assert!(shown("unit").ends_with("--filterset 'not binary(scenarios)'"));
     }
 }

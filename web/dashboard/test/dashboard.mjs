@@ -4,7 +4,7 @@
 //
 //   node test/dashboard.mjs [--smooth] [--pictures]
 //
-// The node is the one in ESPALIER_BIN_DIR, by default target/release. It must be built after the
+// The node is the one in ESPALIER_BIN_DIR, by default target/debug. It must be built after the
 // dashboard. With --pictures the screenshots go to docs/dashboard/, else to
 // target/pictures/dashboard/.
 //

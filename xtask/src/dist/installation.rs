@@ -19,7 +19,7 @@ use anyhow::{Context, Result, ensure};
 use super::stream::{open, read_byte, segment};
 use super::system::{Program, System, eventually};
 use super::{DistArgs, PROGRAMS, container, create, debian, output, readme};
-use crate::cargo::release_directory;
+use crate::cargo::programs_directory;
 use crate::console::{say, time};
 use crate::tools::as_root;
 
@@ -59,9 +59,9 @@ pub(crate) struct InsideArgs {
 ///
 /// When a package cannot be made, the clean system cannot be made, or the test fails.
 pub(crate) fn check() -> Result<()> {
-    let programs = env::var_os(PROGRAMS).map(PathBuf::from);
-    let packages = super::run(&DistArgs { programs })?;
-    let directory = release_directory()?.with_file_name("debian");
+    let programs = env::var_os(PROGRAMS).map_or_else(programs_directory, |it| Ok(it.into()))?;
+    let packages = super::run(&DistArgs { programs: Some(programs) })?;
+    let directory = programs_directory()?.with_file_name("debian");
     let root = directory.join("root");
     create(&root)?;
     let archive = clean_system(&directory)?;

@@ -1,11 +1,11 @@
-//! Makes release packages from programs that `cargo build --release` has built.
+//! Makes release packages.
 //!
 //! `target/dist` then contains a tarball, a Debian package, a container image, a Helm chart, the
 //! packages for browsers, a bill of materials, and the checksums of all these files. The programs
 //! are for machines like the one on which the packages are made: they write their own man pages and
 //! shell completions, so they must run here.
 //!
-//! This module does not build the programs, and does not publish anything.
+//! This module does not publish anything.
 
 mod bill;
 mod browser;
@@ -19,7 +19,7 @@ mod licences;
 mod programs;
 pub(crate) mod quick_start;
 mod readme;
-mod stream;
+pub(crate) mod stream;
 mod system;
 mod unit;
 
@@ -30,7 +30,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::cargo::{release_directory, workspace};
+use crate::cargo::{Profile, build_programs, programs_directory, workspace};
 use crate::console::say;
 use crate::tools;
 
@@ -43,7 +43,7 @@ const PROGRAMS: &str = "ESPALIER_BIN_DIR";
 /// Where the programs are.
 #[derive(Debug, clap::Args)]
 pub(crate) struct DistArgs {
-    /// The directory with the programs [default: where `cargo build --release` puts them]
+    /// The directory with the programs [default: builds them with `cargo build --release`]
     #[arg(long, value_name = "DIR", env = PROGRAMS)]
     programs: Option<PathBuf>,
 }
@@ -60,14 +60,17 @@ pub(crate) struct Packages {
 ///
 /// # Errors
 ///
-/// When a program is missing, has another version or is too large, or when a tool fails.
+/// When a program is missing or has another version, or when a tool fails.
 pub(crate) fn run(args: &DistArgs) -> Result<Packages> {
     tools::set_up_packaging()?;
     let built = match &args.programs {
         Some(directory) => directory.clone(),
-        None => release_directory()?,
+        None => {
+            tools::set_up_build()?;
+            build_programs(Profile::Release)?
+        }
     };
-    let target = release_directory()?.with_file_name("");
+    let target = programs_directory()?.with_file_name("");
     let (dist, staging) = (target.join("dist"), target.join("dist-staging"));
     for directory in [&dist, &staging] {
         if directory.exists() {

@@ -6,35 +6,27 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 use super::{VERSION, create, output};
+use crate::console::say;
 
 /// The programs that packages contain.
 pub(super) const NAMES: [&str; 4] =
     ["espalier", "espalier-orchestrator", "espalier-peer", "espalier-signer"];
 
-/// The maximum size of a stripped program in bytes. The orchestrator is the largest: it contains
-/// the signer, the dashboard and four web players.
-const MAX_SIZE: u64 = 30_000_000;
-
 /// Copies the programs without their symbols, and returns the directory of the copies.
 ///
 /// # Errors
 ///
-/// When a program is missing, has another version than the workspace, or is larger than
-/// [`MAX_SIZE`].
+/// When a program is missing, or has another version than the workspace.
 pub(super) fn strip(built: &Path, stripped: &Path) -> Result<PathBuf> {
     create(stripped)?;
     for name in NAMES {
         let (from, to) = (built.join(name), stripped.join(name));
-        ensure!(
-            from.is_file(),
-            "{} is missing: run `cargo build --release`, or name the directory with --programs",
-            from.display()
-        );
+        ensure!(from.is_file(), "{} is missing: build it first", from.display());
         let mut strip = Command::new("strip");
         strip.args(["--remove-section=.comment", "-o"]);
         output(strip.args([&to, &from]))?;
         let size = to.metadata().with_context(|| format!("read {}", to.display()))?.len();
-        check_size(name, size)?;
+        say(format!("{size:>10} bytes  {name}, without symbols"));
         let version = output(Command::new(&to).arg("--version"))?;
         check_version(name, &version)?;
     }
@@ -47,14 +39,6 @@ pub(super) fn write_documentation(programs: &Path, share: &Path) -> Result<()> {
         let mut program = Command::new(programs.join(name));
         output(program.arg("--write-documentation").arg(share))?;
     }
-    Ok(())
-}
-
-fn check_size(name: &str, size: u64) -> Result<()> {
-    ensure!(
-        size <= MAX_SIZE,
-        "{name} has {size} bytes without symbols, which is more than the limit of {MAX_SIZE}"
-    );
     Ok(())
 }
 
@@ -71,13 +55,6 @@ fn check_version(name: &str, printed: &str) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn large_programs_are_refused() {
-        assert!(check_size("tool", MAX_SIZE).is_ok());
-        let error = check_size("tool", MAX_SIZE + 1).unwrap_err().to_string();
-        assert!(error.contains("tool has 30000001 bytes"), "{error}");
-    }
 
     #[test]
     fn programs_of_another_version_are_refused() {

@@ -13,7 +13,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use super::stream::{open, read_byte};
 use super::{PROGRAMS, bill, create, documents, host, output, programs, readme, tarball};
-use crate::cargo::{cargo, release_directory, workspace};
+use crate::cargo::{cargo, programs_directory, workspace};
 use crate::console::{say, time};
 
 /// The packages that the README installs with cargo.
@@ -28,7 +28,7 @@ pub(crate) fn check_tarball() -> Result<()> {
     let directory = empty("quick-start")?;
     let built = match env::var_os(PROGRAMS) {
         Some(programs) => PathBuf::from(programs),
-        None => release_directory()?,
+        None => programs_directory()?,
     };
     let staging = directory.join("staging");
     let stripped = programs::strip(&built, &staging.join("programs"))?;
@@ -56,7 +56,7 @@ pub(crate) fn check_cargo_install() -> Result<()> {
     let mut git = Command::new("git");
     git.args(["clone", "--quiet", "--bare"]);
     output(git.args([workspace(), &clone]))?;
-    let target = release_directory()?.with_file_name("cargo-install-build");
+    let target = programs_directory()?.with_file_name("cargo-install-build");
     let status = cargo(["install", "--locked", "--git"])
         .arg(format!("file://{}", clone.display()))
         .args(PACKAGES)
@@ -76,7 +76,7 @@ pub(crate) fn check_cargo_install() -> Result<()> {
 
 /// Returns an empty directory below the target directory.
 fn empty(name: &str) -> Result<PathBuf> {
-    let directory = release_directory()?.with_file_name(name);
+    let directory = programs_directory()?.with_file_name(name);
     if directory.exists() {
         fs::remove_dir_all(&directory)
             .with_context(|| format!("remove {}", directory.display()))?;

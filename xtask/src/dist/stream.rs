@@ -37,7 +37,7 @@ fn first_entry(playlist: &str) -> Result<String> {
 }
 
 /// Requests an address, `http://HOST:PORT/PATH`, and returns the body of the response.
-pub(super) fn open(address: &str) -> Result<BufReader<TcpStream>> {
+pub(crate) fn open(address: &str) -> Result<BufReader<TcpStream>> {
     let place = address.strip_prefix("http://").context("only HTTP")?;
     let (host, path) = place.split_once('/').context("an address has a path")?;
     let mut stream = TcpStream::connect(host).with_context(|| format!("connect to {host}"))?;
