@@ -108,6 +108,7 @@ fn track_to_wire(track: &Track) -> wire::Track {
         index: track.index.0,
         name: track.name.clone(),
         uri: track.uri.clone(),
+        backup_uris: track.backup_uris.clone(),
         bandwidth_bps: track.bandwidth_bps,
         kind: kind.into(),
         group: track.group.clone(),
@@ -130,6 +131,7 @@ fn track_from_wire(track: wire::Track) -> Result<Track, InvalidStatement> {
     }
     within(track.name.len(), MAX_TRACK_NAME_LEN, "track name")?;
     within(track.group.len(), MAX_LINE_LEN, "group")?;
+    within(track.backup_uris.len(), MAX_TRACKS, "backup_uris")?;
     within(track.plays_with.len(), MAX_TRACKS, "plays_with")?;
     track
         .plays_with
@@ -139,6 +141,7 @@ fn track_from_wire(track: wire::Track) -> Result<Track, InvalidStatement> {
         index: track_index(track.index)?,
         name: track.name,
         uri: uri(track.uri)?,
+        backup_uris: track.backup_uris.into_iter().map(uri).collect::<Result<_, _>>()?,
         bandwidth_bps: track.bandwidth_bps,
         kind,
         group: track.group,

@@ -15,6 +15,7 @@
 //!
 //! This crate does no IO and reads no clock.
 
+mod backups;
 mod chunk;
 mod codec;
 mod completeness;

@@ -93,6 +93,8 @@ pub struct Track {
     pub name: String,
     /// The absolute URI of the media playlist at the origin.
     pub uri: String,
+    /// The absolute URIs of the same playlist at other CDNs, in the order in which to try them.
+    pub backup_uris: Vec<String>,
     /// The peak bit rate that the origin declares, in bit/s; 0 if it declares none.
     pub bandwidth_bps: u64,
     /// The type of the track.

@@ -32,6 +32,7 @@ fn master() -> MasterHeader {
         group: group.to_owned(),
         plays_with: plays_with.iter().map(|group| (*group).to_owned()).collect(),
         default_rendition: index == 1,
+        backup_uris: Vec::new(),
     };
     MasterHeader {
         revision: 2,

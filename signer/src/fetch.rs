@@ -298,13 +298,13 @@ impl OriginClient {
         }
     }
 
-    /// Reads a segment at an address that nobody else uses. Returns `None` if that fails, or if a
-    /// cache shows that it takes the address for one that it knows.
+    /// Reads a segment at an address that nobody else uses. Returns it and when the answer began;
+    /// `None` if that fails, or if a cache shows that it takes the address for one that it knows.
     pub(crate) async fn trial(
         &self,
         uri: &str,
         byte_range: Option<ByteRange>,
-    ) -> Option<HashedObject> {
+    ) -> Option<(HashedObject, tokio::time::Instant)> {
         // The few requests that such an origin allows are needed for signing.
         if self.throttle.has_refused() {
             return None;
@@ -313,9 +313,10 @@ impl OriginClient {
         let uri = format!("{uri}{separator}espalier={:x}", rand::random::<u64>());
         let response = self.request_object(&uri, byte_range).await.ok();
         let response = response.filter(|response| !is_from_cache(response.headers()))?;
-        let mut hasher = ObjectHasher::of(ObjectKind::Segment);
+        let (mut hasher, answered) =
+            (ObjectHasher::of(ObjectKind::Segment), tokio::time::Instant::now());
         let read = object_body(response, byte_range, |bytes| hasher.push(bytes).is_ok()).await;
-        read.ok().map(|()| hasher.finish())
+        read.ok().map(|()| (hasher.finish(), answered))
     }
 
     /// Reads an init section.

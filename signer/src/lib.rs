@@ -12,6 +12,8 @@
 //!
 //! This crate knows nothing about trees and peers.
 
+#[cfg(test)]
+mod backup_tests;
 mod board;
 mod convert;
 mod credentials;

@@ -196,6 +196,7 @@ pub(crate) fn only_track(uri: &str, known: &mut Vec<TrackState>) -> Option<Track
         group: String::new(),
         plays_with: Vec::new(),
         default_rendition: false,
+        backup_uris: Vec::new(),
         traits: String::new(),
     };
     let track = describe(&declared, &known[at]);
@@ -231,6 +232,7 @@ fn describe(track: &DeclaredTrack, state: &TrackState) -> Track {
         group: track.group.clone(),
         plays_with: track.plays_with.clone(),
         default_rendition: track.default_rendition,
+        backup_uris: track.backup_uris.clone(),
     }
 }
 
@@ -246,6 +248,7 @@ mod tests {
             group: String::new(),
             plays_with: Vec::new(),
             default_rendition: false,
+            backup_uris: Vec::new(),
             traits: String::new(),
         }
     }

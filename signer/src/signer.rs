@@ -115,7 +115,7 @@ enum Answer {
     /// An object that the origin had hinted at, and whether the hint was right.
     Hinted(RequestId, Result<HashedObject, FetchError>, bool),
     Comparison(RequestId, Option<bool>),
-    Trial(RequestId, Option<HashedObject>),
+    Trial(RequestId, Option<(HashedObject, Duration)>),
 }
 
 impl Shell {
@@ -185,7 +185,7 @@ impl Shell {
             Ok(Answer::Comparison(request, same)) => {
                 self.watcher.handle_comparison(request, same, now);
             }
-            Ok(Answer::Trial(request, read)) => self.watcher.handle_trial(request, read.as_ref()),
+            Ok(Answer::Trial(request, read)) => self.watcher.handle_trial(request, read),
             Err(error) if error.is_cancelled() => {}
             Err(error) => std::panic::resume_unwind(error.into_panic()),
         }
@@ -230,10 +230,10 @@ impl Shell {
                 });
             }
             Command::Trial { request, download } => {
-                let client = self.client.clone();
+                let (client, started) = (self.client.clone(), self.started);
                 self.requests.spawn(async move {
                     let read = client.trial(&download.uri, download.byte_range).await;
-                    Answer::Trial(request, read)
+                    Answer::Trial(request, read.map(|(read, at)| (read, at - started)))
                 });
             }
             Command::CancelObject(request) => {

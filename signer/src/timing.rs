@@ -7,7 +7,7 @@
 //! | what is known | time from the listing to the request |
 //! |---|---|
 //! | nothing | half a target duration, a player's average; it shrinks with each success, to [`LEAST_WAIT`] |
-//! | the origin has passed the [trials](crate::trials) | none |
+//! | the origin has passed the [trials](crate::trials) | none, unless the trials themselves were late |
 //! | a new segment was missing | twice as long as before, and at least half a target duration |
 //! | a new segment has grown between two reads | as long as it took to be complete |
 //!
@@ -90,11 +90,9 @@ impl Timing {
     }
 
     fn wait(&self) -> Duration {
-        if self.fault.is_none() && self.trials.are_passed() {
-            Duration::ZERO
-        } else {
-            self.wait.unwrap_or(self.target / 2)
-        }
+        let usual = self.wait.unwrap_or(self.target / 2);
+        let proven = self.trials.proven_wait().filter(|_| self.fault.is_none());
+        proven.map_or(usual, |proven| proven.min(usual))
     }
 
     /// Records that the origin did not have an object.

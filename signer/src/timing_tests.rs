@@ -29,6 +29,8 @@ struct Habits {
     /// Whether the container shows that a segment is cut off.
     has_lengths: bool,
     refuses_trials: bool,
+    /// How long a trial takes to reach the origin, as on a busy machine.
+    delays_trials: Duration,
     /// How long the CDN keeps a playlist.
     cached: Duration,
 }
@@ -115,9 +117,10 @@ impl Habits {
             }
             to.handle_object(request, answer, now);
         } else if let Command::Trial { request, download } = command {
+            let at = now + self.delays_trials;
             let answer =
-                self.segment(number(&download.uri), now).ok().filter(|_| !self.refuses_trials);
-            to.handle_trial(request, answer.as_ref().map(|it| &it.hashed));
+                self.segment(number(&download.uri), at).ok().filter(|_| !self.refuses_trials);
+            to.handle_trial(request, answer.map(|it| (it.hashed, at)));
         } else if let Command::Tell(signed) = command {
             if let Some(it) = signed.statement().as_object() {
                 let signed = (now - listed_at(it.key.sequence), it.length);
@@ -159,6 +162,16 @@ fn an_origin_that_is_on_time_is_soon_read_at_once_and_once() {
 fn no_cache_gets_an_error_from_an_origin_that_is_a_little_late() {
     for (late, refuses_trials) in [(400, false), (900, false), (400, true), (0, true)] {
         let habits = Habits { late: (late * MS, 0), refuses_trials, ..Habits::default() };
+        let record = habits.watch(Work::Sign);
+        assert_eq!(record.spoiled, [0; 0], "{habits:?}");
+        assert!(record.delay() < 1_150 * MS, "{record:?}");
+    }
+}
+
+#[test]
+fn a_trial_that_comes_late_does_not_prove_that_the_origin_is_on_time() {
+    for delay in [300, 400, 900] {
+        let habits = Habits { late: (300 * MS, 0), delays_trials: delay * MS, ..Habits::default() };
         let record = habits.watch(Work::Sign);
         assert_eq!(record.spoiled, [0; 0], "{habits:?}");
         assert!(record.delay() < 1_150 * MS, "{record:?}");

@@ -7,9 +7,11 @@
 //! Invariant: within an epoch, segments enter the pipeline once each, in the order of their
 //! sequence numbers.
 
+mod backups;
 mod condition;
 mod polls;
 
+use std::ops::Range;
 use std::time::Duration;
 
 use espalier_media::hls::{MediaPlaylist, RenditionReport, Segment, Variables};
@@ -17,6 +19,8 @@ use espalier_media::{
     ByteRange, Descriptor, HashedObject, ObjectKey, ObjectKind, Statement, Track, TrackHeader,
 };
 
+use self::backups::Backups;
+pub(crate) use self::backups::Read;
 pub(crate) use self::polls::{Poll, Polled};
 use crate::head::LastingLines;
 use crate::inits::InitRuns;
@@ -38,6 +42,7 @@ const START_WINDOW: usize = 12;
 #[derive(Debug)]
 pub(crate) struct TrackWatcher {
     pub(crate) track: Track,
+    backups: Backups,
     identity: String,
     traits: String,
     /// The variables that the playlist may import.
@@ -49,6 +54,8 @@ pub(crate) struct TrackWatcher {
     inits: InitRuns,
     /// The poll in flight and the time at which it was sent.
     poll: Option<(RequestId, Duration)>,
+    /// When the last poll was sent whose playlist continued the track.
+    last_seen: Duration,
     reload: Reload,
     /// How far other renditions are, according to the newest playlist.
     reports: Vec<RenditionReport>,
@@ -85,6 +92,7 @@ impl TrackWatcher {
     pub(crate) fn new(track: Track, known: &TrackState, work: Work, now: Duration) -> Self {
         Self {
             track,
+            backups: Backups::default(),
             identity: known.identity.clone(),
             traits: known.traits.clone(),
             variables: Variables::new(),
@@ -94,6 +102,7 @@ impl TrackWatcher {
             numbering: Numbering::resume(known.segments.clone()),
             inits: InitRuns::resume(known.inits.clone()),
             poll: None,
+            last_seen: now,
             reload: Reload::default(),
             reports: Vec::new(),
             parts: Parts::default(),
@@ -140,8 +149,11 @@ impl TrackWatcher {
     /// Updates the track with what the master playlist declares about it, and with the variables
     /// that the track's playlist may import.
     pub(crate) fn declared(&mut self, track: Track, known: &TrackState, variables: &Variables) {
-        if self.track.uri != track.uri {
+        if (&self.track.uri, &self.track.backup_uris) != (&track.uri, &track.backup_uris) {
             self.etag = None;
+        }
+        if self.track.backup_uris.len() != track.backup_uris.len() {
+            self.backups = Backups::default();
         }
         self.track = track;
         self.identity.clone_from(&known.identity);
@@ -320,6 +332,7 @@ impl TrackWatcher {
     /// Passes the new segments and parts to the pipelines, and plans the next poll.
     fn go_on(&mut self, playlist: &MediaPlaylist, sent: Duration, now: Duration) {
         self.failing = None;
+        self.note_read(Read::Playlist, false);
         self.ended = playlist.ended;
         let was_held = self.reload.was_held(sent, now);
         self.reload.accepted(playlist, sent, now);
@@ -333,7 +346,9 @@ impl TrackWatcher {
         if self.work == Work::Sign {
             self.update_header(playlist, new.first().map(|segment| segment.sequence));
             self.list_all(new, before, playlist.target_duration, now);
+            self.offer_trial(new, if was_held { now } else { self.last_seen }..now);
         }
+        self.last_seen = sent;
         self.newest = new.last().map(|last| last.sequence).or(self.newest);
         if !durations.is_empty() {
             if was_held {
@@ -414,6 +429,10 @@ impl TrackWatcher {
             segment.discontinuity_sequence += before;
             self.list(segment, age, target, now);
         }
+    }
+
+    /// Offers a single new segment for a trial. It was listed at some time in this span.
+    fn offer_trial(&mut self, new: &[Segment], when: Range<Duration>) {
         if let ([segment], Some(_)) = (new, self.newest)
             && !segment.gap
         {
@@ -423,7 +442,7 @@ impl TrackWatcher {
                 kind: ObjectKind::Segment,
             };
             let trials = &mut self.pipeline.timing.trials;
-            trials.listed(segment.sequence, download);
+            trials.listed(segment.sequence, download, when);
         }
     }
 

@@ -7,6 +7,13 @@
 //! The first trial is of a segment that was signed before. It shows whether the parameter has the
 //! intended effect: it fails if the origin refuses the address, or if a cache ignores the query and
 //! answers itself. After a failure there are no more trials.
+//!
+//! A trial only shows that the segment was there when the origin answered. That may be long after the
+//! listing, if the poll was late or the machine is busy. So the signer then still waits for that time,
+//! and makes some more trials when it notices a segment sooner.
+
+use std::ops::Range;
+use std::time::Duration;
 
 use espalier_media::{Descriptor, ObjectKind};
 
@@ -15,6 +22,10 @@ use crate::pipeline::{Download, RequestId};
 
 /// The number of new segments that must have been complete when they were listed.
 const TRIALS: u32 = 2;
+/// The most trials that pass.
+const MOST: u32 = 8;
+/// A segment that was there within this time was there when it was listed.
+const AT_ONCE: Duration = Duration::from_millis(150);
 /// A trial without a result is abandoned after so many segments.
 const LONGEST: u64 = 8;
 
@@ -24,6 +35,8 @@ pub(crate) struct Trials {
     /// The number of passed trials, including the first one.
     passed: u32,
     has_failed: bool,
+    /// The shortest time after its listing at which a new segment is known to have been there.
+    soonest: Option<Duration>,
     /// The trial that has the newest signed segment for its subject.
     first: Option<Trial>,
     running: Option<Trial>,
@@ -38,31 +51,49 @@ struct Trial {
     /// Digests of the bytes that the trial has read, and of the signed ones.
     read: Option<u64>,
     signed: Option<u64>,
+    /// For a new segment: when the playlist last lacked it.
+    absent: Option<Duration>,
+    /// When the origin's answer began.
+    answered: Duration,
 }
 
 impl Trial {
-    fn new(sequence: u64, download: Download, signed: Option<u64>) -> Self {
-        Self { sequence, download: Some(download), request: None, read: None, signed }
+    fn new(sequence: u64, download: Download) -> Self {
+        let download = Some(download);
+        Self {
+            sequence,
+            download,
+            request: None,
+            read: None,
+            signed: None,
+            absent: None,
+            answered: Duration::ZERO,
+        }
     }
 }
 
 impl Trials {
-    /// Returns whether the origin has its segments when it lists them.
-    pub(crate) fn are_passed(&self) -> bool {
-        self.passed > TRIALS
+    /// Returns how long after their listing the origin is known to have its segments.
+    pub(crate) fn proven_wait(&self) -> Option<Duration> {
+        let soonest = self.soonest.filter(|_| self.passed > TRIALS && !self.has_failed)?;
+        Some(if soonest <= AT_ONCE { Duration::ZERO } else { soonest })
     }
 
-    /// Handles a segment that has just been listed.
-    pub(crate) fn listed(&mut self, sequence: u64, download: Download) {
+    /// Handles a segment that was listed at some time in this span, which ends now.
+    pub(crate) fn listed(&mut self, sequence: u64, download: Download, when: Range<Duration>) {
         // Its segment may have been given up.
         let is_stale = |trial: &mut Trial| sequence.wrapping_sub(trial.sequence) > LONGEST;
         self.running.take_if(is_stale);
-        if self.running.is_some() || self.has_failed || self.are_passed() {
+        let can_tell_more = |wait: Duration| self.passed < MOST && when.end - when.start < wait / 2;
+        if self.running.is_some()
+            || self.has_failed
+            || !self.proven_wait().is_none_or(can_tell_more)
+        {
             return;
         }
         self.running = match self.passed {
             0 => self.first.take(),
-            _ => Some(Trial::new(sequence, download, None)),
+            _ => Some(Trial { absent: Some(when.start), ..Trial::new(sequence, download) }),
         };
     }
 
@@ -74,12 +105,13 @@ impl Trials {
         Some(download)
     }
 
-    /// Handles the digest of what a trial has read; `None` if it has failed.
-    pub(crate) fn answered(&mut self, request: RequestId, read: Option<u64>) {
+    /// Handles the digest of what a trial has read, and when the answer began; `None` if it has failed.
+    pub(crate) fn answered(&mut self, request: RequestId, read: Option<(u64, Duration)>) {
         if let Some(trial) = &mut self.running
             && trial.request == Some(request)
         {
-            trial.read = read;
+            trial.read = read.map(|(digest, _)| digest);
+            trial.answered = read.map_or(Duration::ZERO, |(_, at)| at);
             self.has_failed |= read.is_none();
             self.judge();
         }
@@ -94,7 +126,7 @@ impl Trials {
                 byte_range: descriptor.byte_range,
                 kind: ObjectKind::Segment,
             };
-            self.first = Some(Trial::new(sequence, download, Some(digest)));
+            self.first = Some(Trial { signed: Some(digest), ..Trial::new(sequence, download) });
         }
         if let Some(trial) = self.running.as_mut().filter(|it| it.sequence == sequence) {
             trial.signed = Some(digest);
@@ -107,6 +139,8 @@ impl Trials {
         if let Some(trial) = self.running.take_if(is_over) {
             self.passed += u32::from(trial.read == trial.signed);
             self.has_failed |= trial.read != trial.signed;
+            let age = trial.absent.map(|absent| trial.answered.saturating_sub(absent));
+            self.soonest = self.soonest.into_iter().chain(age).min();
         }
     }
 }

@@ -35,7 +35,7 @@ use crate::pipeline::{Download, Outcome, RequestId};
 use crate::shared::Work;
 use crate::state::SignerState;
 use crate::status::{Announcement, OriginState, OriginStatus};
-use crate::track::{Poll, Polled, TrackWatcher};
+use crate::track::{Poll, Polled, Read, TrackWatcher};
 
 /// The interval at which the state is published if only the newest segments have changed.
 const STATE_INTERVAL: Duration = Duration::from_secs(30);
@@ -81,6 +81,8 @@ pub(crate) enum Command {
 enum Purpose {
     Master,
     Poll(TrackIndex),
+    /// The playlist at another CDN.
+    Probe(TrackIndex),
     Object(TrackIndex),
     /// An init section that the origin hints at.
     HintedInit(TrackIndex),
@@ -158,7 +160,8 @@ impl OriginWatcher {
     pub(crate) fn poll_timeout(&self) -> Option<Duration> {
         let master = self.master_due();
         let tracks = self.tracks.iter().flat_map(|track| {
-            let times = [track.next_poll(), track.next_start(), track.next_give_up()];
+            let times =
+                [track.next_poll(), track.next_probe(), track.next_start(), track.next_give_up()];
             times.into_iter().flatten()
         });
         tracks.chain(master).min()
@@ -191,6 +194,11 @@ impl OriginWatcher {
     ) {
         match self.requests.remove(&request) {
             Some(Purpose::Master) => self.master_answered(answer, now),
+            Some(Purpose::Probe(index)) => {
+                if let Some(track) = self.track_mut(index) {
+                    track.probed(answer, now);
+                }
+            }
             Some(Purpose::Poll(index)) => {
                 let polled = self
                     .track_mut(index)
@@ -235,12 +243,16 @@ impl OriginWatcher {
         self.advance(now);
     }
 
-    /// Handles what a trial has read.
-    pub(crate) fn handle_trial(&mut self, request: RequestId, read: Option<&HashedObject>) {
+    /// Handles what a trial has read, and when the origin's answer began.
+    pub(crate) fn handle_trial(
+        &mut self,
+        request: RequestId,
+        read: Option<(HashedObject, Duration)>,
+    ) {
         if let Some(Purpose::Trial(index)) = self.requests.remove(&request)
             && let Some(track) = self.track_mut(index)
         {
-            let digest = read.map(|read| digest_of(&read.chunk_hashes));
+            let digest = read.map(|(read, at)| (digest_of(&read.chunk_hashes), at));
             track.pipeline.timing.trials.answered(request, digest);
         }
     }
@@ -288,6 +300,12 @@ impl OriginWatcher {
             if let (Some(key), Some(hashed)) = (key, hashed) {
                 track.parts.hashed(key, hashed);
             }
+            // An object may be listed a moment before it exists.
+            let is_early =
+                result.as_ref().is_err_and(FetchError::is_gone) && outcome == Outcome::Retry;
+            if !is_early {
+                track.note_read(Read::Object, result.is_err());
+            }
             let problem = result.err().unwrap_or(FetchError::Incomplete).to_string();
             let state = OriginState::Unreachable;
             match outcome {
@@ -304,6 +322,7 @@ impl OriginWatcher {
         self.start_master(now);
         for at in 0..self.tracks.len() {
             self.start_poll(at, now);
+            self.start_probe(at, now);
             self.tracks[at].give_up_late(now);
             self.cancel_downloads(at);
             self.start_downloads(at, now);
@@ -333,6 +352,13 @@ impl OriginWatcher {
         let track = &mut self.tracks[at];
         let Poll { uri, etag } = track.start_poll(request, now);
         self.commands.push_back(Command::FetchPlaylist { request, uri, etag });
+    }
+
+    fn start_probe(&mut self, at: usize, now: Duration) {
+        if let Some(uri) = self.tracks[at].start_probe(now) {
+            let request = self.request(Purpose::Probe(self.tracks[at].track.index));
+            self.commands.push_back(Command::FetchPlaylist { request, uri, etag: None });
+        }
     }
 
     fn cancel_downloads(&mut self, at: usize) {

@@ -45,6 +45,8 @@ pub struct MasterPlaylist {
 pub struct DeclaredTrack {
     /// The absolute URI of the media playlist.
     pub uri: String,
+    /// The absolute URIs of the same playlist at other CDNs, in the origin's order.
+    pub backup_uris: Vec<String>,
     /// `BANDWIDTH` in bit/s, or the highest one if the playlist is listed more than once; 0 for a
     /// rendition.
     pub bandwidth_bps: u64,
@@ -266,6 +268,7 @@ impl<'a> Parser<'a> {
         }
         self.tracks.push(DeclaredTrack {
             uri,
+            backup_uris: Vec::new(),
             bandwidth_bps: 0,
             kind: TrackKind::Variant,
             group: String::new(),
@@ -292,6 +295,10 @@ impl<'a> Parser<'a> {
             if let Some(same) = self.same_group.get(group) {
                 group.clone_from(same);
             }
+        }
+        for (copy, original) in &originals.tracks {
+            let uri = self.tracks[*copy].uri.clone();
+            self.tracks[*original].backup_uris.push(uri);
         }
         self.tell_renditions();
         Ok(self.variants_first(variables, &originals.tracks))

@@ -95,6 +95,7 @@ fn master_header(playlist: String) -> MasterHeader {
         group: declared.group.clone(),
         plays_with: declared.plays_with.clone(),
         default_rendition: declared.default_rendition,
+        backup_uris: declared.backup_uris.clone(),
     };
     let tracks =
         (0..).zip(&master().tracks).map(|(index, declared)| track(index, declared)).collect();
@@ -212,5 +213,45 @@ fn only_the_same_stream_at_another_host_shares_a_track() {
     ] {
         let text = format!("{variant}https://a.example/v.m3u8?t=1\n{other}");
         assert_eq!(places(&text).0.len(), count, "{other}");
+    }
+}
+
+#[test]
+fn a_track_has_the_addresses_of_all_its_cdns_and_so_have_its_objects() {
+    let variant =
+        |bandwidth, uri: &str| format!("#EXT-X-STREAM-INF:BANDWIDTH={bandwidth}\n{uri}\n");
+    let cdn = |folder: &str, query: &str| {
+        variant(9, &format!("{folder}/hi/v.m3u8{query}"))
+            + &variant(5, &format!("{folder}/lo/v.m3u8{query}"))
+    };
+    let text = format!(
+        "#EXTM3U\n{}{}",
+        cdn("https://a.example/x", "?t=1"),
+        cdn("https://b.example", "?t=2")
+    );
+    let master = hls::parse_master(text.as_bytes(), BASE).expect("a master");
+    assert_eq!(master.tracks[1].backup_uris, ["https://b.example/lo/v.m3u8?t=2"]);
+    let tracks = master.tracks.iter().map(|it| Track {
+        index: TrackIndex(0),
+        name: String::new(),
+        uri: it.uri.clone(),
+        backup_uris: it.backup_uris.clone(),
+        bandwidth_bps: 0,
+        kind: it.kind,
+        group: String::new(),
+        plays_with: Vec::new(),
+        default_rendition: false,
+    });
+    let header = MasterHeader { revision: 1, tracks: tracks.collect(), playlist: String::new() };
+    for (uri, expect) in [
+        ("a.example/x/lo/v.m3u8?t=1", &["b.example/lo/v.m3u8?t=2"][..]),
+        ("a.example/x/hi/7.ts", &["b.example/hi/7.ts"]),
+        ("a.example/x/media/7.ts?t=1", &["b.example/media/7.ts?t=2"]),
+        ("b.example/hi/7.ts?n=7", &["a.example/x/hi/7.ts?n=7"]),
+        ("a.example/xy/7.ts", &[]),
+        ("ads.example/x/hi/7.ts", &[]),
+    ] {
+        let expect: Vec<_> = expect.iter().map(|it| format!("https://{it}")).collect();
+        assert_eq!(header.elsewhere(&format!("https://{uri}")), expect, "{uri}");
     }
 }

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use espalier_media::Statement;
 use espalier_peer_core as core;
 use espalier_peer_core::{Command, Event, Publication, RelayEngine, Snapshot};
 use espalier_proto::{convert, v1};
@@ -235,6 +236,11 @@ impl EngineTask {
             && object.is_played()
         {
             self.outputs.milestones.playable(self.now());
+        }
+        if let Publication::Header(header) = &publication
+            && let Statement::Master(master) = &**header
+        {
+            self.outputs.cdn.client().follow(master);
         }
         self.outputs.store.apply(publication);
     }

@@ -255,6 +255,7 @@ mod tests {
                 group: track.group.clone(),
                 plays_with: track.plays_with.clone(),
                 default_rendition: track.default_rendition,
+                backup_uris: track.backup_uris.clone(),
             }
         });
         MasterHeader { revision: 1, tracks: tracks.collect(), playlist: MASTER.to_owned() }

@@ -160,7 +160,7 @@ impl Drop for RetryPermit<'_> {
 }
 
 /// Returns the scheme, host and port of a URI.
-fn server(uri: &str) -> &str {
+pub(crate) fn server(uri: &str) -> &str {
     let host = uri.find("://").map_or(0, |at| at + 3);
     let end = uri[host..].find(['/', '?', '#']);
     end.map_or(uri, |end| &uri[..host + end])

@@ -287,6 +287,7 @@ impl Origin {
             group: String::new(),
             plays_with: Vec::new(),
             default_rendition: false,
+            backup_uris: Vec::new(),
         };
         let master = Statement::Master(MasterHeader {
             revision: 1,

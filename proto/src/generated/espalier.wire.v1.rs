@@ -72,6 +72,9 @@ pub struct Track {
     /// Whether the rendition is marked as default (DEFAULT=YES of EXT-X-MEDIA).
     #[prost(bool, tag = "8")]
     pub default_rendition: bool,
+    /// The absolute URIs of the same media playlist at other CDNs, in the order in which to try them. At most 128.
+    #[prost(string, repeated, tag = "9")]
+    pub backup_uris: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The properties of a whole media playlist, which apply from one media sequence number on.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

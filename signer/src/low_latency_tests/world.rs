@@ -190,7 +190,7 @@ impl World {
                 Command::Trial { request, download } => {
                     let file = download.uri.rsplit('/').next().expect("a file");
                     let read = hashed(download.kind, file);
-                    self.watcher.handle_trial(request, Some(&read));
+                    self.watcher.handle_trial(request, Some((read, self.now)));
                 }
                 Command::Announce(_)
                 | Command::Position(..)

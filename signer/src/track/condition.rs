@@ -58,7 +58,10 @@ impl TrackWatcher {
         } else if self.schedule.is_frozen(now) {
             state(OriginState::Frozen, format!("no new segment since {newest}"))
         } else {
-            state(OriginState::Live, self.parts.problem().unwrap_or_default())
+            state(
+                OriginState::Live,
+                self.backup_note().or(self.parts.problem()).unwrap_or_default(),
+            )
         }
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use espalier_media::HashedObject;
 use espalier_media::hls::{PlaylistError, PreloadHint, Update};
 
-use super::TrackWatcher;
+use super::{Read, TrackWatcher};
 use crate::fetch::{FetchError, PlaylistAnswer};
 use crate::numbering::identity;
 use crate::pipeline::RequestId;
@@ -59,7 +59,8 @@ impl TrackWatcher {
             Some((sequence, part)) => Place { sequence, part: Some(part) },
             None => Place { sequence: newest.saturating_add(1), part: None },
         });
-        let uri = self.reload.request(&self.track.uri, next, now);
+        let address = self.address().to_owned();
+        let uri = self.reload.request(&address, next, now);
         let etag = self.etag.clone().filter(|_| trusted && !self.reload.awaits());
         Poll { uri, etag }
     }
@@ -127,6 +128,10 @@ impl TrackWatcher {
                 Polled::Fine
             }
             Err(error) => {
+                // A timeout has taken as long as many other failures.
+                if error == FetchError::Timeout {
+                    self.note_read(Read::Playlist, true);
+                }
                 // The failure is not related to blocking reloads.
                 self.poll_plainly();
                 self.failed(error.state(), error.to_string(), now);
@@ -182,6 +187,8 @@ impl TrackWatcher {
 
     pub(super) fn unchanged(&mut self, sent: Duration, now: Duration) {
         self.failing = None;
+        self.last_seen = sent;
+        self.note_read(Read::Playlist, false);
         if self.ended {
             self.schedule.ended(now);
         } else {
@@ -198,6 +205,7 @@ impl TrackWatcher {
     pub(super) fn failed(&mut self, state: OriginState, problem: String, now: Duration) {
         self.etag = None;
         self.count_failure(state, problem);
+        self.note_read(Read::Playlist, true);
         self.schedule.failed(now);
     }
 

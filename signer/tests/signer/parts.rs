@@ -164,6 +164,7 @@ fn a_new_master_header_leaves_the_parts_alone() {
         group: String::new(),
         plays_with: Vec::new(),
         default_rendition: true,
+        backup_uris: Vec::new(),
     };
     let master = |revision| {
         Statement::Master(MasterHeader {

@@ -72,6 +72,7 @@ impl Stream {
                 group: String::new(),
                 plays_with: Vec::new(),
                 default_rendition: false,
+                backup_uris: Vec::new(),
             }],
             playlist: String::new(),
         };

@@ -1,60 +1,122 @@
-//! Sends all of a peer's requests to the CDN, so that they share one back-off for each server.
+//! Sends all of a peer's requests to the CDN, so that they share one back-off for each server. If the
+//! master playlist names several CDNs, a request that fails goes to the next one.
 
-use std::sync::Arc;
-use std::time::SystemTime;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, SystemTime};
 
+use espalier_media::MasterHeader;
+use futures::FutureExt as _;
 use reqwest::header::RETRY_AFTER;
 use reqwest::{RequestBuilder, Response, StatusCode};
+use tokio::time::Instant;
 
-use crate::retry_limiter::{RetryLimiter, RetryPermit};
+use crate::retry_limiter::{RetryLimiter, RetryPermit, server};
+
+/// How long a CDN that has failed is asked after the others.
+const AVOIDED_FOR: Duration = Duration::from_secs(30);
 
 /// An HTTP client that waits for failing servers. Clones share what they know.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct CdnClient {
     http: reqwest::Client,
     retry_limiter: Arc<RetryLimiter>,
+    cdns: Arc<Mutex<Cdns>>,
+}
+
+#[derive(Debug, Default)]
+struct Cdns {
+    master: Option<MasterHeader>,
+    /// When each server has failed last, if others have the same stream.
+    failed: HashMap<String, Instant>,
 }
 
 /// A request that may be sent now.
 pub(crate) struct Permitted<'a> {
+    client: &'a CdnClient,
     permit: RetryPermit<'a>,
-    request: RequestBuilder,
+    /// The permit is for the first one.
+    addresses: Vec<String>,
+    is_urgent: bool,
 }
 
 impl CdnClient {
     pub(super) fn new(http: reqwest::Client) -> Self {
-        Self { http, retry_limiter: Arc::default() }
+        Self { http, retry_limiter: Arc::default(), cdns: Arc::default() }
+    }
+
+    /// Learns the channel's CDNs.
+    pub(crate) fn follow(&self, master: &MasterHeader) {
+        self.cdns().master = Some(master.clone());
     }
 
     /// Waits until the server may be asked. Reads of parts are urgent.
     pub(crate) async fn get(&self, uri: &str, is_urgent: bool) -> Permitted<'_> {
-        Permitted {
-            permit: self.retry_limiter.permit(uri, is_urgent).await,
-            request: self.http.get(uri),
-        }
+        let addresses = self.addresses(uri);
+        let permit = self.retry_limiter.permit(&addresses[0], is_urgent).await;
+        Permitted { client: self, permit, addresses, is_urgent }
+    }
+
+    /// Returns the addresses of a resource in the order in which to try them.
+    fn addresses(&self, uri: &str) -> Vec<String> {
+        let mut cdns = self.cdns();
+        cdns.failed.retain(|_, at| at.elapsed() < AVOIDED_FOR);
+        let others = cdns.master.iter().flat_map(|master| master.elsewhere(uri));
+        let mut all: Vec<_> = std::iter::once(uri.to_owned()).chain(others).collect();
+        all.sort_by_key(|uri| cdns.failed.get(server(uri)).copied());
+        all
+    }
+
+    /// No code panics while it holds the lock, so the data behind a poisoned lock is consistent.
+    fn cdns(&self) -> MutexGuard<'_, Cdns> {
+        self.cdns.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Permitted<'_> {
-    /// Sends the request as `prepare` has changed it, and records whether the server answered.
+    /// Sends the request as `prepare` has changed it, until a CDN has the resource or all have failed.
     pub(crate) async fn send(
         self,
-        prepare: impl FnOnce(RequestBuilder) -> RequestBuilder,
+        prepare: impl Fn(RequestBuilder) -> RequestBuilder,
     ) -> reqwest::Result<Response> {
-        let answer = prepare(self.request).send().await;
-        let is_troubled = |status: StatusCode| {
-            status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS
+        let Self { client, permit, addresses, is_urgent } = self;
+        let is_good = |answer: &reqwest::Result<Response>| {
+            answer.as_ref().is_ok_and(|response| response.status().is_success())
         };
-        match &answer {
-            Ok(response) if is_troubled(response.status()) => {
-                let value = response.headers().get(RETRY_AFTER);
-                let now = SystemTime::now();
-                let asked = value.and_then(|it| espalier_process::retry_after(it.as_bytes(), now));
-                self.permit.failed(asked);
+        let ask = async |permit, uri: &str| {
+            let answer = attempt(permit, prepare(client.http.get(uri))).await;
+            if addresses.len() > 1 && !is_good(&answer) {
+                client.cdns().failed.insert(server(uri).to_owned(), Instant::now());
             }
-            Err(error) if !error.is_redirect() => self.permit.failed(None),
-            Ok(_) | Err(_) => self.permit.answered(),
+            answer
+        };
+        let mut answer = ask(permit, &addresses[0]).await;
+        for next in &addresses[1..] {
+            // A server that is in its back-off is left out.
+            if !is_good(&answer)
+                && let Some(permit) = client.retry_limiter.permit(next, is_urgent).now_or_never()
+            {
+                answer = ask(permit, next).await;
+            }
         }
         answer
     }
+}
+
+/// Sends a request, and records whether the server answered.
+async fn attempt(permit: RetryPermit<'_>, request: RequestBuilder) -> reqwest::Result<Response> {
+    let answer = request.send().await;
+    let is_troubled =
+        |status: StatusCode| status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
+    match &answer {
+        Ok(response) if is_troubled(response.status()) => {
+            let value = response.headers().get(RETRY_AFTER);
+            let now = SystemTime::now();
+            let asked = value.and_then(|it| espalier_process::retry_after(it.as_bytes(), now));
+            permit.failed(asked);
+        }
+        Err(error) if !error.is_redirect() => permit.failed(None),
+        Ok(_) | Err(_) => permit.answered(),
+    }
+    answer
 }

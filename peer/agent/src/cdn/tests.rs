@@ -1,3 +1,4 @@
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use axum::Router;
@@ -6,7 +7,7 @@ use axum::extract::Request;
 use axum::http::header::LOCATION;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
-use espalier_media::{ByteRange, ObjectKey, TrackIndex};
+use espalier_media::{ByteRange, MasterHeader, ObjectKey, Track, TrackIndex, TrackKind};
 use reqwest::StatusCode;
 use reqwest::header::{CONTENT_RANGE, RANGE};
 
@@ -177,4 +178,36 @@ async fn only_playlists_are_parsed_as_playlists() {
         assert_eq!(told, track);
         assert_eq!(playlist.and_then(|p| p.last_sequence()), newest, "{path}");
     }
+}
+
+#[tokio::test]
+async fn a_read_that_fails_goes_to_the_next_cdn_and_later_ones_begin_there() {
+    let mut scene = Scene::new().await;
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let first = format!("http://{}/live", listener.local_addr().unwrap());
+    let asked = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&asked);
+    let refuse = move || {
+        counter.fetch_add(1, Ordering::Relaxed);
+        async { StatusCode::FORBIDDEN }
+    };
+    tokio::spawn(async move { axum::serve(listener, Router::new().fallback(refuse)).await });
+    let track = Track {
+        index: TrackIndex(0),
+        name: "v0".to_owned(),
+        uri: format!("{first}/list.m3u8"),
+        backup_uris: vec![format!("{}/list.m3u8", scene.base)],
+        bandwidth_bps: 0,
+        kind: TrackKind::Variant,
+        group: String::new(),
+        plays_with: Vec::new(),
+        default_rendition: false,
+    };
+    let master = MasterHeader { revision: 1, tracks: vec![track], playlist: String::new() };
+    scene.cdn.client().follow(&master);
+    scene.base = first;
+    scene.fetch("/whole", None);
+    assert_eq!(scene.outcome().await.1, BODY);
+    let (_, base) = read_playlist(&scene.cdn.client(), &master.tracks[0].uri).await.unwrap();
+    assert_eq!((&base, asked.load(Ordering::Relaxed)), (&master.tracks[0].backup_uris[0], 1));
 }

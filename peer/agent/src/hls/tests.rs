@@ -96,6 +96,7 @@ impl Scene {
             group: String::new(),
             plays_with: Vec::new(),
             default_rendition: false,
+            backup_uris: Vec::new(),
         };
         let other = Track { index: TrackIndex(1), name: "v1".to_owned(), ..track.clone() };
         let playlist = playlist.to_owned();

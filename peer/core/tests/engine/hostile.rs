@@ -122,6 +122,7 @@ fn master() -> Statement {
             group: String::new(),
             plays_with: Vec::new(),
             default_rendition: false,
+            backup_uris: Vec::new(),
         }],
         playlist: String::new(),
     })

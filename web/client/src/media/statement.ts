@@ -20,6 +20,8 @@ export interface MasterTrack {
   readonly index: number;
   readonly name: string;
   readonly uri: string;
+  /** The URLs of the same playlist at other CDNs, if there are any. */
+  readonly backupUris?: readonly string[];
   readonly kind: TrackKind;
   readonly group: string;
   readonly playsWith: readonly string[];
@@ -278,12 +280,14 @@ function trackFromWire(track: wire.Track): MasterTrack {
   if (!/^[a-z0-9-]+$/.test(track.name)) invalid("track name is malformed");
   within(track.name.length, limits.MAX_TRACK_NAME_LEN, "track name");
   textWithin(track.group, limits.MAX_LINE_LEN, "group");
+  within(track.backupUris.length, limits.MAX_TRACKS, "backup_uris");
   within(track.playsWith.length, limits.MAX_TRACKS, "plays_with");
   for (const group of track.playsWith) textWithin(group, limits.MAX_LINE_LEN, "plays_with");
   return {
     index: trackIndex(track.index),
     name: track.name,
     uri: uriOf(track.uri),
+    ...(track.backupUris.length > 0 && { backupUris: track.backupUris.map(uriOf) }),
     kind,
     group: track.group,
     playsWith: track.playsWith,

@@ -221,6 +221,8 @@ export class EngineShell {
   }
 
   private notice(publication: Publication): void {
+    if (publication.type === "header" && publication.header.type === "master")
+      this.fetcher.tracks = publication.header.tracks;
     const whole = publication.type === "complete" || publication.type === "unverified";
     if (whole && isPlayed(publication.object)) this.joinMs ||= Math.ceil(this.now());
   }

@@ -1,15 +1,25 @@
 /**
  * Sends requests to the CDN, and passes on each body in pieces as it arrives. Each request ends
- * with exactly one `end` or `failed`, unless it is cancelled.
+ * with exactly one `end` or `failed`, unless it is cancelled. If the track has several CDNs, a request
+ * that fails goes to the next one.
  */
 import type { FetchUpdate } from "../engine/types.js";
+import { elsewhere } from "../media/backups.js";
+import { PARTS_INDEX } from "../media/limits.js";
 import { isInParts, type ByteRange, type ObjectKey } from "../media/object.js";
-import { RetryLimiter, type Outcome } from "./retry-limiter.js";
+import type { MasterTrack } from "../media/statement.js";
+import { RetryLimiter, serverOf, type Outcome } from "./retry-limiter.js";
 
 /** Shorter bodies, in bytes, are not used to measure the rate, because latency dominates them. */
 const TELLING_BODY = 64 * 1024;
+/** How long a CDN that has failed is asked after the others, in ms. */
+const AVOIDED_FOR = 30_000;
 
 export class Fetcher {
+  /** The channel's tracks. */
+  tracks: readonly MasterTrack[] = [];
+  /** Until when each server is asked after the others. */
+  private readonly avoided = new Map<string, number>();
   /** The highest rate of a single request in bit/s, or 0 if no body was long enough. */
   fastestBps = 0;
   private readonly running = new Map<number, AbortController>();
@@ -47,24 +57,16 @@ export class Fetcher {
       if (this.running.has(id)) this.tell(id, update);
     };
     let read = 0;
-    let outcome: Outcome | undefined;
     try {
-      const address = await this.resolve(uri, object);
-      outcome = await this.retryLimiter.permit(address, signal, isInParts(object.track));
+      const [first = uri, ...others] = this.addresses(await this.resolve(uri, object), object);
+      const permit = await this.retryLimiter.permit(first, signal, isInParts(object.track));
       tell({ type: "sent" });
       const asked = performance.now();
       const last = range && range.offset + range.length - 1;
       const headers: HeadersInit = range ? { Range: `bytes=${range.offset}-${last ?? ""}` } : {};
-      const answer = await this.request(address, { headers, signal });
-      outcome(answer.status < 500 && answer.status !== 429, answer.headers.get("Retry-After"));
-      outcome = undefined;
-      if ((answer.status !== 200 && answer.status !== 206) || !answer.body) {
-        // Nobody reads the body, which would keep the connection busy.
-        answer.body?.cancel().catch(() => undefined);
-        throw new Error(`status ${answer.status}`);
-      }
-      tell({ type: "started", partial: answer.status === 206 });
-      const reader = answer.body.getReader();
+      const { status, body } = await this.ask(first, others, permit, { headers, signal });
+      tell({ type: "started", partial: status === 206 });
+      const reader = body.getReader();
       for (;;) {
         const { done, value } = await reader.read();
         if (done) break;
@@ -78,9 +80,45 @@ export class Fetcher {
         );
       tell({ type: "end" });
     } catch (error) {
-      outcome?.(signal.aborted ? undefined : false);
       tell({ type: "failed", reason: error instanceof Error ? error.message : "request failed" });
     }
     this.running.delete(id);
+  }
+
+  /** Returns the URLs of an object in the order in which to try them. */
+  private addresses(uri: string, object: ObjectKey): string[] {
+    const track = this.tracks.find(({ index }) => index === object.track % PARTS_INDEX);
+    const now = performance.now();
+    const until = (one: string): number => Math.max(now, this.avoided.get(serverOf(one)) ?? 0);
+    const all = [uri, ...(track ? elsewhere(uri, track) : [])];
+    return all.sort((one, other) => until(one) - until(other));
+  }
+
+  /** Returns the first good answer. A server that is in its back-off is left out. */
+  private async ask(
+    address: string,
+    others: readonly string[],
+    permit: Outcome,
+    init: RequestInit & { signal: AbortSignal },
+  ): Promise<{ status: number; body: ReadableStream<Uint8Array> }> {
+    let failure: unknown;
+    try {
+      const { status, body, headers } = await this.request(address, init);
+      permit(status < 500 && status !== 429, headers.get("Retry-After"));
+      if ((status === 200 || status === 206) && body) return { status, body };
+      // Nobody reads the body, which would keep the connection busy.
+      body?.cancel().catch(() => undefined);
+      failure = new Error(`status ${status}`);
+    } catch (error) {
+      permit(init.signal.aborted ? undefined : false);
+      init.signal.throwIfAborted();
+      failure = error;
+    }
+    this.avoided.set(serverOf(address), performance.now() + AVOIDED_FOR);
+    for (const [place, next] of others.entries()) {
+      const allowed = this.retryLimiter.now(next);
+      if (allowed) return this.ask(next, others.slice(place + 1), allowed, init);
+    }
+    throw failure;
   }
 }

@@ -35,7 +35,7 @@ function waitOf(value: string): number {
   return ms > 0 ? Math.min(ms, LONGEST_ASKED) : 0;
 }
 
-const serverOf = (uri: string): string => new URL(uri, globalThis.location.href).host;
+export const serverOf = (uri: string): string => new URL(uri, globalThis.location.href).host;
 
 export class RetryLimiter {
   private readonly failing = new Map<string, Failing>();

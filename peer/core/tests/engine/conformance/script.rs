@@ -68,6 +68,7 @@ pub(super) fn statements() -> Value {
             group: String::new(),
             plays_with: Vec::new(),
             default_rendition: false,
+            backup_uris: Vec::new(),
         }],
         playlist: String::new(),
     });
