@@ -5,8 +5,7 @@
 //! - It reloads the playlist after a target duration, or after half of one if nothing was new.
 //! - It retries a segment after errors of the server, but not after an answer like 404.
 //!
-//! It differs in one respect: it never gives up. hls.js stops after some errors, and pages then
-//! start it again.
+//! It never gives up. hls.js stops after some errors, and pages then start it again.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -39,6 +38,7 @@ pub type Outcomes = BTreeMap<String, Result<String, u16>>;
 struct Shared {
     http: Http,
     url: String,
+    patience: Duration,
     outcomes: Mutex<Outcomes>,
 }
 
@@ -49,12 +49,14 @@ pub struct PlainPlayer {
 }
 
 impl PlainPlayer {
-    /// Starts to play the media playlist at `url`.
+    /// Starts to play the media playlist at `url`. It requests a segment only when it has known it
+    /// for `patience`.
     ///
     /// # Errors
     /// When the thread cannot be started.
-    pub fn start(http: &Http, url: String) -> Result<Self> {
-        let shared = Arc::new(Shared { http: http.clone(), url, outcomes: Mutex::default() });
+    pub fn start(http: &Http, url: String, patience: Duration) -> Result<Self> {
+        let shared =
+            Arc::new(Shared { http: http.clone(), url, patience, outcomes: Mutex::default() });
         let playing = Arc::clone(&shared);
         let work = move |stop: Stop| playing.play(&stop);
         Ok(Self { shared, _worker: Worker::start("plain-player".to_owned(), work)? })
@@ -86,6 +88,7 @@ impl Shared {
                     // The packager has restarted.
                     next = next.filter(|_| end(&new) >= end(&listed));
                     listed = new;
+                    thread::sleep(self.patience);
                 }
             }
             let first = listed.len().saturating_sub(DISTANCE);

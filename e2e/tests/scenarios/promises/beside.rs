@@ -64,8 +64,9 @@ fn a_plain_player_gets_what_it_gets_without_espalier() -> Result<()> {
             Ok(Some(()))
         })?;
         let mut players = Vec::new();
-        for (origin, _) in origins() {
-            let play = |edge| PlainPlayer::start(&scene.http, edges.url(edge, origin));
+        for (origin, habits) in origins() {
+            // Otherwise it would be a matter of milliseconds whether a player asks too early itself.
+            let play = |edge| PlainPlayer::start(&scene.http, edges.url(edge, origin), habits.late);
             players.push((origin, play("shared")?, play("quiet")?));
         }
         let have = |count: usize| {
