@@ -26,6 +26,10 @@ pub(crate) fn failure(what: &str, status: &Status) -> Failure {
                  [tls] in its configuration needs https://",
             );
     }
+    let what = match has_reason(status, "OUTCOME_UNKNOWN") {
+        true => &what.replacen(" was not ", " may not have been ", 1),
+        false => what,
+    };
     let failure = Failure::new(exit_code(status), what);
     let failure = reasons(status).into_iter().fold(failure, Failure::because);
     match advice(status) {
@@ -123,8 +127,12 @@ fn reasons(status: &Status) -> Vec<String> {
 /// Returns whether a change was refused, or its outcome is unknown, because the shard of the channel
 /// has no leader that can store changes.
 fn is_temporary(status: &Status) -> bool {
-    let info = status.get_details_error_info();
-    info.is_some_and(|info| matches!(info.reason.as_str(), "NO_OWNER" | "OUTCOME_UNKNOWN"))
+    has_reason(status, "NO_OWNER") || has_reason(status, "OUTCOME_UNKNOWN")
+}
+
+/// Returns whether the details of a status have this reason.
+pub(crate) fn has_reason(status: &Status, reason: &str) -> bool {
+    status.get_details_error_info().is_some_and(|info| info.reason == reason)
 }
 
 fn advice_for_reason(reason: &str) -> Option<&'static str> {
@@ -143,6 +151,7 @@ fn advice_for_reason(reason: &str) -> Option<&'static str> {
         }
         "ISSUER_NOT_FOUND" | "ISSUER_EXISTS" => "`espalier issuer list` shows the issuers",
         "WEBHOOK_NOT_FOUND" | "WEBHOOK_EXISTS" => "`espalier webhook list` shows the webhooks",
+        "VIEWER_AWAY" => "repeat the command, or revoke the token with `espalier token revoke`",
         "EVENTS_GONE" => "`--after 0` begins with the oldest event that is kept",
         _ => return None,
     })

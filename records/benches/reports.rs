@@ -126,7 +126,7 @@ async fn record(folder: &Path, viewers: usize, minutes: i64) -> Result<()> {
             recent = size(&recorder).await? / (50 * viewers) as f64;
         }
     }
-    recorder.tidy(START + minutes * MINUTE + 2 * HOUR, 30 * DAY).await?;
+    recorder.tidy(START + minutes * MINUTE + 2 * HOUR).await?;
     let merged = size(&recorder).await? / (minutes as f64 * viewers as f64);
     println!("bytes of a row: {merged:.1} in merged hours, {recent:.1} before");
     Ok(())

@@ -10,16 +10,21 @@ use parquet::basic::{Compression, Encoding};
 use parquet::column::reader::{ColumnReader, ColumnReaderImpl};
 use parquet::data_type::{ByteArray, ByteArrayType, Int64Type};
 use parquet::errors::ParquetError;
+use parquet::file::metadata::KeyValue;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::reader::{FileReader as _, RowGroupReader, SerializedFileReader};
 use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::parser::parse_message_type;
 
 use crate::batch::{Batch, NULL, place};
+use crate::owner::{Owner, Since};
 use crate::rows::{Column, Kind, Table};
 
 /// The number of rows that are decoded at once. They fit into the processor's cache.
 const ROWS_AT_ONCE: usize = 2048;
+
+/// The key of a file's metadata that names the customer of its rows.
+const OWNER: &str = "espalier.owner";
 
 /// Why a file cannot be read or written.
 #[derive(Debug, thiserror::Error)]
@@ -47,15 +52,46 @@ pub trait Reading: Send + 'static {
 /// # Errors
 /// If the file is damaged. The reading may have got a part of its rows.
 pub fn read(content: Bytes, reading: &mut impl Reading) -> Result<(), FileError> {
+    read_for(None, content, reading)
+}
+
+/// Like [`read`], but a customer gets only its own rows. `None`: the operator.
+///
+/// # Errors
+/// See [`read`].
+pub fn read_for(
+    reader: Option<Owner>,
+    content: Bytes,
+    reading: &mut impl Reading,
+) -> Result<(), FileError> {
     let file = SerializedFileReader::new(content)?;
+    let since = match (reader, owner_in(&file)) {
+        (Some(reader), 0) => reader.since,
+        (Some(reader), owner) if owner != reader.id => return Ok(()),
+        (Some(_) | None, _) => 0,
+    };
     for index in 0..file.num_row_groups() {
         let group = file.get_row_group(index)?;
-        read_group(group.as_ref(), reading)?;
+        read_group(group.as_ref(), Since(since, reading))?;
     }
     Ok(())
 }
 
-fn read_group(group: &dyn RowGroupReader, reading: &mut impl Reading) -> Result<(), FileError> {
+/// Returns the owner that a file names; 0 if it names none.
+pub(crate) fn owner_of(content: Bytes) -> Result<u64, FileError> {
+    Ok(owner_in(&SerializedFileReader::new(content)?))
+}
+
+fn owner_in(file: &SerializedFileReader<Bytes>) -> u64 {
+    let mut pairs = file.metadata().file_metadata().key_value_metadata().into_iter().flatten();
+    let named = pairs.find(|pair| pair.key == OWNER);
+    named.and_then(|pair| pair.value.as_ref()?.parse().ok()).unwrap_or(0)
+}
+
+fn read_group(
+    group: &dyn RowGroupReader,
+    mut reading: Since<'_, impl Reading>,
+) -> Result<(), FileError> {
     let mut batch = Batch::new(reading.table());
     let stored = group.metadata().schema_descr().columns();
     let mut readers = Vec::new();
@@ -88,7 +124,7 @@ fn read_group(group: &dyn RowGroupReader, reading: &mut impl Reading) -> Result<
             }
             batch.columns[*index] = cells;
         }
-        reading.add(&batch);
+        reading.add(&mut batch);
     }
     Ok(())
 }
@@ -132,10 +168,12 @@ fn is_optional(column: &Column) -> bool {
 pub(crate) struct FileWriter(SerializedFileWriter<Vec<u8>>);
 
 impl FileWriter {
-    pub(crate) fn new(table: Table) -> Result<Self, FileError> {
+    pub(crate) fn new(table: Table, owner: u64) -> Result<Self, FileError> {
+        let owner = (owner > 0).then(|| vec![KeyValue::new(OWNER.to_owned(), owner.to_string())]);
         let fields: String = table.columns().iter().map(declaration).collect();
         let schema = parse_message_type(&format!("message {} {{ {fields} }}", table.name()))?;
         let common = WriterProperties::builder()
+            .set_key_value_metadata(owner)
             .set_compression(Compression::SNAPPY)
             .set_statistics_enabled(EnabledStatistics::Chunk)
             .set_offset_index_disabled(true)

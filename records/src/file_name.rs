@@ -21,7 +21,7 @@ pub struct FileName {
     /// The beginning of the hour.
     pub(crate) hour: i64,
     pub(crate) node: u64,
-    /// Differs between the starts of a node.
+    /// Differs between the starts of a node, and between the owners of a channel.
     pub(crate) run: u32,
     /// Counts the files of a run. `None`: the file is a merged hour.
     pub(crate) number: Option<u64>,

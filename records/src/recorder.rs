@@ -1,5 +1,4 @@
-//! Collects the rows of one node, writes them to its store, merges them into hours, and deletes
-//! them when they expire.
+//! Collects the rows of one node, writes them to its store, and merges them into hours.
 //!
 //! Invariant: a row is written under one name, however often the attempt is repeated. Recent files
 //! are deleted only after their hour is in the store.
@@ -14,7 +13,7 @@ use sha2::Sha256;
 
 use crate::batch::Batch;
 use crate::experiment::Experiment;
-use crate::file::{FileError, FileWriter, Reading, read};
+use crate::file::{FileError, FileWriter, Reading, owner_of, read};
 use crate::file_name::FileName;
 use crate::rows::{Edge, Row, Table, Viewing};
 use crate::store::{LATEST, Store, StoreError};
@@ -42,7 +41,8 @@ pub struct Recorder {
 
 #[derive(Debug, Default)]
 struct Pending {
-    channels: BTreeMap<String, BTreeMap<Table, Batch>>,
+    /// By channel and owner.
+    channels: BTreeMap<(String, u64), BTreeMap<Table, Batch>>,
     rows: usize,
     dropped: usize,
 }
@@ -85,7 +85,7 @@ impl Recorder {
         let end = now - i64::from(measured.ago_ms);
         let add = |table, row: Viewing<'_>| {
             let session = self.session_id(&viewer.channel, viewer.id, row.time);
-            self.add(table, &viewer.channel, &Viewing { session, ..row });
+            self.add(table, viewer, &Viewing { session, ..row });
         };
         let minute = viewer.row(measured.before.unwrap_or_default(), measured, end, experiment);
         if now - end > HOUR {
@@ -120,7 +120,7 @@ impl Recorder {
             parent,
             changed: change.changed,
         };
-        self.add(Table::Edges, &viewer.channel, &edge);
+        self.add(Table::Edges, viewer, &edge);
     }
 
     /// Returns an id that is new each day. It has 53 bits, so that JavaScript reads it exactly.
@@ -139,14 +139,14 @@ impl Recorder {
         self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn add(&self, table: Table, channel: &str, row: &impl Row) {
+    fn add(&self, table: Table, viewer: &Viewer, row: &impl Row) {
         let mut pending = self.pending();
         if pending.rows == MAX_PENDING_ROWS {
             pending.dropped += 1;
             return;
         }
         pending.rows += 1;
-        let tables = pending.channels.entry(channel.to_owned()).or_default();
+        let tables = pending.channels.entry((viewer.channel.clone(), viewer.owner)).or_default();
         row.append_to(tables.entry(table).or_insert_with(|| Batch::new(table)));
     }
 
@@ -173,18 +173,19 @@ impl Recorder {
         Ok(())
     }
 
-    fn enqueue(&self, files: &mut Files, channel: &str, batch: &Batch) {
+    fn enqueue(&self, files: &mut Files, (channel, owner): &(String, u64), batch: &Batch) {
         files.number += 1;
         let name = FileName {
             table: batch.table,
             channel: channel.to_owned(),
             hour: files.hour,
             node: self.node,
-            run: self.run,
+            // The files of two owners are not merged.
+            run: self.run ^ u32::try_from(owner % u64::from(u32::MAX)).unwrap_or(0),
             number: Some(files.number),
         };
         let waiting: usize = files.unsent.iter().map(|(_, content)| content.len()).sum();
-        let encoded = FileWriter::new(batch.table).and_then(|mut file| {
+        let encoded = FileWriter::new(batch.table, *owner).and_then(|mut file| {
             file.write(batch)?;
             file.finish()
         });
@@ -197,21 +198,15 @@ impl Recorder {
         }
     }
 
-    /// Merges this node's hours that are over, also those of its earlier runs. Deletes the files of
-    /// all nodes that are older than `retention`.
+    /// Merges this node's hours that are over, also those of its earlier runs.
     ///
     /// # Errors
     /// If the store fails. The next call continues.
-    pub async fn tidy(&self, now: i64, retention: i64) -> Result<(), StoreError> {
+    pub async fn tidy(&self, now: i64) -> Result<(), StoreError> {
         // After a flush, this node writes no recent file of an earlier hour.
         self.flush(now).await?;
         for table in Table::ALL {
-            let listed = self.store.list_after(table.name(), "").await?;
-            let (expired, kept): (BTreeSet<_>, BTreeSet<_>) =
-                listed.into_iter().partition(|name| name.hour + HOUR <= now - retention);
-            for name in &expired {
-                self.store.delete(name).await?;
-            }
+            let kept = BTreeSet::from_iter(self.store.list_after(table.name(), "").await?);
             let is_due = |name: &&FileName| {
                 name.node == self.node && name.number.is_some() && name.hour + HOUR <= now
             };
@@ -249,7 +244,8 @@ impl Recorder {
 }
 
 fn merged(table: Table, contents: Vec<Bytes>) -> Result<Bytes, FileError> {
-    let mut file = FileWriter::new(table)?;
+    let owner = contents.first().cloned().map_or(Ok(0), owner_of)?;
+    let mut file = FileWriter::new(table, owner)?;
     let mut rows = Batch::new(table);
     let last = contents.len().saturating_sub(1);
     for (index, content) in contents.into_iter().enumerate() {

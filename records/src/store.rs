@@ -169,6 +169,20 @@ impl Store {
         written.map_err(|error| StoreError::Folder(folder, error))
     }
 
+    /// Deletes the files of all nodes whose hours were over at this time.
+    ///
+    /// # Errors
+    /// If the store fails. The next call continues.
+    pub async fn delete_before(&self, time: i64) -> Result<(), StoreError> {
+        for table in Table::ALL {
+            let listed = self.list_after(table.name(), "").await?;
+            for name in listed.iter().filter(|name| name.hour + HOUR <= time) {
+                self.delete(name).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Deletes a file, unless another node has just done so.
     pub(crate) async fn delete(&self, name: &FileName) -> Result<(), StoreError> {
         let deleted = self.objects.delete(&name.to_string().into()).await;

@@ -20,6 +20,8 @@ const MAX_MS: u64 = 400 * DAY as u64;
 pub struct Viewer {
     /// The channel's id.
     pub channel: String,
+    /// Identifies the customer that owns the channel; 0: none, or one that has no id.
+    pub owner: u64,
     /// The peer's id, or another random number. The records contain only a hash of it.
     pub id: u64,
     /// Whether it is a relay.

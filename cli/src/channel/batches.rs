@@ -1,18 +1,23 @@
 //! Creates and deletes many channels at once.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use espalier_process::{Failure, OrFail as _, one_line};
 use espalier_proto::v1;
 use indicatif::ProgressBar;
+use tonic::Code;
 
 use super::resource;
 use crate::args::{ImportArgs, label};
 use crate::connection::{Answer as _, Channels};
-use crate::{output, policy};
+use crate::{output, policy, status};
 
 /// The number of channels in one call.
 const BATCH: usize = 250;
+/// How often a request is sent while the nodes answer "try again", and the pause between two attempts.
+const ATTEMPTS: usize = 10;
+const PAUSE: Duration = Duration::from_millis(500);
 
 pub(super) async fn import(args: ImportArgs) -> Result<(), Failure> {
     let unusable = format!("{} cannot be used", args.file.display());
@@ -52,12 +57,13 @@ async fn in_batches<T: Clone, F>(
 where
     F: Future<Output = Result<tonic::Response<v1::BatchResponse>, tonic::Status>>,
 {
-    let (bar, mut done) = (ProgressBar::new(names.len() as u64), 0);
+    let (bar, mut done, mut unknown) = (ProgressBar::new(names.len() as u64), 0, 0);
     for (batch, requests) in names.chunks(BATCH).zip(requests.chunks(BATCH)) {
-        let answer = send(requests.to_vec())
+        let answer = until_known(requests, PAUSE, &send)
             .await
             .or_refused(format!("the channels from {} on may not have been {verb}", batch[0]))?;
         for (name, result) in batch.iter().zip(answer.results) {
+            unknown += usize::from(is_open(&result));
             match result.code {
                 0 => done += 1,
                 _ => bar.suspend(|| output::say(one_line(&format!("{name}: {}", result.message)))),
@@ -66,12 +72,48 @@ where
         bar.inc(batch.len() as u64);
     }
     bar.finish_and_clear();
-    match names.len() - done {
-        0 => output::print(format!("{done} channels were {verb}")),
-        failed => {
-            Err(Failure::failed(format!("{failed} of {} channels were not {verb}", names.len())))
+    let (all, failed) = (names.len(), names.len() - done);
+    match (failed, unknown) {
+        (0, _) => output::print(format!("{done} channels were {verb}")),
+        (_, 0) => Err(Failure::failed(format!("{failed} of {all} channels were not {verb}"))),
+        _ => Err(Failure::failed(format!("{failed} of {all} channels may not have been {verb}"))
+            .next("`espalier channel list` shows which channels exist")),
+    }
+}
+
+/// Whether the outcome of a request is unknown, or the request can succeed later.
+fn is_open(result: &v1::BatchResult) -> bool {
+    Code::from(result.code) == Code::Unavailable
+}
+
+/// Sends a batch, and repeats the requests whose outcome is open.
+async fn until_known<T: Clone, F>(
+    requests: &[T],
+    pause: Duration,
+    send: impl Fn(Vec<T>) -> F,
+) -> Result<tonic::Response<v1::BatchResponse>, tonic::Status>
+where
+    F: Future<Output = Result<tonic::Response<v1::BatchResponse>, tonic::Status>>,
+{
+    let mut answer = send(requests.to_vec()).await?;
+    for _ in 1..ATTEMPTS {
+        let results = answer.get_mut().results.iter_mut().zip(requests);
+        let (open, again): (Vec<_>, Vec<&T>) = results.filter(|(it, _)| is_open(it)).unzip();
+        if open.is_empty() {
+            break;
+        }
+        tokio::time::sleep(pause).await;
+        let results = match send(again.into_iter().cloned().collect()).await {
+            Err(error) if status::is_unreachable(&error) => continue,
+            answer => answer?.into_inner().results,
+        };
+        for (known, result) in open.into_iter().zip(results) {
+            // Only a deletion can miss its channel, which an earlier attempt may have deleted.
+            let is_gone = Code::from(result.code) == Code::NotFound;
+            *known = if is_gone { v1::BatchResult::default() } else { result };
         }
     }
+    Ok(answer)
 }
 
 /// Parses lines of the form `NAME URL KEY=VALUE…`.
@@ -104,6 +146,31 @@ fn requests(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn open_outcomes_are_asked_for_again() {
+        use Code::{NotFound, Ok as Done, PermissionDenied, Unavailable};
+        let answers: [&[Code]; 5] = [
+            &[NotFound],
+            &[Unavailable, NotFound],
+            &[Unavailable, Unavailable, Done],
+            &[Unavailable, PermissionDenied],
+            &[Unavailable; ATTEMPTS],
+        ];
+        let answers = std::cell::RefCell::new(answers.map(<[Code]>::iter));
+        let send = |requests: Vec<usize>| {
+            let result = |request: usize| {
+                let code = *answers.borrow_mut()[request].next().unwrap();
+                v1::BatchResult { code: code.into(), message: String::new() }
+            };
+            let results = requests.into_iter().map(result).collect();
+            async { Ok(tonic::Response::new(v1::BatchResponse { results })) }
+        };
+        let results =
+            until_known(&[0, 1, 2, 3, 4], Duration::ZERO, send).await.unwrap().into_inner().results;
+        let codes: Vec<_> = results.iter().map(|it| Code::from(it.code)).collect();
+        assert_eq!(codes, [NotFound, Done, Done, PermissionDenied, Unavailable]);
+    }
 
     #[test]
     fn a_list_of_channels_is_read_as_editors_save_it() {

@@ -142,8 +142,26 @@ async fn get(args: RecordArgs) -> Result<(), Failure> {
 async fn update(args: UpdateArgs) -> Result<(), Failure> {
     let request = changes_of(&args)?;
     let ChannelArgs { connection, name } = args.channel;
-    let changed = connection.connect().await?.channels().update_channel(request).await;
-    show(changed.or_refused(format!("{name} was not changed"))?, args.format)
+    let mut channels = connection.connect().await?.channels();
+    let before = match args.policy {
+        Some(_) => Some(policy_of(&mut channels, &name).await),
+        None => None,
+    };
+    let changed = channels.update_channel(request).await;
+    let changed = changed.or_refused(format!("{name} was not changed"))?;
+    if let Some(before) = before {
+        let after = changed.policy.clone().unwrap_or_default();
+        output::say(record::policy_changes(before, after));
+    }
+    show(changed, args.format)
+}
+
+/// Returns a channel's policy; `None` if the token may only change it. Unlike `GetChannel`, a list does
+/// not wait for the origin.
+async fn policy_of(channels: &mut Channels, name: &str) -> Option<v1::Policy> {
+    let wanted = v1::ListChannelsRequest { id_pattern: name.to_owned(), ..Default::default() };
+    let mut listed = all(channels, wanted).await.ok()?.into_iter();
+    Some(listed.find(|it| it.name == resource(name))?.policy.unwrap_or_default())
 }
 
 /// Returns the request for an update. A policy file replaces the whole policy. The other options
@@ -191,7 +209,12 @@ async fn remove_viewer(args: RemoveViewerArgs) -> Result<(), Failure> {
     let mut channels = args.channel.connection.connect().await?.channels();
     let removed = channels.remove_viewer(request).await;
     let unknown = matches!(&removed, Err(error) if error.code() == tonic::Code::NotFound);
-    let removed = removed.or_refused(format!("{} was not removed", args.peer));
+    let removed = match &removed {
+        Err(error) if status::has_reason(error, "VIEWER_AWAY") => {
+            removed.or_refused(format!("{} was removed, but its token was not revoked", args.peer))
+        }
+        Ok(_) | Err(_) => removed.or_refused(format!("{} was not removed", args.peer)),
+    };
     removed.map(|_| ()).map_err(|failure| match unknown {
         true => failure.next("`espalier channel tree` shows the current peers"),
         false => failure,

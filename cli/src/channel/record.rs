@@ -68,6 +68,12 @@ macro_rules! record {
                 let settings = [$($(setting_text($key, stringify!($name), &self.$name),)*)*];
                 settings.into_iter().flatten().collect()
             }
+
+            /// Describes each setting that has another value in `after`.
+            fn changes(&self, after: &Self) -> Vec<String> {
+                let changes = [$($(change_text($key, stringify!($name), [&self.$name, &after.$name]),)*)*];
+                changes.into_iter().flatten().collect()
+            }
         }
 
         impl From<v1::Policy> for PolicyRecord {
@@ -81,6 +87,27 @@ macro_rules! record {
 }
 
 espalier_protocol::policy_settings!(record);
+
+/// Says which settings a policy file has changed. `before` is `None` if they are unknown.
+pub(super) fn policy_changes(before: Option<v1::Policy>, after: v1::Policy) -> String {
+    let Some(before) = before else {
+        return "the file has replaced the policy: settings that it lacks have their defaults now"
+            .to_owned();
+    };
+    match PolicyRecord::from(before).changes(&after.into()) {
+        changes if changes.is_empty() => "the file has changed no setting".to_owned(),
+        changes => format!("the file has changed these settings:\n  {}", changes.join("\n  ")),
+    }
+}
+
+fn change_text<T: Serialize>(key: &str, name: &str, values: [&T; 2]) -> Option<String> {
+    let [old, new] = values.map(|value| serde_json::to_value(value).ok());
+    let [before, after] = values.map(|value| match setting_text("", name, value) {
+        Some(text) => text.trim_start_matches([' ', '=']).to_owned(),
+        None => "default".to_owned(),
+    });
+    (old != new).then(|| format!("{key}: {before} -> {after}"))
+}
 
 /// Formats a setting as in a policy file. Returns `None` if it has its default, and only the number of
 /// entries of a table.
@@ -629,6 +656,19 @@ mod tests {
             serde_json::to_value(&record).unwrap()["possible_offload"],
             serde_json::Value::Null
         );
+    }
+
+    #[test]
+    fn the_changes_of_a_policy_are_named() {
+        let none = v1::Policy::default();
+        let some =
+            v1::Policy { max_depth: Some(6), cdn_lease_bps: Some(8_000_000), ..none.clone() };
+        let reset = policy_changes(Some(some.clone()), none);
+        assert!(
+            reset.ends_with(":\n  max_depth: 6 -> default\n  cdn_lease: 8mbit -> default"),
+            "{reset}"
+        );
+        assert_eq!(policy_changes(Some(some.clone()), some), "the file has changed no setting");
     }
 
     #[test]

@@ -56,7 +56,7 @@ pub(crate) fn orchestrator() -> PathBuf {
     let program = Path::new(env!("CARGO_BIN_EXE_espalier")).with_file_name("espalier-orchestrator");
     assert!(
         program.is_file(),
-        "{} is missing: cargo build --release -p espalier-orchestrator",
+        "{} is missing: cargo build -p espalier-orchestrator",
         program.display()
     );
     program

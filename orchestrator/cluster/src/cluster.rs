@@ -17,18 +17,19 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
+use crate::comparison_task::{compare_states, expect_no_difference};
 use crate::config::{ClusterConfig, Formation};
-use crate::error::StartError;
+use crate::error::{Fault, StartError};
 use crate::founders::may_begin;
 use crate::gateways::ask_to_be_added;
 use crate::handle::ClusterHandle;
-use crate::health::HealthMonitor;
+use crate::health::{HealthMonitor, Replication};
 use crate::identity::Identity;
 use crate::leader_contact::LeaderContact;
 use crate::member::Member;
 use crate::network::connections::Connections;
 use crate::network::incoming::{Host, Incoming};
-use crate::node_status::{NodeStatus, starting};
+use crate::node_status::starting;
 use crate::outlines::send_outlines;
 use crate::progress::Progress;
 use crate::snapshots::DiskSnapshots;
@@ -89,6 +90,9 @@ impl Cluster {
         prepare(&config)?;
         let known = identity(&config)?;
         let progress = Progress::load(&config.dir)?;
+        expect_no_difference(&config.dir)?;
+        let mut status = starting();
+        progress.publish(&mut status);
         let tasks = CancellationToken::new();
         let what = "certificate for other nodes";
         let certificates = Certificates::follow(what, config.tls.as_ref(), tasks.clone())
@@ -105,10 +109,7 @@ impl Cluster {
             other_list: watch::Sender::new(None),
             dir: config.dir.clone(),
             identity: watch::Sender::new(known),
-            status: watch::Sender::new(NodeStatus {
-                progress: progress.counts.clone(),
-                ..starting()
-            }),
+            status: watch::Sender::new(status),
             connections: Connections::new(cluster, certificates, advertise),
             leader_contact: LeaderContact::default(),
             stopping: tasks.clone(),
@@ -210,17 +211,17 @@ impl Cluster {
             leader_contact: host.leader_contact.clone(),
             replicating: handle.replicating.clone(),
             store_figures: handle.store_figures.clone(),
-            failed: handle.failed.clone(),
         };
-        tokio::spawn(until(host.stopping.clone(), monitor.run()));
+        let mut checks = vec![monitor.run().boxed()];
         if config.listen.is_some() && !is_gateway {
-            let counting = progress.run(config.dir.clone(), handle.clone());
-            tokio::spawn(until(host.stopping.clone(), counting));
+            checks.push(progress.run(config.dir.clone(), handle.clone()).boxed());
+            checks.push(compare_states(config.dir.clone(), handle.clone()).boxed());
             for shard in handle.shards() {
                 let outlines = send_outlines(handle.clone(), shard.clone());
                 tokio::spawn(until(host.stopping.clone(), outlines));
             }
         }
+        tokio::spawn(until(host.stopping.clone(), stop_at_fault(handle.clone(), checks)));
         let membership = until(host.stopping.clone(), tasks.membership);
         let cluster = Cluster {
             handle: handle.clone(),
@@ -231,6 +232,10 @@ impl Cluster {
         tokio::select! {
             () = made(&handle) => Ok(cluster),
             () = handle.report_missing(waiting) => Err(StartError::Ended),
+            fault = handle.failed() => {
+                cluster.shutdown().await;
+                Err(fault.into())
+            }
             () = stopping.cancelled() => {
                 cluster.shutdown().await;
                 Err(StartError::Ended)
@@ -260,7 +265,8 @@ impl Cluster {
 
     async fn end(self) {
         self.hand_over().await;
-        if !matches!(tokio::time::timeout(TASK_END, self.leave_if_gateway()).await, Ok(Ok(()))) {
+        // This has the deadline of any change, which outlasts an election.
+        if self.leave_if_gateway().await.is_err() {
             tracing::warn!("the gateway has not left its cluster: the other nodes will remove it");
         }
         self.stopping.cancel();
@@ -290,6 +296,20 @@ impl Cluster {
 
 async fn until(stopping: CancellationToken, task: impl Future<Output = ()>) {
     stopping.run_until_cancelled(task).await;
+}
+
+/// Waits for the first fault that a check finds, and reports it.
+async fn stop_at_fault(cluster: ClusterHandle, checks: Vec<BoxFuture<'static, Fault>>) {
+    let (fault, ..) = futures::future::select_all(checks).await;
+    tracing::error!("the node has failed: {fault}");
+    cluster.replicating.send_replace(Replication::default());
+    // With a broken store, the other groups can still be handed over. With wrong data, the node must
+    // not vote or answer for another moment.
+    if !matches!(fault, Fault::Broken(_)) {
+        let shards = cluster.shards().iter().map(ShardGroup::shutdown);
+        futures::future::join(cluster.meta().shutdown(), futures::future::join_all(shards)).await;
+    }
+    cluster.failed.send_replace(Some(fault));
 }
 
 /// Waits until this node has applied the cluster's record.

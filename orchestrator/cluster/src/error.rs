@@ -6,6 +6,7 @@ use crate::groups::RaftNodeId;
 use espalier_orchestrator_core::state::Refusal;
 use espalier_raft_store::{OpenError, StoreError};
 
+use crate::groups::comparison::Difference;
 use crate::json_file::FileError;
 use crate::network::connections::BadAddress;
 use crate::tls::CertificateError;
@@ -54,15 +55,9 @@ pub enum StartError {
         /// The node's id.
         node: RaftNodeId,
     },
-    /// The node's data were replaced with an older copy.
-    #[error(
-        "the data of node {node} are an older copy, because another node has seen it further ahead: with them it could \
-         undo changes that the cluster has acknowledged"
-    )]
-    SetBack {
-        /// The node's id.
-        node: RaftNodeId,
-    },
+    /// The node's data must not be used.
+    #[error(transparent)]
+    Fault(#[from] Fault),
     /// The node was removed from the cluster.
     #[error("node {node} was removed from this cluster, and its id cannot be used again")]
     Removed {
@@ -119,9 +114,39 @@ impl StartError {
             self,
             StartError::Removed { .. }
                 | StartError::DataLost { .. }
-                | StartError::SetBack { .. }
                 | StartError::Store(OpenError::Absent { .. } | OpenError::Damaged { .. })
-        )
+        ) || matches!(self, StartError::Fault(fault) if fault.needs_a_new_id())
+    }
+}
+
+/// Why a node must not continue.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Fault {
+    /// Its store or one of its groups has failed.
+    #[error("{0}")]
+    Broken(String),
+    /// Its data were replaced with an older copy.
+    #[error(
+        "the data of node {node} are an older copy, because another node has seen it further ahead: with them it could \
+         undo changes that the cluster has acknowledged"
+    )]
+    SetBack {
+        /// The node's id.
+        node: RaftNodeId,
+    },
+    /// One of its replicas differs from those of a majority.
+    #[error("{0}, which are a majority")]
+    Outvoted(Difference),
+    /// One of its replicas differs from another one, and neither has a majority.
+    #[error("{0}, and no majority says which is right")]
+    Disputed(Difference),
+}
+
+impl Fault {
+    /// Whether the node can only return under a new id.
+    #[must_use]
+    pub fn needs_a_new_id(&self) -> bool {
+        matches!(self, Fault::SetBack { .. } | Fault::Outvoted(_))
     }
 }
 

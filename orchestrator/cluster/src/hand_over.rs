@@ -7,6 +7,7 @@ use crate::groups::RaftNodeId;
 use crate::groups::balance::{led_groups, plan_moves};
 use tokio::time::{Instant, sleep};
 
+use crate::groups::Leadership;
 use crate::handle::ClusterHandle;
 
 /// How long a stopping node tries to hand its leaderships over.
@@ -20,7 +21,8 @@ impl ClusterHandle {
     pub async fn hand_over(&self) {
         self.status.send_modify(|own| own.stopping = true);
         let until = Instant::now() + HAND_OVER;
-        while !self.others_lead_all() {
+        let runs = || self.groups.iter().any(|group| group.leadership() != Leadership::Stopped);
+        while runs() && !self.others_lead_all() {
             let eligible = self.may_lead(&self.meta_client.state());
             if eligible.is_empty() {
                 tracing::info!("no other node can take over this node's leaderships");

@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use tonic::transport::Channel;
 
 use crate::cluster_network::{ClusterNetwork, GroupOn};
-use crate::error::MetaError;
+use crate::error::{Fault, MetaError};
 use crate::gateways::is_gateway;
 use crate::groups::{GroupId, GroupStatus, ProposeError, RaftNodeId};
 use crate::health::Replication;
@@ -50,7 +50,7 @@ pub struct ClusterHandle<N: ClusterNetwork = Connections> {
     pub(crate) removed: watch::Receiver<bool>,
     pub(crate) replicating: watch::Sender<Replication>,
     pub(crate) store_figures: watch::Sender<Figures>,
-    pub(crate) failed: watch::Sender<Option<String>>,
+    pub(crate) failed: watch::Sender<Option<Fault>>,
 }
 
 impl ClusterHandle {
@@ -253,11 +253,16 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
         reached(self.replicating.subscribe(), |it| it.is_current).await;
     }
 
-    /// Waits for a permanent failure of the node's part and returns its description. Never returns
-    /// if the part ends first.
-    pub fn failed(&self) -> BoxFuture<'static, String> {
+    /// Waits for a permanent failure of the node's part and returns it. Never returns if the part
+    /// ends first.
+    pub fn failed(&self) -> BoxFuture<'static, Fault> {
         let failed = reached(self.failed.subscribe(), Option::is_some);
-        failed.map(Option::unwrap_or_default).boxed()
+        failed.map(|fault| fault.expect("invariant: the wait ends with a fault")).boxed()
+    }
+
+    /// Tells the other nodes how long this one wants the records of viewers to be kept.
+    pub fn publish_retention(&self, retention: Duration) {
+        self.status.send_modify(|own| own.retention_s = retention.as_secs());
     }
 
     /// Sends the expiry of this node's first expiring certificate to the other nodes, in seconds

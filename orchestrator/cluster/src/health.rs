@@ -11,6 +11,7 @@ use crate::groups::{GroupId, Leadership};
 use espalier_raft_store::{Figures, Health, Store};
 use tokio::sync::watch;
 
+use crate::error::Fault;
 use crate::leader_contact::LeaderContact;
 use crate::managed_group::ManagedGroup;
 use crate::node_status::replace;
@@ -41,18 +42,14 @@ pub(crate) struct HealthMonitor {
     pub(crate) leader_contact: LeaderContact,
     pub(crate) replicating: watch::Sender<Replication>,
     pub(crate) store_figures: watch::Sender<Figures>,
-    pub(crate) failed: watch::Sender<Option<String>>,
 }
 
 impl HealthMonitor {
     /// Checks for as long as the future is polled. Returns after a permanent failure.
-    pub(crate) async fn run(self) {
+    pub(crate) async fn run(self) -> Fault {
         loop {
             if let Some(why) = self.failure() {
-                tracing::error!("the node has failed: {why}");
-                self.replicating.send_replace(Replication::default());
-                self.failed.send_replace(Some(why));
-                return;
+                return Fault::Broken(why);
             }
             let replication = Replication {
                 is_current: self.groups.iter().all(|group| self.is_in_touch(&**group)),

@@ -18,6 +18,13 @@ pub struct Neighbour {
     pub status: NodeStatus,
 }
 
+impl Neighbour {
+    /// Whether the node has sent its status.
+    pub(crate) fn has_reported(&self) -> bool {
+        self.status.format >= FIRST_FORMAT
+    }
+}
+
 /// All other nodes that this one has tried to reach.
 pub type Neighbours = BTreeMap<RaftNodeId, Neighbour>;
 

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::Parser;
+use espalier_cluster::Fault;
 use espalier_orchestrator::{ClusterSettings, Node, NodeConfig, StartError};
 use espalier_process::{Failure, LogArgs, OrFail as _, announce, run, shutdown};
 
@@ -28,7 +29,7 @@ When the node is ready, it prints ESPALIER_ENDPOINT=… and ESPALIER_TOKEN=… t
 Exit codes: 0 stopped by a signal, 1 failed, 64 wrong arguments or configuration, or the node needs a new id.";
 
 /// The version of the program, and the newest data format that it reads and writes.
-const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (data format 3)");
+const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (data format 4)");
 
 /// Runs a node of the Espalier orchestrator, which arranges the viewers of live streams in trees.
 #[derive(Debug, Parser)]
@@ -85,7 +86,7 @@ async fn program(args: Args) -> Result<(), Failure> {
             Ok(())
         }
         () = node.removed() => Err(advice.on_removal()),
-        why = node.failed() => Err(advice.on_failure(why)),
+        fault = node.failed() => Err(advice.on_fault(&fault)),
     };
     node.shutdown().await;
     ended
@@ -131,6 +132,7 @@ impl Advice {
             StartError::Tls(_) => lasting()
                 .next("in [tls], `key` must be the private key that belongs to `certificate`"),
             StartError::Cluster(cause) if cause.needs_a_new_id() => lasting().next(self.new_id()),
+            StartError::Cluster(espalier_cluster::StartError::Fault(fault)) => self.on_fault(fault),
             StartError::Cluster(cause) if cause.is_of_other_cluster() => {
                 lasting().next(self.other_data())
             }
@@ -156,11 +158,19 @@ impl Advice {
         }
     }
 
-    fn on_failure(&self, why: String) -> Failure {
-        Failure::failed("the node has ended").because(why).next(format!(
-            "check the disk of {}, and start the node again: it keeps everything that it has acknowledged",
-            self.data.display()
-        ))
+    fn on_fault(&self, fault: &Fault) -> Failure {
+        let (what, data) = ("the node has ended", self.data.display());
+        let failure = match fault {
+            Fault::Broken(_) => Failure::failed(what).next(format!(
+                "check the disk of {data}, and start the node again: it keeps everything that it has acknowledged"
+            )),
+            Fault::SetBack { .. } | Fault::Outvoted(_) => Failure::usage(what).next(self.new_id()),
+            Fault::Disputed(_) => Failure::failed(what).next(format!(
+                "copy {data} on every node. Then start all nodes: a majority decides, and a node that differs from it \
+                 says so. If a node has run with an older copy of its data, check which changes are missing"
+            )),
+        };
+        failure.because(fault.to_string())
     }
 
     fn on_removal(&self) -> Failure {

@@ -1069,6 +1069,40 @@ pub struct NodeStatus {
     /// How far the node's clock is ahead of the receiver's, in seconds. The receiver sets it.
     #[prost(int64, optional, tag = "9")]
     pub clock_ahead_s: ::core::option::Option<i64>,
+    /// The newest runs that the node knows of each node. Since format 4.
+    #[prost(message, repeated, tag = "10")]
+    pub runs: ::prost::alloc::vec::Vec<NodeRun>,
+    /// Hashes of the node's replicas at some recent positions of their logs.
+    #[prost(message, repeated, tag = "11")]
+    pub digests: ::prost::alloc::vec::Vec<StateDigest>,
+    /// How long the node wants the records of viewers to be kept, in seconds; 0: it has not said.
+    #[prost(uint64, tag = "12")]
+    pub retention_s: u64,
+}
+/// The time from a start of a node to its end. A node that does not know of one of its runs has an older copy of its
+/// data.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeRun {
+    #[prost(uint64, tag = "1")]
+    pub node: u64,
+    /// A later run has a higher number.
+    #[prost(uint64, tag = "2")]
+    pub number: u64,
+    /// The highest known count of the node in this run; see `NodeStatus.progress`.
+    #[prost(uint64, tag = "3")]
+    pub count: u64,
+}
+/// The hash of a replica after an entry of its log.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StateDigest {
+    #[prost(uint32, tag = "1")]
+    pub group: u32,
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
+    #[prost(uint64, tag = "3")]
+    pub index: u64,
+    #[prost(fixed64, tag = "4")]
+    pub hash: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FounderRequest {
@@ -1092,6 +1126,9 @@ pub struct FounderReply {
     /// As in NodeStatus.
     #[prost(btree_map = "uint64, uint64", tag = "3")]
     pub progress: ::prost::alloc::collections::BTreeMap<u64, u64>,
+    /// As in NodeStatus.
+    #[prost(message, repeated, tag = "4")]
+    pub runs: ::prost::alloc::vec::Vec<NodeRun>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadIndexReply {

@@ -3555,7 +3555,8 @@ pub struct BatchResponse {
     #[prost(message, repeated, tag = "1")]
     pub results: ::prost::alloc::vec::Vec<BatchResult>,
 }
-/// The status that a request would have got as a call of its own.
+/// The status that a request would have got as a call of its own. After UNAVAILABLE, the change may have been made:
+/// repeat the request.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BatchResult {
     /// The gRPC status code; 0: OK.
@@ -4233,6 +4234,8 @@ pub mod channel_service_client {
         /// then on. The viewer may still be able to read the stream from your CDN, which Espalier does not control.
         ///
         /// NOT_FOUND: the channel has no such peer.
+        /// FAILED_PRECONDITION: the viewer has had no session for five seconds, so its token is unknown. The viewer is
+        /// removed, and its token is revoked if it connects again. The call can be repeated.
         pub async fn remove_viewer(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveViewerRequest>,
@@ -4413,6 +4416,8 @@ pub mod channel_service_server {
         /// then on. The viewer may still be able to read the stream from your CDN, which Espalier does not control.
         ///
         /// NOT_FOUND: the channel has no such peer.
+        /// FAILED_PRECONDITION: the viewer has had no session for five seconds, so its token is unknown. The viewer is
+        /// removed, and its token is revoked if it connects again. The call can be repeated.
         async fn remove_viewer(
             &self,
             request: tonic::Request<super::RemoveViewerRequest>,

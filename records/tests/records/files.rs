@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use espalier_proto::v1::{Measurement, PlaybackTotals};
-use espalier_records::{DAY, HOUR, MINUTE, Recorder, Table};
+use espalier_records::{Batch, DAY, HOUR, MINUTE, Owner, Recorder, Table, Viewer, read_for};
 
 use crate::support::{Folder, NOON, minute, sum, viewer};
 
@@ -40,7 +40,7 @@ async fn a_restarted_node_merges_its_own_hours_that_are_over() {
     watch(&folder.recorder(2, 1), 2, NOON).await;
     let restarted = folder.recorder(1, 2);
     watch(&restarted, 3, NOON + HOUR).await;
-    restarted.tidy(NOON + HOUR + 5 * MINUTE, DAY).await.unwrap();
+    restarted.tidy(NOON + HOUR + 5 * MINUTE).await.unwrap();
     let names: Vec<_> =
         folder.names(Table::Minutes).await.iter().map(ToString::to_string).collect();
     assert_eq!(names[0], "minutes/hours/news/2026-03-01/12-1-00000001.parquet");
@@ -61,13 +61,13 @@ async fn a_node_that_is_killed_while_it_merges_leaves_each_row_once() {
     let last = folder.names(Table::Minutes).await.pop_last().unwrap();
     let path = folder.dir.path().join(last.to_string());
     let piece = fs::read(&path).unwrap();
-    folder.recorder(1, 2).tidy(NOON + HOUR, DAY).await.unwrap();
+    folder.recorder(1, 2).tidy(NOON + HOUR).await.unwrap();
     // The last piece was not deleted yet, and another file was being written.
     fs::create_dir_all(path.parent().unwrap()).unwrap();
     fs::write(&path, piece).unwrap();
     fs::write(folder.dir.path().join(".partial-1"), "PAR1").unwrap();
     assert_eq!(folder.rows(Table::Minutes).await.rows(), 3);
-    folder.recorder(1, 3).tidy(NOON + HOUR, DAY).await.unwrap();
+    folder.recorder(1, 3).tidy(NOON + HOUR).await.unwrap();
     assert_eq!(folder.names(Table::Minutes).await.len(), 1);
     assert_eq!(folder.rows(Table::Minutes).await.rows(), 3);
 }
@@ -78,7 +78,7 @@ async fn a_damaged_piece_does_not_cost_the_others() {
     watch(&folder.recorder(1, 1), 1, NOON).await;
     let names = folder.names(Table::Minutes).await;
     fs::write(folder.dir.path().join(names.last().unwrap().to_string()), "damaged").unwrap();
-    folder.recorder(1, 2).tidy(NOON + HOUR, DAY).await.unwrap();
+    folder.recorder(1, 2).tidy(NOON + HOUR).await.unwrap();
     assert_eq!(folder.names(Table::Minutes).await, names);
 }
 
@@ -87,7 +87,7 @@ async fn a_clock_that_is_put_back_writes_into_no_merged_hour() {
     let folder = Folder::new();
     let recorder = folder.recorder(1, 1);
     watch(&recorder, 1, NOON).await;
-    recorder.tidy(NOON + HOUR, DAY).await.unwrap();
+    recorder.tidy(NOON + HOUR).await.unwrap();
     watch(&recorder, 2, NOON + 10 * MINUTE).await;
     assert_eq!(folder.rows(Table::Minutes).await.rows(), 6);
 }
@@ -99,7 +99,7 @@ async fn old_files_of_all_nodes_are_deleted_and_other_files_stay() {
     watch(&folder.recorder(2, 2), 1, NOON + HOUR).await;
     let notes = folder.dir.path().join("minutes/notes.parquet");
     fs::write(&notes, "").unwrap();
-    folder.recorder(1, 1).tidy(NOON + DAY + HOUR, DAY).await.unwrap();
+    folder.store.delete_before(NOON + HOUR).await.unwrap();
     assert_eq!(
         folder.rows(Table::Minutes).await.column("time"),
         [0, 1, 2].map(|it| NOON + HOUR + it * MINUTE)
@@ -162,5 +162,31 @@ fn the_manual_describes_every_column() {
     for column in Table::ALL.iter().flat_map(|table| table.columns()) {
         let line = format!("| `{}` | {} |", column.name, column.description);
         assert!(manual.contains(&line), "docs/records.md lacks this line:\n{line}");
+    }
+}
+
+#[tokio::test]
+async fn rows_stay_with_the_customer_that_owned_the_channel_also_when_they_are_merged() {
+    let folder = Folder::new();
+    let recorder = folder.recorder(1, 1);
+    for (owner, end) in [(0, 1), (7, 2), (7, 9), (8, 3), (0, 9)] {
+        let viewer = Viewer { owner, ..viewer(1, "DE") };
+        recorder.measured(&viewer, &minute(0), NOON + end * MINUTE, None);
+        recorder.flush(NOON + end * MINUTE).await.unwrap();
+    }
+    for files in [5, 3] {
+        let names = folder.names(Table::Minutes).await;
+        assert_eq!(names.len(), files);
+        let since = NOON + 5 * MINUTE;
+        for (reader, expect) in [(None, 5), (Some(7), 3), (Some(8), 2), (Some(9), 1), (Some(0), 1)]
+        {
+            let mut rows = Batch::new(Table::Minutes);
+            for name in &names {
+                let content = folder.store.get(name).await.unwrap();
+                read_for(reader.map(|id| Owner { id, since }), content, &mut rows).unwrap();
+            }
+            assert_eq!(rows.rows(), expect, "{reader:?}");
+        }
+        recorder.tidy(NOON + HOUR).await.unwrap();
     }
 }

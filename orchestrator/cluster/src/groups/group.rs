@@ -227,6 +227,11 @@ impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> Group<Rt, R, S> {
         look(state.last.as_ref().map(position::<Rt>), &state.replica)
     }
 
+    /// Changes this node's state without the log, as damaged memory would. Only for tests.
+    pub fn damage(&self, change: impl FnOnce(&mut R)) {
+        change(&mut lock(&self.inner.shared.state).replica);
+    }
+
     /// Returns a copy of the state together with its position in the log.
     #[must_use]
     pub fn state(&self) -> (Option<LogPosition>, R) {

@@ -28,6 +28,9 @@ pub(crate) struct Applied<Rt: AsyncRuntime, R> {
     pub(crate) replica: R,
     /// The size of the commands applied since the latest snapshot, in bytes.
     pub(crate) log_bytes: u64,
+    /// An earlier state for the next sample. None is kept unless samples are taken.
+    checkpoint: Option<(LogPosition, R)>,
+    is_sampled: bool,
 }
 
 impl<Rt: AsyncRuntime, R: Clone> Applied<Rt, R> {
@@ -35,6 +38,23 @@ impl<Rt: AsyncRuntime, R: Clone> Applied<Rt, R> {
         let meta =
             SnapshotMeta::<Rt> { last_log_id: self.last, last_membership: self.membership.clone() };
         (meta, self.replica.clone())
+    }
+
+    /// Returns states to compare with those of other nodes: the current one, and an earlier one.
+    ///
+    /// The replicas of a busy group are hardly ever at the same position. But of the entries that
+    /// they have applied lately, they find the same one whose index ends in the most zero bits.
+    pub(crate) fn sample(&mut self) -> Vec<(LogPosition, R)> {
+        self.is_sampled = true;
+        let current = self.last.as_ref().map(|id| (position::<Rt>(id), self.replica.clone()));
+        self.checkpoint.take().into_iter().chain(current).collect()
+    }
+
+    fn note_checkpoint(&mut self, at: LogPosition) {
+        let known = self.checkpoint.as_ref().map(|(at, _)| at.index.trailing_zeros());
+        if self.is_sampled && Some(at.index.trailing_zeros()) > known {
+            self.checkpoint = Some((at, self.replica.clone()));
+        }
     }
 }
 
@@ -62,6 +82,8 @@ impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> Machine<Rt, R, S> {
             membership: StoredMembership::<Rt>::default(),
             replica,
             log_bytes: 0,
+            checkpoint: None,
+            is_sampled: false,
         };
         let shared = Arc::new(Shared {
             state: Mutex::new(state),
@@ -95,6 +117,7 @@ impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> Machine<Rt, R, S> {
             }
         };
         state.last = Some(entry.log_id);
+        state.note_checkpoint(position::<Rt>(&entry.log_id));
         Ok(answer)
     }
 }

@@ -22,7 +22,6 @@ use crate::groups::founding::FounderAnswer;
 use crate::groups::{GroupId, ProposeError, RaftNodeId, Replica};
 use crate::identity::Identity;
 use crate::node_status::{NodeStatus, received};
-use crate::progress::Counts;
 use crate::snapshots::DiskSnapshots;
 
 /// Marks a request that a node forwards to the leader. A marked request is not forwarded again.
@@ -164,14 +163,18 @@ impl ClusterNetwork for Connections {
 
 impl Connections {
     /// Returns the counts that the node at an address knows, even if it has not started yet.
-    pub(crate) async fn known_counts(&self, me: RaftNodeId, address: &str) -> Option<Counts> {
+    pub(crate) async fn known_counts(
+        &self,
+        me: RaftNodeId,
+        address: &str,
+    ) -> Option<proto::FounderReply> {
         let mut client = connect(self.endpoint(address).ok()?).await.ok()?;
         let request = proto::FounderRequest {
             cluster: self.destination(me, GroupId::META).cluster,
             from: me,
             founders: Vec::new(),
         };
-        Some(client.founder(request).await.ok()?.into_inner().progress)
+        Some(client.founder(request).await.ok()?.into_inner())
     }
 }
 

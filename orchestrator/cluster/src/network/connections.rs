@@ -5,11 +5,11 @@
 //! snapshots. Snapshots have one, so that entries do not wait for them. The gateways have the
 //! fourth.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use crate::groups::{AddressBook, GroupId, RaftNodeId, lock};
+use crate::groups::{AddressBook, GroupId, RaftNodeId, Stopped, lock};
 use espalier_proto::cluster::v1 as proto;
 use espalier_proto::cluster::v1::raft_service_client::RaftServiceClient;
 use tonic::transport::{Channel, Endpoint};
@@ -42,6 +42,8 @@ struct Inner {
     own_address: String,
     nodes: Mutex<BTreeMap<RaftNodeId, Node>>,
     addresses: Mutex<AddressBook>,
+    /// The nodes that have confirmed this node's data. `None`: it has started without any.
+    confirmed_by: Mutex<Option<BTreeSet<RaftNodeId>>>,
 }
 
 #[derive(Clone)]
@@ -84,6 +86,7 @@ impl Connections {
                 own_address,
                 nodes: Mutex::default(),
                 addresses: Mutex::default(),
+                confirmed_by: Mutex::default(),
             }),
         }
     }
@@ -101,6 +104,28 @@ impl Connections {
     /// Records an address that a node has reported itself.
     pub(crate) fn learn(&self, node: RaftNodeId, address: String) {
         self.addresses().learn(node, address);
+    }
+
+    /// From now on, votes are only exchanged with nodes that have confirmed this one.
+    pub(crate) fn require_confirmations(&self) {
+        lock(&self.inner.confirmed_by).get_or_insert_default();
+    }
+
+    /// Records that a node has not seen this one further ahead than its data are.
+    pub(crate) fn confirm(&self, node: RaftNodeId) {
+        if let Some(nodes) = &mut *lock(&self.inner.confirmed_by) {
+            nodes.insert(node);
+        }
+    }
+
+    /// Checks that this node may give its vote to another, or ask for the other's.
+    pub(super) fn may_vote_with(&self, node: RaftNodeId) -> Result<(), Stopped> {
+        match &*lock(&self.inner.confirmed_by) {
+            Some(nodes) if !nodes.contains(&node) => {
+                Err(Stopped::of(format!("node {node} has not confirmed this node's data yet")))
+            }
+            Some(_) | None => Ok(()),
+        }
     }
 
     pub(super) fn addresses(&self) -> MutexGuard<'_, AddressBook> {

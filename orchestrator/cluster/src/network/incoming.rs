@@ -18,6 +18,7 @@ use espalier_proto::cluster::v1 as proto;
 use espalier_proto::cluster::v1::raft_service_server::RaftService;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
+use openraft::vote::RaftLeaderId as _;
 use openraft_rt_tokio::TokioRuntime;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -39,7 +40,7 @@ use crate::network::connections::Connections;
 use crate::node_status::NodeStatus;
 use crate::snapshots::DiskSnapshots;
 use crate::tls::NodeName;
-use crate::wire::{Append, decode, encode};
+use crate::wire::{Append, VoteAnswered, VoteAsked, decode, encode};
 
 /// The shortest interval between two status updates to a watching node.
 const STATUS_INTERVAL: Duration = Duration::from_millis(250);
@@ -199,6 +200,18 @@ impl Incoming {
         Ok(())
     }
 
+    async fn answer_candidate<F: Future<Output = Result<VoteAnswered, Stopped>>>(
+        &self,
+        message: proto::RaftMessage,
+        ask: impl FnOnce(Served, VoteAsked) -> F,
+    ) -> RaftReply {
+        let checked = |group, asked: VoteAsked| async {
+            self.host.connections.may_vote_with(*asked.vote.leader_id().node_id())?;
+            ask(group, asked).await
+        };
+        self.answer(message, checked).await
+    }
+
     async fn answer<Q, A, F>(
         &self,
         message: proto::RaftMessage,
@@ -265,11 +278,11 @@ impl RaftService for RaftApi {
     }
 
     async fn vote(&self, request: Request<proto::RaftMessage>) -> RaftReply {
-        self.0.answer(request.into_inner(), |group, asked| group.vote(asked)).await
+        self.0.answer_candidate(request.into_inner(), |group, asked| group.vote(asked)).await
     }
 
     async fn pre_vote(&self, request: Request<proto::RaftMessage>) -> RaftReply {
-        self.0.answer(request.into_inner(), |group, asked| group.pre_vote(asked)).await
+        self.0.answer_candidate(request.into_inner(), |group, asked| group.pre_vote(asked)).await
     }
 
     async fn transfer(&self, request: Request<proto::RaftMessage>) -> RaftReply {
@@ -316,10 +329,12 @@ impl RaftService for RaftApi {
             let other = OtherList::of(from, list);
             self.0.host.other_list.send_replace(Some(other));
         }
+        let NodeStatus { progress, runs, .. } = self.0.host.status.borrow().clone();
         Ok(Response::new(proto::FounderReply {
             answer: self.0.answer_about(from).into(),
             founders: self.0.host.founders.clone(),
-            progress: self.0.host.status.borrow().progress.clone(),
+            progress,
+            runs,
         }))
     }
 

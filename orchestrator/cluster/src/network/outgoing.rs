@@ -178,6 +178,7 @@ impl RaftNetworkV2<Types> for Line {
     }
 
     async fn vote(&mut self, request: VoteAsked, option: RPCOption) -> Result<VoteAnswered, Rpc> {
+        self.connections.may_vote_with(self.to).map_err(|why| unreachable(&why))?;
         let call = |mut client: Client, message| async move { client.vote(message).await };
         self.ask(&request, &option, call).await
     }
@@ -187,6 +188,7 @@ impl RaftNetworkV2<Types> for Line {
         request: VoteAsked,
         option: RPCOption,
     ) -> Result<VoteAnswered, Rpc> {
+        self.connections.may_vote_with(self.to).map_err(|why| unreachable(&why))?;
         let call = |mut client: Client, message| async move { client.pre_vote(message).await };
         self.ask(&request, &option, call).await
     }

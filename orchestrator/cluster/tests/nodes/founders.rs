@@ -1,6 +1,6 @@
 //! Starting the founders, also with lost data, older data or other lists.
 
-use espalier_cluster::{Cluster, Formation, StartError, Waiting};
+use espalier_cluster::{Cluster, Fault, Formation, StartError, Waiting};
 
 use crate::support::{
     TIMEOUT, addresses, all_active, config, copied, founded, restore, secret, start, until,
@@ -52,7 +52,8 @@ async fn a_node_with_an_older_copy_of_its_data_does_not_start() {
     until("the others to know", || count(&nodes[1]) > counted).await;
     node.shutdown().await;
     restore(&third.dir, &copy);
-    let is_set_back = |started| matches!(started, Err(StartError::SetBack { node: 3 }));
+    let is_set_back =
+        |started| matches!(started, Err(StartError::Fault(Fault::SetBack { node: 3 })));
     assert!(is_set_back(start(third.clone()).await));
     nodes[0].change(secret("after")).await.unwrap();
     for node in nodes {

@@ -8,3 +8,4 @@ mod founders;
 mod members;
 mod outages;
 mod support;
+mod wrong_data;

@@ -11,6 +11,7 @@
 //! | 1 | 0.1.0 | |
 //! | 2 | 0.2.0 | which release each node runs ([`MetaOp::NoteProgram`]) |
 //! | 3 | 0.3.0 | cells, events, limits on the number of channels, and room for more secrets |
+//! | 4 | 0.4.0 | when a customer was created, removed viewers with unknown tokens, the runs of each node |
 //!
 //! [`MetaOp::NoteProgram`]: super::MetaOp::NoteProgram
 
@@ -22,5 +23,10 @@ pub const PROGRAMS_FORMAT: u32 = 2;
 pub const EVENTS_FORMAT: u32 = 3;
 /// The first format in which a channel can have several cells, and a cluster gateways without votes.
 pub const CELLS_FORMAT: u32 = 3;
+/// The first format that tells customers of the same name or prefix apart, and that notes removed
+/// viewers until their tokens are revoked.
+pub const OWNERS_FORMAT: u32 = 4;
+/// The first format in which the nodes note each other's runs.
+pub const RUNS_FORMAT: u32 = 4;
 /// The newest format that this program reads. It writes this format when all nodes read it.
-pub const NEWEST_FORMAT: u32 = 3;
+pub const NEWEST_FORMAT: u32 = 4;

@@ -58,7 +58,10 @@ pub use entry::{
 };
 pub use events::{ConditionChange, Conditions, EventLog, KEPT_EVENTS, NewEvent};
 pub(crate) use forbidden_pairs::{Pair, Pairs};
-pub use format::{CELLS_FORMAT, EVENTS_FORMAT, FIRST_FORMAT, NEWEST_FORMAT, PROGRAMS_FORMAT};
+pub use format::{
+    CELLS_FORMAT, EVENTS_FORMAT, FIRST_FORMAT, NEWEST_FORMAT, OWNERS_FORMAT, PROGRAMS_FORMAT,
+    RUNS_FORMAT,
+};
 pub use hash::StateHash;
 pub(crate) use learned::{AGES, AgeBand, NatGroupPair};
 pub use learned::{ChurnModel, NatGroup, NatOutcomes, NatRecord};

@@ -37,6 +37,10 @@ pub(crate) struct Customer {
     pub(crate) max_channels: u32,
     pub(crate) max_viewers: u32,
     pub(crate) max_requests_per_second: u32,
+    /// When it was created, in milliseconds since the Unix epoch. This tells its records from those of
+    /// earlier customers. Since format 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) created_ms: Option<u64>,
 }
 
 impl Customer {
@@ -157,6 +161,11 @@ impl Accounts {
     pub(crate) fn customer_of(&self, channel: &str) -> Option<&Customer> {
         let mut customers = self.stored.customers.iter();
         customers.find(|it| channel.starts_with(&it.prefix))
+    }
+
+    /// Returns the id that the records of a channel's viewers get now.
+    pub(crate) fn owner_id(&self, channel: &str) -> u64 {
+        self.customer_of(channel).and_then(|it| it.created_ms).unwrap_or(0)
     }
 
     /// Returns the issuers that may sign tokens for a channel, with their keys.

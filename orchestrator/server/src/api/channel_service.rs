@@ -15,6 +15,7 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
+use super::Opaque;
 use super::access_service::reaching;
 use super::channel_changes::{check_mask, check_update};
 use super::channel_requests::{
@@ -31,8 +32,9 @@ use crate::api::statistics;
 use crate::api::status::ChannelError;
 use crate::api::topology_view;
 use crate::channels::directory::{Directory, Refused, User};
-use crate::channels::registry::{ChannelRecord, expiring_id};
+use crate::channels::registry::{ChannelRecord, RegistryError, expiring_id};
 use crate::events::Condition;
+use crate::gateway::TOKEN_OF;
 use crate::owner::cell::HandleError;
 use espalier_orchestrator_core::PeerId;
 use espalier_proto::convert::Faults;
@@ -73,7 +75,7 @@ impl ChannelApi {
 type Client = ChannelServiceClient<tonic::transport::Channel>;
 
 #[tonic::async_trait]
-impl ChannelService for ChannelApi {
+impl ChannelService for Opaque<ChannelApi> {
     async fn create_channel(
         &self,
         request: Request<v1::CreateChannelRequest>,
@@ -205,7 +207,9 @@ impl ChannelService for ChannelApi {
             let channel = Box::pin(self.directory.update(&id, &wanted.etag, update)).await?;
             let event = caller.event_in("channel.updated", "changed channel", &id);
             self.directory.registry().record(event).await?;
-            Ok(Response::new(describe_now(&channel).await?))
+            // The change is made, so a failure must not let the call be repeated with the old etag.
+            let described = describe_now(&channel).await;
+            Ok(Response::new(described.map_err(|_| RegistryError::Unknown)?))
         })
         .await
     }
@@ -330,15 +334,11 @@ impl ChannelService for ChannelApi {
         if let Some((owner, request)) = elsewhere(&self.directory, &id, &request).await? {
             return answer(Client::new(owner).remove_viewer(request).await);
         }
-        let channel = self.directory.find_current(&id).await?;
-        if channel.cells_with(peer).is_empty() {
-            return Err(ChannelError::NoViewer(peer.to_string()).into());
-        }
-        self.directory.refuse(&id, Refused::Peer(peer)).await?;
+        let channel = self.directory.remove_viewer(&id, peer).await?;
         let event =
             caller.event_in("viewer.removed", &format!("removed viewer {peer} from channel"), &id);
         self.directory.registry().record(event.about(&peer)).await?;
-        Ok(Response::new(()))
+        Ok(Response::new(channel.token_revoked(peer).await?))
     }
 
     async fn revoke_viewer_token(
@@ -358,7 +358,12 @@ impl ChannelService for ChannelApi {
         let event =
             caller.event_in("viewer_token.revoked", "revoked a viewer's token of channel", &id);
         let event = event.about(&token);
-        self.directory.refuse(&id, Refused::Token(token)).await?;
+        let holder = request.metadata().get(TOKEN_OF).filter(|_| is_forwarded(&request));
+        let token = match holder.and_then(|peer| peer.to_str().ok()?.parse().ok()) {
+            Some(peer) => Refused::TokenOf(peer, token),
+            None => Refused::Token(token),
+        };
+        self.directory.revoke(&id, token).await?;
         self.directory.registry().record(event).await?;
         Ok(Response::new(()))
     }

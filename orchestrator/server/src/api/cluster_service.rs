@@ -19,6 +19,7 @@ use futures::Stream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
+use super::Opaque;
 use super::cluster_view::{ClusterView, count, node_name};
 use super::forward::{answer, forwarded_for, is_forwarded};
 use super::watch;
@@ -78,7 +79,7 @@ impl ClusterApi {
 }
 
 #[tonic::async_trait]
-impl ClusterService for ClusterApi {
+impl ClusterService for Opaque<ClusterApi> {
     async fn get_cluster(
         &self,
         request: Request<v1::GetClusterRequest>,

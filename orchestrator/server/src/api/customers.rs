@@ -1,5 +1,6 @@
 //! The methods of `espalier.v1.AccessService` for customers and issuers.
 
+use espalier_orchestrator_core::state::OWNERS_FORMAT;
 use espalier_proto::convert::Faults;
 use espalier_proto::v1;
 use espalier_token::VerifierKey;
@@ -8,7 +9,7 @@ use tonic::Status;
 use super::AccessApi;
 use super::accounts::{self, check_name};
 use super::status::{AccountError, invalid};
-use crate::access::{Account, Accounts, Caller, Customer, Grant, Issuer, Scope};
+use crate::access::{Account, Accounts, Caller, Customer, Grant, Issuer, Scope, now_ms};
 use crate::channels::registry::delivery_key;
 
 /// The longest name of a customer. It leaves room for the rest of a channel's id.
@@ -90,6 +91,7 @@ impl AccessApi {
             max_channels: 100,
             max_viewers: 10_000,
             max_requests_per_second: 500,
+            created_ms: (self.registry().format() >= OWNERS_FORMAT).then(now_ms),
         };
         self.put_customer(caller, ("customer.created", "created"), with_limits(customer, &wanted)?)
             .await

@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
+use super::Opaque;
 use super::accounts::{self, check_name};
 use super::channel_requests::check_uri;
 use super::resource::short;
@@ -36,7 +37,7 @@ pub(crate) struct EventApi {
 }
 
 #[tonic::async_trait]
-impl EventService for EventApi {
+impl EventService for Opaque<EventApi> {
     type WatchEventsStream = BoxStream<'static, Result<v1::WatchEventsResponse, Status>>;
 
     async fn watch_events(
@@ -55,6 +56,9 @@ impl EventService for EventApi {
             Some(after) if after > newest => return Err(events_gone(dropped, newest)),
             Some(after) => after,
         };
+        let created =
+            grant.customer.as_ref().and_then(|it| self.registry.creation_of(it, position));
+        let position = created.map_or(position, |event| event.number - 1);
         let watch = EventWatch {
             registry: Arc::clone(&self.registry),
             stopping: self.stopping.clone(),

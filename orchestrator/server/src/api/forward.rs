@@ -20,6 +20,7 @@ use super::access_service::reaching;
 use crate::access::Caller;
 use crate::api::status::NO_OWNER;
 use crate::channels::directory::Directory;
+use crate::channels::registry::RegistryError;
 use crate::owner::cell::HandleError;
 
 /// The header that marks a forwarded call.
@@ -111,6 +112,7 @@ where
             Err(status) if !is_forwarded && has_no_owner(&status) && Instant::now() < until => {
                 tokio::time::sleep(RETRY_INTERVAL).await;
             }
+            Err(status) if status.source().is_some() => return Err(RegistryError::Unknown.into()),
             answer => return answer,
         }
     }
@@ -126,7 +128,7 @@ fn has_no_owner(status: &Status) -> bool {
 
 /// Translates another node's answer. If the connection was lost, the result is the same as for a
 /// channel without an owner, and the original status is its source.
-pub(super) fn answer<T>(answer: Result<T, Status>) -> Result<T, Status> {
+pub(crate) fn answer<T>(answer: Result<T, Status>) -> Result<T, Status> {
     answer.map_err(|status| {
         if is_lost(&status) {
             tracing::debug!(

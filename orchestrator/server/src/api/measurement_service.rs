@@ -63,7 +63,8 @@ impl MeasurementApi {
             connection.trust();
         }
         let address = extensions.get::<ClientAddress>().and_then(|it| it.0);
-        let viewer = self.locator.viewer(address, &record);
+        let owner = self.access.registry.accounts().owner_id(id.as_str());
+        let viewer = Viewer { owner, ..self.locator.viewer(address, &record) };
         Ok((Arc::clone(&channel), viewer))
     }
 }

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::Opaque;
 use super::forward::{answer, forwarded, is_forwarded};
 use crate::access::ClientAddress;
 use crate::api::status::SessionError;
@@ -74,7 +75,7 @@ impl PeerApi {
 }
 
 #[tonic::async_trait]
-impl PeerService for PeerApi {
+impl PeerService for Opaque<PeerApi> {
     type SessionStream = Messages;
 
     async fn session(

@@ -22,7 +22,7 @@ use crate::access::Caller;
 use crate::api::status::{ChannelError, ReportError};
 use crate::channels::directory::Directory;
 use crate::channels::registry::ChannelRecord;
-use crate::records::{Records, now};
+use crate::records::{Records, Selection, now};
 
 /// The longest span of a report.
 const MAX_DAYS: i64 = 800;
@@ -39,15 +39,15 @@ pub(crate) struct ReportApi {
 }
 
 impl ReportApi {
-    /// Returns the records, and the channel if the caller may read it.
+    /// Returns the records, and those of a channel that the caller may read.
     fn readable<T>(
         &self,
         request: &Request<T>,
         name: &str,
-    ) -> Result<(&Records, ChannelId), Status> {
+    ) -> Result<(&Records, Selection), Status> {
         let id = channel_id("channel", name)?;
-        reaching(request, &id)?;
-        Ok((self.records.as_ref().ok_or(ReportError::Off)?, id))
+        let owner = self.directory.registry().owner_of_records(&reaching(request, &id)?.grant);
+        Ok((self.records.as_ref().ok_or(ReportError::Off)?, Selection { channel: id, owner }))
     }
 
     /// Fails if neither a channel nor its records exist, which is mostly a mistyped name.
@@ -80,16 +80,16 @@ impl ReportService for ReportApi {
         request: Request<v1::GetReportRequest>,
     ) -> Answer<v1::ChannelReport> {
         let wanted = request.get_ref();
-        let (records, id) = self.readable(&request, &wanted.channel)?;
+        let (records, own) = self.readable(&request, &wanted.channel)?;
         let span = check_span(wanted.start_time, wanted.end_time)?;
         if let Some(wrong) = wanted.parts.iter().find(|it| !PARTS.contains(&it.as_str())) {
             let problem = format!("`{}` is not one of {}", short(wrong), PARTS.join(", "));
             return Err(invalid("parts", &problem).into());
         }
-        let begin = || ReportReading::new(span.clone(), &wanted.parts, records.prices(id.as_str()));
-        let (reading, warnings) = records.read(&id, &span, begin).await?;
+        let begin = || ReportReading::new(span.clone(), &wanted.parts, records.prices(&own));
+        let (reading, warnings) = records.read(&own, &span, begin).await?;
         let mut report = reading.report(&wanted.channel, records.nodes());
-        self.expect_known(&id, !report.steps.is_empty()).await?;
+        self.expect_known(&own.channel, !report.steps.is_empty()).await?;
         report.warnings.extend(warnings);
         if wanted.html {
             report.html = html::page(&report);
@@ -101,31 +101,31 @@ impl ReportService for ReportApi {
         &self,
         request: Request<v1::GetPastTreeRequest>,
     ) -> Answer<v1::PastTree> {
-        let (records, id) = self.readable(&request, &request.get_ref().channel)?;
+        let (records, own) = self.readable(&request, &request.get_ref().channel)?;
         let time = check_time("time", request.get_ref().time, now())?;
         let begin = || TreeReading::new(time);
-        let (reading, warnings) = records.read(&id, &begin().span(), begin).await?;
+        let (reading, warnings) = records.read(&own, &begin().span(), begin).await?;
         let tree = v1::PastTree { warnings, ..reading.tree() };
-        self.expect_known(&id, !tree.edges.is_empty()).await?;
+        self.expect_known(&own.channel, !tree.edges.is_empty()).await?;
         Ok(Response::new(tree))
     }
 
     async fn get_forecast(&self, request: Request<v1::GetForecastRequest>) -> Answer<v1::Forecast> {
         let wanted = request.get_ref();
-        let (records, id) = self.readable(&request, &wanted.channel)?;
+        let (records, own) = self.readable(&request, &wanted.channel)?;
         let span = check_span(wanted.start_time, wanted.end_time)?;
         let channel = self
             .directory
-            .find_anywhere(&id)
+            .find_anywhere(&own.channel)
             .await?
-            .ok_or_else(|| ChannelError::NotFound(id.to_string()))?;
+            .ok_or_else(|| ChannelError::NotFound(own.channel.to_string()))?;
         // Simulated viewers send nothing from which the planner could learn their uploads.
         let policy = check_policy(&PolicyDraft {
             learn_upload: Some(false),
             ..channel.record.borrow().policy.clone()
         })?;
         let upload = Some(wanted.upload_bps).filter(|it| *it > 0);
-        Ok(Response::new(records.forecast(&id, span, policy, upload).await?))
+        Ok(Response::new(records.forecast(&own, span, policy, upload).await?))
     }
 
     async fn start_experiment(
@@ -133,7 +133,7 @@ impl ReportService for ReportApi {
         request: Request<v1::StartExperimentRequest>,
     ) -> Answer<v1::Experiment> {
         retry_without_owner(request, |request| async move {
-            let (_, id) = self.readable(&request, &request.get_ref().channel)?;
+            let id = self.readable(&request, &request.get_ref().channel)?.1.channel;
             let started =
                 Experiment::start(&request.get_ref().experiment.unwrap_or_default(), now());
             let experiment = started.map_err(|(field, problem)| invalid(field, problem))?;

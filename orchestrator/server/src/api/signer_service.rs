@@ -15,6 +15,7 @@ use futures::{FutureExt as _, Stream, StreamExt as _};
 use tonic::{Request, Response, Status};
 
 use crate::access::{Access, ClientAddress, Scope};
+use crate::api::Opaque;
 use crate::api::resource::short;
 use crate::api::status::{AccessError, ChannelError};
 use crate::channels::directory::{Channel, Directory, User};
@@ -110,7 +111,7 @@ async fn refused(channel: Arc<Channel>, claims: Claims, issuer: IssuerDeleted) -
 }
 
 #[tonic::async_trait]
-impl SignerService for SignerApi {
+impl SignerService for Opaque<SignerApi> {
     async fn get_signer(
         &self,
         request: Request<v1::GetSignerRequest>,

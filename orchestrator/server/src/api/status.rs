@@ -43,6 +43,11 @@ pub(crate) enum ChannelError {
     /// The channel has no such viewer.
     #[error("the channel has no viewer {0}")]
     NoViewer(String),
+    /// A viewer was removed, but no gateway has named its token.
+    #[error(
+        "viewer {0} has no session, so its token is unknown and still valid; it is revoked if the viewer connects again"
+    )]
+    ViewerAway(String),
     /// The channel has no such cell.
     #[error("the channel has no cell {0}")]
     NoCell(u32),
@@ -222,6 +227,9 @@ impl From<ChannelError> for Status {
             ChannelError::NoViewer(peer) => {
                 let details = info("VIEWER_NOT_FOUND", [("peer", peer)]);
                 failed(Code::NotFound, message, details)
+            }
+            ChannelError::ViewerAway(peer) => {
+                failed(Code::FailedPrecondition, message, info("VIEWER_AWAY", [("peer", peer)]))
             }
             ChannelError::NoCell(cell) => failed(
                 Code::NotFound,

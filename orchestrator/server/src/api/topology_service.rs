@@ -16,6 +16,7 @@ use futures::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _};
 use tonic::transport::Channel as Transport;
 use tonic::{Request, Response, Status};
 
+use super::Opaque;
 use super::forward::{answer, answers, elsewhere, elsewhere_in, forwarded_for};
 use super::resource::{cell_name, channel_or_cell};
 use super::topology_changes::only_changes;
@@ -158,7 +159,7 @@ impl Selection {
 }
 
 #[tonic::async_trait]
-impl TopologyService for TopologyApi {
+impl TopologyService for Opaque<TopologyApi> {
     async fn get_topology(
         &self,
         request: Request<v1::GetTopologyRequest>,

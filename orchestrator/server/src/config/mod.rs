@@ -71,8 +71,8 @@ pub struct NodeConfig {
     pub cluster: Option<ClusterSettings>,
     /// Limits on what clients may use.
     pub limits: Limits,
-    /// Where the node keeps its records of viewers; `None` if it keeps none.
-    pub records: Option<RecordsConfig>,
+    /// Where the node keeps its records of viewers.
+    pub records: RecordsConfig,
     /// The prices of channels that have none of their own.
     pub prices: Option<Prices>,
 }
@@ -96,7 +96,7 @@ impl NodeConfig {
             locality: LocalityConfig::default(),
             cluster: None,
             limits: Limits::default(),
-            records: Some(RecordsConfig::default()),
+            records: RecordsConfig::default(),
             prices: None,
         }
     }

@@ -9,27 +9,22 @@ use espalier_records::{Prices, Target};
 
 use super::reader::Section;
 
-const DEFAULT_RETENTION: Duration = Duration::from_secs(30 * 86_400);
 /// Files are deleted by whole hours.
 const MIN_RETENTION: Duration = Duration::from_secs(3600);
 
 /// Where a node keeps its records, and for how long.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RecordsConfig {
     /// `None`: the folder `records` in the data directory.
     pub target: Option<Target>,
-    /// The age at which records are deleted.
-    pub retention: Duration,
+    /// The age at which this node wants records to be deleted, if its configuration says so.
+    pub retention: Option<Duration>,
+    /// Whether the node writes no records. It still deletes old ones.
+    pub is_off: bool,
 }
 
-impl Default for RecordsConfig {
-    fn default() -> Self {
-        Self { target: None, retention: DEFAULT_RETENTION }
-    }
-}
-
-/// Reads the section. `None`: the node keeps no records.
-pub(super) fn read(mut section: Section<'_>, base: &Path) -> Option<RecordsConfig> {
+/// Reads the section.
+pub(super) fn read(mut section: Section<'_>, base: &Path) -> RecordsConfig {
     let is_off = section.flag("off");
     let retention = section.text("retention").and_then(|text| {
         let retention = parse_duration(&text).ok().filter(|it| *it >= MIN_RETENTION);
@@ -64,7 +59,7 @@ pub(super) fn read(mut section: Section<'_>, base: &Path) -> Option<RecordsConfi
         section.mistake("s3", "needs a `target` that begins with s3://");
     }
     section.finish();
-    (!is_off).then(|| RecordsConfig { target, retention: retention.unwrap_or(DEFAULT_RETENTION) })
+    RecordsConfig { target, retention, is_off }
 }
 
 pub(super) fn prices(root: &mut Section<'_>) -> Option<Prices> {
@@ -100,9 +95,9 @@ mod tests {
 
     #[test]
     fn records_are_on_until_they_are_turned_off() {
-        assert_eq!(parse("").unwrap().records, Some(RecordsConfig::default()));
-        assert_eq!(parse("[records]\noff = true").unwrap().records, None);
-        let target = |text| parse(text).unwrap().records.unwrap().target.unwrap();
+        assert_eq!(parse("").unwrap().records, RecordsConfig::default());
+        assert!(parse("[records]\noff = true").unwrap().records.is_off);
+        let target = |text| parse(text).unwrap().records.target.unwrap();
         assert_eq!(target("[records]\ntarget = 'r'"), Target::Folder("/x/r".into()));
         let bucket = Target::Bucket {
             name: "a".to_owned(),

@@ -71,10 +71,7 @@ fn read(root: &mut Section<'_>, base: &Path) -> NodeConfig {
         locality: root.section("locality").map(locality::read).unwrap_or_default(),
         cluster: cluster::read(root),
         limits: root.section("limits").map(Limits::read).unwrap_or_default(),
-        records: match root.section("records") {
-            Some(section) => records::read(section, base),
-            None => Some(Default::default()),
-        },
+        records: root.section("records").map(|it| records::read(it, base)).unwrap_or_default(),
         prices: records::prices(root),
     }
 }
@@ -220,14 +217,20 @@ mod tests {
 
     #[test]
     fn every_key_of_released_versions_is_accepted() {
-        let files = [include_str!("../../tests/released/0.1.0/node.toml")];
-        for text in files {
-            let mistakes = mistakes(text);
-            assert!(!mistakes.is_empty(), "the files that it names are not here");
-            for mistake in mistakes {
-                let absent = mistake.contains("No such file")
-                    || mistake.starts_with("cluster.tls: is missing");
-                assert!(absent, "{mistake}");
+        let releases = fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released"));
+        for release in releases.unwrap() {
+            let text = fs::read_to_string(release.unwrap().path().join("node.toml")).unwrap();
+            // These two ways of connecting nodes exclude each other.
+            let (rest, tls) = text.split_once("[cluster.tls]").unwrap();
+            let with_tls = text.replace("between_nodes", "# between_nodes");
+            let plain = rest.to_owned() + &tls[tls.find("\n[").unwrap()..];
+            for mistakes in [with_tls, plain].map(|text| mistakes(&text)) {
+                assert!(!mistakes.is_empty(), "the files that it names are not here");
+                for mistake in mistakes {
+                    let absent = mistake.contains("No such file")
+                        || mistake.starts_with("cluster.tls: is missing");
+                    assert!(absent, "{mistake}");
+                }
             }
         }
     }

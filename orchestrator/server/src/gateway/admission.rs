@@ -132,6 +132,9 @@ impl Admission {
             .map_err(|_unknown| self.unavailable())?
             .ok_or_else(|| SessionError::NoChannel(id.to_string()))?;
         let wanted = channel.demand.count(User::Viewer);
+        if returns && channel.record.borrow().refusals.awaits(opened.peer) {
+            Box::pin(self.revoke(&channel, opened.peer, &claims.id)).await;
+        }
         self.apply_settings(&channel, &claims, &mut opened)?;
         self.check_browser(&channel, opened.peer, is_measured, returns)?;
         let counted = self.count(&id, returns)?;
@@ -228,6 +231,7 @@ impl Admission {
         let player = if self.attached.is_some() { "browser" } else { "native" };
         let viewer = Viewer {
             player: player.to_owned(),
+            owner: self.node.access.registry.accounts().owner_id(channel.id.as_str()),
             ..self.node.locator.viewer(self.address.0, &channel.record.borrow())
         };
         self.sender.begin_record(PeerRecord::new(

@@ -26,3 +26,4 @@ pub(crate) use send_queues::{SendOutcome, SendQueues};
 pub(crate) use session_sender::SessionSender;
 pub(crate) use shard_gateway::ShardGateway;
 pub(crate) use signal_forwarder::{SignalForwarder, signal_in};
+pub(crate) use withdrawal::TOKEN_OF;

@@ -17,6 +17,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{signal_in, stream_wire};
+use crate::api::Opaque;
 use crate::channels::directory::Directory;
 use crate::owner::cell::HandleError;
 
@@ -66,7 +67,7 @@ pub(crate) struct StreamService {
 }
 
 #[tonic::async_trait]
-impl GatewayLinkService for StreamService {
+impl GatewayLinkService for Opaque<StreamService> {
     type LinkStream = Pin<Box<dyn Stream<Item = Result<wire::ToGateway, Status>> + Send>>;
 
     async fn link(

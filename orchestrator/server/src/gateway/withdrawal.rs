@@ -3,19 +3,20 @@
 use core::time::Duration;
 use std::sync::Arc;
 
+use espalier_orchestrator_core::PeerId;
 use espalier_proto::v1;
 use espalier_proto::v1::channel_service_client::ChannelServiceClient;
 use espalier_token::Claims;
 use futures::future::OptionFuture;
 use tokio::sync::watch;
 use tokio::time::timeout;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::admission::Admission;
 use super::session_sender::Closing;
 use super::shard_gateway::SessionGuard;
-use crate::api::forwarded_for;
 use crate::api::status::{AccessError, SessionError};
+use crate::api::{answer, forwarded_for};
 use crate::channels::directory::{Channel, LocalCell, Refused};
 use crate::channels::registry::ChannelRecord;
 use crate::owner::cell::HandleError;
@@ -24,6 +25,13 @@ use crate::records::now;
 /// How long a peer that goes to another cell keeps its place in the old one. Its parents serve it
 /// until it has new ones.
 const KEEP_PLACE: Duration = Duration::from_secs(5);
+
+/// How often a gateway tries to have a token revoked, and the pause between two attempts.
+const ATTEMPTS: u32 = 20;
+const PAUSE: Duration = Duration::from_millis(250);
+
+/// The header of a gateway's `RevokeViewerToken` that names the removed viewer who had the token.
+pub(crate) const TOKEN_OF: &str = "espalier-token-of";
 
 impl Admission {
     /// Removes the viewer from the trees and ends its session if the channel starts to refuse it.
@@ -71,9 +79,8 @@ impl Admission {
         };
         guard.leave();
         self.sender.close(Closing::Now(Box::new(status)));
-        let removed = channel.record.borrow().refusals.refuse_peer(peer);
-        if removed && !channel.record.borrow().refusals.refuse(&claims.id, None) {
-            Box::pin(self.revoke(channel, &claims.id)).await;
+        if channel.record.borrow().refusals.refuse_peer(peer) {
+            Box::pin(self.revoke(channel, peer, &claims.id)).await;
         }
     }
 
@@ -92,31 +99,42 @@ impl Admission {
 
     /// Revokes the token of a removed viewer too. Otherwise the viewer could use the token to
     /// attach again under another peer id.
-    async fn revoke(&self, channel: &Channel, token: &str) {
+    pub(super) async fn revoke(&self, channel: &Channel, peer: PeerId, token: &str) {
+        for left in (0..ATTEMPTS).rev() {
+            match self.ask_to_revoke(channel, peer, token).await {
+                Ok(()) => return,
+                Err(error) if left > 0 && error.code() == Code::Unavailable => {
+                    tokio::time::sleep(PAUSE).await;
+                }
+                Err(error) => {
+                    return tracing::warn!(channel = %channel.id, %error, "the token of a removed viewer could not be revoked");
+                }
+            }
+        }
+    }
+
+    async fn ask_to_revoke(
+        &self,
+        channel: &Channel,
+        peer: PeerId,
+        token: &str,
+    ) -> Result<(), Status> {
         let node = &self.node;
         let ownership = node.directory.ownership();
         let owner = *ownership.owner(channel.shard()).borrow();
-        let revoked = if owner == Some(ownership.this()) {
-            let refused = Refused::Token(token.to_owned());
-            let revoked = node.directory.refuse(&channel.id, refused).await;
-            revoked.map_err(Status::from)
-        } else {
-            let message = v1::RevokeViewerTokenRequest {
-                channel: format!("channels/{}", channel.id),
-                token_id: token.to_owned(),
-            };
-            match owner.and_then(|owner| ownership.transport(owner)) {
-                Some(transport) => {
-                    let request = forwarded_for(&node.access.this_node(), message);
-                    let mut client = ChannelServiceClient::new(transport);
-                    client.revoke_viewer_token(request).await.map(drop)
-                }
-                None => Err(HandleError::NoOwner.into()),
-            }
-        };
-        if let Err(error) = revoked {
-            tracing::warn!(channel = %channel.id, %error, "the token of a removed viewer could not be revoked");
+        if owner == Some(ownership.this()) {
+            let token = Refused::TokenOf(peer, token.to_owned());
+            return Ok(node.directory.revoke(&channel.id, token).await?);
         }
+        let transport = owner.and_then(|it| ownership.transport(it)).ok_or(HandleError::NoOwner)?;
+        let message = v1::RevokeViewerTokenRequest {
+            channel: format!("channels/{}", channel.id),
+            token_id: token.to_owned(),
+        };
+        let mut request = forwarded_for(&node.access.this_node(), message);
+        let holder = peer.to_string().parse().expect("invariant: a peer's id is hexadecimal");
+        request.metadata_mut().insert(TOKEN_OF, holder);
+        answer(ChannelServiceClient::new(transport).revoke_viewer_token(request).await).map(drop)
     }
 }
 

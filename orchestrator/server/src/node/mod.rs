@@ -13,7 +13,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
-use espalier_cluster::{CertificateError, Cluster};
+use espalier_cluster::{CertificateError, Cluster, Fault};
 use espalier_proto::v1;
 use espalier_signer::ClientError;
 use futures::FutureExt as _;
@@ -166,8 +166,8 @@ impl Node {
         self.cluster.handle().removed()
     }
 
-    /// Waits for a permanent failure that makes the node useless, and returns its description.
-    pub fn failed(&self) -> BoxFuture<'static, String> {
+    /// Waits for a permanent failure that makes the node useless.
+    pub fn failed(&self) -> BoxFuture<'static, Fault> {
         self.cluster.handle().failed()
     }
 

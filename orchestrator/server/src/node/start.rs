@@ -13,6 +13,7 @@ use espalier_cluster::{
     Certificates, Cluster, ClusterConfig, ClusterHandle, DEFAULT_SHARDS, Formation, Listener,
     Waiting,
 };
+use espalier_records::Target;
 use espalier_signer::OriginClient;
 use espalier_token::ClusterKey;
 use futures::future::OptionFuture;
@@ -37,7 +38,7 @@ use crate::events::deliver_all;
 use crate::gateway::Locator;
 use crate::owner::cell::Arbiters;
 use crate::owner::ownership::{Clustered, Ownership};
-use crate::records::{Records, watch_experiments};
+use crate::records::{Records, expire_records, watch_experiments};
 use crate::serving::admin::Admin;
 use crate::serving::deferred_routes::DeferredRoutes;
 use crate::serving::{
@@ -88,10 +89,12 @@ pub(super) async fn start(
     let delivering = deliver_all(place.clone(), registry, client);
     tokio::spawn(stopping.clone().run_until_cancelled_owned(delivering));
 
-    let records = config.records.as_ref().map(|wanted| {
-        let (folder, prices) = (path.join("records"), config.prices.clone());
-        Records::open(wanted, folder, prices, &secrets.ticket_key, &directory, &place)
+    let target = config.records.target.clone().unwrap_or(Target::Folder(path.join("records")));
+    let records = (!config.records.is_off).then(|| {
+        Records::open(&target, config.prices.clone(), &secrets.ticket_key, &directory, &place)
     });
+    let expiring = expire_records(config.records.clone(), target, place.clone());
+    tokio::spawn(stopping.clone().run_until_cancelled_owned(expiring));
     let records = records.transpose().map_err(StartError::Records)?;
     let shared = ServiceContext {
         records: records.clone(),
@@ -253,7 +256,7 @@ fn directory(
 /// Waits until every shard has an owner, at most for [`SETTLE`].
 ///
 /// # Errors
-/// Returns an error when the node has been removed from the cluster.
+/// Returns an error when the node has been removed from the cluster, or has failed.
 async fn wait_for_owners(
     cluster: &Cluster,
     directory: &Directory,
@@ -281,6 +284,7 @@ async fn wait_for_owners(
             );
         },
         () = place.removed() => return Err(removed(&place)),
+        fault = place.failed() => return Err(StartError::Cluster(fault.into())),
     }
     Ok(())
 }

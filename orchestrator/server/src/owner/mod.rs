@@ -12,4 +12,4 @@ mod gateway_streams;
 pub(crate) mod ownership;
 mod shard;
 
-pub(crate) use shard::ShardOwner;
+pub(crate) use shard::{CellParent, ShardOwner};

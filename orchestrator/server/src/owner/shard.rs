@@ -5,16 +5,27 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 
 use espalier_orchestrator_core::CellId;
-use espalier_orchestrator_core::owner::{ShardTerm, TermCommand};
+use espalier_orchestrator_core::owner::{OwnerConfig, ShardTerm, TermCommand};
 use futures::future::OptionFuture;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::gateway_streams::GatewaySenders;
-use crate::channels::directory::Channel;
 use crate::lock;
 use crate::owner::cell::{Arbiters, CellHandle, HandleError, Log};
 use espalier_orchestrator_core::ShardId;
+
+/// What the actor of a cell needs from its channel.
+///
+/// A channel contains its shards. If a shard named the channel's type, the compiler could not cache
+/// that these types are `Send`.
+pub(crate) trait CellParent: Send + Sync {
+    /// Returns the configuration of a cell's owner in this term.
+    fn owner_config(&self, cell: &CellId, term: u64) -> OwnerConfig;
+
+    /// Runs the tasks that feed and observe the actor of a cell, until `ended` is cancelled.
+    fn run_feeds(self: Arc<Self>, cell: u32, actor: CellHandle, ended: CancellationToken);
+}
 
 /// One shard at this node.
 pub(crate) struct ShardOwner {
@@ -31,7 +42,7 @@ pub(crate) struct ShardOwner {
 #[derive(Default)]
 struct Inner {
     /// The shard's cells, each with its channel.
-    cells: BTreeMap<CellId, Weak<Channel>>,
+    cells: BTreeMap<CellId, Weak<dyn CellParent>>,
     running: Option<Running>,
 }
 
@@ -122,7 +133,7 @@ impl ShardOwner {
             inner.cells.iter().filter_map(|(id, it)| Some((id.clone(), it.upgrade()?))).collect()
         };
         for (cell, channel) in cells {
-            self.start(cell, &channel);
+            self.start(cell, channel);
         }
         tracing::info!(shard = self.shard.0, term, "this node owns the shard");
         self.open.send_replace(Some(senders));
@@ -150,9 +161,9 @@ impl ShardOwner {
     }
 
     /// Adds a cell, and starts its actor if this node leads the shard.
-    pub(crate) async fn add(&self, cell: CellId, channel: &Arc<Channel>) {
+    pub(crate) async fn add(&self, cell: CellId, channel: Arc<dyn CellParent>) {
         let _changing = self.changing.lock().await;
-        lock(&self.inner).cells.insert(cell.clone(), Arc::downgrade(channel));
+        lock(&self.inner).cells.insert(cell.clone(), Arc::downgrade(&channel));
         if self.term().is_some() {
             self.start(cell, channel);
         }
@@ -208,7 +219,7 @@ impl ShardOwner {
         }
     }
 
-    fn start(&self, cell: CellId, channel: &Arc<Channel>) {
+    fn start(&self, cell: CellId, channel: Arc<dyn CellParent>) {
         let Some((term, senders)) = self.running() else {
             return;
         };

@@ -11,7 +11,7 @@ use espalier_records::{Experiment, ReportReading};
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::{Records, now};
+use super::{Records, Selection, now};
 use crate::access::Access;
 use crate::channels::directory::Channel;
 use crate::channels::registry::ChannelRecord;
@@ -50,7 +50,8 @@ async fn look(
     // The times of rows are rounded down to a second.
     let span = experiment.start_ms - 1000..now();
     let begin = || ReportReading::new(span.clone(), &["experiment".to_owned()], None);
-    let (reading, _missing) = records.read(&channel.id, &span, begin).await?;
+    let all = Selection { channel: channel.id.clone(), owner: None };
+    let (reading, _missing) = records.read(&all, &span, begin).await?;
     let result = reading.report(channel.id.as_str(), 0).experiment;
     let Some(result) = result.filter(|it| experiment.is_worse(it)) else {
         return Ok(());

@@ -13,12 +13,12 @@ use espalier_orchestrator_core::{ChannelId, NodeId};
 use espalier_proto::cluster::v1 as nodes;
 use espalier_proto::cluster::v1::record_file_service_client::RecordFileServiceClient;
 use espalier_proto::cluster::v1::record_file_service_server::RecordFileService;
-use espalier_records::{FileName, Reading, StoreError, Table, without_merged};
+use espalier_records::{FileName, Reading, StoreError, Table, read_for, without_merged};
 use futures::future::join_all;
 use futures::{FutureExt as _, StreamExt as _};
 use tonic::{Code, Request, Response, Status};
 
-use super::Records;
+use super::{Records, Selection};
 use crate::api::status::ReportError;
 
 /// How long a report waits for the list of another node.
@@ -35,14 +35,14 @@ impl Records {
     /// sentences about what is missing.
     pub(crate) async fn read<R: Reading>(
         &self,
-        channel: &ChannelId,
+        selection: &Selection,
         span: &Range<i64>,
         begin: impl Fn() -> R + Send + Sync,
     ) -> Result<(R, Vec<String>), ReportError> {
-        match self.read_once(channel, span, begin()).boxed().await {
+        match self.read_once(selection, span, begin()).boxed().await {
             // A node has merged an hour meanwhile.
             Err(ReportError::Store(StoreError::Missing)) => {
-                self.read_once(channel, span, begin()).boxed().await
+                self.read_once(selection, span, begin()).boxed().await
             }
             read => read,
         }
@@ -50,7 +50,7 @@ impl Records {
 
     async fn read_once<R: Reading>(
         &self,
-        channel: &ChannelId,
+        Selection { channel, owner }: &Selection,
         span: &Range<i64>,
         mut reading: R,
     ) -> Result<(R, Vec<String>), ReportError> {
@@ -60,9 +60,8 @@ impl Records {
             |name: FileName| async { (self.fetch(&name, places[&name].clone()).await, name) };
         let mut files = futures::stream::iter(names).map(fetch).buffered(FETCHED_AHEAD);
         while let Some((content, name)) = files.next().await {
-            let content = content?;
-            let added =
-                self.compute(move || (espalier_records::read(content, &mut reading), reading));
+            let (content, owner) = (content?, *owner);
+            let added = self.compute(move || (read_for(owner, content, &mut reading), reading));
             let (outcome, continued) = added.await.ok_or(ReportError::Failed)?;
             reading = continued;
             if let Err(error) = outcome {

@@ -4,13 +4,13 @@ use core::ops::Range;
 use std::collections::BTreeMap;
 
 use espalier_orchestrator_core::{
-    ChannelId, Locality, PeerId, PeerRole, Policy, SessionOpened, TrackIndex, TrackInfo,
-    plan_audience, region_from,
+    Locality, PeerId, PeerRole, Policy, SessionOpened, TrackIndex, TrackInfo, plan_audience,
+    region_from,
 };
 use espalier_proto::{convert, v1};
 use espalier_records::{Audiences, ReportReading, SampledViewer, Traffic, Uploads};
 
-use super::Records;
+use super::{Records, Selection};
 use crate::api::status::ReportError;
 
 /// The most renditions that are planned. Viewers of rarer ones count as fed by the CDN.
@@ -20,21 +20,20 @@ impl Records {
     /// Returns the forecast for the audience of a span. The policy must trust the viewers' uploads.
     pub(crate) async fn forecast(
         &self,
-        channel: &ChannelId,
+        selection: &Selection,
         span: Range<i64>,
         policy: Policy,
         given_bps: Option<u64>,
     ) -> Result<v1::Forecast, ReportError> {
-        let begin = || {
-            ReportReading::new(span.clone(), &["money".to_owned()], self.prices(channel.as_str()))
-        };
-        let (usage, mut warnings) = self.read(channel, &span, begin).await?;
-        let total = usage.report(channel.as_str(), 0).total;
+        let begin =
+            || ReportReading::new(span.clone(), &["money".to_owned()], self.prices(selection));
+        let (usage, mut warnings) = self.read(selection, &span, begin).await?;
+        let total = usage.report(selection.channel.as_str(), 0).total;
         if total.as_ref().is_none_or(|it| it.bytes_received == 0) {
             return Err(ReportError::NoAudience);
         }
-        let (traffic, _) = self.read(channel, &span, || Traffic::new(span.clone())).await?;
-        let (audiences, _) = self.read(channel, &span, || traffic.audiences()).await?;
+        let (traffic, _) = self.read(selection, &span, || Traffic::new(span.clone())).await?;
+        let (audiences, _) = self.read(selection, &span, || traffic.audiences()).await?;
         warnings.extend(audiences.assumptions(given_bps));
         let planned = self.compute(move || {
             [100, 50, 200]

@@ -2,6 +2,7 @@
 //! files of all nodes for reports. `espalier-records` has the files and the arithmetic.
 
 mod alarm;
+mod expiry;
 mod files;
 mod forecast;
 mod peer_record;
@@ -10,16 +11,17 @@ use core::time::Duration;
 use std::sync::{Arc, Mutex};
 
 use espalier_cluster::ClusterHandle;
+use espalier_orchestrator_core::ChannelId;
 use espalier_records::cmcd::CmcdSessions;
-use espalier_records::{HOUR, MINUTE, Prices, Recorder, Store, StoreError, Target};
+use espalier_records::{HOUR, MINUTE, Owner, Prices, Recorder, Store, StoreError, Target};
 use tokio::sync::Semaphore;
 
 pub(crate) use self::alarm::watch_experiments;
+pub(crate) use self::expiry::expire_records;
 pub(crate) use self::files::FileService;
 pub(crate) use self::peer_record::PeerRecord;
 use crate::access::secret;
 use crate::channels::directory::Directory;
-use crate::config::RecordsConfig;
 use crate::{error_chain, lock};
 
 /// The interval at which rows are written, in milliseconds.
@@ -33,7 +35,6 @@ const FLUSH_WITHIN: Duration = Duration::from_secs(3);
 pub(crate) struct Records {
     pub(crate) recorder: Arc<Recorder>,
     pub(crate) cmcd: Mutex<CmcdSessions>,
-    retention: Duration,
     /// The prices of channels that have none of their own.
     prices: Option<Prices>,
     directory: Arc<Directory>,
@@ -42,27 +43,32 @@ pub(crate) struct Records {
     turn: Arc<Semaphore>,
 }
 
+/// The records of a channel that a caller may read.
+pub(crate) struct Selection {
+    pub(crate) channel: ChannelId,
+    /// `None`: those of all its owners, for the operator.
+    pub(crate) owner: Option<Owner>,
+}
+
 /// Returns the cluster's time in milliseconds since the Unix epoch.
 pub(crate) fn now() -> i64 {
     i64::try_from(crate::access::now_ms()).unwrap_or(i64::MAX)
 }
 
 impl Records {
-    /// Opens the node's store. `folder` is used if the configuration has no target.
+    /// Opens the node's store.
     pub(crate) fn open(
-        config: &RecordsConfig,
-        folder: std::path::PathBuf,
+        target: &Target,
         prices: Option<Prices>,
         key: &[u8; 32],
         directory: &Arc<Directory>,
         cluster: &ClusterHandle,
     ) -> Result<Arc<Self>, StoreError> {
-        let store = Store::open(config.target.as_ref().unwrap_or(&Target::Folder(folder)))?;
+        let store = Store::open(target)?;
         let run = u32::from_le_bytes(secret::random());
         Ok(Arc::new(Self {
             recorder: Arc::new(Recorder::new(store, directory.ownership().this().0, run, key)),
             cmcd: Mutex::default(),
-            retention: config.retention,
             prices,
             directory: Arc::clone(directory),
             cluster: cluster.clone(),
@@ -70,7 +76,7 @@ impl Records {
         }))
     }
 
-    /// Writes the rows regularly, and tidies the store at the start and once an hour. Never returns.
+    /// Writes the rows regularly, and merges them at the start and once an hour. Never returns.
     pub(crate) async fn run(self: Arc<Self>) {
         tokio::join!(self.keep_writing(), self.keep_tidy());
     }
@@ -96,13 +102,9 @@ impl Records {
     }
 
     async fn keep_tidy(&self) {
-        let retention = i64::try_from(self.retention.as_millis()).unwrap_or(i64::MAX);
         loop {
-            if let Err(error) = self.recorder.tidy(now(), retention).await {
-                tracing::warn!(
-                    error = error_chain(&error),
-                    "old records cannot be merged or deleted"
-                );
+            if let Err(error) = self.recorder.tidy(now()).await {
+                tracing::warn!(error = error_chain(&error), "old records cannot be merged");
             }
             sleep_until_next(HOUR, MINUTE).await;
         }
@@ -122,11 +124,12 @@ impl Records {
         }
     }
 
-    /// Returns the prices of a channel, which may no longer exist.
-    pub(crate) fn prices(&self, channel: &str) -> Option<Prices> {
-        let own =
-            self.directory.find(channel).ok().and_then(|it| it.record.borrow().prices.clone());
-        own.or_else(|| self.prices.clone())
+    /// Returns the prices of a channel, which may no longer exist. Those of the node's configuration are
+    /// what the operator pays, so customers do not get them.
+    pub(crate) fn prices(&self, Selection { channel, owner }: &Selection) -> Option<Prices> {
+        let channel = self.directory.find(channel.as_str()).ok();
+        let own = channel.and_then(|it| it.record.borrow().prices.clone());
+        own.or_else(|| self.prices.clone().filter(|_| owner.is_none()))
     }
 
     /// Returns the number of the cluster's nodes.

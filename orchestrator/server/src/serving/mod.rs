@@ -39,7 +39,7 @@ use crate::access::{Access, authorize_forwarded};
 use crate::api::reflection;
 use crate::api::{
     AccessApi, ChannelApi, ClusterApi, EventApi, MAX_BACKUP_PART, MAX_BATCH, MAX_PEER_MESSAGE,
-    MAX_REQUEST, MeasurementApi, PeerApi, ReportApi, SignerApi, TopologyApi,
+    MAX_REQUEST, MeasurementApi, Opaque, PeerApi, ReportApi, SignerApi, TopologyApi,
 };
 use crate::channels::coordinator::CellApi;
 use crate::channels::directory::Directory;
@@ -225,13 +225,13 @@ fn common_services(
         records: shared.records.clone(),
     });
     let reports = ReportApi { directory: Arc::clone(directory), records: shared.records.clone() };
-    Routes::new(service!(ChannelServiceServer, channels, MAX_BATCH))
-        .add_service(service!(TopologyServiceServer, topology, MAX_REQUEST))
+    Routes::new(service!(ChannelServiceServer, Opaque::new(channels), MAX_BATCH))
+        .add_service(service!(TopologyServiceServer, Opaque::new(topology), MAX_REQUEST))
         .add_service(service!(ReportServiceServer, reports, MAX_REQUEST))
-        .add_service(service!(ClusterServiceServer, cluster, MAX_BACKUP_PART))
+        .add_service(service!(ClusterServiceServer, Opaque::new(cluster), MAX_BACKUP_PART))
         // A `Send` call of an attached peer can reach any node. That node forwards it to the one
         // that holds the peer's stream.
-        .add_service(service!(PeerServiceServer, peers, MAX_PEER_MESSAGE))
+        .add_service(service!(PeerServiceServer, Opaque::new(peers), MAX_PEER_MESSAGE))
 }
 
 /// Returns the services for other nodes.
@@ -239,10 +239,10 @@ fn services_for_nodes(common: Routes, shared: &ServiceContext<'_>) -> Routes {
     let directory = shared.directory;
     let streams = StreamService { directory: Arc::clone(directory) };
     common
-        .add_service(SignerServiceServer::new(SignerApi::new(directory, None)))
+        .add_service(SignerServiceServer::new(Opaque::new(SignerApi::new(directory, None))))
         .add_service(RecordFileServiceServer::new(FileService(shared.records.clone())))
         .add_service(CellServiceServer::new(CellApi { directory: Arc::clone(directory) }))
-        .add_service(GatewayLinkServiceServer::new(streams))
+        .add_service(GatewayLinkServiceServer::new(Opaque::new(streams)))
 }
 
 /// Returns the services for all clients.
@@ -261,9 +261,9 @@ fn public_services(
     let reflection = reflection::public().build_v1();
     let older_reflection = reflection::public().build_v1alpha();
     Ok(common
-        .add_service(service!(SignerServiceServer, signer, MAX_REQUEST))
+        .add_service(service!(SignerServiceServer, Opaque::new(signer), MAX_REQUEST))
         .add_service(service!(AccessServiceServer, api_tokens, MAX_REQUEST))
-        .add_service(service!(EventServiceServer, events, MAX_REQUEST))
+        .add_service(service!(EventServiceServer, Opaque::new(events), MAX_REQUEST))
         .add_service(service!(HealthServer, health, MAX_REQUEST))
         .add_service(
             reflection

@@ -1,10 +1,12 @@
 //! A channel whose audience is divided into cells, in a cluster of three processes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use espalier_proto::v1;
 use espalier_proto::v1::node_message::Kind;
 use futures::TryStreamExt as _;
+use nix::sys::signal::Signal;
 use tonic::Code;
 
 use crate::members::{ClusterDir, Member, name};
@@ -237,10 +239,27 @@ async fn gateways_hold_sessions_and_come_and_go_by_themselves() {
 }
 
 #[tokio::test]
+async fn a_gateway_that_stops_waits_for_slow_nodes_to_remove_it() {
+    let (cluster, voters) = ClusterDir::founded::<1>("").await;
+    let mut gateway = cluster.start(&cluster.gateway(2));
+    voters[0].sees_in_service(2).await;
+    voters[0].signal(Signal::SIGSTOP);
+    gateway.ask_to_end();
+    // This is the fault: the node is silent for as long as a slow election takes.
+    tokio::time::sleep(Duration::from_millis(2_500)).await;
+    assert_eq!(gateway.child.try_wait().unwrap(), None, "the gateway has not waited");
+    voters[0].signal(Signal::SIGCONT);
+    assert!(gateway.ended().await.success());
+    voters[0].sees(2, |node| node.is_none()).await;
+}
+
+#[tokio::test]
 async fn a_gateway_follows_new_owners_and_changes_of_channels() {
     let (cluster, mut voters) = ClusterDir::founded::<3>(LIMITS).await;
     let gateways = [cluster.start(&cluster.gateway(4))];
-    let Audience { token, mut peers } = audience(&gateways).await;
+    let mut peers = audience(&gateways).await.peers;
+    // The audience's token is revoked below, together with one of its viewers.
+    let token = gateways[0].viewer_token().await;
     let home = channel(&gateways[0]).await.unwrap().cells[0].shard.clone();
     let request = v1::TransferShardRequest { name: home, node: name(3) };
     until(|| async { gateways[0].clusters().transfer_shard(request.clone()).await.ok() }).await;

@@ -29,7 +29,7 @@ fn named(name: &str) -> v1::Customer {
 }
 
 /// Creates a customer, and returns its API token `admin`.
-async fn customer(node: &TestNode, customer: v1::Customer) -> Bearer {
+pub(crate) async fn customer(node: &TestNode, customer: v1::Customer) -> Bearer {
     let mut operator = node.access_as(Bearer::new(&node.token));
     let token = token_request("admin", "all", &customer.name);
     let customer = Some(customer);

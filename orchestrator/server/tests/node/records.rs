@@ -1,7 +1,8 @@
 //! The records of a node, experiments, and forecasts.
 
-use espalier_orchestrator::NodeConfig;
+use espalier_orchestrator::{NodeConfig, RecordsConfig};
 use espalier_proto::v1;
+use espalier_proto::v1::event_service_client::EventServiceClient;
 use espalier_proto::v1::peer_message::Kind as FromPeer;
 use espalier_proto::v1::report_service_client::ReportServiceClient;
 use espalier_records::{MINUTE, milliseconds, timestamp};
@@ -9,6 +10,7 @@ use reqwest::StatusCode;
 use tonic::{Code, Status};
 
 use crate::browsers::{ATTACH, Page};
+use crate::customers::customer;
 use crate::support::{
     Authed, Bearer, TestNode, assert_invalid, assert_refused, hex, is_cdn, open, origin, until,
 };
@@ -151,7 +153,8 @@ async fn wrong_requests_are_refused() {
 
 #[tokio::test]
 async fn a_node_without_records_tells_viewers_to_stop() {
-    let (node, token) = with_channel(NodeConfig { records: None, ..NodeConfig::dev() }).await;
+    let records = RecordsConfig { is_off: true, ..RecordsConfig::default() };
+    let (node, token) = with_channel(NodeConfig { records, ..NodeConfig::dev() }).await;
     assert!(!measure(&Page::of(&node, &token), 1, Default::default()).await.unwrap().recording);
     let url = format!("{}/cmcd/news?token={token}", node.node.endpoint());
     assert_eq!(reqwest::Client::new().post(url).send().await.unwrap().status(), StatusCode::GONE);
@@ -332,6 +335,45 @@ async fn a_forecast_follows_from_the_uplinks() {
             expected.contains(&((forecast.offload * 1000.0).round() / 1000.0)),
             "{upload_bps}: {forecast:?}"
         );
+    }
+    node.node.shutdown().await;
+}
+
+#[tokio::test]
+async fn records_and_events_stay_with_the_customer_that_owned_the_channel() {
+    let prices = toml::from_str("currency = 'EUR'\ncdn = [{ per_gb = 1 }]").unwrap();
+    let node = TestNode::start(NodeConfig { prices, ..NodeConfig::dev() }).await;
+    let (origin, mut in_all) = (origin().await, 0);
+    for (name, bytes_from_cdn) in [("first", 1), ("second", 20), ("second", 300)] {
+        let wanted = v1::Customer {
+            name: name.to_owned(),
+            channel_prefix: "ne".to_owned(),
+            ..Default::default()
+        };
+        let bearer = customer(&node, wanted).await;
+        let mut own = ReportServiceClient::with_interceptor(node.transport.clone(), bearer.clone());
+        assert_eq!(own.get_report(asked()).await.unwrap_err().code(), Code::NotFound);
+        let mut events = EventServiceClient::with_interceptor(node.transport.clone(), bearer);
+        let request = v1::WatchEventsRequest { after: Some(0), types: Vec::new() };
+        let events = events.watch_events(request).await.unwrap().into_inner().message().await;
+        let types: Vec<_> =
+            events.unwrap().unwrap().events.into_iter().map(|it| it.r#type).collect();
+        assert_eq!(types, ["customer.created", "api_token.created"]);
+
+        node.create("news", &origin).await;
+        let page = Page::of(&node, &node.viewer_token("news").await);
+        let minute = v1::PlaybackTotals { age_ms: 60_000, bytes_from_cdn, ..Default::default() };
+        measure(&page, 1, minute).await.unwrap();
+        in_all += bytes_from_cdn;
+        let (seen, all) =
+            (own.get_report(asked()).await.unwrap().into_inner(), report(&node).await);
+        assert_eq!((seen.total.unwrap().bytes_from_cdn, seen.money), (bytes_from_cdn, None));
+        assert_eq!((all.total.unwrap().bytes_from_cdn, all.money.is_some()), (in_all, true));
+
+        let channel = v1::DeleteChannelRequest { name: NEWS.to_owned(), etag: String::new() };
+        node.channels().delete_channel(channel).await.unwrap();
+        let customer = v1::DeleteCustomerRequest { name: name.to_owned() };
+        node.access_as(Bearer::new(&node.token)).delete_customer(customer).await.unwrap();
     }
     node.node.shutdown().await;
 }

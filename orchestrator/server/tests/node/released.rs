@@ -1,4 +1,4 @@
-//! Replays the recorded session of a released peer against the current node.
+//! Replays the recorded sessions of released peers against the current node.
 
 use espalier_orchestrator::NodeConfig;
 use espalier_proto::v1;
@@ -7,9 +7,6 @@ use espalier_proto::v1::peer_message::Kind as FromPeer;
 use prost::Message as _;
 
 use crate::support::{FakePeer, TestNode, open, origin, until};
-
-/// The id of the child in the recording.
-const CHILD: u64 = 0x2f59_3f4c_6e31_681e;
 
 /// Returns the messages that the peer sent, in order.
 fn recorded(text: &str) -> Vec<FromPeer> {
@@ -26,9 +23,16 @@ fn recorded(text: &str) -> Vec<FromPeer> {
 }
 
 #[tokio::test]
-async fn a_recorded_session_of_a_released_peer_still_works() {
-    let mut recorded =
-        recorded(include_str!("../../../../proto/released/0.1.0/session.txt")).into_iter();
+async fn the_recorded_sessions_of_released_peers_still_work() {
+    let releases = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../proto/released"));
+    for release in releases.unwrap() {
+        let text = std::fs::read_to_string(release.unwrap().path().join("session.txt")).unwrap();
+        Box::pin(replay(recorded(&text))).await;
+    }
+}
+
+async fn replay(recorded: Vec<FromPeer>) {
+    let mut recorded = recorded.into_iter();
     let node = TestNode::start(NodeConfig::dev()).await;
     node.create("live", &origin().await).await;
     let token = node.viewer_token("live").await;
@@ -41,14 +45,19 @@ async fn a_recorded_session_of_a_released_peer_still_works() {
     let (mut assignment, mut signals) = (v1::Assignment::default(), 0);
     for kind in recorded {
         match kind {
-            // The recorded peer acknowledges two assignments: the first as a root, the second as
-            // the parent of a child.
+            // The recorded peer is a root at first, and then the parent of a child.
             FromPeer::Acknowledge(_) if assignment.tracks.is_empty() => {
                 assignment = peer.assigned(|it| !it.tracks.is_empty()).await;
             }
-            FromPeer::Acknowledge(_) => {
-                child = FakePeer::join(&node, &token, open("live", CHILD)).await.ok();
-                assignment = peer.assigned(|it| !it.children.is_empty()).await;
+            FromPeer::Acknowledge(_) => {}
+            FromPeer::Signal(signal) => {
+                if child.is_none() {
+                    let open = v1::Open { peer: signal.peer.clone(), ..open("live", 0) };
+                    child = FakePeer::join(&node, &token, open).await.ok();
+                    assignment = peer.assigned(|it| !it.children.is_empty()).await;
+                }
+                signals += 1;
+                peer.send(FromPeer::Signal(signal)).await;
             }
             // The recorded generation belongs to another cluster, so it is replaced.
             FromPeer::SourceEvent(event) => {
@@ -64,14 +73,10 @@ async fn a_recorded_session_of_a_released_peer_still_works() {
                 peer.send(FromPeer::Leave(leave)).await;
             }
             kind @ (FromPeer::Open(_)
-            | FromPeer::Signal(_)
             | FromPeer::Report(_)
             | FromPeer::WantTracks(_)
             | FromPeer::LinkEvent(_)
-            | FromPeer::Profile(_)) => {
-                signals += usize::from(matches!(kind, FromPeer::Signal(_)));
-                peer.send(kind).await;
-            }
+            | FromPeer::Profile(_)) => peer.send(kind).await,
         }
     }
     let mut child = child.expect("the session has a child");

@@ -326,8 +326,7 @@ async fn a_removed_viewer_cannot_return_under_another_id() {
     let peer = open("news", 1).peer;
     until(|| async { node.channels().remove_viewer(remove(&peer)).await.ok() }).await;
     assert_refused(&ended(&mut removed).await, Code::PermissionDenied, "VIEWER_REMOVED");
-    let again =
-        until(|| async { FakePeer::join(&node, &token, open("news", 3)).await.err() }).await;
+    let again = FakePeer::join(&node, &token, open("news", 3)).await.err().unwrap();
     assert_refused(&again, Code::PermissionDenied, "VIEWER_REMOVED");
     // The other viewer is not affected until its token is revoked.
     let issued = v1::IssueViewerTokenRequest {
@@ -349,6 +348,27 @@ async fn a_removed_viewer_cannot_return_under_another_id() {
         .await
         .unwrap();
     assert!(!stays.outgoing.is_closed());
+    node.node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_viewer_without_a_session_counts_as_removed_only_when_its_token_is_revoked() {
+    let node = TestNode::dev().await;
+    node.create("news", &origin().await).await;
+    let token = node.viewer_token("news").await;
+    let mut away = FakePeer::join(&node, &token, open("news", 1)).await.unwrap();
+    away.assigned(|it| !it.tracks.is_empty()).await;
+    let back = v1::Open { ticket: away.welcome.ticket.clone(), ..open("news", 1) };
+    drop(away);
+    until(|| async { node.nodes("news").await.remove(&back.peer).filter(|it| !it.session) }).await;
+    let remove =
+        v1::RemoveViewerRequest { channel: "channels/news".to_owned(), peer: back.peer.clone() };
+    let open_yet = node.channels().remove_viewer(remove).await.unwrap_err();
+    assert_refused(&open_yet, Code::FailedPrecondition, "VIEWER_AWAY");
+    for open in [back, open("news", 2)] {
+        let refused = FakePeer::join(&node, &token, open).await.err().unwrap();
+        assert_refused(&refused, Code::PermissionDenied, "VIEWER_REMOVED");
+    }
     node.node.shutdown().await;
 }
 

@@ -108,7 +108,7 @@ impl Channel {
             new.into_iter().map(|(it, shard)| (self.cells.add(self, it, shard), shard)).collect();
         self.cells.table.send_replace(Arc::clone(&table));
         for (id, shard) in new {
-            shard.owner.add(id, self).await;
+            shard.owner.add(id, Arc::<Self>::clone(self)).await;
         }
         for cell in self.cells.all() {
             match table.cell(cell.id.number).map(|known| known.phase) {

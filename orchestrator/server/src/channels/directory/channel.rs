@@ -23,6 +23,7 @@ use crate::api::status::ChannelError;
 use crate::channels::registry::{CellStates, ChannelRecord, Registry};
 use crate::channels::{coordinator, signing};
 use crate::events::Observer;
+use crate::owner::CellParent;
 use crate::owner::cell::{CellHandle, HandleError};
 use crate::owner::ownership::Ownership;
 
@@ -144,9 +145,10 @@ impl Channel {
             tracing::warn!(channel = %self.id, "the channel took too long to end");
         }
     }
+}
 
-    /// Returns the configuration of a cell's owner in this term.
-    pub(crate) fn owner_config(&self, cell: &CellId, term: u64) -> OwnerConfig {
+impl CellParent for Channel {
+    fn owner_config(&self, cell: &CellId, term: u64) -> OwnerConfig {
         let cells = self.cells.table.borrow().cells.len();
         OwnerConfig {
             cell: cell.clone(),
@@ -156,13 +158,7 @@ impl Channel {
         }
     }
 
-    /// Runs the tasks that feed and observe the actor of a cell, until `ended` is cancelled.
-    pub(crate) fn run_feeds(
-        self: &Arc<Self>,
-        cell: u32,
-        actor: CellHandle,
-        ended: CancellationToken,
-    ) {
+    fn run_feeds(self: Arc<Self>, cell: u32, actor: CellHandle, ended: CancellationToken) {
         let tracks = signing::feed_engine(self.signer.clone(), actor.clone()).boxed();
         let tasks = if cell == 0 {
             let observer = Observer {
@@ -173,8 +169,8 @@ impl Channel {
                 signer: self.signer.watch_status(),
                 view: actor.watch(),
             };
-            let divide = coordinator::divide(Arc::clone(self), actor.clone()).boxed();
-            let add_up = coordinator::add_up(Arc::clone(self), actor).boxed();
+            let divide = coordinator::divide(Arc::clone(&self), actor.clone()).boxed();
+            let add_up = coordinator::add_up(Arc::clone(&self), actor).boxed();
             vec![tracks, observer.run().boxed(), divide, add_up]
         } else {
             let reading = self.demand.count(User::Viewer);

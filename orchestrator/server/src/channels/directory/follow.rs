@@ -2,6 +2,7 @@
 
 use core::sync::atomic::AtomicBool;
 use core::time::Duration;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use espalier_orchestrator_core::{ChannelId, ShardId};
@@ -23,6 +24,9 @@ pub(super) const INTERVAL: Duration = Duration::from_millis(20);
 
 /// The pause between two searches for the states of closed cells.
 const TIDY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The pause between two searches for unfinished changes of channels.
+const FINISH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Why a channel of the cluster does not run at this node.
 #[derive(Debug, thiserror::Error)]
@@ -52,7 +56,9 @@ impl Directory {
             let gateway = gateway.run(Arc::clone(&self.ownership), Arc::clone(&local.owner));
             let follow = Arc::clone(self).follow(*shard);
             let tidy = Arc::clone(self).delete_closed_cells(*shard);
-            let all = async move { tokio::join!(following, follow, gateway, signals, tidy) };
+            let finish = Arc::clone(self).finish_abandoned(*shard);
+            let all =
+                async move { tokio::join!(following, follow, gateway, signals, tidy, finish) };
             tokio::spawn(stopping.clone().run_until_cancelled_owned(all));
             tokio::spawn(owner);
         }
@@ -128,6 +134,20 @@ impl Directory {
                     break;
                 }
             }
+        }
+    }
+
+    /// Finishes the changes that make no progress, whenever this node leads the shard. An earlier owner
+    /// can take its last step after this node has taken over.
+    async fn finish_abandoned(self: Arc<Self>, shard: ShardId) {
+        let (mut leading, mut before) = (self.ownership.leading(shard), BTreeSet::new());
+        while leading.wait_for(Option::is_some).await.is_ok() {
+            let unfinished = self.registry.unfinished(shard);
+            if !unfinished.is_disjoint(&before) {
+                self.finish(shard).await;
+            }
+            before = unfinished;
+            tokio::time::sleep(FINISH_INTERVAL).await;
         }
     }
 
@@ -267,7 +287,7 @@ impl Directory {
         channel.spawn(choosing);
         let (signer, registry) = (channel.signer.clone(), Arc::clone(&self.registry));
         channel.spawn(signing::keep_state(signer, registry, shard, line));
-        local.owner.add(first, &channel).await;
+        local.owner.add(first, Arc::<Channel>::clone(&channel)).await;
         Ok(channel)
     }
 }

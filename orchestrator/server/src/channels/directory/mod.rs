@@ -11,6 +11,7 @@ mod cells;
 mod channel;
 mod demand;
 mod follow;
+mod refusing;
 mod restore;
 
 use core::num::NonZeroU32;
@@ -23,9 +24,9 @@ use std::sync::{Arc, PoisonError, RwLock};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use espalier_orchestrator_core::owner::OwnerEvent;
-#[cfg(test)]
-use espalier_orchestrator_core::state::ChannelPhase;
-use espalier_orchestrator_core::state::{PROGRAMS_FORMAT, ShardOp, shard_of_cell};
+use espalier_orchestrator_core::state::{
+    ChannelPhase, PROGRAMS_FORMAT, Refusal, ShardOp, shard_of_cell,
+};
 use espalier_orchestrator_core::{CellId, ChannelId, PolicyDraft, ShardId};
 use espalier_signer::{OriginClient, SignerHandle, SignerLookup};
 use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
@@ -39,8 +40,7 @@ use crate::api::policies::check_policy;
 use crate::api::status::ChannelError;
 pub(crate) use crate::channels::registry::Refused;
 use crate::channels::registry::{
-    ChannelRecord, HeaderRecord, MAX_REFUSED, Refusals, Registry, RegistryError, SigningRecord,
-    public_etag,
+    ChannelRecord, HeaderRecord, Refusals, Registry, RegistryError, SigningRecord, public_etag,
 };
 use crate::channels::signing;
 use crate::config::Limits;
@@ -306,8 +306,8 @@ impl Directory {
         // A node that has lost the shard may still run a channel that has been deleted since.
         self.catch_up(shard).await?;
         // The external signer may answer slowly, so it is asked before the lock is taken.
-        if let Ok(existing) = self.find(wanted.id.as_str()) {
-            return same_or_conflict(existing, &wanted);
+        if let Some(existing) = self.existing(&wanted).await? {
+            return Ok(existing);
         }
         let signing = match &wanted.signer_uri {
             None => SigningRecord::Own(secret::random()),
@@ -317,17 +317,41 @@ impl Directory {
         };
         let _turn = self.turn(&wanted.id).await;
         self.catch_up(shard).await?;
-        if let Ok(existing) = self.find(wanted.id.as_str()) {
-            return same_or_conflict(existing, &wanted);
+        if let Some(existing) = self.existing(&wanted).await? {
+            return Ok(existing);
         }
         let policy = check_policy(&wanted.policy)?;
         let id = wanted.id.clone();
         let record = new_record(wanted, signing);
-        let created = self.registry.create(shard, (record, policy), limit).await;
-        created.map_err(|error| refused_by_state(error, &id))?;
+        match self.registry.create(shard, (record, policy), limit).await {
+            // Another leader of the shard has taken a step for the same name.
+            Err(RegistryError::Refused(
+                Refusal::AlreadyExists
+                | Refusal::Deleting
+                | Refusal::Incarnation
+                | Refusal::UnknownChannel
+                | Refusal::WrongPhase,
+            )) => return Err(RegistryError::NoLeader.into()),
+            created => created?,
+        };
         self.sync(shard).await;
         tracing::info!(channel = %id, "channel created");
         self.find(id.as_str())
+    }
+
+    /// Returns the channel that a repeated creation has made; `None` if the name is free.
+    async fn existing(&self, wanted: &NewChannel) -> Result<Option<Arc<Channel>>, ChannelError> {
+        let channel = match self.find(wanted.id.as_str()) {
+            Err(ChannelError::NotFound(_)) => return Ok(None),
+            found => found?,
+        };
+        match self.registry.phase(&wanted.id).await? {
+            Some(ChannelPhase::Active) => same_or_conflict(channel, wanted).map(Some),
+            // Its creation or its deletion will be finished in a moment.
+            Some(ChannelPhase::Pending | ChannelPhase::Deleting) | None => {
+                Err(RegistryError::NoLeader.into())
+            }
+        }
     }
 
     /// Changes a channel's policy, its origin's address or headers, or whom it refuses. The work
@@ -376,19 +400,6 @@ impl Directory {
         changed.map_err(|error| refused_by_state(error, id))?;
         self.sync(channel.shard()).await;
         Ok(channel)
-    }
-
-    /// Refuses a viewer or a token until the token has expired.
-    pub(crate) async fn refuse(
-        self: &Arc<Self>,
-        id: &ChannelId,
-        refused: Refused,
-    ) -> Result<(), ChannelError> {
-        let add = move |record: &mut ChannelRecord| match record.refusals.add(refused) {
-            true => Ok(()),
-            false => Err(ChannelError::TooManyRefused { limit: MAX_REFUSED }),
-        };
-        self.update(id, "", add).await.map(drop)
     }
 
     /// Deletes a channel and ends its sessions. The work finishes even if the caller is cancelled.
@@ -512,14 +523,11 @@ fn new_etag() -> String {
 
 /// Translates the state's refusal of a change into the error that the caller gets.
 fn refused_by_state(error: RegistryError, id: &ChannelId) -> ChannelError {
-    use espalier_orchestrator_core::state::Refusal;
     let RegistryError::Refused(refusal) = &error else {
         return error.into();
     };
     if *refusal == Refusal::Etag {
         ChannelError::Changed(id.to_string())
-    } else if matches!(refusal, Refusal::AlreadyExists) {
-        ChannelError::Exists(id.to_string())
     } else if matches!(refusal, Refusal::UnknownChannel | Refusal::Incarnation) {
         ChannelError::NotFound(id.to_string())
     } else {

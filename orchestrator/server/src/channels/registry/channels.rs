@@ -1,19 +1,26 @@
 //! Creates, updates and deletes channels, and compares a shard's state with the channels that run
 //! here.
 
+use core::time::Duration;
+use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use espalier_cluster::MetaError;
 use espalier_orchestrator_core::state::{
     CellTable, ChannelPhase, ChannelSettings, ChannelStep, EVENTS_FORMAT, MetaOp, MetaState, Quota,
     Refusal, ShardOp, create_channel, delete_channel,
 };
 use espalier_orchestrator_core::{ChannelId, Policy, PolicyDraft, ShardId};
 use espalier_signer::SignerState;
+use openraft::async_runtime::WatchReceiver as _;
 
 use super::record::{self, ChannelRecord, RecordError};
 use super::{Registry, RegistryError};
 use crate::events::Event;
+
+/// How long a deletion waits for another node to finish it.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A channel that is new, or whose record has changed.
 pub(crate) struct Changed {
@@ -147,8 +154,14 @@ impl Registry {
         loop {
             let meta = self.current_meta().await?;
             let quotas = self.quotas(&meta, &record.id, limit)?;
-            let mut steps =
-                create_channel(&record.id, shard, settings.clone(), policy.clone(), &meta);
+            let mut steps = self.make_room(shard, &record.id, &meta).await?;
+            steps.extend(create_channel(
+                &record.id,
+                shard,
+                settings.clone(),
+                policy.clone(),
+                &meta,
+            ));
             // While a clone of the state exists, each change copies the directory.
             drop(meta);
             if self.format() >= EVENTS_FORMAT {
@@ -161,6 +174,27 @@ impl Registry {
                 return reserves;
             }
         }
+    }
+
+    /// Checks that what the directory has under a name is only a rest that a new channel may replace.
+    /// Returns the steps that must come before.
+    async fn make_room(
+        &self,
+        shard: ShardId,
+        id: &ChannelId,
+        meta: &MetaState,
+    ) -> Result<Vec<ChannelStep>, RegistryError> {
+        let Some(known) = meta.channels().get(id).filter(|it| it.phase != ChannelPhase::Deleting)
+        else {
+            return Ok(Vec::new());
+        };
+        self.catch_up(shard).await?;
+        // The channel exists, but does not run here, or another leader has just created it.
+        if self.group(shard)?.read(|_, state| state.channel(id).is_some()) {
+            return Err(RegistryError::NoLeader);
+        }
+        let retire = MetaOp::RetireChannel { channel: id.clone(), incarnation: known.incarnation };
+        Ok(vec![ChannelStep::Meta(retire)])
     }
 
     /// Returns the quotas that a new channel counts for, if all of them have room.
@@ -205,8 +239,8 @@ impl Registry {
     /// Deletes a channel permanently.
     ///
     /// # Errors
-    /// Returns an error when this node does not lead the shard. If the name stays reserved, the
-    /// shard's next leader frees it.
+    /// Returns an error when the deletion has not begun, or [`RegistryError::Unknown`] if it has not
+    /// been finished in time.
     pub(crate) async fn delete(
         &self,
         shard: ShardId,
@@ -222,9 +256,41 @@ impl Registry {
             unreachable!("invariant: a deletion begins in the meta group");
         };
         let first = [Some(retire), end, self.event_op(Some(event), None)];
-        self.cluster.change(first.into_iter().flatten().collect()).await?;
+        match self.cluster.change(first.into_iter().flatten().collect()).await {
+            // An earlier attempt has arrived, and the shard's leader has done the rest.
+            Ok(()) | Err(MetaError::Refused(Refusal::UnknownChannel | Refusal::Incarnation)) => {}
+            Err(error) => return Err(error.into()),
+        }
         event.log();
-        Ok(self.cluster.apply_steps(steps).await?)
+        if self.cluster.apply_steps(steps).await.is_ok() {
+            return Ok(());
+        }
+        // The shard's next leader takes the other steps.
+        let (meta, mut applied) = (self.cluster.meta(), self.cluster.meta().applied());
+        let is_listed = |state: &MetaState| {
+            state.channels().get(channel).is_some_and(|it| it.incarnation == incarnation)
+        };
+        let gone = async {
+            while meta.read(|_, state| is_listed(state)) {
+                applied.changed().await.ok()?;
+            }
+            Some(())
+        };
+        tokio::time::timeout(FINISH_TIMEOUT, gone)
+            .await
+            .ok()
+            .flatten()
+            .ok_or(RegistryError::Unknown)
+    }
+
+    /// Returns the incarnations of the shard's channels that are being created or deleted, as far as this
+    /// node knows.
+    pub(crate) fn unfinished(&self, shard: ShardId) -> BTreeSet<u64> {
+        self.cluster.meta().read(|_, state| {
+            let records = state.channels().values();
+            let open = records.filter(|it| it.shard == shard && it.phase != ChannelPhase::Active);
+            open.map(|it| it.incarnation).collect()
+        })
     }
 
     /// Finishes the changes that an earlier leader of the shard left incomplete.

@@ -5,6 +5,7 @@ use espalier_orchestrator_core::ChannelId;
 use espalier_orchestrator_core::state::{
     ConditionChange, Conditions, EVENTS_FORMAT, MetaOp, NewEvent, Sealed,
 };
+use espalier_records::Owner;
 
 use super::{RecordError, Registry, RegistryError};
 use crate::access::{Account as _, Grant, Webhook, secret};
@@ -128,6 +129,26 @@ impl Registry {
             is_last: position >= log.newest(),
             lost: log.dropped().saturating_sub(after),
         }
+    }
+
+    /// Returns the event of a customer's creation, if it is kept and follows this number. Earlier events
+    /// with the customer's name concern another one.
+    pub(crate) fn creation_of(&self, customer: &str, after: u64) -> Option<Event> {
+        let log = self.cluster.meta().read(|_, state| state.events().clone());
+        // Parsing all events would take a hundred times as long.
+        let creations =
+            log.after(after).filter(|(_, it)| it.starts_with(br#"{"kind":"customer.created""#));
+        let events = creations
+            .filter_map(|(number, it)| Some(Event { number, ..serde_json::from_slice(it).ok()? }));
+        events.filter(|event| event.customer == customer).last()
+    }
+
+    /// Returns the customer whose records a holder of these rights may read; `None`: all records.
+    pub(crate) fn owner_of_records(&self, grant: &Grant) -> Option<Owner> {
+        let name = grant.customer.as_deref()?;
+        let id = self.accounts().customer(name).map_or(Some(u64::MAX), |it| it.created_ms);
+        let since = id.or_else(|| Some(self.creation_of(name, 0)?.time_ms)).unwrap_or(0);
+        Some(Owner { id: id.unwrap_or(0), since: i64::try_from(since).unwrap_or(i64::MAX) })
     }
 
     /// Returns how far a webhook has got. One from a backup begins with the first event.

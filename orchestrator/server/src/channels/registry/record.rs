@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use espalier_orchestrator_core::state::{
-    ChannelSettings, EVENTS_FORMAT, FIRST_FORMAT, PROGRAMS_FORMAT, Sealed,
+    ChannelSettings, EVENTS_FORMAT, FIRST_FORMAT, OWNERS_FORMAT, PROGRAMS_FORMAT, Sealed,
 };
 use espalier_orchestrator_core::{ChannelId, PeerId, PolicyDraft, SealedPolicy};
 use espalier_records::{Experiment, Prices};
@@ -231,7 +231,9 @@ impl ChannelRecord {
 
     /// Returns the oldest format that has all fields that the record uses.
     pub(super) fn needed_format(&self) -> u32 {
-        if !self.labels.is_empty() || self.experiment.is_some() || self.prices.is_some() {
+        if self.refusals.awaits_any() {
+            OWNERS_FORMAT
+        } else if !self.labels.is_empty() || self.experiment.is_some() || self.prices.is_some() {
             EVENTS_FORMAT
         } else if !is_default(&self.newer_settings()) {
             PROGRAMS_FORMAT

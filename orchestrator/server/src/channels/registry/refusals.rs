@@ -1,7 +1,7 @@
 //! The viewers and tokens that a channel refuses although their tokens are valid.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use espalier_orchestrator_core::PeerId;
 use espalier_token::Claims;
@@ -21,6 +21,8 @@ const CLOCK_SKEW: u64 = 10;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Refused {
     Token(String),
+    /// The token with which a removed viewer has watched.
+    TokenOf(PeerId, String),
     Peer(PeerId),
 }
 
@@ -35,7 +37,7 @@ impl Refused {
     fn until(&self) -> u64 {
         match self {
             Self::Peer(_) => now() + MAX_TTL.as_secs(),
-            Self::Token(id) => expiry_in(id).map_or_else(
+            Self::Token(id) | Self::TokenOf(_, id) => expiry_in(id).map_or_else(
                 || now() + REVOKED_FOR.as_secs(),
                 |expires| expires + RESUME_GRACE.as_secs(),
             ),
@@ -63,6 +65,10 @@ pub(crate) struct Refusals {
     tokens: BTreeMap<String, u64>,
     /// Keyed by peer id, in text form.
     peers: BTreeMap<String, u64>,
+    /// Those of the peers whose tokens are still to be revoked. Only the gateway of a session knows
+    /// its token. Since format 4.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    awaited: BTreeSet<String>,
 }
 
 impl Refusals {
@@ -77,7 +83,12 @@ impl Refusals {
         let now = now();
         self.tokens.retain(|_, until| *until > now);
         self.peers.retain(|_, until| *until > now);
+        self.awaited.retain(|peer| self.peers.contains_key(peer));
         let (list, id) = match refused {
+            Refused::TokenOf(peer, id) => {
+                self.awaited.remove(&peer.to_string());
+                (&mut self.tokens, id)
+            }
             Refused::Token(id) => (&mut self.tokens, id),
             Refused::Peer(peer) => (&mut self.peers, peer.to_string()),
         };
@@ -94,6 +105,24 @@ impl Refusals {
     /// Returns whether the viewer itself is refused, whatever its token.
     pub(crate) fn refuse_peer(&self, peer: PeerId) -> bool {
         self.peers.contains_key(&peer.to_string())
+    }
+
+    /// Refuses a viewer like [`Refusals::add`], and notes that its token is to be revoked.
+    pub(crate) fn await_token(&mut self, peer: PeerId) -> bool {
+        let is_new = !self.refuse_peer(peer);
+        let fits = self.add(Refused::Peer(peer));
+        self.awaited.extend(is_new.then(|| peer.to_string()));
+        fits
+    }
+
+    /// Returns whether the token of a removed viewer is still to be revoked.
+    pub(crate) fn awaits(&self, peer: PeerId) -> bool {
+        self.awaited.contains(&peer.to_string())
+    }
+
+    /// Returns whether that is so for any viewer.
+    pub(super) fn awaits_any(&self) -> bool {
+        !self.awaited.is_empty()
     }
 }
 

@@ -1,0 +1,65 @@
+//! Removes viewers from a channel, and revokes tokens.
+//!
+//! Only the gateway of a viewer's session knows its token. So the channel's owner refuses the viewer
+//! first, and the gateway, which sees that, has the token revoked.
+
+use core::time::Duration;
+use std::sync::Arc;
+
+use espalier_orchestrator_core::state::OWNERS_FORMAT;
+use espalier_orchestrator_core::{ChannelId, PeerId};
+
+use super::{Channel, Directory, Refused};
+use crate::api::status::ChannelError;
+use crate::channels::registry::{ChannelRecord, MAX_REFUSED};
+
+/// How long a removal waits for the viewer's gateway, or for the viewer to connect again.
+const TOKEN_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Directory {
+    /// Refuses a token until it has expired.
+    pub(crate) async fn revoke(
+        self: &Arc<Self>,
+        id: &ChannelId,
+        token: Refused,
+    ) -> Result<(), ChannelError> {
+        let add = move |record: &mut ChannelRecord| expect_room(record.refusals.add(token));
+        self.update(id, "", add).await.map(drop)
+    }
+
+    /// Refuses a viewer. [`Channel::token_revoked`] waits for the rest.
+    pub(crate) async fn remove_viewer(
+        self: &Arc<Self>,
+        id: &ChannelId,
+        peer: PeerId,
+    ) -> Result<Arc<Channel>, ChannelError> {
+        let channel = self.find_current(id).await?;
+        // The call can be repeated until the token is revoked.
+        if !channel.record.borrow().refusals.awaits(peer) && channel.cells_with(peer).is_empty() {
+            return Err(ChannelError::NoViewer(peer.to_string()));
+        }
+        // Gateways of an older release do not say whose token they revoke.
+        let can_wait = self.registry.format() >= OWNERS_FORMAT;
+        let add = move |record: &mut ChannelRecord| {
+            expect_room(match can_wait {
+                true => record.refusals.await_token(peer),
+                false => record.refusals.add(Refused::Peer(peer)),
+            })
+        };
+        self.update(id, "", add).await
+    }
+}
+
+impl Channel {
+    /// Waits until the token of a removed viewer is revoked.
+    pub(crate) async fn token_revoked(&self, peer: PeerId) -> Result<(), ChannelError> {
+        let mut record = self.record.subscribe();
+        let revoked = record.wait_for(|record| !record.refusals.awaits(peer));
+        let revoked = tokio::time::timeout(TOKEN_TIMEOUT, revoked).await.is_ok();
+        revoked.then_some(()).ok_or_else(|| ChannelError::ViewerAway(peer.to_string()))
+    }
+}
+
+fn expect_room(has_room: bool) -> Result<(), ChannelError> {
+    has_room.then_some(()).ok_or(ChannelError::TooManyRefused { limit: MAX_REFUSED })
+}
