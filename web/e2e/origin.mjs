@@ -26,6 +26,9 @@ const AT_ROOT = {
   "/site-worker.js": "e2e/pages/site-worker.js",
 };
 
+const fileAt = (path) =>
+  AT_ROOT[path] ?? path.replace(/^\/worker-of-([\d.]+)\.js$/, "released/$1/espalier-worker.js");
+
 const PICTURE = "-re -f lavfi -i testsrc2=size=320x180:rate=15 -re -f lavfi -i sine";
 const AUDIO = "-c:a aac -b:a 64k";
 const HLS = "-f hls -hls_time 2 -hls_list_size 15";
@@ -144,7 +147,7 @@ export class Origin {
       this.troubled.set(channel, this.troubled.get(channel) + 1);
       return response.writeHead(503).end();
     }
-    const path = live ? join(this.directory, file) : join(WEB, AT_ROOT[pathname] ?? pathname);
+    const path = live ? join(this.directory, file) : join(WEB, fileAt(pathname));
     if (
       this.locked.has(channel) &&
       !request.headers["x-session"] &&

@@ -7,10 +7,18 @@ import { Stage } from "./stage.mjs";
 const files = (await readdir(new URL("scenes/", import.meta.url))).sort();
 const asked = process.argv.slice(2);
 /**
- * The main scenes: browsers and native peers in one tree, the same with Firefox, the player page, a
- * parent that is killed, the same near live, and a parent that alters what it relays.
+ * The main scenes: browsers and native peers in one tree, the same with Firefox, the player page, the
+ * one-line script, a parent that is killed, the same near live, and a parent that alters what it relays.
  */
-const PROMISED = ["corrupt", "firefox", "low-latency", "mixed", "page", "parent-killed"];
+const PROMISED = [
+  "corrupt",
+  "firefox",
+  "low-latency",
+  "mixed",
+  "one-line",
+  "page",
+  "parent-killed",
+];
 /** These scenes only print figures. They are played when they are named. */
 const isMeasurement = (name) => name.startsWith("figures");
 const chosen = files
