@@ -11,8 +11,6 @@ use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Code, Request, Response, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 
-use crate::released::assert_has_fields;
-
 /// The API token that the fake node accepts.
 const TOKEN: &str = "secret";
 
@@ -385,8 +383,7 @@ async fn lists_have_every_page() {
 async fn records_and_trees_are_json_for_scripts() {
     let output = run(TOKEN, &["channel", "get", "news", "--format", "json"]).await;
     assert_eq!(json(&output)["suspects"][0]["peer"], "00000000000000bb");
-    let kept = include_str!("../released/0.1.0/json/channel-tracks.json");
-    assert_has_fields(&json(&output)["tracks"], kept);
+    crate::released::assert_has_released_fields(&json(&output)["tracks"], "channel-tracks");
     let output = run(TOKEN, &["channel", "tree", "news", "--format", "json"]).await;
     let tree = json(&output);
     assert_eq!(tree[1]["source"], "00000000000000aa");

@@ -19,8 +19,9 @@ use tonic::{Code, Request};
 use tonic_types::StatusExt as _;
 
 use crate::cluster::{espalier, free_port, orchestrator};
-use crate::released::assert_has_fields;
+use crate::released::{assert_has_fields, assert_has_released_fields};
 
+const FORMATS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/formats");
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Running nodes that use a copy of released data.
@@ -45,7 +46,7 @@ impl Opened {
     /// Starts the nodes `n1` to `nN` of a data set. A node without a configuration file runs alone
     /// and gets free ports.
     fn new(set: &str) -> Self {
-        let set = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/formats").join(set);
+        let set = Path::new(FORMATS).join(set);
         let dir = tempfile::tempdir().unwrap();
         let unpacked =
             Command::new("tar").arg("-xzf").arg(set.join("data.tar.gz")).current_dir(&dir).status();
@@ -125,13 +126,23 @@ pub(crate) async fn refusal(endpoint: &str, token: &str) -> Option<(Code, String
     Some((status.code(), reason.unwrap_or_default()))
 }
 
-/// Returns only those fields of an object that `kept` has too.
+/// Returns only those fields that `kept` has too, at any depth.
 fn with_the_names_of(found: &Value, kept: &Value) -> Value {
+    if let (Value::Array(found), Value::Array(kept)) = (found, kept) {
+        let kept = kept.iter().chain(std::iter::repeat(&Value::Null));
+        return found
+            .iter()
+            .zip(kept)
+            .map(|(found, kept)| with_the_names_of(found, kept))
+            .collect();
+    }
     let (Value::Object(found), Value::Object(kept)) = (found, kept) else {
         return found.clone();
     };
-    let named = found.iter().filter(|(name, _)| kept.contains_key(*name));
-    Value::Object(named.map(|(name, value)| (name.clone(), value.clone())).collect())
+    let named = kept
+        .iter()
+        .filter_map(|(name, kept)| Some((name, with_the_names_of(found.get(name)?, kept))));
+    named.collect()
 }
 
 /// Checks that `found` contains the same records as `kept`. It may have additional fields.
@@ -162,7 +173,7 @@ async fn opens_whole(set: &str) {
     let whole = |it: &Value| it.as_array().is_some_and(|list| list.len() == tree.len());
     let found = opened.json(&["channel", "tree", "live"], whole);
     assert_same(&found, &tree, "peer");
-    assert_has_fields(&found, include_str!("../released/0.1.0/json/channel-tree.json"));
+    assert_has_released_fields(&found, "channel-tree");
     // The tokens expire 30 days after they were issued. The signature is checked first, so that
     // error also shows that the token belongs to the cluster.
     let token = fs::read_to_string(opened.set.join("viewer.token")).unwrap();
@@ -175,18 +186,46 @@ async fn opens_whole(set: &str) {
     let invalid = (Code::Unauthenticated, "TOKEN_INVALID".to_owned());
     assert_eq!(refused, Some(invalid));
     // All nodes run this release, so the data is converted to its format.
-    let status = opened.json(&["cluster", "status"], |it| it["version"] == 3);
-    assert_has_fields(&status, include_str!("../released/0.1.0/json/cluster-status.json"));
+    let status = opened.json(&["cluster", "status"], |it| it["version"] == newest_format());
+    assert_has_released_fields(&status, "cluster-status");
+    if !set.starts_with("1/") {
+        has_the_rest(&opened).await;
+    }
+}
+
+/// Checks what the formats after the first one store.
+async fn has_the_rest(opened: &Opened) {
+    let live = opened.json(&["channel", "get", "live"], |it| it.is_object());
+    assert_has_released_fields(&live, "channel-get");
+    let token = fs::read_to_string(opened.set.join("revoked.token")).unwrap();
+    let (_, reason) = refusal(&opened.endpoint, &token).await.unwrap();
+    assert!(["VIEWER_REMOVED", "TOKEN_EXPIRED"].contains(&reason.as_str()), "{reason}");
+    for kept in opened.kept("answers.json") {
+        let words: Vec<_> = kept["command"].as_str().unwrap().split(' ').collect();
+        // A report lacks the files of a node that is still starting.
+        opened.json(&words, |found| with_the_names_of(found, &kept["answer"]) == kept["answer"]);
+    }
+}
+
+fn newest_format() -> u64 {
+    let printed = Command::new(orchestrator()).arg("--version").output().unwrap().stdout;
+    let printed = String::from_utf8(printed).unwrap();
+    printed.trim_end_matches([')', '\n']).rsplit(' ').next().unwrap().parse().unwrap()
+}
+
+/// Opens the set with this name of each released format, which are all but the newest at least.
+async fn opens_in_each_format(name: &str) {
+    let is_released = |format: &u64| Path::new(FORMATS).join(format.to_string()).exists();
+    let newest = newest_format();
+    for format in (1..newest).chain(Some(newest).filter(is_released)) {
+        opens_whole(&format!("{format}/{name}")).await;
+    }
 }
 
 #[tokio::test]
-async fn data_of_format_1_of_a_stopped_node_can_be_opened() {
-    opens_whole("1/one-node-stopped").await;
-}
-
-#[tokio::test]
-async fn data_of_format_1_of_a_killed_node_can_be_opened() {
-    opens_whole("1/one-node-killed").await;
+async fn data_of_a_single_node_can_be_opened() {
+    opens_in_each_format("one-node-stopped").await;
+    opens_in_each_format("one-node-killed").await;
 }
 
 #[tokio::test]
@@ -194,9 +233,8 @@ async fn data_of_format_1_with_snapshots_can_be_opened() {
     opens_whole("1/one-node-with-snapshots").await;
 }
 
-/// The nodes reach each other at the addresses 127.0.90.11 to 127.0.90.13, so no other process may
-/// use those.
+/// The nodes reach each other at fixed addresses from 127.0.90.11 on, so no other process may use those.
 #[tokio::test]
-async fn data_of_format_1_of_three_killed_nodes_can_be_opened() {
-    opens_whole("1/three-nodes-killed").await;
+async fn data_of_three_killed_nodes_can_be_opened() {
+    opens_in_each_format("three-nodes-killed").await;
 }

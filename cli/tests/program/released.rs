@@ -4,6 +4,7 @@
 //! `released/` contains the output of the programs of each release. Those files must never change.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Output};
 
@@ -11,8 +12,14 @@ use serde_json::Value;
 
 use crate::cluster::free_port;
 
-const COMMANDS: &[&str] = &[include_str!("../released/0.1.0/commands.txt")];
-const EXIT_CODES: &[&str] = &[include_str!("../released/0.1.0/exit-codes.txt")];
+/// Returns the content of a file of each release that has it.
+pub(crate) fn of_each_release(file: &str) -> Vec<String> {
+    let releases = fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released")).unwrap();
+    let texts = releases.filter_map(|it| fs::read_to_string(it.unwrap().path().join(file)).ok());
+    let texts: Vec<_> = texts.collect();
+    assert!(!texts.is_empty(), "no release has {file}");
+    texts
+}
 
 /// Returns an address at which no process listens.
 fn nobody() -> String {
@@ -29,7 +36,7 @@ fn run(line: &str) -> Output {
     // Without this, commands without `--endpoint` would use the default port.
     command.env("ESPALIER_ENDPOINT", nobody());
     command.output().unwrap_or_else(|error| {
-        panic!("{}: {error}; cargo build --release --workspace makes it", program.display())
+        panic!("{}: {error}; cargo build --workspace makes it", program.display())
     })
 }
 
@@ -50,7 +57,7 @@ fn offers(help: &str, what: &str) -> bool {
 
 #[test]
 fn every_option_of_released_programs_is_there() {
-    for text in COMMANDS {
+    for text in &of_each_release("commands.txt") {
         let mut help = String::new();
         let mut command = "";
         let mut looked_at = 0;
@@ -72,14 +79,22 @@ fn every_option_of_released_programs_is_there() {
 
 #[test]
 fn every_exit_code_of_released_programs_is_the_same() {
-    for text in EXIT_CODES {
-        for line in lines(text) {
-            let (code, command) = line.trim_start().split_once(' ').unwrap();
-            // The commands name port 1 for a node that does not answer. This test uses a port of
-            // its own instead.
-            let output = run(&command.replace("http://127.0.0.1:1 ", &(nobody() + " ")));
-            assert_eq!(output.status.code(), code.parse().ok(), "{command}: {output:?}");
-        }
+    let texts = of_each_release("exit-codes.txt");
+    let all: BTreeSet<_> = texts.iter().flat_map(|text| lines(text)).collect();
+    let check = |line: &str| {
+        let (code, command) = line.trim_start().split_once(' ').unwrap();
+        // The commands name port 1 for a node that does not answer. This test uses a port of
+        // its own instead.
+        let output = run(&command.replace("http://127.0.0.1:1 ", &(nobody() + " ")));
+        assert_eq!(output.status.code(), code.parse().ok(), "{command}: {output:?}");
+    };
+    // Many of the commands wait for that node.
+    for some in Vec::from_iter(all).chunks(16) {
+        std::thread::scope(|scope| {
+            for line in some {
+                scope.spawn(|| check(line));
+            }
+        });
     }
 }
 
@@ -115,6 +130,13 @@ pub(crate) fn assert_has_fields(now: &Value, kept: &str) {
     fields(&kept, "", &mut wanted);
     let missing: Vec<_> = wanted.difference(&there).collect();
     assert!(missing.is_empty(), "{missing:?} of {now:#}");
+}
+
+/// Does the same with the sample of this name of each release.
+pub(crate) fn assert_has_released_fields(now: &Value, sample: &str) {
+    for kept in of_each_release(&format!("json/{sample}.json")) {
+        assert_has_fields(now, &kept);
+    }
 }
 
 #[test]

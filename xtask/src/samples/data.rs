@@ -11,8 +11,8 @@ use super::programs::{Api, Programs, Running, text_of, until};
 use super::{read, write};
 use crate::tools;
 
-const POLICY: &str =
-    "max_depth = 6\nmax_children = 3\ncdn_lease = \"8mbit\"\nstripes = 1\nlearn_upload = false\n";
+const POLICY: &str = "target_roots = 1\nmax_depth = 6\nmax_children = 3\ncdn_lease = \"8mbit\"\n\
+                      stripes = 1\nlearn_upload = false\n";
 const PRICES: &str = "currency = \"EUR\"\ncdn = [{ per_gb = 0.08 }]\n";
 /// The fields that are stored. Others, such as the audience, are gone after a restart.
 const OF_A_CHANNEL: [&str; 8] =

@@ -221,7 +221,7 @@ mod tests {
         for release in releases.unwrap() {
             let text = fs::read_to_string(release.unwrap().path().join("node.toml")).unwrap();
             // These two ways of connecting nodes exclude each other.
-            let (rest, tls) = text.split_once("[cluster.tls]").unwrap();
+            let (rest, tls) = text.split_once("\n[cluster.tls]").unwrap();
             let with_tls = text.replace("between_nodes", "# between_nodes");
             let plain = rest.to_owned() + &tls[tls.find("\n[").unwrap()..];
             for mistakes in [with_tls, plain].map(|text| mistakes(&text)) {
