@@ -70,14 +70,14 @@ async fn nodes_come_and_go_while_sessions_are_open() {
                 .sees(node, |it| it.is_some_and(|it| it.sessions == 1 && !it.public_uri.is_empty()))
                 .await;
         }
-        let shown = member.cluster().await.unwrap();
+        // A group has no leader while the nodes move it for balance.
+        let all_led = |it: &v1::Cluster| it.nodes.iter().map(|it| it.leads).sum::<u32>() == 17;
+        let shown = until(async || member.cluster().await.filter(all_led)).await;
         assert_eq!(shown.answered_by, name(member.place.number as u64));
         assert_eq!(shown.shards.len(), 17);
         assert_eq!(shown.shards[0].name, "shards/meta");
         let channels: u32 = shown.shards.iter().map(|shard| shard.channels).sum();
         assert_eq!(channels, 1);
-        let leads: u32 = shown.nodes.iter().map(|node| node.leads).sum();
-        assert_eq!(leads, 17);
         for node in &shown.nodes {
             assert_eq!(node.release, env!("CARGO_PKG_VERSION"));
             assert!(node.public_uri.starts_with("http://127."), "{node:?}");
