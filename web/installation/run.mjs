@@ -6,7 +6,7 @@ import { execFileSync } from "node:child_process";
 import { cp, mkdir, mkdtemp, readFile, readdir, rm } from "node:fs/promises";
 import { createServer } from "node:http";
 import { tmpdir } from "node:os";
-import { extname, join } from "node:path";
+import { basename, extname, join } from "node:path";
 import { chromium } from "playwright-core";
 import { pack, push } from "../packed.mjs";
 
@@ -45,11 +45,19 @@ async function modulesOf(name) {
   return { dist, modules: files.filter((path) => path.endsWith(".js")).sort() };
 }
 
-/** Fails if a module of an installed package has no source map that contains its source. */
+/**
+ * Fails if a module of an installed package has no source map that contains its source, or if a script
+ * differs from the one that nodes serve.
+ */
 async function checkSourceMaps(name) {
   const { dist, modules } = await modulesOf(name);
   assert.notEqual(modules.length, 0);
   for (const path of modules) {
+    if (path.startsWith("scripts/")) {
+      const served = join(import.meta.dirname, "../player/dist/assets", basename(path));
+      assert.ok((await readFile(join(dist, path))).equals(await readFile(served)), path);
+      continue;
+    }
     const map = JSON.parse(await readFile(join(dist, `${path}.map`), "utf8"));
     assert.ok(map.sourcesContent?.length > 0 && map.sourcesContent.every(Boolean), path);
   }
