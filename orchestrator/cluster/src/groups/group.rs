@@ -19,7 +19,7 @@ use openraft::impls::ProgressResponder;
 use openraft::network::NetSnapshot;
 use openraft::raft::VoteRequest;
 use openraft::storage::RaftLogStorage;
-use openraft::type_config::alias::WatchReceiverOf;
+use openraft::type_config::alias::{WatchReceiverOf, WatchSenderOf};
 use openraft::vote::{RaftLeaderId, RaftVote};
 use openraft::{AsyncRuntime, Raft, RaftNetworkFactory, RaftTypeConfig, ReadPolicy, ServerState};
 
@@ -75,6 +75,8 @@ pub(crate) struct Inner<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> {
     pub(crate) shared: Arc<Shared<Rt, R, S>>,
     pub(crate) applied: WatchReceiverOf<Types<Rt>, Option<LogPosition>>,
     leadership: WatchReceiverOf<Types<Rt>, Leadership>,
+    /// The highest term in which a leader has sent something to this node, and that leader.
+    pub(crate) heard: std::sync::Mutex<WatchSenderOf<Types<Rt>, (u64, RaftNodeId)>>,
 }
 
 impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> Clone for Group<Rt, R, S> {
@@ -122,7 +124,8 @@ impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> Group<Rt, R, S> {
             .await
             .map_err(|error| StartError::Storage(error.to_string()))?;
         let (leadership_tx, leadership) = watch::<Rt, _>(Leadership::Unknown);
-        let inner = Arc::new(Inner { id, node, raft, shared, applied, leadership });
+        let heard = watch::<Rt, _>((0, node)).0.into();
+        let inner = Arc::new(Inner { id, node, raft, shared, applied, leadership, heard });
         group_task::spawn(&inner, settings, leadership_tx);
         Ok(Group { inner })
     }

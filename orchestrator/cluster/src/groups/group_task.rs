@@ -38,18 +38,25 @@ async fn run<Rt: AsyncRuntime, R: Replica, S: SnapshotStore>(
     // leader, so with a slow disk they would show a new leader under an old term.
     let mut metrics = inner.raft.metrics();
     let mut applied = inner.applied.clone();
+    let mut heard = lock(&inner.heard).subscribe();
     let mut due = settings.snapshot_log_bytes.max(latest_size(&inner).await);
     loop {
         let now = {
             let metrics = metrics.borrow_and_update();
             let applied = *applied.borrow_and_update();
-            leadership_of(
-                inner.node,
-                metrics.state,
-                metrics.current_leader,
-                metrics.current_term,
-                applied,
-            )
+            let (term, leader) = *heard.borrow_and_update();
+            // openraft reports a new term only after it has stored it, which a full disk prevents.
+            // The node's sessions and calls must reach the new leader all the same.
+            match term > metrics.current_term {
+                true => Leadership::Follower { leader, term },
+                false => leadership_of(
+                    inner.node,
+                    metrics.state,
+                    metrics.current_leader,
+                    metrics.current_term,
+                    applied,
+                ),
+            }
         };
         leadership.send_if_different(now);
         if lock(&inner.shared.state).log_bytes > due {
@@ -61,9 +68,10 @@ async fn run<Rt: AsyncRuntime, R: Replica, S: SnapshotStore>(
                 }
             };
         }
-        match Rt::select2(metrics.changed(), applied.changed()).await {
-            Select2::First(Ok(())) | Select2::Second(Ok(())) => {}
-            Select2::First(Err(_)) | Select2::Second(Err(_)) => break,
+        let own = Rt::select2(metrics.changed(), applied.changed());
+        match Rt::select2(own, heard.changed()).await {
+            Select2::First(Select2::First(Err(_)) | Select2::Second(Err(_))) => break,
+            Select2::First(_) | Select2::Second(_) => {}
         }
     }
     leadership.send_if_different(Leadership::Stopped);

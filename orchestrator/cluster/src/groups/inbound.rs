@@ -7,17 +7,21 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
 use openraft::AsyncRuntime;
+use openraft::async_runtime::WatchSender as _;
 use openraft::raft::{
     AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::storage::Snapshot;
 use openraft::type_config::alias::SnapshotOf;
+use openraft::vote::RaftLeaderId as _;
 
 use crate::groups::errors::{ReadError, Stopped};
 use crate::groups::snapshot_publisher::decode_meta;
 use crate::groups::types::Vote;
-use crate::groups::{Group, GroupId, LogPosition, Replica, SnapshotFile, SnapshotStore, Types};
+use crate::groups::{
+    Group, GroupId, LogPosition, Replica, SnapshotFile, SnapshotStore, Types, lock,
+};
 
 /// The answers to a stream of appends, in order. The stream ends at the first failure.
 pub type Appends<Rt> = BoxStream<'static, Result<StreamAppendResult<Types<Rt>>, Stopped>>;
@@ -69,6 +73,11 @@ impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> Inbound<Rt, S> for Group<Rt
     }
 
     fn append(&self, requests: BoxStream<'static, AppendEntriesRequest<Types<Rt>>>) -> Appends<Rt> {
+        let heard = lock(&self.inner.heard).clone();
+        let requests = requests.inspect(move |request| {
+            let leader = request.vote.leader_id();
+            heard.send_if_greater((leader.term(), *leader.node_id()));
+        });
         let answers = self.inner.raft.stream_append(requests);
         answers.map(|answer| answer.map_err(Stopped::of)).boxed()
     }
