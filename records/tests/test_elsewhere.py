@@ -43,7 +43,7 @@ class Databases(unittest.TestCase):
     def setUpClass(cls):
         cls.folder = Path(tempfile.mkdtemp())
         cls.addClassCleanup(shutil.rmtree, cls.folder)
-        bench = ["cargo", "bench", "--profile=release", "--package=espalier-records", "--bench=reports"]
+        bench = ["cargo", "bench", "--profile=dev", "--package=espalier-records", "--bench=reports"]
         subprocess.run([*bench, "--", "--sample", cls.folder], cwd=ROOT, check=True)
         # A node was killed before it had deleted a file that it had merged.
         hour = next(cls.folder.glob("minutes/hours/*/*/*.parquet"))
@@ -89,13 +89,17 @@ class Bucket(unittest.TestCase):
         minutes.mkdir(parents=True)
         port = free_port()
         serve = [os.environ["RCLONE"], "serve", "s3", "--addr", f"127.0.0.1:{port}", "--auth-key", "test-key,test-secret"]
-        self.start(*serve, "--dir-cache-time", "0", "--quiet", folder / "s3")
 
         def listens():
             with socket.socket() as client:
                 return client.connect_ex(("127.0.0.1", port)) == 0
 
-        until(listens)
+        def start_bucket():
+            bucket = self.start(*serve, "--quiet", folder / "s3")
+            until(listens)
+            return bucket
+
+        bucket = start_bucket()
         (folder / "node.toml").write_text(f"""
             data_dir = "data"
             listen = "127.0.0.1:{free_port()}"
@@ -127,8 +131,10 @@ class Bucket(unittest.TestCase):
             events = f'br=(800),sid="{session}",sta=p,ts=0\nsid="{session}",ts=60000'
             urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, events.encode()).close()
             self.assertEqual(recorded(), count * 6_000_000)
-        node.kill()
-        node.wait()
+        # rclone must start again to see other files. Without its cache of folders, it sometimes hangs.
+        for process in [node, bucket]:
+            process.kill()
+            process.wait()
 
         # The files become those of an earlier day, and a copy becomes one that has expired.
         pieces = list(minutes.glob("recent/news/*/*.parquet"))
@@ -139,7 +145,9 @@ class Bucket(unittest.TestCase):
         shutil.copy(pieces[0], minutes / "recent/news" / expired)
         for piece in pieces:
             piece.rename(minutes / "recent/news" / earlier / f"00{piece.name[2:]}")
+        start_bucket()
         start_node()
         until(lambda: not list(minutes.glob("recent/**/*.parquet")))
+        until(lambda: not list(minutes.glob(f"*/news/{expired}/*.parquet")))
         [hour] = minutes.glob("hours/**/*.parquet")
         self.assertEqual(duckdb.execute("SELECT sum(bytes_from_cdn) FROM read_parquet(?)", [str(hour)]).fetchall()[0], (12_000_000,))

@@ -93,9 +93,9 @@ pub(super) async fn start(
     let records = (!config.records.is_off).then(|| {
         Records::open(&target, config.prices.clone(), &secrets.ticket_key, &directory, &place)
     });
-    let expiring = expire_records(config.records.clone(), target, place.clone());
-    tokio::spawn(stopping.clone().run_until_cancelled_owned(expiring));
     let records = records.transpose().map_err(StartError::Records)?;
+    let expiring = expire_records(config.records.clone(), target, place.clone(), records.clone());
+    tokio::spawn(stopping.clone().run_until_cancelled_owned(expiring));
     let shared = ServiceContext {
         records: records.clone(),
         cluster: &place,

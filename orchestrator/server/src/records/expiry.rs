@@ -4,11 +4,13 @@
 //! retentions, and the longest one is the cluster's. Nothing is deleted while one of them is unknown.
 
 use core::time::Duration;
+use std::sync::Arc;
 
 use espalier_cluster::{ClusterHandle, is_gateway};
 use espalier_records::{HOUR, MINUTE, Store, StoreError, Target};
+use futures::future::OptionFuture;
 
-use super::now;
+use super::{Records, now};
 use crate::config::RecordsConfig;
 use crate::error_chain;
 
@@ -18,7 +20,12 @@ const DEFAULT_RETENTION: Duration = Duration::from_secs(30 * 86_400);
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Deletes the expired files after each full hour, and when the retention changes. Never returns.
-pub(crate) async fn expire_records(config: RecordsConfig, target: Target, cluster: ClusterHandle) {
+pub(crate) async fn expire_records(
+    config: RecordsConfig,
+    target: Target,
+    cluster: ClusterHandle,
+    records: Option<Arc<Records>>,
+) {
     cluster.publish_retention(config.retention.unwrap_or(DEFAULT_RETENTION));
     let mut last = None;
     loop {
@@ -32,6 +39,7 @@ pub(crate) async fn expire_records(config: RecordsConfig, target: Target, cluste
             if last.is_none_or(|(last, _)| last != retention) {
                 tracing::info!(hours = retention.as_secs() / 3600, "older records are deleted");
             }
+            let _turn = OptionFuture::from(records.as_ref().map(|it| it.tidying.lock())).await;
             if let Err(error) = delete_older(&target, retention).await {
                 tracing::warn!(error = error_chain(&error), "old records cannot be deleted");
             }

@@ -35,6 +35,8 @@ const FLUSH_WITHIN: Duration = Duration::from_secs(3);
 pub(crate) struct Records {
     pub(crate) recorder: Arc<Recorder>,
     pub(crate) cmcd: Mutex<CmcdSessions>,
+    /// Held while old files are merged or deleted. A merge could write expired rows again.
+    tidying: tokio::sync::Mutex<()>,
     /// The prices of channels that have none of their own.
     prices: Option<Prices>,
     directory: Arc<Directory>,
@@ -69,6 +71,7 @@ impl Records {
         Ok(Arc::new(Self {
             recorder: Arc::new(Recorder::new(store, directory.ownership().this().0, run, key)),
             cmcd: Mutex::default(),
+            tidying: tokio::sync::Mutex::default(),
             prices,
             directory: Arc::clone(directory),
             cluster: cluster.clone(),
@@ -103,9 +106,11 @@ impl Records {
 
     async fn keep_tidy(&self) {
         loop {
+            let turn = self.tidying.lock().await;
             if let Err(error) = self.recorder.tidy(now()).await {
                 tracing::warn!(error = error_chain(&error), "old records cannot be merged");
             }
+            drop(turn);
             sleep_until_next(HOUR, MINUTE).await;
         }
     }
