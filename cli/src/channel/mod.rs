@@ -4,6 +4,7 @@ mod batches;
 mod cells;
 mod changes;
 mod plan;
+mod policy_record;
 mod record;
 mod watch;
 mod why;
@@ -151,7 +152,7 @@ async fn update(args: UpdateArgs) -> Result<(), Failure> {
     let changed = changed.or_refused(format!("{name} was not changed"))?;
     if let Some(before) = before {
         let after = changed.policy.clone().unwrap_or_default();
-        output::say(record::policy_changes(before, after));
+        output::say(policy_record::policy_changes(before, after));
     }
     show(changed, args.format)
 }
