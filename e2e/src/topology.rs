@@ -15,6 +15,9 @@ pub struct Place {
     pub peer: String,
     /// Name of the track.
     pub track: String,
+    /// Number of the stripe.
+    #[serde(default)]
+    pub stripe: u32,
     /// Number of the peer's cell.
     #[serde(default)]
     pub cell: u32,
@@ -78,6 +81,18 @@ impl Tree {
     pub fn roots_of(&self, track: &str) -> BTreeSet<&str> {
         let fed = |place: &&Place| place.track == track && place.source.as_deref() == Some(CDN);
         self.places.iter().filter(fed).map(|place| place.peer.as_str()).collect()
+    }
+
+    /// Returns whether each stripe has exactly one root in each cell. The planner may divide a track
+    /// into stripes at any time, and their roots may be different peers.
+    #[must_use]
+    pub fn has_one_root_each(&self) -> bool {
+        let mut roots: BTreeMap<(u32, &str, u32), usize> = BTreeMap::new();
+        for place in &self.places {
+            let count = roots.entry((place.cell, &place.track, place.stripe)).or_default();
+            *count += usize::from(place.source.as_deref() == Some(CDN));
+        }
+        !roots.is_empty() && roots.values().all(|count| *count == 1)
     }
 
     /// Returns the greatest depth.
@@ -163,5 +178,24 @@ mod tests {
         assert_eq!(tree.depth(), 3);
         assert!(!tree.is_settled(4));
         assert!(Tree::parse("{}").is_err());
+    }
+
+    #[test]
+    fn roots_are_counted_for_each_cell_and_stripe() {
+        let check = |places: &[(&str, u32, u32, &str)], expect| {
+            let place = |(peer, cell, stripe, source): &(&str, u32, u32, &str)| {
+                format!(
+                    r#"{{"peer":"{peer}","track":"main","cell":{cell},"stripe":{stripe},
+                        "source":"{source}","depth":1,"children":[],"state":"active"}}"#
+                )
+            };
+            let text = format!("[{}]", places.iter().map(place).collect::<Vec<_>>().join(","));
+            assert_eq!(Tree::parse(&text).unwrap().has_one_root_each(), expect, "{places:?}");
+        };
+        check(&[], false);
+        check(&[("a", 0, 0, "cdn"), ("b", 0, 0, "cdn")], false);
+        check(&[("a", 0, 0, "cdn"), ("b", 1, 0, "a")], false);
+        check(&[("a", 0, 0, "cdn"), ("b", 1, 0, "cdn")], true);
+        check(&[("a", 0, 0, "cdn"), ("b", 0, 0, "a"), ("a", 0, 1, "b"), ("b", 0, 1, "cdn")], true);
     }
 }

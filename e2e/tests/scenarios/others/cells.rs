@@ -16,7 +16,11 @@ fn cells(tree: &Tree) -> BTreeMap<u32, Vec<String>> {
     places.sort_by_key(|place| place.depth);
     let mut cells: BTreeMap<u32, Vec<String>> = BTreeMap::new();
     for place in places {
-        cells.entry(place.cell).or_default().push(place.peer);
+        let peers = cells.entry(place.cell).or_default();
+        // A peer has a place in each stripe.
+        if !peers.contains(&place.peer) {
+            peers.push(place.peer);
+        }
     }
     cells
 }
@@ -30,8 +34,7 @@ fn cells_are_added_and_merged_and_no_viewer_notices() -> Result<()> {
         for _ in 0..14 {
             scene.start_peers(std::slice::from_ref(&peer))?;
         }
-        let is_divided =
-            |tree: &Tree| cells(tree).len() > 1 && tree.roots().len() == cells(tree).len();
+        let is_divided = |tree: &Tree| cells(tree).len() > 1 && tree.has_one_root_each();
         let tree = scene.wait_for_tree("one tree in each cell", FORMING, is_divided)?;
         scene.cli.check(CHANNEL)?;
         watch_everyone(scene, &tree)?;
@@ -48,7 +51,7 @@ fn cells_are_added_and_merged_and_no_viewer_notices() -> Result<()> {
             scene.forget(id);
         }
         let is_one = |tree: &Tree| {
-            tree.roots().len() == 1 && tree.places().iter().all(|place| place.cell == 0)
+            tree.has_one_root_each() && tree.places().iter().all(|place| place.cell == 0)
         };
         scene.wait_for_tree("one tree in one cell", FORMING, is_one)?;
         scene.play_on(4)?;

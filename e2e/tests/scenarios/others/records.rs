@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use espalier_e2e::Scene;
 use espalier_e2e::scene::CHANNEL;
 use espalier_e2e::wait::{observe_for, unix_ms};
+use espalier_e2e::{Scene, Tree};
 use serde_json::Value;
 
 use crate::stage::{three_nodes, wait_until_whole};
@@ -20,7 +20,7 @@ fn ask(scene: &Scene, command: &str) -> Result<Value> {
 fn begin(scene: &mut Scene) -> Result<()> {
     let peer = scene.contributor("5mbit")?;
     scene.start_peers(&vec![peer; PEERS])?;
-    scene.wait_for_tree("a tree", FORMING, |tree| tree.roots().len() == 1).map(drop)
+    scene.wait_for_tree("a tree", FORMING, Tree::has_one_root_each).map(drop)
 }
 
 /// Stops all peers in the middle between two segments, when none is reading one. Returns the total
