@@ -217,6 +217,31 @@ fn only_the_same_stream_at_another_host_shares_a_track() {
 }
 
 #[test]
+fn a_backup_may_have_its_own_group_of_the_same_renditions() {
+    let cdn = |host: &str, group: &str, language: &str| {
+        format!(
+            "#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"{group}\",NAME=\"{language}\",URI=\"https://{host}/a\"\n\
+             #EXT-X-STREAM-INF:BANDWIDTH=9,AUDIO=\"{group}\"\nhttps://{host}/v\n"
+        )
+    };
+    let first = cdn("a.example", "one", "de");
+    let backup = cdn("b.example", "two", "de");
+    for other in [
+        cdn("b.example", "two", "fr"),
+        backup.replace("b.example/a", "b.example/surround"),
+        backup.replace("b.example/v", "b.example/camera2"),
+        backup.replace("AUDIO=\"two\"", "AUDIO=\"unknown\""),
+    ] {
+        assert_eq!(places(&format!("{first}{other}")).0.len(), 4, "{other}");
+    }
+    let text = format!("#EXTM3U\n{first}{backup}");
+    let master = hls::parse_master(text.as_bytes(), BASE).expect("a master");
+    let backups: Vec<_> = master.tracks.iter().map(|it| it.backup_uris.clone()).collect();
+    assert_eq!(backups, [["https://b.example/v"], ["https://b.example/a"]]);
+    assert_eq!(master.tracks[0].plays_with, ["one"]);
+}
+
+#[test]
 fn a_track_has_the_addresses_of_all_its_cdns_and_so_have_its_objects() {
     let variant =
         |bandwidth, uri: &str| format!("#EXT-X-STREAM-INF:BANDWIDTH={bandwidth}\n{uri}\n");

@@ -16,13 +16,14 @@ export interface InForce {
 
 /**
  * Returns the origin's master playlist. It is signed with the names of its tracks, which
- * are replaced by their URLs. Returns undefined if it lists tracks at several CDNs: the tree knows
- * only one URL of each, and the player must be able to use the others.
+ * are replaced by their URLs. Returns undefined if it lists tracks at several CDNs: a name stands
+ * for all of them, and the player must be able to use each. Older signers name no backups.
  */
 export function masterPlaylist({ playlist, tracks }: MasterHeader): string | undefined {
   const variants = playlist.match(/^#EXT-X-STREAM-INF:.*/gm) ?? [];
   if (/[:,]\s*PATHWAY-ID=/.test(playlist) || new Set(variants).size < variants.length)
     return undefined;
+  if (tracks.some(({ backupUris }) => backupUris)) return undefined;
   const uris = new Map(tracks.map(({ name, uri }) => [name, uri]));
   const named = /(^|URI=")([a-z0-9-]+)\/index\.m3u8(?=\r?$|")/gm;
   const text = playlist.replace(named, (line, before: string, name: string) => {

@@ -117,6 +117,8 @@ test("a master playlist is the origin's, with the URLs of the tracks", () => {
     expect(
       masterPlaylist({ playlist: several, tracks } as unknown as MasterHeader),
     ).toBeUndefined();
+  const backed = tracks.map((track) => ({ ...track, backupUris: ["https://b.example/v.m3u8"] }));
+  expect(masterPlaylist({ playlist, tracks: backed } as unknown as MasterHeader)).toBeUndefined();
 });
 
 test("a playlist of whole segments does not offer parts", () => {

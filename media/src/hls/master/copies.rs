@@ -2,9 +2,11 @@
 //!
 //! With content steering (RFC 8216bis, section 7), a master playlist lists each variant once for
 //! each pathway (`PATHWAY-ID`). The rendition groups of the pathways may have different names. An
-//! older form lists the same tag again, followed by the address at another host.
+//! older form lists the same tag again, followed by the address at another host. There too, each host
+//! may have its own groups.
 //!
-//! Invariant: two variants of one pathway are never the same stream, unless their tags are equal.
+//! Invariant: two variants of one pathway are never the same stream, unless their tags are equal
+//! except for the names of groups that have the same renditions.
 
 use std::collections::BTreeMap;
 
@@ -29,6 +31,7 @@ pub(super) struct Copies {
 struct Variant {
     track: usize,
     uri: String,
+    /// The tag without the names of its groups.
     line: String,
     /// The pathways on which the variant is known.
     pathways: Vec<String>,
@@ -60,7 +63,7 @@ impl Copies {
         self.variants.push(Variant {
             track,
             uri: uri.to_owned(),
-            line: tag.text.to_owned(),
+            line: attributes.without(tag, &GROUPS),
             // The default of the specification.
             pathways: vec![attributes.get("PATHWAY-ID").unwrap_or(".").to_owned()],
             traits: attributes.traits(VARIANT),
@@ -86,8 +89,7 @@ impl Copies {
         for variant in self.variants {
             let original = variants.iter_mut().find(|known| {
                 let is_new = !known.pathways.contains(&variant.pathways[0]);
-                let is_again = known.line == variant.line && is_elsewhere(&known.uri, &variant.uri);
-                is_new && known.traits == variant.traits || is_again
+                is_new && known.traits == variant.traits || variant.repeats(known, &self.renditions)
             });
             let Some(original) = original else {
                 variants.push(variant);
@@ -118,6 +120,26 @@ impl Copies {
         }
         originals
     }
+}
+
+impl Variant {
+    /// Returns whether this is the other variant at another host, with the same renditions.
+    fn repeats(&self, other: &Self, renditions: &[Rendition]) -> bool {
+        let mut groups = self.groups.iter().zip(&other.groups);
+        self.line == other.line
+            && is_elsewhere(&self.uri, &other.uri)
+            && groups.all(|(one, other)| one == other || are_copies(one, other, renditions))
+    }
+}
+
+/// Returns whether two groups have the same renditions at different hosts.
+fn are_copies(one: &str, other: &str, renditions: &[Rendition]) -> bool {
+    let members = |group: &str| renditions.iter().filter(|it| it.group == group).collect();
+    let (one, other): (Vec<_>, Vec<_>) = (members(one), members(other));
+    let has_copy = |it: &&Rendition| {
+        other.iter().any(|copy| it.traits == copy.traits && is_elsewhere(&it.uri, &copy.uri))
+    };
+    !one.is_empty() && one.len() == other.len() && one.iter().all(has_copy)
 }
 
 impl Originals {
