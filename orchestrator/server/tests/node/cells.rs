@@ -58,7 +58,8 @@ async fn audience(members: &[Member]) -> Audience {
         until(|| async {
             let channel = channel(member).await?;
             let has_room = |cell: &v1::Cell| cell.state == "open" && cell.peers < 12;
-            (id < 10 || channel.cells.iter().any(has_room)).then_some(())
+            // An audience that grows slowly is divided only when it is full. Until then, no cell is listed.
+            (id < 12 || channel.cells.iter().any(has_room)).then_some(())
         })
         .await;
     }
