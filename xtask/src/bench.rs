@@ -23,6 +23,8 @@ const BENCHES: &[Bench] = &[
             commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-orchestrator-core", "--bench=rebuild"])] },
     Bench { name: "planner", what: "the planner with a million peers: a join, a leave, the loss of a region, a rebuild",
             commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-orchestrator-core", "--bench=planner"])] },
+    Bench { name: "audience", what: "what simulated viewers on real lines see with Espalier, and with the CDN alone",
+            commands: &[Cargo(&["run", "--release", "--package=espalier-peer-network", "--example=audience"])] },
     Bench { name: "joins", what: "joins that three nodes commit, compared with etcd's puts",
             commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-orchestrator", "--bench=joins"])] },
     Bench { name: "cells", what: "joins in one channel with one node and three, and with two gateways and six",

@@ -149,7 +149,7 @@ impl EngineTask {
         {
             return; // The read was cancelled after this event was sent.
         }
-        if let Event::PlayerWants { object } = &event
+        if let Event::PlayerWants { object, .. } = &event
             && !self.engine.knows(object)
         {
             self.outputs.store.forgotten(object);

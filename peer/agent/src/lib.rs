@@ -16,7 +16,6 @@
 
 mod agent;
 mod alarm;
-mod backlog;
 mod backoff;
 mod cdn;
 mod config;

@@ -18,11 +18,12 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use espalier_peer_core::{Event, LinkDown, LinkSide, OutgoingFrame, PeerId, frame::PING_LENGTH};
+use espalier_peer_core::{
+    Backlog, Event, LinkBacklog, LinkDown, LinkSide, OutgoingFrame, PeerId, frame::PING_LENGTH,
+};
 use espalier_proto::v1::{self, signal::Kind};
 use tokio::time::Instant;
 
-use crate::backlog::{Backlog, Reading};
 use crate::transport::{
     CloseReason, EventSender, Link, LinkId, SendError, Signal, Transport, TransportEvent,
 };
@@ -55,6 +56,7 @@ pub(crate) struct Links {
     waiting: VecDeque<Waiting>,
     outcomes: VecDeque<Outcome>,
     backlog: Backlog,
+    started: Instant,
 }
 
 /// A link that the engine asked for.
@@ -65,7 +67,7 @@ struct Slot {
     open: bool,
     queue: VecDeque<OutgoingFrame>,
     queued_bytes: u64,
-    reading: Reading,
+    reading: LinkBacklog,
 }
 
 struct Waiting {
@@ -85,6 +87,7 @@ impl Links {
             waiting: VecDeque::new(),
             outcomes: VecDeque::new(),
             backlog: Backlog::default(),
+            started: Instant::now(),
         }
     }
 
@@ -104,7 +107,7 @@ impl Links {
             open: false,
             queue: VecDeque::new(),
             queued_bytes: 0,
-            reading: Reading::default(),
+            reading: LinkBacklog::default(),
         };
         self.slots.insert(peer, slot);
         if side == LinkSide::Offer {
@@ -122,7 +125,7 @@ impl Links {
         let Some(mut slot) = self.slots.remove(&peer) else {
             return;
         };
-        self.backlog.remove(&mut slot.reading, Instant::now());
+        self.backlog.remove(&mut slot.reading, self.started.elapsed());
         if let Some(link) = slot.link {
             self.owners.remove(&link.id());
             link.close();
@@ -140,7 +143,7 @@ impl Links {
             self.lose(peer, LinkDown::Lost);
             return;
         }
-        let (now, added) = (Instant::now(), frame.length());
+        let (now, added) = (self.started.elapsed(), frame.length());
         slot.measure(&mut self.backlog, 0, now);
         slot.queued_bytes += added;
         slot.queue.push_back(frame);
@@ -191,7 +194,7 @@ impl Links {
             TransportEvent::Ping { bytes, .. } => self.tell(Event::Ping { peer, bytes }),
             TransportEvent::Writable { .. } => {
                 slot.flush();
-                slot.measure(&mut self.backlog, 0, Instant::now());
+                slot.measure(&mut self.backlog, 0, self.started.elapsed());
                 let bytes = slot.buffered();
                 self.tell(Event::Buffered { peer, bytes });
             }
@@ -393,7 +396,7 @@ impl Slot {
     }
 
     /// Records how much waits on an open link. `added` bytes were queued since the last call.
-    fn measure(&mut self, backlog: &mut Backlog, added: u64, now: Instant) {
+    fn measure(&mut self, backlog: &mut Backlog, added: u64, now: Duration) {
         if self.open {
             let buffered = self.buffered();
             backlog.read(&mut self.reading, buffered, added, now);

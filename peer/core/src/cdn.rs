@@ -114,6 +114,11 @@ impl Body {
             .unwrap_or(u32::MAX);
     }
 
+    /// Returns whether the head has arrived, and bytes are still to come.
+    pub(crate) fn is_arriving(&self) -> bool {
+        self.position.is_some() && !self.is_done()
+    }
+
     /// Returns whether all requested bytes have arrived.
     pub(crate) fn is_done(&self) -> bool {
         self.asked_end.zip(self.position).is_some_and(|(end, position)| position >= end)

@@ -174,7 +174,10 @@ impl Downstream {
         for subscription in self.subscriptions.iter_mut().filter(|s| s.track == object.track) {
             subscription.cancel(object, first.0, end);
         }
-        self.wishes.retain(|wish| wish.object != object || wish.next < first.0 || wish.end > end);
+        for wish in self.wishes.iter_mut().filter(|it| it.object == object && it.end <= end) {
+            wish.end = wish.end.min(first.0);
+        }
+        self.wishes.retain(|wish| wish.next < wish.end);
     }
 
     /// Records the chunks that the child requests explicitly. They replace its previous request for
@@ -206,10 +209,16 @@ impl Downstream {
         let count = self.subscriptions.len();
         for offset in 0..count {
             let turn = (self.turn + offset) % count;
-            let subscription = &mut self.subscriptions[turn];
-            if let Some(next) = subscription.next(ring) {
+            // The tracks take turns. Of a track's stripes, the one that is needed first is served.
+            let track = self.subscriptions[turn].track;
+            if self.subscriptions[turn].next(ring).is_none() {
+                continue;
+            }
+            let stripes = self.subscriptions.iter_mut().filter(|it| it.track == track);
+            let ready = stripes.filter_map(|it| Some((it.next(ring)?, it.stripe, it.cursor?)));
+            if let Some((next, stripe, _)) = ready.min_by_key(|(.., at)| (at.object, at.chunk)) {
                 self.turn = turn;
-                self.cause = Some(Cause::Subscription(subscription.track, subscription.stripe));
+                self.cause = Some(Cause::Subscription(track, stripe));
                 return Some(next);
             }
         }

@@ -4,6 +4,8 @@
 //! and drops none: each request that is not cancelled ends with exactly one [`FetchUpdate::End`] or
 //! [`FetchUpdate::Failed`], and each link that came up goes down once.
 
+use core::time::Duration;
+
 use bytes::Bytes;
 use espalier_media::hls::MediaPlaylist;
 use espalier_media::{ByteRange, ObjectKey, TrustedKeys};
@@ -88,10 +90,12 @@ pub enum Event {
         playlist: Option<Box<MediaPlaylist>>,
     },
     /// The player reads an object that is listed but not held. The engine fetches, verifies and
-    /// publishes it. Repeating the event while the object is still missing has no effect.
+    /// publishes it.
     PlayerWants {
         /// The object.
         object: ObjectKey,
+        /// How long the player can wait for it without a stall, if it says so.
+        within: Option<Duration>,
     },
     /// The player reads exactly these tracks.
     TracksWanted {

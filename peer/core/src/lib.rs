@@ -21,7 +21,9 @@
 //! The crate opens no sockets, reads no clock and starts no tasks. Its only source of randomness is
 //! the seed in [`EngineConfig`]. It does not write HLS playlists.
 
+mod backlog;
 mod cdn;
+mod cdn_speed;
 mod command;
 mod config;
 mod downstream;
@@ -45,6 +47,7 @@ mod uplink;
 mod upstream;
 mod windowed;
 
+pub use backlog::{Backlog, LinkBacklog};
 pub use command::{Command, FetchRequest, LinkSide, Provenance, Publication};
 pub use config::EngineConfig;
 pub use engine::RelayEngine;

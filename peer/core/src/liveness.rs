@@ -2,7 +2,8 @@
 //!
 //! ICE needs 5–28 s to detect that a peer was killed, which is longer than a player's buffer lasts.
 //! This module therefore counts a peer as *silent* after one second without a byte and as *dead*
-//! after four. The missing chunks are then requested from other peers or the CDN.
+//! after eight. From the first limit on, its chunks are requested from other peers or the CDN. The
+//! second one lets a link survive an outage of 3 s, because SCTP sends again after 1, 3 and 7 s.
 //!
 //! A ping asks the remote peer for a sign of life well before these limits, and is soon repeated if
 //! no answer arrives. It uses the unordered channel, where a lost packet does not delay it. A ping
@@ -27,7 +28,7 @@ pub const RTT_INTERVAL: Duration = Duration::from_secs(5);
 /// A link is silent after this long without a byte.
 pub const SILENT_AFTER: Duration = Duration::from_secs(1);
 /// A link is dead after this long without a byte.
-pub const DEAD_AFTER: Duration = Duration::from_secs(4);
+pub const DEAD_AFTER: Duration = Duration::from_secs(8);
 
 /// The health of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,7 +37,7 @@ pub(crate) enum Health {
     Alive,
     /// No data arrived for at least one second.
     Silent,
-    /// No data arrived for at least four seconds.
+    /// No data arrived for at least eight seconds.
     Dead,
 }
 
@@ -49,13 +50,15 @@ pub(crate) struct Liveness {
     /// The nonce and the time of the newest ping.
     pinged: Option<(u64, Duration)>,
     rtt: Option<Duration>,
+    /// The shortest round trip. It shows the distance, whatever queues there are.
+    pub(crate) shortest_rtt: Option<Duration>,
 }
 
 impl Liveness {
     /// Creates the state of a link that has just opened.
     #[must_use]
     pub(crate) fn new(now: Duration) -> Self {
-        Self { heard: now, is_source: true, pinged: None, rtt: None }
+        Self { heard: now, is_source: true, pinged: None, rtt: None, shortest_rtt: None }
     }
 
     /// Records that a message arrived or was acknowledged.
@@ -69,6 +72,7 @@ impl Liveness {
             && newest == nonce
         {
             let sample = now.saturating_sub(sent);
+            self.shortest_rtt = Some(self.shortest_rtt.unwrap_or(sample).min(sample));
             // The smoothing factor is 1/8, as in RFC 6298.
             self.rtt = Some(self.rtt.map_or(sample, |rtt| rtt - rtt / 8 + sample / 8));
         }
@@ -146,7 +150,8 @@ mod tests {
             (0, Health::Alive),
             (999, Health::Alive),
             (1_000, Health::Silent),
-            (4_000, Health::Dead),
+            (7_999, Health::Silent),
+            (8_000, Health::Dead),
         ] {
             assert_eq!(liveness.health(MS * at), health, "after {at} ms");
         }

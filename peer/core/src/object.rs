@@ -5,6 +5,7 @@
 //! missing.
 
 use core::time::Duration;
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use espalier_media::{ChunkIndex, Descriptor, SignedStatement, Statement};
@@ -13,7 +14,6 @@ use espalier_protocol::PeerId;
 
 use crate::command::Provenance;
 use crate::ids::FetchId;
-use crate::stripe::StripeSet;
 
 /// The state of an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,6 +38,8 @@ pub(crate) struct Share {
     pub(crate) last_chunk: Duration,
     /// The peer that was last sent a request for these chunks, and when.
     pub(crate) asked: Option<(PeerId, Duration)>,
+    /// The first chunk that the parent was told to omit, because the CDN was asked for it.
+    pub(crate) withdrawn: Option<u32>,
     /// The last two peers that reported the object as unavailable.
     refused_by: [Option<PeerId>; 2],
 }
@@ -45,6 +47,10 @@ pub(crate) struct Share {
 impl Share {
     pub(crate) fn missing(&self) -> u32 {
         self.missing
+    }
+
+    pub(crate) fn is_withdrawn(&self, chunk: u32) -> bool {
+        self.withdrawn.is_some_and(|first| chunk >= first)
     }
 
     /// Records that a peer does not have the object.
@@ -91,6 +97,10 @@ pub(crate) struct Object {
     pub(crate) listed: bool,
     /// When the player began to wait for the object; `None` if the ordinary delivery is sufficient.
     pub(crate) player_waits: Option<Duration>,
+    /// Whether the player has asked for the object.
+    pub(crate) is_asked_for: bool,
+    /// When the player needs it, if it has said so.
+    pub(crate) needed_at: Option<Duration>,
     /// The active requests to the CDN for this object.
     readings: Vec<Reading>,
     /// The number of failed rounds of requests to the CDN.
@@ -116,6 +126,9 @@ impl Object {
             published_unverified: false,
             listed: false,
             player_waits: None,
+
+            is_asked_for: false,
+            needed_at: None,
             readings: Vec::new(),
             failed_fetches: 0,
             retry_at: Duration::ZERO,
@@ -229,10 +242,17 @@ impl Object {
         self.count_missing();
     }
 
-    /// Returns the missing chunks of some stripes as runs of (first, count), in order. It omits
-    /// chunks that are being read from the CDN.
-    pub(crate) fn missing_runs(&self, of: StripeSet) -> Vec<(u32, u32)> {
-        self.runs(|index, held| !held && of.contains(self.stripe_of(index)) && !self.is_read(index))
+    /// Returns the missing chunks of a stripe that are not being read from the CDN.
+    pub(crate) fn unread(&self, stripe: usize) -> impl DoubleEndedIterator<Item = u32> {
+        let all = (0..self.chunk_count()).skip(stripe).step_by(self.shares.len());
+        all.filter(|index| self.chunks[*index as usize].is_none() && !self.is_read(*index))
+    }
+
+    /// Returns so many of each stripe's last unread chunks, as runs of (first, count) in order.
+    pub(crate) fn unread_runs(&self, count: impl Fn(usize) -> usize) -> Vec<(u32, u32)> {
+        let last = |stripe| self.unread(stripe).rev().take(count(stripe));
+        let chosen: BTreeSet<u32> = (0..self.shares.len()).flat_map(last).collect();
+        self.runs(|index, _| chosen.contains(&index))
     }
 
     /// Returns the chunks that are held or being read from the CDN as runs of (first, count), in
@@ -259,14 +279,6 @@ impl Object {
             }
         }
         runs
-    }
-
-    /// Returns the first missing chunk of a stripe.
-    pub(crate) fn first_missing(&self, stripe: usize) -> Option<ChunkIndex> {
-        let of_stripe = self.chunks.iter().enumerate().skip(stripe);
-        let mut missing = of_stripe.step_by(self.shares.len()).filter(|(_, chunk)| chunk.is_none());
-        let (index, _) = missing.next()?;
-        u32::try_from(index).ok().map(ChunkIndex)
     }
 
     pub(crate) fn bytes(&self) -> u64 {

@@ -2,7 +2,8 @@
 //! player needs each segment.
 //!
 //! The virtual player starts as far before the end of the newest segment as HLS players do, which
-//! is three target durations unless the origin says otherwise. As soon as it has data there, it
+//! is three target durations unless the origin says otherwise, or where the real player starts.
+//! As soon as it has data there, it
 //! advances in real time. If the next segment is missing, it stalls until the segment arrives. All
 //! deadlines for repairs follow from it. It behaves the same for a peer that watches, for a relay,
 //! which has no viewer, and for a peer whose real player is paused, because relaying must not
@@ -72,6 +73,17 @@ impl Playout {
         }
     }
 
+    /// Starts again with earlier segments, for which the real player waits. They are in order, and
+    /// directly precede the timeline.
+    pub(crate) fn start_earlier(&mut self, earlier: &[(ObjectKey, Duration)], now: Duration) {
+        for &(key, duration) in earlier.iter().rev() {
+            let end = self.segments.front().map_or(ORIGIN, |first| first.start);
+            let start = end.saturating_sub(duration);
+            self.segments.push_front(Segment { key, start, end, available: false });
+            self.playhead = Some(Playhead::Running { from: start, since: now });
+        }
+    }
+
     /// Moves the playhead forward if it is further than `behind` before the end of the newest
     /// segment and nothing else is missing. Players of parts play faster then, until they have
     /// caught up.
@@ -124,18 +136,15 @@ impl Playout {
         }
     }
 
-    /// Returns how long after `now` the player needs a segment. This is zero if the player is
-    /// waiting for the segment or has passed it, and `None` if the segment is not on the timeline.
+    /// Returns how long after `now` the player needs an object, or else the first segment after it.
+    /// This is zero if the player is waiting for it or has passed it.
     pub(crate) fn time_to(&self, key: &ObjectKey, now: Duration) -> Option<Duration> {
-        let segment = self.segments.iter().find(|segment| segment.key == *key)?;
-        Some(segment.start.saturating_sub(self.position(now)?))
-    }
-
-    /// Returns how long after `now` the player needs a segment or, if it is not on the timeline,
-    /// the next one.
-    pub(crate) fn time_to_first_from(&self, key: &ObjectKey, now: Duration) -> Option<Duration> {
-        let segment = self.segments.iter().find(|segment| segment.key >= *key)?;
-        Some(segment.start.saturating_sub(self.position(now)?))
+        let start = match self.segments.iter().position(|segment| segment.key >= *key) {
+            Some(0) if self.segments[0].key > *key && key.is_played() => Duration::ZERO,
+            Some(at) => self.segments[at].start,
+            None => self.segments.back()?.end,
+        };
+        Some(start.saturating_sub(self.position(now)?))
     }
 
     /// Returns how much media is available after the playhead without a gap.

@@ -12,37 +12,8 @@ use espalier_media::ObjectKey;
 use espalier_protocol::{PeerId, Source, SourceState};
 
 use crate::ids::Depth;
+use crate::liveness::SILENT_AFTER;
 use crate::upstream::Decision;
-
-/// The upper limit for a measured interval between two chunks.
-const MAX_INTERVAL: Duration = Duration::from_secs(1);
-
-/// A set of stripes of a track.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct StripeSet(u16);
-
-impl StripeSet {
-    /// Creates a set with one stripe.
-    pub(crate) fn of(stripe: usize) -> Self {
-        Self(1 << stripe)
-    }
-
-    pub(crate) fn insert(&mut self, stripe: usize) {
-        self.0 |= 1 << stripe;
-    }
-
-    pub(crate) fn contains(self, stripe: usize) -> bool {
-        self.0 & (1 << stripe) != 0
-    }
-
-    pub(crate) fn is_empty(self) -> bool {
-        self.0 == 0
-    }
-
-    pub(crate) fn iter(self) -> impl Iterator<Item = usize> {
-        (0..u16::BITS as usize).filter(move |stripe| self.contains(*stripe))
-    }
-}
 
 /// The sources that the orchestrator assigned to a stripe.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -113,10 +84,12 @@ pub(crate) struct Stripe {
     /// source.
     pub(crate) refused: BTreeMap<PeerId, Duration>,
     pub(crate) decision: Decision,
+    /// Whether the parents have to send chunks that they were told to omit.
+    pub(crate) needs_renewal: bool,
     /// When the CDN became the stripe's source; `None` if it is not.
     pub(crate) root_since: Option<Duration>,
     pub(crate) cdn_flowed: bool,
-    /// When the last missing chunk arrived, from any source.
+    /// When the last missing chunk arrived from a peer.
     pub(crate) progress: Duration,
     /// When a source last started or resumed.
     pub(crate) begun: Duration,
@@ -156,7 +129,7 @@ impl Stripe {
     /// Records the arrival of a missing chunk. `arrived` is when the object's descriptor arrived.
     pub(crate) fn on_progress(&mut self, arrived: Duration, now: Duration) {
         let sample =
-            now.saturating_sub(self.progress.max(arrived).max(self.begun)).min(MAX_INTERVAL);
+            now.saturating_sub(self.progress.max(arrived).max(self.begun)).min(SILENT_AFTER);
         self.chunk_interval = self.chunk_interval - self.chunk_interval / 8 + sample / 8;
         self.progress = now;
     }

@@ -1,7 +1,7 @@
 //! The state of a track that a peer receives: its name, headers, timing, stripes and position.
 //!
 //! This module only holds state and answers simple questions about it. `upstream` decides about
-//! sources, `engine::repair` about missing chunks, and `engine::bypass` about bypass. Statements,
+//! sources, `engine::schedule` about missing chunks, and `engine::bypass` about bypass. Statements,
 //! the position and the player's deadlines belong to the whole track. Chunks and their sources
 //! belong to its stripes.
 
@@ -18,6 +18,7 @@ use espalier_media::{
 use espalier_protocol::{PeerId, SourceState, TrackName};
 
 use crate::ids::FetchId;
+use crate::liveness::SILENT_AFTER;
 use crate::log::StatementLog;
 use crate::playout::{Playout, TARGETS_BEHIND};
 use crate::rhythm::Rhythm;
@@ -29,6 +30,9 @@ const DEFAULT_TARGET: Duration = Duration::from_secs(4);
 /// The minimum grace period for late statements on a track of parts. A delay at the signer lasts
 /// equally long whether or not segments are divided into parts.
 const PARTS_GRACE: Duration = Duration::from_millis(1_500);
+
+/// How long a player may need from the arrival of an object until it can show it.
+const HANDOVER: Duration = Duration::from_millis(200);
 
 /// An object that is read from the CDN without a descriptor.
 #[derive(Debug, Default)]
@@ -100,8 +104,10 @@ pub(crate) struct Track {
     pub(crate) unsigned: BTreeMap<ObjectKey, Unsigned>,
     pub(crate) bypass: Bypass,
     pub(crate) playout: Playout,
-    /// The number of objects that were read from the CDN before any peer delivered data.
-    pub(crate) start_objects: u32,
+    /// The object that the player has asked for last.
+    pub(crate) asked: Option<ObjectKey>,
+    /// While an object from the CDN needs the whole line: the last one that the parents hold back.
+    pub(crate) held_up_to: Option<ObjectKey>,
     /// Whether any chunk ever arrived from a peer.
     pub(crate) tree_flowed: bool,
     /// On a track of parts: whether a whole segment had other bytes than its parts, since the last
@@ -128,7 +134,8 @@ impl Track {
             unsigned: BTreeMap::new(),
             bypass: Bypass::default(),
             playout: Playout::default(),
-            start_objects: 0,
+            asked: None,
+            held_up_to: None,
             tree_flowed: false,
             differs: false,
         }
@@ -201,6 +208,16 @@ impl Track {
     /// Returns how long players can wait for a segment or part after it was listed.
     pub(crate) fn reserve(&self) -> Duration {
         self.hold_back().saturating_sub(self.target())
+    }
+
+    /// Returns how long a source may deliver nothing before another one is asked.
+    pub(crate) fn patience(&self) -> Duration {
+        (self.reserve() / 4).min(SILENT_AFTER)
+    }
+
+    /// Returns how long before its deadline an object should be complete. Each forecast can be wrong.
+    pub(crate) fn margin(&self) -> Duration {
+        HANDOVER + self.reserve() / 8
     }
 
     /// Returns whether the origin ended the track and the newest segment is its last.

@@ -12,6 +12,12 @@
 //! | up to [`TARGET`], at the last two pings | returns to what the uplink has carried lately, and rises by up to 6 % if data waits for the pacer and the rate is [in use](IN_USE) |
 //! | longer | falls by 10 %, but not below what the uplink has carried lately |
 //! | longer, at the last [`PROBES`] pings | falls by 10 % for each [`TARGET`] of the shortest wait, by half at most, unless the newest of them waited least |
+//! | longer than [`PROBE_INTERVAL`], at the last two pings | falls to a quarter |
+//!
+//! Wi-Fi delays pings too. Two published methods tell such noise from a standing queue. The table
+//! uses the shortest of several waits, as LEDBAT++ does. And the threshold adapts to the noise, as in
+//! Google Congestion Control (GCC): it rises to three times [`TARGET`] while more than about one ping
+//! in eight is late in a way that no queue explains.
 //!
 //! So an upload of the viewer's own, which fills the queue, gets most of the line.
 //!
@@ -29,6 +35,8 @@ use core::time::Duration;
 
 use espalier_media::CHUNK_SIZE;
 
+use crate::cdn_speed::micros;
+use crate::liveness::SILENT_AFTER;
 use crate::pacer::TokenBucket;
 use crate::windowed::Windowed;
 
@@ -36,19 +44,18 @@ use crate::windowed::Windowed;
 const TARGET: Duration = Duration::from_millis(6);
 /// How many pings must have waited before the rate falls.
 const PROBES: usize = 4;
-/// The time between two pings, and after one that has waited.
+/// The time between two pings. It is half as long after one that has waited.
 const PROBE_INTERVAL: Duration = Duration::from_millis(200);
-const NEXT_PROBE: Duration = Duration::from_millis(100);
 /// After so many of these intervals, a ping is also sent after a pause.
 const OVERDUE: u32 = 3;
-/// How long to wait for the answer to a ping. Then it counts as one that has waited that long,
-/// because a full queue drops packets.
-const PROBE_LIFETIME: Duration = Duration::from_secs(1);
 /// The changes of the rate per mille: the highest rise, the fall for each [`TARGET`], and the
 /// deepest fall.
 const RISE: u64 = 60;
 const FALL: u64 = 100;
 const DEEPEST_FALL: u64 = 500;
+/// The highest rise before the first queue, if the answer took less than [`TARGET`], as in a LAN. On a
+/// longer path, the transport's congestion window would hide a queue for too long.
+const NEAR_RISE: u64 = 500;
 /// The rate rises only if one part in so many was used since the last ping. A ping after a pause
 /// finds no queue, however slow the line is.
 const IN_USE: u64 = 3;
@@ -101,6 +108,8 @@ pub(crate) struct Uplink {
     best_bps: Windowed<u64>,
     /// The highest rate at which data has passed the uplink between two pings.
     carried_bps: Windowed<u64>,
+    /// The highest such rate ever without a queue.
+    proven_bps: u64,
     /// The bytes that were sent since the last ping.
     sent: u64,
     /// The bytes that were received since the last message.
@@ -111,6 +120,10 @@ pub(crate) struct Uplink {
     has_queued: bool,
     /// How long data waited at the last pings, the newest first.
     waits: [Duration; PROBES],
+    /// The part of each wait that is taken for noise.
+    noise: Duration,
+    /// How long the last ping has waited, with the noise.
+    last_wait: Duration,
     /// The last ping that was not answered.
     probe: Option<Probe>,
     probes: u32,
@@ -134,11 +147,14 @@ impl Uplink {
             rate_bps: 0,
             best_bps: Windowed::new(REPORTED_OVER),
             carried_bps: Windowed::new(CARRIED_OVER),
+            proven_bps: 0,
             sent: 0,
             received: 0,
             read_at: None,
             has_queued: false,
             waits: [Duration::ZERO; PROBES],
+            noise: Duration::ZERO,
+            last_wait: Duration::ZERO,
             probe: None,
             probes: 0,
             probed_at: None,
@@ -176,11 +192,18 @@ impl Uplink {
     }
 
     /// Returns the rate that the uplink can spare, in wire bit/s. Once data has waited, it is an eighth
-    /// below the best rate, which is a little more than the line carries.
+    /// below the best rate, which is a little more than the line carries. With noise, a queue is
+    /// noticed later, and up to another tenth is deducted.
     pub(crate) fn spare_bps(&self) -> u64 {
         let best = self.best_bps.best(u64::max).unwrap_or(self.rate_bps);
         let is_at_limit = self.is_limited && best == self.offer_bps;
-        if self.has_queued && !is_at_limit { best / 8 * 7 } else { best }
+        let for_noise = best * micros(self.noise) / micros(TARGET * 20);
+        if self.has_queued && !is_at_limit { best / 8 * 7 - for_noise } else { best }
+    }
+
+    /// Returns whether the uplink may be one of the slowest.
+    pub(crate) fn is_slow(&self) -> bool {
+        self.rate_bps <= FIRST
     }
 
     /// Returns the size of the messages into which chunks are divided. Large ones cost less
@@ -238,9 +261,9 @@ impl Uplink {
     /// Returns whether a neighbour should be pinged before the next message.
     pub(crate) fn wants_probe(&self, now: Duration) -> bool {
         let has_waited = self.waits[0] > TARGET;
-        let interval = if has_waited { NEXT_PROBE } else { PROBE_INTERVAL };
+        let interval = if has_waited { PROBE_INTERVAL / 2 } else { PROBE_INTERVAL };
         let is_due = |at: Duration| now >= at + interval * if self.is_held { 1 } else { OVERDUE };
-        let is_lost = |probe: Probe| now >= probe.at + PROBE_LIFETIME;
+        let is_lost = |probe: Probe| now >= probe.at + SILENT_AFTER;
         self.probed_at.is_none_or(is_due) && self.probe.is_none_or(is_lost)
     }
 
@@ -259,8 +282,9 @@ impl Uplink {
 
     /// Returns the nonce of a ping that is sent now.
     pub(crate) fn probe(&mut self, now: Duration) -> u64 {
+        // A ping without an answer counts as late, because a full queue drops packets.
         if let Some(lost) = self.probe {
-            self.learn(lost, PROBE_LIFETIME, now);
+            self.learn(lost, SILENT_AFTER, now);
         }
         self.probes = self.probes.wrapping_add(1);
         self.probe = Some(Probe {
@@ -274,11 +298,12 @@ impl Uplink {
     }
 
     /// Forgets what was learned about a busy line if nothing was sent for a while. The orchestrator
-    /// would otherwise never let this peer try again.
+    /// would otherwise never let this peer try again. A line that was always slow gets twice the rate.
     pub(crate) fn tend(&mut self, now: Duration) {
         let is_old = |at: Duration| now >= at + FORGOTTEN_AFTER;
         if self.rate_bps < self.first_bps() && self.probed_at.is_some_and(is_old) {
-            self.set_rate(self.first_bps(), now);
+            self.probed_at = Some(now);
+            self.set_rate(self.proven_bps.max(self.rate_bps * 2).min(self.first_bps()), now);
         }
     }
 
@@ -303,11 +328,28 @@ impl Uplink {
         let way = arrived.wrapping_sub(clock(probe.at)).cast_signed();
         shortest.note(way, now, i32::min);
         let least = shortest.best(i32::min).unwrap_or(way);
-        let waits = TICK * way.abs_diff(least);
+        // The shortest way of a new link may include a queue, but no path has so long a round trip.
+        let waits =
+            (TICK * way.abs_diff(least)).max(now.saturating_sub(probe.at + SILENT_AFTER / 2));
         let reads = time != TIMED && time % 2 == 1;
-        if !reads || waits <= TARGET {
+        if !reads || waits <= TARGET + self.noise {
             self.learn(probe, waits, now);
         }
+    }
+
+    /// Learns from a wait how much noise there is, and returns the rest. A queue shrinks only as fast as
+    /// the line is faster than the sender. A wait that has shrunk faster was noise.
+    fn without_noise(&mut self, probe: Probe, waits: Duration) -> Duration {
+        let line_bps = self.best_bps.best(u64::max).unwrap_or(0).max(1);
+        let sending = Duration::from_micros(probe.bytes * 8_000_000 / line_bps);
+        let drained = probe.span.saturating_sub(sending).saturating_add(TARGET / 3);
+        let shrunk = core::mem::replace(&mut self.last_wait, waits).saturating_sub(waits);
+        self.noise = if shrunk > drained {
+            (self.noise + TARGET / 2).min(TARGET * 2)
+        } else {
+            self.noise.saturating_sub(TARGET / 30)
+        };
+        waits.saturating_sub(self.noise)
     }
 
     /// Adapts the rate after a ping has waited this long.
@@ -315,6 +357,10 @@ impl Uplink {
         let took = probe.span.saturating_add(waits).as_micros().max(1);
         let passed = u64::try_from(u128::from(probe.bytes) * 8_000_000 / took).unwrap_or(u64::MAX);
         self.carried_bps.note(passed.min(self.rate_bps), now, u64::max);
+        let waits = self.without_noise(probe, waits);
+        if waits <= TARGET {
+            self.proven_bps = self.proven_bps.max(passed);
+        }
         self.waits.rotate_right(1);
         self.waits[0] = waits;
         let has_waited = core::mem::replace(&mut self.has_waited, self.waits_now);
@@ -322,14 +368,20 @@ impl Uplink {
         let is_shrinking = self.waits[1..].iter().all(|earlier| waits < *earlier);
         let safe = self.carried_bps.best(u64::max).unwrap_or(0) / 8 * 7;
         let changed = |per_mille: u64| self.rate_bps / 1_000 * per_mille;
-        let rate_bps = if queue > TARGET && !is_shrinking {
+        // A lost ping counts as a still longer wait, but may have other causes.
+        let is_long =
+            |wait: &Duration| *wait > PROBE_INTERVAL && *wait < SILENT_AFTER - PROBE_INTERVAL;
+        let rate_bps = if self.waits[..2].iter().all(is_long) {
+            changed(1_000 - DEEPEST_FALL) / 2
+        } else if queue > TARGET && !is_shrinking {
             changed(1_000 - part(queue, FALL).min(DEEPEST_FALL))
         } else if waits > TARGET {
             safe.clamp(changed(1_000 - FALL), self.rate_bps)
         } else if self.waits[1] > TARGET {
             self.rate_bps
         } else if has_waited && passed >= self.rate_bps / IN_USE {
-            safe.max(changed(1_000 + part(TARGET - waits, RISE)))
+            let is_near = !self.has_queued && now < probe.at + TARGET;
+            safe.max(changed(1_000 + part(TARGET - waits, if is_near { NEAR_RISE } else { RISE })))
         } else {
             safe.max(self.rate_bps)
         };
@@ -392,6 +444,8 @@ mod tests {
         reads: bool,
         /// For how long in each two seconds a segment arrives at 50 Mbit/s.
         download: Duration,
+        /// Whether pings are delayed as between two homes with Wi-Fi.
+        has_wifi: bool,
         /// The bytes to send in each period, and what is left of them.
         segment: u64,
         unsent: u64,
@@ -416,6 +470,7 @@ mod tests {
                 busy: Duration::ZERO,
                 reads: false,
                 download: Duration::ZERO,
+                has_wifi: false,
                 segment: u64::MAX,
                 unsent: 0,
                 period_ms: 2_000,
@@ -433,7 +488,9 @@ mod tests {
         /// How long a ping waits for the neighbour's computer.
         fn lateness(&self) -> Duration {
             let is_busy = self.now.as_millis() % 2_000 < self.busy.as_millis();
-            (60 + self.probes * 37 % 90) * u32::from(is_busy) * MS
+            let wifi = [2, 9, 4, 18, 1, 3, 12, 7, 1, 40, 5, 2, 6][self.probes as usize % 13];
+            ((60 + self.probes * 37 % 90) * u32::from(is_busy) + wifi * u32::from(self.has_wifi))
+                * MS
         }
 
         /// Puts data into the router's queue, which has room for 200 ms.
@@ -514,6 +571,17 @@ mod tests {
         line.others = 0;
         line.send(20);
         assert!(line.uplink.rate_bps > 8 * MBIT, "{}", line.uplink.rate_bps);
+    }
+
+    #[test]
+    fn the_delays_of_wifi_are_no_queue_and_hide_none() {
+        let mut line = Line::new(false, 3 * MBIT, 10 * MBIT);
+        line.has_wifi = true;
+        line.send(40);
+        assert!(line.uplink.spare_bps() > 8 * MBIT, "{}", line.uplink.spare_bps());
+        line.others = 1_500_000;
+        line.send(2);
+        assert!(line.uplink.rate_bps < 2_500_000, "{}", line.uplink.rate_bps);
     }
 
     #[test]

@@ -143,7 +143,7 @@ fn from_peer(peer: Candidate, keep_previous: bool) -> Decision {
 }
 
 /// Uses another source beside a silent one. The subscription at the silent source remains because
-/// it may recover: it sent data less than four seconds ago.
+/// it may recover: it sent data less than eight seconds ago.
 fn beside_silent(source: Candidate, facts: &Facts) -> Decision {
     let helper = facts.standby.filter(Candidate::can_help);
     match helper {

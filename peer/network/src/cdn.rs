@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use espalier_peer_core::{Event, FetchRequest, FetchUpdate, PeerId, TrackName};
 
+use crate::lines::{PLAYLIST, SHORT};
 use crate::network::Network;
 use crate::queue::Action;
 use crate::ways::Ways;
@@ -36,32 +37,52 @@ impl<W: Ways> Network<W> {
         let playlist = Some(Box::new(self.origin.playlist(track.as_str())));
         let event = Event::PlaylistFetched { track, playlist };
         let answer = Action::Tell(from, node.life, event);
-        self.at(now + self.ways.to_cdn(from), answer);
+        match &mut self.lines {
+            Some(lines) => lines.request(
+                from,
+                PLAYLIST,
+                vec![(SHORT, answer), (0, Action::Loaded(from, PLAYLIST))],
+                now,
+            ),
+            None => self.at(now + self.ways.to_cdn(from), answer),
+        }
     }
 
     pub(crate) fn fetch(&mut self, from: PeerId, request: FetchRequest) {
-        let (now, fault) = (self.now, self.cdn_fault);
+        let now = self.now;
         let Some(node) = self.nodes.get_mut(&from) else {
             return;
         };
         let (life, id) = (node.life, request.id);
         node.fetched.insert(request.uri.clone());
         node.requests.push((now, request.clone()));
+        let tell = |update| Action::Tell(from, life, Event::Fetch { id, update });
+        self.at(now, tell(FetchUpdate::Sent));
+        let pieces = self.answer(&request).into_iter().map(|update| {
+            let length = if let FetchUpdate::Body(bytes) = &update { bytes.len() } else { 0 };
+            (length as u64, tell(update))
+        });
+        if let Some(lines) = &mut self.lines {
+            return lines.request(from, id, pieces.collect(), now);
+        }
         let mut at = now + self.ways.to_cdn(from);
-        let mut answer = |at: Duration, update| {
-            self.queue.add(at, Action::Tell(from, life, Event::Fetch { id, update }));
-        };
-        answer(now, FetchUpdate::Sent);
+        for (length, piece) in pieces {
+            at += Duration::from_nanos(length * 8_000_000_000 / self.cdn_bps);
+            self.at(at, piece);
+        }
+    }
+
+    fn answer(&self, request: &FetchRequest) -> Vec<FetchUpdate> {
+        let fault = self.cdn_fault;
         let body = self.origin.resource(&request.uri);
         let lacks =
             fault == CdnFault::NotFound || self.cdn_lacks.contains(&request.object.sequence);
         let Some(mut body) = body.filter(|_| !lacks) else {
             let (status, reason) = (Some(404), "not found".into());
-            answer(at, FetchUpdate::Failed { status, reason });
-            return;
+            return vec![FetchUpdate::Failed { status, reason }];
         };
         if fault == CdnFault::Hangs {
-            return;
+            return Vec::new();
         }
         if fault == CdnFault::OtherBytes {
             body = body.iter().map(|byte| byte ^ 0x55).collect();
@@ -73,12 +94,11 @@ impl<W: Ways> Network<W> {
         }
         let started =
             FetchUpdate::Started { partial: range.is_some(), length: Some(body.len() as u64) };
-        answer(at, started);
+        let mut answer = vec![started];
         while !body.is_empty() {
-            let piece = body.split_to(PIECE.min(body.len()));
-            at += Duration::from_nanos(piece.len() as u64 * 8_000_000_000 / self.cdn_bps);
-            answer(at, FetchUpdate::Body(piece));
+            answer.push(FetchUpdate::Body(body.split_to(PIECE.min(body.len()))));
         }
-        answer(at, FetchUpdate::End);
+        answer.push(FetchUpdate::End);
+        answer
     }
 }

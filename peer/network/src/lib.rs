@@ -8,19 +8,23 @@
 //!                        Node: RelayEngine, uplink, Player
 //! ```
 //!
-//! The engines are the same as in production. The network simulates latency, each peer's uplink,
-//! which sends one message after the other, and paths that lose packets. Each node has a [`Player`]
-//! that detects errors: bytes that differ from the origin's, duplicate chunks, and chunks of
-//! unlisted objects.
+//! The engines are the same as in production. Each node has a [`Player`] that detects errors: bytes
+//! that differ from the origin's, duplicate chunks, and chunks of unlisted objects.
+//!
+//! A [`Network`] is ideal at first: it has latencies and uplinks, and is fast enough for thousands of
+//! peers. [`audience`] puts it on lines with queues, loss and congestion control, and compares what
+//! viewers see with and without Espalier.
 //!
 //! Invariant: the same calls produce exactly the same run. There is no clock, and the only
 //! randomness is what the caller provides.
 //!
-//! Sockets, ICE, DTLS, congestion control, downlinks and the orchestrator's nodes are not
-//! simulated.
+//! Sockets, encryption and the orchestrator's cluster are not simulated.
 
 mod assigning;
+pub mod audience;
 mod cdn;
+mod internet;
+mod lines;
 mod links;
 mod lossy;
 mod messages;
@@ -37,6 +41,7 @@ mod ways;
 
 pub use assigning::{Edge, Place};
 pub use cdn::CdnFault;
+pub use internet::{LineSpec, Transport};
 pub use network::{MS, Network, peer};
 pub use node::{Node, PeerMessage};
 pub use origin::{Origin, TARGET};

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use espalier_peer_core::{Event, LinkDown, LinkSide, OutgoingFrame, PeerId};
+use espalier_peer_core::{Event, LinkBacklog, LinkDown, LinkSide, OutgoingFrame, PeerId};
 
+use crate::internet::FlowId;
 use crate::lossy::Lossy;
 use crate::network::Network;
 use crate::queue::Action;
@@ -13,6 +14,8 @@ use crate::ways::Ways;
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of unacknowledged bytes that an engine may have on one link.
 const LINK_LIMIT: u64 = 192 << 10;
+/// The messages of ICE, DTLS and SCTP that open a link.
+const HANDSHAKE: u8 = 12;
 const STATEMENT: u8 = 2;
 const DATA: u8 = 3;
 
@@ -24,6 +27,9 @@ pub(crate) struct LinkInUse {
     latency: Duration,
     /// The unacknowledged bytes of the peer with the lower id, and those of the other one.
     buffered: [u64; 2],
+    backlogs: [LinkBacklog; 2],
+    /// The flows from these two peers, if the network has lines.
+    flows: Option<[FlowId; 2]>,
 }
 
 fn pair(a: PeerId, b: PeerId) -> (PeerId, PeerId) {
@@ -42,8 +48,19 @@ impl<W: Ways> Network<W> {
     }
 
     pub(crate) fn open(&mut self, a: PeerId, b: PeerId) {
+        let (from, to) = pair(a, b);
+        let Some(lines) = &mut self.lines else { return self.establish(a, b, None) };
+        if self.pending.contains_key(&(b, a)) && self.ways.between(a, b).is_some() {
+            let flows = lines.connect(from, to);
+            lines.exchange(flows, HANDSHAKE, Action::Establish { from, to, flows }, self.now);
+        }
+    }
+
+    pub(crate) fn establish(&mut self, a: PeerId, b: PeerId, flows: Option<[FlowId; 2]>) {
         let both = self.pending.contains_key(&(a, b)) && self.pending.contains_key(&(b, a));
-        let alive = |id: PeerId| self.nodes.get(&id).is_some_and(|n| n.alive && !n.frozen);
+        let alive = |id: PeerId| {
+            self.nodes.get(&id).is_some_and(|n| n.alive && (!n.frozen || flows.is_some()))
+        };
         if !both || !alive(a) || !alive(b) || self.links.contains_key(&pair(a, b)) {
             return;
         }
@@ -52,7 +69,13 @@ impl<W: Ways> Network<W> {
         };
         self.pending.remove(&(a, b));
         self.pending.remove(&(b, a));
-        let link = LinkInUse { id: self.queue.next_serial(), latency, buffered: [0; 2] };
+        let link = LinkInUse {
+            id: self.queue.next_serial(),
+            latency,
+            buffered: [0; 2],
+            backlogs: Default::default(),
+            flows,
+        };
         self.links.insert(pair(a, b), link);
         self.tell(a, Event::LinkUp { peer: b });
         self.tell(b, Event::LinkUp { peer: a });
@@ -69,7 +92,13 @@ impl<W: Ways> Network<W> {
 
     pub(crate) fn disconnect(&mut self, from: PeerId, to: PeerId) {
         self.pending.remove(&(from, to));
-        if let Some(link) = self.links.remove(&pair(from, to)) {
+        if let Some(mut link) = self.links.remove(&pair(from, to)) {
+            link.flows.into_iter().flatten().for_each(|flow| self.lines().internet.close(flow));
+            for (peer, backlog) in [from.min(to), from.max(to)].iter().zip(&mut link.backlogs) {
+                if let Some(node) = self.nodes.get_mut(peer) {
+                    node.backlog.remove(backlog, self.now);
+                }
+            }
             let at = self.now + link.latency * 2;
             let closed = Action::Closed { at: to, other: from };
             self.at(at, closed);
@@ -119,7 +148,12 @@ impl<W: Ways> Network<W> {
         if let Some(found) = self.links.get(&pair(from, to)) {
             let (at, link) = (self.now.max(free) + found.latency, found.id);
             let ping = Action::Ping { link, from, to, message };
-            self.at(at, ping);
+            match (&mut self.lines, found.flows) {
+                (Some(lines), Some(flows)) => {
+                    lines.internet.ping(flows[usize::from(from > to)], ping, self.now)
+                }
+                (_, _) => self.at(at, ping),
+            }
         }
     }
 
@@ -137,6 +171,7 @@ impl<W: Ways> Network<W> {
         let Some(node) = self.nodes.get_mut(&from) else {
             return;
         };
+        node.backlog.read(&mut found.backlogs[usize::from(from > to)], *buffered, length, now);
         let mut message = self.messages.of(frame);
         self.statements += u64::from(message.first() == Some(&STATEMENT));
         if message.first() == Some(&DATA) {
@@ -146,6 +181,10 @@ impl<W: Ways> Network<W> {
                 changed.last_mut().into_iter().for_each(|last| *last ^= 1);
                 message = changed.into();
             }
+        }
+        if let (Some(lines), Some(flows)) = (&mut self.lines, found.flows) {
+            let arrive = Action::Arrive { link, from, to, message };
+            return lines.internet.write(flows[usize::from(from > to)], length, arrive, now);
         }
         let bits = (length + length / 16 + 40) * 8;
         let time = Duration::from_nanos(bits * 1_000_000_000 / node.upload_bps.max(1));
@@ -178,6 +217,9 @@ impl<W: Ways> Network<W> {
         let buffered = &mut found.buffered[usize::from(to > from)];
         *buffered = buffered.saturating_sub(length);
         let (peer, bytes) = (from, *buffered);
+        if let Some(node) = self.nodes.get_mut(&to) {
+            node.backlog.read(&mut found.backlogs[usize::from(to > from)], bytes, 0, self.now);
+        }
         self.tell(to, Event::Buffered { peer, bytes });
     }
 }

@@ -5,11 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use espalier_orchestrator_core::CellEvent;
 use espalier_peer_core::{
-    Command, EngineConfig, Event, FetchId, LinkSide, PeerId, Publication, Welcome,
+    Command, EngineConfig, Event, FetchId, FetchUpdate, LinkSide, PeerId, Publication, Welcome,
 };
 
 use crate::cdn::CdnFault;
+use crate::lines::Lines;
 use crate::links::LinkInUse;
 use crate::lossy::Lossy;
 use crate::messages::Messages;
@@ -66,6 +68,12 @@ pub struct Network<W = Near> {
     pub(crate) links: BTreeMap<(PeerId, PeerId), LinkInUse>,
     pub(crate) cancelled: BTreeSet<(PeerId, FetchId)>,
     pub(crate) generation: u64,
+    /// The lines that all messages pass; `None` in an ideal network.
+    pub(crate) lines: Option<Lines>,
+    /// The messages that have passed the lines to the node.
+    pub(crate) at_node: Vec<CellEvent>,
+    /// The answers that have passed them to players without Espalier.
+    pub(crate) loaded: BTreeSet<(PeerId, FetchId)>,
 }
 
 impl Network {
@@ -101,6 +109,9 @@ impl<W: Ways> Network<W> {
             links: BTreeMap::new(),
             cancelled: BTreeSet::new(),
             generation: 0,
+            lines: None,
+            at_node: Vec::new(),
+            loaded: BTreeSet::new(),
         };
         network.at(Duration::ZERO, Action::Publish(0));
         network
@@ -122,13 +133,25 @@ impl<W: Ways> Network<W> {
         upload_bps: u64,
         configure: impl FnOnce(&mut EngineConfig),
     ) -> PeerId {
-        let id = peer(id);
-        let mut config = EngineConfig::new(id, "demo");
+        self.add_detached(id, upload_bps, configure);
+        self.tell(peer(id), self.welcome());
+        peer(id)
+    }
+
+    /// Adds a peer whose session is not open yet.
+    pub(crate) fn add_detached(
+        &mut self,
+        id: u64,
+        upload_bps: u64,
+        configure: impl FnOnce(&mut EngineConfig),
+    ) {
+        let mut config = EngineConfig::new(peer(id), "demo");
         configure(&mut config);
-        self.nodes.insert(id, Node::new(config, upload_bps));
-        let welcome = Welcome { incarnation: 1, keys: self.origin.keys() };
-        self.tell(id, Event::SessionWelcomed(welcome));
-        id
+        self.nodes.insert(peer(id), Node::new(config, upload_bps));
+    }
+
+    pub(crate) fn welcome(&self) -> Event {
+        Event::SessionWelcomed(Welcome { incarnation: 1, keys: self.origin.keys() })
     }
 
     /// Passes an event to a peer's engine and executes its commands.
@@ -179,13 +202,19 @@ impl<W: Ways> Network<W> {
             Command::Fetch(request) => self.fetch(from, request),
             Command::CancelFetch { id } => {
                 self.cancelled.insert((from, id));
+                if let Some(lines) = &mut self.lines {
+                    lines.cancel(from, |it| it == id);
+                }
             }
             Command::FetchPlaylist { track, uri: _ } => self.fetch_playlist(from, track),
             Command::OpenFeed => {
                 node.feed_wanted = true;
                 node.feed_serial += 1;
-                let serial = node.feed_serial;
-                self.at(now + 10 * MS, Action::OpenFeed(from, serial));
+                let open = Action::OpenFeed(from, node.feed_serial);
+                match &mut self.lines {
+                    Some(lines) => lines.send_to_node(from, true, open, now),
+                    None => self.at(now + 10 * MS, open),
+                }
             }
             Command::CloseFeed => {
                 node.feed_wanted = false;
@@ -225,7 +254,7 @@ impl<W: Ways> Network<W> {
         };
         node.player.take(publication, &self.origin, now);
         if let Some(object) = listed.filter(|_| self.eager_players) {
-            let wants = Action::Tell(to, node.life, Event::PlayerWants { object });
+            let wants = Action::Tell(to, node.life, Event::PlayerWants { object, within: None });
             self.at(now + MS, wants);
         }
     }
@@ -243,11 +272,19 @@ impl<W: Ways> Network<W> {
 
     /// Runs the network until this time.
     pub fn run_until(&mut self, end: Duration) {
-        while let Some((at, action)) = self.queue.take(end) {
+        while let Some((at, action)) = self.next_action(end) {
             self.now = at;
             self.act(action);
         }
         self.now = end;
+    }
+
+    fn next_action(&mut self, end: Duration) -> Option<(Duration, Action)> {
+        if let Some(lines) = &mut self.lines {
+            let until = self.queue.next_time().map_or(end, |at| at.min(end));
+            lines.internet.run(until, |at, action| self.queue.add(at, action));
+        }
+        self.queue.take(end)
     }
 
     fn act(&mut self, action: Action) {
@@ -268,6 +305,12 @@ impl<W: Ways> Network<W> {
         let now = self.now;
         match action {
             Action::Tell(to, life, event) => {
+                if let Event::Fetch { id, update: FetchUpdate::End | FetchUpdate::Failed { .. } } =
+                    &event
+                    && let Some(lines) = &mut self.lines
+                {
+                    lines.finish(to, *id);
+                }
                 let node = self.nodes.get(&to);
                 if node.is_some_and(|node| node.life == life) && !self.is_cancelled(to, &event) {
                     self.tell(to, event);
@@ -292,6 +335,20 @@ impl<W: Ways> Network<W> {
                     self.tell(id, Event::Timeout);
                 }
             }
+            Action::Exchange { flows, left, then } => {
+                self.lines().exchange(flows, left, *then, now)
+            }
+            Action::Establish { from, to, flows } => self.establish(from, to, Some(flows)),
+            Action::Answer(flow, pieces) => {
+                for (length, piece) in pieces {
+                    self.lines().internet.write(flow, length, piece, now);
+                }
+            }
+            Action::Loaded(peer, id) => {
+                self.lines().finish(peer, id);
+                self.loaded.insert((peer, id));
+            }
+            Action::Plan(event) => self.at_node.push(*event),
             Action::Publish(sequence) => self.publish(sequence),
             Action::Sign(sequence) => self.sign(sequence),
             Action::OpenFeed(id, serial) => self.open_feed(id, serial),
@@ -302,6 +359,10 @@ impl<W: Ways> Network<W> {
                 }
             }
         }
+    }
+
+    pub(crate) fn lines(&mut self) -> &mut Lines {
+        self.lines.as_mut().expect("invariant: only a network with lines uses them")
     }
 
     fn is_cancelled(&self, to: PeerId, event: &Event) -> bool {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use espalier_orchestrator_core::CellEvent;
 use espalier_peer_core::{
-    EngineConfig, FetchRequest, Generation, LinkReport, LinkState, PeerId, RelayEngine,
+    Backlog, EngineConfig, FetchRequest, Generation, LinkReport, LinkState, PeerId, RelayEngine,
     SourceReport,
 };
 
@@ -83,6 +83,7 @@ pub struct Node {
     pub(crate) feed_serial: u64,
     pub(crate) feed_open: bool,
     pub(crate) data_frames: u64,
+    pub(crate) backlog: Backlog,
 }
 
 impl Node {
@@ -109,6 +110,7 @@ impl Node {
             feed_serial: 0,
             feed_open: false,
             data_frames: 0,
+            backlog: Backlog::default(),
         }
     }
 }

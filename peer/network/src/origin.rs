@@ -34,6 +34,8 @@ pub struct Origin {
     parts: u64,
     /// Whether segments that are published in parts are also published whole.
     also_whole: bool,
+    /// The size of each segment in percent of the usual one; 100 for those that are not listed.
+    percents: Vec<usize>,
     published: Vec<Duration>,
     signed: BTreeMap<u64, (Duration, Vec<Bytes>)>,
     /// The bytes of the newest segments.
@@ -57,6 +59,7 @@ impl Origin {
             init,
             parts: 1,
             also_whole: false,
+            percents: Vec::new(),
             published: Vec::new(),
             signed: BTreeMap::new(),
             bytes: BTreeMap::new(),
@@ -77,6 +80,11 @@ impl Origin {
     pub fn and_whole(mut self) -> Self {
         self.also_whole = true;
         self
+    }
+
+    /// Gives the segments these sizes, in percent of the usual one.
+    pub(crate) fn varying(self, percents: Vec<usize>) -> Self {
+        Self { percents, ..self }
     }
 
     /// Returns the time between two segments, or two parts.
@@ -151,6 +159,11 @@ impl Origin {
         kept.map_or_else(|| self.make(key), Bytes::clone)
     }
 
+    /// Returns the length of the first track's segment or part with this number.
+    pub(crate) fn length(&self, number: u64) -> u64 {
+        self.bytes(&self.segment(0, number)).len() as u64
+    }
+
     /// Generates the bytes of an object. They are different for each object, so that any mix-up is
     /// detected.
     fn make(&self, key: &ObjectKey) -> Bytes {
@@ -163,7 +176,8 @@ impl Origin {
         let length = if init {
             900
         } else {
-            self.media[key.track.whole().0 as usize].1
+            let percent = usize::try_from(key.sequence).ok().and_then(|at| self.percents.get(at));
+            self.media[key.track.whole().0 as usize].1 * percent.unwrap_or(&100) / 100
                 + usize::try_from(key.sequence % 7).expect("small") * 1_000
         };
         let seed = key.sequence * 31 + u64::from(init) + u64::from(key.track.0) * 1_009;
@@ -174,7 +188,9 @@ impl Origin {
             )
             .expect("masked")
         };
-        (0..length).map(byte).collect::<Vec<_>>().into()
+        // The bytes repeat after this many.
+        let period: Vec<u8> = (0..length.min(1 << 15)).map(byte).collect();
+        Bytes::from(period.repeat(length.div_ceil(1 << 15))).slice(..length)
     }
 
     fn uri(key: &ObjectKey) -> String {
@@ -189,7 +205,7 @@ impl Origin {
     }
 
     /// Returns the key of the segment or part with this number.
-    fn segment(&self, track: u32, number: u64) -> ObjectKey {
+    pub(crate) fn segment(&self, track: u32, number: u64) -> ObjectKey {
         let track = TrackIndex(track);
         if self.parts == 1 {
             return ObjectKey::segment(track, 0, number);

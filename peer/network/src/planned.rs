@@ -9,12 +9,14 @@ use espalier_peer_core::{Event, PeerId};
 use plan::state::CellState;
 use plan::{CellCommand, CellEngine, CellEvent};
 
+use crate::lines::SHORT;
 use crate::network::Network;
 use crate::node::PeerMessage;
+use crate::queue::Action;
 use crate::ways::{Near, Ways};
 
 /// The time that messages between a peer and the planner take.
-const STEP: Duration = Duration::from_millis(10);
+pub(crate) const STEP: Duration = Duration::from_millis(10);
 
 /// An assignment, and the peer that receives it.
 pub type SentAssignment = (PeerId, plan::Assignment);
@@ -108,8 +110,16 @@ impl<W: Ways> Planned<W> {
     /// Sends an assignment to a peer. It may be repeated.
     pub fn send_one(&mut self, (peer, assignment): &SentAssignment) {
         let upload_bps = self.claims.get(peer).copied().unwrap_or(0);
-        let event = Event::Assignment { assignment: assignment.clone(), upload_bps };
-        self.network.tell(*peer, event);
+        self.tell(*peer, Event::Assignment { assignment: assignment.clone(), upload_bps });
+    }
+
+    fn tell(&mut self, peer: PeerId, event: Event) {
+        match &mut self.network.lines {
+            Some(lines) => {
+                lines.send_to_peer(peer, SHORT, Action::Tell(peer, 0, event), self.network.now)
+            }
+            None => self.network.tell(peer, event),
+        }
     }
 
     fn check(&mut self) {
@@ -144,8 +154,21 @@ impl<W: Ways> Planned<W> {
                 self.event(CellEvent::Tick);
             }
             for (_, peer, message) in messages {
-                self.event(message.event(peer));
+                self.report(peer, message.event(peer));
+            }
+            for event in core::mem::take(&mut self.network.at_node) {
+                if let CellEvent::SessionOpened(opened) = &event {
+                    self.tell(opened.peer, self.network.welcome());
+                }
+                self.event(event);
             }
         }
+    }
+
+    /// Sends a peer's message to the planner.
+    pub(crate) fn report(&mut self, from: PeerId, event: CellEvent) {
+        let Some(lines) = &mut self.network.lines else { return drop(self.event(event)) };
+        let connects = matches!(event, CellEvent::SessionOpened(_));
+        lines.send_to_node(from, connects, Action::Plan(Box::new(event)), self.network.now);
     }
 }

@@ -4,23 +4,69 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use espalier_peer_core::{Event, FeedEvent, PeerId};
+use espalier_orchestrator_core::CellEvent;
+use espalier_peer_core::{Event, FeedEvent, FetchId, PeerId};
+
+use crate::internet::FlowId;
 
 /// A scheduled action of the network.
 #[derive(Debug)]
 pub(crate) enum Action {
     Tell(PeerId, u64, Event),
-    Arrive { link: u64, from: PeerId, to: PeerId, message: Bytes },
-    Ping { link: u64, from: PeerId, to: PeerId, message: Bytes },
-    Acknowledge { link: u64, to: PeerId, from: PeerId, length: u64 },
-    Open { from: PeerId, to: PeerId },
-    GiveUp { from: PeerId, to: PeerId, attempt: u64 },
-    Closed { at: PeerId, other: PeerId },
+    Arrive {
+        link: u64,
+        from: PeerId,
+        to: PeerId,
+        message: Bytes,
+    },
+    Ping {
+        link: u64,
+        from: PeerId,
+        to: PeerId,
+        message: Bytes,
+    },
+    Acknowledge {
+        link: u64,
+        to: PeerId,
+        from: PeerId,
+        length: u64,
+    },
+    Open {
+        from: PeerId,
+        to: PeerId,
+    },
+    GiveUp {
+        from: PeerId,
+        to: PeerId,
+        attempt: u64,
+    },
+    Closed {
+        at: PeerId,
+        other: PeerId,
+    },
     Wake(PeerId, u64),
     Publish(u64),
     Sign(u64),
     OpenFeed(PeerId, u64),
     FeedNews(PeerId, u64, FeedEvent),
+    /// A message of a handshake has arrived, and so many are left.
+    Exchange {
+        flows: [FlowId; 2],
+        left: u8,
+        then: Box<Action>,
+    },
+    /// The handshake of a link is complete.
+    Establish {
+        from: PeerId,
+        to: PeerId,
+        flows: [FlowId; 2],
+    },
+    /// A request has arrived at the CDN.
+    Answer(FlowId, Vec<(u64, Action)>),
+    /// An answer has arrived at a player without Espalier.
+    Loaded(PeerId, FetchId),
+    /// A message has arrived at the node.
+    Plan(Box<CellEvent>),
 }
 
 impl Action {
@@ -38,6 +84,11 @@ impl Action {
             | Self::GiveUp { .. }
             | Self::Publish(_)
             | Self::Sign(_)
+            | Self::Exchange { .. }
+            | Self::Establish { .. }
+            | Self::Answer(..)
+            | Self::Loaded(..)
+            | Self::Plan(_)
             | Self::OpenFeed(..) => None,
         }
     }
@@ -61,6 +112,11 @@ impl Queue {
     pub(crate) fn next_serial(&mut self) -> u64 {
         self.serial += 1;
         self.serial
+    }
+
+    /// Returns the time of the next action.
+    pub(crate) fn next_time(&self) -> Option<Duration> {
+        self.actions.first_key_value().map(|((at, _), _)| *at)
     }
 
     /// Removes and returns the next action that is due by `end`.

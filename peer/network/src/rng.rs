@@ -54,6 +54,16 @@ impl SimRng {
         self.time(Duration::from_millis(low), Duration::from_millis(high))
     }
 
+    /// Draws a number above 0 and below 1.
+    pub(crate) fn fraction(&mut self) -> f64 {
+        ((self.next_u64() >> 12) as f64 + 0.5) / (1_u64 << 52) as f64
+    }
+
+    /// Draws a number from the standard normal distribution, by the Box-Muller transform.
+    pub(crate) fn normal(&mut self) -> f64 {
+        (-2.0 * self.fraction().ln()).sqrt() * (std::f64::consts::TAU * self.fraction()).cos()
+    }
+
     /// Draws an element of a slice; `None` if the slice is empty.
     pub fn pick<'a, T>(&mut self, of: &'a [T]) -> Option<&'a T> {
         let at = usize::try_from(self.below(of.len() as u64)).ok()?;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use espalier_peer_core::{Event, FeedEvent, PeerId};
 
+use crate::lines::SHORT;
 use crate::network::{MS, Network};
 use crate::queue::Action;
 use crate::ways::Ways;
@@ -39,11 +40,19 @@ impl<W: Ways> Network<W> {
     }
 
     fn news(&mut self, event: &FeedEvent, delay: Duration) {
-        let at = self.now + delay;
-        let open = self.nodes.iter().filter(|(_, node)| node.feed_open);
-        for (id, node) in open {
-            let news = Action::FeedNews(*id, node.feed_serial, event.clone());
-            self.queue.add(at, news);
+        let open = self.nodes.iter().filter(|(_, node)| node.feed_open && node.alive);
+        for (id, serial) in open.map(|(id, node)| (*id, node.feed_serial)).collect::<Vec<_>>() {
+            self.send_news(id, serial, event.clone(), delay);
+        }
+    }
+
+    fn send_news(&mut self, to: PeerId, serial: u64, event: FeedEvent, delay: Duration) {
+        let length =
+            if let FeedEvent::Statement(bytes) = &event { bytes.len() as u64 } else { SHORT };
+        let news = Action::FeedNews(to, serial, event);
+        match &mut self.lines {
+            Some(lines) => lines.send_to_peer(to, length, news, self.now),
+            None => self.at(self.now + delay, news),
         }
     }
 
@@ -66,7 +75,7 @@ impl<W: Ways> Network<W> {
             .chain(statements.into_iter().map(FeedEvent::Statement))
             .chain([FeedEvent::CaughtUp]);
         for message in messages {
-            self.at(now, Action::FeedNews(id, serial, message));
+            self.send_news(id, serial, message, Duration::ZERO);
         }
     }
 

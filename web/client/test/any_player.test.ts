@@ -132,7 +132,7 @@ test("a segment that is not signed yet is awaited, and sent at the network's pac
   expect(step(500)).toEqual([]);
   list.push(...segments(6, 6));
   expect(step(100)).toEqual([]);
-  expect(viewer.want).toHaveBeenCalledExactlyOnceWith(list[5].key, 3_400);
+  expect(viewer.want).toHaveBeenCalledExactlyOnceWith(list[5].key, 4_100);
   held.add(list[5].key);
   expect(step(100)).toMatchObject([{ type: "bytes", ms: 200, total: 1_000 }, { type: "end" }]);
 });

@@ -73,7 +73,11 @@ test("after a bypass, only objects that the player lacks and new ones are read",
   expect(tick(22_000)).toEqual([]);
   expect(tick(22_300)).toEqual([false, 5]);
   expect(happens({ type: "player_wants", object: segmentKey(0, 0, 4n) }, 22_400)).toEqual([4]);
-  expect(happens(statement("s6"), 23_210)).toEqual([6]);
+  // The segment that the player waits for gets the line first.
+  expect(happens(statement("s6"), 23_210)).toEqual([]);
+  happens({ type: "fetch", id: 3, update: { type: "started", partial: false } }, 23_220);
+  const fourth = { type: "body", bytes: bytes.map((_, index) => (52 + index) % 251) } as const;
+  expect(happens({ type: "fetch", id: 3, update: fourth }, 23_230)).toEqual([5, 6]);
 });
 
 test("an object that was read before it was signed is available after a bypass", () => {

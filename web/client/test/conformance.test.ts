@@ -111,7 +111,7 @@ function eventOf(event: any): Event {
     case "fetch":
       return { type, id: event.id, update: fetchUpdate(event) };
     case "player_wants":
-      return { type, object: key(event.object) };
+      return { type, object: key(event.object), within: event.within ?? undefined };
     case "playlist":
       // During a bypass, the player reads the playlist by itself.
       return { type: "timeout" };

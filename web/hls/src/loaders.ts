@@ -52,21 +52,16 @@ class FragmentLoader extends TreeLoader {
     );
     const isNew = descriptor && !playlists.isOutdated(descriptor.key);
     const probes = descriptor && rate.isWorthAProbe(library.better(descriptor.key));
-    const within = descriptor && !part ? this.timeFor(frag.start, descriptor) : undefined;
+    const within = descriptor && !part ? this.timeUntil(frag.start) : undefined;
     if (isNew && !probes && library.want(descriptor.key, within)) this.follow(descriptor);
     else this.readFragment();
   }
 
-  /**
-   * Returns how long peers may take for a fragment that begins at `start`, in ms, so that the CDN
-   * could still send it before it is played.
-   */
-  private timeFor(start: number, { length, durationMs }: Descriptor): number | undefined {
-    const { hls, rate } = this.tree;
-    const media = hls?.media;
+  /** Returns how long it takes until the player reaches a position, in ms. */
+  private timeUntil(start: number): number | undefined {
+    const media = this.tree.hls?.media;
     if (!media || media.paused || media.buffered.length === 0) return undefined;
-    const left = ((start - media.currentTime) * 1_000) / (media.playbackRate || 1);
-    return left - Math.min(rate.timeFor(length, durationMs, durationMs), durationMs / 2);
+    return ((start - media.currentTime) * 1_000) / (media.playbackRate || 1);
   }
 
   /** Waits for an object in the tree, and reports its progress to hls.js. */

@@ -94,10 +94,15 @@ impl CellEngine {
             SourceState::Repairing => {
                 // A silent parent may resume. A parent without a session will not, so the peer's
                 // own choice is adopted.
-                if self.has_lost_its_parent(node) {
+                let lost = self.lost_parent(node);
+                if lost.is_some() {
                     self.handle_switch(node, report);
                 }
                 self.forest.set_flow(node, Flow::Repairing);
+                // Its link is reported dead only much later, because links outlast short outages.
+                if let Some(parent) = lost.filter(|_| self.lost_parent(node).is_none()) {
+                    self.remove_absent(&[parent], true);
+                }
             }
             SourceState::Bypass => self.forest.set_flow(node, Flow::Bypass),
             SourceState::Flowing => self.handle_flowing(node, report),
@@ -141,9 +146,10 @@ impl CellEngine {
         }
     }
 
-    fn has_lost_its_parent(&self, node: NodeRef) -> bool {
-        let parent = self.forest[node].parent();
-        parent.is_some_and(|parent| !self.forest.is_attached(self.forest.peer_of(parent).id))
+    /// Returns the node's parent if that has no session.
+    fn lost_parent(&self, node: NodeRef) -> Option<PeerId> {
+        let parent = self.forest.peer_of(self.forest[node].parent()?).id;
+        (!self.forest.is_attached(parent)).then_some(parent)
     }
 
     /// Handles a report that a peer receives a stripe from another source than planned.

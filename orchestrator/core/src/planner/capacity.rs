@@ -276,7 +276,12 @@ impl Forest {
     pub(super) fn plan_upload(&mut self, peer: PeerRef) {
         let id = self[peer].id;
         if let Some(upload) = self.uploads.of.get(&id) {
-            let planned = upload.planned_bps(self.costs(peer));
+            let costs = self.costs(peer);
+            let planned = if self.is_in_office(peer) {
+                upload.planned_in_lan_bps(costs)
+            } else {
+                upload.planned_bps(costs)
+            };
             self.plan_with(peer, planned);
         }
     }

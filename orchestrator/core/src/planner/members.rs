@@ -37,6 +37,10 @@ impl Forest {
         })));
         self.by_id.insert(id, peer);
         self.set_in_lan(peer, true);
+        // The first two in a LAN may be in an office now.
+        for other in self.lan_peers(peer).take(2).collect::<Vec<_>>() {
+            self.plan_upload(other);
+        }
         self.striping.joins_and_leaves += 1;
         self.changes.joined.insert(id);
         self.changes.offers.insert(id);
@@ -224,6 +228,12 @@ impl Forest {
         let lan = self[peer].profile.locality.lan;
         let all = self.lans.range((lan, PeerRef(0))..=(lan, PeerRef(u32::MAX)));
         all.map(|(_, other)| *other).filter(move |other| *other != peer)
+    }
+
+    /// Whether the peer's LAN is an *office*: it has three viewers or more. Their line may not carry
+    /// a copy for each of them, so they serve each other, and nobody else.
+    pub(super) fn is_in_office(&self, peer: PeerRef) -> bool {
+        self[peer].role != PeerRole::Relay && self.lan_peers(peer).nth(1).is_some()
     }
 
     /// Sets whether the peer is quarantined: enough others accuse it, so it may not have children.

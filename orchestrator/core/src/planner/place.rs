@@ -50,12 +50,13 @@ impl Forest {
         let deepest = self.deepest_parent(node).min(*depths.end()).min(tree.deepest());
         let depths = *depths.start()..=deepest;
         let is_legal = |parent: NodeRef| accepts(parent) && self.may_move_below(parent, node);
-        let lan = self.lan_peers(record.peer).take(MAX_NEAR);
+        let in_office = self.is_in_office(record.peer);
+        let lan = self.lan_peers(record.peer).take(MAX_FAR);
         let at_home = lan.filter_map(|peer| self.node_in(peer, record.tree)).filter(|parent| {
             let depth = self[*parent].depth;
             depths.contains(&depth)
-                && depth <= tree.best.depth().max(1)
-                && self.serves(*parent)
+                && (in_office || depth <= tree.best.depth().max(1))
+                && (self.serves(*parent) || in_office && is_new && self.is_available(*parent))
                 && !self.peer_of(*parent).distrusted
                 && self.slots(*parent) > 0
                 && is_legal(*parent)
@@ -148,8 +149,21 @@ impl Forest {
     pub(super) fn may_move_below(&self, parent: NodeRef, child: NodeRef) -> bool {
         ![self[child].parent(), self[child].former_parent()].contains(&Some(parent))
             && self.may_meet(child, parent)
+            && self.spares_offices(parent, child)
             && self.link_carries(parent, child)
             && self.is_clear_of(parent, child)
+    }
+
+    /// Whether a move puts no further copy on the line of an office.
+    pub(super) fn spares_offices(&self, parent: NodeRef, child: NodeRef) -> bool {
+        self.share_lan(self[parent].peer, self[child].peer)
+            || !self.is_in_office(self[parent].peer) && !self.is_fed_in_office(child)
+    }
+
+    fn is_fed_in_office(&self, node: NodeRef) -> bool {
+        let peer = self[node].peer;
+        self[node].parent().is_some_and(|it| self.share_lan(self[it].peer, peer))
+            && self.is_in_office(peer)
     }
 
     /// The number of stripes of the child's track on the link from this parent, with the child's own.

@@ -84,7 +84,10 @@ impl Forest {
     fn may_become_root(&self, node: NodeRef) -> bool {
         let tree = self.tree_of(node);
         let makes_way = |root: NodeRef| {
-            self[root].level > 1 && self.is_movable(root) && self.may_meet(root, node)
+            self[root].level > 1
+                && self.is_movable(root)
+                && self.may_meet(root, node)
+                && self.spares_offices(node, root)
         };
         self.serves(node)
             && self.has_cdn_room(node, 0)

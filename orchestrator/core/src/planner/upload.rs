@@ -44,6 +44,8 @@ const PAUSE_AFTER_LOWERING: Duration = Duration::from_secs(10);
 /// What is known about one peer's uplink.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Upload {
+    /// The claim with which the session began, until a measurement has shown a limit; then 0.
+    offered_bps: u64,
     claim_bps: u64,
     budget_bps: u64,
     /// The counters of the last report that was evaluated, and its time.
@@ -84,6 +86,7 @@ impl Upload {
     /// Makes the record of a peer that begins with this budget, or with its claim if that is lower.
     pub(crate) fn resumed(claim_bps: u64, budget_bps: u64) -> Self {
         Self {
+            offered_bps: claim_bps,
             claim_bps,
             budget_bps: budget_bps.min(claim_bps),
             last: None,
@@ -132,6 +135,7 @@ impl Upload {
 
     /// Applies a new claim.
     pub(crate) fn claim(&mut self, claim_bps: u64) {
+        self.offered_bps = self.offered_bps.min(claim_bps);
         self.claim_bps = claim_bps;
         self.budget_bps = self.budget_bps.min(claim_bps);
     }
@@ -140,9 +144,13 @@ impl Upload {
     /// has no effect, because the measured rate varies.
     fn measured(&mut self, upload_bps: u64) {
         let is_near = |claim: u64| (claim - claim / 16..=claim).contains(&upload_bps);
+        let before = if self.is_measured { self.claim_bps } else { MIN_START_BPS };
         self.is_measured = upload_bps > 0;
         if self.is_measured && !is_near(self.claim_bps) {
-            self.claim(upload_bps);
+            if upload_bps < before {
+                self.offered_bps = 0;
+            }
+            (self.claim_bps, self.budget_bps) = (upload_bps, self.budget_bps.min(upload_bps));
         }
     }
 
@@ -174,6 +182,12 @@ impl Upload {
             0 => budget,
             slots => slots.saturating_mul(slot),
         }
+    }
+
+    /// The same for a peer that serves only its LAN. Its offer counts until it has shown a limit.
+    pub(crate) fn planned_in_lan_bps(&self, costs: Costs) -> u64 {
+        let offered = if self.has_failed() { 0 } else { self.offered_bps };
+        self.planned_bps(costs).max(offered - offered % costs.slot_bps.max(1))
     }
 
     /// Evaluates the peer's counters.

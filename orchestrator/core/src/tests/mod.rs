@@ -13,6 +13,7 @@ mod failover;
 mod latency;
 mod nat_pairs;
 mod nats;
+mod offices;
 mod plans;
 mod potential;
 mod random;

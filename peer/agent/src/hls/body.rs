@@ -51,7 +51,9 @@ impl Reading {
                 continue;
             }
             if let Some(descriptor) = self.object.descriptor().filter(|_| !asked) {
-                self.served.engine.tell(Event::PlayerWants { object: descriptor.key });
+                self.served
+                    .engine
+                    .tell(Event::PlayerWants { object: descriptor.key, within: None });
                 asked = true;
             }
             let is_gone = self.object.is_gone();

@@ -10,6 +10,7 @@ use crate::cdn::{Body, Fetch, Purpose, TooLong};
 use crate::command::{Command, FetchRequest, Publication};
 use crate::event::FetchUpdate;
 use crate::ids::FetchId;
+use crate::liveness::SILENT_AFTER;
 use crate::track::Unsigned;
 
 use super::RelayEngine;
@@ -24,11 +25,6 @@ const MAX_FETCHES_FOR_CHILDREN: usize = 2;
 /// How long a request may make no progress before it is cancelled and repeated. Time before it is
 /// sent does not count.
 const FETCH_SILENCE: Duration = Duration::from_secs(3);
-/// How long a request for a part may make no progress before another one is made beside it.
-const PART_SILENCE: Duration = Duration::from_secs(1);
-/// If the engine runs later than planned by more than this, it has been suspended. Answers may then
-/// be waiting for it, so this time does not count as silence.
-const SUSPENDED: Duration = Duration::from_secs(1);
 /// The first and the longest pause after a failed request. The pause doubles with each failure.
 const RETRY: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(2));
 
@@ -42,6 +38,11 @@ impl RelayEngine {
         let for_children = || tracks().filter(|track| is_for_children(*track)).count();
         self.fetches.len() < MAX_FETCHES
             && (!is_for_children(track) || for_children() < MAX_FETCHES_FOR_CHILDREN)
+    }
+
+    /// Returns whether an answer of the CDN is arriving.
+    pub(super) fn is_reading(&self) -> bool {
+        self.fetches.values().any(|fetch| fetch.body.is_arriving())
     }
 
     /// Requests chunks of an object that has a descriptor from the CDN.
@@ -106,7 +107,7 @@ impl RelayEngine {
         // Only a root of all stripes can do this. A request for the chunks of a single stripe needs
         // the object's length, which is unknown until the descriptor arrives.
         let reads = track.is_root() && !self.comes_in_parts(&key);
-        if !reads || !new || behind || !self.can_fetch(key.track) {
+        if !reads || !new || behind || !self.can_fetch(key.track) || !self.take_turn(t, key) {
             return;
         }
         self.tracks[t].unsigned.insert(key, Unsigned::new(uri, range));
@@ -115,16 +116,18 @@ impl RelayEngine {
     }
 
     pub(super) fn on_fetch(&mut self, id: FetchId, update: FetchUpdate) {
-        let now = self.now;
+        let (now, is_alone) = (self.now, !self.is_reading());
         let Some(fetch) = self.fetches.get_mut(&id) else {
             return;
         };
-        fetch.active = Some(now);
+        let waited = now.saturating_sub(fetch.active.replace(now).unwrap_or(now));
         match update {
             FetchUpdate::Sent => {}
             FetchUpdate::Started { partial, length: _ } => {
                 fetch.body.start(partial);
+                self.cdn_speed.on_head(waited, is_alone, now);
                 self.on_started(id, partial);
+                self.renew_fetches(waited + SILENT_AFTER);
             }
             FetchUpdate::Body(bytes) => self.on_body(id, &bytes),
             FetchUpdate::End => self.on_end(id),
@@ -154,6 +157,7 @@ impl RelayEngine {
     fn on_body(&mut self, id: FetchId, bytes: &Bytes) {
         self.counters.bytes_from_cdn += bytes.len() as u64;
         self.uplink.read(bytes.len() as u64, self.now);
+        self.cdn_speed.on_bytes(bytes.len() as u64, self.now);
         self.first_cdn_byte.get_or_insert(self.now);
         let Some(fetch) = self.fetches.get_mut(&id) else {
             return;
@@ -251,6 +255,7 @@ impl RelayEngine {
             object.failed_fetches += 1;
             object.retry_at = now + pause(object.failed_fetches);
         }
+        self.return_to_parents(fetch.object);
         let Some(t) = self.track_of(fetch.object.track) else {
             return;
         };
@@ -284,6 +289,7 @@ impl RelayEngine {
             object.failed_fetches += 1;
             object.retry_at = self.now + pause(object.failed_fetches);
             self.drop_fetches(readings);
+            self.return_to_parents(key);
             return;
         }
         self.counters.origin_mismatches += 1;
@@ -379,12 +385,38 @@ impl RelayEngine {
         self.publish(Publication::Unverified { object: key, descriptor, body });
     }
 
+    /// Lets new requests replace those that have been silent for so long, because the line works again
+    /// after an outage. TCP would wait for seconds before it notices that.
+    pub(super) fn renew_fetches(&mut self, silence: Duration) {
+        // After a suspension, the answers are waiting.
+        if self.now > self.next_tick + SILENT_AFTER / 2 {
+            return;
+        }
+        let waits = |fetch: &Fetch| fetch.active.is_some_and(|at| self.now > at + silence);
+        let old: Vec<_> = self
+            .fetches
+            .iter()
+            .filter(|(_, it)| waits(it))
+            .map(|(id, it)| (*id, it.object))
+            .collect();
+        for (id, key) in old {
+            self.drop_fetches(vec![id]);
+            if let Some(object) = self.ring.get_mut(&key) {
+                object.end_reading(id);
+            }
+            let unsigned = self.tracks.iter_mut().filter_map(|track| track.unsigned.get_mut(&key));
+            unsigned.for_each(|it| it.fetch = None);
+        }
+    }
+
     /// Cancels requests without progress, repeats failed requests for unsigned objects, and drops
     /// old ones.
     pub(super) fn tend_fetches(&mut self) {
         let now = self.now;
+        // An engine that runs late has been suspended. Answers may be waiting for it, so this time
+        // does not count as silence.
         let late = now.saturating_sub(self.next_tick);
-        let suspended = if late > SUSPENDED { late } else { Duration::ZERO };
+        let suspended = if late > SILENT_AFTER { late } else { Duration::ZERO };
         let mut hanging = Vec::new();
         for (id, fetch) in &mut self.fetches {
             let Some(active) = &mut fetch.active else {
@@ -393,7 +425,7 @@ impl RelayEngine {
             *active = (*active + suspended).min(now);
             if now >= *active + FETCH_SILENCE {
                 hanging.push(*id);
-            } else if now >= *active + PART_SILENCE && fetch.object.kind == ObjectKind::Part {
+            } else if now >= *active + SILENT_AFTER && fetch.object.kind == ObjectKind::Part {
                 let object = self.ring.get_mut(&fetch.object);
                 object.into_iter().for_each(|object| object.pass_over(*id));
             }
@@ -419,7 +451,7 @@ impl RelayEngine {
             .map(|(key, _)| *key)
             .collect();
         for key in due {
-            if self.can_fetch(key.track) {
+            if self.can_fetch(key.track) && self.take_turn(t, key) {
                 self.fetch_unsigned(t, key);
             }
         }

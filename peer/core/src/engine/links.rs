@@ -13,7 +13,7 @@ use crate::command::{Command, LinkSide};
 use crate::event::LinkDown;
 use crate::frame::{Frame, Hello, OutgoingFrame, Ping, VERSIONS};
 use crate::link::{Link, Phase};
-use crate::liveness::{Health, Liveness};
+use crate::liveness::{Health, Liveness, PING_AGAIN_AFTER};
 use crate::stripe::Stripe;
 
 use super::RelayEngine;
@@ -106,7 +106,7 @@ impl RelayEngine {
             };
             match link.phase {
                 Phase::Up if link.health(now) == Health::Dead => {
-                    self.fail_link(peer, LinkState::Dead, "nothing was received for four seconds");
+                    self.fail_link(peer, LinkState::Dead, "nothing was received for eight seconds");
                 }
                 // No other frame is allowed before Hello, so a link on which Hello was lost is
                 // useless.
@@ -257,14 +257,25 @@ impl RelayEngine {
         self.report_link(peer, LinkState::Closed, reason);
     }
 
+    /// Records a sign of life. If all links were silent, this peer's own line is back after an outage.
+    pub(super) fn hear(&mut self, peer: PeerId) {
+        let now = self.now;
+        let was_out = !self.links.keys().any(|other| self.can_ask(*other));
+        let Some(link) = up(&mut self.links, peer) else { return };
+        let was_silent = link.health(now) != Health::Alive;
+        link.liveness.on_bytes(now);
+        self.dirty |= was_silent;
+        if was_silent && was_out {
+            self.renew_fetches(PING_AGAIN_AFTER);
+        }
+    }
+
     pub(super) fn on_ping(&mut self, peer: PeerId, bytes: &[u8]) {
         let now = self.now;
+        self.hear(peer);
         let Some(link) = up(&mut self.links, peer) else {
             return;
         };
-        let was = link.health(now);
-        link.liveness.on_bytes(now);
-        self.dirty |= was != Health::Alive;
         match Ping::decode(bytes) {
             Ok(Ping::Ping(nonce)) if link.control_allowance.try_take(1, now) => {
                 let bytes = Ping::Pong(self.uplink.answer(nonce, now)).encode();

@@ -7,7 +7,8 @@
 //! receive     verified chunks from peers        │        │
 //! fetching    verified chunks from the CDN      │        └────────► publications, reports
 //! parts       whole segments from their parts  ─┘
-//! reflex      the source of each stripe; repair: late chunks; bypass: playing without statements
+//! reflex      the source of each stripe; schedule: the source of each missing chunk
+//! repair      requests to peers; ranges: requests to the CDN; bypass: playing without statements
 //! ```
 //!
 //! Frequent events, such as a chunk or an acknowledgement, update only the state that they affect.
@@ -16,6 +17,7 @@
 
 mod assignment;
 mod bypass;
+mod downlink;
 mod fetching;
 mod links;
 mod neighbours;
@@ -25,6 +27,7 @@ mod receive;
 mod reflex;
 mod repair;
 mod reports;
+mod schedule;
 mod serving;
 mod statements;
 
@@ -36,6 +39,7 @@ use espalier_media::{ObjectKey, SignedStatement, TrackIndex, TrustedKeys};
 use espalier_protocol::{Generation, HeldEdge, PeerId, PeerRole, SourceState, TrackName};
 
 use crate::cdn::{Fetch, Lease};
+use crate::cdn_speed::CdnSpeed;
 use crate::command::Command;
 use crate::config::EngineConfig;
 use crate::event::Event;
@@ -97,6 +101,7 @@ pub struct RelayEngine {
     /// Whether the CDN answered the last range request with the whole resource.
     ignores_ranges: bool,
     lease: Lease,
+    cdn_speed: CdnSpeed,
 
     uplink: Uplink,
     /// The child that was served last.
@@ -144,6 +149,7 @@ impl RelayEngine {
             next_fetch: 0,
             ignores_ranges: false,
             lease: Lease::new(config.default_lease),
+            cdn_speed: CdnSpeed::default(),
             uplink: Uplink::new(config.upload_is_limited),
             served: PeerId(0),
             counters: Counters::default(),
@@ -172,7 +178,7 @@ impl RelayEngine {
             Event::PlaylistFetched { track, playlist } => {
                 self.on_playlist(&track, playlist.as_deref());
             }
-            Event::PlayerWants { object } => self.on_player_wants(object),
+            Event::PlayerWants { object, within } => self.on_player_wants(object, within),
             Event::TracksWanted { tracks } => {
                 self.commands.push_back(Command::ReportTracksWanted { tracks });
             }
@@ -208,16 +214,16 @@ impl RelayEngine {
             self.tracks[t].playout.advance(self.now);
             self.reflect(t);
             self.tend_bypass(t);
-            self.repair(t);
-            self.report_sources(t);
         }
+        self.schedule_chunks();
+        (0..self.tracks.len()).for_each(|t| self.report_sources(t));
         self.tend_fetches();
         self.tend_feed();
         self.make_room();
-        self.schedule();
+        self.plan_next_tick();
     }
 
-    fn schedule(&mut self) {
+    fn plan_next_tick(&mut self) {
         let unsettled = |track: &Track| {
             let mut stripes = track.stripes.iter();
             stripes.any(|stripe| !stripe.decision.flowing) || !track.unsigned.is_empty()

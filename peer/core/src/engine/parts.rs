@@ -14,10 +14,10 @@ use espalier_media::{ChunkIndex, Descriptor, ObjectKey, ObjectKind, TrackIndex};
 
 use crate::playout::Playout;
 use crate::ring::{Object, Status};
-use crate::stripe::StripeSet;
 
 use super::RelayEngine;
 use super::receive::Via;
+use super::schedule::Counts;
 
 /// How long a segment whose descriptor has arrived waits for missing parts. The CDN can then still
 /// answer before the children ask other peers, which they do after one second.
@@ -57,11 +57,12 @@ impl RelayEngine {
 
     /// Takes the missing chunks of some stripes of an object from its parts. Returns whether to
     /// wait for parts before the rest is read from the CDN.
-    pub(super) fn take_from_parts(&mut self, t: usize, key: ObjectKey, stripes: StripeSet) -> bool {
+    pub(super) fn take_from_parts(&mut self, t: usize, key: ObjectKey, counts: &Counts) -> bool {
         let Some(object) = self.ring.get(&key) else {
             return false;
         };
-        let (until, runs) = (object.arrived + PARTS_TIMEOUT, object.missing_runs(stripes));
+        let (until, runs) =
+            (object.arrived + PARTS_TIMEOUT, object.unread_runs(|stripe| counts[stripe]));
         let statement = object.statement().shared_statement();
         let Some(descriptor) = statement.as_object() else {
             return false;

@@ -1,31 +1,31 @@
-//! Decides which ranges of an object with a descriptor are read from the CDN, and whether the lease
-//! allows it.
+//! Reads the chunks that `schedule` has chosen from the CDN, and tells the parents what to omit.
 //!
 //! If all stripes come from the CDN, the peer requests the whole object. If only some stripes do,
 //! it requests only their chunks. The lease limits everything beyond the assignment.
 
+use std::collections::BTreeSet;
+
 use espalier_media::{CHUNK_SIZE, ChunkIndex, ObjectKey};
 
-use espalier_protocol::Source;
+use espalier_protocol::{PeerId, Source};
 
-use crate::stripe::StripeSet;
+use crate::ring::{Object, Status};
 
 use super::RelayEngine;
+use super::schedule::Counts;
 
 /// The lease does not block requests while the buffer is shorter than this, in tenths of a target
 /// duration.
 const LOW_BUFFER_TENTHS: u32 = 15;
 
 impl RelayEngine {
-    /// Requests the missing chunks of some stripes of an object from the CDN.
-    pub(super) fn take_from_cdn(&mut self, t: usize, key: ObjectKey, stripes: StripeSet) {
+    /// Requests so many of each stripe's last missing chunks of an object from the CDN.
+    pub(super) fn take_from_cdn(&mut self, t: usize, key: ObjectKey, counts: &Counts) {
         let Some(object) = self.ring.get(&key) else {
             return;
         };
-        let mut runs = object.missing_runs(stripes);
-        if self.tracks[t].stripes.len() == 1 {
-            runs = as_one(&runs).into_iter().collect();
-        } else if self.ignores_ranges {
+        let mut runs = object.unread_runs(|stripe| counts[stripe]);
+        if self.ignores_ranges {
             // Each answer contains the whole object, so one request is enough.
             runs.truncate(usize::from(!object.is_being_read()));
         }
@@ -35,6 +35,73 @@ impl RelayEngine {
                 return;
             }
             self.fetch_chunks(key, first, count);
+            self.withdraw(t, key, first, count);
+        }
+    }
+
+    /// Tells the peers that would send a run of chunks to omit it, unless the CDN has failed before.
+    fn withdraw(&mut self, t: usize, key: ObjectKey, first: u32, count: u32) {
+        let Some(object) = self.ring.get_mut(&key).filter(|it| it.failed_fetches == 0) else {
+            return;
+        };
+        let mut peers = BTreeSet::new();
+        for chunk in first..first + count {
+            let number = object.stripe_of(chunk);
+            let share = object.share_mut(number);
+            share.withdrawn = Some(share.withdrawn.unwrap_or(chunk).min(chunk));
+            peers.extend(share.asked.map(|(peer, _)| peer));
+            peers.extend(self.tracks[t].stripes[number].subscribed.keys());
+        }
+        peers.into_iter().for_each(|peer| self.send_cancel(peer, key, (first, count).into()));
+    }
+
+    /// Tells the parents to omit what follows an object that needs the whole line, up to the next one to be
+    /// published. If there is no such object, lets them send all that this peer needs from them again.
+    pub(super) fn hold_parents(&mut self, t: usize, pressed: Option<ObjectKey>) {
+        let track = &mut self.tracks[t];
+        let (Some(pressed), Some(newest)) = (pressed, track.newest) else {
+            return self.renew_subscriptions(t);
+        };
+        let told = track.held_up_to.replace(newest.behind()).unwrap_or(pressed);
+        let all = self.ring.wanted_of(pressed.track).copied().chain([newest.behind()]);
+        let later: Vec<ObjectKey> = all.filter(|key| *key > told).collect();
+        let parents: BTreeSet<PeerId> =
+            track.stripes.iter().flat_map(|it| it.subscribed.keys().copied()).collect();
+        for parent in parents {
+            later.iter().for_each(|key| self.send_cancel(parent, *key, (0, 0).into()));
+        }
+    }
+
+    /// Cancels the requests for an object, and leaves their chunks to the parents again.
+    pub(super) fn stop_reading(&mut self, key: ObjectKey) {
+        let readings = self.ring.get_mut(&key).map(Object::take_readings).unwrap_or_default();
+        readings.into_iter().for_each(|id| self.cancel_fetch(id));
+        self.return_to_parents(key);
+    }
+
+    /// Lets the parents send the chunks of an object that they were told to omit.
+    pub(super) fn return_to_parents(&mut self, key: ObjectKey) {
+        let Some(t) = self.track_of(key.track) else { return };
+        for number in 0..self.tracks[t].stripes.len() {
+            let Some(object) = self.ring.get_mut(&key).filter(|it| it.status() == Status::Wanted)
+            else {
+                return;
+            };
+            object.share_mut(number).withdrawn = None;
+            self.tracks[t].stripes[number].needs_renewal |= object.unread(number).next().is_some();
+        }
+    }
+
+    /// Subscribes again where chunks have returned to the parents, once for all objects.
+    fn renew_subscriptions(&mut self, t: usize) {
+        let was_held = self.tracks[t].held_up_to.take().is_some();
+        let Some(index) = self.tracks[t].index else { return };
+        for number in 0..self.tracks[t].stripes.len() {
+            if core::mem::take(&mut self.tracks[t].stripes[number].needs_renewal) || was_held {
+                for parent in self.parents(t, number) {
+                    self.subscribe_anew(t, index, number, parent);
+                }
+            }
         }
     }
 
@@ -71,13 +138,4 @@ impl RelayEngine {
         }
         low
     }
-}
-
-/// Combines the runs into one, because an additional request costs more than receiving a few chunks
-/// twice. If more than half of the combined run is already held, returns only the first run.
-fn as_one(runs: &[(u32, u32)]) -> Option<(u32, u32)> {
-    let ((first, count), last) = (*runs.first()?, runs.last()?);
-    let missing: u32 = runs.iter().map(|(_, count)| count).sum();
-    let span = last.0 + last.1 - first;
-    if span <= missing.saturating_mul(2) { Some((first, span)) } else { Some((first, count)) }
 }

@@ -9,7 +9,6 @@ use espalier_protocol::{LinkState, PeerId, Source};
 
 use crate::command::Publication;
 use crate::frame::{DataHeader, Frame};
-use crate::liveness::Health;
 use crate::ring::Status;
 
 use super::RelayEngine;
@@ -30,11 +29,10 @@ pub(super) enum Via {
 impl RelayEngine {
     pub(super) fn on_frame(&mut self, peer: PeerId, bytes: Bytes) {
         let now = self.now;
+        self.hear(peer);
         let Some(link) = up(&mut self.links, peer) else {
             return;
         };
-        self.dirty |= link.health(now) != Health::Alive;
-        link.liveness.on_bytes(now);
         let greeted = link.greeted;
         match Frame::decode(bytes) {
             Err(error) => self.fail_link(peer, LinkState::Invalid, &error.to_string()),
@@ -100,6 +98,9 @@ impl RelayEngine {
         let key = header.object;
         self.counters.bytes_from_peers += length;
         self.uplink.receive(length);
+        if self.is_reading() {
+            self.cdn_speed.on_bytes(length, self.now);
+        }
         let Some(t) = self.track_of(key.track) else {
             self.on_unexpected(peer, length);
             return;
@@ -229,7 +230,9 @@ impl RelayEngine {
         let (complete, silent) = (object.status() == Status::Complete, object.is_silent());
         let share_complete = object.share(number).missing() == 0;
         let stripe = &mut self.tracks[t].stripes[number];
-        stripe.on_progress(object.arrived, now);
+        if matches!(via, Via::Parent(_) | Via::Standby(_)) {
+            stripe.on_progress(object.arrived, now);
+        }
         let as_root = matches!(via, Via::Cdn | Via::Parts) && stripe.root_since.is_some();
         if as_root && !stripe.cdn_flowed {
             stripe.cdn_flowed = true;
@@ -280,7 +283,10 @@ impl RelayEngine {
             return;
         }
         let (from, arrived) = (object.share(number).from, object.arrived);
-        let in_turn = object.player_waits.is_none();
+        // No parent is to blame for a line that does not carry the stream.
+        let descriptor = object.descriptor();
+        let in_turn = object.player_waits.is_none()
+            && self.cdn_speed.transfer_time(descriptor, self.now) <= descriptor.duration;
         let stripe = &mut self.tracks[t].stripes[number];
         for subscribed in stripe.subscribed.values_mut() {
             subscribed.flowed |= subscribed.stated >= Some(key);
@@ -308,6 +314,10 @@ impl RelayEngine {
             self.publish(Publication::Complete { object: key, at: now, from });
         }
         if key.is_played() {
+            let track = &self.tracks[t];
+            if track.newest == Some(key) && self.time_left(t, &key) > track.reserve() / 2 {
+                self.cdn_speed.on_recovery();
+            }
             self.tracks[t].playout.make_available(&key, now);
         }
         self.dirty = true;

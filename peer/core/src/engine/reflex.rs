@@ -3,7 +3,7 @@
 
 use core::time::Duration;
 
-use espalier_media::{ObjectKey, TrackIndex};
+use espalier_media::{ChunkIndex, ObjectKey, TrackIndex};
 
 use espalier_protocol::{PeerId, Source};
 
@@ -144,7 +144,8 @@ impl RelayEngine {
         for peer in wanted.into_iter().flatten() {
             let ready = self.links.get(&peer).is_some_and(|link| link.is_ready());
             let subscribed = &self.tracks[t].stripes[number].subscribed;
-            if ready && !subscribed.contains_key(&peer) {
+            let has_room = || self.tracks[t].held_up_to.is_none() && !self.is_starting(t);
+            if ready && !subscribed.contains_key(&peer) && has_room() {
                 self.subscribe(t, index, number, peer);
             }
         }
@@ -208,6 +209,7 @@ impl RelayEngine {
         let subscribed = self.tracks[t].stripes[number].subscribed.get_mut(&peer);
         if let (Some(before), Some(subscribed)) = (before, subscribed) {
             (subscribed.flowed, subscribed.continued) = (before.flowed, before.continued);
+            subscribed.resumed = before.resumed;
         }
     }
 
@@ -242,8 +244,8 @@ impl RelayEngine {
         }
     }
 
-    /// Returns the next chunk of a stripe that this peer needs. This is the first missing chunk of
-    /// an object that is not being read from the CDN. If there is none, it is the first one after
+    /// Returns the next chunk of a stripe that this peer needs. This is the first missing chunk
+    /// that is not being read from the CDN. If there is none, it is the first one after
     /// the newest segment that was signed or played.
     fn cursor(&self, t: usize, track: TrackIndex, stripe: usize) -> Option<Cursor> {
         let start = self.tracks[t].start?;
@@ -252,8 +254,7 @@ impl RelayEngine {
             .wanted_of(track)
             .filter(|key| **key >= start)
             .filter_map(|key| self.ring.get(key).map(|object| (key, object)))
-            .filter(|(_, object)| !object.share_is_read(stripe))
-            .find_map(|(key, object)| Some((*key, object.first_missing(stripe)?)));
+            .find_map(|(key, object)| Some((*key, ChunkIndex(object.unread(stripe).next()?))));
         if let Some((object, chunk)) = missing {
             return Some(Cursor { object, chunk });
         }

@@ -36,6 +36,10 @@ impl RelayEngine {
             self.flush_outbox(*peer);
             self.send_statements(*peer);
         }
+        // Data in a slow uplink would delay the acknowledgements for what the player waits for.
+        if self.uplink.is_slow() && self.tracks.iter().any(|track| track.held_up_to.is_some()) {
+            return;
+        }
         let mut queues: [Vec<PeerId>; 3] = Default::default();
         for peer in peers.into_iter().filter(|peer| self.serves(*peer)) {
             queues[self.rank(peer)].push(peer);

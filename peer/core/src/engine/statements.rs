@@ -1,6 +1,7 @@
 //! Handles statements: verifies each one once, stores it, publishes it and relays it.
 
 use core::hash::{Hash as _, Hasher as _};
+use core::time::Duration;
 use std::collections::BTreeSet;
 use std::hash::DefaultHasher;
 
@@ -435,13 +436,17 @@ impl RelayEngine {
         held.into_iter().for_each(|publication| self.publish(publication));
     }
 
-    pub(super) fn on_player_wants(&mut self, key: ObjectKey) {
+    pub(super) fn on_player_wants(&mut self, key: ObjectKey, within: Option<Duration>) {
         let Some(t) = self.track_of(key.track) else {
             return;
         };
         let init = self.ring.init_of(&key);
         let now = self.now;
-        for key in init.into_iter().chain([key]) {
+        if let Some(object) = self.ring.get_mut(&key) {
+            (object.is_asked_for, object.needed_at) = (true, within.map(|time| now + time));
+        }
+        let following = self.start_with_player(t, key);
+        for key in init.into_iter().chain([key]).chain(following) {
             // An object that is being received needs no extra request. Players read each object as
             // soon as it is listed, and wait for its bytes.
             let absent = self.ring.get(&key).map(|object| object.status()) == Some(Status::Absent);
@@ -451,6 +456,27 @@ impl RelayEngine {
             }
         }
         self.dirty = true;
+    }
+
+    /// Moves the start of a new peer back to the segment with which its player starts. Returns the
+    /// segments that this adds.
+    fn start_with_player(&mut self, t: usize, key: ObjectKey) -> Vec<ObjectKey> {
+        let track = &mut self.tracks[t];
+        let is_first = key.is_played() && track.asked.replace(key).is_none() && !track.tree_flowed;
+        let is_near = |newest: ObjectKey| key >= self.ring.first_listed(&newest.beginning());
+        let Some(start) = track.start.filter(|_| is_first && track.newest.is_some_and(is_near))
+        else {
+            return Vec::new();
+        };
+        let objects = self
+            .ring
+            .of_track(key.track)
+            .filter(|(it, _)| it.is_played() && (key..start).contains(it));
+        let earlier: Vec<_> =
+            objects.map(|(it, object)| (*it, object.descriptor().duration)).collect();
+        track.start = Some(start.min(key));
+        track.playout.start_earlier(&earlier, self.now);
+        earlier.into_iter().map(|(key, _)| key).collect()
     }
 
     /// Uses the data that was read before the object's descriptor arrived.

@@ -5,7 +5,6 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::ids::FetchId;
-use crate::stripe::StripeSet;
 
 const LIMIT: u64 = 10 * CHUNK_SIZE as u64;
 
@@ -62,9 +61,9 @@ fn runs_name_what_is_missing_and_what_is_held() {
     }
     assert!(!ring.store(&key(1), ChunkIndex(6), Bytes::from_static(b"x")), "there is none");
     let object = ring.get(&key(1)).expect("known");
-    assert_eq!(object.missing_runs(StripeSet::of(0)), [(0, 1), (3, 2)]);
+    assert_eq!(object.unread_runs(all_of(0)), [(0, 1), (3, 2)]);
     assert_eq!(object.had_runs(0), [(1, 2), (5, 1)]);
-    assert_eq!(object.first_missing(0), Some(ChunkIndex(0)));
+    assert_eq!(object.unread(0).next(), Some(0));
 }
 
 #[test]
@@ -78,14 +77,14 @@ fn each_stripe_misses_its_own_chunks() {
     let object = ring.get_mut(&key(1)).expect("known");
     let missing = |object: &Object| [0, 1, 2].map(|stripe| object.share(stripe).missing());
     assert_eq!(missing(object), [3, 0, 1]);
-    assert_eq!(object.missing_runs(StripeSet::of(0)), [(0, 1), (3, 1), (6, 1)]);
-    assert_eq!(object.missing_runs(StripeSet::of(1)), []);
-    assert_eq!(object.first_missing(2), Some(ChunkIndex(5)));
+    assert_eq!(object.unread_runs(all_of(0)), [(0, 1), (3, 1), (6, 1)]);
+    assert_eq!(object.unread_runs(all_of(1)), []);
+    assert_eq!(object.unread(2).next(), Some(5));
     assert_eq!(object.had_runs(0), [], "no run has a chunk of it");
     assert_eq!(object.had_runs(1), [(1, 2), (4, 1)]);
     object.begin_reading(FetchId(1), 5, 2);
     assert!(object.share_is_read(0) && object.share_is_read(2) && !object.share_is_read(1));
-    assert_eq!(object.missing_runs(StripeSet::of(0)), [(0, 1), (3, 1)]);
+    assert_eq!(object.unread_runs(all_of(0)), [(0, 1), (3, 1)]);
     assert_eq!(object.had_runs(0), [(4, 3)], "6 is on its way");
     assert_eq!(object.reads_all(FetchId(1)), []);
     assert!(object.share_is_read(0));
@@ -167,4 +166,8 @@ proptest! {
             prop_assert_eq!(ring.bytes(), model.len() as u64 * CHUNK_SIZE as u64);
         }
     }
+}
+
+fn all_of(stripe: usize) -> impl Fn(usize) -> usize {
+    move |it| if it == stripe { usize::MAX } else { 0 }
 }

@@ -409,7 +409,7 @@ fn a_link_whose_hello_was_lost_is_replaced() {
 fn acknowledgements_prove_that_a_child_is_alive_but_not_a_source() {
     let mut peer = Peer::linked();
     let mut commands = Vec::new();
-    for round in 0..60_u64 {
+    for round in 0..100_u64 {
         peer.now += 100 * MS;
         for other in [PARENT, CHILD] {
             let bytes = 1_000_000 - round * 1_000;

@@ -1,5 +1,6 @@
 //! The planner and real engines with a stream of 6 Mbit/s, where loss limits what each link carries.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -29,22 +30,24 @@ fn offload(viewers: u64, link_bps: u64) -> u64 {
     100_u64.saturating_sub((after - before) * 100 / (viewers * 60 * 6 * MBIT / 8))
 }
 
-/// Checks the mean offload of several audiences. A single one says little, because repairs can keep
-/// its links overloaded.
-fn assert_mean(audiences: RangeInclusive<u64>, link_bps: u64, least: u64) {
-    let all: Vec<u64> = audiences.map(|viewers| offload(viewers, link_bps)).collect();
-    assert!(all.iter().sum::<u64>() >= least * all.len() as u64, "{all:?}");
+/// Checks the mean offload of several audiences, and returns that of each.
+fn assert_mean(audiences: RangeInclusive<u64>, link_bps: u64, least: u64) -> BTreeMap<u64, u64> {
+    let all: BTreeMap<u64, u64> = audiences.map(|it| (it, offload(it, link_bps))).collect();
+    assert!(all.values().sum::<u64>() >= least * all.len() as u64, "{all:?}");
+    all
 }
 
 #[test]
 fn a_few_viewers_use_links_that_carry_one_stripe_of_eight() {
     // The links allow a mean of 50 %.
-    assert_mean(3..=7, 1_400_000, 30);
+    let each = assert_mean(3..=7, 1_400_000, 40);
+    assert!(each[&4] >= 30 && each[&7] >= 55, "{each:?}");
 }
 
 #[test]
 fn more_viewers_have_such_a_link_for_each_stripe() {
-    assert_mean(10..=12, 1_400_000, 80);
+    let each = assert_mean(10..=12, 1_400_000, 80);
+    assert!(each[&12] >= 80, "{each:?}");
 }
 
 #[test]

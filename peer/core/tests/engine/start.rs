@@ -35,7 +35,10 @@ fn a_newcomer_plays_before_any_link_is_up_and_takes_little_from_the_cdn() {
         // Like other HLS players, this one starts with the third segment from the end.
         let newest = node.player.listed.iter().next_back().copied().expect("listed");
         let sequence = newest.sequence - 2;
-        network.tell(id, Event::PlayerWants { object: ObjectKey { sequence, ..newest } });
+        network.tell(
+            id,
+            Event::PlayerWants { object: ObjectKey { sequence, ..newest }, within: None },
+        );
         network.run_for(400 * MS);
         assert!(network.node(id).player.completed.contains_key(&sequence));
         network.run_for(TARGET * 6);
@@ -62,7 +65,7 @@ fn earlier_segments_come_from_the_parent() {
     let start = network.node(id).player.completed.keys().next().copied().expect("played");
     let before = network.now;
     let object = ObjectKey::segment(Network::track(), 0, start - 1);
-    network.tell(id, Event::PlayerWants { object });
+    network.tell(id, Event::PlayerWants { object, within: None });
     network.run_for(500 * MS);
     let from = network.node(id).player.from.get(&(start - 1)).copied().expect("it came");
     assert_eq!(from.parent_bytes, from.total());

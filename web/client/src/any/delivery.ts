@@ -79,8 +79,11 @@ export class Delivery {
     const { viewer } = this.source;
     const isNew = this.wanted !== keyText(piece.key);
     this.wanted = keyText(piece.key);
-    // Near live, the engine has rules of its own.
-    const within = piece.key.kind === "part" ? undefined : this.timeLeft(piece);
+    // The engine allows for the time that the CDN needs. Near live, it knows the deadline itself.
+    const within =
+      piece.key.kind === "part"
+        ? undefined
+        : this.timeLeft(piece) + this.networkTime(piece) + RESERVE_MS;
     return (!isNew || viewer.want(piece.key, within)) && !viewer.isUnreadable(piece.key);
   }
 

@@ -75,6 +75,11 @@ export class Body {
     );
   }
 
+  /** Whether the head has arrived, and bytes are still to come. */
+  get isArriving(): boolean {
+    return this.position !== undefined && !this.isDone;
+  }
+
   /** Adds the next bytes. Returns false if the body is longer than an object may be. */
   push(bytes: Uint8Array, emit: Emit): boolean {
     const at = this.position ?? 0;

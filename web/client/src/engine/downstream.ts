@@ -35,7 +35,7 @@ type InitStep = "statement" | "sent" | number;
 interface Wish {
   readonly object: ObjectKey;
   next: number;
-  readonly end: number;
+  end: number;
   readonly since: number;
 }
 
@@ -99,9 +99,9 @@ export class Downstream {
   cancel(object: ObjectKey, first: number, count: number): void {
     const end = count === 0 ? Infinity : first + count;
     for (const s of this.subscriptions) if (s.track === object.track) s.cancel(object, first, end);
-    this.wishes = this.wishes.filter(
-      (wish) => !sameKey(wish.object, object) || wish.next < first || wish.end > end,
-    );
+    for (const wish of this.wishes)
+      if (sameKey(wish.object, object) && wish.end <= end) wish.end = Math.min(wish.end, first);
+    this.wishes = this.wishes.filter((wish) => wish.next < wish.end);
   }
 
   request(object: ObjectKey, runs: readonly ChunkRun[], now: number): boolean {
@@ -128,12 +128,14 @@ export class Downstream {
     for (let offset = 0; offset < count; offset++) {
       const turn = (this.turn + offset) % count;
       const subscription = this.subscriptions[turn];
-      const next = subscription?.next(ring);
-      if (subscription && next) {
-        this.turn = turn;
-        this.cause = subscription;
-        return next;
-      }
+      if (!subscription?.next(ring)) continue;
+      // The tracks take turns. Of a track's stripes, the one that is needed first is served.
+      const first = this.subscriptions
+        .filter((one) => one.track === subscription.track && one.next(ring))
+        .reduce((best, one) => (one.isBefore(best) ? one : best));
+      this.turn = turn;
+      this.cause = first;
+      return first.next(ring);
     }
     return undefined;
   }
@@ -241,6 +243,15 @@ export class Subscription {
     if (statements.covers(from)) return;
     statements.start(from, init, ring);
     this.init = init && { key: init, step: 0 };
+  }
+
+  isBefore({ cursor: other }: Subscription): boolean {
+    const { cursor } = this;
+    return (
+      !!cursor &&
+      !!other &&
+      (compareKeys(cursor.object, other.object) || cursor.chunk - other.chunk) < 0
+    );
   }
 
   next(ring: Ring): Next | undefined {

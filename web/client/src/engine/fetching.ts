@@ -5,9 +5,12 @@
 import { compareKeys, type ByteRange, type ObjectKey } from "../media/object.js";
 import { chunkCount, chunkFault, resourceRange } from "../media/statement.js";
 import { Body } from "./cdn.js";
+import { SILENT_AFTER } from "./liveness.js";
 import { comesInParts } from "./parts.js";
+import { returnToParents } from "./ranges.js";
 import { accept, FROM_CDN } from "./receive.js";
 import type { RelayEngine } from "./relay_engine.js";
+import { takeTurn } from "./schedule.js";
 import { unsignedAt, type Track, type Unsigned } from "./track.js";
 import type { FetchUpdate } from "./types.js";
 
@@ -18,8 +21,6 @@ const MAX_FETCHES = 6;
  */
 const MAX_FETCHES_FOR_CHILDREN = 2;
 const FETCH_SILENCE = 3_000;
-const PART_SILENCE = 1_000;
-const SUSPENDED = 1_000;
 const RETRY = { first: 200, most: 2_000 };
 
 /** Whether there may be another request for an object of this track. */
@@ -79,6 +80,7 @@ export function onAnnounce(
   // Only a peer that reads all stripes from the CDN does this. The chunks of a single stripe cannot
   // be requested before the object's length is known.
   if (!track.isRoot || known || behind || comesInParts(e, key) || !canFetch(e, key.track)) return;
+  if (!takeTurn(e, track, key)) return;
   const unsigned = unsignedAt(uri, range);
   track.unsigned.set(key, unsigned);
   fetchUnsigned(e, key, unsigned);
@@ -88,11 +90,14 @@ export function onAnnounce(
 export function onFetch(e: RelayEngine, id: number, update: FetchUpdate): void {
   const found = e.fetches.get(id);
   if (!found) return;
+  const waited = e.now - (found.active ?? e.now);
   found.active = e.now;
   switch (update.type) {
     case "started":
+      e.cdnSpeed.onHead(waited, !isReading(e), e.now);
       found.body.start(update.partial);
       onStarted(e, id, update.partial);
+      renewFetches(e, waited + SILENT_AFTER);
       break;
     case "body":
       onBody(e, id, update.bytes);
@@ -120,6 +125,7 @@ type IndexedChunk = readonly [index: number, bytes: Uint8Array];
 function onBody(e: RelayEngine, id: number, bytes: Uint8Array): void {
   e.counters.bytesFromCdn += bytes.length;
   e.uplink.read(bytes.length, e.now);
+  e.cdnSpeed.onBytes(bytes.length, e.now);
   const chunks: IndexedChunk[] = [];
   const fits = e.fetches.get(id)?.body.push(bytes, (index, chunk) => chunks.push([index, chunk]));
   if (fits) {
@@ -194,6 +200,7 @@ function onFailed(e: RelayEngine, id: number): void {
     object.failedFetches += 1;
     object.retryAt = e.now + pause(object.failedFetches);
   }
+  returnToParents(e, found.object);
   const unsigned = e.trackOf(found.object.track)?.unsigned.get(found.object);
   if (unsigned?.fetch !== id) return;
   unsigned.fetch = undefined;
@@ -229,6 +236,7 @@ export function onMismatch(
     object.isReadAgain = true;
     object.failedFetches += 1;
     object.retryAt = e.now + pause(object.failedFetches);
+    returnToParents(e, key);
     return;
   }
   e.counters.originMismatches += 1;
@@ -275,17 +283,36 @@ export function absorbUnsigned(e: RelayEngine, track: Track, key: ObjectKey): vo
     accept(e, track, key, index, bytes, FROM_CDN);
 }
 
+/** Whether an answer of the CDN is arriving. */
+export const isReading = (e: RelayEngine): boolean =>
+  [...e.fetches.values()].some(({ body }) => body.isArriving);
+
+/** Lets new requests replace those that have been silent for so long, because the line works again. */
+export function renewFetches(e: RelayEngine, silence: number): void {
+  // After a suspension, the answers are waiting.
+  if (e.now > e.nextTick + SILENT_AFTER / 2) return;
+  for (const [id, { object, active = e.now }] of [...e.fetches]) {
+    if (e.now <= active + silence) continue;
+    e.fetches.delete(id);
+    e.commands.push({ type: "cancel_fetch", id });
+    e.dirty = true;
+    e.ring.get(object)?.endReading(id);
+    const unsigned = e.trackOf(object.track)?.unsigned.get(object);
+    if (unsigned) unsigned.fetch = undefined;
+  }
+}
+
 export function tendFetches(e: RelayEngine): void {
   // If the page was suspended, answers may be waiting. That time is no silence of the server.
   const late = e.now - e.nextTick;
   for (const [id, found] of [...e.fetches]) {
     if (found.active === undefined) continue;
-    if (late > SUSPENDED) found.active = Math.min(found.active + late, e.now);
+    if (late > SILENT_AFTER) found.active = Math.min(found.active + late, e.now);
     const silence = e.now - found.active;
     if (silence >= FETCH_SILENCE) {
       e.commands.push({ type: "cancel_fetch", id });
       onFailed(e, id);
-    } else if (silence >= PART_SILENCE && found.object.kind === "part")
+    } else if (silence >= SILENT_AFTER && found.object.kind === "part")
       e.ring.get(found.object)?.passOver(id);
   }
   for (const track of e.tracks) tendUnsigned(e, track);
@@ -294,7 +321,12 @@ export function tendFetches(e: RelayEngine): void {
 function tendUnsigned(e: RelayEngine, track: Track): void {
   for (const [key, unsigned] of track.unsigned.entries()) {
     const due = !unsigned.whole && unsigned.fetch === undefined && e.now >= unsigned.retryAt;
-    if (due && (track.isRoot || unsigned.mismatched) && canFetch(e, key.track))
+    if (
+      due &&
+      (track.isRoot || unsigned.mismatched) &&
+      canFetch(e, key.track) &&
+      takeTurn(e, track, key)
+    )
       fetchUnsigned(e, key, unsigned);
   }
   // Drop objects that were never signed and are more than eight segments behind the newest.

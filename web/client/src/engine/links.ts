@@ -1,4 +1,5 @@
 /** Opens, monitors and closes the links to neighbours. */
+import { renewFetches } from "./fetching.js";
 import {
   decodePing,
   encodeFrame,
@@ -9,8 +10,9 @@ import {
   type Hello,
 } from "./frame.js";
 import { Link } from "./link.js";
-import { Liveness } from "./liveness.js";
+import { Liveness, PING_AGAIN_AFTER } from "./liveness.js";
 import type { RelayEngine } from "./relay_engine.js";
+import { canAsk } from "./repair.js";
 import { sendStatement } from "./serving.js";
 import { inOrder, type LinkSide, type LinkState } from "./types.js";
 
@@ -84,7 +86,7 @@ export function tendLinks(e: RelayEngine): void {
 
 function tendLink(e: RelayEngine, peer: string, link: Link, nonce: bigint): void {
   if (link.health(e.now) === "dead") {
-    failLink(e, peer, "dead", "nothing was received for four seconds");
+    failLink(e, peer, "dead", "nothing was received for eight seconds");
   } else if (!link.greeted && e.now >= link.since + HELLO_TIMEOUT) {
     // Nothing can be requested before the neighbour's Hello. If it was lost, the link is of no use.
     failLink(e, peer, "dead", "no Hello arrived in time");
@@ -204,11 +206,19 @@ export function onBye(e: RelayEngine, peer: string, reason: string): void {
   reportLink(e, peer, "closed", reason);
 }
 
+/** Records a sign of life. If all links were silent, this peer's own line is back after an outage. */
+export function hear(e: RelayEngine, link: Link): void {
+  if (link.health(e.now) !== "alive") {
+    e.dirty = true;
+    if (![...e.links.keys()].some((peer) => canAsk(e, peer))) renewFetches(e, PING_AGAIN_AFTER);
+  }
+  link.liveness.onBytes(e.now);
+}
+
 export function onPing(e: RelayEngine, peer: string, bytes: Uint8Array): void {
   const link = e.links.get(peer);
   if (link?.phase !== "up") return;
-  if (link.health(e.now) !== "alive") e.dirty = true;
-  link.liveness.onBytes(e.now);
+  hear(e, link);
   try {
     const { type, nonce } = decodePing(bytes);
     if (type === "pong") {

@@ -9,7 +9,7 @@ export const IDLE_PING_AFTER = 1_000;
 export const PING_AGAIN_AFTER = 250;
 export const RTT_INTERVAL = 5_000;
 export const SILENT_AFTER = 1_000;
-export const DEAD_AFTER = 4_000;
+export const DEAD_AFTER = 8_000;
 
 export type Health = "alive" | "silent" | "dead";
 
@@ -18,6 +18,8 @@ export class Liveness {
   isSource = true;
   private pinged: { nonce: bigint; at: number } | undefined;
   rtt: number | undefined;
+  /** The shortest round trip. It shows the distance, whatever queues there are. */
+  shortestRtt: number | undefined;
 
   constructor(private heard: number) {}
 
@@ -28,6 +30,7 @@ export class Liveness {
   onPong(nonce: bigint, now: number): void {
     if (this.pinged?.nonce !== nonce) return;
     const sample = Math.max(0, now - this.pinged.at);
+    this.shortestRtt = Math.min(this.shortestRtt ?? sample, sample);
     // Smoothed as in RFC 6298: a new sample has a weight of 1/8.
     this.rtt = this.rtt === undefined ? sample : this.rtt - this.rtt / 8 + sample / 8;
   }

@@ -39,11 +39,11 @@ export function takeFromParts(
   e: RelayEngine,
   track: Track,
   object: RingObject,
-  stripes: ReadonlySet<number>,
+  counts: readonly number[],
 ): boolean {
   const { key, descriptor } = object;
   const pieces = piecesOf(e, key);
-  for (const [first, count] of object.missingRuns(stripes))
+  for (const [first, count] of object.unreadRuns((stripe) => counts[stripe] ?? 0))
     for (let index = first; index < first + count; index++) {
       const length = chunkLength(descriptor, index) ?? 0;
       const bytes = assemble(pieces, index * CHUNK_SIZE, length);

@@ -1,8 +1,8 @@
 /**
- * Models the player: what it has buffered, and when it needs the next object. It gets no
- * feedback from the real player.
+ * Models the player: what it has buffered, and when it needs the next object. It starts
+ * where the real player does, and then runs by itself.
  */
-import { compareKeys, sameKey, type ObjectKey } from "../media/object.js";
+import { compareKeys, isPlayed, sameKey, type ObjectKey } from "../media/object.js";
 
 const MAX_SEGMENTS = 1_024;
 /** The start of the first segment in model time, in ms. It keeps all positions above zero. */
@@ -37,6 +37,13 @@ export class Playout {
     const last = this.segments.at(-1);
     if (!this.playhead && last)
       this.playhead = { state: "running", from: last.end - behind, since: now };
+  }
+
+  /** Starts again with the segment directly before the first one, for which the real player waits. */
+  startEarlier(key: ObjectKey, duration: number, now: number): void {
+    const end = this.segments[0]?.start ?? ORIGIN;
+    this.segments.unshift({ key, start: end - duration, end, available: false });
+    this.playhead = { state: "running", from: end - duration, since: now };
   }
 
   /**
@@ -91,20 +98,13 @@ export class Playout {
     }
   }
 
-  /** Returns the time until an object is needed, in ms, or undefined if it is unknown. */
+  /** Returns the time until an object is needed, or else the first segment after it, in ms. */
   timeTo(key: ObjectKey, now: number): number | undefined {
-    return this.timeToSegment(now, (known) => sameKey(known, key));
-  }
-
-  /** Returns the time until the first object at or after a key is needed, in ms. */
-  timeToFirstFrom(key: ObjectKey, now: number): number | undefined {
-    return this.timeToSegment(now, (known) => compareKeys(known, key) >= 0);
-  }
-
-  private timeToSegment(now: number, is: (key: ObjectKey) => boolean): number | undefined {
-    const segment = this.segments.find((known) => is(known.key));
-    const position = this.position(now);
-    return segment && position !== undefined ? Math.max(0, segment.start - position) : undefined;
+    const [position, last] = [this.position(now), this.segments.at(-1)];
+    if (position === undefined || !last) return undefined;
+    const next = this.segments.find((known) => compareKeys(known.key, key) >= 0);
+    const isPassed = next && next === this.segments[0] && isPlayed(key) && !sameKey(next.key, key);
+    return isPassed ? 0 : Math.max(0, (next?.start ?? last.end) - position);
   }
 
   buffer(now: number): number {

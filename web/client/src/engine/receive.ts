@@ -3,15 +3,16 @@
  *
  * Invariant: a chunk from a neighbour is verified before it is stored, published or relayed.
  */
-import { compareKeys, isPlayed, type ObjectKey } from "../media/object.js";
+import { compareKeys, isPlayed, sameKey, type ObjectKey } from "../media/object.js";
 import { chunkFault, chunkLength } from "../media/statement.js";
-import { cancelFetch } from "./fetching.js";
+import { cancelFetch, isReading } from "./fetching.js";
 import { decodeFrame, FrameError, type Data, type Frame } from "./frame.js";
-import { failLink, onBye, onHello, send } from "./links.js";
+import { failLink, hear, onBye, onHello, send } from "./links.js";
 import { onSubscribe, onUnavailable, onUpstream } from "./neighbours.js";
 import type { RelayEngine } from "./relay_engine.js";
 import { asksForItself } from "./repair.js";
 import { judgeSource } from "./reports.js";
+import { timeLeft } from "./schedule.js";
 import { onStatement, startAt } from "./statements.js";
 import type { Track } from "./track.js";
 import { peerOf } from "./types.js";
@@ -30,8 +31,7 @@ export const FROM_CDN: Via = { how: "cdn" };
 export function onFrame(e: RelayEngine, peer: string, bytes: Uint8Array): void {
   const link = e.links.get(peer);
   if (link?.phase !== "up") return;
-  if (link.health(e.now) !== "alive") e.dirty = true;
-  link.liveness.onBytes(e.now);
+  hear(e, link);
   let frame: Frame;
   try {
     frame = decodeFrame(bytes);
@@ -102,6 +102,7 @@ function onData(e: RelayEngine, peer: string, data: Data): void {
   const { object: key, chunk: index, offset, bytes } = data;
   e.counters.bytesFromPeers += bytes.length;
   e.uplink.receive(bytes.length);
+  if (isReading(e)) e.cdnSpeed.onBytes(bytes.length, e.now);
   const track = e.trackOf(key.track);
   if (!track) {
     onUnexpected(e, peer, bytes.length);
@@ -199,7 +200,7 @@ export function accept(
   if (via.how !== "parts") share.from[`${via.how}Bytes`] += bytes.length;
   const complete = object.missing === 0;
   const stripe = track.stripe(number);
-  stripe.onProgress(object.arrived, e.now);
+  if (via.peer !== undefined) stripe.onProgress(object.arrived, e.now);
   if (via.peer === undefined && stripe.rootSince !== undefined && !stripe.cdnFlowed) {
     stripe.cdnFlowed = true;
     e.dirty = true;
@@ -235,7 +236,10 @@ function completeShare(e: RelayEngine, track: Track, number: number, key: Object
   for (const subscribed of track.stripe(number).subscribed.values())
     subscribed.flowed ||=
       subscribed.stated !== undefined && compareKeys(subscribed.stated, key) >= 0;
-  if (object.playerWaits === undefined)
+  // No parent is to blame for a line that does not carry the stream.
+  const isCarried =
+    e.cdnSpeed.transferTime(object.descriptor, e.now) <= object.descriptor.durationMs;
+  if (object.playerWaits === undefined && isCarried)
     judgeSource(e, track, number, object.share(number).from, object.arrived);
   e.dirty = true;
 }
@@ -249,6 +253,8 @@ export function completeObject(e: RelayEngine, track: Track, key: ObjectKey): vo
   for (const id of object.takeReadings()) cancelFetch(e, id);
   if (!object.isSilent)
     e.publish({ type: "complete", object: key, at: e.now, from: object.from() });
+  if (track.newest && sameKey(track.newest, key) && timeLeft(e, track, key) > track.reserve / 2)
+    e.cdnSpeed.onRecovery();
   if (isPlayed(key)) track.playout.makeAvailable(key, e.now);
   e.dirty = true;
 }

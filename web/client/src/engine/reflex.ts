@@ -3,6 +3,7 @@ import { behind, compareKeys, type ObjectKey } from "../media/object.js";
 import type { Cursor } from "./frame.js";
 import { send } from "./links.js";
 import type { RelayEngine } from "./relay_engine.js";
+import { isStarting } from "./schedule.js";
 import type { Stripe, Subscribed, SentUpstream, Track } from "./track.js";
 import { inOrder, peerOf, type Source } from "./types.js";
 import { decide, type Candidate, type Condition, type Facts } from "./upstream.js";
@@ -98,7 +99,12 @@ function resubscribe(e: RelayEngine, track: Track, number: number): void {
     sendUnsubscribe(e, peer, index, number);
   }
   for (const peer of wanted)
-    if (e.links.get(peer)?.isReady && !stripe.subscribed.has(peer))
+    if (
+      e.links.get(peer)?.isReady &&
+      !stripe.subscribed.has(peer) &&
+      !track.heldUpTo &&
+      !isStarting(e, track)
+    )
       subscribe(e, track, index, number, peer);
 }
 
@@ -125,7 +131,8 @@ export function subscribeAnew(
   const before = subscribed.get(peer);
   subscribe(e, track, index, number, peer);
   const anew = subscribed.get(peer);
-  if (before && anew) [anew.flowed, anew.continued] = [before.flowed, before.continued];
+  if (before && anew)
+    [anew.flowed, anew.continued, anew.resumed] = [before.flowed, before.continued, before.resumed];
 }
 
 function subscribe(
@@ -188,8 +195,8 @@ function cursorOf(e: RelayEngine, track: Track, index: number, stripe: number): 
   if (!track.start) return undefined;
   for (const key of e.ring.wantedOf(index)) {
     const object = e.ring.get(key);
-    if (!object || compareKeys(key, track.start) < 0 || object.shareIsRead(stripe)) continue;
-    const chunk = object.firstMissing(stripe);
+    if (!object || compareKeys(key, track.start) < 0) continue;
+    const [chunk] = object.unread(stripe);
     if (chunk !== undefined) return { object: key, chunk };
   }
   const { newest } = track;

@@ -19,6 +19,7 @@ import type { SignedStatement, TrustedKeys } from "../media/statement.js";
 import { onAssignment, onWelcome } from "./assignment.js";
 import { tendBypass } from "./bypass.js";
 import { Lease, type Fetch } from "./cdn.js";
+import { CdnSpeed } from "./cdn_speed.js";
 import { onFetch, tendFetches } from "./fetching.js";
 import type { Link } from "./link.js";
 import {
@@ -33,9 +34,9 @@ import {
 import type { TokenBucket } from "./pacer.js";
 import { onFrame } from "./receive.js";
 import { reflect, tendFeed } from "./reflex.js";
-import { repair } from "./repair.js";
 import { reportSources } from "./reports.js";
 import { Ring } from "./ring.js";
+import { scheduleChunks } from "./schedule.js";
 import { pump } from "./serving.js";
 import { onFeed, onPlayerWants } from "./statements.js";
 import type { Track } from "./track.js";
@@ -94,6 +95,7 @@ export class RelayEngine {
   nextFetch = 0;
   ignoresRanges = false;
   readonly lease: Lease;
+  readonly cdnSpeed = new CdnSpeed();
 
   readonly uplink: Uplink;
   /** The child that was served last. The next turn begins with the one after it. */
@@ -190,9 +192,9 @@ export class RelayEngine {
       track.playout.advance(this.now);
       reflect(this, track);
       tendBypass(this, track);
-      repair(this, track);
-      reportSources(this, track);
     }
+    scheduleChunks(this);
+    for (const track of this.tracks) reportSources(this, track);
     tendFetches(this);
     tendFeed(this);
     this.makeRoom();

@@ -22,6 +22,8 @@ export interface Share {
   readonly from: Provenance;
   lastChunk: number;
   asked: { readonly peer: string; readonly at: number } | undefined;
+  /** The first chunk that the parent was told to omit, because the CDN was asked for it. */
+  withdrawn: number;
   /** The last two peers that reported that they lack the object. */
   refusedBy: readonly string[];
 }
@@ -39,6 +41,7 @@ export class RingObject {
   playerWaits: number | undefined;
   /** When the real player needs the object, if it has said so. */
   neededAt = Infinity;
+  isAskedFor = false;
   failedFetches = 0;
   retryAt = 0;
   /** Whether the CDN has delivered other bytes than the signed ones, so that it is read once more. */
@@ -66,6 +69,7 @@ export class RingObject {
       from: nowhere(),
       lastChunk: 0,
       asked: undefined,
+      withdrawn: Infinity,
       refusedBy: [],
     }));
     this.countMissing();
@@ -140,8 +144,20 @@ export class RingObject {
     this.countMissing();
   }
 
-  missingRuns(of: ReadonlySet<number>): Run[] {
-    return this.runs((index, held) => !held && of.has(this.stripeOf(index)) && !this.isRead(index));
+  /** Returns the missing chunks of a stripe that are not being read from the CDN. */
+  unread(stripe: number): number[] {
+    const found: number[] = [];
+    for (let index = stripe; index < this.chunks.length; index += this.shares.length)
+      if (!this.chunks[index] && !this.isRead(index)) found.push(index);
+    return found;
+  }
+
+  /** Returns so many of each stripe's last unread chunks. */
+  unreadRuns(count: (stripe: number) => number): Run[] {
+    const chosen = new Set(
+      this.shares.flatMap((_, stripe) => this.unread(stripe).reverse().slice(0, count(stripe))),
+    );
+    return this.runs((index) => chosen.has(index));
   }
 
   /**
@@ -164,12 +180,6 @@ export class RingObject {
       else runs.push([index, 1]);
     }
     return runs;
-  }
-
-  firstMissing(stripe: number): number | undefined {
-    for (let index = stripe; index < this.chunks.length; index += this.shares.length)
-      if (!this.chunks[index]) return index;
-    return undefined;
   }
 
   get bytes(): number {

@@ -25,6 +25,8 @@ export function pump(e: RelayEngine): void {
     flushOutbox(e, peer);
     sendStatements(e, peer);
   }
+  // Data in a slow uplink would delay the acknowledgements for what the player waits for.
+  if (e.uplink.isSlow && e.tracks.some((track) => track.heldUpTo)) return;
   const served = peers.filter((peer) => serves(e, peer));
   for (const rank of [0, 1, 2]) {
     const queue = served.filter((peer) => rankOf(e, peer) === rank);

@@ -309,9 +309,9 @@ export function onPlayerWants(e: RelayEngine, key: ObjectKey, within = Infinity)
   const track = e.trackOf(key.track);
   if (!track) return;
   const object = e.ring.get(key);
-  if (object) object.neededAt = e.now + within;
+  if (object) [object.isAskedFor, object.neededAt] = [true, e.now + within];
   const init = object && initOf(object.descriptor);
-  for (const one of [init && e.ring.get(init), object]) {
+  for (const one of [init && e.ring.get(init), object, ...startWithPlayer(e, track, key)]) {
     if (!one) continue;
     // An object that is already being received arrives in time without further measures.
     const absent = one.status === "absent";
@@ -319,4 +319,25 @@ export function onPlayerWants(e: RelayEngine, key: ObjectKey, within = Infinity)
     if (absent) one.playerWaits ??= e.now;
   }
   e.dirty = true;
+}
+
+/**
+ * Moves the start of a new peer back to the segment with which its player starts. Returns the
+ * segments that this adds.
+ */
+function startWithPlayer(e: RelayEngine, track: Track, key: ObjectKey): RingObject[] {
+  if (!isPlayed(key)) return [];
+  const { asked, start, newest } = track;
+  track.asked = key;
+  if (asked || track.treeFlowed || !start || !newest || compareKeys(key, start) >= 0) return [];
+  if (compareKeys(key, e.ring.firstListed({ ...newest, part: 0 })) < 0) return [];
+  const earlier = e.ring
+    .ofTrack(key.track)
+    .filter(
+      ({ key: one }) => isPlayed(one) && compareKeys(one, key) >= 0 && compareKeys(one, start) < 0,
+    );
+  track.start = key;
+  for (const { descriptor } of [...earlier].reverse())
+    track.playout.startEarlier(descriptor.key, descriptor.durationMs, e.now);
+  return earlier;
 }

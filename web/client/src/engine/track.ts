@@ -3,6 +3,7 @@ import { compareKeys, isInParts, type ByteRange, type ObjectKey } from "../media
 import { MAX_DEPTH, PARTS_INDEX } from "../media/limits.js";
 import type { MasterHeader, SignedStatement, TrackHeader } from "../media/statement.js";
 import { KeyMap } from "./key_map.js";
+import { SILENT_AFTER } from "./liveness.js";
 import { Playout } from "./playout.js";
 import { Rhythm } from "./rhythm.js";
 import { StatementLog } from "./statement_log.js";
@@ -15,7 +16,8 @@ const DEFAULT_TARGET = 4_000;
  * because segments are divided into parts.
  */
 const PARTS_GRACE = 1_500;
-const MAX_INTERVAL = 1_000;
+/** How long a player may need from the arrival of an object until it can show it, in ms. */
+const HANDOVER = 200;
 
 export interface Assigned {
   readonly source: Source | undefined;
@@ -63,6 +65,8 @@ export class Stripe {
   readonly depths = new Map<string, number>();
   readonly refused = new Map<string, number>();
   decision: Decision = UNDECIDED;
+  /** Whether the parents have to send chunks that they were told to omit. */
+  needsRenewal = false;
   rootSince: number | undefined;
   cdnFlowed = false;
   progress: number;
@@ -106,7 +110,7 @@ export class Stripe {
 
   onProgress(arrived: number, now: number): void {
     const from = Math.max(this.progress, arrived, this.begun);
-    const sample = Math.min(MAX_INTERVAL, Math.max(0, now - from));
+    const sample = Math.min(SILENT_AFTER, Math.max(0, now - from));
     this.chunkInterval = this.chunkInterval - this.chunkInterval / 8 + sample / 8;
     this.progress = now;
   }
@@ -189,7 +193,10 @@ export class Track {
   /** When the bypass ends, unless a newer descriptor arrives first. */
   resumesAt: number | undefined;
   playout = new Playout();
-  startObjects = 0;
+  /** The object that the player has asked for last. */
+  asked: ObjectKey | undefined;
+  /** While an object from the CDN needs the whole line: the last one that the parents hold back. */
+  heldUpTo: ObjectKey | undefined;
   treeFlowed = false;
   /**
    * On a track of parts: whether a segment since the last header consisted of other bytes than its
@@ -257,6 +264,16 @@ export class Track {
   /** How long players can wait for a segment or part after it was listed, in ms. */
   get reserve(): number {
     return this.holdBack - this.target;
+  }
+
+  /** How long a source may deliver nothing before another one is asked, in ms. */
+  get patience(): number {
+    return Math.min(this.reserve / 4, SILENT_AFTER);
+  }
+
+  /** How long before its deadline an object should be complete, in ms. */
+  get margin(): number {
+    return HANDOVER + this.reserve / 8;
   }
 
   private get hasEnded(): boolean {

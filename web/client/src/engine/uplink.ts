@@ -5,17 +5,17 @@
  * rates in bit/s on the wire.
  */
 import { CHUNK_SIZE } from "../media/limits.js";
+import { SILENT_AFTER } from "./liveness.js";
 import { TokenBucket } from "./pacer.js";
 import { Windowed } from "./windowed.js";
 
 const TARGET = 6;
 const PROBES = 4;
 const PROBE_INTERVAL = 200;
-const NEXT_PROBE = 100;
 const OVERDUE = 3;
-const PROBE_LIFETIME = 1_000;
 /** The changes of the rate per mille. */
 const RISE = 60;
+const NEAR_RISE = 500;
 const FALL = 100;
 const DEEPEST_FALL = 500;
 const IN_USE = 3;
@@ -56,6 +56,11 @@ export class Uplink {
   private hasQueued = false;
   /** How long data waited at the last pings, the newest first. */
   private waits: readonly number[] = Array.from({ length: PROBES }, () => 0);
+  /** The part of each wait that is taken for noise, and the last wait with it. */
+  private noise = 0;
+  private lastWait = 0;
+  /** The highest rate that has ever passed without a queue. */
+  private proven = 0;
   /** The last ping that was not answered. */
   private pinged: Probe | undefined;
   private pings = 0;
@@ -96,7 +101,13 @@ export class Uplink {
   get spareBps(): number {
     const best = this.best.best ?? this.rate;
     const isAtLimit = this.isLimited && best === this.offer;
-    return this.hasQueued && !isAtLimit ? Math.floor(best / 8) * 7 : best;
+    const forNoise = Math.floor((best * this.noise) / (TARGET * 20));
+    return this.hasQueued && !isAtLimit ? Math.floor(best / 8) * 7 - forNoise : best;
+  }
+
+  /** Whether the uplink may be one of the slowest. */
+  get isSlow(): boolean {
+    return this.rate <= FIRST;
   }
 
   /** The size of the messages into which chunks are divided. */
@@ -151,8 +162,8 @@ export class Uplink {
 
   /** Returns whether a neighbour should be pinged before the next message. */
   wantsProbe(now: number): boolean {
-    const isOpen = this.pinged && now < this.pinged.at + PROBE_LIFETIME;
-    const interval = (this.waits[0] ?? 0) > TARGET ? NEXT_PROBE : PROBE_INTERVAL;
+    const isOpen = this.pinged && now < this.pinged.at + SILENT_AFTER;
+    const interval = (this.waits[0] ?? 0) > TARGET ? PROBE_INTERVAL / 2 : PROBE_INTERVAL;
     return now >= this.pingedAt + interval * (this.isHeld ? 1 : OVERDUE) && !isOpen;
   }
 
@@ -166,7 +177,7 @@ export class Uplink {
 
   /** Returns the nonce of a ping that is sent now. */
   probe(now: number): bigint {
-    if (this.pinged) this.learn(this.pinged, PROBE_LIFETIME, now);
+    if (this.pinged) this.learn(this.pinged, SILENT_AFTER, now);
     this.pings = (this.pings + 1) >>> 0;
     this.pinged = { number: this.pings, at: now, bytes: this.sent, span: now - this.pingedAt };
     this.sent = 0;
@@ -178,7 +189,9 @@ export class Uplink {
   tend(now: number): void {
     const { pingedAt } = this;
     const isOld = pingedAt >= 0 && now >= pingedAt + FORGOTTEN_AFTER;
-    if (this.rate < this.first && isOld) this.setRate(this.first, now);
+    if (this.rate >= this.first || !isOld) return;
+    this.pingedAt = now;
+    this.setRate(Math.min(Math.max(this.proven, this.rate * 2), this.first), now);
   }
 
   /**
@@ -201,14 +214,30 @@ export class Uplink {
     const way = (arrived - clock(probe.at)) | 0;
     this.pinged = undefined;
     shortest.note(way, now);
-    const waits = (way - (shortest.best ?? way)) / TICKS;
+    const waits = Math.max(
+      (way - (shortest.best ?? way)) / TICKS,
+      now - probe.at - SILENT_AFTER / 2,
+    );
     const reads = time !== TIMED && time % 2 === 1;
-    if (!reads || waits <= TARGET) this.learn(probe, waits, now);
+    if (!reads || waits <= TARGET + this.noise) this.learn(probe, waits, now);
+  }
+
+  /** Learns from a wait how much noise there is, and returns the rest. */
+  private withoutNoise({ bytes, span }: Probe, waited: number): number {
+    const sending = (bytes * 8_000) / Math.max(this.best.best ?? 0, 1);
+    const wasNoise = this.lastWait - waited > Math.max(0, span - sending) + TARGET / 3;
+    this.lastWait = waited;
+    this.noise = wasNoise
+      ? Math.min(this.noise + TARGET / 2, TARGET * 2)
+      : Math.max(0, this.noise - TARGET / 30);
+    return Math.max(0, waited - this.noise);
   }
 
   /** Adapts the rate after a ping has waited this long. */
-  private learn({ bytes, span }: Probe, waits: number, now: number): void {
-    const passed = Math.floor((bytes * 8_000) / (span + waits));
+  private learn(probe: Probe, waited: number, now: number): void {
+    const passed = Math.floor((probe.bytes * 8_000) / (probe.span + waited));
+    const waits = this.withoutNoise(probe, waited);
+    if (waits <= TARGET) this.proven = Math.max(this.proven, passed);
     this.carried.note(Math.min(passed, this.rate), now);
     this.waits = [waits, ...this.waits.slice(0, -1)];
     const queue = Math.min(...this.waits);
@@ -219,12 +248,16 @@ export class Uplink {
     const safe = Math.floor((this.carried.best ?? 0) / 8) * 7;
     const changed = (perMille: number): number => Math.floor(this.rate / 1_000) * perMille;
     let rate = Math.max(safe, this.rate);
-    if (queue > TARGET && !isShrinking)
+    const isLong = (wait: number): boolean =>
+      wait > PROBE_INTERVAL && wait < SILENT_AFTER - PROBE_INTERVAL;
+    const rise = !this.hasQueued && now < probe.at + TARGET ? NEAR_RISE : RISE;
+    if (this.waits.slice(0, 2).every(isLong)) rate = changed(1_000 - DEEPEST_FALL) / 2;
+    else if (queue > TARGET && !isShrinking)
       rate = changed(1_000 - Math.min(part(queue, FALL), DEEPEST_FALL));
     else if (waits > TARGET) rate = Math.min(Math.max(safe, changed(1_000 - FALL)), this.rate);
     else if ((before[0] ?? 0) > TARGET) rate = this.rate;
     else if (hasWaited && passed >= Math.floor(this.rate / IN_USE))
-      rate = Math.max(safe, changed(1_000 + part(TARGET - waits, RISE)));
+      rate = Math.max(safe, changed(1_000 + part(TARGET - waits, rise)));
     this.hasQueued ||= waits > TARGET;
     this.setRate(rate, now);
   }

@@ -99,7 +99,7 @@ function fromPeer(peer: Candidate, keepPrevious: boolean): Decision {
 }
 
 /**
- * Adds a second source beside one that has been silent for less than four seconds. The subscription
+ * Adds a second source beside one that has been silent for less than eight seconds. The subscription
  * to the silent source stays, because it may continue.
  */
 function besideSilent(source: Candidate, facts: Facts): Decision {

@@ -82,7 +82,7 @@ async fn chunks_stream_as_they_arrive_in_whatever_order() {
     let chunks = scene.list(5, length);
     let request = tokio::spawn(scene.http.get(scene.url("/demo/v0/0-5.ts")).send());
     let wanted = scene.next_event().await;
-    assert!(matches!(wanted, Event::PlayerWants { object } if object.sequence == 5));
+    assert!(matches!(wanted, Event::PlayerWants { object, within: None } if object.sequence == 5));
     scene.chunk(5, 2, &chunks[2]);
     scene.chunk(5, 0, &chunks[0]);
     // The first chunk is delivered while the second is still missing.
@@ -106,7 +106,9 @@ async fn an_evicted_object_is_asked_for_again() {
     let object = ObjectKey::segment(TRACK, 0, 5);
     scene.store.apply(Publication::Evicted { object });
     let request = tokio::spawn(scene.http.get(scene.url("/demo/v0/0-5.ts")).send());
-    assert!(matches!(scene.next_event().await, Event::PlayerWants { object: o } if o == object));
+    assert!(
+        matches!(scene.next_event().await, Event::PlayerWants { object: o, within: None } if o == object)
+    );
     scene.chunk(5, 0, &bytes_of(5, 100));
     assert_eq!(request.await.unwrap().unwrap().bytes().await.unwrap(), bytes_of(5, 100));
 }

@@ -63,7 +63,9 @@ async fn a_segment_that_the_engine_has_forgotten_comes_from_the_cdn() {
     scene.store.apply(Publication::Listed(statement));
     scene.store.apply(Publication::Evicted { object });
     let request = tokio::spawn(scene.http.get(scene.url("/demo/v0/0-5.ts")).send());
-    assert!(matches!(scene.next_event().await, Event::PlayerWants { object: o } if o == object));
+    assert!(
+        matches!(scene.next_event().await, Event::PlayerWants { object: o, within: None } if o == object)
+    );
     scene.store.forgotten(&object);
     assert_eq!(request.await.unwrap().unwrap().text().await.unwrap(), "/s5.ts");
 }

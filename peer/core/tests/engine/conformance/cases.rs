@@ -10,7 +10,7 @@ use super::replay::{hex, key_text};
 use super::script::{
     CHILD, CHUNK, LENGTH, PARENT, SECOND, STANDBY, Script, id, segment, statements,
 };
-use super::{bypass, epochs, joins, limits, parts, reads, stripes, whole};
+use super::{bypass, epochs, joins, limits, parts, reads, schedule, stripes, whole};
 
 pub(crate) fn all() -> Value {
     let cases: &[Value] = &[
@@ -56,6 +56,11 @@ pub(crate) fn all() -> Value {
         reads::lost(),
         reads::another_track(),
         reads::returned(),
+        schedule::narrow_start(),
+        schedule::full_line(),
+        schedule::deadline(),
+        schedule::outage(),
+        schedule::noise(),
         whole::from_parts(),
         whole::init_sections(),
         whole::parts_first(),
@@ -164,8 +169,9 @@ fn silent_source_with_standby() -> Value {
     script.link(CHILD).subscribed(CHILD, None, 0, 1);
     script.idle_with(STANDBY, 1_500);
     script.statement(STANDBY, "header").whole(STANDBY, 3);
-    script.idle_with(STANDBY, 3_500);
-    script.whole(STANDBY, 4).idle_with(STANDBY, 500);
+    for sequence in 4..=7 {
+        script.idle_with(STANDBY, 2_000).whole(STANDBY, sequence);
+    }
     script.done()
 }
 

@@ -13,6 +13,7 @@ mod limits;
 mod parts;
 mod reads;
 mod replay;
+mod schedule;
 mod script;
 mod stripes;
 mod whole;

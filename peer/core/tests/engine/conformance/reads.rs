@@ -43,8 +43,8 @@ pub(super) fn silent() -> Value {
 pub(super) fn suspended() -> Value {
     let name = "a read goes on if the engine did not run, and ends if the server is silent";
     let mut script = Script::root(name, &[]);
-    let wanted = json!({ "type": "player_wants", "object": key_text(&segment(1)) });
-    script.said("s3").step(wanted);
+    let wanted = |it| json!({ "type": "player_wants", "object": key_text(&segment(it)) });
+    script.said("s3").step(wanted(3)).step(wanted(1));
     script.fetch(2, "sent").fetch(3, "sent").wait(3_500);
     script.started(2, false).body(2, 3, 0, LENGTH);
     script.fetch(2, "end").said("s4").idle(3_200);

@@ -208,7 +208,10 @@ fn event(suite: &Value, event: &Value) -> Event {
         "buffered" => Event::Buffered { peer: peer(event), bytes: number(event, "bytes") },
         "feed" => Event::Feed(feed(suite, event)),
         "fetch" => Event::Fetch { id: FetchId(number(event, "id")), update: fetch(event) },
-        "player_wants" => Event::PlayerWants { object: key(text(event, "object")) },
+        "player_wants" => Event::PlayerWants {
+            object: key(text(event, "object")),
+            within: event["within"].as_u64().map(Duration::from_millis),
+        },
         "playlist" => Event::PlaylistFetched {
             track: track_name(text(event, "track")),
             playlist: Some(Box::new(playlist(text(event, "text")))),

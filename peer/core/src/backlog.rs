@@ -1,4 +1,4 @@
-//! Measures how fast the uplink sends while it is the bottleneck. Pure.
+//! Measures how fast the uplink sends while it is the bottleneck.
 //!
 //! Only time during which at least one link is behind counts. A link is behind while more than one
 //! chunk waits on it. Data is queued only by this peer, and a link is measured before more data is
@@ -8,27 +8,27 @@
 //! While all children get data as fast as it arrives, nothing counts: that does not show how much
 //! more the uplink could carry.
 
-use tokio::time::Instant;
+use core::time::Duration;
 
 /// A link is behind if more bytes than this wait on it, because that is more than one chunk.
 const BEHIND: u64 = 64 * 1024;
 
 /// What waited on one link when it was last measured.
 #[derive(Debug, Default)]
-pub(crate) struct Reading {
+pub struct LinkBacklog {
     buffered: u64,
     behind: bool,
 }
 
 /// The totals over all links.
 #[derive(Debug, Default)]
-pub(crate) struct Backlog {
+pub struct Backlog {
     /// Bytes sent over all links since the start.
     left: u64,
     /// How many links are behind.
     behind: u32,
     /// When any link was last measured, and the value of `left` at that time.
-    last: Option<(Instant, u64)>,
+    last: Option<(Duration, u64)>,
     micros: u64,
     bytes: u64,
 }
@@ -36,26 +36,26 @@ pub(crate) struct Backlog {
 impl Backlog {
     /// Records that `buffered` bytes wait on a link, and that `added` bytes were queued since its
     /// last measurement.
-    pub(crate) fn read(&mut self, link: &mut Reading, buffered: u64, added: u64, now: Instant) {
+    pub fn read(&mut self, link: &mut LinkBacklog, buffered: u64, added: u64, now: Duration) {
         let held = link.buffered + added;
         self.left += held.saturating_sub(buffered);
         let was_behind = self.behind > 0;
         let behind = buffered > BEHIND;
         self.behind = self.behind + u32::from(behind) - u32::from(link.behind);
-        *link = Reading { buffered, behind };
+        *link = LinkBacklog { buffered, behind };
         self.count(now, was_behind && self.behind > 0);
     }
 
     /// Removes a link that is gone. The bytes that waited on it do not count as sent.
-    pub(crate) fn remove(&mut self, link: &mut Reading, now: Instant) {
+    pub fn remove(&mut self, link: &mut LinkBacklog, now: Duration) {
         self.behind -= u32::from(link.behind);
-        *link = Reading::default();
+        *link = LinkBacklog::default();
         self.count(now, false);
     }
 
-    fn count(&mut self, now: Instant, behind: bool) {
+    fn count(&mut self, now: Duration, behind: bool) {
         if let Some((at, left)) = self.last.filter(|_| behind) {
-            let micros = now.saturating_duration_since(at).as_micros();
+            let micros = now.saturating_sub(at).as_micros();
             self.micros += u64::try_from(micros).unwrap_or(0);
             self.bytes += self.left - left;
         }
@@ -64,27 +64,21 @@ impl Backlog {
 
     /// Returns the milliseconds during which at least one link was behind, and the bytes sent in
     /// that time.
-    pub(crate) fn totals(&self) -> (u64, u64) {
+    pub fn totals(&self) -> (u64, u64) {
         (self.micros / 1000, self.bytes)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     const CHUNK: u64 = 60 * 1024;
 
-    fn times() -> impl Fn(u64) -> Instant {
-        let start = Instant::now();
-        move |ms| start + Duration::from_millis(ms)
-    }
-
     #[test]
     fn a_link_that_keeps_up_counts_nothing() {
-        let (mut backlog, mut link, at) = (Backlog::default(), Reading::default(), times());
+        let (mut backlog, mut link, at) =
+            (Backlog::default(), LinkBacklog::default(), Duration::from_millis);
         for round in 0..10 {
             backlog.read(&mut link, CHUNK, CHUNK, at(100 * round));
             backlog.read(&mut link, 0, 0, at(100 * round + 20));
@@ -94,7 +88,8 @@ mod tests {
 
     #[test]
     fn only_what_leaves_while_a_link_stays_behind_counts() {
-        let (mut backlog, mut link, at) = (Backlog::default(), Reading::default(), times());
+        let (mut backlog, mut link, at) =
+            (Backlog::default(), LinkBacklog::default(), Duration::from_millis);
         backlog.read(&mut link, 3 * CHUNK, 3 * CHUNK, at(0));
         backlog.read(&mut link, 2 * CHUNK, 0, at(40));
         assert_eq!(backlog.totals(), (40, CHUNK));
@@ -110,8 +105,8 @@ mod tests {
 
     #[test]
     fn bytes_of_other_links_count_too() {
-        let (mut backlog, at) = (Backlog::default(), times());
-        let (mut slow, mut fast) = (Reading::default(), Reading::default());
+        let (mut backlog, at) = (Backlog::default(), Duration::from_millis);
+        let (mut slow, mut fast) = (LinkBacklog::default(), LinkBacklog::default());
         backlog.read(&mut slow, 3 * CHUNK, 3 * CHUNK, at(0));
         backlog.read(&mut fast, CHUNK, CHUNK, at(0));
         backlog.read(&mut fast, 0, 0, at(30));
@@ -121,10 +116,11 @@ mod tests {
 
     #[test]
     fn a_closed_link_does_not_lag_and_its_queue_was_not_sent() {
-        let (mut backlog, mut link, at) = (Backlog::default(), Reading::default(), times());
+        let (mut backlog, mut link, at) =
+            (Backlog::default(), LinkBacklog::default(), Duration::from_millis);
         backlog.read(&mut link, 4 * CHUNK, 4 * CHUNK, at(0));
         backlog.remove(&mut link, at(50));
-        let mut other = Reading::default();
+        let mut other = LinkBacklog::default();
         backlog.read(&mut other, CHUNK, CHUNK, at(60));
         backlog.read(&mut other, 0, 0, at(70));
         assert_eq!(backlog.totals(), (0, 0));

@@ -1,0 +1,41 @@
+//! Viewers that share one line to the internet.
+
+use super::world::*;
+use crate::*;
+use PeerRole::Contributor;
+
+const OFFER: u64 = 20_000_000;
+
+/// Makes a world in which the peers 1 to 20 would be behind one address.
+fn world() -> World {
+    let mut world = World::new(PolicyDraft { learn_upload: Some(true), ..PolicyDraft::default() });
+    world.profile = |id| PeerProfile {
+        locality: Locality { lan: id.max(20), ..Locality::default() },
+        ..PeerProfile::default()
+    };
+    world
+}
+
+#[test]
+fn an_office_takes_one_copy_and_serves_nobody_outside() {
+    let mut world = world();
+    (1..=20).for_each(|id| world.join(id, Contributor, OFFER));
+    assert_eq!(world.roots().len(), 1);
+    world.join(21, PeerRole::Consumer, 0);
+    world.run(60);
+    assert_eq!(world.row(21).source, Some(Source::Cdn));
+    assert_eq!(world.roots().len(), 2);
+}
+
+#[test]
+fn the_offer_counts_in_an_office_until_a_measurement_falls() {
+    let mut world = world();
+    (1..=2).for_each(|id| world.join(id, Contributor, OFFER));
+    assert!(world.row(1).upload_bps <= 3_000_000);
+    world.join(3, Contributor, OFFER);
+    for (upload_bps, is_believed) in [(3_000_000, true), (6_000_000, true), (4_000_000, false)] {
+        let report = PeerReport { upload_bps, ..PeerReport::default() };
+        world.event(CellEvent::Report { peer: peer(1), report });
+        assert_eq!(world.row(1).upload_bps > upload_bps, is_believed, "{upload_bps}");
+    }
+}

@@ -1,0 +1,140 @@
+//! Tells `schedule` whether the way to this peer has room: for another request, for a parent beside
+//! the CDN, or for the CDN at all.
+//!
+//! The peer cannot see which line is the narrowest: its own, one that it shares, or the origin's. It
+//! knows only how fast the CDN has delivered, and how soon the CDN and its neighbours answer.
+
+use core::time::Duration;
+use std::collections::BTreeSet;
+
+use espalier_media::ObjectKey;
+use espalier_protocol::Source;
+
+use super::RelayEngine;
+use crate::cdn::Fetch;
+use crate::link::Link;
+use crate::liveness::SILENT_AFTER;
+use crate::ring::Object;
+
+/// A parent that answers so many times sooner than the CDN is not behind the queue that delays it.
+const NEARER: u32 = 4;
+/// A parent with a longer round trip is not in this peer's LAN.
+const LAN_ROUND_TRIP: Duration = Duration::from_millis(10);
+/// A peer waits so many times as long for a parent in its LAN before it tries the CDN again. The tries
+/// of a whole office would keep its line full.
+const LAN_PATIENCE: u32 = 5;
+/// A CDN that is so many times as fast as the stream has room for all that a new player loads.
+const AMPLE: u32 = 3;
+
+impl RelayEngine {
+    /// Returns whether the way to the CDN is full, and a stripe has a parent to wait for. One on this
+    /// side of the full line is preferred as soon as the CDN has nothing to spare.
+    pub(super) fn leaves_to_parent(&self, t: usize, number: usize, object: &Object) -> bool {
+        let (stripe, descriptor) = (&self.tracks[t].stripes[number], object.descriptor());
+        let Some(parent) = stripe.assigned.source.and_then(Source::peer) else { return false };
+        let rtt = self.links.get(&parent).and_then(|link| link.liveness.shortest_rtt);
+        let is_near =
+            rtt.is_some_and(|rtt| rtt < LAN_ROUND_TRIP && rtt * NEARER < self.cdn_speed.latency);
+        // A child that is much nearer than the parent shares this peer's line, and one of them must read.
+        let waits_here = |link: &Link| {
+            !link.downstream.subscriptions().is_empty()
+                && link.liveness.shortest_rtt.is_some_and(|it| Some(it * NEARER) < rtt)
+        };
+        let is_full = if is_near {
+            self.cdn_speed.remembered_time(descriptor, LAN_PATIENCE, self.now) > descriptor.duration
+        } else {
+            self.cdn_speed.transfer_time(descriptor, self.now) > descriptor.duration * 3 / 2
+                && !self.links.values().any(waits_here)
+        };
+        is_full
+            && self.tracks[t].is_wanted(&descriptor.key)
+            && self.can_ask(parent)
+            && stripe.decision.subscribe.contains(&Some(parent))
+            && !object.share(number).is_refused_by(parent)
+    }
+
+    /// Returns whether a new peer reads an object from the CDN at once, so that its player starts with a
+    /// full buffer. A CDN with little room delivers only what cannot wait for a parent.
+    pub(super) fn starts_with(&self, t: usize, object: &Object) -> bool {
+        let (track, descriptor) = (&self.tracks[t], object.descriptor());
+        let transfer = self.cdn_speed.transfer_time(descriptor, self.now);
+        let may_wait = || {
+            track.asked.is_some()
+                && track.stripes.iter().all(|stripe| !stripe.decision.root)
+                && !track.is_in_parts()
+                && transfer * AMPLE > descriptor.duration
+                && self.time_left(t, &descriptor.key) > transfer + self.lead(t)
+        };
+        object.player_waits.is_some() && track.is_wanted(&descriptor.key) && !may_wait()
+    }
+
+    /// Returns whether a new peer must not subscribe yet. What a parent sent now would be needed later
+    /// than what the CDN is sending, and would take a part of the line.
+    pub(super) fn is_starting(&self, t: usize) -> bool {
+        let track = &self.tracks[t];
+        let first =
+            track.index.and_then(|index| self.ring.wanted_of(index).find(|it| it.is_played()));
+        first.and_then(|key| self.ring.get(key)).is_some_and(|object| {
+            !track.tree_flowed
+                && object.failed_fetches == 0
+                && self.starts_with(t, object)
+                && !(0..track.stripes.len()).any(|number| self.leaves_to_parent(t, number, object))
+        })
+    }
+
+    /// Returns whether an object may be read from the CDN now. Requests share the line, so each of them
+    /// may last as long as all together. The object with which a player starts gets the whole line.
+    pub(super) fn take_turn(&mut self, t: usize, key: ObjectKey) -> bool {
+        let competes = |it: &ObjectKey| {
+            it.track == key.track && *it != key && it.is_played() && key.is_played()
+        };
+        let others: BTreeSet<ObjectKey> = self.active_reads().filter(competes).collect();
+        let Some(first) = others.first().filter(|first| **first < key) else {
+            let starts = self.ring.get(&key).is_some_and(|it| {
+                it.is_asked_for && it.failed_fetches == 0 && self.starts_with(t, it)
+            });
+            if starts && self.time_left(t, &key).is_zero() {
+                others.into_iter().for_each(|later| self.stop_reading(later));
+            }
+            return true;
+        };
+        // The time for a part is mostly round trips, so parts wait only for the one that the player starts with.
+        if key.track.is_parts() {
+            return !self
+                .ring
+                .get(first)
+                .is_some_and(|it| it.is_asked_for && self.starts_with(t, it));
+        }
+        let time =
+            |key| self.ring.get(key).map_or(self.tracks[t].target(), |it| self.transfer_time(it));
+        let together: Duration = others.iter().chain([&key]).map(time).sum();
+        self.time_left(t, first) >= together + self.lead(t)
+    }
+
+    /// Returns whether an object from the CDN would be late with half of a narrow line.
+    pub(super) fn needs_whole_line(&self, t: usize, key: ObjectKey, left: Duration) -> bool {
+        self.ring.get(&key).is_some_and(|object| {
+            self.tracks[t].is_wanted(&key)
+                && self.active_reads().any(|it| it == key)
+                && self.is_narrow(object)
+                && left < self.transfer_time(object) * 2
+        })
+    }
+
+    /// Returns whether the line carries whole segments like this one, but with little to spare.
+    fn is_narrow(&self, object: &Object) -> bool {
+        let descriptor = object.descriptor();
+        let whole = self.cdn_speed.transfer_time(descriptor, self.now);
+        !descriptor.key.track.is_parts()
+            && whole * AMPLE > descriptor.duration
+            && whole < descriptor.duration * 3 / 2
+    }
+
+    /// Returns the objects of the requests that take a part of the line.
+    fn active_reads(&self) -> impl Iterator<Item = ObjectKey> {
+        let is_active = |fetch: &&Fetch| {
+            !fetch.body.is_done() && fetch.active.is_none_or(|at| self.now < at + SILENT_AFTER)
+        };
+        self.fetches.values().filter(is_active).map(|fetch| fetch.object)
+    }
+}

@@ -1,0 +1,138 @@
+//! Conformance cases for the choice between parents and the CDN, and what they must show.
+
+use espalier_peer_core::frame::Ping;
+use serde_json::{Value, json};
+
+use super::replay::{hex, key_text, play};
+use super::script::{CHILD, LENGTH, PARENT, Script, id, segment, statements};
+
+fn wants(script: &mut Script, sequence: u64, within: Option<u64>) {
+    let object = key_text(&segment(sequence));
+    script.step(json!({ "type": "player_wants", "object": object, "within": within }));
+}
+
+/// Lets the CDN send so many bytes of a segment every 250 ms, while the parent stays alive.
+fn trickle(script: &mut Script, (fetch, sequence): (u64, u64), step: u64, steps: u64) {
+    script.started(fetch, false);
+    for n in 0..steps {
+        script.idle_with(PARENT, 250).body(fetch, sequence, n * step, step);
+    }
+    if step * steps == LENGTH {
+        script.fetch(fetch, "end");
+    }
+}
+
+/// Creates a new peer whose player starts with the first of three segments.
+fn newcomer(name: &'static str) -> Script {
+    let mut script = Script::new(name);
+    script.step(json!({ "type": "welcome" }));
+    script.assign(json!(id(PARENT)), Value::Null, &[]).feed("opened");
+    for statement in ["master", "header", "s1", "s2", "s3"] {
+        script.said(statement);
+    }
+    wants(script.feed("caught_up"), 1, None);
+    script.link(PARENT);
+    script
+}
+
+pub(super) fn narrow_start() -> Value {
+    let mut script = newcomer(
+        "on a narrow line, the first segments come one after the other, and then the parent",
+    );
+    trickle(&mut script, (2, 1), 25_000, 6);
+    trickle(script.said("s4"), (3, 2), 25_000, 6);
+    trickle(&mut script, (4, 3), 25_000, 6);
+    trickle(&mut script, (5, 4), 25_000, 6);
+    // The parent does not deliver. It is told to hold back until the CDN has.
+    wants(script.idle_with(PARENT, 250).said("s5"), 5, Some(2_000));
+    trickle(&mut script, (6, 5), 25_000, 6);
+    script.done()
+}
+
+pub(super) fn full_line() -> Value {
+    let mut script = newcomer("a peer leaves a line that does not carry the stream to its parent");
+    trickle(&mut script, (2, 1), 5_000, 2);
+    script.idle_with(PARENT, 2_000).whole(PARENT, 1).idle_with(PARENT, 1_000);
+    script.done()
+}
+
+pub(super) fn deadline() -> Value {
+    let mut script = Script::under_parent(
+        "the CDN is asked in time for the player's own deadline",
+        Value::Null,
+        &[],
+    );
+    wants(script.statement(PARENT, "s3"), 3, Some(2_400));
+    script.idle_with(PARENT, 1_500);
+    script.done()
+}
+
+pub(super) fn outage() -> Value {
+    let name = "after an outage, the link is still there, and requests are made again";
+    let mut script = Script::under_parent(name, Value::Null, &[]);
+    script.statement(PARENT, "s3").idle(1_100).fetch(1, "sent").idle(2_000).idle_with(PARENT, 250);
+    script.done()
+}
+
+pub(super) fn noise() -> Value {
+    let mut script = Script::root(
+        "late pongs slow the uplink, but less so once they are known as noise",
+        &[CHILD],
+    );
+    for sequence in 3..=14 {
+        script.said(&format!("s{sequence}")).answer(sequence - 1, segment(sequence), LENGTH);
+    }
+    let track = json!({ "track": "main", "stripe": 0, "stripes": 1, "source": "cdn", "standby": null, "make_before_break": true });
+    let child = json!({ "track": "main", "stripe": 0, "peer": id(CHILD), "standby": false });
+    script.tracks(json!([track]), json!([child]), 1_000_000).link(CHILD).subscribed(
+        CHILD,
+        Some((2, 0)),
+        0,
+        1,
+    );
+    for (number, late_ms) in (1..).zip([0, 70, 0, 90, 0, 60, 0, 12, 12, 0, 300, 300]) {
+        let pong = hex(&Ping::Pong(0x7469_6d65 << 32 | number).encode());
+        script.wait(20 + late_ms).step(json!({ "type": "ping", "peer": id(CHILD), "hex": pong }));
+        for _ in 0..20 {
+            if lines(&script.done(), PROBE).len() as u64 > number {
+                break;
+            }
+            script.wait(70).received(&[CHILD]);
+        }
+    }
+    script.done()
+}
+
+/// The start of a ping that measures the uplink.
+const PROBE: &str = "1074696d65";
+
+/// Returns the times and the commands of a case that contain a text.
+fn lines(case: &Value, text: &str) -> Vec<String> {
+    static SUITE: std::sync::LazyLock<Value> = std::sync::LazyLock::new(
+        || json!({ "public_key": super::cases::public_key(), "statements": statements() }),
+    );
+    let steps = case["steps"].as_array().expect("steps").iter().zip(play(&SUITE, case).0);
+    let all =
+        steps.flat_map(|(step, lines)| lines.into_iter().map(|it| format!("{} {it}", step["at"])));
+    all.filter(|line| line.contains(text)).collect()
+}
+
+#[test]
+fn the_cases_show_the_rule() {
+    let subscribes = format!("frame {} 04", id(PARENT));
+    for (case, command, expected) in [
+        // The first request is for the newest segment, and is cancelled when the player asks.
+        (narrow_start(), " fetch ", vec![0, 0, 1_500, 3_000, 4_500, 6_250]),
+        (narrow_start(), &subscribes, vec![6_000, 7_750]),
+        (full_line(), "fetch ", vec![0, 0, 0, 750]),
+        // The player needs the segment at 3,620, and the CDN is taken to need a second for it.
+        (deadline(), " fetch ", vec![1_970, 2_470]),
+        (outage(), " fetch ", vec![2_220, 4_570]),
+        (outage(), "disconnect", vec![]),
+    ] {
+        let found = lines(&case, command);
+        let times: Vec<u64> =
+            found.iter().filter_map(|it| it.split(' ').next()?.parse().ok()).collect();
+        assert_eq!(times, expected, "{}: {found:?}", case["name"]);
+    }
+}

@@ -1,0 +1,85 @@
+//! Prints what simulated audiences see with Espalier, and with the CDN alone.
+
+use std::io::Write as _;
+use std::ops::Range;
+
+use clap::Parser;
+use clap::builder::PossibleValuesParser;
+use espalier_peer_network::audience::{Delivery, Figures, Scene, scenes};
+
+/// Prints what simulated audiences see with Espalier, and with the CDN alone (in brackets)
+#[derive(Parser)]
+#[command(
+    after_help = "Examples:\n  audience --seeds 10 office tight\n  audience --first 7 --seeds 1 --scale 1 homes"
+)]
+struct Arguments {
+    /// The scenes to run [default: all]
+    #[arg(value_parser = PossibleValuesParser::new(scenes().iter().map(|scene| scene.name)))]
+    scenes: Vec<String>,
+    /// The number of seeds
+    #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u64).range(1..=100_000))]
+    seeds: u64,
+    /// The first seed
+    #[arg(long, default_value_t = 1)]
+    first: u32,
+    /// Divides the stream's 6 Mbit/s and all lines [default: the scene's own]
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=20))]
+    scale: Option<u64>,
+}
+
+fn main() -> std::io::Result<()> {
+    let Arguments { scenes: names, seeds, first, scale } = Arguments::parse();
+    let (mut out, seeds) = (std::io::stdout(), u64::from(first)..u64::from(first) + seeds);
+    writeln!(
+        out,
+        "| scene | stalled, s | stalls | after 20 s | never started | first picture, s | latest, s | offload, % | twice, % | ping p95, ms | other |"
+    )?;
+    writeln!(out, "{}|", "|---".repeat(11))?;
+    for scene in scenes() {
+        if names.is_empty() || names.iter().any(|name| name == scene.name) {
+            let scene = scale.map_or(scene, |scale| scene.scaled(scale));
+            let [with, control] =
+                [Delivery::Espalier, Delivery::Cdn].map(|it| run(&scene, &seeds, it));
+            writeln!(out, "| {} | {} |", scene.name, row(&with, &control).join(" | "))?;
+        }
+    }
+    Ok(())
+}
+
+fn run(scene: &Scene, seeds: &Range<u64>, delivery: Delivery) -> Figures {
+    let count = std::thread::available_parallelism().map_or(1, usize::from);
+    let share =
+        |n| seeds.clone().skip(n).step_by(count).map(|seed| scene.run(seed, delivery)).sum();
+    std::thread::scope(|scope| {
+        let threads: Vec<_> = (0..count).map(|n| scope.spawn(move || share(n))).collect();
+        threads
+            .into_iter()
+            .map(|it| -> Figures { it.join().expect("invariant: no run fails") })
+            .sum()
+    })
+}
+
+fn row(with: &Figures, control: &Figures) -> Vec<String> {
+    let both = |digits, of: fn(&Figures) -> f64| {
+        format!("{:.digits$} ({:.digits$})", of(with), of(control))
+    };
+    let other = if with.own_uploads.is_empty() {
+        format!("{} outages, {} links lost", with.outages, with.lost_links)
+    } else {
+        let mean =
+            |it: &Figures| it.own_uploads.iter().sum::<u64>() as f64 / it.own_uploads.len() as f64;
+        format!("own upload {} %", both(0, mean))
+    };
+    vec![
+        both(1, |it| it.stalled.as_secs_f64()),
+        both(0, |it| it.stalls as f64),
+        both(0, |it| it.later_stalls as f64),
+        both(0, |it| it.never_started as f64),
+        both(2, |it| it.first_picture().as_secs_f64()),
+        both(1, |it| it.starts.iter().max().map_or(0.0, |latest| latest.as_secs_f64())),
+        format!("{:.1}", with.offload()),
+        format!("{:.1}", with.received_twice()),
+        both(0, |it| it.ping().as_secs_f64() * 1_000.0),
+        other,
+    ]
+}

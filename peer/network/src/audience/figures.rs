@@ -1,0 +1,79 @@
+//! What one or more runs have measured.
+
+use std::time::Duration;
+
+/// Sums over the visits of one or more runs.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Figures {
+    /// The time from each viewer's arrival to the first picture, or to the end of a visit without one.
+    pub starts: Vec<Duration>,
+    /// The number of visits of ten seconds or more without a picture.
+    pub never_started: u64,
+    /// The number of stalls.
+    pub stalls: u64,
+    /// The number of stalls that began more than 20 s after a viewer's arrival.
+    pub later_stalls: u64,
+    /// The length of all stalls, and of the visits that never started.
+    pub stalled: Duration,
+    /// The number of outages of viewers' lines.
+    pub outages: u64,
+    /// How often a peer gave up its link to a neighbour that was still watching.
+    pub lost_links: u64,
+    pub(super) played_bytes: u64,
+    pub(super) duplicate_bytes: u64,
+    pub(super) steady_played_bytes: u64,
+    pub(super) steady_cdn_bytes: u64,
+    /// How long pings from the first home waited in its line's queues.
+    pub(super) pings: Vec<Duration>,
+    /// The percentage of its uplink that the first home's own upload had, from its fourth second on.
+    pub own_uploads: Vec<u64>,
+}
+
+impl Figures {
+    /// Returns the offload of the steady part in percent: what players got, less what the CDN sent.
+    #[must_use]
+    pub fn offload(&self) -> f64 {
+        100.0 - 100.0 * self.steady_cdn_bytes as f64 / self.steady_played_bytes.max(1) as f64
+    }
+
+    /// Returns what was received twice, in percent of what players got.
+    #[must_use]
+    pub fn received_twice(&self) -> f64 {
+        100.0 * self.duplicate_bytes as f64 / self.played_bytes.max(1) as f64
+    }
+
+    /// Returns the mean time to the first picture.
+    #[must_use]
+    pub fn first_picture(&self) -> Duration {
+        self.starts.iter().sum::<Duration>().div_f64(self.starts.len().max(1) as f64)
+    }
+
+    /// Returns the 95th percentile of the time that pings from the first home waited.
+    #[must_use]
+    pub fn ping(&self) -> Duration {
+        let mut pings = self.pings.clone();
+        pings.sort_unstable();
+        pings.get(pings.len() * 95 / 100).copied().unwrap_or_default()
+    }
+}
+
+impl std::iter::Sum for Figures {
+    fn sum<I: Iterator<Item = Self>>(runs: I) -> Self {
+        runs.fold(Self::default(), |mut sum, run| {
+            sum.starts.extend(run.starts);
+            sum.never_started += run.never_started;
+            sum.stalls += run.stalls;
+            sum.later_stalls += run.later_stalls;
+            sum.stalled += run.stalled;
+            sum.outages += run.outages;
+            sum.lost_links += run.lost_links;
+            sum.played_bytes += run.played_bytes;
+            sum.duplicate_bytes += run.duplicate_bytes;
+            sum.steady_played_bytes += run.steady_played_bytes;
+            sum.steady_cdn_bytes += run.steady_cdn_bytes;
+            sum.pings.extend(run.pings);
+            sum.own_uploads.extend(run.own_uploads);
+            sum
+        })
+    }
+}

@@ -1,0 +1,133 @@
+//! Draws the visits of a scene.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use espalier_orchestrator_core::NatClass;
+use espalier_peer_core::PeerId;
+
+use super::scenes::{Ingredient, Scene};
+use super::whole;
+use crate::internet::LineSpec;
+use crate::network::MS;
+use crate::rng::SimRng;
+use crate::ways::Ways;
+
+/// Quantiles of home uplinks with their rates in Mbit/s (FCC, Internet Access Services, June 2024).
+const UPLINKS: [(f64, f64); 7] =
+    [(0.0, 0.5), (0.03, 1.0), (0.06, 3.0), (0.34, 20.0), (0.5, 20.0), (0.79, 40.0), (1.0, 1000.0)];
+
+/// One viewer's visit. Its times count from the start of the scene.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Visit {
+    pub(super) start: Duration,
+    pub(super) end: Duration,
+    pub(super) vanishes: bool,
+    pub(super) line: LineSpec,
+    pub(super) in_office: bool,
+    pub(super) nat: NatClass,
+    pub(super) is_telephone: bool,
+    pub(super) has_radio: bool,
+}
+
+/// All visits.
+#[derive(Debug, Clone)]
+pub(super) struct People(pub(super) BTreeMap<PeerId, Visit>);
+
+impl People {
+    pub(super) fn draw(scene: &Scene, seed: &SimRng) -> Self {
+        let (mut rng, end) = (seed.stream("visits", 0), Duration::from_secs(scene.seconds));
+        let mut visits = Vec::new();
+        for mut visit in homes(scene, seed) {
+            // Whoever leaves is followed by a viewer of the same kind in another home.
+            while visit.start + Duration::from_secs(5) < end {
+                if scene.has(Ingredient::Churn) {
+                    let stay = Duration::from_secs_f64(90.0 * (1.54 * rng.normal()).exp());
+                    (visit.end, visit.vanishes) = (end.min(visit.start + stay), rng.chance(333));
+                }
+                visits.push(visit);
+                visit.start = visit.end + rng.millis(0, 4_000);
+            }
+        }
+        let bps = scene.bps(18);
+        visits.extend(spread(scene.office, &mut rng).into_iter().map(|at| Visit {
+            start: Duration::from_secs(scene.arrival).mul_f64(1.0 + at),
+            end,
+            vanishes: false,
+            line: LineSpec { up_bps: bps, down_bps: bps, delay: 5 * MS, loss_ppm: 0 },
+            in_office: true,
+            nat: NatClass::PortRestricted,
+            is_telephone: false,
+            has_radio: false,
+        }));
+        visits.sort_by_key(|visit| visit.start);
+        Self((1..).map(PeerId).zip(visits).collect())
+    }
+}
+
+fn homes(scene: &Scene, seed: &SimRng) -> Vec<Visit> {
+    let mut rng = seed.stream("homes", 0);
+    let [nat, telephone, radio, start, line] = [(); 5].map(|()| spread(scene.homes, &mut rng));
+    let home = |n: usize| {
+        let (up, down) = scene.lines[n % scene.lines.len()];
+        let (up_bps, down_bps) = if scene.has(Ingredient::Unequal) {
+            let up = whole(uplink(line[n]) * scene.bps(1) as f64);
+            (up, (up * 5).clamp(scene.bps(25), scene.bps(1_000)))
+        } else {
+            (scene.bps(up), scene.bps(down))
+        };
+        let delay = rng.millis(scene.round_trip_ms.0, scene.round_trip_ms.1) / 4;
+        let is_first = start.iter().all(|other| start[n] <= *other);
+        Visit {
+            start: Duration::from_secs(scene.arrival).mul_f64(start[n]),
+            end: Duration::from_secs(scene.seconds),
+            vanishes: false,
+            line: LineSpec { up_bps, down_bps, delay, loss_ppm: scene.loss_ppm / 2 },
+            in_office: false,
+            nat: match nat[n] {
+                ..0.04 if scene.has(Ingredient::Nats) => NatClass::NoUdp,
+                ..0.18 if scene.has(Ingredient::Nats) => NatClass::Symmetric,
+                _ => NatClass::PortRestricted,
+            },
+            is_telephone: scene.has(Ingredient::Unequal) && telephone[n] < 0.4
+                || scene.has(Ingredient::OwnUpload) && !is_first,
+            has_radio: scene.has(Ingredient::Radio) && radio[n] < 0.7,
+        }
+    };
+    (0..scene.homes).map(home).collect()
+}
+
+/// Draws one number from each of so many equal intervals between 0 and 1, in random order. A small
+/// audience then has the proportions of a large one.
+fn spread(count: usize, rng: &mut SimRng) -> Vec<f64> {
+    let mut all: Vec<f64> =
+        (0..count).map(|n| (n as f64 + rng.fraction()) / count as f64).collect();
+    all.sort_by_cached_key(|_| rng.next_u64());
+    all
+}
+
+fn uplink(quantile: f64) -> f64 {
+    let above = UPLINKS.partition_point(|(known, _)| *known < quantile);
+    let ((from, low), (to, high)) = (UPLINKS[above - 1], UPLINKS[above]);
+    low * (high / low).powf((quantile - from) / (to - from))
+}
+
+impl Ways for People {
+    fn between(&self, one: PeerId, other: PeerId) -> Option<Duration> {
+        let both = [self.0[&one], self.0[&other]];
+        if both.iter().all(|it| it.in_office) {
+            return Some(MS / 2);
+        }
+        let connect = both.iter().all(|it| it.nat == NatClass::PortRestricted);
+        connect.then(|| both[0].line.delay + both[1].line.delay)
+    }
+
+    /// The offer and the answer pass the node.
+    fn setup(&self, one: PeerId, other: PeerId) -> Duration {
+        self.to_cdn(one) + self.to_cdn(other) + 20 * MS
+    }
+
+    fn to_cdn(&self, peer: PeerId) -> Duration {
+        self.0[&peer].line.delay * 2
+    }
+}

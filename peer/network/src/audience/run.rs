@@ -1,0 +1,180 @@
+//! Runs a scene.
+
+use std::time::Duration;
+
+use espalier_orchestrator_core::{CellEvent, Policy, PolicyDraft, TrackIndex, TrackInfo};
+
+use super::figures::Figures;
+use super::people::People;
+use super::scenes::{Ingredient, Scene};
+use super::viewer::Viewer;
+use super::whole;
+use crate::internet::{FlowId, LineId, LineSpec, Transport};
+use crate::lines::Lines;
+use crate::network::{MS, Network};
+use crate::origin::{Origin, TARGET};
+use crate::planned::{Planned, STEP};
+use crate::queue::Action;
+use crate::rng::SimRng;
+
+/// When a scene begins. The playlist is full by then.
+pub(super) const BEGIN: Duration = Duration::from_secs(12);
+
+/// How the viewers get the stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Delivery {
+    /// Each player reads from the CDN. This is the control.
+    Cdn,
+    /// Each player reads from a relay engine.
+    Espalier,
+}
+
+struct Run {
+    scene: Scene,
+    seed: SimRng,
+    delivery: Delivery,
+    world: Planned<People>,
+    viewers: Vec<Viewer>,
+    office: Option<LineId>,
+    /// The first home's own upload, and the bytes of its first three seconds.
+    upload: Option<(FlowId, u64)>,
+    figures: Figures,
+}
+
+impl Scene {
+    /// Runs the scene once.
+    ///
+    /// # Panics
+    /// Panics if a player gets wrong bytes, or the planner violates an invariant.
+    #[must_use]
+    pub fn run(&self, seed: u64, delivery: Delivery) -> Figures {
+        let mut run = Run {
+            scene: *self,
+            seed: SimRng::new(seed),
+            delivery,
+            world: self.world(seed),
+            viewers: Vec::new(),
+            office: None,
+            upload: None,
+            figures: Figures::default(),
+        };
+        let before = run.until(self.steady);
+        let after = run.until(self.seconds);
+        assert_eq!(run.world.findings, [], "{}, seed {seed}", self.name);
+        Figures {
+            steady_played_bytes: after.0 - before.0,
+            steady_cdn_bytes: after.1 - before.1,
+            ..run.figures
+        }
+    }
+
+    fn world(&self, number: u64) -> Planned<People> {
+        let seed = SimRng::new(number);
+        let mut network = Network::with_ways(self.origin(&seed), People::draw(self, &seed));
+        let server = LineSpec {
+            up_bps: self.bps(self.origin_uplink),
+            down_bps: self.bps(10_000),
+            delay: 2 * MS,
+            loss_ppm: 0,
+        };
+        let tcp = if number.is_multiple_of(2) { Transport::Cubic } else { Transport::Bbr };
+        network.lines = Some(Lines::new(server, self.tcp.unwrap_or(tcp), seed.stream("loss", 0)));
+        network.run_until(BEGIN);
+        let track = TrackInfo {
+            index: self.track(),
+            name: network.origin.track_names()[0].parse().expect("invariant: the name is valid"),
+            rate_bps: self.bps(6),
+            default: true,
+            rendition: true,
+        };
+        let policy =
+            Policy::validate(&PolicyDraft::default()).expect("invariant: the defaults are valid");
+        Planned::new(network, policy, vec![track], Some(100))
+    }
+
+    fn track(&self) -> TrackIndex {
+        if self.has(Ingredient::Parts) { TrackIndex(0).parts() } else { TrackIndex(0) }
+    }
+
+    fn origin(&self, seed: &SimRng) -> Origin {
+        let size = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
+        let bytes = size(self.bps(6) * TARGET.as_secs() / 8);
+        if self.has(Ingredient::Parts) {
+            return Origin::new(bytes / 4, false).in_parts();
+        }
+        let (mut rng, mut level) = (seed.stream("sizes", 0), 0.0);
+        let varying = if self.has(Ingredient::VariableRate) { self.seconds } else { 0 };
+        // The logarithm of the size has a deviation of 0.3, and follows that of the segment before.
+        let percents = (0..varying).map(|_| {
+            level = 0.7 * level + 0.214 * rng.normal();
+            size(whole(96.0 * level.exp().min(2.0)))
+        });
+        Origin::new(bytes, false).varying(percents.collect())
+    }
+}
+
+impl Run {
+    /// Runs until a second of the scene. Returns the bytes that were played and that the CDN has sent.
+    fn until(&mut self, second: u64) -> (u64, u64) {
+        while self.world.network.now < BEGIN + Duration::from_secs(second) {
+            self.world.run_for(STEP);
+            let time = self.world.network.now - BEGIN;
+            self.admit(time);
+            self.measure_rate(time);
+            self.measure_home(time);
+            self.viewers.retain_mut(|viewer| {
+                viewer.step(&self.scene, &mut self.world, &mut self.figures);
+                if time >= viewer.visit.end {
+                    viewer.leave(&mut self.world, &mut self.figures);
+                }
+                time < viewer.visit.end
+            });
+        }
+        (self.figures.played_bytes, self.world.network.lines().cdn_bytes())
+    }
+
+    fn admit(&mut self, time: Duration) {
+        let visits = self.world.network.ways.0.iter();
+        let due = visits.filter(|(_, visit)| (time - STEP..time).contains(&visit.start));
+        for (id, visit) in due.map(|(id, visit)| (*id, *visit)).collect::<Vec<_>>() {
+            let mut new = || self.world.network.lines().internet.add_line(visit.line);
+            let line = if visit.in_office { *self.office.get_or_insert_with(new) } else { new() };
+            let rng = self.seed.stream("line", id.0);
+            self.viewers.push(Viewer::arrive(id, line, self.delivery, rng, &mut self.world));
+        }
+    }
+
+    /// Tells the planner the peak rate of the last three segments, as the signer does.
+    fn measure_rate(&mut self, time: Duration) {
+        if self.scene.has(Ingredient::VariableRate) && time.as_millis() % TARGET.as_millis() == 150
+        {
+            let origin = &self.world.network.origin;
+            let peak = (1..=3).map(|back| origin.length(origin.next_sequence() - back)).max();
+            let rate_bps = peak.unwrap_or(0) * 8 / TARGET.as_secs();
+            self.world.event(CellEvent::TrackRate { track: self.scene.track(), rate_bps });
+        }
+    }
+
+    /// Measures what the others in the first viewer's home notice.
+    fn measure_home(&mut self, time: Duration) {
+        let Some(home) = self.viewers.first() else { return };
+        let (lines, now) = (self.world.network.lines(), BEGIN + time);
+        let left_ms = (Duration::from_secs(self.scene.seconds) - time).as_millis();
+        match (&mut self.upload, left_ms) {
+            (None, 10_000) if self.scene.has(Ingredient::OwnUpload) => {
+                let [flow, _] = lines.internet.open(home.line, lines.server, Transport::Cubic);
+                lines.internet.write(flow, 1 << 40, Action::Answer(flow, Vec::new()), now);
+                self.upload = Some((flow, 0));
+            }
+            (None, _) if time.as_secs() >= self.scene.steady && left_ms.is_multiple_of(70) => {
+                self.figures.pings.push(lines.internet.line(home.line).ping_wait(now));
+            }
+            (Some((flow, early)), 7_000) => *early = lines.internet.progress(*flow).1,
+            (Some((flow, early)), 0) => {
+                let bps = (lines.internet.progress(*flow).1 - *early) * 8 / 7;
+                self.figures.own_uploads.push(bps * 100 / home.visit.line.up_bps);
+            }
+            (_, _) => {}
+        }
+    }
+}

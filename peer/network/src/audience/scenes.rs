@@ -1,0 +1,103 @@
+//! The scenes: who watches which stream on which lines.
+
+use crate::internet::Transport;
+
+/// Something that real audiences have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Ingredient {
+    /// 14 % of the NATs are symmetric, and 4 % block UDP.
+    Nats,
+    /// Uplinks have 0.5 to 1,000 Mbit/s with a median of 20, and 40 % of the devices are telephones.
+    Unequal,
+    /// Visits have a median of 90 s. A third of them end without notice.
+    Churn,
+    /// 70 % have Wi-Fi: another rate each second, and about every two minutes 1 to 3 s of total loss.
+    Radio,
+    /// Wi-Fi adds to each home's round trips: 3 ms in the median, and 20 ms at the 90th percentile.
+    Jitter,
+    /// Segments have up to twice the mean size.
+    VariableRate,
+    /// Other scripts block the engine for 150 ms in every 750.
+    BusyPage,
+    /// The first home uploads a file in the last ten seconds. Nobody else serves.
+    OwnUpload,
+    /// Segments are published in parts of 0.5 s.
+    Parts,
+}
+
+/// An audience, its lines and its stream. Rates are in Mbit/s, and times in seconds.
+#[derive(Debug, Clone, Copy)]
+pub struct Scene {
+    /// The scene's name.
+    pub name: &'static str,
+    /// The length of a run.
+    pub(super) seconds: u64,
+    /// Divides the stream's 6 Mbit/s and the rates of all lines.
+    pub(super) scale: u64,
+    /// When the steady part begins.
+    pub(super) steady: u64,
+    pub(super) homes: usize,
+    /// The uplinks and downlinks that the homes get in turn.
+    pub(super) lines: &'static [(u64, u64)],
+    /// The viewers behind one line of three streams. They come after those at home.
+    pub(super) office: usize,
+    /// The time within which each of these groups arrives.
+    pub(super) arrival: u64,
+    /// The shortest and the longest round trip between homes, in milliseconds.
+    pub(super) round_trip_ms: (u64, u64),
+    /// How many of a million packets between homes are lost.
+    pub(super) loss_ppm: u64,
+    pub(super) origin_uplink: u64,
+    /// The CDN's congestion control; `None` if it changes with the seed.
+    pub(super) tcp: Option<Transport>,
+    pub(super) with: &'static [Ingredient],
+}
+
+impl Scene {
+    /// Returns the same scene with the stream's 6 Mbit/s and all lines divided by another number.
+    #[must_use]
+    pub fn scaled(self, scale: u64) -> Self {
+        Self { scale, ..self }
+    }
+
+    pub(super) fn has(&self, ingredient: Ingredient) -> bool {
+        self.with.contains(&ingredient)
+    }
+
+    /// Returns a rate in bit/s.
+    pub(super) fn bps(&self, mbit: u64) -> u64 {
+        mbit * 1_000_000 / self.scale
+    }
+}
+
+/// Returns all scenes.
+#[must_use]
+#[rustfmt::skip]
+pub fn scenes() -> Vec<Scene> {
+    use Ingredient::{BusyPage, Churn, Jitter, Nats, OwnUpload, Parts, Radio, Unequal, VariableRate};
+    let hd = Scene {
+        name: "hd", seconds: 90, scale: 1, steady: 30, homes: 4, lines: &[(10, 50)], office: 0, arrival: 12,
+        round_trip_ms: (20, 20), loss_ppm: 0, origin_uplink: 10_000, tcp: None, with: &[],
+    };
+    let many = Scene { seconds: 150, scale: 4, steady: 60, homes: 30, lines: &[(20, 100)], arrival: 30, round_trip_ms: (20, 80), ..hd };
+    let office = Scene { name: "office", seconds: 70, scale: 2, steady: 40, homes: 4, office: 20, arrival: 10, ..many };
+    vec![
+        Scene { name: "alone-9", seconds: 24, steady: 12, homes: 1, lines: &[(9, 9)], arrival: 2, ..hd },
+        Scene { name: "alone-12", seconds: 24, steady: 12, homes: 1, lines: &[(12, 12)], arrival: 2, ..hd },
+        hd,
+        Scene { name: "hd-slow", lines: &[(5, 25)], ..hd },
+        Scene { name: "hd-parts", with: &[Parts], ..hd },
+        Scene { name: "hd-far-lossy", seconds: 150, round_trip_ms: (80, 80), loss_ppm: 10_000, tcp: Some(Transport::Bbr), ..hd },
+        Scene { name: "low-latency-home", scale: 4, homes: 8, lines: &[(20, 80)], with: &[Parts], ..hd },
+        Scene { name: "wired", seconds: 65, steady: 25, homes: 3, arrival: 9, ..hd },
+        Scene { name: "wifi", seconds: 65, steady: 25, homes: 3, arrival: 9, with: &[Jitter], ..hd },
+        Scene { name: "busy-page", with: &[BusyPage], ..hd },
+        Scene { name: "tight", lines: &[(10, 50), (1, 9)], ..hd },
+        Scene { name: "house", with: &[OwnUpload], ..hd },
+        office,
+        Scene { name: "office-wifi", with: &[Jitter], ..office },
+        Scene { name: "narrow-origin", seconds: 120, steady: 80, homes: 20, arrival: 60, origin_uplink: 20, ..many },
+        Scene { name: "outages", homes: 12, with: &[Radio], ..many },
+        Scene { name: "homes", with: &[Nats, Unequal, Churn, Radio, VariableRate], ..many },
+    ]
+}

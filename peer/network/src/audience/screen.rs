@@ -1,0 +1,92 @@
+//! An HLS player, and what its viewer sees.
+//!
+//! It reloads the playlist as RFC 8216 says, starts three segments behind live, and loads one segment
+//! after the other. It plays a segment when that is complete. A player of parts learns of each part
+//! at once, as with blocking reloads, and starts four parts behind live.
+
+use std::time::Duration;
+
+use crate::origin::TARGET;
+
+/// A shorter wait for a segment does not stop the picture, because the decoder still has frames.
+const UNNOTICED: Duration = Duration::from_millis(100);
+/// How much of the stream a playlist lists.
+const WINDOW: Duration = Duration::from_secs(20);
+
+/// A player. Segments and parts are known by their numbers.
+#[derive(Debug, Default)]
+pub(super) struct Screen {
+    /// The duration of a segment or part.
+    interval: Duration,
+    newest: Option<u64>,
+    reload_at: Duration,
+    next: Option<u64>,
+    /// The segment that is being loaded.
+    pub(super) loading: Option<u64>,
+    /// When the buffer will be empty.
+    dry_at: Option<Duration>,
+    pub(super) first_picture: Option<Duration>,
+    /// When the picture stood still, and for how long.
+    pub(super) stalls: Vec<(Duration, Duration)>,
+}
+
+impl Screen {
+    pub(super) fn new(interval: Duration) -> Self {
+        Self { interval, ..Self::default() }
+    }
+
+    /// Returns whether to load the playlist.
+    pub(super) fn reloads(&self, now: Duration) -> bool {
+        self.interval < TARGET || now >= self.reload_at
+    }
+
+    /// Takes the newest segment of a playlist that was requested at this time.
+    pub(super) fn on_playlist(&mut self, newest: u64, requested: Duration) {
+        self.reload_at = requested + if Some(newest) > self.newest { TARGET } else { TARGET / 2 };
+        self.newest = Some(newest);
+    }
+
+    /// Returns a segment to load now.
+    pub(super) fn poll(&mut self) -> Option<u64> {
+        let in_parts = self.interval < TARGET;
+        let newest = self.newest.filter(|_| self.loading.is_none())?;
+        let window = WINDOW.as_millis() / self.interval.as_millis();
+        let next = self.next.filter(|next| u128::from(newest.saturating_sub(*next)) < window);
+        let next = next.unwrap_or(newest - 2 - u64::from(in_parts));
+        self.loading = Some(next).filter(|_| next <= newest);
+        self.loading
+    }
+
+    /// Plays the segment that was being loaded.
+    pub(super) fn on_loaded(&mut self, now: Duration) {
+        self.next = self.loading.take().map(|number| number + 1);
+        self.first_picture.get_or_insert(now);
+        self.count_stall(now);
+        self.dry_at = Some(self.dry_at.unwrap_or(now).max(now) + self.interval);
+    }
+
+    /// Counts a stall that ends now.
+    pub(super) fn count_stall(&mut self, now: Duration) {
+        let dry_at = self.dry_at.filter(|at| now > *at + UNNOTICED);
+        self.stalls.extend(dry_at.map(|at| (at, now - at)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_segment_that_comes_after_the_buffer_has_run_out_is_a_stall() {
+        let (mut screen, at) = (Screen::new(TARGET), Duration::from_secs);
+        screen.on_playlist(10, at(0));
+        for (number, loaded) in [(8, 1), (9, 3), (10, 8)] {
+            assert_eq!(screen.poll(), Some(number));
+            screen.on_loaded(at(loaded));
+        }
+        assert_eq!(screen.poll(), None);
+        screen.count_stall(at(11));
+        assert_eq!(screen.first_picture, Some(at(1)));
+        assert_eq!(screen.stalls, [(at(5), at(3)), (at(10), at(1))]);
+    }
+}

@@ -1,0 +1,238 @@
+//! A viewer during a visit: its line, its player, and what the native peer's shell does.
+
+use std::time::Duration;
+
+use espalier_orchestrator_core::{
+    CellEvent, DeviceClass, Locality, NatClass, PeerProfile, PeerReport, PeerRole, SessionOpened,
+};
+use espalier_peer_core::{Event, FetchId, LinkState, PeerId};
+
+use super::figures::Figures;
+use super::people::{People, Visit};
+use super::run::{BEGIN, Delivery};
+use super::scenes::{Ingredient, Scene};
+use super::screen::Screen;
+use super::whole;
+use crate::internet::LineId;
+use crate::lines::{PLAYLIST, SHORT};
+use crate::network::{MS, Network};
+use crate::planned::Planned;
+use crate::queue::Action;
+use crate::rng::SimRng;
+
+const SECOND: Duration = Duration::from_secs(1);
+/// What a native peer offers by default, in bit/s.
+const OFFER: u64 = 20_000_000;
+/// The id of a player's request for the master playlist. Those for segments have their numbers.
+const MASTER: FetchId = FetchId(1);
+
+#[derive(Debug)]
+pub(super) struct Viewer {
+    id: PeerId,
+    pub(super) visit: Visit,
+    pub(super) line: LineId,
+    delivery: Delivery,
+    screen: Screen,
+    rng: SimRng,
+    arrived: Duration,
+    /// When the radio changes next.
+    radio_until: Duration,
+    /// When the player requested the playlist that it waits for.
+    reloading: Option<Duration>,
+}
+
+impl Viewer {
+    pub(super) fn arrive(
+        id: PeerId,
+        line: LineId,
+        delivery: Delivery,
+        rng: SimRng,
+        world: &mut Planned<People>,
+    ) -> Self {
+        let network = &mut world.network;
+        let (visit, now) = (network.ways.0[&id], network.now);
+        let screen = Screen::new(network.origin.interval());
+        let viewer = Self {
+            id,
+            visit,
+            line,
+            delivery,
+            screen,
+            rng,
+            arrived: now,
+            radio_until: now,
+            reloading: None,
+        };
+        network.lines().attach(id, line);
+        if delivery == Delivery::Cdn {
+            viewer.load(MASTER, SHORT, network);
+            return viewer;
+        }
+        network.add_detached(id.0, OFFER, |config| config.upload_is_limited = false);
+        let opened = SessionOpened {
+            peer: id,
+            attachment: 1,
+            role: PeerRole::Contributor,
+            upload_bps: OFFER,
+            profile: viewer.profile(NatClass::Unknown),
+            tracks: Vec::new(),
+            held: Vec::new(),
+            generation: None,
+        };
+        world.report(id, CellEvent::SessionOpened(opened));
+        viewer
+    }
+
+    fn profile(&self, nat: NatClass) -> PeerProfile {
+        let lan = if self.visit.in_office { u64::MAX } else { self.id.0 };
+        let device =
+            if self.visit.is_telephone { DeviceClass::Mobile } else { DeviceClass::Desktop };
+        PeerProfile {
+            device,
+            nat,
+            locality: Locality { lan, ..Locality::default() },
+            ..PeerProfile::default()
+        }
+    }
+
+    /// Does what is due. It is called every 10 ms.
+    pub(super) fn step(
+        &mut self,
+        scene: &Scene,
+        world: &mut Planned<People>,
+        figures: &mut Figures,
+    ) {
+        let now = world.network.now;
+        let age_ms = (now - self.arrived).as_millis();
+        let line = world.network.lines().internet.line(self.line);
+        if self.visit.has_radio && now >= self.radio_until {
+            let is_out = self.rng.below(120) == 0;
+            let bps = whole(scene.bps(40) as f64 * (0.6 * self.rng.normal()).exp());
+            line.limit(if is_out { 0 } else { bps });
+            self.radio_until = now + if is_out { self.rng.millis(1_000, 3_000) } else { SECOND };
+            figures.outages += u64::from(is_out);
+        }
+        if scene.has(Ingredient::Jitter) && age_ms.is_multiple_of(100) {
+            line.set_extra_delay(
+                (3 * MS).mul_f64((1.48 * self.rng.normal()).exp()).min(250 * MS) / 2,
+            );
+        }
+        match self.delivery {
+            Delivery::Cdn => self.play_from_cdn(&mut world.network, figures),
+            Delivery::Espalier => {
+                match age_ms % 750 {
+                    590 if scene.has(Ingredient::BusyPage) => world.network.freeze(self.id),
+                    740 if scene.has(Ingredient::BusyPage) => world.network.thaw(self.id),
+                    _ => {}
+                }
+                self.report(age_ms, world);
+                self.play_from_engine(&mut world.network, figures);
+            }
+        }
+    }
+
+    fn report(&self, age_ms: u128, world: &mut Planned<People>) {
+        let (peer, nat) = (self.id, self.visit.nat);
+        // A peer without UDP waits for the answers of STUN until it gives up.
+        if age_ms == if nat == NatClass::NoUdp { 3_700 } else { 200 } {
+            world.report(peer, CellEvent::ProfileChanged { peer, profile: self.profile(nat) });
+        }
+        if age_ms % 1_000 == 990 {
+            let node = world.network.node(peer);
+            let snapshot = node.engine.snapshot(world.network.now);
+            let (backlogged_ms, backlogged_bytes) = node.backlog.totals();
+            let report = PeerReport {
+                bytes_from_cdn: snapshot.counters.bytes_from_cdn,
+                bytes_from_peers: snapshot.counters.bytes_from_peers,
+                bytes_to_peers: snapshot.counters.bytes_to_peers,
+                upload_bps: snapshot.upload_bps,
+                backlogged_ms,
+                backlogged_bytes,
+                ..PeerReport::default()
+            };
+            world.report(peer, CellEvent::Report { peer, report });
+        }
+    }
+
+    fn play_from_engine(&mut self, network: &mut Network<People>, figures: &mut Figures) {
+        let store = &network.node(self.id).player;
+        let has = |it: &u64| store.completed.contains_key(it) || store.unverified.contains_key(it);
+        if let Some(number) = self.screen.loading.filter(has) {
+            self.play(number, network, figures);
+        }
+        let listed = store.listed.last().map(|key| network.origin.numbers(key).start);
+        if let Some(newest) = listed.filter(|_| self.screen.reloads(network.now)) {
+            self.screen.on_playlist(newest, network.now);
+        }
+        if let Some(number) = self.screen.poll().filter(|it| !has(it)) {
+            let wants =
+                Event::PlayerWants { object: network.origin.segment(0, number), within: None };
+            network.at(network.now, Action::Tell(self.id, 0, wants));
+        }
+    }
+
+    fn play_from_cdn(&mut self, network: &mut Network<People>, figures: &mut Figures) {
+        if let Some(requested) =
+            self.reloading.take_if(|_| network.loaded.remove(&(self.id, PLAYLIST)))
+        {
+            self.screen.on_playlist(network.origin.next_sequence() - 1, requested);
+        }
+        let has = |number: &u64| network.loaded.remove(&(self.id, FetchId(*number)));
+        if let Some(number) = self.screen.loading.filter(has) {
+            self.play(number, network, figures);
+        }
+        if let Some(number) = self.screen.poll() {
+            self.load(FetchId(number), network.origin.length(number), network);
+        }
+        let may_reload = self.reloading.is_none() && network.loaded.contains(&(self.id, MASTER));
+        if may_reload && self.screen.reloads(network.now) {
+            self.reloading = Some(network.now);
+            self.load(PLAYLIST, SHORT, network);
+        }
+    }
+
+    fn load(&self, id: FetchId, length: u64, network: &mut Network<People>) {
+        let now = network.now;
+        network.lines().request(self.id, id, vec![(length, Action::Loaded(self.id, id))], now);
+    }
+
+    fn play(&mut self, number: u64, network: &Network<People>, figures: &mut Figures) {
+        self.screen.on_loaded(network.now);
+        figures.played_bytes += network.origin.length(number);
+    }
+
+    /// Ends the visit, and counts what the viewer has seen.
+    pub(super) fn leave(&mut self, world: &mut Planned<People>, figures: &mut Figures) {
+        let (peer, now) = (self.id, world.network.now);
+        self.screen.count_stall(now);
+        let start = self.screen.first_picture.unwrap_or(now) - self.arrived;
+        figures.starts.push(start);
+        if self.screen.first_picture.is_none() && start >= 10 * SECOND {
+            figures.never_started += 1;
+            figures.stalled += start;
+        }
+        for (at, length) in &self.screen.stalls {
+            figures.stalls += 1;
+            figures.later_stalls += u64::from(*at > self.arrived + 20 * SECOND);
+            figures.stalled += *length;
+        }
+        world.network.lines().cancel(peer, |_| true);
+        let Some(node) = world.network.nodes.get(&peer) else { return };
+        let snapshot = node.engine.snapshot(now);
+        figures.duplicate_bytes += snapshot.counters.duplicate_bytes;
+        let lost = node.link_reports.iter().filter(|(at, neighbour, state)| {
+            *state == LinkState::Dead && *at < BEGIN + world.network.ways.0[neighbour].end
+        });
+        figures.lost_links += lost.count() as u64;
+        world.network.kill(peer);
+        if self.visit.vanishes {
+            world.network.lines().internet.line(self.line).limit(0);
+            // The node pings after ten seconds of silence, and waits ten more for the answer.
+            let lost = Action::Plan(Box::new(CellEvent::SessionLost { peer }));
+            world.network.at(now + 20 * SECOND, lost);
+        } else {
+            snapshot.links.iter().for_each(|link| world.network.disconnect(peer, link.peer));
+            world.report(peer, CellEvent::Left { peer });
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! Carries messages between lines, packet by packet.
+//!
+//! ```text
+//! flow ─► window ─► the sender's uplink ─► both delays, loss ─► the receiver's downlink ─► message
+//!            ▲                                                            │
+//!            └───────────────────── acknowledgement ──────────────────────┘
+//! ```
+//!
+//! Acknowledgements wait in the queues and take room there, but only an outage loses them. A flow
+//! between two devices behind one line does not use the line. This module knows nothing of peers.
+
+mod flow;
+mod line;
+mod window;
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::time::Duration;
+
+use crate::rng::SimRng;
+use flow::{Flow, Packet};
+use line::Line;
+pub use line::LineSpec;
+pub use window::Transport;
+
+/// A time in nanoseconds. Arithmetic with `Duration` is too slow for each packet.
+type Nanos = u64;
+const SECOND: Nanos = 1_000_000_000;
+/// The time that a packet takes within a LAN.
+const LAN_DELAY: Nanos = 500_000;
+/// The bytes of acknowledgements for each packet.
+const ACK: u64 = 48;
+
+fn nanos(time: Duration) -> Nanos {
+    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct LineId(usize);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct FlowId(usize);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Step {
+    AtDownlink(Packet),
+    Ack(u64),
+    Timer,
+}
+
+/// The lines, and the flows that carry messages of the type `T` between them.
+#[derive(Debug)]
+pub(crate) struct Internet<T> {
+    lines: Vec<Line>,
+    flows: Vec<Option<Box<Flow<T>>>>,
+    steps: BinaryHeap<Reverse<(Nanos, FlowId, Step)>>,
+    rng: SimRng,
+}
+
+impl<T> Internet<T> {
+    pub(crate) fn new(rng: SimRng) -> Self {
+        Self { lines: Vec::new(), flows: Vec::new(), steps: BinaryHeap::new(), rng }
+    }
+
+    pub(crate) fn add_line(&mut self, spec: LineSpec) -> LineId {
+        self.lines.push(Line::new(spec));
+        LineId(self.lines.len() - 1)
+    }
+
+    pub(crate) fn line(&mut self, id: LineId) -> &mut Line {
+        &mut self.lines[id.0]
+    }
+
+    /// Opens a connection. Returns its flows from `one` and from `other`.
+    pub(crate) fn open(&mut self, one: LineId, other: LineId, transport: Transport) -> [FlowId; 2] {
+        [[one, other], [other, one]].map(|ends| {
+            self.flows.push(Some(Box::new(Flow::new(ends, transport))));
+            FlowId(self.flows.len() - 1)
+        })
+    }
+
+    /// Ends a flow. Its messages that have not arrived are lost.
+    pub(crate) fn close(&mut self, id: FlowId) {
+        self.flows[id.0] = None;
+    }
+
+    /// Returns how many bytes an open flow has sent, without retransmissions, and how many have
+    /// arrived in order.
+    pub(crate) fn progress(&self, id: FlowId) -> (u64, u64) {
+        self.flows[id.0].as_ref().map_or((0, 0), |flow| (flow.sent, flow.received))
+    }
+
+    /// Sends a message that has this length.
+    pub(crate) fn write(&mut self, id: FlowId, length: u64, message: T, now: Duration) {
+        if let Some(flow) = &mut self.flows[id.0] {
+            flow.write(length.max(1), message);
+            self.transmit(id, nanos(now));
+        }
+    }
+
+    /// Sends a short message that is not sent again if it is lost.
+    pub(crate) fn ping(&mut self, id: FlowId, message: T, now: Duration) {
+        if let Some(flow) = &mut self.flows[id.0] {
+            flow.ping(message);
+            self.transmit(id, nanos(now));
+        }
+    }
+
+    /// Moves packets until `end`, or until the first message has arrived. Passes each message that
+    /// is certain to arrive to `deliver`, with its time.
+    pub(crate) fn run(&mut self, end: Duration, mut deliver: impl FnMut(Duration, T)) {
+        let mut end = nanos(end);
+        while let Some(&Reverse((now, id, step))) = self.steps.peek().filter(|it| it.0.0 <= end) {
+            self.steps.pop();
+            let Some(flow) = &mut self.flows[id.0] else { continue };
+            match step {
+                Step::AtDownlink(packet) => {
+                    self.receive(id, packet, now, |at, message| {
+                        end = end.min(at);
+                        deliver(Duration::from_nanos(at), message);
+                    });
+                    continue;
+                }
+                Step::Ack(number) => flow.on_ack(number, now),
+                Step::Timer => {
+                    flow.has_timer = false;
+                    if flow.deadline().is_some_and(|at| at <= now) {
+                        flow.on_timeout(now);
+                    }
+                }
+            }
+            self.transmit(id, now);
+        }
+    }
+
+    fn transmit(&mut self, id: FlowId, now: Nanos) {
+        let Some(flow) = &mut self.flows[id.0] else { return };
+        while let Some(packet) = flow.next_packet(now) {
+            let at = match self.lines.get_disjoint_mut(flow.ends.map(|line| line.0)) {
+                Ok([from, to]) => {
+                    let left = from.up.pass(packet.length + flow.window.transport.packet().1, now);
+                    let is_lost = self.rng.below(1_000_000) < from.spec.loss_ppm + to.spec.loss_ppm;
+                    let Some(left) = left.filter(|_| !is_lost) else { continue };
+                    left + from.delay + to.delay
+                }
+                Err(_) => now + LAN_DELAY + self.lines[flow.ends[0].0].extra_delay() * 2,
+            };
+            flow.latest[0] = flow.latest[0].max(at);
+            self.steps.push(Reverse((flow.latest[0], id, Step::AtDownlink(packet))));
+        }
+        if let Some(at) = flow.deadline().filter(|_| !flow.has_timer) {
+            flow.has_timer = true;
+            // An acknowledgement can shorten a long timeout, so it is checked in between.
+            self.steps.push(Reverse((at.clamp(now, now + SECOND / 4), id, Step::Timer)));
+        }
+    }
+
+    fn receive(
+        &mut self,
+        id: FlowId,
+        packet: Packet,
+        now: Nanos,
+        mut deliver: impl FnMut(Nanos, T),
+    ) {
+        let Some(flow) = &mut self.flows[id.0] else { return };
+        let (at, back) = match self.lines.get_disjoint_mut(flow.ends.map(|line| line.0)) {
+            Ok([from, to]) => {
+                let bytes = packet.length + flow.window.transport.packet().1;
+                let Some(at) = to.down.pass(bytes, now) else { return };
+                to.up.pass(ACK, now);
+                from.down.pass(ACK, now);
+                let back = to.up.wait(now) + to.delay + from.delay + from.down.wait(now);
+                (at, Some(back).filter(|_| !from.is_out()))
+            }
+            Err(_) => (now, Some(LAN_DELAY)),
+        };
+        flow.receive(packet, |message| deliver(at, message));
+        if let Some(back) = back {
+            flow.latest[1] = flow.latest[1].max(at + back);
+            self.steps.push(Reverse((flow.latest[1], id, Step::Ack(packet.number))));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the kbit/s that each of some flows carries for a minute between two equal lines.
+    fn rates(transports: &[Transport], round_trip_ms: u64, loss_ppm: u64) -> Vec<u64> {
+        let mut internet = Internet::new(SimRng::new(1));
+        let delay = Duration::from_millis(round_trip_ms) / 4;
+        let spec =
+            LineSpec { up_bps: 10_000_000, down_bps: 50_000_000, delay, loss_ppm: loss_ppm / 2 };
+        let (one, other) = (internet.add_line(spec), internet.add_line(spec));
+        let flows: Vec<_> = transports.iter().map(|it| internet.open(one, other, *it)[0]).collect();
+        flows.iter().for_each(|flow| internet.write(*flow, 1 << 40, (), Duration::ZERO));
+        internet.run(Duration::from_secs(60), |_, ()| ());
+        flows.iter().map(|flow| internet.progress(*flow).1 * 8 / 60_000).collect()
+    }
+
+    #[test]
+    fn each_transport_fills_a_line() {
+        for transport in [Transport::Sctp, Transport::Cubic, Transport::Bbr] {
+            let rate = rates(&[transport], 20, 0)[0];
+            assert!((9_000..9_600).contains(&rate), "{rate} kbit/s with {transport:?}");
+        }
+    }
+
+    #[test]
+    fn loss_limits_data_channels_as_it_does_in_chromium() {
+        // Chromium carries 1.3 to 1.5 Mbit/s on one such connection, and 5.7 on four.
+        for (connections, expected) in [(1, 1_200..1_650), (4, 5_000..6_400)] {
+            let rate: u64 = rates(&vec![Transport::Sctp; connections], 80, 10_000).iter().sum();
+            assert!(expected.contains(&rate), "{rate} kbit/s on {connections}");
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! Puts the peers, the node and the CDN behind lines, and keeps their connections.
+//!
+//! The node and the CDN share one line, as on a single server.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use espalier_peer_core::{FetchId, PeerId};
+
+use crate::internet::{FlowId, Internet, LineId, LineSpec, Transport};
+use crate::queue::Action;
+use crate::rng::SimRng;
+
+/// The bytes of a request, a report or another short message.
+pub(crate) const SHORT: u64 = 200;
+/// The id of a request for a media playlist.
+pub(crate) const PLAYLIST: FetchId = FetchId(0);
+
+/// A connection to the CDN, with HTTP/1.1.
+#[derive(Debug)]
+struct Connection {
+    flows: [FlowId; 2],
+    request: Option<FetchId>,
+}
+
+/// A viewer's device.
+#[derive(Debug)]
+struct Device {
+    line: LineId,
+    /// The flows to and from the node.
+    session: [FlowId; 2],
+    connections: Vec<Connection>,
+}
+
+/// The lines of a network that is not ideal.
+#[derive(Debug)]
+pub(crate) struct Lines {
+    pub(crate) internet: Internet<Action>,
+    pub(crate) server: LineId,
+    tcp: Transport,
+    devices: BTreeMap<PeerId, Device>,
+    /// The bytes that the CDN has sent on connections that are closed.
+    sent_earlier: u64,
+}
+
+impl Lines {
+    pub(crate) fn new(server: LineSpec, tcp: Transport, rng: SimRng) -> Self {
+        let mut internet = Internet::new(rng);
+        let server = internet.add_line(server);
+        Self { internet, server, tcp, devices: BTreeMap::new(), sent_earlier: 0 }
+    }
+
+    pub(crate) fn attach(&mut self, peer: PeerId, line: LineId) {
+        let session = self.internet.open(line, self.server, self.tcp);
+        self.devices.insert(peer, Device { line, session, connections: Vec::new() });
+    }
+
+    /// Sends short messages back and forth on a connection, the first on `flows[0]`. `then` happens
+    /// when the last one has arrived.
+    pub(crate) fn exchange(
+        &mut self,
+        flows: [FlowId; 2],
+        messages: u8,
+        then: Action,
+        now: Duration,
+    ) {
+        let next = match messages - 1 {
+            0 => then,
+            left => Action::Exchange { flows: [flows[1], flows[0]], left, then: Box::new(then) },
+        };
+        self.internet.write(flows[0], SHORT, next, now);
+    }
+
+    /// Opens the connection of a link.
+    pub(crate) fn connect(&mut self, one: PeerId, other: PeerId) -> [FlowId; 2] {
+        self.internet.open(self.devices[&one].line, self.devices[&other].line, Transport::Sctp)
+    }
+
+    /// Sends a message to the node, after a handshake if it needs a new connection.
+    pub(crate) fn send_to_node(
+        &mut self,
+        peer: PeerId,
+        connects: bool,
+        then: Action,
+        now: Duration,
+    ) {
+        self.exchange(self.devices[&peer].session, if connects { 3 } else { 1 }, then, now);
+    }
+
+    pub(crate) fn send_to_peer(&mut self, peer: PeerId, length: u64, then: Action, now: Duration) {
+        self.internet.write(self.devices[&peer].session[1], length, then, now);
+    }
+
+    /// Sends a request on an idle connection, or on a new one. The answer consists of these pieces
+    /// with their lengths.
+    pub(crate) fn request(
+        &mut self,
+        peer: PeerId,
+        id: FetchId,
+        answer: Vec<(u64, Action)>,
+        now: Duration,
+    ) {
+        let Some(device) = self.devices.get_mut(&peer) else { return };
+        let idle = device.connections.iter().rposition(|it| it.request.is_none());
+        let (flows, messages) = match idle {
+            Some(at) => (device.connections.remove(at).flows, 1),
+            None => (self.internet.open(device.line, self.server, self.tcp), 3),
+        };
+        device.connections.push(Connection { flows, request: Some(id) });
+        self.exchange(flows, messages, Action::Answer(flows[1], answer), now);
+    }
+
+    /// Frees the connection of a request whose answer is complete.
+    pub(crate) fn finish(&mut self, peer: PeerId, id: FetchId) {
+        let all = self.devices.get_mut(&peer).into_iter().flat_map(|it| &mut it.connections);
+        all.filter(|it| it.request == Some(id)).for_each(|it| it.request = None);
+    }
+
+    /// Closes the connections of some requests.
+    pub(crate) fn cancel(&mut self, peer: PeerId, which: impl Fn(FetchId) -> bool) {
+        let Some(device) = self.devices.get_mut(&peer) else { return };
+        for closed in device.connections.extract_if(.., |it| it.request.is_some_and(&which)) {
+            self.sent_earlier += self.internet.progress(closed.flows[1]).0;
+            closed.flows.into_iter().for_each(|flow| self.internet.close(flow));
+        }
+    }
+
+    /// Returns the bytes that the CDN has sent, without retransmissions.
+    pub(crate) fn cdn_bytes(&self) -> u64 {
+        let open = self.devices.values().flat_map(|device| &device.connections);
+        self.sent_earlier + open.map(|it| self.internet.progress(it.flows[1]).0).sum::<u64>()
+    }
+}

@@ -1,0 +1,77 @@
+//! Holds a few seeds of the simulated audiences to what the same viewers see with the CDN alone.
+
+use std::time::Duration;
+
+use espalier_peer_network::audience::{Delivery, Figures, scenes};
+
+fn run(name: &str, seeds: u64, delivery: Delivery) -> Figures {
+    let scene = scenes().into_iter().find(|scene| scene.name == name).expect("a scene");
+    (1..=seeds).map(|seed| scene.run(seed, delivery)).sum()
+}
+
+/// Returns the figures with Espalier and those of the control, and checks that Espalier stalls no
+/// longer.
+fn compare(name: &str, seeds: u64) -> (Figures, Figures) {
+    let (with, control) = (run(name, seeds, Delivery::Espalier), run(name, seeds, Delivery::Cdn));
+    assert!(with.stalled <= control.stalled, "{name}: {:?}, {:?}", with.stalled, control.stalled);
+    assert_eq!(with.never_started, 0, "{name}");
+    (with, control)
+}
+
+#[test]
+fn a_seed_gives_the_same_run_again() {
+    assert_eq!(run("wifi", 1, Delivery::Espalier), run("wifi", 1, Delivery::Espalier));
+}
+
+#[test]
+fn viewers_on_narrow_lines_start_as_with_the_cdn_alone() {
+    for (name, seeds) in [("alone-9", 4), ("alone-12", 4), ("tight", 2)] {
+        let (with, control) = compare(name, seeds);
+        let ratio = with.first_picture().div_duration_f64(control.first_picture());
+        assert!(ratio <= 1.1, "{name}: {ratio}");
+    }
+}
+
+#[test]
+fn on_good_lines_the_cdn_feeds_one_viewer() {
+    for (name, possible) in
+        [("hd", 75.0), ("hd-parts", 75.0), ("busy-page", 75.0), ("low-latency-home", 87.5)]
+    {
+        let (with, _) = compare(name, 1);
+        assert!(with.offload() > possible - 2.0, "{name}: {}", with.offload());
+        assert!(with.received_twice() <= 2.0, "{name}: {}", with.received_twice());
+    }
+}
+
+#[test]
+fn the_delays_of_wifi_cost_little_offload() {
+    let [wired, wifi] = ["wired", "wifi"].map(|name| compare(name, 2).0.offload());
+    assert!(wired > 65.0 && wifi > wired - 5.0, "{wired}, {wifi}");
+}
+
+#[test]
+fn an_office_plays_behind_a_line_of_three_streams() {
+    let (with, control) = compare("office", 2);
+    assert!(with.starts.iter().all(|start| *start < Duration::from_secs(20)), "{:?}", with.starts);
+    assert_eq!(with.later_stalls, 0);
+    assert!(control.later_stalls > 0);
+}
+
+#[test]
+fn an_origin_that_carries_three_viewers_serves_twenty() {
+    let (with, control) = compare("narrow-origin", 2);
+    assert!(with.stalled * 10 < control.stalled, "{:?}, {:?}", with.stalled, control.stalled);
+}
+
+#[test]
+fn short_outages_rarely_cost_a_link() {
+    let with = run("outages", 2, Delivery::Espalier);
+    assert!(with.lost_links * 5 < with.outages, "{} of {}", with.lost_links, with.outages);
+}
+
+#[test]
+fn a_household_keeps_its_ping_and_its_upload() {
+    let [with, control] = [Delivery::Espalier, Delivery::Cdn].map(|it| run("house", 2, it));
+    assert!(with.ping() < control.ping() + Duration::from_millis(50), "{:?}", with.ping());
+    assert!(with.own_uploads.iter().min() >= Some(&85), "{:?}", with.own_uploads);
+}

@@ -1,0 +1,56 @@
+/**
+ * Learns how fast the CDN delivers. It does the same as `peer/core/src/cdn_speed.rs`, which explains
+ * the method. Times are in ms.
+ */
+import { isPlayed } from "../media/object.js";
+import type { Descriptor } from "../media/statement.js";
+import { SILENT_AFTER } from "./liveness.js";
+
+const MEMORY = 2_000;
+const SLOW_FOR = 12_000;
+
+export class CdnSpeed {
+  /** The time from a request to the head of its answer. */
+  latency = 0;
+  private bytes = 0;
+  private time = 0;
+  private measuredAt = 0;
+  /** Whether a segment has arrived early since the last measurement. */
+  private hasRecovered = false;
+
+  /** Records the head of an answer that took so long. `isAlone` if no other answer is arriving. */
+  onHead(waited: number, isAlone: boolean, now: number): void {
+    this.latency = Math.max(Math.min(waited, SILENT_AFTER), this.latency / 2);
+    // An old rate counts only until the first bytes show a new one.
+    if (now >= this.measuredAt + SLOW_FOR)
+      [this.bytes, this.time] = [Math.floor(this.bytes / 32), this.time / 32];
+    if (isAlone) this.measuredAt = now;
+  }
+
+  /** Records media that arrived during an answer. */
+  onBytes(length: number, now: number): void {
+    const pause = now - this.measuredAt;
+    this.measuredAt = now;
+    if (pause >= SILENT_AFTER) return;
+    const total = this.time + pause;
+    this.bytes = Math.floor(((this.bytes + length) * MEMORY) / Math.max(total, MEMORY));
+    this.time = Math.min(total, MEMORY);
+    this.hasRecovered = false;
+  }
+
+  /** Records that the newest segment has arrived early. */
+  onRecovery(): void {
+    this.hasRecovered = true;
+  }
+
+  /**
+   * Returns how long a whole object takes after the head, with a quarter to spare. A rate below that
+   * of the stream is believed so many `times` as long as usual.
+   */
+  transferTime({ key, length, durationMs }: Descriptor, now: number, times = 1): number {
+    const time = this.bytes > 0 ? (length * this.time * 1.25) / this.bytes : durationMs / 2;
+    const isBelieved =
+      this.time >= MEMORY / 5 && !this.hasRecovered && now < this.measuredAt + SLOW_FOR * times;
+    return isBelieved && isPlayed(key) ? time : Math.min(time, durationMs);
+  }
+}

@@ -1,0 +1,262 @@
+/**
+ * Decides which source delivers each missing chunk: the parent, the standby or the CDN.
+ *
+ * The rule and its constants are those of `peer/core/src/engine/schedule.rs`, which explains them.
+ */
+import { compareKeys, isPlayed, sameKey, type ObjectKey } from "../media/object.js";
+import type { Link } from "./link.js";
+import { SILENT_AFTER } from "./liveness.js";
+import { takeFromParts } from "./parts.js";
+import { holdParents, stopReading, takeFromCdn } from "./ranges.js";
+import type { RelayEngine } from "./relay_engine.js";
+import { askEach, canAsk, giveUp, helperOf, isHopeless } from "./repair.js";
+import type { RingObject } from "./ring_object.js";
+import type { Track } from "./track.js";
+import { peerOf } from "./types.js";
+
+const MAX_OBJECTS = 32;
+const NEARER = 4;
+const LAN_PATIENCE = 5;
+const LAN_ROUND_TRIP = 10;
+const AMPLE = 3;
+
+/** The peer to ask for a stripe's missing chunks, or how many of the last ones the CDN delivers. */
+type Choice = string | number;
+
+interface Outlook {
+  /** How long peers may take, in ms. */
+  readonly usable: number;
+  /** Whether the CDN could only just deliver everything up to this object. */
+  readonly isUrgent: boolean;
+  /** Whether that will be so soon, so that a parent that is too slow must be told by now. */
+  readonly isClose: boolean;
+  /** For each stripe, the chunks of earlier objects that its source has yet to deliver. */
+  readonly backlogs: number[];
+}
+
+export function scheduleChunks(e: RelayEngine): void {
+  const wanted = e.tracks.flatMap((track) => {
+    const backlogs: number[] = [];
+    const keys = wantedOf(e, track).slice(0, MAX_OBJECTS);
+    return keys.map((key) => ({ left: timeLeft(e, track, key), key, track, backlogs }));
+  });
+  wanted.sort((a, b) => a.left - b.left || compareKeys(a.key, b.key));
+  const pressed = new Map<Track, ObjectKey>();
+  let transfer = 0;
+  for (const { left, key, track, backlogs } of wanted) {
+    const object = e.ring.get(key);
+    if (object?.status !== "wanted") continue;
+    if (isHopeless(e, track, object)) {
+      giveUp(e, track, key);
+      continue;
+    }
+    transfer += transferTime(e, object);
+    const usable = Math.max(left - lead(e, track), transfer);
+    if (pressed.has(track)) continue;
+    scheduleObject(e, track, object, {
+      usable,
+      isUrgent: usable <= transfer,
+      isClose: usable <= (transfer * 3 + track.patience) / 2,
+      backlogs,
+    });
+    if (needsWholeLine(e, track, object, left)) pressed.set(track, key);
+  }
+  for (const track of e.tracks) holdParents(e, track, pressed.get(track));
+}
+
+/** Whether an object from the CDN would be late with half of a narrow line. */
+function needsWholeLine(e: RelayEngine, track: Track, object: RingObject, left: number): boolean {
+  const isRead = activeReads(e).some((other) => sameKey(other, object.key));
+  return (
+    isRead &&
+    track.isWanted(object.key) &&
+    isNarrow(e, track, object) &&
+    left < transferTime(e, object) * 2
+  );
+}
+
+/** Whether the line carries whole segments like this one, but with little to spare. */
+function isNarrow(e: RelayEngine, track: Track, object: RingObject): boolean {
+  const [whole, { durationMs }] = [wholeTime(e, object), object.descriptor];
+  return !track.isInParts && whole * AMPLE > durationMs && whole < durationMs * 1.5;
+}
+
+/** Returns the objects of the requests that take a part of the line. */
+function activeReads(e: RelayEngine): ObjectKey[] {
+  return [...e.fetches.values()]
+    .filter(({ body, active = e.now }) => !body.isDone && e.now < active + SILENT_AFTER)
+    .map(({ object }) => object);
+}
+
+function scheduleObject(e: RelayEngine, track: Track, object: RingObject, outlook: Outlook): void {
+  const all = [...track.stripes.keys()];
+  const others = all.filter((number) => !leavesToParent(e, track, number, object));
+  const isRead = (number: number): boolean => object.shareIsRead(number);
+  if (all.some(isRead) && !others.some(isRead)) {
+    stopReading(e, object.key);
+    return;
+  }
+  const asks = new Map<string, Set<number>>();
+  const cdn = all.map(() => 0);
+  for (const number of others) {
+    const choice = choose(e, track, number, object, outlook);
+    if (typeof choice === "string") asks.set(choice, (asks.get(choice) ?? new Set()).add(number));
+    else cdn[number] = choice;
+    const left = object.unread(number).length - (cdn[number] ?? 0);
+    const more = object.share(number).asked ? Math.min(left, 1) : left;
+    outlook.backlogs[number] = (outlook.backlogs[number] ?? 0) + more;
+  }
+  askEach(e, track, object.key, asks);
+  const reads = e.now >= object.retryAt && cdn.some(Boolean);
+  if (reads && !takeFromParts(e, track, object, cdn) && takeTurn(e, track, object.key))
+    takeFromCdn(e, track, object, cdn);
+}
+
+function choose(
+  e: RelayEngine,
+  track: Track,
+  number: number,
+  object: RingObject,
+  { usable, isUrgent, isClose, backlogs }: Outlook,
+): Choice {
+  const [stripe, share, unread] = [
+    track.stripe(number),
+    object.share(number),
+    object.unread(number),
+  ];
+  const [open, isAlone] = [unread.length, !stripe.isInFlow(object.key)];
+  if (open === 0 || stripe.decision.root || (isAlone && startsWith(e, track, object))) return open;
+  if (object.playerWaits !== undefined && isAlone && !track.isWanted(object.key))
+    return chooseForPast(e, track, number, object, object.playerWaits) ?? open;
+  const lateWith = (time: number, interval: number): number =>
+    open - Math.max(0, Math.floor(time / Math.max(interval, 0.001)) - (backlogs[number] ?? 0));
+  const silence = e.now - Math.max(stripe.progress, object.arrived);
+  const interval = Math.max(stripe.chunkInterval, isUrgent ? silence : 0);
+  const { flowing } = stripe.decision;
+  const late = flowing ? lateWith(usable, interval) : open;
+  const count = Math.max(
+    unread.filter((chunk) => chunk >= share.withdrawn).length,
+    (flowing ? isClose : isUrgent) ? late : 0,
+  );
+  if (count > 0) return count;
+  const needsHelp =
+    (silence >= track.patience && !stripe.decision.patient) ||
+    lateWith(usable + lead(e, track), stripe.chunkInterval) > 0 ||
+    share.refusedBy.length > 0;
+  const helper = helperOf(e, stripe, share);
+  if (helper !== undefined) return needsHelp ? helper : 0;
+  const hasNoSender =
+    stripe.subscribed.size === 0
+      ? needsHelp && !isStarting(e, track)
+      : share.refusedBy.some((peer) => stripe.subscribed.has(peer));
+  return hasNoSender ? open : 0;
+}
+
+/** Chooses the parent for an object from before the subscription, if there is time for that. */
+function chooseForPast(
+  e: RelayEngine,
+  track: Track,
+  number: number,
+  object: RingObject,
+  since: number,
+): Choice | undefined {
+  const [{ decision }, share] = [track.stripe(number), object.share(number)];
+  const parent = peerOf(decision.active);
+  if (parent === undefined || !canAsk(e, parent)) return undefined;
+  const until =
+    Math.min(Math.max(share.lastChunk, since), since + track.target) + track.patience / 2;
+  const hasTime =
+    e.now < until && e.now + lead(e, track) + transferTime(e, object) < object.neededAt;
+  if (!hasTime || track.isInParts || decision.repairing || share.refusedBy.includes(parent))
+    return undefined;
+  return share.asked ? 0 : parent;
+}
+
+/** Whether the way to the CDN is full, and a stripe has a parent to wait for. */
+function leavesToParent(e: RelayEngine, track: Track, number: number, object: RingObject): boolean {
+  const { assigned, decision } = track.stripe(number);
+  const parent = peerOf(assigned.source);
+  if (parent === undefined) return false;
+  const rtt = e.links.get(parent)?.liveness.shortestRtt ?? NaN;
+  const isNear = rtt < LAN_ROUND_TRIP && rtt * NEARER < e.cdnSpeed.latency;
+  const waitsHere = ({ downstream, liveness }: Link): boolean =>
+    downstream.subscriptions.length > 0 && (liveness.shortestRtt ?? NaN) * NEARER < rtt;
+  const { descriptor } = object;
+  const isFull = isNear
+    ? e.cdnSpeed.transferTime(descriptor, e.now, LAN_PATIENCE) > descriptor.durationMs
+    : wholeTime(e, object) > descriptor.durationMs * 1.5 && ![...e.links.values()].some(waitsHere);
+  return (
+    isFull &&
+    track.isWanted(object.key) &&
+    canAsk(e, parent) &&
+    decision.subscribe.includes(parent) &&
+    !object.share(number).refusedBy.includes(parent)
+  );
+}
+
+/** Whether a new peer reads an object from the CDN at once. */
+function startsWith(e: RelayEngine, track: Track, object: RingObject): boolean {
+  if (object.playerWaits === undefined || !track.isWanted(object.key)) return false;
+  const transfer = wholeTime(e, object);
+  return (
+    !track.asked ||
+    track.stripes.some(({ decision }) => decision.root) ||
+    track.isInParts ||
+    transfer * AMPLE <= object.descriptor.durationMs ||
+    timeLeft(e, track, object.key) <= transfer + lead(e, track)
+  );
+}
+
+/** Whether a new peer must not subscribe yet, because what the CDN is sending needs the line. */
+export function isStarting(e: RelayEngine, track: Track): boolean {
+  const first = track.treeFlowed ? undefined : wantedOf(e, track).find(isPlayed);
+  const object = first && e.ring.get(first);
+  return (
+    object?.failedFetches === 0 &&
+    startsWith(e, track, object) &&
+    !track.stripes.some((_, number) => leavesToParent(e, track, number, object))
+  );
+}
+
+/** Returns whether an object may be read from the CDN now. It may cancel later requests for that. */
+export function takeTurn(e: RelayEngine, track: Track, key: ObjectKey): boolean {
+  const others = activeReads(e)
+    .filter((one, at, all) => all.findIndex((other) => sameKey(other, one)) === at)
+    .sort(compareKeys)
+    .filter(
+      (other) =>
+        other.track === key.track && !sameKey(other, key) && isPlayed(other) && isPlayed(key),
+    );
+  const isAwaited = (object: RingObject | undefined): object is RingObject =>
+    object?.isAskedFor === true && startsWith(e, track, object);
+  const [first] = others;
+  if (!first || compareKeys(first, key) > 0) {
+    const object = e.ring.get(key);
+    if (isAwaited(object) && object.failedFetches === 0 && timeLeft(e, track, key) === 0)
+      for (const later of others) stopReading(e, later);
+    return true;
+  }
+  if (track.isInParts) return !isAwaited(e.ring.get(first));
+  const together = [...others, key]
+    .map((one) => e.ring.get(one))
+    .reduce((sum, object) => sum + (object ? transferTime(e, object) : track.target), 0);
+  return timeLeft(e, track, first) >= together + lead(e, track);
+}
+
+/** Returns how long it takes until the player needs an object, in ms. */
+export function timeLeft(e: RelayEngine, track: Track, key: ObjectKey): number {
+  const told = Math.max(0, (e.ring.get(key)?.neededAt ?? Infinity) - e.now);
+  return Math.min(track.playout.timeTo(key, e.now) ?? track.target * 2, told);
+}
+
+const wantedOf = (e: RelayEngine, { index }: Track): ObjectKey[] =>
+  index === undefined ? [] : e.ring.wantedOf(index);
+
+/** Returns how long the CDN would send an object, and what it lacks, in ms. */
+const wholeTime = (e: RelayEngine, { descriptor }: RingObject): number =>
+  e.cdnSpeed.transferTime(descriptor, e.now);
+const transferTime = (e: RelayEngine, object: RingObject): number =>
+  (wholeTime(e, object) * object.missing) / Math.max(object.chunkCount, 1);
+
+/** Returns how long before a deadline the CDN must be asked, beside the time for the transfer. */
+const lead = (e: RelayEngine, track: Track): number => track.margin + e.cdnSpeed.latency;
