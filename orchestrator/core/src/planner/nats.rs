@@ -280,6 +280,7 @@ impl Forest {
             self[*parent].depth <= deepest
                 && self.nats.is_due(here, self.group_of(*parent), now)
                 && self.is_allowed(root, *parent)
+                && self.spares_offices(*parent, root)
                 && self.link_carries(*parent, root)
                 && self.is_clear_of(*parent, root)
         })?;
