@@ -21,6 +21,10 @@ export async function enter() {
     run("ip", "link", "add", "hub", "type", "bridge");
     run("ip", "address", "add", `${HUB}/16`, "dev", "hub");
     run("ip", "link", "set", "hub", "up");
+    // A bridge that has lost its last port has no carrier, and Chromium then reports that it is offline.
+    run("ip", "link", "add", "port", "type", "veth", "peer", "name", "plug");
+    run("ip", "link", "set", "port", "master", "hub", "up");
+    run("ip", "link", "set", "plug", "up");
     // Chromium uses only the address of its default route for links, and looks up mDNS names there.
     run("ip", "route", "add", "default", "via", "10.73.255.254");
     return true;

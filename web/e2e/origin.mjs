@@ -4,6 +4,7 @@ import { createReadStream } from "node:fs";
 import { readFile, stat } from "node:fs/promises";
 import { createServer } from "node:http";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { HUB } from "./network.mjs";
 import { Program, until } from "./processes.mjs";
 
@@ -100,6 +101,8 @@ export class Origin {
   /** Channels that are gone, and channels whose media fail, with the number of requests. */
   closed = new Set();
   troubled = new Map();
+  /** How much later than viewers the signer gets media, in ms. */
+  signerDelay = 0;
 
   constructor(directory, stream = SINGLE) {
     this.directory = directory;
@@ -159,6 +162,7 @@ export class Origin {
     if (live && !isMedia && this.stream.rewrite)
       return response.end(this.stream.rewrite(await readFile(path, "utf8")));
     const { size } = await stat(path);
+    if (isMedia && request.headers["x-peer-id"] === "signer") await sleep(this.signerDelay);
     const range = /^bytes=(\d+)-(\d+)$/.exec(request.headers.range ?? "");
     const [start, end] = range ? [+range[1], Math.min(+range[2], size - 1)] : [0, size - 1];
     if (isMedia && request.headers["x-peer-id"] !== "signer")

@@ -26,7 +26,9 @@ export default async function anyMpd(stage, say) {
     say(`${name}: ${await copiesFromCdn(stage, origin, [tab], 1.4)} copies for two viewers`);
     await flawless(stage, [tab], origin);
     if (name === "duration") {
-      // Without settings it asks for each segment in the moment in which it needs it.
+      // Without settings it asks for each segment in the moment in which it needs it. On loopback,
+      // the tree can still be in time.
+      origin.signerDelay = 1_000;
       await tab.context().close();
       const near = await anyPlayer(stage, player);
       await says(near, "needs its segments before the tree has them");
