@@ -40,8 +40,8 @@ pub(super) fn narrow_start() -> Value {
         "on a narrow line, the first segments come one after the other, and then the parent",
     );
     trickle(&mut script, (2, 1), 25_000, 6);
-    trickle(script.said("s4"), (3, 2), 25_000, 6);
-    trickle(&mut script, (4, 3), 25_000, 6);
+    trickle(&mut script, (3, 2), 25_000, 6);
+    trickle(script.said("s4"), (4, 3), 25_000, 6);
     trickle(&mut script, (5, 4), 25_000, 6);
     // The parent does not deliver. It is told to hold back until the CDN has.
     wants(script.idle_with(PARENT, 250).said("s5"), 5, Some(2_000));
