@@ -20,6 +20,7 @@ use super::round_trip::RoundTrip;
 use crate::api::status::SessionError;
 use crate::lock;
 use crate::node::metrics;
+use crate::owner::cell::HandleError;
 use crate::records::{self, PeerRecord};
 
 /// How a session ends.
@@ -65,6 +66,8 @@ impl Shared {
 /// The messages that do not wait in the queue.
 #[derive(Debug, Default)]
 struct Slots {
+    /// Whether there has been a welcome.
+    is_welcomed: bool,
     welcome: Option<Box<v1::NodeMessage>>,
     assignment: Option<Box<v1::NodeMessage>>,
 }
@@ -83,7 +86,9 @@ impl SessionSender {
     /// Sends the peer's first message.
     pub(super) fn welcome(&self, welcome: v1::Welcome) {
         let kind = Some(v1::node_message::Kind::Welcome(welcome));
-        lock(&self.shared.slots).welcome = Some(Box::new(v1::NodeMessage { kind }));
+        let mut slots = lock(&self.shared.slots);
+        (slots.is_welcomed, slots.welcome) = (true, Some(Box::new(v1::NodeMessage { kind })));
+        drop(slots);
         self.shared.filled.wake();
     }
 
@@ -125,6 +130,15 @@ impl SessionSender {
         // Setting fails if an earlier call has already decided how the session ends.
         drop(self.shared.how.set(how));
         self.shared.end.cancel();
+    }
+
+    /// Ends the session because its cell ends. Without a welcome, a call must end with an error.
+    pub(crate) fn end_with_cell(&self) {
+        let is_welcomed = lock(&self.shared.slots).is_welcomed;
+        self.close(match is_welcomed {
+            true => Closing::AfterQueue,
+            false => Closing::Now(Box::new(HandleError::Ended.into())),
+        });
     }
 
     /// Lets a record see all messages that are sent from now on.
@@ -260,6 +274,19 @@ mod tests {
         assert!(outgoing.next().await.unwrap().is_ok());
         assert!(outgoing.next().await.unwrap().is_ok());
         assert!(outgoing.next().await.is_none_or(|message| message.is_ok()));
+    }
+
+    #[tokio::test]
+    async fn a_peer_that_arrives_while_its_cell_ends_is_told_to_try_again() {
+        let (sender, mut outgoing) = SessionSender::new(1);
+        sender.end_with_cell();
+        assert_eq!(outgoing.next().await.unwrap().unwrap_err().code(), Code::Unavailable);
+
+        let (sender, mut outgoing) = SessionSender::new(1);
+        sender.welcome(v1::Welcome::default());
+        assert!(outgoing.next().await.unwrap().is_ok());
+        sender.end_with_cell();
+        assert!(outgoing.next().await.is_none());
     }
 
     #[tokio::test]

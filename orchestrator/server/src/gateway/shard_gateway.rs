@@ -376,7 +376,7 @@ impl SessionHandle {
                 if reason == EndReason::Deleted && is_welcomed {
                     self.notify(v1::notice::Kind::ChannelDeleted(v1::ChannelDeleted {}));
                 }
-                return self.sender.close(Closing::AfterQueue);
+                return self.sender.end_with_cell();
             }
         };
         self.sender.close(Closing::Now(Box::new(error.into())));

@@ -90,7 +90,7 @@ impl Admission {
         if timeout(turn, self.sender.closed()).await.is_ok() {
             return;
         }
-        self.sender.close(Closing::AfterQueue);
+        self.sender.end_with_cell();
         tokio::spawn(async move {
             tokio::time::sleep(KEEP_PLACE).await;
             guard.leave();
