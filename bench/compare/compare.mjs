@@ -1,10 +1,10 @@
 // Plays scenes with each system in turn, stores a record of every run, and prints
 // the figures. See README.md.
-import { spawnSync } from "node:child_process";
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
+import { enter } from "../../web/e2e/namespaces.mjs";
 import { HUB, makeHub } from "./lib/home.mjs";
 import { holding } from "./lib/locks.mjs";
 import { WrongOption, checkPrograms, optionsFrom } from "./lib/options.mjs";
@@ -13,22 +13,6 @@ import { play } from "./lib/run.mjs";
 import { streamOf } from "./lib/scenes.mjs";
 import { System } from "./lib/system.mjs";
 import { report, table } from "./lib/table.mjs";
-
-/**
- * Runs this program again in a network namespace of its own. Nothing there can reach the network,
- * and home connections can be simulated.
- */
-function goWhereItIsQuiet() {
-  if (process.env.COMPARE_INSIDE) return;
-  const asRoot = process.getuid() === 0 ? [] : ["--user", "--map-root-user"];
-  const command = ["--pdeathsig", "KILL", "unshare", "--net", ...asRoot, process.execPath];
-  const env = { ...process.env, COMPARE_INSIDE: "yes" };
-  const inside = spawnSync("setpriv", [...command, ...process.execArgv, ...process.argv.slice(1)], {
-    stdio: "inherit",
-    env,
-  });
-  process.exit(inside.status ?? 1);
-}
 
 /** Makes one stream at a time, because each one costs processor time. */
 class Streams {
@@ -87,7 +71,7 @@ async function compare(directory, { scenes, systems: names, runs, rate, wishes, 
 
 async function main() {
   const options = optionsFrom(process.argv.slice(2));
-  goWhereItIsQuiet();
+  if (!(await enter())) return;
   await mkdir(options.results, { recursive: true });
   const directory = await mkdtemp(join(tmpdir(), "espalier-compare-"));
   try {

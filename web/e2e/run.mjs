@@ -1,7 +1,8 @@
 // Plays scenes in real browsers with a real node. `node e2e/run.mjs` plays the main scenes, and
 // `--others` all the others. With names, it plays the scenes whose names begin with them.
 import { readdir } from "node:fs/promises";
-import { enter } from "./network.mjs";
+import { enter } from "./namespaces.mjs";
+import { makeHub } from "./network.mjs";
 import { Stage } from "./stage.mjs";
 
 const files = (await readdir(new URL("scenes/", import.meta.url))).sort();
@@ -119,4 +120,7 @@ async function playAll() {
   }
 }
 
-if (await enter()) await playAll();
+if (await enter()) {
+  await makeHub();
+  await playAll();
+}

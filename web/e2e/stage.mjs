@@ -92,7 +92,7 @@ export class Stage {
   async onLine(mbps) {
     const line = await Line.make(this.directory);
     this.lines.push(line);
-    line.carry(mbps);
+    await line.carry(mbps);
     return { line, browser: await this.launch({ line }) };
   }
 
@@ -246,7 +246,7 @@ export class Stage {
     );
     await Promise.all(this.peers.splice(0).map((peer) => peer.end()));
     for (const browser of this.browsers.splice(0)) await browser.close().catch(() => undefined);
-    for (const line of this.lines.splice(0)) line.end();
+    for (const line of this.lines.splice(0)) await line.close();
   }
 
   /** Prints what may explain a failure. */

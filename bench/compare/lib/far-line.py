@@ -1,12 +1,14 @@
 """Joins two TUN devices like a long line that loses packets. Not every kernel has netem.
 
-    far-line.py HOME_DEVICE HUB_DEVICE DELAY_MS LOSS
+    far-line.py HOME_DEVICE HUB_DEVICE DELAY_MS LOSS [--wifi]
 
 Each packet waits for DELAY_MS. Of those from the home, the share LOSS is dropped.
+With --wifi, a round trip takes 3 ms more in the median, and 20 ms at the 90th percentile. The order is kept.
 """
 
 import collections
 import fcntl
+import functools
 import os
 import random
 import select
@@ -31,6 +33,11 @@ def packets(file):
             return
 
 
+@functools.lru_cache(maxsize=1)
+def wifi_delay(_tenth_of_a_second):
+    return min(0.25, 0.003 * random.lognormvariate(0, 1.48)) / 2 if "--wifi" in sys.argv else 0
+
+
 def main():
     home, hub = device(sys.argv[1]), device(sys.argv[2])
     delay, loss = float(sys.argv[3]) / 1000, float(sys.argv[4])
@@ -39,7 +46,8 @@ def main():
     while True:
         timeout = max(0, waiting[0][0] - time.monotonic()) if waiting else None
         for file in select.select([home, hub], [], [], timeout)[0]:
-            due, to = time.monotonic() + delay, hub if file == home else home
+            now = time.monotonic()
+            due, to = now + delay + wifi_delay(int(now * 10)), hub if file == home else home
             waiting.extend((due, to, it) for it in packets(file) if to == home or random.random() >= loss)
         while waiting and waiting[0][0] <= time.monotonic():
             _, to, packet = waiting.popleft()

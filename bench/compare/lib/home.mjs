@@ -1,13 +1,11 @@
 // Simulates a home connection: a network namespace behind a veth pair, with a token
 // bucket in each direction. The namespace exists as long as the process in it, so nothing
 // is left behind after a failure.
-import { execFile } from "node:child_process";
-import { readFile } from "node:fs/promises";
+import { readFile, writeFile } from "node:fs/promises";
 import { fileURLToPath } from "node:url";
-import { promisify } from "node:util";
+import { Namespace, limit, run } from "../../../web/e2e/namespaces.mjs";
 import { Program, until } from "../../../web/e2e/processes.mjs";
 
-const run = promisify(execFile);
 /**
  * The address of the servers for all homes. It is from the range for benchmarks (RFC 2544) and
  * exists only in this namespace.
@@ -20,68 +18,43 @@ const FAR_LINE = fileURLToPath(new URL("far-line.py", import.meta.url));
 
 /** Prepares the namespace in which this program runs. */
 export async function makeHub() {
-  await run("ip", ["link", "set", "lo", "up"]);
-  await run("ip", ["addr", "replace", `${HUB}/32`, "dev", "lo"]);
-  await run("sh", ["-c", "echo 1 > /proc/sys/net/ipv4/ip_forward"]);
+  await run(`ip address replace ${HUB}/32 dev lo`);
+  await writeFile("/proc/sys/net/ipv4/ip_forward", "1");
 }
 
 let made = 0;
 
-export class Home {
-  constructor() {
-    made += 1;
-    this.device = `home${made}`;
-    this.subnet = `198.18.${made % 250}`;
-    this.address = `${this.subnet}.2`;
-  }
+export class Home extends Namespace {
+  number = (made += 1);
+  subnet = `198.18.${this.number % 250}`;
+  address = `${this.subnet}.2`;
 
   /**
    * Opens the connection. Rates are in Mbit/s. The router queues `queueMs` in each direction. After
    * a pause, `burstMs` pass at once before the rate applies, or else 32 KiB. `far` has the round trip
-   * `ms` between two such homes, and the share of the packets between them that are `lost`.
+   * `ms` between two such homes, the share of the packets between them that are `lost`, and whether
+   * the line has the varying delay of `wifi`.
    */
   async open({ up, down, queueMs = 100, burstMs, far }) {
-    this.holder = new Program("unshare", [
-      "--net",
-      "sh",
-      "-c",
-      "echo HOME=open; exec sleep infinity",
-    ]);
-    await this.holder.announced("HOME");
-    this.pid = String(this.holder.child.pid);
-    await this.#connect(far);
-    await run("ip", ["addr", "add", `${this.subnet}.1/24`, "dev", this.device]);
-    await run("ip", ["link", "set", this.device, "up"]);
-    const inside = (...command) => run("nsenter", ["--net", "--target", this.pid, ...command]);
-    await inside("ip", "link", "set", "lo", "up");
-    await inside("ip", "addr", "add", `${this.address}/24`, "dev", "uplink");
-    await inside("ip", "link", "set", "uplink", "up");
-    await inside("ip", "route", "add", "default", "via", `${this.subnet}.1`);
+    this.far = far;
+    await this.create(`home${this.number}`, `${this.address}/24`, `${this.subnet}.1`);
+    const bucket = (device, rate) =>
+      limit(device, rate, queueMs, burstMs && Math.max(LEAST_BURST, (rate * 1000 * burstMs) / 8));
+    await run(`ip address add ${this.subnet}.1/24 dev ${this.device}`, bucket(this.device, down));
     // Most devices at home send with a control that backs off when packets are lost.
-    await inside("sh", "-c", "echo reno > /proc/sys/net/ipv4/tcp_congestion_control");
-    const bucket = (device, rate) => {
-      const burst = burstMs ? Math.max(LEAST_BURST, (rate * 1000 * burstMs) / 8) : 32 << 10;
-      const queue = `tbf rate ${rate}mbit burst ${burst} latency ${queueMs}ms`;
-      return `tc qdisc add dev ${device} root ${queue}`.split(" ");
-    };
-    await inside(...bucket("uplink", up));
-    await run("tc", bucket(this.device, down).slice(1));
+    await this.inside(
+      "echo reno > /proc/sys/net/ipv4/tcp_congestion_control",
+      bucket("uplink", up),
+    );
   }
 
-  /** Creates the device at the hub, and the device `uplink` in the home. */
-  async #connect(far) {
-    const inHome = ["name", "uplink", "netns", this.pid];
-    if (!far) return run("ip", ["link", "add", this.device, "type", "veth", "peer", ...inHome]);
-    const end = `${this.device}-end`;
-    const settings = [far.ms / 4, far.lost].map(String);
-    this.line = new Program("python3", [FAR_LINE, end, this.device, ...settings]);
+  async connect() {
+    const { far, device } = this;
+    if (!far) return super.connect();
+    const settings = [far.ms / 4, far.lost].map(String).concat(far.wifi ? "--wifi" : []);
+    this.line = new Program("python3", [FAR_LINE, `${device}-end`, device, ...settings]);
     await this.line.announced("LINE");
-    return run("ip", ["link", "set", end, ...inHome]);
-  }
-
-  /** Returns the command that runs a program in this home. */
-  command(...words) {
-    return ["nsenter", "--net", "--target", this.pid, ...words];
+    return run(`ip link set ${device}-end name uplink netns ${this.pid}`);
   }
 
   /** Returns the number of bytes that the home has sent, with all headers. */
@@ -94,10 +67,10 @@ export class Home {
 
   async close() {
     await this.line?.kill();
-    await this.holder?.kill();
+    await super.close();
     // The kernel removes the veth pair a little later, and another home may use the same subnet.
     const gone = () =>
-      run("ip", ["link", "show", this.device]).then(
+      run(`ip link show ${this.device}`).then(
         () => false,
         () => true,
       );

@@ -115,6 +115,33 @@ export const scenes = {
     lines: [line(10, 50)],
     play: hd,
   },
+  wired: far(20, 0),
+  wifi: {
+    about: "the same as `wired`, with the varying delay of Wi-Fi",
+    rate: 6,
+    lines: [{ ...line(10, 50), far: { ms: 20, lost: 0, wifi: true } }],
+    play: hd,
+  },
+  "busy-page": {
+    about: "the same as `hd`, beside scripts that block the page for 150 ms in every 750",
+    rate: 6,
+    lines: [{ ...line(10, 50), longTasks: true }],
+    play: hd,
+  },
+  tight: {
+    about: "the same as `hd`, but every second home has 1 Mbit/s up and 9 down",
+    rate: 6,
+    lines: [line(10, 50), line(1, 9)],
+    play: hd,
+  },
+  office: {
+    about: "6 viewers behind one line that carries three streams",
+    lines: [{ ...line(5, 5), isShared: true }],
+    async play(stage, wishes) {
+      await stage.viewers.openHome();
+      await steady(stage, { viewers: 6, apart: 2, ...wishes });
+    },
+  },
   "hd-near": far(20, 0.1),
   "hd-lossy": far(20, 1),
   "hd-far": far(80, 0.1),

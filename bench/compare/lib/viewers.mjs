@@ -22,6 +22,13 @@ const ARGUMENTS = [
   "--disable-features=WebRtcHideLocalIpsWithMdns,Translate,MediaRouter,OptimizationHints",
 ];
 
+/** Blocks a page for 150 ms in every 750, as advertisements and chats do. */
+function blockRegularly() {
+  setInterval(() => {
+    for (const end = performance.now() + 150; performance.now() < end;);
+  }, 750);
+}
+
 export class Viewers {
   all = [];
   #browsers = [];
@@ -74,6 +81,7 @@ export class Viewers {
     page.on("pageerror", (error) => viewer.errors.push(String(error.message).slice(0, 200)));
     await page.goto(`${this.origin.uri}/${this.page}`);
     await page.evaluate((options) => window.watch(options), this.options);
+    if (line?.longTasks) await page.evaluate(blockRegularly);
     viewer.page = page;
     return viewer;
   }
@@ -88,7 +96,7 @@ export class Viewers {
   async #atHome(viewer) {
     viewer.home = this.#ready ?? new Home();
     if (!this.#ready) await viewer.home.open(viewer.line);
-    this.#ready = undefined;
+    if (!viewer.line.isShared) this.#ready = undefined;
     const env = { ...process.env, CHROMIUM, HOME_PID: viewer.home.pid };
     viewer.browser = await this.#launch(AT_HOME, env);
     return viewer.browser;

@@ -24,7 +24,7 @@ export default async function renditions(stage, say) {
     await playOn([tab], 3);
     const { track } = (await statistics(tab)).sources[0];
     const start = performance.now();
-    line.carry(1.2);
+    await line.carry(1.2);
     await plays("the lower rendition", low);
     const down = performance.now();
     await until("it is only in the tree of this rendition", async () => {
@@ -32,12 +32,18 @@ export default async function renditions(stage, say) {
       return sources.length === 1 && sources[0].track !== track;
     });
     await playOn([tab], 3);
-    line.carry(20);
+    await line.carry(20);
     const fast = performance.now();
     await plays("the better rendition again", high);
     const up = performance.now();
     await playOn([tab], 3);
-    await until("fed by a peer again", () => fedBy(tab));
+    // The planner may make either of the two viewers the root.
+    const sent = async () => (await statistics(tab)).bytesToPeers;
+    const before = await sent();
+    await until(
+      "it shares the stream with the other viewer again",
+      async () => (await fedBy(tab)) || (await sent()) > before + 1e6,
+    );
 
     const { fragments, stalls, errors } = await tab.evaluate(() => window.state);
     await stage.compare(fragments, origin);
