@@ -9,3 +9,4 @@ export * from "./players/meter.js";
 export * from "./players/objects.js";
 export * from "./players/rate.js";
 export * from "./players/worth.js";
+export { watchdogMs } from "./players/watchdog.js";

@@ -1,25 +1,14 @@
 /**
- * The loaders through which hls.js reads from the tree. What the tree does not have in time is read
- * from the CDN by hls.js's own loader.
+ * The loaders through which hls.js reads from the tree. What the engine does not know or cannot get
+ * is read from the CDN by hls.js's own loader.
  */
 import type { Descriptor } from "@espalier/client";
+import { watchdogMs } from "@espalier/client/internal";
 import type { FragmentLoaderContext, HlsConfig, Loader, LoaderContext } from "hls.js";
 import type { Listed } from "./matcher.js";
 import { PlaylistLoader } from "./playlist_loader.js";
 import { TreeLoader, type Asking, type Tree } from "./tree_loader.js";
 
-/**
- * How long a part may make no progress before it is read from the CDN, in ms. Its
- * rate is not judged earlier.
- */
-const PART_TIMEOUT_MS = 1_500;
-/**
- * How much the player must have left, in ms, when a part is read from the CDN because the tree has
- * not delivered it. While a part makes progress, it gets `moving` ms more after each step.
- */
-const PART_RESERVE = { left: 600, moving: 200 };
-/** How long a fragment may make no progress before all of it is read from the CDN, in ms. */
-const FRAGMENT_PATIENCE_MS = 6_000;
 /** How long the CDN has for a fragment that came too slowly from peers, before its rate is judged. */
 const CDN_PATIENCE_MS = 600;
 
@@ -52,7 +41,7 @@ class FragmentLoader extends TreeLoader {
     );
     const isNew = descriptor && !playlists.isOutdated(descriptor.key);
     const probes = descriptor && rate.isWorthAProbe(library.better(descriptor.key));
-    const within = descriptor && !part ? this.timeUntil(frag.start) : undefined;
+    const within = this.timeUntil((part ?? frag).start);
     if (isNew && !probes && library.want(descriptor.key, within)) this.follow(descriptor);
     else this.readFragment();
   }
@@ -81,14 +70,14 @@ class FragmentLoader extends TreeLoader {
       }
       return library.body(key);
     };
-    const deadline = () => (this.isPart ? this.partDeadline(moved) : moved + FRAGMENT_PATIENCE_MS);
+    const deadline = () => moved + watchdogMs(this.isPart);
     const slow = () => {
       const came = stats.loaded - since.had;
       const waited = performance.now() - since.at;
       // While nothing arrives, the parent may have failed and another source may be on its way.
       const patience = since.isCdn ? CDN_PATIENCE_MS : came > 0 ? durationMs / 2 : durationMs;
       // A part is usually complete before its rate can be judged.
-      if (waited < Math.max(patience, this.isPart ? PART_TIMEOUT_MS : 0)) return undefined;
+      if (waited < Math.max(patience, this.isPart ? watchdogMs(true) : 0)) return undefined;
       // Requests to the CDN take time to begin, so what the line is known to carry counts too.
       const line = since.isCdn ? (rate.bps ?? 0) / 8_000 : 0;
       if (!this.isTooSlow(length, Math.max(came / waited, line), durationMs)) return undefined;
@@ -112,18 +101,6 @@ class FragmentLoader extends TreeLoader {
         }
       },
     );
-  }
-
-  /**
-   * Returns until when to wait for a part that made its last progress at `moved`. A player near
-   * live has less than two seconds left, which several late parts in a row would use up.
-   */
-  private partDeadline(moved: number): number {
-    const { hls } = this.tree;
-    if (!hls) return moved + PART_TIMEOUT_MS;
-    const left = ((hls.mainForwardBufferInfo?.len ?? 0) * 1_000) / (hls.media?.playbackRate || 1);
-    const needed = performance.now() + left - PART_RESERVE.left;
-    return Math.min(moved + PART_TIMEOUT_MS, Math.max(moved + PART_RESERVE.moving, needed));
   }
 
   /**

@@ -127,32 +127,18 @@ test("a fragment that makes no progress is read from the CDN", () => {
   expect(outcome.end).toBe("success");
 });
 
-test("a late part is read from the CDN before the buffer is empty", () => {
+test("the engine learns a part's deadline, and only a watchdog bypasses it", () => {
   const part = { ...descriptor, key: { ...key, kind: "part" }, durationMs: 500 } as Descriptor;
   tree.recognition.object = () => part;
   tree.library.mayCome = () => true;
-  tree.hls = { mainForwardBufferInfo: { len: 1.6 }, media: { playbackRate: 1 } };
-  const start = performance.now();
-  const plays = (ms: number) => {
-    for (let passed = 0; passed < ms; passed += 50) {
-      vi.advanceTimersByTime(50);
-      tree.hls.mainForwardBufferInfo.len = 1.6 - (performance.now() - start) / 1_000;
-    }
-  };
-  load(SEGMENT, {});
-  plays(900);
+  tree.hls = { media: { playbackRate: 1, currentTime: 10, buffered: { length: 1 } } };
+  const want = vi.spyOn(tree.library, "want");
+  load(SEGMENT, { start: 10.5 });
+  expect(want).toHaveBeenCalledExactlyOnceWith(part.key, 500);
+  vi.advanceTimersByTime(1_400);
   expect(read).toEqual([]);
-  plays(200);
+  vi.advanceTimersByTime(200);
   expect(read).toEqual([SEGMENT]);
-  // The next parts are late too. Each gets a little time, but not so much that the player stops.
-  load(SEGMENT, {});
-  plays(150);
-  expect(read).toHaveLength(1);
-  held.loaded = 4;
-  plays(150);
-  expect(read, "it makes progress").toHaveLength(1);
-  plays(300);
-  expect(read).toHaveLength(2);
 });
 
 test("a viewer that has to leave the tree reads from the CDN at once", () => {
