@@ -200,6 +200,7 @@ impl EngineTask {
     fn execute(&mut self, command: Command) {
         match command {
             Command::Connect { peer, side } => self.outputs.links.connect(peer, side),
+            Command::AddConnections { peer } => self.outputs.links.add_connections(peer),
             Command::Disconnect { peer } => self.outputs.links.disconnect(peer),
             Command::SendFrame { peer, frame } => self.outputs.links.send(peer, frame),
             Command::SendPing { peer, bytes } => self.outputs.links.ping(peer, bytes),

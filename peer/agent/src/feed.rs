@@ -9,6 +9,8 @@
 //! and after each loss. The engine sees a single feed, which is lost when both readers have lost
 //! theirs.
 //!
+//! A new peer needs the feed for its first picture, so it asks its node before the session is open.
+//!
 //! This module does not verify statements and does not decide whether a feed is needed. The engine
 //! does both.
 
@@ -20,7 +22,7 @@ use espalier_peer_core::{Event, FeedEvent};
 use espalier_proto::v1::{self, feed_message::Kind, signer_service_client::SignerServiceClient};
 use prost::Message as _;
 use tokio::sync::{Mutex, mpsc, watch};
-use tonic::transport::Endpoint;
+use tonic::transport::{Endpoint, Uri};
 use tonic::{Request, Streaming};
 
 use crate::backoff::Backoff;
@@ -32,6 +34,9 @@ const FEEDS: usize = 2;
 /// How long a signer may take to open its feed.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// A feed that was opened longer before the session would make the peer start with old segments.
+const EARLY_FOR: Duration = Duration::from_secs(1);
+
 /// What the feed has to do now.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct FeedPlan {
@@ -39,6 +44,12 @@ pub(crate) struct FeedPlan {
     pub(crate) wanted: bool,
     /// The signers' URIs, in order of preference. An empty string stands for the node.
     pub(crate) signers: Vec<String>,
+}
+
+impl FeedPlan {
+    fn is_ready(&self) -> bool {
+        self.wanted && !self.signers.is_empty()
+    }
 }
 
 /// Reads the feed of one channel.
@@ -83,7 +94,7 @@ impl Feed {
     pub(crate) async fn run(self) {
         let open = Arc::new(Mutex::new(0));
         let readers = (0..FEEDS).map(|hand| {
-            let reader = Reader { feed: self.clone(), hand, open: Arc::clone(&open) };
+            let reader = Reader { feed: self.clone(), hand, open: Arc::clone(&open), early: None };
             reader.run()
         });
         futures::future::join_all(readers).await;
@@ -99,6 +110,8 @@ struct Reader {
     /// How many feeds are open. Stays locked while an event is sent to the engine, so that the
     /// events arrive in order.
     open: Arc<Mutex<usize>>,
+    /// The feed that was opened before the engine wanted it, and its node.
+    early: Option<(Uri, Streaming<v1::FeedMessage>)>,
 }
 
 /// A signer and how to connect to it.
@@ -111,10 +124,12 @@ struct Signer {
 
 impl Reader {
     async fn run(mut self) {
+        self.early = tokio::time::timeout(EARLY_FOR, self.open_early()).await.ok().flatten();
         let mut backoff = Backoff::reconnecting();
         loop {
-            let ready = |plan: &FeedPlan| plan.wanted && !plan.signers.is_empty();
-            let Ok(plan) = self.feed.plan.wait_for(ready).await.map(|plan| plan.clone()) else {
+            let Ok(plan) =
+                self.feed.plan.wait_for(FeedPlan::is_ready).await.map(|plan| plan.clone())
+            else {
                 return;
             };
             self.feed.plan.mark_unchanged();
@@ -147,6 +162,15 @@ impl Reader {
                 return;
             }
         }
+    }
+
+    /// Opens the node's feed, and keeps it until the engine wants one.
+    async fn open_early(&mut self) -> Option<(Uri, Streaming<v1::FeedMessage>)> {
+        let endpoint = self.feed.nodes.borrow().first().filter(|_| self.hand == 0)?.clone();
+        let node = Signer { uri: String::new(), endpoint };
+        let stream = self.open(&node).await.ok()?;
+        self.feed.plan.wait_for(FeedPlan::is_ready).await.ok()?;
+        Some((node.endpoint.uri().clone(), stream))
     }
 
     /// Returns this reader's share of the signers, in order of preference.
@@ -213,7 +237,11 @@ impl Reader {
         }
     }
 
-    async fn open(&self, signer: &Signer) -> Result<Streaming<v1::FeedMessage>, FeedError> {
+    async fn open(&mut self, signer: &Signer) -> Result<Streaming<v1::FeedMessage>, FeedError> {
+        if let Some((_, stream)) = self.early.take().filter(|(at, _)| at == signer.endpoint.uri()) {
+            return Ok(stream);
+        }
+
         let mut request = Request::new(v1::WatchStatementsRequest {
             channel: self.feed.channel.clone(),
             parts: true,

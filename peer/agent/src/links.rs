@@ -14,12 +14,15 @@
 //!
 //! This module does not decide whether a silent link is dead, and does not interpret frames.
 
+mod further;
+
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use espalier_peer_core::{
-    Backlog, Event, LinkBacklog, LinkDown, LinkSide, OutgoingFrame, PeerId, frame::PING_LENGTH,
+    Backlog, Bundle, Event, LinkBacklog, LinkDown, LinkSide, OutgoingFrame, PeerId,
+    frame::PING_LENGTH,
 };
 use espalier_proto::v1::{self, signal::Kind};
 use tokio::time::Instant;
@@ -27,6 +30,7 @@ use tokio::time::Instant;
 use crate::transport::{
     CloseReason, EventSender, Link, LinkId, SendError, Signal, Transport, TransportEvent,
 };
+use further::{FURTHER, Further};
 
 /// How long signals are kept from a peer that the engine has not asked for.
 const SIGNAL_LIFETIME: Duration = Duration::from_secs(5);
@@ -68,6 +72,8 @@ struct Slot {
     queue: VecDeque<OutgoingFrame>,
     queued_bytes: u64,
     reading: LinkBacklog,
+    further: [Option<Further>; FURTHER],
+    bundle: Bundle,
 }
 
 struct Waiting {
@@ -108,6 +114,8 @@ impl Links {
             queue: VecDeque::new(),
             queued_bytes: 0,
             reading: LinkBacklog::default(),
+            further: Default::default(),
+            bundle: Bundle::default(),
         };
         self.slots.insert(peer, slot);
         if side == LinkSide::Offer {
@@ -126,7 +134,7 @@ impl Links {
             return;
         };
         self.backlog.remove(&mut slot.reading, self.started.elapsed());
-        if let Some(link) = slot.link {
+        for link in slot.link.iter().chain(slot.further.iter().flatten().map(|it| &it.link)) {
             self.owners.remove(&link.id());
             link.close();
         }
@@ -181,7 +189,9 @@ impl Links {
         let Some(&peer) = self.owners.get(&event.link()) else {
             return;
         };
-        let Some(slot) = self.slots.get_mut(&peer) else {
+        let (Some(event), Some(slot)) =
+            (self.handle_further(peer, event), self.slots.get_mut(&peer))
+        else {
             return;
         };
         match event {
@@ -190,7 +200,12 @@ impl Links {
                 slot.flush();
                 self.tell(Event::LinkUp { peer });
             }
-            TransportEvent::Frame { bytes, .. } => self.tell(Event::Frame { peer, bytes }),
+            TransportEvent::Frame { bytes, .. } => match slot.bundle.receive(bytes) {
+                Ok(frames) => {
+                    frames.into_iter().for_each(|bytes| self.tell(Event::Frame { peer, bytes }))
+                }
+                Err(_) => self.lose(peer, LinkDown::Lost),
+            },
             TransportEvent::Ping { bytes, .. } => self.tell(Event::Ping { peer, bytes }),
             TransportEvent::Writable { .. } => {
                 slot.flush();
@@ -265,6 +280,9 @@ impl Links {
     }
 
     fn offered(&mut self, peer: PeerId, attempt: u64, sdp: String) {
+        if self.accept_further(peer, attempt, &sdp) {
+            return;
+        }
         let Some(slot) = self.slots.get_mut(&peer) else {
             return;
         };
@@ -299,10 +317,12 @@ impl Links {
     }
 
     fn pass_on(&mut self, peer: PeerId, attempt: u64, signal: Signal) {
-        let Some(slot) = self.slots.get(&peer).filter(|slot| slot.attempt == attempt) else {
-            return;
-        };
-        if let Some(Err(error)) = slot.link.as_ref().map(|link| link.signal(signal)) {
+        let Some(slot) = self.slots.get(&peer) else { return };
+        let further = slot.further.iter().flatten().find(|it| it.attempt == attempt);
+        let first = slot.link.as_ref().filter(|_| slot.attempt == attempt);
+        if let Some(Err(error)) =
+            first.or(further.map(|it| &it.link)).map(|link| link.signal(signal))
+        {
             tracing::debug!(%peer, %error, "a neighbour's signal is refused");
         }
     }
@@ -377,14 +397,22 @@ impl Links {
 }
 
 impl Slot {
+    fn open_connections(&self) -> [Option<&dyn Link>; 1 + FURTHER] {
+        std::array::from_fn(|place| match place.checked_sub(1) {
+            None => self.link.as_deref().filter(|_| self.open),
+            Some(n) => self.further[n].as_ref().filter(|it| it.open).map(|it| &*it.link),
+        })
+    }
+
     /// Passes queued frames to the transport, in order, until it is full.
     fn flush(&mut self) {
-        let Some(link) = self.link.as_ref().filter(|_| self.open) else {
-            return;
-        };
         while let Some(frame) = self.queue.front() {
-            match link.try_send(frame.header(), frame.payload()) {
-                Ok(()) => {}
+            let open = self.open_connections();
+            let (place, mut header) = self.bundle.route(open.map(|it| Some(it?.buffered() as u64)));
+            let Some(link) = open[place] else { return };
+            header.extend_from_slice(frame.header());
+            match link.try_send(&header, frame.payload()) {
+                Ok(()) => self.bundle.on_sent(),
                 Err(SendError::Full { .. }) => return,
                 Err(error @ (SendError::NotOpen | SendError::TooLarge { .. })) => {
                     tracing::debug!(%error, "a frame is not sent");
@@ -406,7 +434,7 @@ impl Slot {
     /// Returns the bytes for this link that the other end has not acknowledged, including those
     /// still queued here.
     fn buffered(&self) -> u64 {
-        let link = self.link.as_ref().map_or(0, |link| link.buffered());
+        let link: usize = self.open_connections().into_iter().flatten().map(Link::buffered).sum();
         self.queued_bytes + u64::try_from(link).unwrap_or(u64::MAX)
     }
 }

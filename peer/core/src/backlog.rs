@@ -11,7 +11,7 @@
 use core::time::Duration;
 
 /// A link is behind if more bytes than this wait on it, because that is more than one chunk.
-const BEHIND: u64 = 64 * 1024;
+pub(crate) const BEHIND: u64 = 64 * 1024;
 
 /// What waited on one link when it was last measured.
 #[derive(Debug, Default)]

@@ -55,6 +55,16 @@ impl CdnSpeed {
         self.has_recovered = true;
     }
 
+    /// Returns the measured rate in bit/s.
+    pub(crate) fn bps(&self) -> Option<u64> {
+        (self.bytes * 8_000_000).checked_div(micros(self.time))
+    }
+
+    /// Returns whether an object takes longer to read than to play, with nothing to spare.
+    pub(crate) fn is_slower_than(&self, object: &Descriptor, now: Duration) -> bool {
+        self.transfer_time(object, now) > object.duration * 5 / 4
+    }
+
     /// Returns how long a whole object takes after the head, with a quarter to spare. Before the first
     /// measurement, the CDN counts as twice as fast as the stream.
     pub(crate) fn transfer_time(&self, object: &Descriptor, now: Duration) -> Duration {

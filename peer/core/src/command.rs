@@ -25,6 +25,12 @@ pub enum Command {
         /// Which side makes the offer.
         side: LinkSide,
     },
+    /// Open further connections for a link that is up, and spread its frames over them with a
+    /// [`Bundle`](crate::Bundle). If they do not open, the link stays as it is.
+    AddConnections {
+        /// The remote peer.
+        peer: PeerId,
+    },
     /// Close a link, or stop opening it. Frames that were sent before are still transmitted if that
     /// is possible at once.
     Disconnect {

@@ -24,6 +24,8 @@ const MAX_REQUESTS: usize = 128;
 /// The maximum number of separate cancelled runs that are stored for a subscription. The oldest are
 /// dropped first.
 const MAX_CANCELLED: usize = 64;
+/// The number of sent chunks that are remembered. More are not on their way at a time.
+const MAX_RECENT: usize = 16;
 /// How long an explicit request remains valid.
 const REQUEST_LIFETIME: Duration = Duration::from_secs(2);
 /// The maximum number of objects and chunks that one search for the next item to send examines.
@@ -65,6 +67,8 @@ pub(crate) struct Downstream {
     /// The index of the subscription that is served next.
     turn: usize,
     cause: Option<Cause>,
+    /// The chunks that were sent last. The child may ask for them again before they have arrived.
+    recent: VecDeque<(ObjectKey, ChunkIndex)>,
 }
 
 /// A child's subscription to a stripe of a track.
@@ -93,7 +97,8 @@ impl Downstream {
     /// end of the track's statement log.
     pub(crate) fn subscribe(&mut self, subscribe: &Subscribe, log_end: u64) -> bool {
         let track = subscribe.track;
-        self.unsubscribe(track, subscribe.stripe);
+        self.subscriptions.retain(|s| (s.track, s.stripe) != (track, subscribe.stripe));
+        self.drop_unused_statements();
         if self.subscriptions.len() >= MAX_SUBSCRIPTIONS {
             return false;
         }
@@ -114,6 +119,10 @@ impl Downstream {
 
     pub(crate) fn unsubscribe(&mut self, track: TrackIndex, stripe: u8) {
         self.subscriptions.retain(|s| (s.track, s.stripe) != (track, stripe));
+        if self.subscriptions.iter().all(|s| s.track != track) {
+            // The child may drop the track with all its chunks.
+            self.recent.retain(|(object, _)| object.track != track);
+        }
         self.drop_unused_statements();
     }
 
@@ -202,6 +211,17 @@ impl Downstream {
     /// Returns the next item to send, if there is one. The result stays the same until
     /// [`Self::sent`] is called.
     pub(crate) fn next(&mut self, ring: &Ring, now: Duration) -> Option<Next> {
+        loop {
+            let next = self.select(ring, now)?;
+            if !matches!(next, Next::Chunk(object, chunk, _) if self.recent.contains(&(object, chunk)))
+            {
+                return Some(next);
+            }
+            self.advance(next);
+        }
+    }
+
+    fn select(&mut self, ring: &Ring, now: Duration) -> Option<Next> {
         if let Some(next) = self.next_wish(ring, now) {
             self.cause = Some(Cause::Request);
             return Some(next);
@@ -247,6 +267,14 @@ impl Downstream {
 
     /// Records that the item that [`Self::next`] returned was sent completely.
     pub(crate) fn sent(&mut self, next: Next) {
+        if let Next::Chunk(object, chunk, _) = next {
+            self.recent.push_front((object, chunk));
+            self.recent.truncate(MAX_RECENT);
+        }
+        self.advance(next);
+    }
+
+    fn advance(&mut self, next: Next) {
         match self.cause.take() {
             Some(Cause::Request) => self.sent_wish(next),
             Some(Cause::Subscription(track, stripe)) => {
@@ -257,13 +285,6 @@ impl Downstream {
                 }
             }
             None => {}
-        }
-        if let Next::Chunk(object, chunk, _) = next {
-            // The child may have subscribed again while the chunk was being sent.
-            let subscriptions = self.subscriptions.iter_mut();
-            subscriptions
-                .filter(|s| s.is_due(object, chunk))
-                .for_each(|s| s.cancel(object, chunk.0, chunk.0 + 1));
         }
     }
 
@@ -368,14 +389,6 @@ impl Subscription {
             *object == key && (*first..*end).contains(&chunk)
         };
         other_stripe || self.cancelled.iter().any(cancelled)
-    }
-
-    /// Returns whether this subscription still has to send a chunk.
-    fn is_due(&self, object: ObjectKey, chunk: ChunkIndex) -> bool {
-        let is_ahead = |cursor: Cursor| (cursor.object, cursor.chunk) <= (object, chunk);
-        self.track == object.track
-            && self.cursor.is_some_and(is_ahead)
-            && self.first_of_stripe(chunk.0) == chunk.0
     }
 
     /// Decides whether the init section must be sent before the next chunk. It precedes the first

@@ -22,6 +22,7 @@
 //! the seed in [`EngineConfig`]. It does not write HLS playlists.
 
 mod backlog;
+mod bundle;
 mod cdn;
 mod cdn_speed;
 mod command;
@@ -35,6 +36,7 @@ mod link;
 mod liveness;
 mod log;
 mod object;
+mod overload;
 mod pacer;
 mod playout;
 mod rhythm;
@@ -42,12 +44,14 @@ mod ring;
 mod statement_cursor;
 mod statistics;
 mod stripe;
+mod timing;
 mod track;
 mod uplink;
 mod upstream;
 mod windowed;
 
 pub use backlog::{Backlog, LinkBacklog};
+pub use bundle::{Bundle, GapTooLong, MAX_CONNECTIONS};
 pub use command::{Command, FetchRequest, LinkSide, Provenance, Publication};
 pub use config::EngineConfig;
 pub use engine::RelayEngine;
@@ -58,8 +62,6 @@ pub use espalier_protocol::{
 pub use event::{Event, FeedEvent, FetchUpdate, LinkDown, Welcome};
 pub use frame::OutgoingFrame;
 pub use ids::{Depth, FetchId};
-pub use liveness::{
-    DEAD_AFTER, IDLE_PING_AFTER, PING_AFTER, PING_AGAIN_AFTER, RTT_INTERVAL, SILENT_AFTER,
-};
+pub use liveness::{DEAD_AFTER, PING_AFTER, PING_AGAIN_AFTER, RTT_INTERVAL, SILENT_AFTER};
 pub use pacer::TokenBucket;
 pub use statistics::{Counters, Held, LinkSnapshot, PlayoutStatistics, Snapshot, TrackSnapshot};

@@ -9,11 +9,13 @@ use std::collections::VecDeque;
 use bytes::{Bytes, BytesMut};
 use espalier_media::{ChunkIndex, ObjectKey, TrackIndex};
 
+use crate::backlog::BEHIND;
 use crate::command::LinkSide;
 use crate::downstream::{Downstream, Next};
 use crate::frame::{DataHeader, OutgoingFrame, StatementPart};
-use crate::liveness::{Health, Liveness};
+use crate::liveness::{Health, Liveness, PING_AFTER, SILENT_AFTER};
 use crate::pacer::TokenBucket;
+use crate::timing::LINE_MEMORY;
 use crate::windowed::Windowed;
 
 /// The number of statements that the remote peer may send per second in the long term, and the
@@ -24,9 +26,6 @@ const CONTROL_RATE: (u64, u64) = (1_000, 10_000);
 /// The same limits for the bytes of chunks that this peer did not request. Some are legitimate
 /// because a Cancel may arrive too late.
 const UNEXPECTED_RATE: (u64, u64) = (1_000_000, 16 << 20);
-
-/// How long a short way counts at least. The path may become longer, and clocks differ in speed.
-const SHORTEST_OVER: Duration = Duration::from_secs(30);
 
 /// The phase of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,6 +58,10 @@ pub(crate) struct Link {
     pub(crate) statement: Option<(u32, BytesMut)>,
     /// The number of bytes that were sent and not yet acknowledged.
     pub(crate) in_flight: u64,
+    /// Whether the link has one connection, and the remote peer supports more.
+    pub(crate) may_add_connections: bool,
+    /// For how much longer the link has been behind than not, as of its last acknowledgement at this time.
+    behind: (Duration, Duration),
     /// Small frames that wait until the link has room.
     pub(crate) outbox: VecDeque<OutgoingFrame>,
     pub(crate) statement_allowance: TokenBucket,
@@ -96,12 +99,14 @@ impl Link {
             since: now,
             greeted: false,
             liveness: Liveness::new(now),
-            shortest: Windowed::new(SHORTEST_OVER),
+            shortest: Windowed::new(LINE_MEMORY),
             downstream: Downstream::default(),
             sending: None,
             assembly: None,
             statement: None,
             in_flight: 0,
+            may_add_connections: false,
+            behind: (Duration::ZERO, now),
             outbox: VecDeque::new(),
             statement_allowance: bucket(STATEMENT_RATE),
             control_allowance: bucket(CONTROL_RATE),
@@ -127,6 +132,16 @@ impl Link {
         self.liveness.health(now)
     }
 
+    /// Records how many bytes are still in flight. Returns whether to add connections now, because the
+    /// link keeps carrying less than the pacer sends. An outage does not count.
+    pub(crate) fn on_buffered(&mut self, bytes: u64, now: Duration) -> bool {
+        let was_behind = core::mem::replace(&mut self.in_flight, bytes) > BEHIND;
+        let (time, passed) = (self.behind.0, now.saturating_sub(self.behind.1).min(PING_AFTER));
+        self.behind =
+            (if was_behind { time + passed } else { time.saturating_sub(passed / 4) }, now);
+        self.behind.0 > SILENT_AFTER && core::mem::take(&mut self.may_add_connections)
+    }
+
     /// Returns whether the remote peer is subscribed to this stripe of a track with this number of
     /// stripes.
     pub(crate) fn takes(&self, track: TrackIndex, stripe: u8, stripes: u8) -> bool {
@@ -135,17 +150,15 @@ impl Link {
     }
 
     /// Cancels chunks that the remote peer does not need any more. A count of 0 means all chunks
-    /// from the first on. This includes the chunk selected for sending, unless a fragment of it was
-    /// already sent.
+    /// from the first on. This includes the rest of a chunk that is being sent.
     pub(crate) fn cancel(&mut self, object: ObjectKey, first: ChunkIndex, count: u32) {
         self.downstream.cancel(object, first, count);
         let covers = |chunk: ChunkIndex| {
             let place = chunk.0.checked_sub(first.0);
             place.is_some_and(|place| count == 0 || place < count)
         };
-        self.sending.take_if(|Sending { header, .. }| {
-            header.offset == 0 && header.object == object && covers(header.chunk)
-        });
+        self.sending
+            .take_if(|Sending { header, .. }| header.object == object && covers(header.chunk));
     }
 
     /// Adds a fragment of a statement. Returns the encoded statement when it is complete.

@@ -18,8 +18,6 @@ use crate::frame::{PING_LENGTH, Ping};
 
 /// How long a source or standby may be silent before it is pinged.
 pub const PING_AFTER: Duration = Duration::from_millis(500);
-/// The same for a peer that is neither source nor standby. Only its death matters.
-pub const IDLE_PING_AFTER: Duration = Duration::from_secs(1);
 /// How long to wait for a sign of life after a ping before sending another.
 pub const PING_AGAIN_AFTER: Duration = Duration::from_millis(250);
 /// The maximum time between pings, however much data arrives. It keeps the round-trip time up to
@@ -67,15 +65,16 @@ impl Liveness {
     }
 
     /// Handles a pong. Only the answer to the newest ping is used to measure the round-trip time.
-    pub(crate) fn on_pong(&mut self, nonce: u64, now: Duration) {
-        if let Some((newest, sent)) = self.pinged
-            && newest == nonce
-        {
-            let sample = now.saturating_sub(sent);
-            self.shortest_rtt = Some(self.shortest_rtt.unwrap_or(sample).min(sample));
-            // The smoothing factor is 1/8, as in RFC 6298.
-            self.rtt = Some(self.rtt.map_or(sample, |rtt| rtt - rtt / 8 + sample / 8));
-        }
+    /// Returns when that was sent.
+    pub(crate) fn on_pong(&mut self, nonce: u64, now: Duration) -> Option<Duration> {
+        // The answer may have a time in the first half of the nonce.
+        let (_, sent) = self.pinged.filter(|(newest, _)| newest << 32 == nonce << 32)?;
+
+        let sample = now.saturating_sub(sent);
+        self.shortest_rtt = Some(self.shortest_rtt.unwrap_or(sample).min(sample));
+        // The smoothing factor is 1/8, as in RFC 6298.
+        self.rtt = Some(self.rtt.map_or(sample, |rtt| rtt - rtt / 8 + sample / 8));
+        Some(sent)
     }
 
     /// Sets whether the remote peer is a source or a standby, which is pinged earlier than other
@@ -94,7 +93,8 @@ impl Liveness {
         let Some((_, at)) = self.pinged else {
             return Duration::ZERO;
         };
-        let silence = if self.is_source { PING_AFTER } else { IDLE_PING_AFTER };
+        // Of a peer that is neither source nor standby, only the death matters.
+        let silence = if self.is_source { PING_AFTER } else { SILENT_AFTER };
         let unheard = if at >= self.heard { at + PING_AGAIN_AFTER } else { self.heard + silence };
         unheard.min(at + RTT_INTERVAL)
     }

@@ -106,6 +106,8 @@ pub(crate) struct Track {
     pub(crate) playout: Playout,
     /// The object that the player has asked for last.
     pub(crate) asked: Option<ObjectKey>,
+    /// When a new peer has listed enough segments for its player to start before the newest one.
+    pub(crate) offered_at: Option<Duration>,
     /// While an object from the CDN needs the whole line: the last one that the parents hold back.
     pub(crate) held_up_to: Option<ObjectKey>,
     /// Whether any chunk ever arrived from a peer.
@@ -135,6 +137,7 @@ impl Track {
             bypass: Bypass::default(),
             playout: Playout::default(),
             asked: None,
+            offered_at: None,
             held_up_to: None,
             tree_flowed: false,
             differs: false,
@@ -262,6 +265,11 @@ impl Track {
         let mut unsigned = self.unsigned.iter();
         let unplayed = unsigned.find(|(_, u)| u.bypass.is_some() && !u.published);
         unplayed.map(|(key, _)| *key)
+    }
+
+    /// Returns whether a new peer's player may be about to say with which object it starts.
+    pub(crate) fn awaits_player(&self, now: Duration) -> bool {
+        self.asked.is_none() && self.offered_at.is_some_and(|at| now < at + HANDOVER)
     }
 
     pub(crate) fn is_wanted(&self, key: &ObjectKey) -> bool {

@@ -35,9 +35,11 @@ use core::time::Duration;
 
 use espalier_media::CHUNK_SIZE;
 
+use crate::backlog::BEHIND;
 use crate::cdn_speed::micros;
 use crate::liveness::SILENT_AFTER;
 use crate::pacer::TokenBucket;
+use crate::timing::LINE_MEMORY;
 use crate::windowed::Windowed;
 
 /// How long data may wait in the uplink's queue.
@@ -61,10 +63,10 @@ const NEAR_RISE: u64 = 500;
 const IN_USE: u64 = 3;
 /// The rate in bit/s to begin with if the line is not known. Hardly any line carries less.
 const FIRST: u64 = 3_000_000;
+/// Home lines download up to so many times as fast as they upload.
+const ASYMMETRY: u64 = 12;
 /// The rate does not fall below this one in bit/s, so that pings still show when the line is free.
 const LOWEST: u64 = 256_000;
-/// After this long without a message, what was learned about a busy line no longer counts.
-const FORGOTTEN_AFTER: Duration = Duration::from_secs(30);
 /// The best rates of at least this long count in the report. The rate rises and falls a little all
 /// the time.
 const REPORTED_OVER: Duration = Duration::from_secs(5);
@@ -116,6 +118,8 @@ pub(crate) struct Uplink {
     received: u64,
     /// When data from the CDN arrived last.
     read_at: Option<Duration>,
+    /// Whether the rate is still rising to [`FIRST`] on a narrow line.
+    is_cautious: bool,
     /// Whether a ping has ever waited.
     has_queued: bool,
     /// How long data waited at the last pings, the newest first.
@@ -152,6 +156,7 @@ impl Uplink {
             received: 0,
             read_at: None,
             has_queued: false,
+            is_cautious: false,
             waits: [Duration::ZERO; PROBES],
             noise: Duration::ZERO,
             last_wait: Duration::ZERO,
@@ -177,6 +182,15 @@ impl Uplink {
         if self.is_limited { self.offer_bps } else { self.offer_bps.min(FIRST) }
     }
 
+    /// Lets a narrow line begin below [`FIRST`]. Too much data in its uplink would delay its download.
+    pub(crate) fn begin(&mut self, download_bps: u64, now: Duration) {
+        if self.probed_at.is_none() && !self.is_limited && download_bps / ASYMMETRY < self.rate_bps
+        {
+            self.is_cautious = true;
+            self.set_rate((download_bps / ASYMMETRY).max(FIRST / 4), now);
+        }
+    }
+
     fn set_rate(&mut self, rate_bps: u64, now: Duration) {
         let most = if self.is_limited || self.offer_bps == 0 { self.offer_bps } else { u64::MAX };
         self.rate_bps = rate_bps.max(LOWEST).min(most);
@@ -187,7 +201,7 @@ impl Uplink {
         } else {
             self.pacer.configure(self.rate_bps, burst, now);
         }
-        let rate_bps = self.rate_bps;
+        let rate_bps = if self.is_cautious { self.first_bps() } else { self.rate_bps };
         self.best_bps.note(rate_bps, now, u64::max);
     }
 
@@ -196,14 +210,25 @@ impl Uplink {
     /// noticed later, and up to another tenth is deducted.
     pub(crate) fn spare_bps(&self) -> u64 {
         let best = self.best_bps.best(u64::max).unwrap_or(self.rate_bps);
+
         let is_at_limit = self.is_limited && best == self.offer_bps;
         let for_noise = best * micros(self.noise) / micros(TARGET * 20);
         if self.has_queued && !is_at_limit { best / 8 * 7 - for_noise } else { best }
     }
 
+    /// Returns whether data has lately waited even at the lowest rate.
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.has_queued && self.best_bps.best(u64::max) == Some(LOWEST)
+    }
+
     /// Returns whether the uplink may be one of the slowest.
     pub(crate) fn is_slow(&self) -> bool {
         self.rate_bps <= FIRST
+    }
+
+    /// Returns how many bytes a link needs in flight at this rate. They cannot be cancelled any more.
+    pub(crate) fn most_in_flight(&self) -> u64 {
+        (self.rate_bps / 8 / 5).max(BEHIND * 3 / 2)
     }
 
     /// Returns the size of the messages into which chunks are divided. Large ones cost less
@@ -294,13 +319,13 @@ impl Uplink {
             span: self.probed_at.map_or(Duration::MAX, |at| now.saturating_sub(at)),
         });
         self.probed_at = Some(now);
-        u64::from(TIMED) << 32 | u64::from(self.probes)
+        timed(self.probes.into())
     }
 
     /// Forgets what was learned about a busy line if nothing was sent for a while. The orchestrator
     /// would otherwise never let this peer try again. A line that was always slow gets twice the rate.
     pub(crate) fn tend(&mut self, now: Duration) {
-        let is_old = |at: Duration| now >= at + FORGOTTEN_AFTER;
+        let is_old = |at: Duration| now >= at + LINE_MEMORY;
         if self.rate_bps < self.first_bps() && self.probed_at.is_some_and(is_old) {
             self.probed_at = Some(now);
             self.set_rate(self.proven_bps.max(self.rate_bps * 2).min(self.first_bps()), now);
@@ -323,14 +348,9 @@ impl Uplink {
         let Some(probe) = self.probe.take_if(|probe| probe.number == number) else {
             return;
         };
-        // An earlier release returns the nonce as it is. Then the whole round trip counts.
-        let arrived = if time == TIMED { clock(now) } else { time };
-        let way = arrived.wrapping_sub(clock(probe.at)).cast_signed();
-        shortest.note(way, now, i32::min);
-        let least = shortest.best(i32::min).unwrap_or(way);
         // The shortest way of a new link may include a queue, but no path has so long a round trip.
-        let waits =
-            (TICK * way.abs_diff(least)).max(now.saturating_sub(probe.at + SILENT_AFTER / 2));
+        let waits = note_way(nonce, probe.at, shortest, now)
+            .max(now.saturating_sub(probe.at + SILENT_AFTER / 2));
         let reads = time != TIMED && time % 2 == 1;
         if !reads || waits <= TARGET + self.noise {
             self.learn(probe, waits, now);
@@ -352,6 +372,22 @@ impl Uplink {
         waits.saturating_sub(self.noise)
     }
 
+    /// Doubles the rate of a narrow line after each punctual ping, until two in a row are late or
+    /// one is very late.
+    fn rise_to_first(&mut self, now: Duration) {
+        let [is_late, was_late, ..] = self.waits.map(|wait| wait > TARGET * 3);
+        let mut rate_bps = self.rate_bps;
+        let is_long = is_long(&self.waits[0]) || self.waits[0].min(self.waits[1]) > PROBE_INTERVAL;
+        if is_late && was_late || is_long {
+            (self.has_queued, self.best_bps) = (true, Windowed::new(REPORTED_OVER));
+            rate_bps /= if is_long { 8 } else { 2 };
+        } else if !is_late && core::mem::take(&mut self.has_waited) {
+            rate_bps = self.first_bps().min(rate_bps * 2);
+        }
+        self.is_cautious = !self.has_queued && rate_bps < self.first_bps();
+        self.set_rate(rate_bps, now);
+    }
+
     /// Adapts the rate after a ping has waited this long.
     fn learn(&mut self, probe: Probe, waits: Duration, now: Duration) {
         let took = probe.span.saturating_add(waits).as_micros().max(1);
@@ -363,14 +399,14 @@ impl Uplink {
         }
         self.waits.rotate_right(1);
         self.waits[0] = waits;
+        if self.is_cautious {
+            return self.rise_to_first(now);
+        }
         let has_waited = core::mem::replace(&mut self.has_waited, self.waits_now);
         let queue = self.waits.iter().copied().fold(waits, Duration::min);
         let is_shrinking = self.waits[1..].iter().all(|earlier| waits < *earlier);
         let safe = self.carried_bps.best(u64::max).unwrap_or(0) / 8 * 7;
         let changed = |per_mille: u64| self.rate_bps / 1_000 * per_mille;
-        // A lost ping counts as a still longer wait, but may have other causes.
-        let is_long =
-            |wait: &Duration| *wait > PROBE_INTERVAL && *wait < SILENT_AFTER - PROBE_INTERVAL;
         let rate_bps = if self.waits[..2].iter().all(is_long) {
             changed(1_000 - DEEPEST_FALL) / 2
         } else if queue > TARGET && !is_shrinking {
@@ -395,6 +431,25 @@ const TIMED: u32 = 0x7469_6d65;
 /// The unit of the clock in answers.
 const TICK: Duration = Duration::from_micros(100);
 
+/// Returns a nonce that asks for the time of arrival, with the second half of this number.
+pub(crate) fn timed(number: u64) -> u64 {
+    u64::from(TIMED) << 32 | u64::from(halves(number).1)
+}
+
+/// Records how long a ping was on its way. Returns by how much that exceeds the shortest way.
+pub(crate) fn note_way(
+    nonce: u64,
+    sent: Duration,
+    shortest: &mut Windowed<i32>,
+    now: Duration,
+) -> Duration {
+    // An earlier release returns the nonce as it is. Then the whole round trip counts.
+    let arrived = Some(halves(nonce).0).filter(|time| *time != TIMED).unwrap_or(clock(now));
+    let way = arrived.wrapping_sub(clock(sent)).cast_signed();
+    shortest.note(way, now, i32::min);
+    TICK * way.abs_diff(shortest.best(i32::min).unwrap_or(way))
+}
+
 fn halves(nonce: u64) -> (u32, u32) {
     let half = |bits: u64| u32::try_from(bits & u64::from(u32::MAX)).unwrap_or(0);
     (half(nonce >> 32), half(nonce))
@@ -404,6 +459,12 @@ fn halves(nonce: u64) -> (u32, u32) {
 fn clock(now: Duration) -> u32 {
     let ticks = now.as_micros() / TICK.as_micros();
     u32::try_from(ticks & u128::from(u32::MAX)).unwrap_or(0)
+}
+
+/// Returns whether a wait shows a long queue. A lost ping counts as a still longer wait, but may have
+/// other causes.
+fn is_long(wait: &Duration) -> bool {
+    *wait > PROBE_INTERVAL && *wait < SILENT_AFTER - PROBE_INTERVAL
 }
 
 /// Returns `pace` for each [`TARGET`] in this time.

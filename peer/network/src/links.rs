@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use espalier_peer_core::{Event, LinkBacklog, LinkDown, LinkSide, OutgoingFrame, PeerId};
+use espalier_peer_core::{
+    Bundle, Event, LinkBacklog, LinkDown, LinkSide, MAX_CONNECTIONS, OutgoingFrame, PeerId,
+};
 
 use crate::internet::FlowId;
 use crate::lossy::Lossy;
@@ -25,11 +27,24 @@ pub(crate) struct LinkInUse {
     id: u64,
     /// The latency in one direction.
     latency: Duration,
-    /// The unacknowledged bytes of the peer with the lower id, and those of the other one.
-    buffered: [u64; 2],
+    connections: Vec<Connection>,
+    /// Of the peer with the lower id, and of the other one.
     backlogs: [LinkBacklog; 2],
-    /// The flows from these two peers, if the network has lines.
+    bundles: [Bundle; 2],
+}
+
+#[derive(Debug)]
+struct Connection {
+    /// The unacknowledged bytes of the two peers.
+    buffered: [u64; 2],
+    /// The flows from them, if the network has lines.
     flows: Option<[FlowId; 2]>,
+}
+
+impl LinkInUse {
+    fn buffered(&self, side: usize) -> u64 {
+        self.connections.iter().map(|it| it.buffered[side]).sum()
+    }
 }
 
 fn pair(a: PeerId, b: PeerId) -> (PeerId, PeerId) {
@@ -72,13 +87,41 @@ impl<W: Ways> Network<W> {
         let link = LinkInUse {
             id: self.queue.next_serial(),
             latency,
-            buffered: [0; 2],
+            connections: vec![Connection { buffered: [0; 2], flows }],
             backlogs: Default::default(),
-            flows,
+            bundles: Default::default(),
         };
         self.links.insert(pair(a, b), link);
         self.tell(a, Event::LinkUp { peer: b });
         self.tell(b, Event::LinkUp { peer: a });
+    }
+
+    pub(crate) fn add_connections(&mut self, a: PeerId, b: PeerId) {
+        let (from, to) = pair(a, b);
+        let Some(found) = self.links.get(&(from, to)) else { return };
+        let link = found.id;
+        for _ in found.connections.len()..MAX_CONNECTIONS {
+            let flows = self.lines.as_mut().map(|lines| lines.connect(from, to));
+            let added = Action::Added { link, from, to, flows };
+            let action = match flows {
+                Some(flows) => Action::Exchange { flows, left: HANDSHAKE, then: Box::new(added) },
+                None => added,
+            };
+            self.at(self.now + self.ways.setup(from, to), action);
+        }
+    }
+
+    pub(crate) fn add_connection(
+        &mut self,
+        link: u64,
+        a: PeerId,
+        b: PeerId,
+        flows: Option<[FlowId; 2]>,
+    ) {
+        let found = self.links.get_mut(&(a, b)).filter(|found| found.id == link);
+        if let Some(found) = found.filter(|found| found.connections.len() < MAX_CONNECTIONS) {
+            found.connections.push(Connection { buffered: [0; 2], flows });
+        }
     }
 
     pub(crate) fn give_up(&mut self, from: PeerId, to: PeerId, attempt: u64) {
@@ -93,7 +136,8 @@ impl<W: Ways> Network<W> {
     pub(crate) fn disconnect(&mut self, from: PeerId, to: PeerId) {
         self.pending.remove(&(from, to));
         if let Some(mut link) = self.links.remove(&pair(from, to)) {
-            link.flows.into_iter().flatten().for_each(|flow| self.lines().internet.close(flow));
+            let flows = link.connections.iter().filter_map(|it| it.flows).flatten();
+            flows.for_each(|flow| self.lines().internet.close(flow));
             for (peer, backlog) in [from.min(to), from.max(to)].iter().zip(&mut link.backlogs) {
                 if let Some(node) = self.nodes.get_mut(peer) {
                     node.backlog.remove(backlog, self.now);
@@ -116,8 +160,20 @@ impl<W: Ways> Network<W> {
     /// Limits the rate of the path between two peers in both directions, and makes it lose
     /// `per_mille` of 1,000 packets.
     pub fn make_lossy(&mut self, a: PeerId, b: PeerId, bps: u64, per_mille: u64) {
-        for (direction, seed) in [((a, b), 1), ((b, a), 2)] {
-            self.lossy.insert(direction, Lossy::new(bps, per_mille, seed));
+        self.limit_connection(a, b, 0, bps, per_mille);
+    }
+
+    /// The same for one of their connections. Those without a limit of their own share that of the first.
+    pub fn limit_connection(
+        &mut self,
+        a: PeerId,
+        b: PeerId,
+        number: usize,
+        bps: u64,
+        per_mille: u64,
+    ) {
+        for (direction, seed) in [((a, b, number), 1), ((b, a, number), 2)] {
+            self.lossy.insert(direction, Lossy::new(bps, per_mille, seed + 2 * number as u64));
         }
     }
 
@@ -148,7 +204,7 @@ impl<W: Ways> Network<W> {
         if let Some(found) = self.links.get(&pair(from, to)) {
             let (at, link) = (self.now.max(free) + found.latency, found.id);
             let ping = Action::Ping { link, from, to, message };
-            match (&mut self.lines, found.flows) {
+            match (&mut self.lines, found.connections[0].flows) {
                 (Some(lines), Some(flows)) => {
                     lines.internet.ping(flows[usize::from(from > to)], ping, self.now)
                 }
@@ -164,14 +220,18 @@ impl<W: Ways> Network<W> {
             return;
         };
         let (link, latency) = (found.id, found.latency);
-        let length = frame.length();
-        let buffered = &mut found.buffered[usize::from(from > to)];
-        *buffered += length;
-        assert!(*buffered <= LINK_LIMIT + 4_096, "the transport would refuse this frame");
+        let side = usize::from(from > to);
+        let waiting = std::array::from_fn(|n| found.connections.get(n).map(|it| it.buffered[side]));
+        let (connection, prefix) = found.bundles[side].route(waiting);
+        found.bundles[side].on_sent();
+        let length = frame.length() + prefix.len() as u64;
+        found.connections[connection].buffered[side] += length;
+        let buffered = found.buffered(side);
+        assert!(buffered <= LINK_LIMIT + 4_096, "the transport would refuse this frame");
         let Some(node) = self.nodes.get_mut(&from) else {
             return;
         };
-        node.backlog.read(&mut found.backlogs[usize::from(from > to)], *buffered, length, now);
+        node.backlog.read(&mut found.backlogs[side], buffered, length, now);
         let mut message = self.messages.of(frame);
         self.statements += u64::from(message.first() == Some(&STATEMENT));
         if message.first() == Some(&DATA) {
@@ -182,41 +242,65 @@ impl<W: Ways> Network<W> {
                 message = changed.into();
             }
         }
-        if let (Some(lines), Some(flows)) = (&mut self.lines, found.flows) {
-            let arrive = Action::Arrive { link, from, to, message };
-            return lines.internet.write(flows[usize::from(from > to)], length, arrive, now);
+        if !prefix.is_empty() {
+            message = [&prefix, &message[..]].concat().into();
+        }
+        let arrive = Action::Arrive { link, connection, from, to, message };
+        if let (Some(lines), Some(flows)) = (&mut self.lines, found.connections[connection].flows) {
+            return lines.internet.write(flows[side], length, arrive, now);
         }
         let bits = (length + length / 16 + 40) * 8;
         let time = Duration::from_nanos(bits * 1_000_000_000 / node.upload_bps.max(1));
         node.uplink_free = node.uplink_free.max(now) + time;
         let mut at = node.uplink_free + latency;
-        if let Some(lossy) = self.lossy.get_mut(&(from, to)) {
+        if let Some((_, lossy)) =
+            self.lossy.range_mut((from, to, 0)..=(from, to, connection)).last()
+        {
             at = at.max(lossy.carry(length, now) + latency);
         }
-        let arrive = Action::Arrive { link, from, to, message };
+
         self.at(at, arrive);
     }
 
-    pub(crate) fn arrive(&mut self, link: u64, from: PeerId, to: PeerId, message: Bytes) {
-        let found = self.links.get(&pair(from, to));
+    pub(crate) fn arrive(
+        &mut self,
+        (link, connection): (u64, usize),
+        from: PeerId,
+        to: PeerId,
+        message: Bytes,
+    ) {
+        let found = self.links.get_mut(&pair(from, to));
         let Some(found) = found.filter(|found| found.id == link) else {
             return;
         };
-        let acknowledge =
-            Action::Acknowledge { link, to: from, from: to, length: message.len() as u64 };
-        self.at(self.now + found.latency, acknowledge);
-        let (peer, bytes) = (from, message);
-        self.tell(to, Event::Frame { peer, bytes });
+        let acknowledge = Action::Acknowledge {
+            link,
+            connection,
+            to: from,
+            from: to,
+            length: message.len() as u64,
+        };
+        self.queue.add(self.now + found.latency, acknowledge);
+        let Ok(frames) = found.bundles[usize::from(to > from)].receive(message) else {
+            return self.cut(from, to);
+        };
+        frames.into_iter().for_each(|bytes| self.tell(to, Event::Frame { peer: from, bytes }));
     }
 
-    pub(crate) fn acknowledge(&mut self, link: u64, to: PeerId, from: PeerId, length: u64) {
+    pub(crate) fn acknowledge(
+        &mut self,
+        (link, connection): (u64, usize),
+        to: PeerId,
+        from: PeerId,
+        length: u64,
+    ) {
         let found = self.links.get_mut(&pair(to, from));
         let Some(found) = found.filter(|found| found.id == link) else {
             return;
         };
-        let buffered = &mut found.buffered[usize::from(to > from)];
+        let buffered = &mut found.connections[connection].buffered[usize::from(to > from)];
         *buffered = buffered.saturating_sub(length);
-        let (peer, bytes) = (from, *buffered);
+        let (peer, bytes) = (from, found.buffered(usize::from(to > from)));
         if let Some(node) = self.nodes.get_mut(&to) {
             node.backlog.read(&mut found.backlogs[usize::from(to > from)], bytes, 0, self.now);
         }

@@ -60,7 +60,7 @@ pub struct Network<W = Near> {
     /// The number of STATEMENT frames that all peers have sent.
     pub statements: u64,
     pub(crate) peer_messages: Vec<(Duration, PeerId, PeerMessage)>,
-    pub(crate) lossy: BTreeMap<(PeerId, PeerId), Lossy>,
+    pub(crate) lossy: BTreeMap<(PeerId, PeerId, usize), Lossy>,
     pub(crate) queue: Queue,
     pub(crate) messages: Messages,
     /// Links that one peer has requested and that are not up yet.
@@ -194,6 +194,7 @@ impl<W: Ways> Network<W> {
         };
         match command {
             Command::Connect { peer, side } => self.connect(from, peer, side),
+            Command::AddConnections { peer } => self.add_connections(from, peer),
             Command::Disconnect { peer } => self.disconnect(from, peer),
             Command::SendFrame { peer, frame } => self.send(from, peer, &frame),
             Command::SendPing { peer, bytes } => {
@@ -207,6 +208,7 @@ impl<W: Ways> Network<W> {
                 }
             }
             Command::FetchPlaylist { track, uri: _ } => self.fetch_playlist(from, track),
+            Command::OpenFeed if node.feed_wanted => {}
             Command::OpenFeed => {
                 node.feed_wanted = true;
                 node.feed_serial += 1;
@@ -316,14 +318,17 @@ impl<W: Ways> Network<W> {
                     self.tell(to, event);
                 }
             }
-            Action::Arrive { link, from, to, message } => self.arrive(link, from, to, message),
+            Action::Added { link, from, to, flows } => self.add_connection(link, from, to, flows),
+            Action::Arrive { link, connection, from, to, message } => {
+                self.arrive((link, connection), from, to, message)
+            }
             Action::Ping { link, from, to, message: bytes } => {
                 if self.link_is(link, from, to) {
                     self.tell(to, Event::Ping { peer: from, bytes });
                 }
             }
-            Action::Acknowledge { link, to, from, length } => {
-                self.acknowledge(link, to, from, length)
+            Action::Acknowledge { link, connection, to, from, length } => {
+                self.acknowledge((link, connection), to, from, length)
             }
             Action::Open { from, to } => self.open(from, to),
             Action::GiveUp { from, to, attempt } => self.give_up(from, to, attempt),

@@ -159,6 +159,9 @@ impl<W: Ways> Planned<W> {
             for event in core::mem::take(&mut self.network.at_node) {
                 if let CellEvent::SessionOpened(opened) = &event {
                     self.tell(opened.peer, self.network.welcome());
+                    // The shell has asked for the feed together with the session.
+                    self.network.node_mut(opened.peer).feed_wanted = true;
+                    self.network.at(self.network.now, Action::OpenFeed(opened.peer, 0));
                 }
                 self.event(event);
             }

@@ -15,6 +15,7 @@ pub(crate) enum Action {
     Tell(PeerId, u64, Event),
     Arrive {
         link: u64,
+        connection: usize,
         from: PeerId,
         to: PeerId,
         message: Bytes,
@@ -27,6 +28,7 @@ pub(crate) enum Action {
     },
     Acknowledge {
         link: u64,
+        connection: usize,
         to: PeerId,
         from: PeerId,
         length: u64,
@@ -61,6 +63,13 @@ pub(crate) enum Action {
         to: PeerId,
         flows: [FlowId; 2],
     },
+    /// A further connection of a link is open.
+    Added {
+        link: u64,
+        from: PeerId,
+        to: PeerId,
+        flows: Option<[FlowId; 2]>,
+    },
     /// A request has arrived at the CDN.
     Answer(FlowId, Vec<(u64, Action)>),
     /// An answer has arrived at a player without Espalier.
@@ -86,6 +95,7 @@ impl Action {
             | Self::Sign(_)
             | Self::Exchange { .. }
             | Self::Establish { .. }
+            | Self::Added { .. }
             | Self::Answer(..)
             | Self::Loaded(..)
             | Self::Plan(_)

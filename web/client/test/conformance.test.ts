@@ -166,8 +166,9 @@ function shown(command: Command): string {
   switch (command.type) {
     case "connect":
       return `connect ${command.peer} ${command.side}`;
+    case "add_connections":
     case "disconnect":
-      return `disconnect ${command.peer}`;
+      return `${command.type} ${command.peer}`;
     case "send_frame":
       return `frame ${command.peer} ${shownFrame(command.bytes)}`;
     case "send_ping":
@@ -209,7 +210,11 @@ function figures(engine: RelayEngine, now: number) {
 
 test.each(suite.cases.map((one: any) => [one.name, one]))("%s", (_, one: any) => {
   const config = browserConfig(one.peer, "demo", false);
-  const engine = new RelayEngine({ ...config, ringBytes: one.ring_bytes ?? config.ringBytes });
+  const engine = new RelayEngine({
+    ...config,
+    ringBytes: one.ring_bytes ?? config.ringBytes,
+    uploadIsLimited: !one.unlimited,
+  });
   for (const [place, step] of one.steps.entries()) {
     for (let times = step.times ?? 1; times > 0; times--)
       engine.handle(eventOf(step.event), step.at);

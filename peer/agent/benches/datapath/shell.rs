@@ -169,6 +169,8 @@ impl Shell {
     fn execute(&mut self, command: Command) {
         match command {
             Command::Connect { peer, side } => self.connect(peer, side),
+            // The benchmark measures single connections.
+            Command::AddConnections { .. } => {}
             Command::Disconnect { peer } => self.disconnect(peer),
             Command::SendFrame { peer, frame } => {
                 if let Some(slot) = self.slots.get_mut(&peer) {

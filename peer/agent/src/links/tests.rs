@@ -99,6 +99,42 @@ fn bye(reason: &str) -> OutgoingFrame {
     Frame::Bye { reason: reason.to_owned() }.encode()
 }
 
+fn frames(side: &Side) -> Vec<Bytes> {
+    let frame = |event: &Event| {
+        if let Event::Frame { bytes, .. } = event { Some(bytes.clone()) } else { None }
+    };
+    side.told.iter().filter_map(frame).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn further_connections_keep_the_order_and_end_with_the_link() {
+    for (low_asks, high_asks) in [(true, false), (false, true), (true, true)] {
+        let (mut low, mut high) = sides();
+        low.links.connect(HIGH, LinkSide::Await);
+        high.links.connect(LOW, LinkSide::Offer);
+        high.links.send(LOW, bye("0"));
+        carry(&mut low, &mut high, both_up).await;
+        if low_asks {
+            low.links.add_connections(HIGH);
+        }
+        if high_asks {
+            high.links.add_connections(LOW);
+        }
+        let has_four = |side: &Side, peer| {
+            side.links.slots[&peer].open_connections().iter().all(Option::is_some)
+        };
+        carry(&mut low, &mut high, |low, high| has_four(low, HIGH) && has_four(high, LOW)).await;
+        (1..200).for_each(|index| high.links.send(LOW, bye(&index.to_string())));
+        carry(&mut low, &mut high, |low, _| frames(low).len() == 200).await;
+        let expected: Vec<Bytes> = (0..200).map(|i| bye(&i.to_string()).to_bytes()).collect();
+        assert_eq!(frames(&low), expected);
+
+        high.links.slots[&LOW].open_connections()[2].unwrap().close();
+        carry(&mut low, &mut high, |low, high| low.down().and(high.down()).is_some()).await;
+        assert!(low.links.owners.is_empty() && high.links.owners.is_empty());
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_link_opens_and_carries_frames_in_order() {
     let (mut low, mut high) = sides();
@@ -110,12 +146,6 @@ async fn a_link_opens_and_carries_frames_in_order() {
     for index in 1..50 {
         high.links.send(LOW, bye(&index.to_string()));
     }
-    let frames = |side: &Side| -> Vec<Bytes> {
-        let frame = |event: &Event| {
-            if let Event::Frame { bytes, .. } = event { Some(bytes.clone()) } else { None }
-        };
-        side.told.iter().filter_map(frame).collect()
-    };
     carry(&mut low, &mut high, |low, _| frames(low).len() == 50).await;
     let expected: Vec<Bytes> = (0..50).map(|i| bye(&i.to_string()).to_bytes()).collect();
     assert_eq!(frames(&low), expected);

@@ -43,7 +43,7 @@ impl RelayEngine {
         let is_full = if is_near {
             self.cdn_speed.remembered_time(descriptor, LAN_PATIENCE, self.now) > descriptor.duration
         } else {
-            self.cdn_speed.transfer_time(descriptor, self.now) > descriptor.duration * 3 / 2
+            self.cdn_speed.is_slower_than(descriptor, self.now)
                 && !self.links.values().any(waits_here)
         };
         is_full
@@ -85,6 +85,9 @@ impl RelayEngine {
     /// Returns whether an object may be read from the CDN now. Requests share the line, so each of them
     /// may last as long as all together. The object with which a player starts gets the whole line.
     pub(super) fn take_turn(&mut self, t: usize, key: ObjectKey) -> bool {
+        if key.is_played() && self.tracks[t].awaits_player(self.now) {
+            return false;
+        }
         let competes = |it: &ObjectKey| {
             it.track == key.track && *it != key && it.is_played() && key.is_played()
         };
@@ -127,7 +130,7 @@ impl RelayEngine {
         let whole = self.cdn_speed.transfer_time(descriptor, self.now);
         !descriptor.key.track.is_parts()
             && whole * AMPLE > descriptor.duration
-            && whole < descriptor.duration * 3 / 2
+            && !self.cdn_speed.is_slower_than(descriptor, self.now)
     }
 
     /// Returns the objects of the requests that take a part of the line.

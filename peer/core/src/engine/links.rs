@@ -13,20 +13,15 @@ use crate::command::{Command, LinkSide};
 use crate::event::LinkDown;
 use crate::frame::{Frame, Hello, OutgoingFrame, Ping, VERSIONS};
 use crate::link::{Link, Phase};
-use crate::liveness::{Health, Liveness, PING_AGAIN_AFTER};
+use crate::liveness::{Health, Liveness, PING_AGAIN_AFTER, SILENT_AFTER};
 use crate::stripe::Stripe;
+use crate::timing::{REPLANNING, SEPARATION};
+use crate::uplink;
 
 use super::RelayEngine;
 
-/// How long a link stays open if it is in use but no longer assigned. The remote peer may not have
-/// received its new assignment yet.
-const CLOSING_GRACE: Duration = Duration::from_secs(10);
-/// How long links to a peer that sent invalid data are refused.
-const SEPARATION: Duration = Duration::from_secs(60);
 /// The first and the longest pause before a link is opened again.
 const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(8));
-/// How long the remote peer may take to send Hello after a link has opened.
-const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of small frames that wait for room on a link. If there are more, the link has
 /// failed.
 const MAX_OUTBOX: usize = 256;
@@ -65,7 +60,9 @@ impl RelayEngine {
             }
         }
         wanted.remove(&self.config.peer);
-        wanted.retain(|peer, _| !self.separated.contains_key(peer));
+        wanted.retain(|peer, _| {
+            !self.separated.contains_key(peer) && self.overload.keeps_links(self.now)
+        });
         wanted
     }
 
@@ -79,8 +76,9 @@ impl RelayEngine {
         let Some(link) = self.links.get_mut(&peer) else {
             return;
         };
-        let in_use = !link.downstream.subscriptions().is_empty();
-        let at = *link.closing_at.get_or_insert(if in_use { now + CLOSING_GRACE } else { now });
+        let in_use = !link.downstream.subscriptions().is_empty() && self.overload.keeps_links(now);
+        // The remote peer may not have received its new assignment yet.
+        let at = *link.closing_at.get_or_insert(if in_use { now + REPLANNING } else { now });
         if in_use && now < at {
             return;
         }
@@ -99,7 +97,7 @@ impl RelayEngine {
         self.separated.retain(|_, until| now < *until);
         let peers: Vec<PeerId> = self.links.keys().copied().collect();
         for peer in peers {
-            let nonce = self.random();
+            let nonce = uplink::timed(self.random());
             let is_source = self.tracks.iter().any(|track| track.is_had_from(peer));
             let Some(link) = self.links.get_mut(&peer) else {
                 continue;
@@ -109,8 +107,12 @@ impl RelayEngine {
                     self.fail_link(peer, LinkState::Dead, "nothing was received for eight seconds");
                 }
                 // No other frame is allowed before Hello, so a link on which Hello was lost is
-                // useless.
-                Phase::Up if !link.greeted && now >= link.since + HELLO_TIMEOUT => {
+                // useless. On a silent link, Hello may still follow an outage.
+                Phase::Up
+                    if !link.greeted
+                        && link.health(now) == Health::Alive
+                        && now >= link.since + SILENT_AFTER * 2 =>
+                {
                     self.fail_link(peer, LinkState::Dead, "no Hello arrived in time");
                 }
                 Phase::Up => {
@@ -242,6 +244,7 @@ impl RelayEngine {
             self.fail_link(peer, LinkState::Invalid, "no common protocol version");
         } else if let Some(link) = self.links.get_mut(&peer) {
             link.greeted = true;
+            link.may_add_connections = hello.max_version >= 2;
             self.dirty = true;
         }
     }
@@ -282,7 +285,9 @@ impl RelayEngine {
                 self.commands.push_back(Command::SendPing { peer, bytes });
             }
             Ok(Ping::Pong(nonce)) => {
-                link.liveness.on_pong(nonce, now);
+                if let Some(sent) = link.liveness.on_pong(nonce, now) {
+                    uplink::note_way(nonce, sent, &mut link.shortest, now);
+                }
                 self.uplink.on_pong(nonce, &mut link.shortest, now);
             }
             Ok(Ping::Ping(_)) => self.fail_link(peer, LinkState::Invalid, "too many pings"),
@@ -299,7 +304,9 @@ impl RelayEngine {
                 self.dirty |= link.health(now) != Health::Alive;
                 link.liveness.on_bytes(now);
             }
-            link.in_flight = bytes;
+            if link.on_buffered(bytes, now) {
+                self.commands.push_back(Command::AddConnections { peer });
+            }
         }
     }
 

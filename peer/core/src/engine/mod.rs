@@ -46,6 +46,7 @@ use crate::event::Event;
 use crate::ids::FetchId;
 use crate::link::{Link, Phase};
 use crate::liveness::Health;
+use crate::overload::Overload;
 use crate::ring::Ring;
 use crate::statistics::{Counters, Held, LinkSnapshot, PlayoutStatistics, Snapshot, TrackSnapshot};
 use crate::stripe::Stripe;
@@ -104,6 +105,7 @@ pub struct RelayEngine {
     cdn_speed: CdnSpeed,
 
     uplink: Uplink,
+    overload: Overload,
     /// The child that was served last.
     served: PeerId,
 
@@ -151,6 +153,7 @@ impl RelayEngine {
             lease: Lease::new(config.default_lease),
             cdn_speed: CdnSpeed::default(),
             uplink: Uplink::new(config.upload_is_limited),
+            overload: Overload::default(),
             served: PeerId(0),
             counters: Counters::default(),
             first_tree_byte: None,
@@ -206,6 +209,7 @@ impl RelayEngine {
     /// Makes all decisions that depend on time or on changed conditions.
     fn tick(&mut self) {
         self.dirty = false;
+        self.tend_overload();
         self.last_tick = self.now;
         self.uplink.tend(self.now);
         self.tend_links();
@@ -221,6 +225,19 @@ impl RelayEngine {
         self.tend_feed();
         self.make_room();
         self.plan_next_tick();
+    }
+
+    fn tend_overload(&mut self) {
+        // A relay has no viewer to protect.
+        if self.config.role == PeerRole::Relay {
+            return;
+        }
+        let since = |at| self.now.saturating_sub(at);
+        self.overload.on_tick(since(self.next_tick), since(self.last_tick), self.now);
+        let is_low = |it: &Track| it.tree_flowed && it.playout.buffer(self.now) < it.margin() * 2;
+        if !self.links.is_empty() && self.tracks.iter().any(is_low) {
+            self.overload.on_low_buffer(self.uplink.is_exhausted(), self.now);
+        }
     }
 
     fn plan_next_tick(&mut self) {
@@ -329,7 +346,12 @@ impl RelayEngine {
             tracks: self.tracks.iter().flat_map(snapshot_track).collect(),
             links: self.links.iter().map(|(peer, link)| self.snapshot_link(*peer, link)).collect(),
             ring_bytes: self.ring.bytes(),
-            upload_bps: self.uplink.spare_bps(),
+            // For the orchestrator, 0 means that nothing was measured.
+            upload_bps: self.uplink.spare_bps().min(if self.overload.takes_children(now) {
+                u64::MAX
+            } else {
+                1
+            }),
             first_tree_byte: self.first_tree_byte,
             first_cdn_byte: self.first_cdn_byte,
         }

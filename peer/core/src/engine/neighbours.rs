@@ -11,11 +11,9 @@ use crate::frame::Subscribe;
 use crate::ids::Depth;
 use crate::ring::Status;
 use crate::stripe::SentUpstream;
+use crate::timing::REPLANNING;
 
 use super::RelayEngine;
-
-/// How long a peer is not used as a source because it receives the same stripe from this peer.
-const REFUSAL: Duration = Duration::from_secs(10);
 
 impl RelayEngine {
     pub(super) fn on_subscribe(&mut self, peer: PeerId, subscribe: &Subscribe) {
@@ -58,7 +56,7 @@ impl RelayEngine {
         let child = (track.name.clone(), subscribe.stripe, peer);
         let assigned_child = self.active_children.contains(&child);
         if assigned_child || self.config.peer < peer {
-            stripe.refused.insert(peer, self.now + REFUSAL);
+            stripe.refused.insert(peer, self.now + REPLANNING);
             self.dirty = true;
         }
     }

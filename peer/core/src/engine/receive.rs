@@ -138,6 +138,9 @@ impl RelayEngine {
         let Some(link) = self.links.get_mut(&peer) else {
             return;
         };
+        if let Some(unfinished) = link.assembly.take_if(|_| header.offset == 0) {
+            self.counters.duplicate_bytes += unfinished.bytes.len() as u64;
+        }
         let assembled = link.assemble_chunk(key, header.chunk, header.offset, whole, bytes);
         if let Some(chunk) = assembled {
             self.on_chunk(peer, t, key, header.chunk, chunk, via);

@@ -5,6 +5,7 @@ use core::time::Duration;
 use espalier_protocol::{LinkState, Source, SourceReport};
 
 use crate::command::{Command, Provenance};
+use crate::timing::REPLANNING;
 
 use super::RelayEngine;
 use super::reflex::on_the_wire;
@@ -13,8 +14,6 @@ use super::reflex::on_the_wire;
 const LATE_OBJECTS: u32 = 3;
 /// The same for parts, which are shorter.
 const LATE_PARTS: u32 = 12;
-/// The minimum time between two such reports.
-const LATE_REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 impl RelayEngine {
     pub(super) fn report_sources(&mut self, t: usize) {
@@ -66,7 +65,7 @@ impl RelayEngine {
             return;
         }
         stripe.late_objects += 1;
-        let quiet = stripe.late_reported.is_none_or(|at| now >= at + LATE_REPORT_INTERVAL);
+        let quiet = stripe.late_reported.is_none_or(|at| now >= at + REPLANNING);
         if stripe.late_objects >= most && quiet {
             stripe.late_reported = Some(now);
             self.report_link(

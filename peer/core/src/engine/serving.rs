@@ -124,7 +124,11 @@ impl RelayEngine {
     /// Returns whether there is data to send to a child, and room for it on the link.
     fn has_data_for(&mut self, peer: PeerId) -> bool {
         let (now, fragment) = (self.now, self.uplink.fragment());
-        let limit = self.config.link_limit_bytes.saturating_sub(RESERVES.0);
+        let limit = self
+            .config
+            .link_limit_bytes
+            .saturating_sub(RESERVES.0)
+            .min(self.uplink.most_in_flight());
         loop {
             let behind = self.is_behind_on_statements(peer);
             let Some(link) = self.links.get_mut(&peer) else {
@@ -180,6 +184,7 @@ impl RelayEngine {
             .map(|(peer, link)| (*peer, link.in_flight))
             .collect();
         if let Some(peer) = self.uplink.turn(&neighbours) {
+            self.uplink.begin(self.cdn_speed.bps().unwrap_or(u64::MAX), self.now);
             let nonce = self.uplink.probe(self.now);
             let bytes = Ping::Ping(nonce).encode();
             self.commands.push_back(Command::SendPing { peer, bytes });

@@ -366,6 +366,9 @@ impl RelayEngine {
         let start = newest.beginning();
         self.start_at(t, start);
         let now = self.now;
+        let has_earlier = self.ring.first_listed(&start).sequence + 1 < start.sequence;
+        self.tracks[t].offered_at =
+            (has_earlier && self.counters.objects_completed == 0).then_some(now);
         let init = self.ring.init_of(&newest);
         let first: Vec<ObjectKey> = self
             .ring
@@ -385,6 +388,7 @@ impl RelayEngine {
     /// Starts to receive everything from a segment on, and also lists a few earlier segments.
     pub(super) fn start_at(&mut self, t: usize, start: ObjectKey) {
         self.tracks[t].start = Some(start);
+
         let segments: Vec<ObjectKey> = self
             .ring
             .of_track(start.track)

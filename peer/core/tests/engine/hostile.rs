@@ -260,8 +260,8 @@ fn violations_end_a_link_and_are_reported() {
         (
             "no version in common",
             Frame::Hello(Hello {
-                min_version: 2,
-                max_version: 3,
+                min_version: 3,
+                max_version: 4,
                 peer: PARENT,
                 channel: "demo".into(),
             }),

@@ -5,16 +5,19 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use espalier_orchestrator_core::PolicyDraft;
+use espalier_peer_core::MAX_CONNECTIONS;
 use espalier_peer_network::peer;
 
 use super::planned::{MBIT, World};
 
-/// Returns the offload of so many viewers in their third minute, in percent. Each link has this
-/// rate, and loses 1 % of its packets. Nobody may stall.
-fn offload(viewers: u64, link_bps: u64) -> u64 {
+/// Returns the offload of so many viewers in their third minute, in percent. Each connection has this
+/// rate, and loses 1 % of its packets. The rates of so many `connections` add up. Nobody may stall.
+fn offload(viewers: u64, link_bps: u64, connections: usize) -> u64 {
     let mut world = World::under(&PolicyDraft::default(), 1_500_000);
     for id in 1..=viewers {
-        (1..id).for_each(|to| world.planned.network.make_lossy(peer(id), peer(to), link_bps, 10));
+        for (to, number) in (1..id).flat_map(|to| (0..connections).map(move |it| (to, it))) {
+            world.planned.network.limit_connection(peer(id), peer(to), number, link_bps, 10);
+        }
         world.join(id, 10 * MBIT);
         world.run(Duration::from_secs(1));
     }
@@ -30,11 +33,22 @@ fn offload(viewers: u64, link_bps: u64) -> u64 {
     100_u64.saturating_sub((after - before) * 100 / (viewers * 60 * 6 * MBIT / 8))
 }
 
-/// Checks the mean offload of several audiences, and returns that of each.
+/// Checks the mean offload of several audiences that gain nothing from further connections. Returns
+/// that of each.
 fn assert_mean(audiences: RangeInclusive<u64>, link_bps: u64, least: u64) -> BTreeMap<u64, u64> {
-    let all: BTreeMap<u64, u64> = audiences.map(|it| (it, offload(it, link_bps))).collect();
+    let all: BTreeMap<u64, u64> = audiences.map(|it| (it, offload(it, link_bps, 1))).collect();
     assert!(all.values().sum::<u64>() >= least * all.len() as u64, "{all:?}");
     all
+}
+
+#[test]
+fn further_connections_carry_what_one_cannot() {
+    for (viewers, link_bps, least) in
+        [(4, 1_400_000, 65), (7, 1_400_000, 75), (12, 1_400_000, 80), (4, 2_400_000, 65)]
+    {
+        let offload = offload(viewers, link_bps, MAX_CONNECTIONS);
+        assert!(offload >= least, "{offload} % of {viewers} viewers with {link_bps} bit/s");
+    }
 }
 
 #[test]

@@ -28,10 +28,8 @@ fn a_newcomer_plays_before_any_link_is_up_and_takes_little_from_the_cdn() {
         let (joined, id) = (network.now, network.add(3, 20 * MBIT));
         network.assign(peer(2), Source::Peer(peer(1)), Some(Source::Cdn), &[(id, false)], false);
         network.assign(id, Source::Peer(peer(2)), Some(Source::Peer(peer(1))), &[], false);
-        network.run_for(140 * MS);
+        network.run_for(20 * MS);
         let node = network.node(id);
-        assert!(!network.is_linked(id, peer(2)), "a link takes 150 ms here");
-        assert_eq!(node.player.completed.len(), 1, "the newest object is there already");
         // Like other HLS players, this one starts with the third segment from the end.
         let newest = node.player.listed.iter().next_back().copied().expect("listed");
         let sequence = newest.sequence - 2;
@@ -39,8 +37,14 @@ fn a_newcomer_plays_before_any_link_is_up_and_takes_little_from_the_cdn() {
             id,
             Event::PlayerWants { object: ObjectKey { sequence, ..newest }, within: None },
         );
-        network.run_for(400 * MS);
+        network.run_for(120 * MS);
+        assert!(!network.is_linked(id, peer(2)), "a link takes 150 ms here");
         assert!(network.node(id).player.completed.contains_key(&sequence));
+        assert_eq!(
+            network.node(id).requests[0].1.object.sequence,
+            sequence,
+            "no request is wasted"
+        );
         network.run_for(TARGET * 6);
         network.assert_gapless_from(id, newest.sequence, 1);
         let node = network.node(id);

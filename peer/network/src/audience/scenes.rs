@@ -19,6 +19,8 @@ pub(super) enum Ingredient {
     VariableRate,
     /// Other scripts block the engine for 150 ms in every 750.
     BusyPage,
+    /// From the steady part on, other programs block the first viewer's engine for 600 ms in every 750.
+    BusyProcessor,
     /// The first home uploads a file in the last ten seconds. Nobody else serves.
     OwnUpload,
     /// Segments are published in parts of 0.5 s.
@@ -74,7 +76,7 @@ impl Scene {
 #[must_use]
 #[rustfmt::skip]
 pub fn scenes() -> Vec<Scene> {
-    use Ingredient::{BusyPage, Churn, Jitter, Nats, OwnUpload, Parts, Radio, Unequal, VariableRate};
+    use Ingredient::{BusyPage, BusyProcessor, Churn, Jitter, Nats, OwnUpload, Parts, Radio, Unequal, VariableRate};
     let hd = Scene {
         name: "hd", seconds: 90, scale: 1, steady: 30, homes: 4, lines: &[(10, 50)], office: 0, arrival: 12,
         round_trip_ms: (20, 20), loss_ppm: 0, origin_uplink: 10_000, tcp: None, with: &[],
@@ -92,6 +94,7 @@ pub fn scenes() -> Vec<Scene> {
         Scene { name: "wired", seconds: 65, steady: 25, homes: 3, arrival: 9, ..hd },
         Scene { name: "wifi", seconds: 65, steady: 25, homes: 3, arrival: 9, with: &[Jitter], ..hd },
         Scene { name: "busy-page", with: &[BusyPage], ..hd },
+        Scene { name: "busy-processor", with: &[BusyProcessor], ..hd },
         Scene { name: "tight", lines: &[(10, 50), (1, 9)], ..hd },
         Scene { name: "house", with: &[OwnUpload], ..hd },
         office,

@@ -120,9 +120,15 @@ impl Viewer {
         match self.delivery {
             Delivery::Cdn => self.play_from_cdn(&mut world.network, figures),
             Delivery::Espalier => {
+                let is_overloaded = scene.has(Ingredient::BusyProcessor)
+                    && self.id == PeerId(1)
+                    && (now - BEGIN).as_secs() >= scene.steady;
                 match age_ms % 750 {
+                    140 if is_overloaded => world.network.freeze(self.id),
                     590 if scene.has(Ingredient::BusyPage) => world.network.freeze(self.id),
-                    740 if scene.has(Ingredient::BusyPage) => world.network.thaw(self.id),
+                    740 if is_overloaded || scene.has(Ingredient::BusyPage) => {
+                        world.network.thaw(self.id)
+                    }
                     _ => {}
                 }
                 self.report(age_ms, world);

@@ -43,6 +43,11 @@ export class CdnSpeed {
     this.hasRecovered = true;
   }
 
+  /** The measured rate in bit/s. */
+  get bps(): number {
+    return this.time > 0 ? (this.bytes * 8_000) / this.time : Infinity;
+  }
+
   /**
    * Returns how long a whole object takes after the head, with a quarter to spare. A rate below that
    * of the stream is believed so many `times` as long as usual.

@@ -15,6 +15,7 @@ import { StatementCursor } from "./statement_cursor.js";
 const MAX_SUBSCRIPTIONS = 64;
 const MAX_REQUESTS = 128;
 const MAX_CANCELLED = 64;
+const MAX_RECENT = 16;
 const REQUEST_LIFETIME = 2_000;
 const MAX_STEPS = 4_096;
 
@@ -46,11 +47,13 @@ export class Downstream {
   private wishes: Wish[] = [];
   private turn = 0;
   private cause: Cause | undefined;
+  /** The chunks that were sent last. The child may ask for them again before they have arrived. */
+  private recent: Cursor[] = [];
 
   /** Starts or moves a subscription. Returns false if the child has too many. */
   subscribe(subscribe: Subscribe, logEnd: number): boolean {
     const { track } = subscribe;
-    this.unsubscribe(track, subscribe.stripe);
+    this.keep((s) => s.track !== track || s.stripe !== subscribe.stripe);
     if (this.subscriptions.length >= MAX_SUBSCRIPTIONS) return false;
     if (!this.statements.some((cursor) => cursor.track === track))
       this.statements.push(new StatementCursor(track, logEnd));
@@ -60,6 +63,9 @@ export class Downstream {
 
   unsubscribe(track: number, stripe: number): void {
     this.keep((s) => s.track !== track || s.stripe !== stripe);
+    // The child may drop the track with all its chunks.
+    if (this.subscriptions.every((s) => s.track !== track))
+      this.recent = this.recent.filter(({ object }) => object.track !== track);
   }
 
   dropTrack(track: number): void {
@@ -119,6 +125,16 @@ export class Downstream {
   }
 
   next(ring: Ring, now: number): Next | undefined {
+    for (;;) {
+      const next = this.select(ring, now);
+      if (next?.type !== "chunk") return next;
+      if (!this.recent.some((one) => one.chunk === next.chunk && sameKey(one.object, next.object)))
+        return next;
+      this.advance(next);
+    }
+  }
+
+  private select(ring: Ring, now: number): Next | undefined {
     const wish = this.nextWish(ring, now);
     if (wish) {
       this.cause = "request";
@@ -164,6 +180,11 @@ export class Downstream {
 
   /** Records that the item from {@link next} was sent. */
   sent(next: Next): void {
+    if (next.type === "chunk") this.recent = [next, ...this.recent].slice(0, MAX_RECENT);
+    this.advance(next);
+  }
+
+  private advance(next: Next): void {
     const cause = this.cause;
     this.cause = undefined;
     if (cause === "request") {
@@ -174,10 +195,6 @@ export class Downstream {
         .find((s) => s.track === cause.track && s.stripe === cause.stripe)
         ?.sent(next);
     }
-    if (next.type !== "chunk") return;
-    // The child may have subscribed again while the chunk was being sent.
-    for (const s of this.subscriptions)
-      if (s.isDue(next.object, next.chunk)) s.cancel(next.object, next.chunk, next.chunk + 1);
   }
 
   private sentWish(next: Next): void {
@@ -294,13 +311,6 @@ export class Subscription {
       ({ object, first, end }) => sameKey(object, key) && chunk >= first && chunk < end,
     );
     return this.firstOfStripe(chunk) !== chunk || cancelled;
-  }
-
-  /** Whether this subscription still has to send a chunk. */
-  isDue(object: ObjectKey, chunk: number): boolean {
-    if (!this.cursor || this.track !== object.track) return false;
-    const order = compareKeys(this.cursor.object, object) || this.cursor.chunk - chunk;
-    return order <= 0 && this.firstOfStripe(chunk) === chunk;
   }
 
   private initBefore(ring: Ring, object: RingObject): Next | "wait" | "pass" {

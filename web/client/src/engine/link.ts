@@ -2,19 +2,18 @@
 import { sameKey, type ObjectKey } from "../media/object.js";
 import { Downstream, type Next } from "./downstream.js";
 import type { StatementPart } from "./frame.js";
-import { Liveness, type Health } from "./liveness.js";
+import { Liveness, PING_AFTER, SILENT_AFTER, type Health } from "./liveness.js";
 import { TokenBucket } from "./pacer.js";
 import type { LinkSide } from "./types.js";
 import { Windowed } from "./windowed.js";
+import { LINE_MEMORY } from "./timing.js";
 
 const STATEMENT_RATE = [200, 20_000] as const;
 const CONTROL_RATE = [1_000, 10_000] as const;
 const UNEXPECTED_RATE = [1_000_000, 16 << 20] as const;
 
-/**
- * How long a short way counts at least, in ms. The path may become longer, and clocks differ in speed.
- */
-const SHORTEST_OVER = 30_000;
+/** A link is behind if more bytes wait: a chunk was added before the last one had left. */
+export const BEHIND = 64 * 1024;
 
 export type Phase = "opening" | "up" | { readonly until: number };
 
@@ -44,15 +43,19 @@ export class Link {
   greeted = false;
   liveness = new Liveness(0);
   /** The shortest ways to the neighbour, with which the uplink's queue is measured. */
-  shortest = new Windowed(SHORTEST_OVER, Math.min);
+  shortest = new Windowed(LINE_MEMORY, Math.min);
   downstream = new Downstream();
   sending: Sending | undefined;
   inFlight = 0;
+  /** Whether the link has one connection, and the neighbour supports more. */
+  mayAddConnections = false;
+  /** For how much longer the link has been behind than not, as of its last acknowledgement. */
+  private behind = { ms: 0, at: 0 };
   outbox: Uint8Array<ArrayBuffer>[] = [];
   statementAllowance = new TokenBucket(0, 0, 0);
   controlAllowance = new TokenBucket(0, 0, 0);
   unexpectedAllowance = new TokenBucket(0, 0, 0);
-  private assembly: Assembly | undefined;
+  assembly: Assembly | undefined;
   private statement: { total: number; bytes: Uint8Array; filled: number } | undefined;
 
   constructor(
@@ -70,12 +73,14 @@ export class Link {
     this.since = now;
     this.greeted = false;
     this.liveness = new Liveness(now);
-    this.shortest = new Windowed(SHORTEST_OVER, Math.min);
+    this.shortest = new Windowed(LINE_MEMORY, Math.min);
     this.downstream = new Downstream();
     this.sending = undefined;
     this.assembly = undefined;
     this.statement = undefined;
     this.inFlight = 0;
+    this.mayAddConnections = false;
+    this.behind = { ms: 0, at: now };
     this.outbox = [];
     this.statementAllowance = bucket(STATEMENT_RATE);
     this.controlAllowance = bucket(CONTROL_RATE);
@@ -90,6 +95,16 @@ export class Link {
     return this.liveness.health(now);
   }
 
+  /** Records how many bytes still wait. Returns whether to add connections now. */
+  onBuffered(bytes: number, now: number): boolean {
+    const passed = Math.min(now - this.behind.at, PING_AFTER);
+    const ms = Math.max(0, this.behind.ms + (this.inFlight > BEHIND ? passed : -passed / 4));
+    [this.inFlight, this.behind] = [bytes, { ms, at: now }];
+    const adds = ms > SILENT_AFTER && this.mayAddConnections;
+    if (adds) this.mayAddConnections = false;
+    return adds;
+  }
+
   takes(track: number, stripe: number, stripes: number): boolean {
     return this.downstream.subscriptions.some(
       (s) => s.track === track && s.stripe === stripe && s.stripes === stripes,
@@ -99,7 +114,7 @@ export class Link {
   cancel(object: ObjectKey, first: number, count: number): void {
     this.downstream.cancel(object, first, count);
     const sending = this.sending;
-    if (!sending || sending.offset !== 0 || !sameKey(sending.object, object)) return;
+    if (!sending || !sameKey(sending.object, object)) return;
     const place = sending.chunk - first;
     if (place >= 0 && (count === 0 || place < count)) this.sending = undefined;
   }

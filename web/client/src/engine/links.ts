@@ -10,16 +10,15 @@ import {
   type Hello,
 } from "./frame.js";
 import { Link } from "./link.js";
-import { Liveness, PING_AGAIN_AFTER } from "./liveness.js";
+import { Liveness, PING_AGAIN_AFTER, SILENT_AFTER } from "./liveness.js";
 import type { RelayEngine } from "./relay_engine.js";
 import { canAsk } from "./repair.js";
 import { sendStatement } from "./serving.js";
 import { inOrder, type LinkSide, type LinkState } from "./types.js";
+import { noteWay, timed } from "./uplink.js";
+import { REPLANNING, SEPARATION } from "./timing.js";
 
-const CLOSING_GRACE = 10_000;
-const SEPARATION = 60_000;
 const RETRY = { first: 1_000, most: 8_000 };
-const HELLO_TIMEOUT = 2_000;
 const MAX_OUTBOX = 256;
 
 export function syncLinks(e: RelayEngine): void {
@@ -48,6 +47,7 @@ function wantedLinks(e: RelayEngine): Map<string, LinkSide> {
     }
   wanted.delete(e.config.peer);
   for (const peer of e.separated.keys()) wanted.delete(peer);
+  if (e.now < e.overload.aloneUntil) wanted.clear();
   return wanted;
 }
 
@@ -59,8 +59,8 @@ function openLink(e: RelayEngine, peer: string, side: LinkSide): void {
 function closeUnwanted(e: RelayEngine, peer: string): void {
   const link = e.links.get(peer);
   if (!link) return;
-  const inUse = link.downstream.subscriptions.length > 0;
-  link.closingAt ??= inUse ? e.now + CLOSING_GRACE : e.now;
+  const inUse = link.downstream.subscriptions.length > 0 && e.now >= e.overload.aloneUntil;
+  link.closingAt ??= inUse ? e.now + REPLANNING : e.now;
   if (inUse && e.now < link.closingAt) return;
   if (link.phase === "up") {
     send(e, peer, { type: "bye", reason: "not needed any more" });
@@ -74,7 +74,7 @@ function closeUnwanted(e: RelayEngine, peer: string): void {
 export function tendLinks(e: RelayEngine): void {
   for (const [peer, until] of [...e.separated]) if (e.now >= until) e.separated.delete(peer);
   for (const [peer, link] of inOrder(e.links)) {
-    const nonce = e.random();
+    const nonce = timed(e.random());
     if (link.phase === "up") {
       tendLink(e, peer, link, nonce);
     } else if (link.phase !== "opening" && e.now >= link.phase.until) {
@@ -87,7 +87,11 @@ export function tendLinks(e: RelayEngine): void {
 function tendLink(e: RelayEngine, peer: string, link: Link, nonce: bigint): void {
   if (link.health(e.now) === "dead") {
     failLink(e, peer, "dead", "nothing was received for eight seconds");
-  } else if (!link.greeted && e.now >= link.since + HELLO_TIMEOUT) {
+  } else if (
+    !link.greeted &&
+    link.health(e.now) === "alive" &&
+    e.now >= link.since + SILENT_AFTER * 2
+  ) {
     // Nothing can be requested before the neighbour's Hello. If it was lost, the link is of no use.
     failLink(e, peer, "dead", "no Hello arrived in time");
   } else {
@@ -196,6 +200,7 @@ export function onHello(e: RelayEngine, peer: string, hello: Hello): void {
     failLink(e, peer, "invalid", "no common protocol version");
   } else if (link) {
     link.greeted = true;
+    link.mayAddConnections = hello.maxVersion >= 2;
     e.dirty = true;
   }
 }
@@ -222,7 +227,8 @@ export function onPing(e: RelayEngine, peer: string, bytes: Uint8Array): void {
   try {
     const { type, nonce } = decodePing(bytes);
     if (type === "pong") {
-      link.liveness.onPong(nonce, e.now);
+      const sent = link.liveness.onPong(nonce, e.now);
+      if (sent !== undefined) noteWay(nonce, sent, link.shortest, e.now);
       e.uplink.onPong(nonce, link.shortest, e.now);
     } else if (link.controlAllowance.tryTake(1, e.now))
       e.commands.push({
@@ -248,7 +254,7 @@ export function onBuffered(e: RelayEngine, peer: string, bytes: number): void {
     if (link.health(e.now) !== "alive") e.dirty = true;
     link.liveness.onBytes(e.now);
   }
-  link.inFlight = bytes;
+  if (link.onBuffered(bytes, e.now)) e.commands.push({ type: "add_connections", peer });
 }
 
 /** Sends a small frame at once, or as soon as the link has room. */

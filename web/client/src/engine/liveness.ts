@@ -5,7 +5,6 @@
 import { encodePing } from "./frame.js";
 
 export const PING_AFTER = 500;
-export const IDLE_PING_AFTER = 1_000;
 export const PING_AGAIN_AFTER = 250;
 export const RTT_INTERVAL = 5_000;
 export const SILENT_AFTER = 1_000;
@@ -27,18 +26,20 @@ export class Liveness {
     this.heard = Math.max(this.heard, now);
   }
 
-  onPong(nonce: bigint, now: number): void {
-    if (this.pinged?.nonce !== nonce) return;
+  /** Returns when the ping was sent, if it is the newest. The first half of the nonce may be a time. */
+  onPong(nonce: bigint, now: number): number | undefined {
+    if (!this.pinged || BigInt.asUintN(32, this.pinged.nonce ^ nonce) !== 0n) return undefined;
     const sample = Math.max(0, now - this.pinged.at);
     this.shortestRtt = Math.min(this.shortestRtt ?? sample, sample);
     // Smoothed as in RFC 6298: a new sample has a weight of 1/8.
     this.rtt = this.rtt === undefined ? sample : this.rtt - this.rtt / 8 + sample / 8;
+    return this.pinged.at;
   }
 
   private nextPing(): number {
     if (!this.pinged) return 0;
     const { at } = this.pinged;
-    const silence = this.isSource ? PING_AFTER : IDLE_PING_AFTER;
+    const silence = this.isSource ? PING_AFTER : SILENT_AFTER;
     const unheard = at >= this.heard ? at + PING_AGAIN_AFTER : this.heard + silence;
     return Math.min(unheard, at + RTT_INTERVAL);
   }

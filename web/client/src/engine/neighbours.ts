@@ -8,9 +8,7 @@ import { unite } from "./repair.js";
 import { sendStatement } from "./serving.js";
 import type { Track } from "./track.js";
 import { peerOf } from "./types.js";
-
-/** How long a peer is not used as a source of a stripe after a loop with it was broken, in ms. */
-const REFUSAL = 10_000;
+import { REPLANNING } from "./timing.js";
 
 export function onSubscribe(e: RelayEngine, peer: string, subscribe: Subscribe): void {
   const track = e.trackOf(subscribe.track);
@@ -39,7 +37,7 @@ function breakCircle(e: RelayEngine, track: Track, peer: string, subscribe: Subs
   if (track.stripes.length !== subscribe.stripes || !stripe.subscribed.has(peer)) return;
   const assignedChild = e.activeChildren.has(childName(track.name, subscribe.stripe, peer));
   if (assignedChild || e.config.peer < peer) {
-    stripe.refused.set(peer, e.now + REFUSAL);
+    stripe.refused.set(peer, e.now + REPLANNING);
     e.dirty = true;
   }
 }

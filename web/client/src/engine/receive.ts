@@ -131,7 +131,9 @@ function onData(e: RelayEngine, peer: string, data: Data): void {
     e.counters.duplicateBytes += bytes.length;
     onUnexpected(e, peer, bytes.length);
   } else {
-    const assembled = e.links.get(peer)?.assembleChunk(key, index, offset, whole, bytes);
+    const link = e.links.get(peer);
+    if (offset === 0) e.counters.duplicateBytes += link?.assembly?.filled ?? 0;
+    const assembled = link?.assembleChunk(key, index, offset, whole, bytes);
     if (assembled) onChunk(e, peer, track, key, index, assembled, via);
   }
 }

@@ -31,6 +31,7 @@ import {
   syncLinks,
   tendLinks,
 } from "./links.js";
+import { Overload } from "./overload.js";
 import type { TokenBucket } from "./pacer.js";
 import { onFrame } from "./receive.js";
 import { reflect, tendFeed } from "./reflex.js";
@@ -98,6 +99,7 @@ export class RelayEngine {
   readonly cdnSpeed = new CdnSpeed();
 
   readonly uplink: Uplink;
+  readonly overload = new Overload();
   /** The child that was served last. The next turn begins with the one after it. */
   served = "";
 
@@ -184,6 +186,7 @@ export class RelayEngine {
 
   private tick(): void {
     this.dirty = false;
+    if (this.config.role !== "relay") this.tendOverload();
     this.lastTick = this.now;
     this.uplink.tend(this.now);
     tendLinks(this);
@@ -199,6 +202,20 @@ export class RelayEngine {
     tendFeed(this);
     this.makeRoom();
     this.schedule();
+  }
+
+  private tendOverload(): void {
+    const { now, overload } = this;
+    overload.onTick(Math.max(0, now - this.nextTick), now - this.lastTick, now);
+    const isLow = (one: Track): boolean =>
+      one.treeFlowed && one.playout.buffer(now) < one.margin * 2;
+    if (this.links.size > 0 && this.tracks.some(isLow))
+      overload.onLowBuffer(this.uplink.isExhausted, now);
+  }
+
+  /** The upload that this viewer can spare. For the orchestrator, 0 means that nothing was measured. */
+  get spareBps(): number {
+    return Math.min(this.uplink.spareBps, this.now < this.overload.childlessUntil ? 1 : Infinity);
   }
 
   private schedule(): void {

@@ -4,12 +4,12 @@ import { reportLink } from "./links.js";
 import type { RelayEngine } from "./relay_engine.js";
 import type { Track } from "./track.js";
 import { peerOf, sameSource } from "./types.js";
+import { REPLANNING } from "./timing.js";
 
 /** A source is reported as late after this many objects in a row. */
 const LATE_OBJECTS = 3;
 /** The same limit for parts, which are shorter than segments. */
 const LATE_PARTS = 12;
-const LATE_REPORT_INTERVAL = 10_000;
 
 export function reportSources(e: RelayEngine, track: Track): void {
   for (const [number, stripe] of track.stripes.entries()) {
@@ -52,8 +52,7 @@ export function judgeSource(
     return;
   }
   stripe.lateObjects += 1;
-  const quiet =
-    stripe.lateReported === undefined || e.now >= stripe.lateReported + LATE_REPORT_INTERVAL;
+  const quiet = stripe.lateReported === undefined || e.now >= stripe.lateReported + REPLANNING;
   const most = track.isInParts ? LATE_PARTS : LATE_OBJECTS;
   if (stripe.lateObjects >= most && quiet) {
     stripe.lateReported = e.now;

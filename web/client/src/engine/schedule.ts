@@ -78,7 +78,7 @@ function needsWholeLine(e: RelayEngine, track: Track, object: RingObject, left: 
 /** Whether the line carries whole segments like this one, but with little to spare. */
 function isNarrow(e: RelayEngine, track: Track, object: RingObject): boolean {
   const [whole, { durationMs }] = [wholeTime(e, object), object.descriptor];
-  return !track.isInParts && whole * AMPLE > durationMs && whole < durationMs * 1.5;
+  return !track.isInParts && whole * AMPLE > durationMs && whole < durationMs * 1.25;
 }
 
 /** Returns the objects of the requests that take a part of the line. */
@@ -184,7 +184,7 @@ function leavesToParent(e: RelayEngine, track: Track, number: number, object: Ri
   const { descriptor } = object;
   const isFull = isNear
     ? e.cdnSpeed.transferTime(descriptor, e.now, LAN_PATIENCE) > descriptor.durationMs
-    : wholeTime(e, object) > descriptor.durationMs * 1.5 && ![...e.links.values()].some(waitsHere);
+    : wholeTime(e, object) > descriptor.durationMs * 1.25 && ![...e.links.values()].some(waitsHere);
   return (
     isFull &&
     track.isWanted(object.key) &&
@@ -220,6 +220,7 @@ export function isStarting(e: RelayEngine, track: Track): boolean {
 
 /** Returns whether an object may be read from the CDN now. It may cancel later requests for that. */
 export function takeTurn(e: RelayEngine, track: Track, key: ObjectKey): boolean {
+  if (isPlayed(key) && track.awaitsPlayer(e.now)) return false;
   const others = activeReads(e)
     .filter((one, at, all) => all.findIndex((other) => sameKey(other, one)) === at)
     .sort(compareKeys)

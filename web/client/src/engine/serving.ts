@@ -90,6 +90,7 @@ function probeUplink(e: RelayEngine): void {
   );
   const peer = e.uplink.turn(neighbours);
   if (peer === undefined) return;
+  e.uplink.begin(e.cdnSpeed.bps, e.now);
   const nonce = e.uplink.probe(e.now);
   e.commands.push({ type: "send_ping", peer, bytes: encodePing({ type: "ping", nonce }) });
 }
@@ -102,7 +103,7 @@ function serves(e: RelayEngine, peer: string): boolean {
 }
 
 function hasDataFor(e: RelayEngine, peer: string): boolean {
-  const limit = e.config.linkLimitBytes - RESERVE_OF_DATA;
+  const limit = Math.min(e.config.linkLimitBytes - RESERVE_OF_DATA, e.uplink.mostInFlight);
   for (;;) {
     const link = e.links.get(peer);
     if (!link) return false;

@@ -258,6 +258,8 @@ export function startAtNewest(e: RelayEngine, track: Track): void {
   // Start at the first part of a segment: a part in the middle is of no use on its own.
   const start = { ...newest, part: 0 };
   startAt(e, track, start);
+  const hasEarlier = e.ring.firstListed(start).sequence + 1n < start.sequence;
+  if (hasEarlier && e.counters.objectsCompleted === 0) track.offeredAt = e.now;
   const object = e.ring.get(newest);
   const init = object && initOf(object.descriptor);
   const first = e.ring

@@ -195,6 +195,8 @@ export class Track {
   playout = new Playout();
   /** The object that the player has asked for last. */
   asked: ObjectKey | undefined;
+  /** When a new peer has listed enough segments for its player to start before the newest one. */
+  offeredAt = -Infinity;
   /** While an object from the CDN needs the whole line: the last one that the parents hold back. */
   heldUpTo: ObjectKey | undefined;
   treeFlowed = false;
@@ -210,6 +212,11 @@ export class Track {
     now: number,
   ) {
     this.stripes = assigned.map((one) => new Stripe(one, now));
+  }
+
+  /** Whether a new peer's player may be about to say with which object it starts. */
+  awaitsPlayer(now: number): boolean {
+    return !this.asked && now < this.offeredAt + HANDOVER;
   }
 
   get isRoot(): boolean {

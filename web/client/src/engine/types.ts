@@ -157,6 +157,7 @@ export type Publication =
 
 export type Command =
   | { readonly type: "connect"; readonly peer: string; readonly side: LinkSide }
+  | { readonly type: "add_connections"; readonly peer: string }
   | { readonly type: "disconnect"; readonly peer: string }
   | { readonly type: "send_frame"; readonly peer: string; readonly bytes: Uint8Array<ArrayBuffer> }
   | { readonly type: "send_ping"; readonly peer: string; readonly bytes: Uint8Array<ArrayBuffer> }

@@ -5,9 +5,11 @@
  * rates in bit/s on the wire.
  */
 import { CHUNK_SIZE } from "../media/limits.js";
+import { BEHIND } from "./link.js";
 import { SILENT_AFTER } from "./liveness.js";
 import { TokenBucket } from "./pacer.js";
 import { Windowed } from "./windowed.js";
+import { LINE_MEMORY } from "./timing.js";
 
 const TARGET = 6;
 const PROBES = 4;
@@ -20,8 +22,8 @@ const FALL = 100;
 const DEEPEST_FALL = 500;
 const IN_USE = 3;
 const FIRST = 3_000_000;
+const ASYMMETRY = 12;
 const LOWEST = 256_000;
-const FORGOTTEN_AFTER = 30_000;
 const REPORTED_OVER = 5_000;
 const CARRIED_OVER = 3_000;
 const LONGEST_MESSAGE = 20;
@@ -43,7 +45,7 @@ export class Uplink {
   pacer = new TokenBucket(0, 0, 0);
   private offer = 0;
   private rate = 0;
-  private readonly best = new Windowed(REPORTED_OVER, Math.max);
+  private best = new Windowed(REPORTED_OVER, Math.max);
   /** The highest rate at which data has passed the uplink between two pings. */
   private readonly carried = new Windowed(CARRIED_OVER, Math.max);
   /** The bytes that were sent since the last ping. */
@@ -52,6 +54,8 @@ export class Uplink {
   private received = 0;
   /** When data from the CDN arrived last. */
   private readAt = -Infinity;
+  /** Whether the rate is still rising to the first one on a narrow line. */
+  private isCautious = false;
   /** Whether a ping has ever waited. */
   private hasQueued = false;
   /** How long data waited at the last pings, the newest first. */
@@ -85,13 +89,21 @@ export class Uplink {
     return this.isLimited ? this.offer : Math.min(this.offer, FIRST);
   }
 
+  /** Lets a narrow line begin slowly. Too much data in its uplink would delay its download. */
+  begin(downloadBps: number, now: number): void {
+    const rate = Math.floor(downloadBps / ASYMMETRY);
+    if (this.pingedAt >= 0 || this.isLimited || rate >= this.rate) return;
+    this.isCautious = true;
+    this.setRate(Math.max(rate, FIRST / 4), now);
+  }
+
   private setRate(rate: number, now: number): void {
     const most = this.isLimited || this.offer === 0 ? this.offer : Infinity;
     this.rate = Math.min(Math.max(rate, LOWEST), most);
     const burst = Math.floor((this.rate * AT_ONCE) / 8_000);
     if (this.pacer.rateBps === 0) this.pacer = new TokenBucket(this.rate, burst, now);
     else this.pacer.configure(this.rate, burst, now);
-    this.best.note(this.rate, now);
+    this.best.note(this.isCautious ? this.first : this.rate, now);
   }
 
   /**
@@ -103,6 +115,16 @@ export class Uplink {
     const isAtLimit = this.isLimited && best === this.offer;
     const forNoise = Math.floor((best * this.noise) / (TARGET * 20));
     return this.hasQueued && !isAtLimit ? Math.floor(best / 8) * 7 - forNoise : best;
+  }
+
+  /** Whether data has lately waited even at the lowest rate. */
+  get isExhausted(): boolean {
+    return this.hasQueued && this.best.best === LOWEST;
+  }
+
+  /** How many bytes a link needs in flight at this rate. They cannot be cancelled any more. */
+  get mostInFlight(): number {
+    return Math.max(this.rate / 40, BEHIND * 1.5);
   }
 
   /** Whether the uplink may be one of the slowest. */
@@ -188,7 +210,7 @@ export class Uplink {
   /** Forgets what was learned about a busy line if nothing was sent for a while. */
   tend(now: number): void {
     const { pingedAt } = this;
-    const isOld = pingedAt >= 0 && now >= pingedAt + FORGOTTEN_AFTER;
+    const isOld = pingedAt >= 0 && now >= pingedAt + LINE_MEMORY;
     if (this.rate >= this.first || !isOld) return;
     this.pingedAt = now;
     this.setRate(Math.min(Math.max(this.proven, this.rate * 2), this.first), now);
@@ -209,13 +231,9 @@ export class Uplink {
     const [time, number] = halves(nonce);
     const probe = this.pinged;
     if (probe?.number !== number) return;
-    // An earlier release returns the nonce as it is. Then the whole round trip counts.
-    const arrived = time === TIMED ? clock(now) : time;
-    const way = (arrived - clock(probe.at)) | 0;
     this.pinged = undefined;
-    shortest.note(way, now);
     const waits = Math.max(
-      (way - (shortest.best ?? way)) / TICKS,
+      noteWay(nonce, probe.at, shortest, now),
       now - probe.at - SILENT_AFTER / 2,
     );
     const reads = time !== TIMED && time % 2 === 1;
@@ -233,6 +251,22 @@ export class Uplink {
     return Math.max(0, waited - this.noise);
   }
 
+  /** Doubles the rate of a narrow line after each punctual ping, until pings are late. */
+  private riseToFirst(now: number): void {
+    const [wait = 0, before = 0] = this.waits;
+    const queue = Math.min(wait, before);
+    let { rate } = this;
+    if (isLong(wait) || queue > TARGET * 3) {
+      [this.hasQueued, this.best] = [true, new Windowed(REPORTED_OVER, Math.max)];
+      rate = Math.floor(rate / (isLong(wait) || queue > PROBE_INTERVAL ? 8 : 2));
+    } else if (wait <= TARGET * 3 && this.hasWaited) {
+      this.hasWaited = false;
+      rate = Math.min(this.first, rate * 2);
+    }
+    this.isCautious = !this.hasQueued && rate < this.first;
+    this.setRate(rate, now);
+  }
+
   /** Adapts the rate after a ping has waited this long. */
   private learn(probe: Probe, waited: number, now: number): void {
     const passed = Math.floor((probe.bytes * 8_000) / (probe.span + waited));
@@ -240,6 +274,10 @@ export class Uplink {
     if (waits <= TARGET) this.proven = Math.max(this.proven, passed);
     this.carried.note(Math.min(passed, this.rate), now);
     this.waits = [waits, ...this.waits.slice(0, -1)];
+    if (this.isCautious) {
+      this.riseToFirst(now);
+      return;
+    }
     const queue = Math.min(...this.waits);
     const { hasWaited } = this;
     this.hasWaited = this.waitsNow;
@@ -248,8 +286,6 @@ export class Uplink {
     const safe = Math.floor((this.carried.best ?? 0) / 8) * 7;
     const changed = (perMille: number): number => Math.floor(this.rate / 1_000) * perMille;
     let rate = Math.max(safe, this.rate);
-    const isLong = (wait: number): boolean =>
-      wait > PROBE_INTERVAL && wait < SILENT_AFTER - PROBE_INTERVAL;
     const rise = !this.hasQueued && now < probe.at + TARGET ? NEAR_RISE : RISE;
     if (this.waits.slice(0, 2).every(isLong)) rate = changed(1_000 - DEEPEST_FALL) / 2;
     else if (queue > TARGET && !isShrinking)
@@ -262,6 +298,21 @@ export class Uplink {
     this.setRate(rate, now);
   }
 }
+
+/** Returns a nonce that asks for the time of arrival, with the second half of this number. */
+export const timed = (number: bigint): bigint => join(TIMED, halves(number)[1]);
+
+/** Records how long a ping was on its way. Returns by how much that exceeds the shortest way. */
+export function noteWay(nonce: bigint, sent: number, shortest: Windowed, now: number): number {
+  const [time] = halves(nonce);
+  // An earlier release returns the nonce as it is. Then the whole round trip counts.
+  const way = ((time === TIMED ? clock(now) : time) - clock(sent)) | 0;
+  shortest.note(way, now);
+  return (way - (shortest.best ?? way)) / TICKS;
+}
+
+const isLong = (wait: number): boolean =>
+  wait > PROBE_INTERVAL && wait < SILENT_AFTER - PROBE_INTERVAL;
 
 /** Returns `pace` for each {@link TARGET} in this time. */
 const part = (ms: number, pace: number): number => Math.floor((ms * pace) / TARGET);

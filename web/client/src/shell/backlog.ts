@@ -1,11 +1,10 @@
 /**
  * Measures how fast the uplink sends while it is the bottleneck, for nodes that learn upload rates.
  *
- * It is pure, and does the same as `peer/agent/src/backlog.rs`, which explains the method.
+ * It is pure, and does the same as `peer/core/src/backlog.rs`, which explains the method.
  */
 
-/** A link is behind if more bytes wait: a chunk was added before the last one had left. */
-const BEHIND = 64 * 1024;
+import { BEHIND } from "../engine/link.js";
 
 /** The queue of one link at the last reading. */
 export interface Reading {

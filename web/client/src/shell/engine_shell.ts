@@ -175,6 +175,9 @@ export class EngineShell {
         this.signatures.forget(command.peer);
         this.links.connect(command.peer, command.side);
         break;
+      case "add_connections":
+        this.links.addConnections(command.peer);
+        break;
       case "disconnect":
         this.signatures.forget(command.peer);
         this.links.disconnect(command.peer);
@@ -273,7 +276,7 @@ export class EngineShell {
         joinMs: this.joinMs,
         downloadBps: BigInt(Math.round(this.fetcher.fastestBps)),
         client: clientKind(navigator.userAgent),
-        uploadBps: BigInt(this.engine.uplink.spareBps),
+        uploadBps: BigInt(this.engine.spareBps),
       },
     });
   };
@@ -314,7 +317,7 @@ export class EngineShell {
       nat: this.device.profile.nat,
       bufferMs: this.engine.playout(this.now()).buffer,
       latencyMs: this.latency,
-      uploadBps: this.engine.uplink.spareBps,
+      uploadBps: this.engine.spareBps,
       ringBytes: this.engine.ring.bytes,
     };
   }

@@ -1,6 +1,5 @@
 /**
- * Links to neighbours: one RTCPeerConnection each, with two negotiated channels as
- * specified in `proto/WIRE.md`.
+ * Links to neighbours. Each has one connection, or up to four if the engine asks for more.
  *
  * The engine decides when to connect, and this module forwards signals and messages. It only
  * tells attempts to connect apart: offers carry a number, and answers and candidates with
@@ -10,28 +9,22 @@ import type { Event, LinkSide } from "../engine/types.js";
 import type * as v1 from "../gen/espalier/v1/peer_pb.js";
 import type { MessageInitShape } from "../media/protobuf.js";
 import { Backlog, unread, type Reading } from "./backlog.js";
+import { Bundle } from "./bundle.js";
+import { Connection } from "./connection.js";
 
-const OPEN_TIMEOUT = 10_000;
 /** How long to keep a signal from a peer that the engine has not asked to connect to yet, in ms. */
 const SIGNAL_LIFETIME = 5_000;
 const MAX_WAITING = 256;
-/** The engine is notified when no more than this many bytes wait on a link. */
-const LOW_WATER = 32 << 10;
+/** The places of a link's connections after the first one. */
+const FURTHER = [1, 2, 3];
 
 interface Slot {
+  readonly peer: string;
   readonly side: LinkSide;
-  attempt: bigint;
-  connection: RTCPeerConnection | undefined;
-  data: RTCDataChannel | undefined;
-  ping: RTCDataChannel | undefined;
-  open: boolean;
-  heard: boolean;
-  candidates: string[];
-  /** Messages that arrived before both channels were open. */
-  early: Uint8Array[];
-  queue: Uint8Array<ArrayBuffer>[];
+  readonly connections: (Connection | undefined)[];
+  readonly bundle: Bundle;
+  readonly queue: Uint8Array<ArrayBuffer>[];
   readonly reading: Reading;
-  timer: ReturnType<typeof setTimeout> | undefined;
 }
 
 export class Links {
@@ -51,158 +44,93 @@ export class Links {
 
   connect(peer: string, side: LinkSide): void {
     this.disconnect(peer);
-    const attempt = side === "offer" ? crypto.getRandomValues(new BigUint64Array(1))[0] : 0n;
     const slot: Slot = {
+      peer,
       side,
-      attempt: attempt ?? 1n,
-      connection: undefined,
-      data: undefined,
-      ping: undefined,
-      open: false,
-      heard: false,
-      candidates: [],
-      early: [],
+      connections: [],
+      bundle: new Bundle(),
       queue: [],
       reading: unread(),
-      timer: undefined,
     };
     this.slots.set(peer, slot);
-    if (side === "offer") this.guard(peer, slot, this.offer(peer, slot));
+    if (side === "offer")
+      this.open(slot, 0, crypto.getRandomValues(new BigUint64Array(1))[0] ?? 1n);
     const mine = this.waiting.filter(({ signal }) => signal.peer === peer);
     this.waiting = this.waiting.filter(({ signal }) => signal.peer !== peer);
     for (const { signal } of mine) this.signal(signal);
+  }
+
+  /** Offers the further connections that an open link lacks. */
+  addConnections(peer: string): void {
+    const slot = this.slots.get(peer);
+    const first = slot?.connections[0];
+    if (!slot || !first?.isOpen) return;
+    for (const place of FURTHER)
+      if (!slot.connections[place]) this.open(slot, place, further(first, place, this.self < peer));
   }
 
   disconnect(peer: string): void {
     const slot = this.slots.get(peer);
     if (!slot) return;
     this.slots.delete(peer);
-    this.abandon(slot);
+    this.backlog.remove(slot.reading, performance.now());
+    for (const connection of slot.connections) connection?.close();
   }
 
   close(): void {
     for (const peer of [...this.slots.keys()]) this.disconnect(peer);
   }
 
-  /** Opens a connection and its channels. Throws if the browser has no WebRTC or forbids it. */
-  private make(peer: string, slot: Slot): void {
-    const connection = new RTCPeerConnection({ iceServers: this.iceServers });
-    slot.connection = connection;
-    slot.heard = false;
-    slot.early = [];
-    const data = connection.createDataChannel("data", { negotiated: true, id: 0, ordered: true });
-    const ping = connection.createDataChannel("ping", {
-      negotiated: true,
-      id: 1,
-      ordered: false,
-      maxRetransmits: 0,
+  private open(slot: Slot, place: number, attempt: bigint, offer?: string): void {
+    const { peer, connections } = slot;
+    connections[place]?.close();
+    connections[place] = new Connection(attempt, this.iceServers, offer, {
+      signal: (kind, value): void => {
+        this.say({ peer, attempt, kind: { case: kind, value } });
+      },
+      opened: (): void => {
+        if (place > 0) return;
+        this.openedCount += 1;
+        this.tell({ type: "link_up", peer });
+      },
+      message: (message): void => {
+        const frames = slot.bundle.receive(message);
+        if (!frames) this.ended(slot, place, "lost", "a frame is missing");
+        for (const bytes of frames ?? [])
+          if (this.slots.get(peer) === slot) this.tell({ type: "frame", peer, bytes });
+      },
+      ping: (bytes): void => {
+        this.tell({ type: "ping", peer, bytes });
+      },
+      drained: (): void => {
+        this.measure(slot, 0);
+        this.flush(slot);
+        this.tell({ type: "buffered", peer, bytes: buffered(slot) });
+      },
+      ended: (reason, why): void => {
+        this.ended(slot, place, reason, why);
+      },
     });
-    [slot.data, slot.ping] = [data, ping];
-    data.binaryType = ping.binaryType = "arraybuffer";
-    data.bufferedAmountLowThreshold = LOW_WATER;
-    const current = () => this.slots.get(peer) === slot && slot.connection === connection;
-    const opened = () => {
-      if (!current() || data.readyState !== "open" || ping.readyState !== "open") return;
-      // An empty message says that this side can receive. The side that accepted the offer sends
-      // nothing else until it has received something (`proto/WIRE.md`, section 1).
-      if (!slot.heard || slot.side === "offer") data.send(new Uint8Array());
-      if (slot.side === "offer" || slot.heard) this.opened(peer, slot);
-    };
-    data.onopen = ping.onopen = opened;
-    data.onmessage = (event: MessageEvent<ArrayBuffer>) => {
-      if (!current()) return;
-      if (!slot.heard) {
-        slot.heard = true;
-        if (!slot.open && data.readyState === "open" && ping.readyState === "open")
-          this.opened(peer, slot);
-      }
-      const bytes = new Uint8Array(event.data);
-      if (bytes.length === 0) return;
-      // Browsers open the two channels in different orders, so the neighbour may send frames
-      // before both are open here.
-      if (slot.open) this.tell({ type: "frame", peer, bytes });
-      else if (slot.early.length < MAX_WAITING) slot.early.push(bytes);
-      else this.lost(peer, slot, "lost", "it sends data on a link that is not open");
-    };
-    ping.onmessage = (event: MessageEvent<ArrayBuffer>) => {
-      if (current() && slot.open)
-        this.tell({ type: "ping", peer, bytes: new Uint8Array(event.data) });
-    };
-    data.onbufferedamountlow = () => {
-      if (!current()) return;
-      this.measure(slot, 0);
-      this.flush(peer, slot);
-      this.tell({ type: "buffered", peer, bytes: buffered(slot) });
-    };
-    data.onclose = () => {
-      if (current()) this.lost(peer, slot, "closed", "its channel closed");
-    };
-    connection.onconnectionstatechange = () => {
-      if (current() && connection.connectionState === "failed")
-        this.lost(peer, slot, "lost", "no connection between the peers is possible");
-    };
-    connection.onicecandidate = ({ candidate }) => {
-      if (current())
-        this.send(peer, slot.attempt, "candidate", candidate ? JSON.stringify(candidate) : "");
-    };
-    slot.timer = setTimeout(() => {
-      if (current() && !slot.open) this.lost(peer, slot, "lost", "it did not open in time");
-    }, OPEN_TIMEOUT);
   }
 
-  private opened(peer: string, slot: Slot): void {
-    if (slot.open) return;
-    slot.open = true;
-    this.openedCount += 1;
-    clearTimeout(slot.timer);
-    this.tell({ type: "link_up", peer });
-    for (const bytes of slot.early.splice(0)) this.tell({ type: "frame", peer, bytes });
-  }
-
-  private lost(peer: string, slot: Slot, reason: "closed" | "lost", why: string): void {
-    const { open, side } = slot;
-    if (!open) this.failedCount += 1;
-    if (!open && side === "await") {
-      // The other side will send a new offer.
-      this.abandon(slot);
-      slot.connection = slot.data = slot.ping = undefined;
-      slot.attempt = 0n;
+  private ended(
+    { peer, side, connections }: Slot,
+    place: number,
+    reason: "closed" | "lost",
+    why: string,
+  ): void {
+    const wasOpen = connections[place]?.isOpen;
+    if (!wasOpen && place === 0) this.failedCount += 1;
+    if (!wasOpen && (side === "await" || place > 0)) {
+      // The other side will send a new offer, or the link works without this connection.
+      connections[place]?.close();
+      connections[place] = undefined;
       return;
     }
     this.disconnect(peer);
     this.tell(
-      open ? { type: "link_down", peer, reason } : { type: "link_failed", peer, reason: why },
+      wasOpen ? { type: "link_down", peer, reason } : { type: "link_failed", peer, reason: why },
     );
-  }
-
-  private guard(peer: string, slot: Slot, work: Promise<void>): void {
-    const { connection } = slot;
-    work.catch((error: unknown) => {
-      if (this.slots.get(peer) === slot && slot.connection === connection)
-        this.lost(
-          peer,
-          slot,
-          "lost",
-          error instanceof Error ? error.message : "negotiation failed",
-        );
-    });
-  }
-
-  private async offer(peer: string, slot: Slot): Promise<void> {
-    this.make(peer, slot);
-    const { connection, attempt } = slot;
-    if (!connection) return;
-    await connection.setLocalDescription(await connection.createOffer());
-    this.send(peer, attempt, "offerSdp", connection.localDescription?.sdp ?? "");
-  }
-
-  private send(
-    peer: string,
-    attempt: bigint,
-    kind: "offerSdp" | "answerSdp" | "candidate" | "refused",
-    value: string,
-  ): void {
-    this.say({ peer, attempt, kind: { case: kind, value } });
   }
 
   /** Handles a neighbour's signal, which the orchestrator has forwarded. */
@@ -216,85 +144,57 @@ export class Links {
         this.waiting.push({ until: now + SIGNAL_LIFETIME, signal });
       return;
     }
-    if (kind.case === "offerSdp") {
-      this.offered(peer, slot, attempt, signal, kind.value);
-    } else if (attempt !== slot.attempt) {
-      return;
+    const place = slot.connections.findIndex((one) => one?.attempt === attempt);
+    const connection = slot.connections[place];
+    if (!connection) {
+      if (kind.case === "offerSdp") this.offered(slot, signal, kind.value);
     } else if (kind.case === "answerSdp") {
-      this.guard(peer, slot, this.describe(slot, "answer", kind.value));
+      connection.onAnswer(kind.value);
     } else if (kind.case === "candidate" && kind.value) {
-      this.candidate(slot, kind.value);
-    } else if (kind.case === "refused" && slot.side === "offer" && !slot.open) {
-      this.lost(peer, slot, "lost", `refused: ${kind.value}`);
+      connection.onCandidate(kind.value);
+    } else if (kind.case === "refused" && slot.side === "offer" && !connection.isOpen) {
+      this.ended(slot, place, "lost", `refused: ${kind.value}`);
     }
   }
 
-  private offered(peer: string, slot: Slot, attempt: bigint, signal: v1.Signal, sdp: string): void {
-    if (slot.connection && slot.attempt === attempt) return;
-    if (slot.open) {
+  /** If both sides offer the same connection, the offer of the peer with the lower id wins. */
+  private offered(slot: Slot, signal: v1.Signal, sdp: string): void {
+    const [[first], wins] = [slot.connections, slot.peer < this.self];
+    if (!first?.isOpen) {
+      if (wins || slot.side === "await") this.open(slot, 0, signal.attempt, sdp);
+      return;
+    }
+    const place = FURTHER.find((one) => further(first, one, wins) === signal.attempt);
+    if (place === undefined) {
       // The other side has dropped this link. Keep its offer for the new link.
       this.waiting.push({ until: performance.now() + SIGNAL_LIFETIME, signal });
-      this.lost(peer, slot, "lost", "the peer has opened a new link");
+      this.ended(slot, 0, "lost", "the peer has opened a new link");
       return;
     }
-    // If both sides offer, the offer of the peer with the lower id wins.
-    if (slot.side === "offer" && this.self < peer) return;
-    this.abandon(slot);
-    slot.attempt = attempt;
-    slot.candidates = [];
-    this.guard(peer, slot, this.answer(peer, slot, sdp));
-  }
-
-  private async answer(peer: string, slot: Slot, sdp: string): Promise<void> {
-    this.make(peer, slot);
-    const { connection, attempt } = slot;
-    if (!connection) return;
-    await this.describe(slot, "offer", sdp);
-    await connection.setLocalDescription(await connection.createAnswer());
-    this.send(peer, attempt, "answerSdp", connection.localDescription?.sdp ?? "");
-  }
-
-  private async describe(slot: Slot, type: RTCSdpType, sdp: string): Promise<void> {
-    await slot.connection?.setRemoteDescription({ type, sdp });
-    for (const candidate of slot.candidates.splice(0)) this.candidate(slot, candidate);
-  }
-
-  private candidate(slot: Slot, text: string): void {
-    const { connection } = slot;
-    if (!connection?.remoteDescription) {
-      if (slot.candidates.length < MAX_WAITING) slot.candidates.push(text);
-      return;
-    }
-    try {
-      // A single invalid or unusable candidate does no harm.
-      connection.addIceCandidate(JSON.parse(text) as RTCIceCandidateInit).catch(() => undefined);
-    } catch {
-      return;
-    }
+    const own = slot.connections[place];
+    if (!own || (wins && !own.isOpen)) this.open(slot, place, signal.attempt, sdp);
   }
 
   frame(peer: string, bytes: Uint8Array<ArrayBuffer>): void {
     const slot = this.slots.get(peer);
-    if (!slot?.open) return;
+    if (!slot?.connections[0]?.isOpen) return;
     this.measure(slot, 0);
     slot.queue.push(bytes);
-    this.flush(peer, slot);
+    this.flush(slot);
     this.measure(slot, bytes.length);
   }
 
-  private flush(peer: string, slot: Slot): void {
-    while (slot.queue.length > 0 && slot.data?.readyState === "open") {
-      const bytes = slot.queue[0];
-      if (!bytes) return;
-      try {
-        slot.data.send(bytes);
-      } catch {
-        // The browser's buffer is full. The rest is sent when it has drained.
-        return;
-      }
-      slot.queue.shift();
+  private flush(slot: Slot): void {
+    const { peer, queue, bundle } = slot;
+    const open = slot.connections.flatMap((one) => (one?.isOpen ? one : []));
+    for (let frame = queue[0]; frame; frame = queue[0]) {
+      const inTurn = [...open.slice(bundle.sent % open.length), ...open];
+      const [emptiest] = inTurn.sort((one, other) => one.buffered - other.buffered);
+      if (!emptiest?.send("data", open.length > 1 ? bundle.numbered(frame) : frame)) return;
+      bundle.sent += 1;
+      queue.shift();
     }
-    if (slot.data && slot.data.bufferedAmount <= LOW_WATER && slot.queue.length === 0)
+    if (open.map((one) => one.willDrain(open.length)).includes(false))
       queueMicrotask(() => {
         if (this.slots.get(peer) === slot)
           this.tell({ type: "buffered", peer, bytes: buffered(slot) });
@@ -306,28 +206,15 @@ export class Links {
     this.backlog.read(slot.reading, buffered(slot), added, performance.now());
   }
 
-  private abandon(slot: Slot): void {
-    this.backlog.remove(slot.reading, performance.now());
-    clearTimeout(slot.timer);
-    slot.open = false;
-    const { connection } = slot;
-    slot.connection = undefined;
-    connection?.close();
-  }
-
   ping(peer: string, bytes: Uint8Array<ArrayBuffer>): void {
-    const slot = this.slots.get(peer);
-    if (!slot?.open || slot.ping?.readyState !== "open") return;
-    try {
-      slot.ping.send(bytes);
-    } catch {
-      return;
-    }
+    this.slots.get(peer)?.connections[0]?.send("ping", bytes);
   }
 }
 
-function buffered(slot: Slot): number {
-  return (
-    (slot.data?.bufferedAmount ?? 0) + slot.queue.reduce((sum, bytes) => sum + bytes.length, 0)
-  );
-}
+/** Returns the attempt with which a peer offers a further connection. */
+const further = (first: Connection, place: number, hasLowerId: boolean): bigint =>
+  BigInt.asUintN(64, first.attempt + BigInt(hasLowerId ? place : place + FURTHER.length));
+
+const buffered = ({ connections, queue }: Slot): number =>
+  connections.reduce((sum, one) => sum + (one?.buffered ?? 0), 0) +
+  queue.reduce((sum, bytes) => sum + bytes.length, 0);

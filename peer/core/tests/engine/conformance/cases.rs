@@ -61,6 +61,9 @@ pub(crate) fn all() -> Value {
         schedule::deadline(),
         schedule::outage(),
         schedule::noise(),
+        schedule::slow_link(),
+        schedule::busy_processor(),
+        schedule::narrow_uplink(),
         whole::from_parts(),
         whole::init_sections(),
         whole::parts_first(),
@@ -237,7 +240,7 @@ fn late_assignment() -> Value {
         script.said(statement);
     }
     script.feed("caught_up").wait(50);
-    script.assign(json!("cdn"), Value::Null, &[]);
+    script.assign(json!("cdn"), Value::Null, &[]).idle(200);
     script.said("s5").idle(100);
     script.done()
 }

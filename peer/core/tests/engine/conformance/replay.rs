@@ -280,6 +280,7 @@ fn shown(command: Command) -> String {
             LinkSide::Offer => format!("connect {peer} offer"),
             LinkSide::Await => format!("connect {peer} await"),
         },
+        Command::AddConnections { peer } => format!("add_connections {peer}"),
         Command::Disconnect { peer } => format!("disconnect {peer}"),
         Command::SendFrame { peer, frame } => {
             format!("frame {peer} {}", shown_frame(frame.to_bytes()))
@@ -330,6 +331,7 @@ pub(crate) fn play(suite: &Value, case: &Value) -> (Vec<Vec<String>>, Value) {
     let mut config = EngineConfig::new(text(case, "peer").parse().expect("a peer"), "demo");
     config.ring_bytes = case["ring_bytes"].as_u64().unwrap_or(32 << 20);
     config.prefetch_bytes = 16 << 20;
+    config.upload_is_limited = case["unlimited"].is_null();
     config.default_lease =
         CdnLease { rate_bps: 8_000_000, burst_bytes: 8 << 20, lifetime: Duration::MAX };
     let mut engine = RelayEngine::new(config);

@@ -39,19 +39,19 @@ pub(super) fn narrow_start() -> Value {
     let mut script = newcomer(
         "on a narrow line, the first segments come one after the other, and then the parent",
     );
-    trickle(&mut script, (2, 1), 25_000, 6);
-    trickle(&mut script, (3, 2), 25_000, 6);
-    trickle(script.said("s4"), (4, 3), 25_000, 6);
-    trickle(&mut script, (5, 4), 25_000, 6);
+    trickle(&mut script, (1, 1), 25_000, 6);
+    trickle(&mut script, (2, 2), 25_000, 6);
+    trickle(script.said("s4"), (3, 3), 25_000, 6);
+    trickle(&mut script, (4, 4), 25_000, 6);
     // The parent does not deliver. It is told to hold back until the CDN has.
     wants(script.idle_with(PARENT, 250).said("s5"), 5, Some(2_000));
-    trickle(&mut script, (6, 5), 25_000, 6);
+    trickle(&mut script, (5, 5), 25_000, 6);
     script.done()
 }
 
 pub(super) fn full_line() -> Value {
     let mut script = newcomer("a peer leaves a line that does not carry the stream to its parent");
-    trickle(&mut script, (2, 1), 5_000, 2);
+    trickle(&mut script, (1, 1), 5_000, 2);
     script.idle_with(PARENT, 2_000).whole(PARENT, 1).idle_with(PARENT, 1_000);
     script.done()
 }
@@ -103,8 +103,45 @@ pub(super) fn noise() -> Value {
     script.done()
 }
 
+pub(super) fn slow_link() -> Value {
+    let name = "a link that stays behind gets further connections, and no chunk twice";
+    let mut script = Script::root(name, &[CHILD]);
+    script.link(CHILD).subscribed(CHILD, Some((2, 0)), 0, 1).idle(200);
+    for sent in 1..=8 {
+        let bytes = LENGTH - sent * 10_000;
+        script.idle(200).step(json!({ "type": "buffered", "peer": id(CHILD), "bytes": bytes }));
+    }
+    script.received(&[CHILD]).subscribed(CHILD, Some((2, 1)), 0, 1).idle(200);
+    script.done()
+}
+
+pub(super) fn busy_processor() -> Value {
+    let name = "a viewer whose timers stay late closes its links before its buffer is empty";
+    let mut script = Script::under_parent(name, Value::Null, &[]);
+    for step in 0..12 {
+        script.wait(600).statement(PARENT, &format!("s{}", 3 + step / 3));
+    }
+    script.done()
+}
+
+pub(super) fn narrow_uplink() -> Value {
+    let mut script =
+        newcomer("a narrow line begins to send slowly, and a long queue ends the rise");
+    trickle(&mut script, (1, 1), 150_000, 1);
+    script.assign(json!(id(PARENT)), Value::Null, &[CHILD]).link(CHILD);
+    script.subscribed(CHILD, Some((1, 0)), 0, 1);
+    for (number, late_ms) in (1..).zip([0, 300, 0]) {
+        let pong = hex(&Ping::Pong(0x7469_6d65 << 32 | number).encode());
+        script.wait(20 + late_ms).step(json!({ "type": "ping", "peer": id(CHILD), "hex": pong }));
+        script.idle(250).received(&[CHILD]);
+    }
+    let mut case = script.done();
+    case["unlimited"] = true.into();
+    case
+}
+
 /// The start of a ping that measures the uplink.
-const PROBE: &str = "1074696d65";
+const PROBE: &str = "1074696d650000";
 
 /// Returns the times and the commands of a case that contain a text.
 fn lines(case: &Value, text: &str) -> Vec<String> {
@@ -121,14 +158,15 @@ fn lines(case: &Value, text: &str) -> Vec<String> {
 fn the_cases_show_the_rule() {
     let subscribes = format!("frame {} 04", id(PARENT));
     for (case, command, expected) in [
-        // The first request is for the newest segment, and is cancelled when the player asks.
-        (narrow_start(), " fetch ", vec![0, 0, 1_500, 3_000, 4_500, 6_250]),
-        (narrow_start(), &subscribes, vec![6_000, 7_750]),
-        (full_line(), "fetch ", vec![0, 0, 0, 750]),
+        (narrow_start(), " fetch ", vec![0, 1_500, 3_000, 4_500, 6_250]),
+        (narrow_start(), &subscribes, vec![5_850, 7_750]),
+        (full_line(), "fetch ", vec![0, 550]),
         // The player needs the segment at 3,620, and the CDN is taken to need a second for it.
-        (deadline(), " fetch ", vec![1_970, 2_470]),
+        (deadline(), " fetch ", vec![1_920, 2_270]),
         (outage(), " fetch ", vec![2_220, 4_570]),
         (outage(), "disconnect", vec![]),
+        (slow_link(), "add_connections", vec![1_250]),
+        (busy_processor(), "disconnect", vec![7_220]),
     ] {
         let found = lines(&case, command);
         let times: Vec<u64> =

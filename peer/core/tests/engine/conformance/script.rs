@@ -154,10 +154,10 @@ impl Script {
         self
     }
 
-    /// Lets time pass in steps of 250 ms, with a ping from another peer in each.
+    /// The same with a ping from another peer every 250 ms.
     pub(super) fn idle_with(&mut self, peer: u64, ms: u64) -> &mut Self {
         for turn in 0..ms / 250 {
-            self.wait(250);
+            self.idle(200).wait(50);
             let hex = format!("10{turn:016x}");
             self.step(json!({ "type": "ping", "peer": id(peer), "hex": hex }));
         }
@@ -284,7 +284,7 @@ impl Script {
             peer,
             &Frame::Hello(Hello {
                 min_version: 1,
-                max_version: 1,
+                max_version: 2,
                 peer: PeerId(peer),
                 channel: "demo".into(),
             }),

@@ -1,0 +1,83 @@
+//! Notices that relaying is too much for a viewer's processor or uplink. The viewer then gives up its
+//! children. If its buffer still runs low, it closes all links and reads from the CDN.
+//!
+//! The processor counts as too busy if the engine's timers are late for more than a third of the time.
+//! A single pause, however long, is not enough.
+
+use core::time::Duration;
+
+use crate::liveness::{PING_AFTER, SILENT_AFTER};
+use crate::timing::SEPARATION;
+
+/// How much of its part in the tree a viewer has given up.
+#[derive(Debug, Default)]
+pub(crate) struct Overload {
+    /// The sum of the timers' delays, less a third of the time that has passed.
+    delays: Duration,
+    childless_until: Duration,
+    alone_until: Duration,
+}
+
+impl Overload {
+    /// Records a tick that is so `late`, after so much time has `passed` since the last one.
+    pub(crate) fn on_tick(&mut self, late: Duration, passed: Duration, now: Duration) {
+        let counted = late.min(PING_AFTER);
+        let allowed = (passed.saturating_sub(late) + counted) / 3;
+        self.delays = (self.delays + counted).saturating_sub(allowed).min(SILENT_AFTER * 2);
+        if self.is_busy() {
+            self.childless_until = self.childless_until.max(now + SEPARATION);
+        }
+    }
+
+    /// Records that the player is about to stall.
+    pub(crate) fn on_low_buffer(&mut self, uplink_is_exhausted: bool, now: Duration) {
+        if self.is_busy() || uplink_is_exhausted {
+            (self.childless_until, self.alone_until) = (now + SEPARATION * 2, now + SEPARATION);
+        }
+    }
+
+    fn is_busy(&self) -> bool {
+        self.delays > SILENT_AFTER
+    }
+
+    pub(crate) fn takes_children(&self, now: Duration) -> bool {
+        now >= self.childless_until
+    }
+
+    pub(crate) fn keeps_links(&self, now: Duration) -> bool {
+        now >= self.alone_until
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    fn after(ticks: u32, late_ms: u32, passed_ms: u32) -> (Overload, Duration) {
+        let (mut overload, passed) = (Overload::default(), MS * passed_ms);
+        (1..=ticks).for_each(|n| overload.on_tick(MS * late_ms, passed, passed * n));
+        (overload, passed * ticks)
+    }
+
+    #[test]
+    fn long_tasks_of_a_page_and_one_suspension_are_no_overload() {
+        for (mut overload, now) in [after(100, 150, 750), after(1, 60_000, 60_100)] {
+            overload.on_low_buffer(false, now);
+            assert!(overload.takes_children(now) && overload.keeps_links(now));
+        }
+    }
+
+    #[test]
+    fn a_busy_viewer_gives_up_its_children_first_and_gets_them_back_last() {
+        let (mut overload, now) = after(5, 500, 750);
+        assert!(!overload.takes_children(now) && overload.keeps_links(now));
+        overload.on_low_buffer(false, now);
+        assert!(!overload.keeps_links(now));
+        assert!(
+            overload.keeps_links(now + SEPARATION) && !overload.takes_children(now + SEPARATION)
+        );
+        assert!(overload.takes_children(now + SEPARATION * 2));
+    }
+}
