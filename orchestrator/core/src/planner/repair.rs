@@ -38,6 +38,10 @@ impl Forest {
             self.spend(tree, 1);
             // If its own path led through the node, its source has failed too.
             let has_path = self.upwards(follower).any(|it| self[it].source == NodeSource::Cdn);
+            // A child of the node has switched to the CDN by itself, and needs no other source below.
+            if let Some(at) = orphans.iter().position(|it| *it == follower) {
+                self.set_source(orphans.remove(at), NodeSource::Cdn, Reason::Succession);
+            }
             self.move_to(follower, source, Reason::Succession);
             if !has_path && source == NodeSource::Cdn {
                 self.set_former(follower, None);

@@ -32,6 +32,7 @@ pub enum Delivery {
 struct Run {
     scene: Scene,
     seed: SimRng,
+    number: u64,
     delivery: Delivery,
     world: Planned<People>,
     viewers: Vec<Viewer>,
@@ -51,6 +52,7 @@ impl Scene {
         let mut run = Run {
             scene: *self,
             seed: SimRng::new(seed),
+            number: seed,
             delivery,
             world: self.world(seed),
             viewers: Vec::new(),
@@ -60,7 +62,6 @@ impl Scene {
         };
         let before = run.until(self.steady);
         let after = run.until(self.seconds);
-        assert_eq!(run.world.findings, [], "{}, seed {seed}", self.name);
         Figures {
             steady_played_bytes: after.0 - before.0,
             steady_cdn_bytes: after.1 - before.1,
@@ -118,6 +119,7 @@ impl Run {
     fn until(&mut self, second: u64) -> (u64, u64) {
         while self.world.network.now < BEGIN + Duration::from_secs(second) {
             self.world.run_for(STEP);
+            assert_eq!(self.world.findings, [], "{}, seed {}", self.scene.name, self.number);
             let time = self.world.network.now - BEGIN;
             self.admit(time);
             self.measure_rate(time);
