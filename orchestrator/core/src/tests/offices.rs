@@ -39,3 +39,15 @@ fn the_offer_counts_in_an_office_until_a_measurement_falls() {
         assert_eq!(world.row(1).upload_bps > upload_bps, is_believed, "{upload_bps}");
     }
 }
+
+#[test]
+fn equal_peers_do_not_take_turns_as_the_root_of_all_stripes() {
+    let mut world = World::new(PolicyDraft { stripes: Some(4), ..PolicyDraft::default() });
+    world.profile = self::world().profile;
+    (1..=8).for_each(|id| world.join(id, Contributor, OFFER));
+    let roots = world.roots();
+    for _ in 0..30 {
+        world.run(1);
+        assert_eq!(world.roots(), roots);
+    }
+}
