@@ -25,10 +25,11 @@ fn a_seed_gives_the_same_run_again() {
 
 #[test]
 fn viewers_on_narrow_lines_start_as_with_the_cdn_alone() {
-    for (name, seeds) in [("alone-9", 4), ("alone-12", 4), ("tight", 2)] {
+    for (name, seeds) in [("alone-9", 4), ("alone-12", 4), ("tight", 2), ("hd-slow", 1)] {
         let (with, control) = compare(name, seeds);
         let ratio = with.first_picture().div_duration_f64(control.first_picture());
         assert!(ratio <= 1.1, "{name}: {ratio}");
+        assert!(with.received_twice() <= 2.0, "{name}: {}", with.received_twice());
     }
 }
 
@@ -50,6 +51,19 @@ fn the_delays_of_wifi_cost_little_offload() {
 }
 
 #[test]
+fn distance_and_loss_cost_little_offload() {
+    let (with, _) = compare("hd-far-lossy", 1);
+    assert!(with.offload() >= 60.0, "{}", with.offload());
+}
+
+#[test]
+fn a_viewer_with_a_busy_processor_stalls_nobody() {
+    let (with, _) = compare("busy-processor", 2);
+    // The others still share one copy.
+    assert!(with.offload() >= 48.0, "{}", with.offload());
+}
+
+#[test]
 fn an_office_plays_behind_a_line_of_three_streams() {
     let (with, control) = compare("office", 2);
     assert!(with.starts.iter().all(|start| *start < Duration::from_secs(20)), "{:?}", with.starts);
@@ -64,9 +78,9 @@ fn an_origin_that_carries_three_viewers_serves_twenty() {
 }
 
 #[test]
-fn short_outages_rarely_cost_a_link() {
+fn short_outages_cost_no_link() {
     let with = run("outages", 2, Delivery::Espalier);
-    assert!(with.lost_links * 5 < with.outages, "{} of {}", with.lost_links, with.outages);
+    assert!(with.lost_links == 0 && with.outages > 10, "{} of {}", with.lost_links, with.outages);
 }
 
 #[test]
@@ -74,4 +88,12 @@ fn a_household_keeps_its_ping_and_its_upload() {
     let [with, control] = [Delivery::Espalier, Delivery::Cdn].map(|it| run("house", 2, it));
     assert!(with.ping() < control.ping() + Duration::from_millis(50), "{:?}", with.ping());
     assert!(with.own_uploads.iter().min() >= Some(&85), "{:?}", with.own_uploads);
+}
+
+#[test]
+fn the_trees_stay_consistent_while_viewers_come_and_go() {
+    let scene = scenes().into_iter().find(|scene| scene.name == "homes").expect("a scene");
+    // With this seed, a parent's own child takes its position. The run checks the planner's invariants.
+    let with = scene.run(119, Delivery::Espalier);
+    assert!(with.never_started == 0 && with.offload() > 50.0, "{}", with.offload());
 }
