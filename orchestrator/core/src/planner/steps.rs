@@ -84,19 +84,20 @@ impl Forest {
     fn may_become_root(&self, node: NodeRef) -> bool {
         let tree = self.tree_of(node);
         // With stripes, an idle peer looks stronger than an equal root, because its whole upload is free in
-        // each tree. Equal peers would then take turns as the root of all trees.
+        // each tree. In an office, where offers are believed, peers would take turns as the root.
         let strength = |it: NodeRef| {
             u128::from(self.expected_upload(self[it].peer)) * u128::from(self.merit(it, 1))
         };
-        let is_weaker = |root: NodeRef| {
+        let is_replaceable = |root: NodeRef| {
             self.policy.stripes() == 1
+                || !self.is_in_office(self[root].peer)
                 || self.capacity(root) == 0
                 || self.peer_of(root).distrusted
                 || strength(root) * 5 < strength(node) * 4
         };
         let makes_way = |root: NodeRef| {
             self[root].level > 1
-                && is_weaker(root)
+                && is_replaceable(root)
                 && self.is_movable(root)
                 && self.may_meet(root, node)
                 && self.spares_offices(node, root)
