@@ -10,7 +10,7 @@ use nix::sys::signal::Signal;
 use tonic::Code;
 
 use crate::members::{ClusterDir, Member, name};
-use crate::support::{FakePeer, create_request, hex, is_cdn, open, origin, until};
+use crate::support::{FakePeer, create_request, hex, is_cdn, open, origin, parts, until};
 
 /// Small enough to divide a few peers. Such a cell is merged once it has three or fewer.
 const LIMITS: &str = "cell_size = 12";
@@ -37,11 +37,20 @@ async fn cells(member: &Member) -> BTreeMap<String, u32> {
     nodes.into_iter().map(|node| (node.peer, node.cell)).collect()
 }
 
-async fn join(member: &Member, token: &str, open: v1::Open) -> FakePeer {
-    let mut peer = FakePeer::attach(&member.transport, token, open).await.unwrap();
-    let assignment = peer.assigned(|it| !it.tracks.is_empty()).await;
-    peer.flows(&assignment).await;
-    peer
+/// Joins like a real peer. A cell that stays small is merged, which tells its peers to join again.
+async fn join(member: &Member, token: &str, mut open: v1::Open) -> FakePeer {
+    for _ in 0..3 {
+        let mut peer = match FakePeer::attach(&member.transport, token, open.clone()).await {
+            Err(status) if parts(&status).1 == "CHANNEL_ENDED" => continue,
+            attached => attached.unwrap(),
+        };
+        if let Some(assignment) = peer.assigned_unless_ended(|it| !it.tracks.is_empty()).await {
+            peer.flows(&assignment).await;
+            return peer;
+        }
+        open.ticket = peer.welcome.ticket;
+    }
+    panic!("peer {} was sent away three times", open.peer);
 }
 
 /// Creates the channel, and lets peers join at these nodes in turn.

@@ -310,12 +310,22 @@ impl FakePeer {
         &mut self,
         wanted: impl Fn(&v1::Assignment) -> bool,
     ) -> v1::Assignment {
+        self.assigned_unless_ended(wanted).await.expect("the stream ended in order")
+    }
+
+    /// The same, but `None` if the stream ends in order.
+    pub(crate) async fn assigned_unless_ended(
+        &mut self,
+        wanted: impl Fn(&v1::Assignment) -> bool,
+    ) -> Option<v1::Assignment> {
         loop {
-            if let Kind::Assignment(assignment) = self.receive().await.unwrap() {
+            if let Some(Kind::Assignment(assignment)) =
+                within(self.incoming.message()).await.unwrap()?.kind
+            {
                 let generation = assignment.generation;
                 self.send(FromPeer::Acknowledge(v1::Acknowledge { generation })).await;
                 if wanted(&assignment) {
-                    return assignment;
+                    return Some(assignment);
                 }
             }
         }
