@@ -9,4 +9,3 @@ export * from "./players/meter.js";
 export * from "./players/objects.js";
 export * from "./players/rate.js";
 export * from "./players/worth.js";
-export { watchdogMs } from "./players/watchdog.js";

@@ -104,7 +104,6 @@ function deliver(list: any[], url: string, { buffer = 6_000, hasLower = false } 
     hasSession: true,
     want: vi.fn(() => true),
     isUnreadable: () => false,
-    loaded: vi.fn(() => 0),
     read: (key: any) => (held.has(key) ? new ArrayBuffer(1_000) : undefined),
   };
   const rate = new Rate();
@@ -150,21 +149,11 @@ test.each([
   ["v0-6", { buffer: 2_000 }, 1_300],
   ["v0-6", {}, 4_000],
   ["v0-6", { hasLower: true }, 1_200],
-
+  ["v0-5", { buffer: 2_000 }, 1_750],
   ["v1-5", {}, 0],
 ])("%s with %o is read from the CDN after %i ms", (name, options, after) => {
   const { step } = deliver(segments(1, 5), `${CDN}/${name}.m4s`, options);
   if (after > 0) expect(step(after - 1)).toEqual([]);
-  expect(step(1)).toEqual([{ type: "cdn" }]);
-});
-
-test("a signed segment is left to the engine as long as that makes progress", () => {
-  const list = segments(1, 5);
-  const { step, viewer } = deliver(list, `${CDN}/v0-5.m4s`, { buffer: 2_000 });
-  expect(step(0)).toEqual([]);
-  expect(viewer.want).toHaveBeenCalledExactlyOnceWith(list[4].key, 2_000);
-  viewer.loaded.mockReturnValue(500);
-  expect([...step(5_000), ...step(5_999)]).toEqual([]);
   expect(step(1)).toEqual([{ type: "cdn" }]);
 });
 

@@ -3,12 +3,16 @@
  * is read from the CDN by hls.js's own loader.
  */
 import type { Descriptor } from "@espalier/client";
-import { watchdogMs } from "@espalier/client/internal";
 import type { FragmentLoaderContext, HlsConfig, Loader, LoaderContext } from "hls.js";
 import type { Listed } from "./matcher.js";
 import { PlaylistLoader } from "./playlist_loader.js";
 import { TreeLoader, type Asking, type Tree } from "./tree_loader.js";
 
+/**
+ * The engine decides when the CDN is asked for an object that it knows. hls.js reads one by itself
+ * only if the engine has made no progress with it for this long, in ms.
+ */
+const watchdogMs = (isPart: boolean): number => (isPart ? 1_500 : 6_000);
 /** How long the CDN has for a fragment that came too slowly from peers, before its rate is judged. */
 const CDN_PATIENCE_MS = 600;
 

@@ -1,12 +1,8 @@
-/**
- * Answers one request of the player from the tree. It waits for the object's statement as long as the
- * player's buffer allows. From then on, the engine has the deadline.
- */
+/** Answers one request of the player from the tree, for as long as the player's buffer allows. */
 import type { Espalier } from "../espalier.js";
 import { keyText } from "../media/object.js";
 import type { Descriptor } from "../media/statement.js";
 import type { Rate } from "../players/rate.js";
-import { watchdogMs } from "../players/watchdog.js";
 import type { Catalogue, Requested } from "./catalogue.js";
 import type { Reply } from "./messages.js";
 
@@ -22,7 +18,7 @@ const LEAST_LIMIT_MS = 1_000;
 
 /** What the deliveries of one page share. */
 export interface Source {
-  readonly viewer: Pick<Espalier, "hasSession" | "isUnreadable" | "loaded" | "read" | "want">;
+  readonly viewer: Pick<Espalier, "hasSession" | "isUnreadable" | "read" | "want">;
   readonly catalogue: Catalogue;
   readonly rate: Rate;
   /** Returns how long the player's buffer lasts, in ms. */
@@ -39,8 +35,7 @@ export class Delivery {
   /** How many pieces were sent, and when the last one was. */
   private sent = 0;
   private since: number;
-  /** The object that the engine was asked for, and when it has made progress last. */
-  private wanted = { key: "", loaded: 0, at: 0 };
+  private wanted = "";
 
   constructor(
     private readonly source: Source,
@@ -69,7 +64,7 @@ export class Delivery {
     const total = areAll ? known.reduce((sum, { length }) => sum + length, 0) : undefined;
     for (const piece of known.slice(this.sent)) {
       const body = viewer.read(piece.key);
-      if (!body) return this.wants(piece) ? "wait" : "cdn";
+      if (!body) return this.wants(piece) && this.waitsFor(piece) ? "wait" : "cdn";
       // The pace must not cause a stall.
       const ms = Math.min(this.networkTime(piece), this.source.buffer() / 2);
       this.reply({ type: "bytes", body, ms, total });
@@ -82,22 +77,22 @@ export class Delivery {
   /** Returns whether an object may come. The engine reads from the CDN what would be late. */
   private wants(piece: Descriptor): boolean {
     const { viewer } = this.source;
-    const [key, loaded] = [keyText(piece.key), viewer.loaded(piece.key)];
-    const isNew = this.wanted.key !== key;
-    if (isNew || loaded > this.wanted.loaded) this.wanted = { key, loaded, at: this.now() };
-    // The engine allows for the time that the CDN needs.
-    const within = this.timeLeft(piece) + this.networkTime(piece) + RESERVE_MS;
-    return (
-      viewer.hasSession &&
-      (!isNew || viewer.want(piece.key, within)) &&
-      !viewer.isUnreadable(piece.key) &&
-      this.now() < this.wanted.at + watchdogMs(piece.key.kind === "part")
-    );
+    const isNew = this.wanted !== keyText(piece.key);
+    this.wanted = keyText(piece.key);
+    // The engine allows for the time that the CDN needs. Near live, it knows the deadline itself.
+    const within =
+      piece.key.kind === "part"
+        ? undefined
+        : this.timeLeft(piece) + this.networkTime(piece) + RESERVE_MS;
+    return (!isNew || viewer.want(piece.key, within)) && !viewer.isUnreadable(piece.key);
   }
 
-  /** Whether there is time to wait for the statement about an object like this one. */
+  /** Whether there is time to wait for an object like this one. */
   private waitsFor(object: Descriptor | undefined): boolean {
-    return object !== undefined && this.source.viewer.hasSession && this.timeLeft(object) > 0;
+    if (!object || !this.source.viewer.hasSession) return false;
+    // The engine's own request to the CDN gets some time.
+    const isAsked = this.wanted === keyText(object.key) && object.key.kind !== "part";
+    return this.timeLeft(object) > (isAsked ? -this.networkTime(object) - RESERVE_MS / 2 : 0);
   }
 
   /** Returns how long the tree may still take for an object, in ms. */
