@@ -4,7 +4,7 @@ import Hls from "hls.js";
 const MESSAGE = new Uint8Array(20_480);
 
 async function sendToItself(mbps, received) {
-  const [from, to] = [new RTCPeerConnection(), new RTCPeerConnection()];
+  const [from, to] = [new globalThis.RTCPeerConnection(), new globalThis.RTCPeerConnection()];
   from.onicecandidate = ({ candidate }) => to.addIceCandidate(candidate);
   to.onicecandidate = ({ candidate }) => from.addIceCandidate(candidate);
   to.ondatachannel = ({ channel }) => (channel.onmessage = ({ data }) => received(data.byteLength));
