@@ -120,7 +120,7 @@ async fn present(
         let view = served.store.current(index);
         view.is_some_and(|view| !view.is_taken())
     };
-    let catches_up = || is_new && (served.store.stand_in(index, false).is_some() || was_left());
+    let catches_up = || is_new && (served.store.ahead_of(index, false).is_some() || was_left());
     let own = || (!catches_up()).then(|| Playlist::of(served, index, false))?;
     let mut first = wait_for(served, half, own).await;
     if first.is_none() {

@@ -201,10 +201,19 @@ impl Store {
         parts.or_else(last)
     }
 
-    /// Returns the variant that the peer receives instead of this one, if there is one. This is the
-    /// other variant with the newest segment, if this variant is two target durations behind it. If
-    /// this variant has no segment yet, `waited` says whether to use the other one.
+    /// Returns the variant that the peer receives instead of this one, if there is one. A variant that
+    /// the peer still receives is never replaced, however late it is.
     pub(crate) fn stand_in(&self, index: TrackIndex, waited: bool) -> Option<TrackIndex> {
+        // Unverified objects are not evicted, so they do not show whether the peer has left a track.
+        let is_received = self.current(index).is_some_and(|view| {
+            view.is_taken() && view.objects.last().is_some_and(|newest| newest.is_verified())
+        });
+        self.ahead_of(index, waited).filter(|_| !is_received)
+    }
+
+    /// Returns the other variant with the newest segment, if this variant is two target durations
+    /// behind it. If this variant has no segment yet, `waited` says whether it counts as behind.
+    pub(crate) fn ahead_of(&self, index: TrackIndex, waited: bool) -> Option<TrackIndex> {
         let others = self.master(|master| {
             let of = |track: &&Track| track.kind == TrackKind::Variant;
             let renditions = master.tracks.iter().filter(of).map(|track| track.index);

@@ -21,8 +21,7 @@ use crate::view::{read, read_master};
 pub(crate) const SEGMENT_CHUNKS: usize = 1;
 /// How many streams are played. Each has different features.
 const STREAMS: u64 = 24;
-/// How many are played at the same time. With more, renditions fall behind on a slow machine, and a
-/// peer lists others in their place.
+/// How many are played at the same time. With more, a slow machine falls behind the origins.
 const AT_ONCE: usize = 8;
 /// How many segments of each stream are compared at least.
 const SEGMENTS: usize = 10;

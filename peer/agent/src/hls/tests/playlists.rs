@@ -122,7 +122,7 @@ async fn a_player_is_shown_the_rendition_that_comes_instead_of_the_one_it_reads(
 }
 
 #[tokio::test]
-async fn a_track_that_is_new_here_may_catch_up_before_another_stands_in() {
+async fn a_late_track_is_replaced_only_after_the_peer_has_left_it() {
     let scene = Scene::new().await;
     scene.headers();
     let now = crate::store::unix_ms();
@@ -137,13 +137,19 @@ async fn a_track_that_is_new_here_may_catch_up_before_another_stands_in() {
     header.track = TrackIndex(1);
     let header = Arc::new(Statement::Track(header));
     scene.store.apply(Publication::Header(header));
-    list(1, 9, 0);
-    list(0, 5, 10_000);
+    list(1, 9, 10_000);
+    list(0, 4, 20_000);
     let asked = tokio::spawn(scene.http.get(scene.url("/demo/v0/index.m3u8")).send());
     tokio::time::sleep(Duration::from_millis(100)).await;
-    list(0, 9, 0);
+    list(0, 9, 10_000);
     let text = asked.await.unwrap().unwrap().text().await.unwrap();
     assert!(text.contains("\n0-9.ts"), "{text}");
+    list(1, 14, 0);
+    let text = scene.get("/demo/v0/index.m3u8").await.text().await.unwrap();
+    assert!(text.contains("\n0-9.ts") && !text.contains("../v1/"), "{text}");
+    scene.store.apply(Publication::Evicted { object: ObjectKey::segment(TRACK, 0, 9) });
+    let text = scene.get("/demo/v0/index.m3u8").await.text().await.unwrap();
+    assert!(text.contains("../v1/0-14.ts"), "{text}");
 }
 
 #[tokio::test]
