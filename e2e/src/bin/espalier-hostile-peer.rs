@@ -22,6 +22,9 @@ use espalier_process::{BitRate, Failure, LogArgs, announce, run, shutdown};
 
 /// One of this many DATA frames is altered.
 const EVERY: u64 = 20;
+const DATA: u8 = FrameKind::Data as u8;
+/// On a link with several connections, this byte and a number come before each frame.
+const NUMBERED: u8 = 11;
 
 #[derive(Debug, Parser)]
 struct Cli {
@@ -134,7 +137,7 @@ impl Link for AlteringLink {
     }
 
     fn try_send(&self, header: &[u8], payload: &[u8]) -> Result<(), SendError> {
-        let is_data = header.first() == Some(&(FrameKind::Data as u8));
+        let is_data = matches!(header, [DATA, ..] | [NUMBERED, _, _, _, _, DATA, ..]);
         if !is_data || payload.is_empty() {
             return self.honest.try_send(header, payload);
         }
