@@ -110,17 +110,17 @@ try {
   });
 
   await scene("the facts about a peer match the topology", async () => {
-    const { nodes } = await calls.topology.getTopology({ channel: news });
-    for (const peer of nodes.filter((_, index) => index % 7 === 0)) {
-      const from = peer.source?.kind.case === "peer" ? peer.source.kind.value : "the CDN";
-      await page.fill("#search", peer.peer);
-      await page.waitForFunction(
-        ([id, ...facts]) => {
-          const text = document.querySelector("#facts").innerText.replaceAll(/\s+/g, " ");
-          return text.startsWith(id) && facts.every((fact) => text.includes(fact));
-        },
-        [peer.peer, `From ${from}`, `Depth ${peer.depth}`, `Children ${peer.children.length}`],
-      );
+    const nodes = async () => (await calls.topology.getTopology({ channel: news })).nodes;
+    for (const { peer: id } of (await nodes()).filter((_, index) => index % 7 === 0)) {
+      await page.fill("#search", id);
+      // The planner may move the peer at any time.
+      await until(`the facts about ${id}`, async () => {
+        const peer = (await nodes()).find((node) => node.peer === id);
+        const from = peer.source?.kind.case === "peer" ? peer.source.kind.value : "the CDN";
+        const facts = [`From ${from}`, `Depth ${peer.depth}`, `Children ${peer.children.length}`];
+        const text = (await page.locator("#facts").innerText()).replaceAll(/\s+/g, " ");
+        return text.startsWith(id) && facts.every((fact) => text.includes(fact));
+      });
     }
     await page.waitForFunction(() => document.querySelector("#facts").innerText.includes("Latency"));
     await picture("peer");
