@@ -25,6 +25,7 @@ mod key;
 pub mod limits;
 mod mp4_boxes;
 mod object;
+mod segment_rates;
 mod signed;
 mod statement;
 pub mod track_format;
@@ -36,6 +37,7 @@ pub use limits::CHUNK_SIZE;
 pub use object::{
     ByteRange, ChunkIndex, ObjectKey, ObjectKind, TrackIndex, parts_name, whole_name,
 };
+pub use segment_rates::SegmentRates;
 pub use signed::{SIGNING_DOMAIN, SignError, SignedStatement, StatementError};
 pub use statement::{
     Descriptor, InvalidStatement, MasterHeader, Statement, Track, TrackHeader, TrackKind,

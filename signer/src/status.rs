@@ -1,17 +1,14 @@
 //! The status of an origin and its tracks, for users and for the planner.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use espalier_media::{
-    ByteRange, Descriptor, MasterHeader, ObjectKey, ObjectKind, Statement, TrackHeader, TrackIndex,
-    parts_name,
+    ByteRange, Descriptor, MasterHeader, ObjectKey, ObjectKind, SegmentRates, Statement,
+    TrackHeader, TrackIndex, parts_name,
 };
 
 use crate::parts::is_given_up;
-
-/// The number of recent segments over which the peak of the payload rate is taken.
-const RATE_SEGMENTS: usize = 3;
 
 /// An object that the origin lists and that the signer has started to read. It is not signed yet.
 /// Peers may fetch it, but must not relay any of it before its descriptor arrives.
@@ -81,6 +78,8 @@ pub struct TrackStatus {
     pub newest_sequence: Option<u64>,
     /// The peak payload rate of the last three segments, in bit/s; 0 before the first one.
     pub rate_bps: u64,
+    /// The payload rate to plan with: see [`SegmentRates::sustained_bps`].
+    pub sustained_bps: u64,
     /// The target duration (`EXT-X-TARGETDURATION`); zero before the first track header.
     pub target_duration: Duration,
 }
@@ -98,8 +97,7 @@ pub struct SignerStatus {
 #[derive(Debug, Default)]
 pub(crate) struct TrackBook {
     tracks: Vec<TrackStatus>,
-    /// The payload rates of each track's last segments, in bit/s.
-    rates: BTreeMap<TrackIndex, VecDeque<u64>>,
+    rates: BTreeMap<TrackIndex, SegmentRates>,
 }
 
 impl TrackBook {
@@ -138,6 +136,7 @@ impl TrackBook {
                 epoch: 0,
                 newest_sequence: None,
                 rate_bps: 0,
+                sustained_bps: 0,
                 target_duration: Duration::ZERO,
             });
             TrackStatus { name: track.name.clone(), ..status }
@@ -203,14 +202,11 @@ impl TrackBook {
             return true;
         }
         let rates = self.rates.entry(key.track).or_default();
-        rates.extend(payload_rate(descriptor));
-        if rates.len() > RATE_SEGMENTS {
-            rates.pop_front();
-        }
-        let rate = rates.iter().copied().max().unwrap_or(0);
+        payload_rate(descriptor).into_iter().for_each(|rate| rates.push(rate));
+        let both = (rates.peak_bps(), rates.sustained_bps());
         // The track of parts carries the same bytes, so it has the same rate.
         let same = self.tracks.iter_mut().filter(|it| it.index.whole() == key.track);
-        same.for_each(|status| status.rate_bps = rate);
+        same.for_each(|status| (status.rate_bps, status.sustained_bps) = both);
         true
     }
 }

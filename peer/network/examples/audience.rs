@@ -32,9 +32,9 @@ fn main() -> std::io::Result<()> {
     let (mut out, seeds) = (std::io::stdout(), u64::from(first)..u64::from(first) + seeds);
     writeln!(
         out,
-        "| scene | stalled, s | stalls | after 20 s | never started | first picture, s | latest, s | offload, % | twice, % | ping p95, ms | other |"
+        "| scene | stalled, s | stalls | after 20 s | never started | first picture, s | latest, s | offload, % | with starts, % | fed by peers p50 / p90, s | changes of parent an hour | twice, % | ping p95, ms | other |"
     )?;
-    writeln!(out, "{}|", "|---".repeat(11))?;
+    writeln!(out, "{}|", "|---".repeat(14))?;
     for scene in scenes() {
         if names.is_empty() || names.iter().any(|name| name == scene.name) {
             let scene = scale.map_or(scene, |scale| scene.scaled(scale));
@@ -78,6 +78,9 @@ fn row(with: &Figures, control: &Figures) -> Vec<String> {
         both(2, |it| it.first_picture().as_secs_f64()),
         both(1, |it| it.starts.iter().max().map_or(0.0, |latest| latest.as_secs_f64())),
         format!("{:.1}", with.offload()),
+        format!("{:.1}", with.total_offload()),
+        [50, 90].map(|it| format!("{:.1}", with.fed_after(it).as_secs_f64())).join(" / "),
+        format!("{:.0}", with.changes_per_hour()),
         format!("{:.1}", with.received_twice()),
         both(0, |it| it.ping().as_secs_f64() * 1_000.0),
         other,

@@ -123,7 +123,7 @@ pub(crate) async fn feed_engine(signer: SignerHandle, cell: CellHandle) {
         let measured = now.tracks.iter().map(|track| MeasuredTrack {
             index: TrackIndex(track.index.0),
             name: &track.name,
-            rate_bps: track.rate_bps,
+            rate_bps: track.sustained_bps,
         });
         let measured: Vec<_> = measured.collect();
         let master = signer.master();

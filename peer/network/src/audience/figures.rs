@@ -19,6 +19,13 @@ pub struct Figures {
     pub outages: u64,
     /// How often a peer gave up its link to a neighbour that was still watching.
     pub lost_links: u64,
+    /// The time from each viewer's arrival to its first bytes from a peer, if it got any.
+    pub(super) fed_after: Vec<Duration>,
+    /// How often a viewer lost a parent that was still watching.
+    pub(super) changes_of_parent: u64,
+    /// The length of all visits.
+    pub(super) watched: Duration,
+    pub(super) cdn_bytes: u64,
     pub(super) played_bytes: u64,
     pub(super) duplicate_bytes: u64,
     pub(super) steady_played_bytes: u64,
@@ -36,6 +43,24 @@ impl Figures {
         100.0 - 100.0 * self.steady_cdn_bytes as f64 / self.steady_played_bytes.max(1) as f64
     }
 
+    /// Returns the offload of the whole time in percent, with all starts.
+    #[must_use]
+    pub fn total_offload(&self) -> f64 {
+        100.0 - 100.0 * self.cdn_bytes as f64 / self.played_bytes.max(1) as f64
+    }
+
+    /// Returns how often per hour a viewer lost a parent that was still watching.
+    #[must_use]
+    pub fn changes_per_hour(&self) -> f64 {
+        self.changes_of_parent as f64 * 3_600.0 / self.watched.as_secs_f64().max(1.0)
+    }
+
+    /// Returns a percentile of the time from a viewer's arrival to its first bytes from a peer.
+    #[must_use]
+    pub fn fed_after(&self, percent: usize) -> Duration {
+        percentile(&self.fed_after, percent)
+    }
+
     /// Returns what was received twice, in percent of what players got.
     #[must_use]
     pub fn received_twice(&self) -> f64 {
@@ -51,10 +76,14 @@ impl Figures {
     /// Returns the 95th percentile of the time that pings from the first home waited.
     #[must_use]
     pub fn ping(&self) -> Duration {
-        let mut pings = self.pings.clone();
-        pings.sort_unstable();
-        pings.get(pings.len() * 95 / 100).copied().unwrap_or_default()
+        percentile(&self.pings, 95)
     }
+}
+
+fn percentile(times: &[Duration], percent: usize) -> Duration {
+    let mut times = times.to_vec();
+    times.sort_unstable();
+    times.get(times.len() * percent / 100).copied().unwrap_or_default()
 }
 
 impl std::iter::Sum for Figures {
@@ -67,6 +96,10 @@ impl std::iter::Sum for Figures {
             sum.stalled += run.stalled;
             sum.outages += run.outages;
             sum.lost_links += run.lost_links;
+            sum.fed_after.extend(run.fed_after);
+            sum.changes_of_parent += run.changes_of_parent;
+            sum.watched += run.watched;
+            sum.cdn_bytes += run.cdn_bytes;
             sum.played_bytes += run.played_bytes;
             sum.duplicate_bytes += run.duplicate_bytes;
             sum.steady_played_bytes += run.steady_played_bytes;

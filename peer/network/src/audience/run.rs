@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use espalier_media::SegmentRates;
 use espalier_orchestrator_core::{CellEvent, Policy, PolicyDraft, TrackIndex, TrackInfo};
 
 use super::figures::Figures;
@@ -37,6 +38,7 @@ struct Run {
     world: Planned<People>,
     viewers: Vec<Viewer>,
     office: Option<LineId>,
+    rates: SegmentRates,
     /// The first home's own upload, and the bytes of its first three seconds.
     upload: Option<(FlowId, u64)>,
     figures: Figures,
@@ -57,12 +59,14 @@ impl Scene {
             world: self.world(seed),
             viewers: Vec::new(),
             office: None,
+            rates: SegmentRates::default(),
             upload: None,
             figures: Figures::default(),
         };
         let before = run.until(self.steady);
         let after = run.until(self.seconds);
         Figures {
+            cdn_bytes: after.1,
             steady_played_bytes: after.0 - before.0,
             steady_cdn_bytes: after.1 - before.1,
             ..run.figures
@@ -146,13 +150,13 @@ impl Run {
         }
     }
 
-    /// Tells the planner the peak rate of the last three segments, as the signer does.
+    /// Tells the planner the stream's rate, as the signer does.
     fn measure_rate(&mut self, time: Duration) {
         if self.scene.has(Ingredient::VariableRate) && time.as_millis() % TARGET.as_millis() == 150
         {
             let origin = &self.world.network.origin;
-            let peak = (1..=3).map(|back| origin.length(origin.next_sequence() - back)).max();
-            let rate_bps = peak.unwrap_or(0) * 8 / TARGET.as_secs();
+            self.rates.push(origin.length(origin.next_sequence() - 1) * 8 / TARGET.as_secs());
+            let rate_bps = self.rates.sustained_bps();
             self.world.event(CellEvent::TrackRate { track: self.scene.track(), rate_bps });
         }
     }

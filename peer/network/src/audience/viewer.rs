@@ -1,5 +1,6 @@
 //! A viewer during a visit: its line, its player, and what the native peer's shell does.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use espalier_orchestrator_core::{
@@ -39,6 +40,8 @@ pub(super) struct Viewer {
     radio_until: Duration,
     /// When the player requested the playlist that it waits for.
     reloading: Option<Duration>,
+    /// The peers from which it got the stream at the last count; `None` before any has sent something.
+    parents: Option<BTreeSet<PeerId>>,
 }
 
 impl Viewer {
@@ -62,6 +65,7 @@ impl Viewer {
             arrived: now,
             radio_until: now,
             reloading: None,
+            parents: None,
         };
         network.lines().attach(id, line);
         if delivery == Delivery::Cdn {
@@ -132,6 +136,9 @@ impl Viewer {
                     _ => {}
                 }
                 self.report(age_ms, world);
+                if age_ms.is_multiple_of(500) {
+                    self.count_parents(&world.network, figures);
+                }
                 self.play_from_engine(&mut world.network, figures);
             }
         }
@@ -158,6 +165,23 @@ impl Viewer {
             };
             world.report(peer, CellEvent::Report { peer, report });
         }
+    }
+
+    fn count_parents(&mut self, network: &Network<People>, figures: &mut Figures) {
+        let snapshot = network.node(self.id).engine.snapshot(network.now);
+        if snapshot.counters.bytes_from_peers == 0 {
+            return;
+        }
+        let parents = snapshot.tracks.iter().filter_map(|it| it.source?.peer()).collect();
+        let stays = |it: &&PeerId| network.now < BEGIN + network.ways.0[it].end;
+        match &self.parents {
+            Some(before) => {
+                figures.changes_of_parent +=
+                    before.difference(&parents).filter(stays).count() as u64
+            }
+            None => figures.fed_after.push(network.now - self.arrived),
+        }
+        self.parents = Some(parents);
     }
 
     fn play_from_engine(&mut self, network: &mut Network<People>, figures: &mut Figures) {
@@ -213,6 +237,7 @@ impl Viewer {
         self.screen.count_stall(now);
         let start = self.screen.first_picture.unwrap_or(now) - self.arrived;
         figures.starts.push(start);
+        figures.watched += now - self.arrived;
         if self.screen.first_picture.is_none() && start >= 10 * SECOND {
             figures.never_started += 1;
             figures.stalled += start;
@@ -233,12 +258,13 @@ impl Viewer {
         world.network.kill(peer);
         if self.visit.vanishes {
             world.network.lines().internet.line(self.line).limit(0);
-            // The node pings after ten seconds of silence, and waits ten more for the answer.
-            let lost = Action::Plan(Box::new(CellEvent::SessionLost { peer }));
-            world.network.at(now + 20 * SECOND, lost);
         } else {
             snapshot.links.iter().for_each(|link| world.network.disconnect(peer, link.peer));
             world.report(peer, CellEvent::Left { peer });
         }
+        // The node pings after ten seconds of silence, and waits ten more for the answer. A farewell
+        // can be lost, too.
+        let lost = Action::Plan(Box::new(CellEvent::SessionLost { peer }));
+        world.network.at(now + 20 * SECOND, lost);
     }
 }
