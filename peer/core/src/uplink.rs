@@ -9,7 +9,7 @@
 //!
 //! | how long data waits | effect on the rate |
 //! |---|---|
-//! | up to [`TARGET`], at the last two pings | returns to what the uplink has carried lately, and rises by up to 6 % if data waits for the pacer and the rate is [in use](IN_USE) |
+//! | up to [`TARGET`], at the last two pings | returns to what the uplink has carried lately, and rises by up to 6 % ([more](FIRST_RISE) at first) if data waits for the pacer and the rate is [in use](IN_USE) |
 //! | longer | falls by 10 %, but not below what the uplink has carried lately |
 //! | longer, at the last [`PROBES`] pings | falls by 10 % for each [`TARGET`] of the shortest wait, by half at most, unless the newest of them waited least |
 //! | longer than [`PROBE_INTERVAL`], at the last two pings | falls to a quarter |
@@ -55,8 +55,10 @@ const OVERDUE: u32 = 3;
 const RISE: u64 = 60;
 const FALL: u64 = 100;
 const DEEPEST_FALL: u64 = 500;
-/// The highest rise before the first queue, if the answer took less than [`TARGET`], as in a LAN. On a
-/// longer path, the transport's congestion window would hide a queue for too long.
+/// The highest rise until two pings in a row have waited, if half of the rate is in use.
+const FIRST_RISE: u64 = 200;
+/// The same if the answer took less than [`TARGET`], as in a LAN. On a longer path, the transport's
+/// congestion window would hide a queue for too long.
 const NEAR_RISE: u64 = 500;
 /// The rate rises only if one part in so many was used since the last ping. A ping after a pause
 /// finds no queue, however slow the line is.
@@ -122,6 +124,8 @@ pub(crate) struct Uplink {
     is_cautious: bool,
     /// Whether a ping has ever waited.
     has_queued: bool,
+    /// Whether two pings in a row have ever waited.
+    was_full: bool,
     /// How long data waited at the last pings, the newest first.
     waits: [Duration; PROBES],
     /// The part of each wait that is taken for noise.
@@ -156,6 +160,7 @@ impl Uplink {
             received: 0,
             read_at: None,
             has_queued: false,
+            was_full: false,
             is_cautious: false,
             waits: [Duration::ZERO; PROBES],
             noise: Duration::ZERO,
@@ -388,6 +393,19 @@ impl Uplink {
         self.set_rate(rate_bps, now);
     }
 
+    /// Returns the highest rise after a ping with this round trip, before which this rate has passed.
+    fn rise(&self, round_trip: Duration, passed_bps: u64) -> u64 {
+        if self.was_full {
+            RISE
+        } else if round_trip < TARGET {
+            NEAR_RISE
+        } else if passed_bps >= self.rate_bps / 2 {
+            FIRST_RISE
+        } else {
+            RISE
+        }
+    }
+
     /// Adapts the rate after a ping has waited this long.
     fn learn(&mut self, probe: Probe, waits: Duration, now: Duration) {
         let took = probe.span.saturating_add(waits).as_micros().max(1);
@@ -416,12 +434,15 @@ impl Uplink {
         } else if self.waits[1] > TARGET {
             self.rate_bps
         } else if has_waited && passed >= self.rate_bps / IN_USE {
-            let is_near = !self.has_queued && now < probe.at + TARGET;
-            safe.max(changed(1_000 + part(TARGET - waits, if is_near { NEAR_RISE } else { RISE })))
+            safe.max(changed(1_000 + part(TARGET - waits, self.rise(now - probe.at, passed))))
         } else {
             safe.max(self.rate_bps)
         };
         self.has_queued |= waits > TARGET;
+        if !self.was_full && waits.min(self.waits[1]) > TARGET {
+            // The fast rise has gone beyond what the line carries.
+            (self.was_full, self.best_bps) = (true, Windowed::new(REPORTED_OVER));
+        }
         self.set_rate(rate_bps, now);
     }
 }
@@ -480,282 +501,4 @@ fn wire_cost(length: u64) -> u64 {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::collections::VecDeque;
-
-    use super::*;
-
-    const MS: Duration = Duration::from_millis(1);
-    const MBIT: u64 = 1_000_000;
-
-    /// A peer that has data to send, and its line.
-    struct Line {
-        uplink: Uplink,
-        neighbour: Uplink,
-        carries_bps: u64,
-        shortest: Windowed<i32>,
-        now: Duration,
-        /// What waits in the router, in bits.
-        queue: u64,
-        /// What other programs of the household keep in the router's queue, in bits.
-        others: u64,
-        /// For how long in each two seconds the neighbour's computer answers no ping.
-        busy: Duration,
-        /// Whether the neighbour reads from the CDN in that time.
-        reads: bool,
-        /// For how long in each two seconds a segment arrives at 50 Mbit/s.
-        download: Duration,
-        /// Whether pings are delayed as between two homes with Wi-Fi.
-        has_wifi: bool,
-        /// The bytes to send in each period, and what is left of them.
-        segment: u64,
-        unsent: u64,
-        period_ms: u64,
-        pongs: VecDeque<(Duration, u64)>,
-        sent_bits: u64,
-        probes: u32,
-    }
-
-    impl Line {
-        fn new(is_limited: bool, offer_bps: u64, carries_bps: u64) -> Self {
-            let mut uplink = Uplink::new(is_limited);
-            uplink.offer(offer_bps, Duration::ZERO);
-            Self {
-                uplink,
-                neighbour: Uplink::new(false),
-                carries_bps,
-                shortest: Windowed::new(Duration::from_secs(30)),
-                now: Duration::ZERO,
-                queue: 0,
-                others: 0,
-                busy: Duration::ZERO,
-                reads: false,
-                download: Duration::ZERO,
-                has_wifi: false,
-                segment: u64::MAX,
-                unsent: 0,
-                period_ms: 2_000,
-                pongs: VecDeque::new(),
-                sent_bits: 0,
-                probes: 0,
-            }
-        }
-
-        /// How long data waits in the router.
-        fn wait(&self) -> Duration {
-            Duration::from_micros((self.queue + self.others) * MBIT / self.carries_bps)
-        }
-
-        /// How long a ping waits for the neighbour's computer.
-        fn lateness(&self) -> Duration {
-            let is_busy = self.now.as_millis() % 2_000 < self.busy.as_millis();
-            let wifi = [2, 9, 4, 18, 1, 3, 12, 7, 1, 40, 5, 2, 6][self.probes as usize % 13];
-            ((60 + self.probes * 37 % 90) * u32::from(is_busy) + wifi * u32::from(self.has_wifi))
-                * MS
-        }
-
-        /// Puts data into the router's queue, which has room for 200 ms.
-        fn pass(&mut self, bits: u64) {
-            let room = (self.carries_bps / 5).saturating_sub(self.others);
-            self.queue = (self.queue + bits).min(room);
-        }
-
-        /// Sends for so many seconds. Returns the longest wait in the router.
-        fn send(&mut self, seconds: u64) -> Duration {
-            let mut longest = Duration::ZERO;
-            for _ in 0..seconds * 1_000 {
-                self.now += MS;
-                self.queue = self.queue.saturating_sub(self.carries_bps / 1_000);
-                while let Some((_, nonce)) = self.pongs.pop_front_if(|(at, _)| *at <= self.now) {
-                    self.uplink.on_pong(nonce, &mut self.shortest, self.now);
-                }
-                if self.now.as_millis() % u128::from(self.period_ms) == 1 {
-                    self.unsent = self.segment;
-                }
-                if self.now.as_millis() % 2_000 < self.download.as_millis() {
-                    self.uplink.read(6_250, self.now);
-                    self.pass(2_000);
-                }
-                self.uplink.forget_waiting();
-                while self.unsent > 0 && self.uplink.is_ready(self.now) {
-                    if self.uplink.wants_probe(self.now) {
-                        let nonce = self.uplink.probe(self.now);
-                        let there = self.now + 10 * MS + self.wait() + self.lateness();
-                        // The child's clock is another one, and the way back is never the same.
-                        let clock = there + Duration::from_secs(7_000);
-                        let back = there + 10 * MS * (1 + self.probes % 9);
-                        if self.reads && !self.lateness().is_zero() {
-                            self.neighbour.read(1, clock);
-                        }
-                        self.pongs.push_back((back, self.neighbour.answer(nonce, clock)));
-                        self.probes += 1;
-                    }
-                    let length = self.uplink.fragment() as u64;
-                    self.uplink.take(length, self.now);
-                    self.unsent = self.unsent.saturating_sub(length);
-                    self.pass(wire_cost(length) * 8);
-                    self.sent_bits += wire_cost(length) * 8;
-                }
-                longest = longest.max(self.wait());
-            }
-            longest
-        }
-    }
-
-    #[test]
-    fn the_line_is_used_and_others_wait_for_little_more_than_one_message() {
-        for carries in [1, 2, 5, 10, 40, 100] {
-            let mut line = Line::new(false, 3 * MBIT, carries * MBIT);
-            line.send(12);
-            line.sent_bits = 0;
-            let longest = line.send(20);
-            let used = line.sent_bits / (20 * carries * 10_000);
-            assert!((85..=102).contains(&used), "{used} % of {carries} Mbit/s");
-            // On slow lines, a message takes longer.
-            let most = 45 * MS + 100 * MS / u32::try_from(carries).unwrap();
-            assert!(longest < most, "{longest:?} at {carries} Mbit/s");
-            let spare = line.uplink.spare_bps() * 100 / (carries * MBIT);
-            assert!((90..=99).contains(&spare), "{spare} % at {carries} Mbit/s");
-        }
-    }
-
-    #[test]
-    fn an_upload_of_the_viewers_own_gets_most_of_the_line_within_two_seconds() {
-        let mut line = Line::new(false, 3 * MBIT, 10 * MBIT);
-        line.send(20);
-        // It fills a queue of 150 ms.
-        line.others = 1_500_000;
-        line.send(2);
-        assert!(line.uplink.rate_bps < 2_500_000, "{}", line.uplink.rate_bps);
-        line.send(10);
-        assert!(line.uplink.rate_bps < 500_000, "{}", line.uplink.rate_bps);
-        line.others = 0;
-        line.send(20);
-        assert!(line.uplink.rate_bps > 8 * MBIT, "{}", line.uplink.rate_bps);
-    }
-
-    #[test]
-    fn the_delays_of_wifi_are_no_queue_and_hide_none() {
-        let mut line = Line::new(false, 3 * MBIT, 10 * MBIT);
-        line.has_wifi = true;
-        line.send(40);
-        assert!(line.uplink.spare_bps() > 8 * MBIT, "{}", line.uplink.spare_bps());
-        line.others = 1_500_000;
-        line.send(2);
-        assert!(line.uplink.rate_bps < 2_500_000, "{}", line.uplink.rate_bps);
-    }
-
-    #[test]
-    fn a_neighbour_that_is_busy_with_each_segment_does_not_make_the_line_look_slow() {
-        let mut line = Line::new(false, 3 * MBIT, 10 * MBIT);
-        line.send(12);
-        line.busy = 800 * MS;
-        line.sent_bits = 0;
-        line.send(40);
-        let spare = line.uplink.spare_bps();
-        assert!(spare > 8 * MBIT, "{spare}");
-        assert!(line.sent_bits > 40 * 6 * MBIT, "{}", line.sent_bits / 40);
-    }
-
-    #[test]
-    fn a_neighbour_that_reads_from_the_cdn_whenever_data_is_sent_does_not_either() {
-        let mut line = Line::new(false, 3 * MBIT, 10 * MBIT);
-        line.send(12);
-        (line.busy, line.reads, line.segment) = (1_500 * MS, true, 400_000);
-        line.send(40);
-        let spare = line.uplink.spare_bps();
-        assert!(spare > 7 * MBIT, "{spare}");
-    }
-
-    #[test]
-    fn a_line_that_is_used_for_a_part_of_each_segment_does_not_look_faster_than_it_is() {
-        let mut line = Line::new(false, 3 * MBIT, 2 * MBIT);
-        line.segment = 150_000;
-        line.send(30);
-        let longest = line.send(30);
-        let spare = line.uplink.spare_bps();
-        assert!((1_700_000..2_100_000).contains(&spare), "{spare}");
-        assert!(longest < 100 * MS, "{longest:?}");
-    }
-
-    #[test]
-    fn bursts_that_end_before_the_next_ping_do_not_make_a_line_look_faster_than_it_is() {
-        for period_ms in [100, 250, 500, 1_000, 2_000] {
-            for used_mbit in 1..=4 {
-                let mut line = Line::new(false, 3 * MBIT, 5 * MBIT);
-                (line.period_ms, line.segment) = (period_ms, used_mbit * period_ms * 125);
-                line.send(30);
-                let longest = line.send(30);
-                let spare = line.uplink.spare_bps() * 100 / (5 * MBIT);
-                let case = format!("{used_mbit} Mbit/s in bursts every {period_ms} ms");
-                assert!((70..105).contains(&spare), "{spare} % with {case}");
-                assert!(longest < 55 * MS, "{longest:?} with {case}");
-            }
-        }
-    }
-
-    #[test]
-    fn acknowledgements_for_a_segment_from_the_cdn_make_no_queue() {
-        let mut line = Line::new(false, 3 * MBIT, 10 * MBIT);
-        line.download = 400 * MS;
-        line.send(12);
-        let longest = line.send(40);
-        assert!(longest < 55 * MS, "{longest:?}");
-    }
-
-    #[test]
-    fn idle_links_are_pinged_in_turn_and_the_others_only_if_the_only_one_was_late() {
-        for (in_flight, waited_ms, expected) in [
-            ([0, 9_000, 300], 0, "acac"),
-            ([0, 9_000, 300], 50, "acac"),
-            ([0, 9_000, 9_000], 0, "aaaa"),
-            ([0, 9_000, 9_000], 50, "abca"),
-            ([9_000, 8_000, 9_000], 0, "bbbb"),
-            ([9_000, 8_000, 9_000], 50, "abca"),
-        ] {
-            let mut uplink = Uplink::new(false);
-            let neighbours: Vec<_> = "abc".chars().zip(in_flight).collect();
-            let next = |_| {
-                uplink.waits[0] = waited_ms * MS;
-                let turn = uplink.turn(&neighbours);
-                uplink.probe(Duration::ZERO);
-                turn.unwrap()
-            };
-            assert_eq!((0..4).map(next).collect::<String>(), expected);
-        }
-    }
-
-    #[test]
-    fn a_limit_that_the_viewer_has_set_is_kept() {
-        let mut line = Line::new(true, 4 * MBIT, 100 * MBIT);
-        line.send(10);
-        assert_eq!(line.uplink.spare_bps(), 4 * MBIT);
-        assert!(line.sent_bits <= 41 * MBIT, "{}", line.sent_bits);
-        line.uplink.offer(0, line.now);
-        line.sent_bits = 0;
-        line.send(1);
-        assert!(line.sent_bits < MBIT / 2, "{}", line.sent_bits);
-    }
-
-    #[test]
-    fn a_line_that_was_busy_is_tried_again_after_a_while_without_data() {
-        let mut line = Line::new(false, 3 * MBIT, 10 * MBIT);
-        line.send(1);
-        line.others = 1_500_000;
-        line.send(20);
-        line.uplink.tend(line.now + 29 * Duration::from_secs(1));
-        assert!(line.uplink.rate_bps < 500_000, "{}", line.uplink.rate_bps);
-        line.uplink.tend(line.now + 31 * Duration::from_secs(1));
-        assert_eq!(line.uplink.rate_bps, 3 * MBIT);
-    }
-
-    #[test]
-    fn a_message_takes_the_uplink_for_a_fiftieth_of_a_second_or_is_an_eighth_of_a_chunk() {
-        for (mbit, length) in
-            [(1, 7_680), (5, 12_288), (10, 20_480), (20, 30_720), (25, 61_440), (1_000, 61_440)]
-        {
-            let line = Line::new(true, mbit * MBIT, MBIT);
-            assert_eq!(line.uplink.fragment(), length, "{mbit} Mbit/s");
-        }
-    }
-}
+mod tests;

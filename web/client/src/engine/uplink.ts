@@ -17,6 +17,7 @@ const PROBE_INTERVAL = 200;
 const OVERDUE = 3;
 /** The changes of the rate per mille. */
 const RISE = 60;
+const FIRST_RISE = 200;
 const NEAR_RISE = 500;
 const FALL = 100;
 const DEEPEST_FALL = 500;
@@ -58,6 +59,8 @@ export class Uplink {
   private isCautious = false;
   /** Whether a ping has ever waited. */
   private hasQueued = false;
+  /** Whether two pings in a row have ever waited. */
+  private wasFull = false;
   /** How long data waited at the last pings, the newest first. */
   private waits: readonly number[] = Array.from({ length: PROBES }, () => 0);
   /** The part of each wait that is taken for noise, and the last wait with it. */
@@ -267,6 +270,13 @@ export class Uplink {
     this.setRate(rate, now);
   }
 
+  /** Returns the highest rise after a ping with this round trip, before which this rate has passed. */
+  private rise(roundTrip: number, passed: number): number {
+    if (this.wasFull) return RISE;
+    if (roundTrip < TARGET) return NEAR_RISE;
+    return passed >= Math.floor(this.rate / 2) ? FIRST_RISE : RISE;
+  }
+
   /** Adapts the rate after a ping has waited this long. */
   private learn(probe: Probe, waited: number, now: number): void {
     const passed = Math.floor((probe.bytes * 8_000) / (probe.span + waited));
@@ -286,7 +296,7 @@ export class Uplink {
     const safe = Math.floor((this.carried.best ?? 0) / 8) * 7;
     const changed = (perMille: number): number => Math.floor(this.rate / 1_000) * perMille;
     let rate = Math.max(safe, this.rate);
-    const rise = !this.hasQueued && now < probe.at + TARGET ? NEAR_RISE : RISE;
+    const rise = this.rise(now - probe.at, passed);
     if (this.waits.slice(0, 2).every(isLong)) rate = changed(1_000 - DEEPEST_FALL) / 2;
     else if (queue > TARGET && !isShrinking)
       rate = changed(1_000 - Math.min(part(queue, FALL), DEEPEST_FALL));
@@ -295,6 +305,9 @@ export class Uplink {
     else if (hasWaited && passed >= Math.floor(this.rate / IN_USE))
       rate = Math.max(safe, changed(1_000 + part(TARGET - waits, rise)));
     this.hasQueued ||= waits > TARGET;
+    // The fast rise has gone beyond what the line carries.
+    if (!this.wasFull && Math.min(waits, before[0] ?? 0) > TARGET)
+      [this.wasFull, this.best] = [true, new Windowed(REPORTED_OVER, Math.max)];
     this.setRate(rate, now);
   }
 }
