@@ -22,6 +22,8 @@ pub use sites::SiteTable;
 
 /// The largest number of children of a relay if the policy does not set `max_children`.
 const MAX_RELAY_CHILDREN: u32 = 256;
+/// A peer can name so many children of one stripe when it opens a session.
+const MAX_EDGES: u32 = 4_096;
 
 /// The share of an uplink that stays free for each child in a tree of parts, beside the child's cost.
 const PARTS_RESERVE_PERMILLE: u64 = 300;
@@ -98,13 +100,16 @@ impl Policy {
     fn complete(draft: &PolicyDraft) -> Self {
         let mut cdn_budget_by_region = draft.cdn_budget_by_region.clone();
         cdn_budget_by_region.sort_by_key(|budget| budget.region);
+        // A policy that sets both numbers counts a child once in each stripe.
+        let copies =
+            draft.max_children.map(|most| most.div_ceil(draft.stripes.unwrap_or(1).max(1)));
         Self {
             target_roots: draft.target_roots(),
             max_planned_roots: draft.max_planned_roots,
             max_depth: draft.max_depth(),
             overhead_permille: draft.overhead_permille(),
-            max_children: draft.max_children(),
-            max_relay_children: draft.max_children.unwrap_or(MAX_RELAY_CHILDREN),
+            max_children: copies.unwrap_or(draft.max_children()),
+            max_relay_children: copies.unwrap_or(MAX_RELAY_CHILDREN),
             cdn_lease_bps: draft.cdn_lease_bps,
             // `validate` refuses numbers that do not fit.
             stripes: draft.stripes.map_or(1, |it| u8::try_from(it).unwrap_or(1)),
@@ -165,13 +170,15 @@ impl Policy {
         self.overhead_permille
     }
 
-    /// Returns the largest number of children of one peer, whatever its upload is.
+    /// Returns the largest number of children that one peer has in all its trees, whatever its upload
+    /// is. More stripes allow more children, so that a peer can send as many copies.
     pub fn max_children(&self, role: PeerRole) -> u32 {
-        match role {
+        let whole = match role {
             PeerRole::Contributor => self.max_children,
             PeerRole::Relay => self.max_relay_children,
             PeerRole::Consumer => 0,
-        }
+        };
+        whole.saturating_mul(self.stripes.into()).min(MAX_EDGES)
     }
 
     /// Returns the number of stripes of each track, 1 to 8.

@@ -65,10 +65,16 @@ fn a_viewer_with_a_busy_processor_stalls_nobody() {
 
 #[test]
 fn an_office_plays_behind_a_line_of_three_streams() {
-    let (with, control) = compare("office", 2);
-    assert!(with.starts.iter().all(|start| *start < Duration::from_secs(20)), "{:?}", with.starts);
-    assert_eq!(with.later_stalls, 0);
-    assert!(control.later_stalls > 0);
+    for (name, seeds) in [("office", 2), ("office-wifi", 1)] {
+        let (with, control) = compare(name, seeds);
+        assert!(
+            with.starts.iter().all(|start| *start < Duration::from_secs(20)),
+            "{:?}",
+            with.starts
+        );
+        assert_eq!(with.later_stalls, 0);
+        assert!(control.later_stalls > 0);
+    }
 }
 
 #[test]

@@ -15,8 +15,9 @@ const AFTER_LOSS: Duration = Duration::from_secs(30);
 const AFTER_FAILURE: Duration = Duration::from_secs(60);
 /// How long a pair is kept apart after one of the two violated the protocol.
 const AFTER_VIOLATION: Duration = Duration::from_secs(600);
-/// How long a peer gets no new children after a neighbour lost the link to it.
-const EXCLUSION: Duration = Duration::from_secs(10);
+/// How long a peer that a neighbour cannot reach gets no new children, unless it sends a report. The
+/// session of a peer that has vanished ends within this time.
+const EXCLUSION: Duration = Duration::from_secs(25);
 
 impl CellEngine {
     pub(super) fn handle_link_report(&mut self, report: LinkReport) {
@@ -66,8 +67,8 @@ impl CellEngine {
     }
 
     /// Handles a neighbour's report that a peer is silent. If the peer has no session either, it is
-    /// presumed gone. Otherwise the pair is separated, and the peer gets no new children for a
-    /// while.
+    /// presumed gone. Otherwise the pair is separated, and the peer gets no new children until it
+    /// shows that it is still there.
     fn handle_silent_neighbour(&mut self, peer: PeerId, neighbour: PeerId) {
         let Some(lost) = self.forest.find(neighbour) else {
             return;
@@ -175,6 +176,7 @@ impl CellEngine {
     fn adopt_switch(&mut self, node: NodeRef, from: NodeSource, to: Option<NodeSource>) {
         if let NodeSource::Parent(parent) = from {
             let (one, other) = (self.forest.peer_of(node).id, self.forest.peer_of(parent).id);
+            self.forest.exclude_as_parent(self.forest[parent].peer, Some(self.now + EXCLUSION));
             self.forest.forbid_until(one, other, self.now + AFTER_LOSS);
         }
         self.forest.adopt_switch(node, to);

@@ -70,6 +70,13 @@ impl Forest {
         self.room(node, self.peer_of(node).upload_bps, |it| self[it].carried() + self.reserved(it))
     }
 
+    /// Whether another child would take a part of the last quarter of a measured uplink. Rates of lines
+    /// and streams vary, so this part is used last.
+    pub(super) fn is_nearly_full(&self, node: NodeRef) -> bool {
+        let measured = self.learned_upload(self[node].peer).and_then(Upload::measured_bps);
+        measured.is_some_and(|bps| self.room(node, bps / 4 * 3, |it| self[it].carried()) == 0)
+    }
+
     /// The number of children that the node can probably have once its peer's upload is known.
     pub(super) fn capacity(&self, node: NodeRef) -> u32 {
         let children = |it: NodeRef| count(self[it].children.len());
@@ -234,6 +241,10 @@ impl Forest {
     }
 
     pub(crate) fn learn_from_report(&mut self, id: PeerId, report: &PeerReport) {
+        // The peer has not vanished.
+        if let Some(peer) = self.find(id).filter(|peer| self[*peer].excluded_until.is_some()) {
+            self.exclude_as_parent(peer, None);
+        }
         let (trusts_claims, now) = (self.uploads.trusts_claims(), self.now);
         self.learn(id, |upload, costs| {
             upload.report(report, costs, now);

@@ -144,6 +144,7 @@ impl Forest {
         !record.is_moving()
             && record.hold_until <= self.now
             && record.flow == Flow::Flowing
+            && self.peer_of(node).excluded_until.is_none()
             && self.peer_of(node).is_reachable()
     }
 

@@ -61,7 +61,12 @@ impl Forest {
                 && self.slots(*parent) > 0
                 && is_legal(*parent)
         });
-        if let Some(parent) = at_home.min_by_key(|parent| self[*parent].depth) {
+        // A child that a parent has already counts like a level, because new uplinks begin slowly.
+        let cost_at_home = |parent: &NodeRef| {
+            let (_, edges) = self.load(self[*parent].peer, |it| self[it].carried());
+            self[*parent].depth * u32::from(self.policy.stripes()) + edges
+        };
+        if let Some(parent) = at_home.min_by_key(cost_at_home) {
             return Some(parent);
         }
         // A subtree must not reach below the best tree.
@@ -127,6 +132,7 @@ impl Forest {
         let serves_elsewhere = || self.nodes_of(record.peer).any(|node| self[node].carried() > 0);
         let costs = [
             (peer.distrusted, LEVEL * u64::from(DEEPEST)),
+            (self.is_nearly_full(parent), 2 * LEVEL),
             (self.free_slots(parent) == 0, 80),
             // A peer should serve in few trees, so that a viewer loses few stripes with it.
             (is_idle && serves_elsewhere(), 30),
@@ -244,8 +250,12 @@ impl Forest {
             let standby = self[node].parent().and_then(|parent| self[parent].successor);
             standby.into_iter().for_each(|standby| self.touch(self[standby].peer));
             for child in self[node].children.clone().into_iter().chain([node]) {
-                if self[child].parent().is_some_and(|parent| !self.keeps_privacy(child, parent)) {
+                let Some(parent) = self[child].parent() else { continue };
+                if !self.keeps_privacy(child, parent) {
                     self.evict(child, Reason::Privacy);
+                } else if self[child].deadline.is_some() && !self.can_connect(child, parent) {
+                    self.clear_source(child);
+                    self.find_new_source(child, None, Reason::LinkFailed);
                 }
             }
         }

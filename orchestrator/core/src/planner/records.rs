@@ -86,7 +86,7 @@ pub(crate) struct Peer {
     pub(crate) quarantined: bool,
     /// It accuses too many others: it gets children last.
     pub(crate) distrusted: bool,
-    /// Until when it gets no new children, because a neighbour lost its connection to it.
+    /// Until when it gets no new edges, because a neighbour lost it and it has not reported since.
     pub(crate) excluded_until: Option<Duration>,
     /// The share of a track that one link to it carries, per mille, and when this was learned.
     pub(crate) link_share: Option<(u32, Duration)>,

@@ -142,9 +142,10 @@ impl Forest {
                 && self.may_move_below(parent, node)
         };
         let depths = depth.filter(|_| !round.is_careful).map_or(1..=DEEPEST, |it| it - 1..=it - 1);
+        let has_room = |it| accepts(it) && !self.is_nearly_full(it);
         let vacated =
             || step.first().and_then(|(first, _)| self[*first].parent()).filter(|it| may_take(*it));
-        if let Some(parent) = self.find_slot_among(node, depths, &accepts).or_else(vacated) {
+        if let Some(parent) = self.find_slot_among(node, depths, &has_room).or_else(vacated) {
             step.push((node, NodeSource::Parent(parent)));
             return true;
         }

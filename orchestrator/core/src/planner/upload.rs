@@ -159,6 +159,11 @@ impl Upload {
         self.claim_bps
     }
 
+    /// Returns the rate that the peer has measured, if it measures one.
+    pub(crate) fn measured_bps(&self) -> Option<u64> {
+        self.is_measured.then_some(self.claim_bps)
+    }
+
     /// Whether the peer has sent a report that could be evaluated.
     pub(crate) fn has_reported(&self) -> bool {
         self.last.is_some()

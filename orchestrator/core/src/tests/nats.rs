@@ -133,3 +133,16 @@ fn failed_attempts_become_rare_and_the_cdn_keeps_feeding_the_peers() {
     // The attempts follow after 10 s, 20 s, 40 s and so on.
     assert!((4..=8).contains(&attempts), "{attempts} in 20 minutes");
 }
+
+#[test]
+fn a_newcomer_leaves_a_parent_as_soon_as_its_nat_is_known_to_block_it() {
+    let mut world = world(1);
+    world.join(101, Contributor, 20 * MBIT);
+    world.join(1, Contributor, 2 * MBIT);
+    world.profile = |_| PeerProfile::default();
+    world.follows_assignments = false;
+    world.join(201, Consumer, 0);
+    assert_eq!(parent_of(&world, 201), Some(101));
+    world.event(CellEvent::ProfileChanged { peer: peer(201), profile: by_hundreds(201) });
+    assert_eq!(parent_of(&world, 201), Some(1));
+}

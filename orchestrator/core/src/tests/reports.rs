@@ -313,6 +313,7 @@ fn a_frozen_peer_with_a_session_gets_no_new_children_for_a_while() {
         world.run(2);
     }
     world.run(1);
+    world.event(CellEvent::Report { peer: peer(1), report: PeerReport::default() });
     world.join(9, Contributor, 4 * MBIT);
     assert_eq!(world.row(9).source, under(1));
 }
@@ -330,4 +331,17 @@ fn a_successor_that_the_children_have_switched_to_rises_when_their_parent_is_rem
     let successor = world.row(standby.peer().unwrap().0);
     assert_eq!((successor.source, successor.reason), (dead.source, Reason::Succession));
     assert_eq!(world.engine.audience(world.now).max_depth, 4);
+}
+
+#[test]
+fn a_peer_that_a_child_has_lost_gets_no_other_until_it_reports() {
+    let mut world = contributors(1..=1, 20_000_000);
+    world.join(2, PeerRole::Consumer, 0);
+    world.report_link(2, 1, LinkState::Dead);
+    world.run(19);
+    world.join(3, PeerRole::Consumer, 0);
+    assert_eq!(world.row(3).source, Some(Source::Cdn));
+    world.event(CellEvent::Report { peer: peer(1), report: PeerReport::default() });
+    world.join(4, PeerRole::Consumer, 0);
+    assert_eq!(world.row(4).source, under(1));
 }

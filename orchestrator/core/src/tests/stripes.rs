@@ -75,3 +75,25 @@ fn another_number_of_stripes_makes_other_trees() {
         }
     }
 }
+
+#[test]
+fn stripes_lower_the_copies_that_a_peer_sends_only_if_the_policy_sets_both_numbers() {
+    for (stripes, max_children, copies) in
+        [(None, Some(2), 2), (Some(4), None, 16), (Some(4), Some(8), 2)]
+    {
+        let mut world = World::empty(
+            Policy::validate(&PolicyDraft {
+                stripes,
+                max_children,
+                learn_upload: Some(false),
+                ..PolicyDraft::default()
+            })
+            .unwrap(),
+        );
+        world.event(CellEvent::TracksChanged { tracks: vec![info(0, 8_000_000)] });
+        world.join(1, PeerRole::Contributor, 1_000_000_000);
+        (2..=copies + 2).for_each(|id| world.join(id, PeerRole::Consumer, 0));
+        assert_eq!(world.assignment(1).tracks.len(), 4);
+        assert_eq!(world.roots(), [1, copies + 2].map(peer).into(), "{stripes:?}");
+    }
+}

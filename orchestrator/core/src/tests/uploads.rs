@@ -167,3 +167,16 @@ fn learning_can_be_turned_on_and_off_while_peers_are_present() {
     learn(&mut world, false);
     assert_eq!(budget(&world, 1), 20 * MBIT);
 }
+
+#[test]
+fn the_last_quarter_of_a_measured_uplink_is_used_last() {
+    let mut world = world();
+    world.join(1, Contributor, 4 * CHILD);
+    let mut report = PeerReport { upload_bps: 4 * CHILD, ..PeerReport::default() };
+    (0..3).for_each(|_| send(&mut world, 1, &mut report, 2 * CHILD));
+    world.join(2, Contributor, CHILD);
+    (3..=5).for_each(|id| world.join(id, Contributor, 0));
+    assert_eq!([1, 2].map(|id| world.row(id).children.len()), [3, 1]);
+    world.join(6, Contributor, 0);
+    assert_eq!(world.row(6).source, under(1));
+}
