@@ -4,8 +4,8 @@ import { until } from "../processes.mjs";
 
 export default async function mixed(stage, say, browser = undefined) {
   // The native root and the browser can feed one child each, so the browser feeds the last peer.
-  const root = await stage.native({ upload: "2mbit" });
-  const tab = await stage.viewer("viewer", { upload: 2_000_000 }, browser);
+  const root = await stage.native({ upload: "3mbit" });
+  const tab = await stage.viewer("viewer", { upload: 3_000_000 }, browser);
   const fedBy = () =>
     tab.evaluate(() => window.espalier.statistics()?.sources[0]?.source?.peer ?? "");
   await until("the browser is fed by the native peer", async () => (await fedBy()) === root.id);

@@ -13,7 +13,8 @@ export default async function page(stage, say) {
   const policy = `${stage.directory}/page.toml`;
   await writeFile(policy, "max_children = 1\n");
   await stage.cli("channel", "update", stage.watched, "--policy", policy);
-  const native = await stage.native({ upload: "2mbit" });
+  // With an upload near the stream's rate, one late ping would take its only slot away.
+  const native = await stage.native({ upload: "20mbit" });
   const uri = `${stage.endpoint}/watch/page`;
   const size = { viewport: { width: 1280, height: 860 } };
   const first = await stage.tab(`${uri}#token=${stage.apiToken}`, size);
