@@ -47,6 +47,8 @@ pub(crate) struct Liveness {
     is_source: bool,
     /// The nonce and the time of the newest ping.
     pinged: Option<(u64, Duration)>,
+    /// When the first ping since the last answer was sent.
+    pub(crate) unanswered_since: Option<Duration>,
     rtt: Option<Duration>,
     /// The shortest round trip. It shows the distance, whatever queues there are.
     pub(crate) shortest_rtt: Option<Duration>,
@@ -56,7 +58,14 @@ impl Liveness {
     /// Creates the state of a link that has just opened.
     #[must_use]
     pub(crate) fn new(now: Duration) -> Self {
-        Self { heard: now, is_source: true, pinged: None, rtt: None, shortest_rtt: None }
+        Self {
+            heard: now,
+            is_source: true,
+            pinged: None,
+            unanswered_since: None,
+            rtt: None,
+            shortest_rtt: None,
+        }
     }
 
     /// Records that a message arrived or was acknowledged.
@@ -105,6 +114,7 @@ impl Liveness {
             return None;
         }
         self.pinged = Some((nonce, now));
+        self.unanswered_since.get_or_insert(now);
         Some(Ping::Ping(nonce).encode())
     }
 

@@ -3,17 +3,24 @@
 //!
 //! The processor counts as too busy if the engine's timers are late for more than a third of the time.
 //! A single pause, however long, is not enough.
+//!
+//! The line counts as full if all neighbours answer late. A narrow uplink can be full although the viewer
+//! serves nobody, because links need it for handshakes and acknowledgements.
 
 use core::time::Duration;
 
-use crate::liveness::{PING_AFTER, SILENT_AFTER};
+use crate::liveness::{PING_AFTER, PING_AGAIN_AFTER, SILENT_AFTER};
 use crate::timing::SEPARATION;
+
+/// After so many late answers in a row, the line counts as full.
+const LATE_ANSWERS: u32 = 3;
 
 /// How much of its part in the tree a viewer has given up.
 #[derive(Debug, Default)]
 pub(crate) struct Overload {
     /// The sum of the timers' delays, less a third of the time that has passed.
     delays: Duration,
+    late_answers: u32,
     childless_until: Duration,
     alone_until: Duration,
 }
@@ -29,9 +36,19 @@ impl Overload {
         }
     }
 
+    /// Records how long a neighbour took to answer a ping. A silence is an outage, and does not count.
+    pub(crate) fn on_answer(&mut self, waited: Duration) {
+        if waited < PING_AGAIN_AFTER {
+            self.late_answers = 0;
+        } else if waited < SILENT_AFTER {
+            self.late_answers = LATE_ANSWERS.min(self.late_answers + 1);
+        }
+    }
+
     /// Records that the player is about to stall.
     pub(crate) fn on_low_buffer(&mut self, uplink_is_exhausted: bool, now: Duration) {
-        if self.is_busy() || uplink_is_exhausted {
+        if self.is_busy() || uplink_is_exhausted || self.late_answers == LATE_ANSWERS {
+            self.late_answers = 0;
             (self.childless_until, self.alone_until) = (now + SEPARATION * 2, now + SEPARATION);
         }
     }
@@ -66,6 +83,19 @@ mod tests {
         for (mut overload, now) in [after(100, 150, 750), after(1, 60_000, 60_100)] {
             overload.on_low_buffer(false, now);
             assert!(overload.takes_children(now) && overload.keeps_links(now));
+        }
+    }
+
+    #[test]
+    fn a_viewer_leaves_if_all_answers_are_late_but_not_for_one_neighbour_or_an_outage() {
+        for (answers, stays) in
+            [([20, 300, 700, 250], false), ([300, 20, 300, 300], true), ([3_000; 4], true)]
+        {
+            let mut overload = Overload::default();
+            answers.iter().for_each(|ms| overload.on_answer(MS * *ms));
+            assert!(overload.keeps_links(MS));
+            overload.on_low_buffer(false, MS);
+            assert_eq!(overload.keeps_links(MS), stays, "{answers:?}");
         }
     }
 

@@ -357,7 +357,8 @@ impl Uplink {
         let waits = note_way(nonce, probe.at, shortest, now)
             .max(now.saturating_sub(probe.at + SILENT_AFTER / 2));
         let reads = time != TIMED && time % 2 == 1;
-        if !reads || waits <= TARGET + self.noise {
+        // Neighbours on narrow lines read nearly all the time, and would hide this peer's own queue.
+        if !reads || waits <= TARGET + self.noise || self.is_cautious && waits > READING {
             self.learn(probe, waits, now);
         }
     }

@@ -285,6 +285,9 @@ impl RelayEngine {
                 self.commands.push_back(Command::SendPing { peer, bytes });
             }
             Ok(Ping::Pong(nonce)) => {
+                if let Some(since) = link.liveness.unanswered_since.take() {
+                    self.overload.on_answer(now - since);
+                }
                 if let Some(sent) = link.liveness.on_pong(nonce, now) {
                     uplink::note_way(nonce, sent, &mut link.shortest, now);
                 }

@@ -233,7 +233,9 @@ impl RelayEngine {
             return;
         }
         let since = |at| self.now.saturating_sub(at);
-        self.overload.on_tick(since(self.next_tick), since(self.last_tick), self.now);
+        // Without links, relaying is not the cause. Pages are often busy while they load.
+        let late = if self.links.is_empty() { Duration::ZERO } else { since(self.next_tick) };
+        self.overload.on_tick(late, since(self.last_tick), self.now);
         let is_low = |it: &Track| it.tree_flowed && it.playout.buffer(self.now) < it.margin() * 2;
         if !self.links.is_empty() && self.tracks.iter().any(is_low) {
             self.overload.on_low_buffer(self.uplink.is_exhausted(), self.now);

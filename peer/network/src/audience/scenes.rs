@@ -96,6 +96,8 @@ pub fn scenes() -> Vec<Scene> {
         Scene { name: "busy-page", with: &[BusyPage], ..hd },
         Scene { name: "busy-processor", with: &[BusyProcessor], ..hd },
         Scene { name: "tight", lines: &[(10, 50), (1, 9)], ..hd },
+        Scene { name: "one-weak", lines: &[(1, 50), (10, 50), (10, 50), (10, 50)], ..hd },
+        Scene { name: "country", homes: 8, lines: &[(20, 100)], round_trip_ms: (40, 240), loss_ppm: 5_000, tcp: Some(Transport::Bbr), ..hd },
         Scene { name: "house", with: &[OwnUpload], ..hd },
         office,
         Scene { name: "office-wifi", with: &[Jitter], ..office },

@@ -227,6 +227,9 @@ export function onPing(e: RelayEngine, peer: string, bytes: Uint8Array): void {
   try {
     const { type, nonce } = decodePing(bytes);
     if (type === "pong") {
+      const since = link.liveness.unansweredSince;
+      link.liveness.unansweredSince = undefined;
+      if (since !== undefined) e.overload.onAnswer(e.now - since);
       const sent = link.liveness.onPong(nonce, e.now);
       if (sent !== undefined) noteWay(nonce, sent, link.shortest, e.now);
       e.uplink.onPong(nonce, link.shortest, e.now);

@@ -16,6 +16,8 @@ export class Liveness {
   /** Whether the neighbour is a source, or would be if another source failed. */
   isSource = true;
   private pinged: { nonce: bigint; at: number } | undefined;
+  /** When the first ping since the last answer was sent. */
+  unansweredSince: number | undefined;
   rtt: number | undefined;
   /** The shortest round trip. It shows the distance, whatever queues there are. */
   shortestRtt: number | undefined;
@@ -47,6 +49,7 @@ export class Liveness {
   takePing(nonce: bigint, now: number): Uint8Array<ArrayBuffer> | undefined {
     if (now < this.nextPing()) return undefined;
     this.pinged = { nonce, at: now };
+    this.unansweredSince ??= now;
     return encodePing({ type: "ping", nonce });
   }
 

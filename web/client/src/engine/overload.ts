@@ -2,12 +2,16 @@
  * Notices that relaying is too much for a viewer's processor or uplink. It does the same as
  * `peer/core/src/overload.rs`, which explains the method. Times are in ms.
  */
-import { PING_AFTER, SILENT_AFTER } from "./liveness.js";
+import { PING_AFTER, PING_AGAIN_AFTER, SILENT_AFTER } from "./liveness.js";
 import { SEPARATION } from "./timing.js";
+
+/** After so many late answers in a row, the line counts as full. */
+const LATE_ANSWERS = 3;
 
 export class Overload {
   /** The sum of the timers' delays, less a third of the time that has passed. */
   private delays = 0;
+  private lateAnswers = 0;
   childlessUntil = 0;
   aloneUntil = 0;
 
@@ -20,9 +24,17 @@ export class Overload {
       this.childlessUntil = Math.max(this.childlessUntil, now + SEPARATION);
   }
 
+  /** Records how long a neighbour took to answer a ping. A silence is an outage, and does not count. */
+  onAnswer(waited: number): void {
+    if (waited < PING_AGAIN_AFTER) this.lateAnswers = 0;
+    else if (waited < SILENT_AFTER) this.lateAnswers += 1;
+  }
+
   /** Records that the player is about to stall. */
   onLowBuffer(uplinkIsExhausted: boolean, now: number): void {
-    if (this.delays > SILENT_AFTER || uplinkIsExhausted)
+    if (this.delays > SILENT_AFTER || uplinkIsExhausted || this.lateAnswers >= LATE_ANSWERS) {
+      this.lateAnswers = 0;
       [this.childlessUntil, this.aloneUntil] = [now + SEPARATION * 2, now + SEPARATION];
+    }
   }
 }

@@ -206,7 +206,9 @@ export class RelayEngine {
 
   private tendOverload(): void {
     const { now, overload } = this;
-    overload.onTick(Math.max(0, now - this.nextTick), now - this.lastTick, now);
+    // Without links, relaying is not the cause. Pages are often busy while they load.
+    const late = this.links.size === 0 ? 0 : Math.max(0, now - this.nextTick);
+    overload.onTick(late, now - this.lastTick, now);
     const isLow = (one: Track): boolean =>
       one.treeFlowed && one.playout.buffer(now) < one.margin * 2;
     if (this.links.size > 0 && this.tracks.some(isLow))

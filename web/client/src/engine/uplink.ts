@@ -240,7 +240,9 @@ export class Uplink {
       now - probe.at - SILENT_AFTER / 2,
     );
     const reads = time !== TIMED && time % 2 === 1;
-    if (!reads || waits <= TARGET + this.noise) this.learn(probe, waits, now);
+    // Neighbours on narrow lines read nearly all the time, and would hide this viewer's own queue.
+    if (!reads || waits <= TARGET + this.noise || (this.isCautious && waits > READING))
+      this.learn(probe, waits, now);
   }
 
   /** Learns from a wait how much noise there is, and returns the rest. */

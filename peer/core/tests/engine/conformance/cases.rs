@@ -62,6 +62,7 @@ pub(crate) fn all() -> Value {
         schedule::outage(),
         schedule::noise(),
         schedule::slow_link(),
+        schedule::late_answers(),
         schedule::busy_processor(),
         schedule::narrow_uplink(),
         whole::from_parts(),

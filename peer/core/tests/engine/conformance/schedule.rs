@@ -124,6 +124,17 @@ pub(super) fn busy_processor() -> Value {
     script.done()
 }
 
+pub(super) fn late_answers() -> Value {
+    let name = "a viewer whose pings are all answered late closes its links when its buffer is low";
+    let mut script = Script::under_parent(name, Value::Null, &[]);
+    let pong = hex(&Ping::Pong(0).encode());
+    for step in 0..8 {
+        script.idle(900).step(json!({ "type": "ping", "peer": id(PARENT), "hex": pong }));
+        script.statement(PARENT, &format!("s{}", 3 + step / 2));
+    }
+    script.done()
+}
+
 pub(super) fn narrow_uplink() -> Value {
     let mut script =
         newcomer("a narrow line begins to send slowly, and a long queue ends the rise");
@@ -167,6 +178,7 @@ fn the_cases_show_the_rule() {
         (outage(), "disconnect", vec![]),
         (slow_link(), "add_connections", vec![1_250]),
         (busy_processor(), "disconnect", vec![7_220]),
+        (late_answers(), "disconnect", vec![6_770]),
     ] {
         let found = lines(&case, command);
         let times: Vec<u64> =
