@@ -1,4 +1,5 @@
 // Channels whose origin is an MPD, in the forms that ffmpeg writes.
+import { symlinkSync } from "node:fs";
 import {
   anyPlayer,
   behind,
@@ -16,9 +17,12 @@ const FORMS = {
   time: ["shaka", "-media_seg_name chunk-$RepresentationID$-$Time$.m4s"],
 };
 
+/** ffmpeg lists the first audio segment with the time 0, but names its file after a negative one. */
+const nameAsListed = (directory) => symlinkSync("chunk-1--1024.m4s", `${directory}/chunk-1-0.m4s`);
+
 export default async function anyMpd(stage, say) {
   for (const [name, [player, form]] of Object.entries(FORMS)) {
-    const origin = await ownOrigin(stage, dash(form));
+    const origin = await ownOrigin(stage, dash(form), nameAsListed);
     await stage.channel(`mpd-${name}`, { playlist: (id) => mpdOf(origin.playlist(id)) });
     await stage.native();
     const tab = await anyPlayer(stage, player, { settings: behind(player) });

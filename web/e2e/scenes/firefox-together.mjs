@@ -4,7 +4,7 @@ import { fedBy, flawless, idOf, player, playOn } from "../players.mjs";
 import { until } from "../processes.mjs";
 
 /** The upload is enough for one child, so that the viewers form a chain. */
-const ONE = { upload: 2_000_000 };
+const ONE = { upload: 3_000_000 };
 
 export default async function firefoxTogether(stage, say) {
   const browser = await stage.firefox();

@@ -14,10 +14,12 @@ export class Overload {
   private lateAnswers = 0;
   childlessUntil = 0;
   aloneUntil = 0;
+  /** Whether timers are late because the tab is hidden, which says nothing about the processor. */
+  isThrottled = false;
 
   /** Records a tick that is so `late`, after so much time has `passed` since the last one. */
   onTick(late: number, passed: number, now: number): void {
-    const counted = Math.min(late, PING_AFTER);
+    const counted = this.isThrottled ? 0 : Math.min(late, PING_AFTER);
     const sum = this.delays + counted - (passed - late + counted) / 3;
     this.delays = Math.min(Math.max(0, sum), SILENT_AFTER * 2);
     if (this.delays > SILENT_AFTER)

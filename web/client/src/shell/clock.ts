@@ -22,6 +22,11 @@ export class Clock {
     document.addEventListener("visibilitychange", this.rearm);
   }
 
+  /** Whether the browser delays this timer on purpose. */
+  get isThrottled(): boolean {
+    return this.refused && document.hidden;
+  }
+
   /** Sets the timer to fire once after so many milliseconds. This replaces the previous setting. */
   set(ms: number): void {
     this.due = performance.now() + ms;

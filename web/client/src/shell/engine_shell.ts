@@ -144,6 +144,7 @@ export class EngineShell {
   handle(event: Event): void {
     if (this.closed) return;
     this.media.refresh();
+    this.engine.overload.isThrottled = this.clock.isThrottled;
     this.engine.handle(event, this.now());
     this.drain();
   }
