@@ -1,6 +1,6 @@
 // The only node and its signer are killed for ten segments. All viewers must play on. A viewer that
 // was opened meanwhile must be in the tree soon after the node is back.
-import { fedBy, flawless, player, playOn } from "../players.mjs";
+import { fedBy, flawless, idOf, player, playOn } from "../players.mjs";
 import { until } from "../processes.mjs";
 
 export default async function nodeKilled(stage, say) {
@@ -18,7 +18,11 @@ export default async function nodeKilled(stage, say) {
   const start = performance.now();
   await stage.startNode();
   const serves = performance.now();
-  await until("the newcomer has a parent", () => fedBy(newcomer));
+  // If it is the first to reach the node, it becomes the root.
+  await until("the newcomer has a parent or a child", async () => {
+    const [id, parents] = [await idOf(newcomer), await Promise.all(tabs.map(fedBy))];
+    return (await fedBy(newcomer)) || (id && parents.includes(id));
+  });
   const found = performance.now();
   // This is 1.5 times as long as a player's buffer lasts.
   await playOn([...tabs, newcomer], 8);
@@ -27,5 +31,5 @@ export default async function nodeKilled(stage, say) {
   say(
     `away for ${(away / 1000).toFixed(1)} s, serves ${seconds(start, serves)} s after its start;`,
   );
-  say(`  a viewer that joined meanwhile has a parent ${seconds(serves, found)} s later; no stall`);
+  say(`  a viewer that joined meanwhile is linked ${seconds(serves, found)} s later; no stall`);
 }
