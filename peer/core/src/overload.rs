@@ -53,7 +53,7 @@ impl Overload {
         }
     }
 
-    fn is_busy(&self) -> bool {
+    pub(crate) fn is_busy(&self) -> bool {
         self.delays > SILENT_AFTER
     }
 

@@ -103,3 +103,11 @@ fn the_trees_stay_consistent_while_viewers_come_and_go() {
     let with = scene.run(119, Delivery::Espalier);
     assert!(with.never_started == 0 && with.offload() > 50.0, "{}", with.offload());
 }
+
+#[test]
+fn a_viewer_in_an_office_stays_in_the_tree_after_a_very_late_ping() {
+    let scene = scenes().into_iter().find(|scene| scene.name == "office-wifi").expect("a scene");
+    // With this seed, Wi-Fi makes an uplink look exhausted. Reading alone would fill the office's line.
+    let with = scene.run(2_021, Delivery::Espalier);
+    assert!(with.offload() > 90.0, "{}", with.offload());
+}

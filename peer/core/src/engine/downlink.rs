@@ -19,7 +19,7 @@ use crate::ring::Object;
 /// A parent that answers so many times sooner than the CDN is not behind the queue that delays it.
 const NEARER: u32 = 4;
 /// A parent with a longer round trip is not in this peer's LAN.
-const LAN_ROUND_TRIP: Duration = Duration::from_millis(10);
+pub(super) const LAN_ROUND_TRIP: Duration = Duration::from_millis(10);
 /// A peer waits so many times as long for a parent in its LAN before it tries the CDN again. The tries
 /// of a whole office would keep its line full.
 const LAN_PATIENCE: u32 = 5;

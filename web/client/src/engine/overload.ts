@@ -17,13 +17,16 @@ export class Overload {
   /** Whether timers are late because the tab is hidden, which says nothing about the processor. */
   isThrottled = false;
 
+  get isBusy(): boolean {
+    return this.delays > SILENT_AFTER;
+  }
+
   /** Records a tick that is so `late`, after so much time has `passed` since the last one. */
   onTick(late: number, passed: number, now: number): void {
     const counted = this.isThrottled ? 0 : Math.min(late, PING_AFTER);
     const sum = this.delays + counted - (passed - late + counted) / 3;
     this.delays = Math.min(Math.max(0, sum), SILENT_AFTER * 2);
-    if (this.delays > SILENT_AFTER)
-      this.childlessUntil = Math.max(this.childlessUntil, now + SEPARATION);
+    if (this.isBusy) this.childlessUntil = Math.max(this.childlessUntil, now + SEPARATION);
   }
 
   /** Records how long a neighbour took to answer a ping. A silence is an outage, and does not count. */
@@ -34,7 +37,7 @@ export class Overload {
 
   /** Records that the player is about to stall. */
   onLowBuffer(uplinkIsExhausted: boolean, now: number): void {
-    if (this.delays > SILENT_AFTER || uplinkIsExhausted || this.lateAnswers >= LATE_ANSWERS) {
+    if (this.isBusy || uplinkIsExhausted || this.lateAnswers >= LATE_ANSWERS) {
       this.lateAnswers = 0;
       [this.childlessUntil, this.aloneUntil] = [now + SEPARATION * 2, now + SEPARATION];
     }

@@ -37,7 +37,7 @@ import { onFrame } from "./receive.js";
 import { reflect, tendFeed } from "./reflex.js";
 import { reportSources } from "./reports.js";
 import { Ring } from "./ring.js";
-import { scheduleChunks } from "./schedule.js";
+import { LAN_ROUND_TRIP, scheduleChunks } from "./schedule.js";
 import { pump } from "./serving.js";
 import { onFeed, onPlayerWants } from "./statements.js";
 import type { Track } from "./track.js";
@@ -211,7 +211,12 @@ export class RelayEngine {
     overload.onTick(late, now - this.lastTick, now);
     const isLow = (one: Track): boolean =>
       one.treeFlowed && one.playout.buffer(now) < one.margin * 2;
-    if (this.links.size > 0 && this.tracks.some(isLow))
+    if (this.links.size === 0 || !this.tracks.some(isLow)) return;
+    // Alone, a viewer would take a shared line away from its neighbours in the LAN.
+    const roundTrips = [...this.links.values()].map(
+      (link) => link.liveness.shortestRtt ?? Infinity,
+    );
+    if (overload.isBusy || Math.min(...roundTrips) >= LAN_ROUND_TRIP)
       overload.onLowBuffer(this.uplink.isExhausted, now);
   }
 

@@ -17,7 +17,7 @@ import { peerOf } from "./types.js";
 const MAX_OBJECTS = 32;
 const NEARER = 4;
 const LAN_PATIENCE = 5;
-const LAN_ROUND_TRIP = 10;
+export const LAN_ROUND_TRIP = 10;
 const AMPLE = 3;
 
 /** The peer to ask for a stripe's missing chunks, or how many of the last ones the CDN delivers. */
