@@ -1,4 +1,5 @@
 # One node and a channel with a looped sample stream, to try Espalier with Docker or Podman. It needs no internet.
+# For a stream from OBS and a public link: ESPALIER_NAME=tv.example.org docker compose up setup obs
 # `cargo xtask dist` makes the image. README.md in this directory has the commands.
 name: espalier
 
@@ -8,6 +9,18 @@ x-image: &image
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
+
+# These use the machine's own network, because STUN and the limits need the viewers' real addresses.
+x-obs: &obs
+  profiles: [obs]
+  network_mode: host
+  restart: unless-stopped
+  working_dir: /var/lib/espalier
+  volumes:
+    - obs:/var/lib/espalier
+  depends_on:
+    setup:
+      condition: service_completed_successfully
 
 services:
   node:
@@ -64,5 +77,36 @@ services:
             espalier channel create sample --origin http://127.0.0.1:8080/cgi-bin/live/index.m3u8 > /dev/null
         echo "http://127.0.0.1:7300/watch/sample#token=$$(espalier token issue --channel sample --ttl 24h)"
 
+  # Writes the configurations of the next three services, prints the key and the link, and ends.
+  setup:
+    <<: [*image, *obs]
+    restart: "no"
+    depends_on: {}
+    healthcheck:
+      disable: true
+    entrypoint: [espalier, setup]
+    command: ["${ESPALIER_NAME:-}", --files, .]
+
+  obs-node:
+    <<: [*image, *obs]
+    stop_grace_period: 30s
+    extra_hosts: ["${ESPALIER_NAME:-localhost}:127.0.0.1"]
+    command: [--config, node.toml, --log-format, json]
+
+  obs-media:
+    <<: *obs
+    image: bluenviron/mediamtx:1.17.1
+    user: "65532:65532"
+    environment: [MTX_HLSCDNSECRET=espalier, MTX_MOQ=no]
+    command: [mediamtx.yml]
+
+  obs:
+    <<: *obs
+    image: caddy:2
+    depends_on: [obs-node, obs-media]
+    environment: [XDG_DATA_HOME=/var/lib/espalier]
+    command: [caddy, run, --config, Caddyfile]
+
 volumes:
   data:
+  obs:

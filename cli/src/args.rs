@@ -8,6 +8,7 @@ use espalier_process::{LogArgs, parse_duration};
 use url::Url;
 
 use crate::auth::AuthCommand;
+use crate::check::CheckArgs;
 use crate::cluster::ClusterCommand;
 use crate::connection::ConnectionArgs;
 use crate::customer::CustomerCommand;
@@ -18,6 +19,7 @@ use crate::reports::experiment::ExperimentCommand;
 use crate::reports::forecast::ForecastArgs;
 use crate::reports::prices::PricesArgs;
 use crate::reports::report::ReportArgs;
+use crate::setup::SetupArgs;
 use crate::sites::SitesCommand;
 use crate::supervise::SuperviseArgs;
 use crate::webhook::WebhookCommand;
@@ -37,6 +39,8 @@ pub struct Args {
 const EXAMPLES: &str = "\
 Examples:
   espalier demo
+  sudo espalier setup tv.example.org
+  espalier check https://tv.example.org/watch/stream
   espalier status
   espalier channel create news --origin https://cdn.example/news/master.m3u8
   espalier channel tree news
@@ -51,6 +55,10 @@ Exit codes: 0 done, 1 failed, 64 bad usage, 69 the orchestrator cannot be reache
 pub(crate) enum Command {
     /// Show what runs, what is missing and what to do next
     Status(StatusArgs),
+    /// Prepare this machine to take a stream from OBS, and print a link for its audience
+    Setup(SetupArgs),
+    /// Try a stream or a player page as a viewer would, and name the settings to change
+    Check(CheckArgs),
     /// Create, list, inspect and delete channels
     #[command(subcommand)]
     Channel(ChannelCommand),
@@ -169,6 +177,9 @@ pub(crate) struct CreateArgs {
     /// The channel's policy, as a TOML file
     #[arg(long, value_name = "FILE")]
     pub(crate) policy: Option<PathBuf>,
+    /// Let everybody watch without a token
+    #[arg(long)]
+    pub(crate) public: bool,
     /// The address of the channel's own `espalier-signer`; without it, the orchestrator signs
     #[arg(long, value_name = "URL", value_parser = web_url)]
     pub(crate) signer: Option<Url>,
@@ -278,11 +289,17 @@ pub(crate) struct UpdateArgs {
     pub(crate) channel: ChannelArgs,
     /// The new policy, as a TOML file. It replaces the whole policy
     #[arg(long, value_name = "FILE")]
-    #[arg(required_unless_present_any = ["rollout", "origin", "origin_headers", "no_origin_headers", "labels", "no_labels"])]
+    #[arg(required_unless_present_any = ["rollout", "public", "private", "origin", "origin_headers", "no_origin_headers", "labels", "no_labels"])]
     pub(crate) policy: Option<PathBuf>,
     /// The percentage of browsers that use the trees
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(0..=100))]
     pub(crate) rollout: Option<u32>,
+    /// Let everybody watch without a token
+    #[arg(long)]
+    pub(crate) public: bool,
+    /// Require tokens, and end the sessions of viewers that have none
+    #[arg(long, conflicts_with = "public")]
+    pub(crate) private: bool,
     /// The new address of the same stream
     #[arg(long, value_name = "URL", value_parser = web_url)]
     pub(crate) origin: Option<Url>,
@@ -513,7 +530,7 @@ fn node_count(text: &str) -> Result<u8, String> {
     }
 }
 
-fn channel_id(text: &str) -> Result<String, String> {
+pub(crate) fn channel_id(text: &str) -> Result<String, String> {
     let head = text.chars().next().is_some_and(|c| c.is_ascii_lowercase());
     let rest = text.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-');
     if head && rest && text.len() <= 63 {

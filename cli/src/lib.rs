@@ -7,6 +7,7 @@
 mod args;
 mod auth;
 mod channel;
+mod check;
 mod cluster;
 mod connection;
 mod customer;
@@ -19,6 +20,7 @@ mod output;
 mod overview;
 mod policy;
 mod reports;
+mod setup;
 mod sites;
 mod status;
 mod supervise;
@@ -42,6 +44,8 @@ use futures::future::{BoxFuture, ready};
 pub fn run(args: Args) -> BoxFuture<'static, Result<(), Failure>> {
     match args.command {
         Command::Status(args) => overview::run(args).boxed(),
+        Command::Setup(args) => setup::run(args).boxed(),
+        Command::Check(args) => check::run(args).boxed(),
         Command::Auth(command) => auth::run(command).boxed(),
         Command::Channel(command) => channel::run(command).boxed(),
         Command::Cluster(command) => cluster::run(command).boxed(),

@@ -36,6 +36,9 @@ pub(crate) fn encode_statement(statement: &Statement) -> Bytes {
     let kind = match statement {
         Statement::Master(master) => wire::statement::Kind::Master(master_to_wire(master)),
         Statement::Track(header) => wire::statement::Kind::Track(track_header_to_wire(header)),
+        Statement::Object(object) if object.is_unread => {
+            wire::statement::Kind::Unread(descriptor_to_wire(object))
+        }
         Statement::Object(object) => wire::statement::Kind::Object(descriptor_to_wire(object)),
     };
     wire::Statement { kind: Some(kind) }.encode_to_vec().into()
@@ -66,6 +69,7 @@ fn statement_from_wire(statement: wire::Statement) -> Result<Statement, InvalidS
         wire::statement::Kind::Master(master) => Statement::Master(master_from_wire(master)?),
         wire::statement::Kind::Track(header) => Statement::Track(track_header_from_wire(header)?),
         wire::statement::Kind::Object(object) => Statement::Object(descriptor_from_wire(object)?),
+        wire::statement::Kind::Unread(object) => Statement::Object(unread_from_wire(object)?),
     })
 }
 
@@ -211,6 +215,7 @@ fn descriptor_from_wire(object: wire::Descriptor) -> Result<Descriptor, InvalidS
         key,
         length: object.length,
         chunk_hashes,
+        is_unread: false,
         duration: Duration::from_micros(object.duration_us),
         program_date_time_ms: object.program_date_time_ms,
         lines: lines(object.lines, "the list of tag lines")?,
@@ -220,6 +225,14 @@ fn descriptor_from_wire(object: wire::Descriptor) -> Result<Descriptor, InvalidS
         uri: uri(object.uri)?,
         byte_range: object.byte_range.map(|r| byte_range(&r, object.length)).transpose()?,
     })
+}
+
+fn unread_from_wire(mut object: wire::Descriptor) -> Result<Descriptor, InvalidStatement> {
+    if object.length > 0 {
+        return Err(Malformed("length"));
+    }
+    let range = object.byte_range.take().map(|it| byte_range(&it, it.length)).transpose()?;
+    Ok(Descriptor { is_unread: true, byte_range: range, ..descriptor_from_wire(object)? })
 }
 
 fn key_to_wire(key: &ObjectKey) -> wire::ObjectKey {

@@ -31,6 +31,12 @@ impl Statement {
         }
     }
 
+    /// Returns whether the statement is about an object that the signer has not read.
+    #[must_use]
+    pub fn is_unread(&self) -> bool {
+        self.as_object().is_some_and(|object| object.is_unread)
+    }
+
     /// Returns the descriptor if the statement is about an object.
     #[must_use]
     pub fn as_object(&self) -> Option<&Descriptor> {
@@ -162,6 +168,9 @@ pub struct Descriptor {
     pub length: u64,
     /// The SHA-256 hash of each chunk. Their number follows from the length.
     pub chunk_hashes: ChunkHashes,
+    /// Whether the signer has not read the object, because no viewers share its track. Its length
+    /// is then 0, and each player reads it from the CDN.
+    pub is_unread: bool,
     /// `EXTINF`, in whole microseconds on the wire; zero for an init section.
     pub duration: Duration,
     /// The start time of the segment in milliseconds since the Unix epoch. It is set if the origin

@@ -70,6 +70,7 @@ fn descriptor(length: usize) -> Descriptor {
         key: ObjectKey::segment(TrackIndex(0), 1, 42),
         length: hashed.length,
         chunk_hashes: hashed.chunk_hashes,
+        is_unread: false,
         duration: Duration::from_micros(2_002_000),
         program_date_time_ms: Some(1_795_417_200_250),
         lines: vec!["#EXT-X-DISCONTINUITY".to_owned(), "#EXTINF:2.002,".to_owned()],

@@ -172,6 +172,14 @@ macro_rules! policy_settings {
                 /// channel's audience.
                 latency_target_ms: Number [500] [50, 10_000] "latency_target_ms"
                     "latency_target_ms = 500   # time within which parts of segments should begin to arrive at low-latency viewers";
+                /// Viewers need no token.
+                ///
+                /// Everybody may watch and share the channel, and learns the address of its origin.
+                ///
+                /// Such viewers send the word `public` as their token. They are limited by their
+                /// network address, and are never relays.
+                public: Switch [false] [] "public"
+                    "public = false            # whether viewers need no token";
             }
         }
     };

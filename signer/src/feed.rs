@@ -133,13 +133,17 @@ impl StatementFeed {
             let live = inner.live.get_or_insert_with(|| broadcast::channel(CAPACITY).0);
             live.subscribe()
         });
-        Subscription { first, live, parts }
+        Subscription { first, live, parts, unread: false }
     }
 
     /// Returns the current statements, oldest first.
     #[must_use]
     pub fn snapshot(&self) -> Vec<SignedStatement> {
         self.lock().window.snapshot()
+    }
+
+    pub(crate) fn has_unread(&self) -> bool {
+        self.snapshot().iter().any(|signed| signed.statement().is_unread())
     }
 
     /// Returns the current master header.
@@ -180,6 +184,7 @@ pub struct Subscription {
     live: Option<broadcast::Receiver<FeedEvent>>,
     /// Whether the subscription includes the tracks of parts.
     parts: bool,
+    unread: bool,
 }
 
 impl FeedEvent {
@@ -194,6 +199,12 @@ impl FeedEvent {
 }
 
 impl Subscription {
+    /// Sets whether the subscription includes the statements about unread objects.
+    #[must_use]
+    pub fn with_unread(self, unread: bool) -> Self {
+        Self { unread, ..self }
+    }
+
     /// Waits for the next event. This method is cancel-safe.
     ///
     /// # Errors
@@ -201,7 +212,9 @@ impl Subscription {
     pub async fn next(&mut self) -> Result<FeedEvent, FeedError> {
         loop {
             let event = self.any().await?;
-            if self.parts || !event.is_about_parts() {
+            let is_unread =
+                matches!(&event, FeedEvent::Statement(it) if it.statement().is_unread());
+            if (self.parts || !event.is_about_parts()) && (self.unread || !is_unread) {
                 return Ok(event);
             }
         }

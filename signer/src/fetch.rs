@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use espalier_media::hls::PreloadHint;
+use espalier_media::hls::{Playlist, PreloadHint, Variables, parse_with};
 use espalier_media::limits::{MAX_OBJECT_LEN, MAX_PLAYLIST_LEN};
 use espalier_media::{
     ByteRange, Completeness, CompletenessCheck, HashedObject, ObjectHasher, ObjectKind,
@@ -248,6 +248,19 @@ impl OriginClient {
             }
         }
         Err(FetchError::Connection("too many redirects".to_owned()))
+    }
+
+    /// Reads and parses a playlist that may import these variables, or an MPD as one.
+    ///
+    /// # Errors
+    /// A description of the failure.
+    pub async fn listing(&self, uri: &str, variables: &Variables) -> Result<Playlist, String> {
+        match self.playlist(uri, None).await.map_err(|error| error.to_string())? {
+            PlaylistAnswer::Body { text, uri, .. } => {
+                parse_with(&text, &uri, variables).map_err(|error| error.to_string())
+            }
+            PlaylistAnswer::NotModified => Err(FetchError::Status(304).to_string()),
+        }
     }
 
     /// Reads a playlist, or an MPD as one. With an entity tag, reads it only if it has changed.

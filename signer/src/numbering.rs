@@ -64,6 +64,9 @@ pub(crate) struct Numbering {
     is_cached: bool,
     /// Whether a listed segment has the known bytes, once that has been checked.
     same_bytes: Option<bool>,
+    /// Whether the newest segment was not read. New names then count as a new session, unless the
+    /// numbers or the dates show a restart.
+    pub(crate) is_unread: bool,
 }
 
 impl Numbering {
@@ -93,7 +96,9 @@ impl Numbering {
         let may_have_restarted = was_behind && !(is_behind && self.is_cached);
         let is_unclear = may_have_restarted || agree == 0 && differ > 0;
         if is_unclear {
-            match self.same_bytes {
+            let is_dated = playlist.segments.iter().any(|it| it.program_date_time_ms.is_some());
+            let goes_on = self.is_unread && !(is_behind || was_behind || is_dated);
+            match self.same_bytes.or(goes_on.then_some(true)) {
                 Some(true) => {
                     self.rename(playlist);
                     agree = agree.max(differ);
@@ -132,6 +137,7 @@ impl Numbering {
 
     /// Records the digest of a segment's bytes.
     pub(crate) fn read(&mut self, sequence: u64, bytes: u64) {
+        self.is_unread = false;
         let known = self.segments.iter_mut().rev();
         if let Some(known) = known.into_iter().find(|known| known.sequence == sequence) {
             known.bytes = Some(bytes);
@@ -190,9 +196,12 @@ impl Numbering {
     fn compare(&self, playlist: &MediaPlaylist) -> (usize, usize) {
         let known: BTreeMap<u64, &SegmentState> =
             self.segments.iter().map(|segment| (segment.sequence, segment)).collect();
+        // MediaMTX begins each run with the same gaps.
+        let has_media = playlist.segments.iter().any(|segment| !segment.gap);
         let pairs = playlist
             .segments
             .iter()
+            .filter(|segment| !(segment.gap && has_media))
             .filter_map(|segment| Some((*known.get(&segment.sequence)?, recognise(segment))));
         let (same, other): (Vec<_>, Vec<_>) = pairs.partition(|(known, seen)| is_same(known, seen));
         (same.len(), other.len())

@@ -34,6 +34,7 @@ use self::segments::Known;
 use crate::hints::Hints;
 use crate::inits::InitRuns;
 use crate::pipeline::{Pipeline, RequestId};
+use crate::selection::Reading;
 
 /// The number of segments whose parts are remembered for comparisons.
 const REMEMBERED: usize = 4;
@@ -67,6 +68,8 @@ pub(crate) struct Parts {
     next_comparison: u64,
     /// The number of the segment of the newest listed part, and the part's number within it.
     newest: Option<(u64, u32)>,
+    /// The newest segment with a part that was not read.
+    unread: Option<u64>,
     /// The newest complete segment.
     closed: Option<u64>,
     target: Duration,
@@ -144,7 +147,7 @@ impl Parts {
             header: before.header,
             trust: match before.trust {
                 Trust::Same => Trust::Same,
-                Trust::Unknown | Trust::Differ { .. } => Trust::Unknown,
+                Trust::Unknown | Trust::Untested | Trust::Differ { .. } => Trust::Unknown,
             },
             ..Self::default()
         };
@@ -273,9 +276,21 @@ impl Parts {
     /// Returns the next statement that is ready to be signed, in order.
     pub(crate) fn leave(&mut self) -> Option<Statement> {
         if self.trust == Trust::Unknown {
-            return None;
+            if self.pipeline.reading == Reading::All {
+                return None;
+            }
+            self.trust = Trust::Untested;
         }
-        self.pipeline.leave()
+        let mut statement = self.pipeline.leave()?;
+        if let Statement::Object(object) = &mut statement {
+            let sequence = Some(object.key.sequence);
+            if object.is_unread {
+                self.unread = sequence;
+            } else if object.key.kind == ObjectKind::Segment {
+                object.is_unread = self.trust == Trust::Untested || self.unread == sequence;
+            }
+        }
+        Some(statement)
     }
 
     /// Handles the loss of a part or of an init section. The segments that need it are never

@@ -19,10 +19,12 @@ use std::time::Duration;
 
 use espalier_media::hls::{DeclaredInit, Part, Segment};
 use espalier_media::{
-    ByteRange, HashedObject, ObjectHasher, ObjectKey, ObjectKind, Statement, TrackHeader,
+    ByteRange, Descriptor, HashedObject, ObjectHasher, ObjectKey, ObjectKind, Statement,
+    TrackHeader,
 };
 
 use crate::fetch::{FetchError, Fetched};
+use crate::selection::Reading;
 use crate::status::Announcement;
 use crate::timing::{Reads, Timing, Verdict};
 
@@ -104,6 +106,8 @@ struct Pending {
     error: Option<FetchError>,
     /// Whether the origin has answered several times that the object does not exist.
     is_missing: bool,
+    /// Whether it is described without having been read.
+    is_unread: bool,
 }
 
 #[derive(Debug)]
@@ -136,6 +140,9 @@ pub(crate) struct Pipeline {
     /// Downloads that are no longer needed and must be cancelled.
     abandoned: Vec<RequestId>,
     pub(crate) timing: Timing,
+    pub(crate) reading: Reading,
+    /// Whether any segment or part has been read.
+    has_sample: bool,
 }
 
 /// A download to start.
@@ -207,6 +214,7 @@ impl Pipeline {
             first_try: None,
             error: None,
             is_missing: false,
+            is_unread: false,
         };
         self.items.push_back(Item::Object(Box::new(pending)));
     }
@@ -280,6 +288,27 @@ impl Pipeline {
         self.remove(|pending| Some(pending.key.sequence) < first && needs_one(pending));
     }
 
+    /// Lets the segments and parts that are due leave unread, unless they are to be read. They do not
+    /// leave sooner than they would be requested, because their players request them at once.
+    pub(crate) fn pass_over(&mut self, now: Duration) {
+        let sample = match self.reading {
+            Reading::All => return,
+            Reading::Sample if !self.has_sample => self.pending().last().map(|it| it.key),
+            Reading::Sample | Reading::Nothing => None,
+        };
+        for pending in self.pending_mut() {
+            let is_due = matches!(pending.progress, Progress::Waiting { until } if until <= now);
+            if is_due
+                && pending.first_try.is_none()
+                && pending.key.is_played()
+                && Some(pending.key) != sample
+            {
+                pending.progress = Progress::Done(ObjectHasher::new().finish());
+                pending.is_unread = true;
+            }
+        }
+    }
+
     /// Starts the next download that is due. Returns it, together with an announcement if it is the
     /// first attempt.
     pub(crate) fn start(
@@ -338,6 +367,7 @@ impl Pipeline {
         let key = pending.key;
         let error = match result {
             Ok(fetched) => {
+                self.has_sample |= key.is_played();
                 match self.timing.judge(&mut pending.reads, key.kind, fetched, now) {
                     Verdict::Sign => pending.progress = Progress::Done(fetched.hashed.clone()),
                     Verdict::ReadAgain { at } => pending.progress = Progress::Waiting { until: at },
@@ -518,7 +548,7 @@ impl Pending {
             return None;
         };
         let ObjectKey { track, epoch, sequence, .. } = self.key;
-        Some(Statement::Object(match self.listed {
+        let descriptor = match self.listed {
             Listed::Segment { segment, init_sequence } => {
                 segment.descriptor(track, epoch, init_sequence, hashed)
             }
@@ -529,6 +559,7 @@ impl Pending {
             Listed::Closing { segment, init_sequence } => {
                 segment.closing(track, epoch, init_sequence)
             }
-        }))
+        };
+        Some(Statement::Object(Descriptor { is_unread: self.is_unread, ..descriptor }))
     }
 }

@@ -132,7 +132,7 @@ impl RemoteSigner {
         tasks.spawn(async move {
             tokio::select! {
                 () = cancelled => {}
-                () = mirror.run() => {}
+                () = mirror.run(false) => {}
             }
             // The sender is dropped only here. While it exists, a host that watches the state
             // simply waits, although a mirror never changes it.
@@ -189,11 +189,12 @@ impl Mirror {
         Self { client: SignerServiceClient::new(line), channel, trusted, board }
     }
 
-    pub(crate) async fn run(mut self) {
+    /// With `unread`, the signer need not read the tracks that nobody shares.
+    pub(crate) async fn run(mut self, unread: bool) {
         let begun = Instant::now();
         let mut back_off = FIRST_BACK_OFF;
         loop {
-            let ended = self.read().await;
+            let ended = self.read(unread).await;
             if ended.caught_up {
                 back_off = FIRST_BACK_OFF;
             }
@@ -208,8 +209,8 @@ impl Mirror {
     }
 
     /// Reads one stream to its end.
-    async fn read(&mut self) -> Ended {
-        let request = WatchStatementsRequest { channel: self.channel.clone(), parts: true };
+    async fn read(&mut self, unread: bool) -> Ended {
+        let request = WatchStatementsRequest { channel: self.channel.clone(), parts: true, unread };
         let opening = tokio::time::timeout(CALL_TIMEOUT, self.client.watch_statements(request));
         let mut stream = match opening.await {
             Ok(Ok(response)) => response.into_inner(),

@@ -101,8 +101,9 @@ impl<L: SignerLookup> SignerService for StatementService<L> {
         let permit = Arc::clone(&self.streams)
             .try_acquire_owned()
             .map_err(|_| Status::resource_exhausted("too many open feeds: try again later"))?;
+        let WatchStatementsRequest { parts, unread, .. } = request.into_inner();
         let open =
-            OpenFeed { subscription: signer.subscribe(request.get_ref().parts), _permit: permit };
+            OpenFeed { subscription: signer.subscribe(parts).with_unread(unread), _permit: permit };
         // The stream does not hold the handle, so the signer stops when its host drops it.
         Ok(Response::new(Box::pin(stream::try_unfold(Some(open), next_message))))
     }

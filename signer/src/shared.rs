@@ -18,6 +18,7 @@ use crate::credentials::Origin;
 use crate::fetch::OriginClient;
 use crate::handle::SignerHandle;
 use crate::remote::Mirror;
+use crate::selection::Selection;
 use crate::signer::{Shell, StartError, checked_origin};
 use crate::state::SignerState;
 
@@ -26,6 +27,9 @@ use crate::state::SignerState;
 pub struct Sources {
     /// What this node does with the origin itself, if anything.
     pub work: Option<Work>,
+    /// The tracks that this node reads. `None`: a reader does not accept unread objects, so all
+    /// signers read everything, also what they have described as unread.
+    pub selection: Option<Selection>,
     /// The connections to the signers from which the statements are read, by a number that the host
     /// assigns.
     pub mirrors: BTreeMap<u64, Channel>,
@@ -75,7 +79,15 @@ impl SharedSigner {
         let (state, state_reader) = watch::channel(SignerState::default());
         let (feed, status) = (Arc::clone(&board.feed), board.status());
         let keys = config.keys.clone();
-        let follower = Follower { config, board, state, signing: None, mirrors: BTreeMap::new() };
+        let follower = Follower {
+            config,
+            board,
+            state,
+            signing: None,
+            mirrors: BTreeMap::new(),
+            selection: watch::Sender::default(),
+            takes_unread: true,
+        };
         let (cancel, tasks) = (CancellationToken::new(), TaskTracker::new());
         let cancelled = cancel.clone();
         // Boxing keeps this large future from being copied into each of the futures that contain
@@ -92,6 +104,8 @@ struct Follower {
     state: watch::Sender<SignerState>,
     signing: Option<(Work, AbortOnDropHandle<()>)>,
     mirrors: BTreeMap<u64, AbortOnDropHandle<()>>,
+    selection: watch::Sender<Selection>,
+    takes_unread: bool,
 }
 
 impl Follower {
@@ -107,6 +121,12 @@ impl Follower {
 
     fn follow(&mut self, now: Sources) {
         let had_statements = self.has_statements();
+        if self.takes_unread != now.selection.is_some() {
+            self.takes_unread = now.selection.is_some();
+            self.mirrors.clear();
+            self.signing.take_if(|_| !self.takes_unread && self.board.feed.has_unread());
+        }
+        self.selection.send_replace(now.selection.unwrap_or_default());
         self.signing.take_if(|(work, _)| Some(*work) != now.work);
         if let (Some(work), Some(key), None) = (now.work, &self.config.key, &self.signing) {
             let shell = Shell::new(
@@ -116,7 +136,7 @@ impl Follower {
                 self.board.source(),
                 self.state.clone(),
             );
-            let signing = tokio::spawn(Box::pin(shell.run()));
+            let signing = tokio::spawn(Box::pin(shell.run(self.selection.subscribe())));
             self.signing = Some((work, AbortOnDropHandle::new(signing)));
         }
         self.mirrors.retain(|source, _| now.mirrors.contains_key(source));
@@ -128,7 +148,7 @@ impl Follower {
                     TrustedKeys::new(self.config.keys.iter().copied()),
                     self.board.source(),
                 );
-                AbortOnDropHandle::new(tokio::spawn(Box::pin(mirror.run())))
+                AbortOnDropHandle::new(tokio::spawn(Box::pin(mirror.run(self.takes_unread))))
             });
         }
         if had_statements && !self.has_statements() {

@@ -20,6 +20,7 @@ use crate::handle::SignerHandle;
 use crate::parts::Comparison;
 use crate::pipeline::RequestId;
 use crate::preload::Preload;
+use crate::selection::Selection;
 use crate::shared::Work;
 use crate::state::SignerState;
 use crate::watcher::{Command, OriginWatcher};
@@ -77,7 +78,7 @@ impl Signer {
         tasks.spawn(async move {
             tokio::select! {
                 () = cancelled => {}
-                () = shell.run() => {}
+                () = shell.run(watch::channel(Selection::All).1) => {}
             }
         });
         Ok(SignerHandle::new(feed, status_reader, state_reader, keys, origin, cancel, tasks))
@@ -141,7 +142,8 @@ impl Shell {
         }
     }
 
-    pub(crate) async fn run(mut self) {
+    pub(crate) async fn run(mut self, mut selection: watch::Receiver<Selection>) {
+        self.watcher.select(selection.borrow_and_update().clone());
         loop {
             while let Some(command) = self.watcher.poll_command() {
                 self.execute(command);
@@ -150,6 +152,7 @@ impl Shell {
             let wake = timeout.map_or_else(|| Instant::now() + IDLE, |at| self.started + at);
             tokio::select! {
                 Some(answer) = self.requests.join_next() => self.answered(answer),
+                Ok(()) = selection.changed() => self.watcher.select(selection.borrow().clone()),
                 Ok(()) = self.origin.changed() => self.origin_changed(),
                 () = tokio::time::sleep_until(wake) => {
                     let now = self.started.elapsed();

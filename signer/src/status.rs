@@ -97,7 +97,17 @@ pub struct SignerStatus {
 #[derive(Debug, Default)]
 pub(crate) struct TrackBook {
     tracks: Vec<TrackStatus>,
-    rates: BTreeMap<TrackIndex, SegmentRates>,
+    rates: BTreeMap<TrackIndex, Measured>,
+}
+
+/// The rates of a track, which is read whole, in parts, or both ways.
+#[derive(Debug, Default)]
+struct Measured {
+    rates: SegmentRates,
+    /// The epoch and the number of the newest measured segment.
+    newest: Option<(u32, u64)>,
+    /// The bytes in the parts of the segment that is being written.
+    in_parts: u64,
 }
 
 impl TrackBook {
@@ -193,27 +203,32 @@ impl TrackBook {
         let Some(status) = self.tracks.iter_mut().find(|status| status.index == key.track) else {
             return false;
         };
+        let Measured { rates, newest, in_parts } = self.rates.entry(key.track.whole()).or_default();
+        if key.kind == ObjectKind::Part {
+            *in_parts = descriptor.length + if key.part == 0 { 0 } else { *in_parts };
+        }
         if key.kind != ObjectKind::Segment || key.epoch < status.epoch {
             return false;
         }
         status.epoch = key.epoch;
         status.newest_sequence = Some(key.sequence);
-        if key.track.is_parts() {
+        if descriptor.is_unread || *newest >= Some((key.epoch, key.sequence)) {
             return true;
         }
-        let rates = self.rates.entry(key.track).or_default();
-        payload_rate(descriptor).into_iter().for_each(|rate| rates.push(rate));
+        *newest = Some((key.epoch, key.sequence));
+        let length = if key.track.is_parts() { *in_parts } else { descriptor.length };
+        payload_rate(length, descriptor.duration).into_iter().for_each(|rate| rates.push(rate));
         let both = (rates.peak_bps(), rates.sustained_bps());
         // The track of parts carries the same bytes, so it has the same rate.
-        let same = self.tracks.iter_mut().filter(|it| it.index.whole() == key.track);
+        let same = self.tracks.iter_mut().filter(|it| it.index.whole() == key.track.whole());
         same.for_each(|status| (status.rate_bps, status.sustained_bps) = both);
         true
     }
 }
 
 /// Returns the payload rate of a segment in bit/s.
-fn payload_rate(descriptor: &Descriptor) -> Option<u64> {
-    let micros = u64::try_from(descriptor.duration.as_micros()).ok()?;
-    let bits = descriptor.length.checked_mul(8)?;
+fn payload_rate(length: u64, duration: Duration) -> Option<u64> {
+    let micros = u64::try_from(duration.as_micros()).ok()?;
+    let bits = length.checked_mul(8)?;
     bits.checked_mul(1_000_000)?.checked_div(micros)
 }

@@ -29,6 +29,7 @@ use crate::parts::{Parts, Whole};
 use crate::pipeline::{Download, Listed, Pipeline, RequestId};
 use crate::reload::Reload;
 use crate::rhythm::PollSchedule;
+use crate::selection::{Reading, Selection};
 use crate::shared::Work;
 use crate::state::TrackState;
 use crate::status::{OriginState, OriginStatus};
@@ -159,6 +160,20 @@ impl TrackWatcher {
         self.identity.clone_from(&known.identity);
         self.traits.clone_from(&known.traits);
         self.variables.clone_from(variables);
+    }
+
+    /// Sets whether segments and parts are read, and passes over those that are not.
+    pub(crate) fn select(&mut self, selection: &Selection, now: Duration) {
+        let index = self.track.index;
+        for (pipeline, index) in
+            [(&mut self.pipeline, index), (&mut self.parts.pipeline, index.parts())]
+        {
+            pipeline.reading = selection.of(index);
+            pipeline.pass_over(now);
+        }
+        if self.parts.pipeline.reading != Reading::All {
+            self.parts.hints.read(None, None);
+        }
     }
 
     /// Ignores the answer to the poll in flight, because the poll used an old URL.
@@ -306,6 +321,7 @@ impl TrackWatcher {
         self.object_problem = None;
         match descriptor.key.kind {
             ObjectKind::Init => self.inits.read(descriptor),
+            ObjectKind::Segment if descriptor.is_unread => self.numbering.is_unread = true,
             ObjectKind::Segment => {
                 let bytes = digest_of(&descriptor.chunk_hashes);
                 self.numbering.read(descriptor.key.sequence, bytes);
@@ -435,6 +451,7 @@ impl TrackWatcher {
     fn offer_trial(&mut self, new: &[Segment], when: Range<Duration>) {
         if let ([segment], Some(_)) = (new, self.newest)
             && !segment.gap
+            && self.pipeline.reading == Reading::All
         {
             let download = Download {
                 uri: segment.uri.clone(),

@@ -32,6 +32,7 @@ use crate::master::MasterPoll;
 use crate::numbering::digest_of;
 use crate::parts::Comparison;
 use crate::pipeline::{Download, Outcome, RequestId};
+use crate::selection::Selection;
 use crate::shared::Work;
 use crate::state::SignerState;
 use crate::status::{Announcement, OriginState, OriginStatus};
@@ -121,6 +122,7 @@ pub(crate) struct OriginWatcher {
     /// been read yet.
     has_moved: bool,
     work: Work,
+    selection: Selection,
 }
 
 impl OriginWatcher {
@@ -146,6 +148,7 @@ impl OriginWatcher {
             status: OriginStatus::default(),
             has_moved: false,
             work,
+            selection: Selection::All,
         };
         watcher.advance(now);
         watcher
@@ -178,6 +181,11 @@ impl OriginWatcher {
         self.requests.retain(|_, purpose| !matches!(purpose, Purpose::Master));
         self.master = MasterPoll::new(now);
         self.advance(now);
+    }
+
+    /// Sets the tracks that are read, from their next objects on.
+    pub(crate) fn select(&mut self, selection: Selection) {
+        self.selection = selection;
     }
 
     /// Handles the passing of time.
@@ -323,6 +331,7 @@ impl OriginWatcher {
         for at in 0..self.tracks.len() {
             self.start_poll(at, now);
             self.start_probe(at, now);
+            self.tracks[at].select(&self.selection, now);
             self.tracks[at].give_up_late(now);
             self.cancel_downloads(at);
             self.start_downloads(at, now);

@@ -1,8 +1,9 @@
 //! The current statements of a channel: its headers, and the descriptors of the segments that the
 //! origin currently lists.
 //!
-//! Invariant: for each key, the window holds at most one statement: the first that arrived. It
-//! holds at most [`MAX_WINDOW`] segments per track, and the init sections that they need.
+//! Invariant: for each key, the window holds at most one statement: the first that arrived,
+//! unless only a later one has read the object. It holds at most [`MAX_WINDOW`] segments per track,
+//! and the init sections that they need.
 
 use std::collections::BTreeMap;
 
@@ -145,7 +146,9 @@ impl TrackWindow {
         descriptor: &Descriptor,
     ) -> Inserted {
         let key = descriptor.key;
-        if let Some((_, held)) = self.objects.get(&key) {
+        if let Some((_, held)) = self.objects.get(&key)
+            && (descriptor.is_unread || !held.statement().is_unread())
+        {
             return same(held, &statement);
         }
         if self.held_header().is_some_and(|header| key.epoch < header.epoch) {

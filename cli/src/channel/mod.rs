@@ -58,7 +58,10 @@ pub(crate) fn resource(name: &str) -> String {
 }
 
 async fn create(args: CreateArgs) -> Result<(), Failure> {
-    let policy = args.policy.as_deref().map(policy::read).transpose()?;
+    let mut policy = args.policy.as_deref().map(policy::read).transpose()?;
+    if args.public {
+        policy.get_or_insert_default().public = Some(true);
+    }
     let request = v1::CreateChannelRequest {
         channel_id: args.name.clone(),
         channel: Some(v1::Channel {
@@ -172,12 +175,16 @@ fn changes_of(args: &UpdateArgs) -> Result<v1::UpdateChannelRequest, Failure> {
     let paths = [
         ("policy", args.policy.is_some()),
         ("policy.rollout_percent", args.policy.is_none() && args.rollout.is_some()),
+        ("policy.public", args.policy.is_none() && (args.public || args.private)),
         ("origin_uri", args.origin.is_some()),
         ("origin_headers", with_headers),
         ("labels", args.no_labels || !args.labels.is_empty()),
     ];
     let paths = paths.iter().filter(|(_, given)| *given);
     let mut policy = args.policy.as_deref().map(policy::read).transpose()?;
+    if args.public || args.private {
+        policy.get_or_insert_default().public = args.public.then_some(true);
+    }
     if args.rollout.is_some() {
         policy.get_or_insert_default().rollout_percent = args.rollout;
     }

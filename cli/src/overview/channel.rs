@@ -10,6 +10,8 @@ use crate::channel::{ExceededBudgetRecord, origin_state};
 pub(super) struct ChannelStatus {
     pub(super) name: String,
     pub(super) origin: String,
+    /// Whether viewers need no token.
+    pub(super) public: bool,
     /// As in `espalier channel get`. It is `unknown` while nobody needs the origin.
     pub(super) origin_state: &'static str,
     pub(super) origin_problem: Option<String>,
@@ -44,6 +46,7 @@ impl From<v1::Channel> for ChannelStatus {
             origin_state: origin_state(wire.origin_state()),
             origin_problem: Some(wire.origin_problem).filter(|problem| !problem.is_empty()),
             origin: wire.origin_uri,
+            public: wire.policy.is_some_and(|policy| policy.public()),
             signer: Some(wire.signer_uri).filter(|uri| !uri.is_empty()),
             // The rate is that of the last signed segments.
             signing: wire.tracks.iter().any(|track| track.rate_bps > 0),

@@ -275,8 +275,8 @@ fn of_origin(channel: &ChannelStatus) -> Option<Finding> {
                 "`espalier channel delete {name}`, or `espalier channel update {name} --origin URL` for the next one"
             ),
         ),
-        // Segments are signed only for viewers.
-        "live" if channel.viewers == Some(0) => return None,
+        // Segments are signed only for viewers who can share them.
+        "live" if matches!(channel.viewers, Some(0 | 1)) => return None,
         "starting" | "live" if !channel.signing => Finding::step(
             format!("{name}: no segment is signed yet"),
             "run `espalier status` again in a few seconds",
@@ -309,7 +309,16 @@ fn without_viewers(seen: &Observation, channels: &[ChannelStatus]) -> Option<Fin
     let idle =
         |channel: &ChannelStatus| channel.origin_state == "live" && channel.viewers == Some(0);
     let names = names(channels, idle)?;
-    let first = &channels.iter().find(|channel| idle(channel))?.name;
+    let ChannelStatus { name: first, public, .. } =
+        channels.iter().find(|channel| idle(channel))?;
+    if *public {
+        return Some(Finding::step(
+            format!("nobody watches {names}"),
+            format!(
+                "share the link to the player page: /watch/{first} at the node's public address"
+            ),
+        ));
+    }
     let command = format!(
         "open the player page; this prints a link with a viewer's token: `echo \"{}/watch/{first}#token=$(espalier \
          token issue --channel {first} --ttl 1h)\"`",
@@ -408,7 +417,7 @@ mod tests {
                 origin_uri: "http://cdn/x.m3u8".into(),
                 origin_state: state.into(),
                 origin_problem: "HTTP 403".into(),
-                audience: Some(v1::Audience { peers: 1, ..v1::Audience::default() }),
+                audience: Some(v1::Audience { peers: 2, ..v1::Audience::default() }),
                 ..v1::Channel::default()
             };
             let found = findings(&observation(vec![wire]));

@@ -5,6 +5,7 @@
 
 mod against_a_node;
 mod backups;
+mod check;
 mod cluster;
 mod command_line;
 mod connections;
@@ -12,4 +13,5 @@ mod formats;
 mod platform;
 mod released;
 mod reports;
+mod setup;
 mod status;

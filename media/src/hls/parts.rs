@@ -58,6 +58,7 @@ impl Part {
             byte_range: self.byte_range,
             length: hashed.length,
             chunk_hashes: hashed.chunk_hashes,
+            is_unread: false,
             duration: self.duration,
             program_date_time_ms: self.program_date_time_ms,
             lines: self.lines.clone(),

@@ -38,7 +38,8 @@ pub use channels::registry::{RecordError, SecretsError};
 pub use channels::signing::SigningError;
 pub use config::{
     ClusterSettings, ConfigMistakes, DEFAULT_ADMIN_PORT, DEFAULT_CLUSTER_PORT, DEFAULT_PORT,
-    Limits, LocalityConfig, Mistake, NodeConfig, RecordsConfig, StunConfig, TlsConfig, WebOrigins,
+    Limits, LocalityConfig, Mistake, NodeConfig, OnDemandConfig, RecordsConfig, StreamPattern,
+    StunConfig, TlsConfig, WebOrigins,
 };
 pub use node::store::StoreError;
 pub use node::{Node, StartError};

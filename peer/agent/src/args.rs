@@ -88,8 +88,8 @@ struct CommonArgs {
     /// The channel's name
     #[arg(long, value_name = "NAME")]
     channel: String,
-    /// The viewer's token, from `espalier token issue`
-    #[arg(long, env = "ESPALIER_TOKEN", hide_env_values = true)]
+    /// The viewer's token, from `espalier token issue`; a public channel needs none
+    #[arg(long, env = "ESPALIER_TOKEN", hide_env_values = true, default_value = "public")]
     token: String,
     /// The name of a track to receive; may be repeated [default: the channel's first variant]
     #[arg(long, value_name = "NAME")]

@@ -245,6 +245,7 @@ impl Reader {
         let mut request = Request::new(v1::WatchStatementsRequest {
             channel: self.feed.channel.clone(),
             parts: true,
+            unread: true,
         });
         if signer.uri.is_empty() {
             let bearer =

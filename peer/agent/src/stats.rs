@@ -47,7 +47,10 @@ pub(crate) async fn answer(
     render: impl FnOnce(&Snapshot) -> String,
 ) -> Response {
     match served.engine.snapshot().await {
-        Some(snapshot) => ([(header::CONTENT_TYPE, kind)], render(&snapshot)).into_response(),
+        Some(mut snapshot) => {
+            snapshot.counters.bytes_from_cdn += served.store.plain_bytes();
+            ([(header::CONTENT_TYPE, kind)], render(&snapshot)).into_response()
+        }
         None => (StatusCode::SERVICE_UNAVAILABLE, "the engine has ended\n").into_response(),
     }
 }

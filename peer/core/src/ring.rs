@@ -30,7 +30,7 @@ const LISTED_BEFORE: usize = 2;
 pub(crate) enum Inserted {
     /// The descriptor is new.
     New,
-    /// The same descriptor was already stored.
+    /// The same descriptor was already stored, or one of the two is unread.
     Known,
     /// Another descriptor of the same object was already stored, and is kept.
     Conflict,
@@ -65,7 +65,9 @@ impl Ring {
         now: Duration,
     ) -> Inserted {
         if let Some(known) = self.objects.get(&key) {
-            let same = known.statement().payload() == statement.payload();
+            let same = known.statement().payload() == statement.payload()
+                || known.descriptor().is_unread
+                || statement.statement().is_unread();
             return if same { Inserted::Known } else { Inserted::Conflict };
         }
         self.objects.insert(key, Object::new(statement, stripes, now));
@@ -260,7 +262,7 @@ impl Ring {
             return false;
         };
         self.bytes -= object.bytes();
-        object.holds_any()
+        object.holds_any() || object.descriptor().is_unread
     }
 }
 

@@ -22,7 +22,7 @@ struct Arguments {
     /// The first seed
     #[arg(long, default_value_t = 1)]
     first: u32,
-    /// Divides the stream's 6 Mbit/s and all lines [default: the scene's own]
+    /// Divides the stream and all lines [default: the scene's own]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=20))]
     scale: Option<u64>,
     /// The number of viewers at home [default: the scene's own]

@@ -245,6 +245,7 @@ impl Origin {
             key,
             length: hashed.length,
             chunk_hashes: hashed.chunk_hashes,
+            is_unread: false,
             duration: match key.kind {
                 ObjectKind::Init => Duration::ZERO,
                 ObjectKind::Part => self.interval(),

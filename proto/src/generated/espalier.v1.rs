@@ -3534,6 +3534,11 @@ pub struct Policy {
     /// the viewers are counted in `late` of the channel's audience. From 50 to 10000. Default: 500.
     #[prost(uint32, optional, tag = "19")]
     pub latency_target_ms: ::core::option::Option<u32>,
+    /// If true, viewers need no token. Everybody may watch and share the channel, and learns the address of its origin.
+    /// Such viewers send the word `public` as their token. They are limited by their network address, and are never
+    /// relays. Default: false.
+    #[prost(bool, optional, tag = "20")]
+    pub public: ::core::option::Option<bool>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RegionBudget {
@@ -8333,6 +8338,10 @@ pub struct WatchStatementsRequest {
     /// them.
     #[prost(bool, tag = "2")]
     pub parts: bool,
+    /// Whether the reader accepts statements about unread objects. While a reader does not, the nodes read and sign all
+    /// tracks, also those that no viewers share.
+    #[prost(bool, tag = "3")]
+    pub unread: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FeedMessage {

@@ -16,7 +16,7 @@ pub struct Signed {
 /// A statement about a channel. Exactly one kind is set.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Statement {
-    #[prost(oneof = "statement::Kind", tags = "1, 2, 3")]
+    #[prost(oneof = "statement::Kind", tags = "1, 2, 3, 4")]
     pub kind: ::core::option::Option<statement::Kind>,
 }
 /// Nested message and enum types in `Statement`.
@@ -29,6 +29,10 @@ pub mod statement {
         Track(super::TrackHeader),
         #[prost(message, tag = "3")]
         Object(super::Descriptor),
+        /// A segment or part that the signer has not read, because no viewers share its track. It has the length 0 and no
+        /// hashes. Each viewer reads it from the CDN.
+        #[prost(message, tag = "4")]
+        Unread(super::Descriptor),
     }
 }
 /// The tracks of a channel and its master playlist.

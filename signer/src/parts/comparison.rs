@@ -28,6 +28,9 @@ pub(crate) struct Comparison {
 pub(super) enum Trust {
     #[default]
     Unknown,
+    /// It is unknown, but the parts were published while they were not read. Viewers do not assemble
+    /// segments from them.
+    Untested,
     Same,
     /// They do not. They are compared again at this time.
     Differ {
@@ -79,7 +82,7 @@ impl Parts {
         let mut keys = segments.flat_map(|segment| segment.key_lines.iter());
         self.are_encrypted = keys.any(|line| line.contains("METHOD=AES-128"));
         let header = self.header.take();
-        let were_told = self.trust == Trust::Same;
+        let were_told = matches!(self.trust, Trust::Same | Trust::Untested);
         self.restart();
         self.header = header.filter(|_| were_told);
         self.end();

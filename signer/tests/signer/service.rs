@@ -114,7 +114,7 @@ fn any_port() -> SocketAddr {
 }
 
 fn watch(channel: &str) -> WatchStatementsRequest {
-    WatchStatementsRequest { parts: false, channel: channel.to_owned() }
+    WatchStatementsRequest { unread: false, parts: false, channel: channel.to_owned() }
 }
 
 async fn live_signer() -> (Live, SignerHandle) {

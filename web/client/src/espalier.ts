@@ -44,7 +44,7 @@ export class Espalier {
   /** Bytes that the player has read by itself, and how many of them were reported to nodes. */
   private readonly plain = { read: 0, told: 0 };
 
-  private readonly options: EspalierOptions;
+  private options: EspalierOptions;
 
   constructor(options: EspalierOptions) {
     const guarded = harmless(options);
@@ -135,6 +135,13 @@ export class Espalier {
     // A page that is restored from the browser's back/forward cache has lost its connections.
     if (event.persisted) this.start();
   };
+
+  /** Continues in another channel, with its default tracks. */
+  setChannel(channel: string): void {
+    this.leave("the page plays another channel");
+    [this.options, this.tracks] = [{ ...this.options, channel }, []];
+    this.start();
+  }
 
   /** Changes what the viewer agrees to. `onLeft` gets the reason, if the viewer leaves the tree. */
   setConsent(value: Consent, reason = "the viewer's consent has changed"): void {

@@ -1,11 +1,13 @@
 /**
- * `@espalier/client/internal`: what the adapter for hls.js shares with the script for any player. It
+ * `@espalier/client/internal`: what the adapter for hls.js and the player page share with the script. It
  * is not for pages, and may change with each release.
  */
+export * from "./any/question.js";
 export * from "./players/addresses.js";
 export * from "./players/demand.js";
 export * from "./players/figures.js";
 export * from "./players/joined.js";
+export * from "./players/lookup.js";
 export * from "./players/meter.js";
 export * from "./players/objects.js";
 export * from "./players/rate.js";

@@ -31,10 +31,13 @@ export function agreed(value: unknown): Consent {
 export interface EspalierOptions {
   /** URLs of nodes to attach to, all of the same cluster. */
   readonly endpoints: readonly string[];
-  /** The channel's name, as the operator has created it. For another one, create another viewer. */
+  /** The channel's name, as the operator has created it. */
   readonly channel: string;
-  /** A viewer token, or a function that returns one. It is called for each connection to a node. */
-  readonly token: Token;
+  /**
+   * A viewer token, or a function that returns one, which is called for each connection to a node. A
+   * public channel needs none.
+   */
+  readonly token?: Token | undefined;
   readonly consent: Consent;
   /**
    * The most to upload, in bit/s on the wire, whatever a node requests. By default, the viewer
@@ -126,7 +129,7 @@ export function mistakeIn({
   if (!Array.isArray(endpoints) || endpoints.length === 0)
     return '`endpoints` must be a list of addresses, such as ["https://node.example"]';
   if (typeof channel !== "string" || channel === "") return "`channel` is missing";
-  return typeof token === "string" || typeof token === "function"
+  return ["string", "function", "undefined"].includes(typeof token)
     ? undefined
     : "`token` must be a text or a function";
 }

@@ -95,4 +95,9 @@ export const POLICY_SETTINGS = [
     label: "Latency target, ms",
     help: "The time within which a part of a segment should begin to arrive at low-latency viewers after the CDN has it. It limits the depth of their trees: the CDN feeds viewers that would be too deep.",
   },
+  {
+    name: "public", kind: "Switch", default: "false", limits: [],
+    label: "Viewers need no token",
+    help: "Everybody may watch and share the channel, and learns the address of its origin.",
+  },
 ];

@@ -48,7 +48,8 @@ export class Recognition {
     const same = this.library.object(uri, offset, segment, isPart);
     const found = same ?? (listed && this.match(listed));
     // The object must be as long as the player's playlist states.
-    if (!found || (length !== undefined && length !== found.length)) return undefined;
+    if (!found || found.isUnread || (length !== undefined && length !== found.length))
+      return undefined;
     this.worth.hit(this.now());
     return found;
   }
@@ -115,6 +116,9 @@ export class Recognition {
     const isAhead = !newest || this.compareTimes(listed, newest) > 0;
     const isBehind = oldest !== undefined && this.compareTimes(listed, oldest) < 0;
     const waits = track && (isAhead || !this.library.isSettled(track.index));
+    // Nothing can be compared with segments that the signer has not read.
+    const place = segments.findLast((one) => this.compareTimes(listed, one) >= 0) ?? oldest;
+    if (place?.isUnread) return;
     if (this.matcher.prove(listed, digest, known)) this.worth.hit(this.now());
     else if (waits) this.evidence.push(one);
     else if (listed.kind === "segment") this.miss(listed, !isBehind);

@@ -1,6 +1,6 @@
 /**
- * The calls for which the player page needs an API token: the stream's URL, a viewer
- * token, and the planner's tree.
+ * The calls for which the player page needs an API token: a viewer token,
+ * and the planner's tree.
  */
 import { createClient, type Interceptor } from "@connectrpc/connect";
 import { createGrpcWebTransport } from "@connectrpc/connect-web";
@@ -22,10 +22,6 @@ export class Api {
     this.name = `channels/${channel}`;
     this.channels = createClient(ChannelService, transport);
     this.topology = createClient(TopologyService, transport);
-  }
-
-  async source(): Promise<string> {
-    return (await this.channels.getChannel({ name: this.name })).originUri;
   }
 
   async viewerToken(): Promise<string> {

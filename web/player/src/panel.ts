@@ -1,9 +1,10 @@
 /** The panel beside the stream, which shows this viewer's figures. It decides nothing. */
+import type { Totals } from "@espalier/hls.js";
 import { placeOf, type Node } from "./place.js";
 import type { Playback } from "./playback.js";
 import { stateOf, type Known } from "./state.js";
 
-const get = (id: string) => document.getElementById(id) as HTMLElement;
+export const get = (id: string): HTMLElement => document.getElementById(id) as HTMLElement;
 const percent = (part: number) => `${(part * 100).toFixed(0)} %`;
 const seconds = (value: number) => `${value.toFixed(1)} s`;
 /** Local time, with tenths of a second. */
@@ -17,14 +18,14 @@ function size(bytes: number): string {
   return bytes < 1e6 ? `${(bytes / 1e3).toFixed(0)} kB` : `${(bytes / 1e6).toFixed(1)} MB`;
 }
 
-/** The `readyState` of a video that has a picture. */
-const HAVE_CURRENT_DATA = 2;
-
 export class Panel {
   private stalls = 0;
+  /** The figures of earlier players. */
+  private earlier: Totals = { fromCdn: 0, fromPeers: 0, toPeers: 0, corruptChunks: 0 };
   private readonly known: Known = {
     consent: "off",
-    hasSource: true,
+    notice: undefined,
+    isNative: false,
     isInTree: false,
     problem: undefined,
   };
@@ -39,15 +40,23 @@ export class Panel {
   /** Changes what is known about the viewer's session. */
   know(news: Partial<Known>): void {
     Object.assign(this.known, news);
-    // Without the stream's URL, nothing can be played from the CDN.
-    (get("alone") as HTMLInputElement).disabled = !this.known.hasSource;
-    const plays = this.video.readyState >= HAVE_CURRENT_DATA;
-    write("state", stateOf(this.known, plays));
+    write("state", stateOf(this.known));
+  }
+
+  /** Keeps the figures of a player that ends. */
+  retire({ player }: Playback): void {
+    this.earlier = this.sum(player.totals);
+  }
+
+  private sum(now: Totals): Totals {
+    const all = { ...now };
+    for (const name of Object.keys(this.earlier) as (keyof Totals)[])
+      all[name] += this.earlier[name];
+    return all;
   }
 
   show({ player, shownDate, latency }: Playback, nodes: readonly Node[]): void {
-    this.know({});
-    const { totals, viewer } = player;
+    const [totals, { viewer }] = [this.sum(player.totals), player];
     const all = totals.fromPeers + totals.fromCdn;
     const share = all > 0 ? totals.fromPeers / all : 0;
     const meter = get("share") as HTMLMeterElement;
@@ -92,7 +101,7 @@ export class Panel {
 }
 
 /** Writes a text only if it has changed, so that screen readers do not repeat it. */
-function write(id: string, text: string): void {
+export function write(id: string, text: string): void {
   const at = get(id);
   if (at.textContent !== text) at.textContent = text;
 }

@@ -1,55 +1,73 @@
-/** Plays the stream with one of four players: hls.js with its adapter, the others with the script. */
+/** Plays the stream with hls.js and its adapter, or with any of four players and the script. */
 import type { EspalierOptions } from "@espalier/client";
-import { AnyPlayer } from "@espalier/client/any-player";
+import { AnyPlayer, type AnyPlayerOptions } from "@espalier/client/any-player";
 import { EspalierPlayer } from "@espalier/hls.js";
-import Hls from "hls.js";
+import Hls, { type HlsConfig } from "hls.js";
 
 export interface Playback {
   readonly player: EspalierPlayer | AnyPlayer;
-  /** Loads the stream, unless it was loaded before. */
-  readonly load: (source: string) => void;
   /** Returns when the shown picture was encoded, if the stream says so. */
   readonly shownDate: () => Date | null | undefined;
   /** Returns the distance from live in seconds. */
   readonly latency: () => number;
+  /** Leaves the tree, and frees the video element. */
+  readonly stop: () => Promise<void>;
 }
 
-/** A file in `libraries`. */
+/** A file in `libraries`. Its function returns one that stops the player. */
 interface Library {
-  readonly play: (video: HTMLVideoElement, source: string) => void;
+  readonly play: (video: HTMLVideoElement, source: string, isDash: boolean) => () => unknown;
 }
 
 /** Returns the players that can play a stream, the preferred one first. */
-export function librariesFor(source: string | undefined): [string, ...string[]] {
-  // Only the adapter can ask a node for the stream's URL.
-  if (source === undefined) return ["hlsjs"];
-  const isDash = /\.mpd($|\?)/i.test(source);
+export function librariesFor(isDash: boolean): [string, ...string[]] {
   return isDash ? ["dashjs", "shaka", "videojs"] : ["hlsjs", "videojs", "shaka"];
 }
 
-export function withHlsJs(video: HTMLVideoElement, options: EspalierOptions): Playback {
-  const player = new EspalierPlayer(options);
-  const hls = new Hls(player.config());
+function withHls(
+  video: HTMLVideoElement,
+  source: string,
+  config: Partial<HlsConfig>,
+  leave: () => unknown,
+): Omit<Playback, "player"> {
+  const hls = new Hls(config);
   hls.attachMedia(video);
-  const load = (source: string): void => {
-    if (hls.url === null) hls.loadSource(source);
+  hls.loadSource(source);
+  const stop = async (): Promise<void> => {
+    await leave();
+    hls.destroy();
   };
-  return { player, load, shownDate: () => hls.playingDate, latency: () => hls.latency };
+  return { stop, shownDate: () => hls.playingDate, latency: () => hls.latency };
 }
 
-export function withOther(
-  name: string,
+export function withAdapter(
   video: HTMLVideoElement,
+  source: string,
   options: EspalierOptions,
 ): Playback {
+  const player = new EspalierPlayer(options);
+  return { player, ...withHls(video, source, player.config(), player.destroy.bind(player)) };
+}
+
+export function withScript(
+  name: string,
+  video: HTMLVideoElement,
+  { source, isDash }: { source: string; isDash: boolean },
+  options: AnyPlayerOptions,
+): Playback {
   const player = new AnyPlayer(options);
+  if (name === "hlsjs")
+    return {
+      player,
+      ...withHls(video, source, { maxLiveSyncPlaybackRate: 1.1 }, () => player.remove()),
+    };
   // Video.js would add styles when it is loaded, which the page's policy forbids.
   Object.assign(window, { VIDEOJS_NO_DYNAMIC_STYLE: true });
-  let loading: Promise<void> | undefined;
-  const load = (source: string): void => {
-    loading ??= import(new URL(`${name}.js`, import.meta.url).href).then(({ play }: Library) => {
-      play(video, source);
-    });
+  const playing = import(new URL(`${name}.js`, import.meta.url).href).then(({ play }: Library) =>
+    play(video, source, isDash),
+  );
+  const stop = async (): Promise<void> => {
+    await Promise.allSettled([player.remove(), playing.then((end) => end())]);
   };
-  return { player, load, shownDate: () => undefined, latency: () => player.statistics().latency };
+  return { player, stop, shownDate: () => undefined, latency: () => player.statistics().latency };
 }

@@ -8,12 +8,14 @@
 
 mod division;
 mod placement;
+mod sharing;
 mod signers;
 mod totals;
 mod tracks;
 
 pub use division::{CellMembers, CellSize, Division};
 pub use placement::{Resident, place};
+pub use sharing::{Shared, Sharing};
 pub use signers::{SignerDemand, SignerPlan, SignerWork, Signers};
 pub use totals::Totals;
 pub use tracks::{ListedTrack, MeasuredTrack, track_changes, tracks_to_plan};

@@ -18,6 +18,8 @@ pub struct SignerDemand {
     pub nodes: bool,
     /// Callers that want to know the origin's state.
     pub watchers: bool,
+    /// Whether the audience is too small for a second signer.
+    pub is_small: bool,
 }
 
 /// Who can sign a channel.
@@ -60,7 +62,7 @@ pub struct SignerPlan {
 impl Signers {
     /// Returns what node `this` does.
     pub fn plan(&self, channel: &ChannelId, this: NodeId, demand: SignerDemand) -> SignerPlan {
-        let SignerDemand { viewers, nodes, watchers } = demand;
+        let SignerDemand { viewers, nodes, watchers, is_small } = demand;
         let signers = match self {
             Self::External => {
                 return SignerPlan { mirrors_external: viewers || watchers, ..Default::default() };
@@ -68,7 +70,8 @@ impl Signers {
             Self::EachNode => vec![this],
             Self::Shared { owner, able } => two_signers(channel, *owner, able),
         };
-        let work = match nodes || (viewers && signers.contains(&this)) {
+        let is_spare = is_small && signers.first() != Some(&this);
+        let work = match !is_spare && (nodes || viewers && signers.contains(&this)) {
             true => Some(SignerWork::Sign),
             false => (watchers && !viewers).then_some(SignerWork::Look),
         };

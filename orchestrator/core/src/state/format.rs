@@ -30,5 +30,7 @@ pub const OWNERS_FORMAT: u32 = 4;
 pub const RUNS_FORMAT: u32 = 4;
 /// The first format with named sites, and with the cells of offices and relays.
 pub const SITES_FORMAT: u32 = 4;
+/// The first format with public channels.
+pub const PUBLIC_FORMAT: u32 = 4;
 /// The newest format that this program reads. It writes this format when all nodes read it.
 pub const NEWEST_FORMAT: u32 = 4;

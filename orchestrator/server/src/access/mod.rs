@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | integrators, operators | an API token | `gate` (scope), then the service (channel) |
 //! | viewers | a viewer token for the channel | the service |
+//! | viewers of a public channel | none (`guests`) | the service |
 //! | another node that forwards a call | a signed header with the original caller (`caller_signer`) | `gate` |
 //!
 //! Invariant: a token's text is never logged and never part of an error.
@@ -13,6 +14,7 @@ mod caller;
 mod caller_signer;
 mod clock;
 mod gate;
+mod guests;
 pub(crate) mod keys;
 mod methods;
 mod quotas;
@@ -42,6 +44,7 @@ pub(crate) use self::caller::Caller;
 pub(crate) use self::caller_signer::CallerSigner;
 pub(crate) use self::clock::{correct_clock, now, now_ms, time, unix_seconds};
 pub(crate) use self::gate::{ClientAddress, authorize_forwarded, authorize_public};
+pub(crate) use self::guests::{CountedGuest, GuestCall, Guests, is_guest, is_guest_id};
 pub(crate) use self::methods::{Authorization, required_authorization};
 pub(crate) use self::quotas::{CountedViewer, RequestRates};
 pub(crate) use self::scope::{Grant, Scope, matches};
@@ -59,6 +62,7 @@ pub(crate) const RESUME_GRACE: Duration = Duration::from_secs(24 * 3600);
 pub(crate) struct Access {
     pub(crate) registry: Arc<Registry>,
     pub(crate) rates: RequestRates,
+    pub(crate) guests: Guests,
     pub(crate) keys: SharedKeys,
     pub(crate) signer: Arc<CallerSigner>,
     pub(crate) cluster: ClusterHandle,
@@ -171,13 +175,18 @@ impl Access {
     }
 
     /// Checks a viewer's token for this channel. With `resuming`, the token may have expired up to
-    /// [`RESUME_GRACE`] ago, because the viewer has shown a valid resume ticket.
+    /// [`RESUME_GRACE`] ago, because the viewer has shown a valid resume ticket. Whether a guest may
+    /// watch is left to the channel.
     pub(crate) fn viewer(
         &self,
         headers: &HeaderMap,
+        address: ClientAddress,
         channel: &str,
         resuming: bool,
     ) -> Result<Claims, AccessError> {
+        if is_guest(headers) {
+            return Ok(self.guests.claims(channel, address));
+        }
         let claims = self.claims(headers, resuming)?;
         if claims.channel == channel { Ok(claims) } else { Err(AccessError::OtherChannel) }
     }

@@ -19,12 +19,13 @@ use http::{Extensions, HeaderMap, StatusCode};
 use tonic::{Code, Request, Response, Status};
 
 use super::MAX_REQUEST;
-use crate::access::{Access, ClientAddress};
+use crate::access::{Access, ClientAddress, is_guest};
 use crate::api::status::{ChannelError, ReportError};
 use crate::channels::directory::{Channel, Directory};
 use crate::gateway::Locator;
 use crate::lock;
-use crate::records::{Records, now};
+use crate::node::metrics;
+use crate::records::{Bounds, Records, now};
 
 const MAX_MEASUREMENTS: usize = 64;
 
@@ -44,6 +45,21 @@ impl MeasurementApi {
         Router::new().route("/cmcd/{channel}", post(cmcd)).with_state(self)
     }
 
+    /// Whether a guest's measurement is possible, also together with the others of its address.
+    fn is_credible(
+        &self,
+        measured: &v1::Measurement,
+        channel: &Channel,
+        extensions: &Extensions,
+    ) -> bool {
+        let Some(time) = Bounds::of(&channel.signer).admit(measured) else { return false };
+        let may = self.access.guests.may_report(ClientAddress::of(extensions), time);
+        if !may {
+            metrics::measurement_dropped();
+        }
+        may
+    }
+
     /// Checks the viewer's token. Returns the channel, and a viewer with its place.
     async fn admit(
         &self,
@@ -54,16 +70,19 @@ impl MeasurementApi {
         local_ipv4: u32,
     ) -> Result<(Arc<Channel>, Viewer), Status> {
         // A viewer may watch for longer than its token is valid.
-        let claims = self.access.viewer(headers, channel, true)?;
+        let claims = self.access.viewer(headers, ClientAddress::of(extensions), channel, true)?;
+        self.directory.check_guest(&claims)?;
         let not_found = || ChannelError::NotFound(channel.to_owned());
         let id = channel.parse().map_err(|_invalid| not_found())?;
         let channel = self.directory.find_anywhere(&id).await?.ok_or_else(not_found)?;
         let record = channel.record.borrow();
         record.admit(&claims, peer)?;
-        if let Some(connection) = extensions.get::<ConnectionInfo>() {
+        if let Some(connection) = extensions.get::<ConnectionInfo>()
+            && !is_guest(headers)
+        {
             connection.trust();
         }
-        let address = extensions.get::<ClientAddress>().and_then(|it| it.0);
+        let address = ClientAddress::of(extensions).0;
         let viewer =
             self.locator.viewer(address, local_ipv4, &record, &self.access.registry.accounts());
         Ok((Arc::clone(&channel), viewer))
@@ -94,7 +113,10 @@ impl MeasurementService for MeasurementApi {
             Viewer { id: peer.0, client: sent.client(), player: sent.player, profile, ..placed };
         let (record, now) = (channel.record.borrow(), now());
         if let Some(records) = &self.records {
-            for measured in &sent.measurements {
+            let counts = |it: &&v1::Measurement| {
+                !is_guest(metadata.as_ref()) || self.is_credible(it, &channel, &extensions)
+            };
+            for measured in sent.measurements.iter().filter(counts) {
                 records.recorder.measured(&viewer, measured, now, record.experiment.as_ref());
             }
         }
@@ -117,6 +139,9 @@ async fn cmcd(
         .find(|(key, _)| key == "token")
         .and_then(|(_, token)| format!("Bearer {token}").parse().ok());
     head.headers.extend(token.map(|token| (AUTHORIZATION, token)));
+    if is_guest(&head.headers) {
+        return Err((StatusCode::UNAUTHORIZED, "CMCD needs a viewer token".to_owned()));
+    }
     let admitted = api.admit(&head.headers, &head.extensions, &channel, None, 0).await;
     let (_, placed) = admitted.map_err(|status| refusal(&status))?;
     // Players stop sending when they get this status.
@@ -140,11 +165,14 @@ async fn cmcd(
     })
 }
 
-fn refusal(status: &Status) -> (StatusCode, String) {
+/// Translates a status for a plain HTTP route.
+pub(super) fn refusal(status: &Status) -> (StatusCode, String) {
     let known = [
         (Code::Unauthenticated, StatusCode::UNAUTHORIZED),
         (Code::PermissionDenied, StatusCode::FORBIDDEN),
         (Code::NotFound, StatusCode::NOT_FOUND),
+        (Code::InvalidArgument, StatusCode::BAD_REQUEST),
+        (Code::ResourceExhausted, StatusCode::TOO_MANY_REQUESTS),
     ];
     let found = known.into_iter().find(|(code, _)| *code == status.code());
     (found.map_or(StatusCode::SERVICE_UNAVAILABLE, |(_, http)| http), status.message().to_owned())

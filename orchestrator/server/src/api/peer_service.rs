@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::Opaque;
 use super::forward::{answer, forwarded, is_forwarded};
-use crate::access::ClientAddress;
+use crate::access::{ClientAddress, GuestCall, is_guest};
 use crate::api::status::SessionError;
 use crate::gateway::{Admission, PeerNode, SendOutcome, SendQueues, SessionSender};
 
@@ -52,18 +52,22 @@ impl PeerApi {
         if self.node.directory.is_stopping() {
             return Err(SessionError::Stopping.into());
         }
-        self.node.access.claims(request.metadata().as_ref(), true)?;
-        if let Some(connection) = request.extensions().get::<ConnectionInfo>() {
-            connection.trust();
-        }
-        let address = request.extensions().get::<ClientAddress>().copied();
+        let (access, address) = (&self.node.access, ClientAddress::of(request.extensions()));
+        let guest = if is_guest(request.metadata().as_ref()) {
+            Some(access.guests.count(address, GuestCall::Session)?)
+        } else {
+            access.claims(request.metadata().as_ref(), true)?;
+            request.extensions().get().into_iter().for_each(ConnectionInfo::trust);
+            None
+        };
         let (metadata, _, message) = request.into_parts();
         let (sender, outgoing) = SessionSender::new(self.node.limits.session_queue);
         let admission = Admission {
             node: Arc::clone(&self.node),
             sessions: Arc::clone(&self.sessions),
             metadata,
-            address: address.unwrap_or(ClientAddress(None)),
+            address,
+            guest,
             sender,
             attached: None,
         };
@@ -108,7 +112,12 @@ impl PeerService for Opaque<PeerApi> {
     ) -> Result<Response<v1::SendResponse>, Status> {
         let node = match self.queues.enqueue(request.get_ref())? {
             SendOutcome::Here(next_sequence) => {
-                if let Some(connection) = request.extensions().get::<ConnectionInfo>() {
+                // The call does not show whether the session is a guest's.
+                let has_guests =
+                    self.node.access.guests.are_at(ClientAddress::of(request.extensions()));
+                if let Some(connection) = request.extensions().get::<ConnectionInfo>()
+                    && !has_guests
+                {
                     connection.trust();
                 }
                 return Ok(Response::new(v1::SendResponse { next_sequence }));

@@ -14,7 +14,7 @@ use futures::future::{BoxFuture, OptionFuture};
 use futures::{FutureExt as _, Stream, StreamExt as _};
 use tonic::{Request, Response, Status};
 
-use crate::access::{Access, ClientAddress, Scope};
+use crate::access::{Access, ClientAddress, CountedGuest, GuestCall, Scope, is_guest};
 use crate::api::Opaque;
 use crate::api::resource::short;
 use crate::api::status::{AccessError, ChannelError};
@@ -27,6 +27,7 @@ type IssuerDeleted = Option<BoxFuture<'static, ()>>;
 /// Who reads a channel's statements.
 enum Reader {
     Viewer(Claims, IssuerDeleted),
+    Guest(Claims, CountedGuest),
     /// The holder of the API token with this hash.
     Api([u8; 32]),
     Node,
@@ -56,8 +57,8 @@ impl SignerApi {
             return Ok(Reader::Node);
         };
         let headers = request.metadata().as_ref();
-        let address = request.extensions().get::<ClientAddress>();
-        let reader = match access.api(headers, address.and_then(|it| it.0)) {
+        let address = ClientAddress::of(request.extensions());
+        let reader = match access.api(headers, address.0) {
             Ok((caller, token)) => {
                 caller.may(Scope::ChannelsRead)?;
                 if let Ok(id) = channel.parse::<ChannelId>() {
@@ -66,9 +67,16 @@ impl SignerApi {
                 Reader::Api(token)
             }
             Err(AccessError::Unknown) => {
-                let claims = access.viewer(headers, channel, false)?;
+                let claims = access.viewer(headers, address, channel, false)?;
+                self.directory.check_guest(&claims)?;
                 if let Ok(channel) = self.directory.find(channel) {
                     channel.record.borrow().admit(&claims, None)?;
+                }
+                if is_guest(headers) {
+                    return Ok(Reader::Guest(
+                        claims,
+                        access.guests.count(address, GuestCall::Feed)?,
+                    ));
                 }
                 Reader::Viewer(claims, access.issuer_deleted(headers))
             }
@@ -91,6 +99,9 @@ impl SignerApi {
     fn refused(&self, reader: Reader, channel: Arc<Channel>) -> BoxFuture<'static, AccessError> {
         match (reader, &self.access) {
             (Reader::Viewer(claims, issuer), _) => refused(channel, claims, issuer).boxed(),
+            (Reader::Guest(claims, counted), _) => {
+                refused(channel, claims, None).inspect(move |_| drop(counted)).boxed()
+            }
             (Reader::Api(token), Some(access)) => {
                 let access = Arc::clone(access);
                 async move { access.ended(token).await }.boxed()
@@ -103,7 +114,7 @@ impl SignerApi {
 /// Waits until the channel refuses a viewer's token, or its issuer has been deleted.
 async fn refused(channel: Arc<Channel>, claims: Claims, issuer: IssuerDeleted) -> AccessError {
     let mut record = channel.record.subscribe();
-    let refuses = |record: &ChannelRecord| record.refusals.refuse(&claims.id, None);
+    let refuses = |record: &ChannelRecord| record.admit(&claims, None).is_err();
     tokio::select! {
         _ = record.wait_for(refuses) => AccessError::Removed,
         Some(()) = OptionFuture::from(issuer) => AccessError::IssuerDeleted,
@@ -130,6 +141,7 @@ impl SignerService for Opaque<SignerApi> {
     ) -> Result<Response<Self::WatchStatementsStream>, Status> {
         let reader = self.admit(&request, &request.get_ref().channel)?;
         let channel = self.find(&request.get_ref().channel).await?;
+        let of_all = (!request.get_ref().unread).then(|| channel.demand.count(User::OfAll));
         let statements = self.inner.watch_statements(request).await?.into_inner();
         let user = match &self.access {
             Some(_) => channel.demand.count(User::Viewer),
@@ -137,7 +149,7 @@ impl SignerService for Opaque<SignerApi> {
         };
         // The stream owns the guard, so the node reads the channel's statements while it exists.
         let statements = statements.inspect(move |_statement| {
-            let _user = &user;
+            let _users = (&user, &of_all);
         });
         let refused = self.refused(reader, channel).map(|error| Err(error.into()));
         Ok(Response::new(Box::pin(futures::stream::select(refused.into_stream(), statements))))

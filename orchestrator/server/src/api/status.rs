@@ -182,6 +182,14 @@ pub(crate) enum AccessError {
     /// The viewer token is invalid or has expired.
     #[error("{0}")]
     Viewer(espalier_token::VerifyError),
+    /// A guest asks for a channel that is private or does not exist.
+    #[error("there is no public channel of this name: a private one needs a viewer token")]
+    NotPublic,
+    /// The guest's address has reached its limit.
+    #[error(
+        "this address has {limit} viewers without a token, which is the node's `guests_per_address`"
+    )]
+    TooManyGuests { limit: u32 },
     /// The viewer token is for another channel.
     #[error("the viewer token is for another channel")]
     OtherChannel,
@@ -306,7 +314,17 @@ impl From<AccessError> for Status {
     fn from(error: AccessError) -> Self {
         let message = error.to_string();
         let (code, reason) = match error {
-            AccessError::Missing => (Code::Unauthenticated, "TOKEN_MISSING"),
+            AccessError::TooManyGuests { .. } => {
+                return later(
+                    Code::ResourceExhausted,
+                    message,
+                    "GUEST_LIMIT",
+                    Duration::from_secs(30),
+                );
+            }
+            AccessError::Missing | AccessError::NotPublic => {
+                (Code::Unauthenticated, "TOKEN_MISSING")
+            }
             AccessError::Unknown => (Code::Unauthenticated, "TOKEN_UNKNOWN"),
             AccessError::Viewer(espalier_token::VerifyError::Expired) => {
                 (Code::Unauthenticated, "TOKEN_EXPIRED")

@@ -24,6 +24,8 @@ pub struct Limits {
     /// The most open connections from one client address on which no valid token has been presented
     /// yet. All addresses of an IPv6 /64 network count as one.
     pub strangers_per_address: usize,
+    /// The most viewers without a token from one client address.
+    pub guests_per_address: u32,
     /// The average number of messages per second that the node reads from one session. It delays
     /// reading further ones.
     pub messages_per_second_per_session: u32,
@@ -56,6 +58,7 @@ impl Default for Limits {
             max_concurrent_calls: 4_096,
             calls_per_second_per_address: 500,
             strangers_per_address: 256,
+            guests_per_address: 32,
             messages_per_second_per_session: 100,
             call_timeout: Duration::from_secs(20),
             session_queue: 64,
@@ -86,6 +89,7 @@ impl Limits {
             max_concurrent_calls in 1..=1_000_000;
             calls_per_second_per_address in 1..=1_000_000;
             strangers_per_address in 1..=1_000_000;
+            guests_per_address in 1..=1_000_000;
             messages_per_second_per_session in 1..=1_000_000;
             session_queue in 4..=65_536;
             channel_queue in 16..=1_000_000;

@@ -7,6 +7,7 @@ mod cluster;
 pub(crate) mod geo;
 mod limits;
 mod locality;
+mod on_demand;
 mod origins;
 mod reader;
 mod records;
@@ -20,6 +21,7 @@ use std::path::PathBuf;
 pub use cluster::{ClusterSettings, DEFAULT_CLUSTER_PORT};
 pub use limits::Limits;
 pub use locality::LocalityConfig;
+pub use on_demand::{OnDemandConfig, StreamPattern};
 pub use reader::{ConfigMistakes, Mistake};
 pub use records::RecordsConfig;
 pub use stun::StunConfig;
@@ -56,6 +58,8 @@ pub struct NodeConfig {
     pub api_tokens: Vec<TokenHash>,
     /// The origins that the node may read; `None` for all.
     pub origins: Option<OriginRules>,
+    /// The channels that are created when somebody watches.
+    pub on_demand: OnDemandConfig,
     /// Whether the signer divides segments of fragmented MP4 into parts while the origin still
     /// writes them.
     pub cut_segments: bool,
@@ -89,6 +93,7 @@ impl NodeConfig {
             issuers: Vec::new(),
             api_tokens: Vec::new(),
             origins: Some(OriginRules::everywhere()),
+            on_demand: OnDemandConfig::default(),
             cut_segments: false,
             stun_uris: Vec::new(),
             stun: None,

@@ -22,12 +22,12 @@ use super::session::{Incoming, Session};
 use super::session_sender::{Closing, SessionSender};
 use super::shard_gateway::SessionGuard;
 use super::site_watch::SiteWatch;
-use crate::access::{Access, ClientAddress, CountedViewer};
+use crate::access::{Access, ClientAddress, CountedGuest, CountedViewer};
 use crate::api::status::SessionError;
 use crate::channels::directory::{Channel, DemandGuard, Directory, LocalCell, User};
 use crate::config::Limits;
 use crate::owner::cell::HandleError;
-use crate::records::{self, PeerRecord, Records};
+use crate::records::{self, Bounds, PeerRecord, Records};
 
 /// How long a peer may take to send its `Open`.
 const OPEN_WITHIN: Duration = Duration::from_secs(10);
@@ -64,6 +64,8 @@ pub(crate) struct Admission {
     pub(crate) sessions: Arc<Semaphore>,
     pub(crate) metadata: MetadataMap,
     pub(crate) address: ClientAddress,
+    /// Set if the peer has no token.
+    pub(crate) guest: Option<CountedGuest>,
     pub(crate) sender: SessionSender,
     /// Keeps the queue of the peer's messages open, if the peer sends them in separate `Send`
     /// calls. Browsers do, because they cannot stream requests.
@@ -190,7 +192,9 @@ impl Admission {
             keys.tickets.cell_in(&open.ticket, &id, peer.0, crate::access::time())
         });
         let headers = self.metadata.as_ref();
-        let claims = self.node.access.viewer(headers, id.as_str(), previous.is_some())?;
+        let claims =
+            self.node.access.viewer(headers, self.address, id.as_str(), previous.is_some())?;
+        self.node.directory.check_guest(&claims)?;
         Ok((id, claims, previous))
     }
 
@@ -251,6 +255,10 @@ impl Admission {
         let Some(records) = &self.node.records else {
             return;
         };
+        if self.guest.is_some() && !self.node.access.guests.may_report(self.address, Duration::ZERO)
+        {
+            return;
+        }
         let player = if self.attached.is_some() { "browser" } else { "native" };
         let accounts = self.node.access.registry.accounts();
         let viewer = Viewer {
@@ -262,13 +270,10 @@ impl Admission {
                 &accounts,
             )
         };
-        self.sender.begin_record(PeerRecord::new(
-            &records.recorder,
-            viewer,
-            opened,
-            is_measured,
-            records::now(),
-        ));
+        let mut record =
+            PeerRecord::new(&records.recorder, viewer, opened, is_measured, records::now());
+        record.bounds = self.guest.as_ref().map(|_| Bounds::of(&channel.signer));
+        self.sender.begin_record(record);
     }
 
     /// Adds the session to the gateway, and waits until the peer has been welcomed.

@@ -51,7 +51,7 @@ impl Admission {
         let refused = async {
             let refuses = |record: &ChannelRecord| {
                 let rolled_back = in_browser && !record.has_browser(peer, is_measured, now());
-                rolled_back || record.refusals.refuse(&claims.id, Some(peer))
+                rolled_back || record.admit(claims, Some(peer)).is_err()
             };
             while !refuses(&record.borrow_and_update()) {
                 let experiment = record.borrow().experiment;
@@ -63,9 +63,9 @@ impl Admission {
                     Some(()) = OptionFuture::from(period) => {}
                 }
             }
-            Some(match record.borrow().refusals.refuse(&claims.id, Some(peer)) {
-                true => Status::from(AccessError::Removed),
-                false => SessionError::NotRolledOut.into(),
+            Some(match record.borrow().admit(claims, Some(peer)) {
+                Err(refused) => Status::from(refused),
+                Ok(()) => SessionError::NotRolledOut.into(),
             })
         };
         let issuer = self.node.access.issuer_deleted(self.metadata.as_ref());

@@ -30,7 +30,7 @@ use super::store::{DataDir, on_disk};
 use super::stun::StunPorts;
 use super::{Node, StartError, TestOwnership, metrics};
 use crate::access::keys::{Keys, SharedKeys};
-use crate::access::{Access, ApiToken, CallerSigner, Grant, RequestRates, TokenOrigin};
+use crate::access::{Access, ApiToken, CallerSigner, Grant, Guests, RequestRates, TokenOrigin};
 use crate::channels::directory::Directory;
 use crate::channels::registry::{NodeSecrets, Registry};
 use crate::config::NodeConfig;
@@ -300,6 +300,7 @@ fn services(
     let access = Arc::new(Access {
         registry: Arc::clone(registry),
         rates: RequestRates::default(),
+        guests: Guests::new(secrets.ticket_key, config.limits.guests_per_address),
         keys,
         signer: Arc::new(CallerSigner::new(&key.seal)),
         cluster: shared.cluster.clone(),

@@ -2,6 +2,7 @@
 //! files of all nodes for reports. `espalier-records` has the files and the arithmetic.
 
 mod alarm;
+mod bounds;
 mod expiry;
 mod files;
 mod forecast;
@@ -17,6 +18,7 @@ use espalier_records::{HOUR, MINUTE, Owner, Prices, Recorder, Store, StoreError,
 use tokio::sync::Semaphore;
 
 pub(crate) use self::alarm::watch_experiments;
+pub(crate) use self::bounds::Bounds;
 pub(crate) use self::expiry::expire_records;
 pub(crate) use self::files::FileService;
 pub(crate) use self::peer_record::PeerRecord;

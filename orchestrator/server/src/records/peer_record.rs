@@ -16,6 +16,8 @@ use espalier_records::{HOUR, MINUTE, ParentChange, Recorder, Source, Viewer};
 pub(crate) struct PeerRecord {
     recorder: Arc<Recorder>,
     viewer: Viewer,
+    /// Set for a guest.
+    pub(crate) bounds: Option<super::Bounds>,
     connected: i64,
     /// Whether the peer was welcomed, and its session has not ended.
     is_open: bool,
@@ -76,6 +78,7 @@ impl PeerRecord {
                 profile: convert::profile_out(&opened.profile),
                 ..viewer
             },
+            bounds: None,
             connected: now,
             is_open: false,
             sources: held.collect(),
@@ -134,7 +137,9 @@ impl PeerRecord {
             measured.rendition.clone_from(track);
         }
         measured.last = last;
-        self.recorder.measured(&self.viewer, measured, *heard, None);
+        if self.bounds.is_none_or(|bounds| bounds.admit(measured).is_some()) {
+            self.recorder.measured(&self.viewer, measured, *heard, None);
+        }
         (measured.before, *written) = (measured.after, *heard);
     }
 

@@ -40,7 +40,8 @@ use crate::access::{Access, authorize_forwarded};
 use crate::api::reflection;
 use crate::api::{
     AccessApi, ChannelApi, ClusterApi, EventApi, MAX_BACKUP_PART, MAX_BATCH, MAX_PEER_MESSAGE,
-    MAX_REQUEST, MeasurementApi, Opaque, PeerApi, ReportApi, SignerApi, SiteApi, TopologyApi,
+    MAX_REQUEST, MeasurementApi, OnDemand, Opaque, PeerApi, ReportApi, SignerApi, SiteApi,
+    StreamLookup, StunServers, TopologyApi,
 };
 use crate::channels::coordinator::CellApi;
 use crate::channels::directory::Directory;
@@ -163,6 +164,29 @@ pub(crate) struct ListenerRoutes {
     pub(crate) nodes: axum::Router,
 }
 
+/// Creates the route that finds streams, and starts the tasks that forget idle channels and addresses.
+fn for_guests(
+    config: &NodeConfig,
+    access: &Arc<Access>,
+    shared: &ServiceContext<'_>,
+) -> axum::Router {
+    let (directory, (host, ports)) = (shared.directory, shared.stun.clone());
+    let api = ChannelApi::new(directory, access, shared.stopping.clone());
+    let lookup = Arc::new(StreamLookup {
+        directory: Arc::clone(directory),
+        access: Arc::clone(access),
+        on_demand: OnDemand::new(config.on_demand.clone(), directory, access, api),
+        stun: StunServers { host, ports, uris: config.stun_uris.clone() },
+    });
+    let route = Arc::clone(&lookup).route();
+    tokio::spawn(shared.stopping.clone().run_until_cancelled_owned(async move {
+        let addresses =
+            layers::forget_inactive(&lookup.access.guests.viewing, Duration::from_secs(60));
+        tokio::join!(addresses, lookup.on_demand.delete_idle())
+    }));
+    route
+}
+
 /// Creates the services of both listeners.
 pub(crate) fn routes(
     config: &NodeConfig,
@@ -192,8 +216,8 @@ pub(crate) fn routes(
         origins: config.web_origins.clone(),
         cluster: shared.cluster.clone(),
     };
-    let public =
-        web::public(public, measurements.cmcd_route(), Arc::clone(access), limiter, allowed);
+    let plain = measurements.cmcd_route().merge(for_guests(config, access, shared));
+    let public = web::public(public, plain, Arc::clone(access), limiter, allowed);
     let from_nodes = from_fn_with_state(Arc::clone(access), authorize_forwarded);
     Ok(ListenerRoutes {
         public: public.merge(pages::router()),

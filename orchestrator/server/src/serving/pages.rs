@@ -41,6 +41,10 @@ const PLAYER_POLICY: &str = "default-src 'none'; script-src 'self'; worker-src '
      style-src 'self'; img-src 'self' data:; media-src blob: https: http:; \
      connect-src 'self' https: http:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
+/// The same for the page in another site's frame, which shows no form for a token.
+const EMBED_POLICY: &str =
+    PLAYER_POLICY.split_at(PLAYER_POLICY.len() - "; frame-ancestors 'none'".len()).0;
+
 /// The path of an embedded file, and its content, compressed with gzip.
 type File = (&'static str, &'static [u8]);
 
@@ -57,7 +61,9 @@ const DASHBOARD: Pages = Pages { policy: DASHBOARD_POLICY, files: DASHBOARD_FILE
 
 const PLAYER: Pages = Pages { policy: PLAYER_POLICY, files: PLAYER_FILES };
 
-/// Returns the routes `/` and `/watch/{channel}`, those of the assets that these pages load, and
+const EMBED: Pages = Pages { policy: EMBED_POLICY, files: PLAYER_FILES };
+
+/// Returns the routes of the dashboard and the player, those of the assets that they load, and
 /// those of the script for any player.
 pub(crate) fn router() -> Router {
     let assets = |pages: &'static Pages| {
@@ -68,7 +74,8 @@ pub(crate) fn router() -> Router {
     Router::new()
         .route("/", get(async |headers: HeaderMap| DASHBOARD.page(&headers)))
         .route("/assets/{*path}", assets(&DASHBOARD))
-        .route("/watch/{channel}", get(async |headers: HeaderMap| PLAYER.page(&headers)))
+        .route("/embed/{*channel}", get(async |headers: HeaderMap| EMBED.page(&headers)))
+        .route("/watch/{*channel}", get(async |headers: HeaderMap| PLAYER.page(&headers)))
         .route("/player/assets/{*path}", assets(&PLAYER))
         .route("/espalier.js", script(SCRIPT))
         .route("/espalier-worker.js", script("assets/espalier-worker.js"))

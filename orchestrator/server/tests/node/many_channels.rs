@@ -164,8 +164,11 @@ async fn silent_streams_get_a_message_so_that_proxies_keep_them_open() {
     let mut peer = node.peer(open("news", 1)).await;
     let mut names =
         node.channels().watch_channels(v1::WatchChannelsRequest {}).await.unwrap().into_inner();
-    let request =
-        Request::new(v1::WatchStatementsRequest { channel: "news".to_owned(), parts: false });
+    let request = Request::new(v1::WatchStatementsRequest {
+        unread: false,
+        channel: "news".to_owned(),
+        parts: false,
+    });
     let mut feed = node
         .signer_as(Bearer::new(&node.token))
         .watch_statements(request)

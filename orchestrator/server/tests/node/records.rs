@@ -34,12 +34,12 @@ fn asked() -> v1::GetReportRequest {
     v1::GetReportRequest { channel: NEWS.to_owned(), ..Default::default() }
 }
 
-async fn report(node: &TestNode) -> v1::ChannelReport {
+pub(crate) async fn report(node: &TestNode) -> v1::ChannelReport {
     reports(node).get_report(asked()).await.unwrap().into_inner()
 }
 
 /// Sends a viewer's measurement that ends now, and whose session began before it.
-async fn measure(
+pub(crate) async fn measure(
     page: &Page,
     peer: u64,
     after: v1::PlaybackTotals,

@@ -36,7 +36,8 @@ async fn its_keys_are_pinned_and_its_statements_mirrored() {
     let token = node.viewer_token("news").await;
     let peer = FakePeer::join(&node, &token, open("news", 1)).await.unwrap();
     assert_eq!(peer.welcome.signer_uris, [signer_uri, String::new()]);
-    let watch = v1::WatchStatementsRequest { parts: false, channel: "news".to_owned() };
+    let watch =
+        v1::WatchStatementsRequest { unread: false, parts: false, channel: "news".to_owned() };
     let mut signer_client = node.signer_as(Bearer::new(&token));
     let mut feed = signer_client.watch_statements(watch).await.unwrap().into_inner();
     let statement = loop {

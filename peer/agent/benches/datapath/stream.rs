@@ -96,6 +96,7 @@ impl Stream {
             key: ObjectKey::segment(TrackIndex(0), 0, sequence),
             length: hashed.length,
             chunk_hashes: hashed.chunk_hashes,
+            is_unread: false,
             duration: SEGMENT,
             program_date_time_ms: None,
             lines: vec!["#EXTINF:2.0,".to_owned()],

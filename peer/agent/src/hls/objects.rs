@@ -182,8 +182,9 @@ fn is_next(served: &Served, key: &ObjectKey) -> bool {
 /// part too many, and continue with what they get. That is not possible if the next segment has
 /// another init section or key, or begins with a discontinuity.
 fn opening_of_next(served: &Served, key: &ObjectKey) -> Option<Vec<Arc<PlayerObject>>> {
-    let segment = ObjectKey::segment(key.track, key.epoch, key.sequence);
-    let parts = in_parts(served, &segment)?;
+    let segment =
+        served.store.object(&ObjectKey::segment(key.track.parts(), key.epoch, key.sequence))?;
+    let parts = parts_of(served, segment.descriptor()?)?;
     let is_behind = key.kind == ObjectKind::Part && usize::try_from(key.part) == Ok(parts.len());
     let next = key.sequence.checked_add(1)?;
     let next = ObjectKey::part(key.track.parts(), key.epoch, next, 0);
@@ -218,13 +219,19 @@ fn in_parts(served: &Served, key: &ObjectKey) -> Option<Vec<Arc<PlayerObject>>> 
     let store = &served.store;
     let track = key.track.parts();
     let listed = store.object(&ObjectKey { track, ..*key })?;
-    if key.kind != ObjectKind::Segment {
+    if key.kind != ObjectKind::Segment || listed.statement().is_unread() {
         return Some(vec![listed]);
     }
-    let part = |part| store.object(&ObjectKey::part(track, key.epoch, key.sequence, part));
+    parts_of(served, listed.descriptor()?)
+}
+
+/// Returns the parts of a segment on a track of parts, if all of them are listed.
+fn parts_of(served: &Served, segment: &Descriptor) -> Option<Vec<Arc<PlayerObject>>> {
+    let (store, key) = (&served.store, segment.key);
+    let part = |part| store.object(&ObjectKey::part(key.track, key.epoch, key.sequence, part));
     let parts: Vec<_> = (0..).map_while(part).collect();
     let described: Vec<_> = parts.iter().filter_map(|it| it.descriptor()).collect();
-    let are_all = hls::are_all_parts(&described, listed.descriptor()?);
+    let are_all = hls::are_all_parts(&described, segment);
     (are_all && !parts.is_empty()).then_some(parts)
 }
 
@@ -244,7 +251,8 @@ async fn from_cdn(
 }
 
 /// Returns the object to read from the CDN if a piece is missing and will not arrive, because the
-/// peer has left the track since the piece was listed, or because the origin never had it.
+/// peer has left the track since the piece was listed, because nobody shares it, or because the
+/// origin never had it.
 fn left_behind(served: &Served, pieces: &[Arc<PlayerObject>]) -> Option<Descriptor> {
     let store = &served.store;
     let is_left = |piece: &&Arc<PlayerObject>| {
@@ -253,14 +261,16 @@ fn left_behind(served: &Served, pieces: &[Arc<PlayerObject>]) -> Option<Descript
         };
         // The store may have replaced the piece since.
         let is_forgotten = store.object(&key).is_some_and(|it| it.is_forgotten());
-        is_forgotten || piece.is_gone() && store.has_left(key.track)
+        is_forgotten
+            || piece.statement().is_unread()
+            || piece.is_gone() && store.has_left(key.track)
     };
     let gone = pieces.iter().find(is_left);
     // The origin can lack a part (`GAP=YES`) although it has the whole segment.
     let gap = || pieces.iter().find(|piece| pieces.len() > 1 && piece.length() == 0);
     let descriptor = gone.or_else(gap)?.descriptor()?;
     let key = descriptor.key;
-    if pieces.len() == 1 {
+    if pieces.len() == 1 && !(key.track.is_parts() && key.kind == ObjectKind::Segment) {
         return Some(descriptor.clone());
     }
     // The CDN also has the whole segment. If that is a range of a file, a tag says so.

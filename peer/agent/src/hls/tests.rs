@@ -166,6 +166,7 @@ fn descriptor(sequence: u64, body: &[u8]) -> Descriptor {
         key: ObjectKey::segment(TRACK, 0, sequence),
         length: body.len() as u64,
         chunk_hashes: hasher.finish().chunk_hashes,
+        is_unread: false,
         duration: Duration::from_millis(400),
         program_date_time_ms: None,
         lines: vec!["#EXTINF:0.4,".to_owned()],

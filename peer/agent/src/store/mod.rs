@@ -322,7 +322,9 @@ impl Store {
                 *latency = Some(Latency { place, ms });
             }
         }
-        self.completed_objects.record(key, object, from, now);
+        if !object.statement().is_unread() {
+            self.completed_objects.record(key, object, from, now);
+        }
     }
 
     /// Drops an object's bytes but keeps it listed, so that the engine can fetch it again if a

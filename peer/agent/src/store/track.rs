@@ -76,7 +76,7 @@ impl TrackView {
         let mut objects = self.objects.iter().rev();
         let newest = objects.find(|object| {
             let descriptor = object.descriptor();
-            descriptor.is_some_and(|it| it.key.is_played() && it.length > 0)
+            descriptor.is_some_and(|it| it.key.is_played() && (it.length > 0 || it.is_unread))
         });
         newest.is_none_or(|newest| !newest.is_gone())
     }
@@ -233,6 +233,7 @@ fn closing(parts: &[&Descriptor]) -> Option<Descriptor> {
         duration,
         lines,
         byte_range: None,
+        is_unread: false,
         ..first.clone()
     })
 }

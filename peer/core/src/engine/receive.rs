@@ -309,6 +309,13 @@ impl RelayEngine {
         let (from, silent) = (object.from(), object.is_silent());
         object.player_waits = None;
         let readings = object.take_readings();
+        if object.descriptor().is_unread {
+            // The player reads it. A root must count as fed, or it would never get a child.
+            self.tracks[t]
+                .stripes
+                .iter_mut()
+                .for_each(|it| it.cdn_flowed |= it.root_since.is_some());
+        }
         self.counters.objects_completed += 1;
         for id in readings {
             self.cancel_fetch(id);

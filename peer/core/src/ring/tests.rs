@@ -20,6 +20,7 @@ fn statement(sequence: u64, chunks: usize) -> SignedStatement {
         key: key(sequence),
         length: hashed.length,
         chunk_hashes: hashed.chunk_hashes,
+        is_unread: false,
         duration: Duration::from_secs(2),
         program_date_time_ms: None,
         lines: Vec::new(),

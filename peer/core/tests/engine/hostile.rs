@@ -148,6 +148,7 @@ fn descriptor(sequence: u64, body: &[u8]) -> Statement {
         key: ObjectKey::segment(TRACK, 0, sequence),
         length: hashed.length,
         chunk_hashes: hashed.chunk_hashes,
+        is_unread: false,
         duration: Duration::from_secs(2),
         program_date_time_ms: None,
         lines: vec!["#EXTINF:2,".into()],

@@ -67,7 +67,7 @@ impl Scene {
         let before = run.until(self.steady);
         let received = run.office_bytes();
         let after = run.until(self.seconds);
-        let one_copy = self.bps(6) * (self.seconds - self.steady) / 8;
+        let one_copy = self.stream_bps() * (self.seconds - self.steady) / 8;
         let offices = received.into_iter().zip(run.office_bytes());
         Figures {
             office_percents: offices
@@ -95,7 +95,7 @@ impl Scene {
         let track = TrackInfo {
             index: self.track(),
             name: network.origin.track_names()[0].parse().expect("invariant: the name is valid"),
-            rate_bps: self.bps(6),
+            rate_bps: self.stream_bps(),
             default: true,
             rendition: true,
         };
@@ -110,7 +110,7 @@ impl Scene {
 
     fn origin(&self, seed: &SimRng) -> Origin {
         let size = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
-        let bytes = size(self.bps(6) * TARGET.as_secs() / 8);
+        let bytes = size(self.stream_bps() * TARGET.as_secs() / 8);
         if self.has(Ingredient::Parts) {
             return Origin::new(bytes / 4, false).in_parts();
         }

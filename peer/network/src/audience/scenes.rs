@@ -38,7 +38,8 @@ pub struct Scene {
     pub name: &'static str,
     /// The length of a run.
     pub(super) seconds: u64,
-    /// Divides the stream's 6 Mbit/s and the rates of all lines.
+    pub(super) stream_kbit: u64,
+    /// Divides the stream and the rates of all lines.
     pub(super) scale: u64,
     /// When the steady part begins.
     pub(super) steady: u64,
@@ -63,7 +64,7 @@ pub struct Scene {
 }
 
 impl Scene {
-    /// Returns the same scene with the stream's 6 Mbit/s and all lines divided by another number.
+    /// Returns the same scene with the stream and all lines divided by another number.
     #[must_use]
     pub fn scaled(self, scale: u64) -> Self {
         Self { scale, ..self }
@@ -85,6 +86,10 @@ impl Scene {
         self.with.contains(&ingredient)
     }
 
+    pub(super) fn stream_bps(&self) -> u64 {
+        self.stream_kbit * 1_000 / self.scale
+    }
+
     /// Returns a rate in bit/s.
     pub(super) fn bps(&self, mbit: u64) -> u64 {
         mbit * 1_000_000 / self.scale
@@ -103,7 +108,7 @@ const COMPANY: [usize; 50] = [
 pub fn scenes() -> Vec<Scene> {
     use Ingredient::{BusyPage, BusyProcessor, Churn, Jitter, Nats, OpenNats, OwnUpload, Parts, Radio, Refusals, Unequal, VariableRate};
     let hd = Scene {
-        name: "hd", seconds: 90, scale: 1, steady: 30, homes: 4, lines: &[(10, 50)], stay: 90, offices: &[], arrival: 12,
+        name: "hd", seconds: 90, stream_kbit: 6_000, scale: 1, steady: 30, homes: 4, lines: &[(10, 50)], stay: 90, offices: &[], arrival: 12,
         round_trip_ms: (20, 20), loss_ppm: 0, origin_uplink: 10_000, tcp: None, with: &[],
     };
     let many = Scene { seconds: 150, scale: 4, steady: 60, homes: 30, lines: &[(20, 100)], arrival: 30, round_trip_ms: (20, 80), ..hd };
@@ -134,6 +139,7 @@ pub fn scenes() -> Vec<Scene> {
         Scene { name: "outages", homes: 12, with: &[Radio], ..many },
         Scene { name: "homes", with: &[Nats, Unequal, Churn, Radio, VariableRate], ..many },
         thousand,
+        Scene { name: "one-server", stream_kbit: 4_500, origin_uplink: 1_000, ..thousand },
         Scene { name: "half-refuse", with: &[Refusals, Nats, OpenNats, Unequal, Churn, Radio, Jitter, VariableRate], ..thousand },
         Scene { name: "company", seconds: 100, scale: 4, steady: 70, homes: 0, offices: &COMPANY, arrival: 25, ..office },
     ]

@@ -41,7 +41,7 @@ export class AskedViewer extends AnyPlayer {
 
   private async checkAdmission(): Promise<void> {
     this.checkedAt = performance.now();
-    this.refusal = await isAdmitted(this.options, this.viewer.peer).then(
+    this.refusal = await isAdmitted(this.target, this.viewer.peer).then(
       (is) => (is ? undefined : "the channel's rollout or experiment does not include this viewer"),
       (error: unknown) => {
         const reason = error instanceof Error ? error.message : String(error);

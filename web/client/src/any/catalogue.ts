@@ -46,6 +46,12 @@ export class Catalogue {
     });
   }
 
+  /** Whether the signer reads none of the tracks, because nobody shares them. */
+  get isUnread(): boolean {
+    const newest = this.tracks().flatMap((list) => list.slice(-1));
+    return newest.length > 0 && newest.every(({ isUnread }) => isUnread);
+  }
+
   private get kinds(): Descriptor[][] {
     return this.lists.flatMap((list) =>
       ["segment", "part"].map((kind) => list.filter(({ key }) => key.kind === kind)),

@@ -71,11 +71,12 @@ export class Delivery {
     const isNew = !this.found;
     const found = (this.found ??= catalogue.find(this.requested));
     if (!found) return this.waitsFor(catalogue.before(this.requested)) ? "wait" : "cdn";
-    if (isNew && probes(found)) return "cdn";
+    if (found.isUnread || (isNew && probes(found))) return "cdn";
     if (isNew) this.samples = this.source.samples(found);
     const { known, areAll } = catalogue.pieces(found, this.requested);
     const total = areAll ? known.reduce((sum, { length }) => sum + length, 0) : undefined;
     for (const piece of known.slice(this.sent)) {
+      if (piece.isUnread) return "cdn";
       const body = this.samples?.haveArrived === false ? undefined : viewer.read(piece.key);
       if (!body) return this.wants(piece) ? "wait" : "cdn";
       this.isRefuted =
@@ -113,7 +114,12 @@ export class Delivery {
 
   /** Whether there is time to wait for an object like this one to be signed. */
   private waitsFor(object: Descriptor | undefined): boolean {
-    return object !== undefined && this.source.viewer.hasSession && this.timeLeft(object) > 0;
+    return (
+      object !== undefined &&
+      !object.isUnread &&
+      this.source.viewer.hasSession &&
+      this.timeLeft(object) > 0
+    );
   }
 
   /** Returns how long the tree may still take for an object, in ms. */

@@ -8,6 +8,7 @@ import { cutsOf } from "../players/addresses.js";
 import { placeOf, totalsOf, type PlayerStatistics, type Totals } from "../players/figures.js";
 import { Meter, type PlayerState } from "../players/meter.js";
 import { Worth } from "../players/worth.js";
+import { ChannelFinder } from "./channel_finder.js";
 import { Installation } from "./installation.js";
 import type { Reply } from "./messages.js";
 import { answerers, wrapRequests, type Answerer } from "./page_requests.js";
@@ -22,7 +23,12 @@ const LOOK_MS = 1_000;
 /** Each allows more than the one before. */
 const CONSENTS: readonly Consent[] = ["off", "receive", "share"];
 
-export interface AnyPlayerOptions extends Omit<EspalierOptions, "request" | "tracks" | "parts"> {
+export interface AnyPlayerOptions extends Omit<
+  EspalierOptions,
+  "channel" | "request" | "tracks" | "parts"
+> {
+  /** Without it, the node is asked for the public channel of the stream that the page plays. */
+  readonly channel?: string | undefined;
   /**
    * The service worker's file, on the page's own origin. Without this, `/espalier-worker.js` is tried
    * only if the player's requests cannot be answered in the page.
@@ -43,6 +49,9 @@ export class AnyPlayer extends EventTarget {
   protected isInTree = false;
   /** Why the viewer cannot take part, whatever it agrees to. */
   protected obstacle: string | undefined;
+  /** The options, with the present channel. */
+  protected readonly target: AnyPlayerOptions & { channel: string };
+  private readonly finder: ChannelFinder | undefined;
   private readonly answerer: Answerer;
   /** Tells the site's other tabs when consent is withdrawn. */
   private readonly tabs = new BroadcastChannel("espalier");
@@ -69,6 +78,9 @@ export class AnyPlayer extends EventTarget {
   constructor(protected readonly options: AnyPlayerOptions) {
     super();
     this.consent = agreed(options.consent);
+    this.target = { ...options, channel: options.channel ?? "(unknown)" };
+    if (options.channel === undefined)
+      this.finder = new ChannelFinder(options.endpoints, this.found, this.removed.signal);
     const supply = (this.supply = new Supply(
       () => this.viewer,
       () => this.screen.buffer,
@@ -84,7 +96,7 @@ export class AnyPlayer extends EventTarget {
     };
     const warn = options.onSession ?? warnings();
     this.viewer = new Espalier({
-      ...options,
+      ...this.target,
       consent: "off",
       measure: options.measure !== false,
       parts: true,
@@ -112,10 +124,10 @@ export class AnyPlayer extends EventTarget {
         options.onTurnedAway?.();
       },
     });
-    const mistake = mistakeIn(options);
+    const mistake = mistakeIn(this.target);
     if (mistake) console.warn(`Espalier takes no part: ${mistake}.`);
     else if (options.measure !== false)
-      this.meter = new Meter(options, this.viewer, "script", this.state);
+      this.meter = new Meter(this.target, this.viewer, "script", this.state);
     this.timer = setInterval(() => {
       this.look();
     }, LOOK_MS);
@@ -144,11 +156,14 @@ export class AnyPlayer extends EventTarget {
     const idleness = this.screen.look();
     if (this.since !== this.screen.since)
       [this.since, this.supply.use] = [this.screen.since, new Use()];
-    this.meter?.follow(this.screen.live);
+    if (this.screen.live && !this.removed.signal.aborted && !mistakeIn(this.target))
+      this.finder?.look(this.since, this.viewer.hasSession);
+    this.meter?.follow(this.finder?.problem ? undefined : this.screen.live);
     this.obstacle = this.removed.signal.aborted
       ? "the page has removed it"
-      : (mistakeIn(this.options) ??
+      : (mistakeIn(this.target) ??
         (idleness && (this.nativePlayer ?? idleness)) ??
+        this.finder?.problem ??
         this.uselessness);
     if (this.obstacle === undefined && !this.hasPlayed) {
       this.hasPlayed = true;
@@ -200,7 +215,7 @@ export class AnyPlayer extends EventTarget {
     const [source, origin] = [lastUrl.split("?")[0], this.origin].map((url) => url ?? "unknown");
     return this.explain(
       "other_stream",
-      `the tree has none of its segments: it reads ${source}, and the channel "${this.options.channel}" is ${origin}`,
+      `the tree has none of its segments: it reads ${source}, and the channel "${this.target.channel}" is ${origin}`,
     );
   }
 
@@ -217,6 +232,13 @@ export class AnyPlayer extends EventTarget {
       },
     );
   }
+
+  private readonly found = (channel: string): void => {
+    if (channel === this.target.channel) return;
+    this.target.channel = channel;
+    this.supply.forget();
+    this.viewer.setChannel(channel);
+  };
 
   private readonly joined = (): void => {
     this.isInTree = true;
@@ -267,6 +289,7 @@ export class AnyPlayer extends EventTarget {
       return `Espalier takes no part: ${reason}${reason.endsWith("?") ? "" : "."}`;
     if (placeOf(this.viewer).isAlone)
       return "Espalier has joined, but no link to another viewer opens.";
+    if (this.supply.catalogue.isUnread) return "Espalier has joined, but has nobody to share with.";
     return this.supply.use.hasTaken
       ? "Espalier takes part."
       : "Espalier has joined, but the player has taken nothing from it yet.";

@@ -80,9 +80,11 @@ export class Names {
     this.last = { own: new URL(own.replace(CMCD, "").replace(/[?&]$/, "")), tree: new URL(tree) };
   }
 
-  /** Returns the URL at which this viewer's player would read an object. */
-  ownUrl(tree: string): string {
-    if (!this.last) return tree;
+  /** Returns the URL at which this viewer's player would read an object. It has just read `example`. */
+  ownUrl(tree: string, example = ""): string {
+    const exchanged = (url: string, cut: RegExp): string =>
+      url.replace(cut, (part) => example.match(cut)?.[0] ?? part);
+    if (!this.last) return this.cuts.reduce(exchanged, tree);
     const folders = ({ origin, pathname }: URL): string[] => [origin, ...pathname.split("/")];
     const [own, other, url] = [folders(this.last.own), folders(this.last.tree), new URL(tree)];
     while (own.length > 2 && other.length > 2 && own.at(-1) === other.at(-1))

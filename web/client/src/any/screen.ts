@@ -4,7 +4,7 @@
 const ENDLESS = 1e7;
 /** How long a stream plays before the viewer joins, in ms. The start needs the whole network. */
 const START_MS = 3_000;
-const MANIFEST = /\.(m3u8|mpd)($|[?#])/i;
+export const MANIFEST = /\.(m3u8|mpd)($|[?#])/i;
 
 /** Counters that Chromium's media elements have. */
 interface Decoding {

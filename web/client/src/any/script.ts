@@ -9,8 +9,8 @@ import { AnyPlayer, type AnyPlayerOptions } from "./index.js";
 const page = window as { espalier?: AnyPlayer | Element | undefined; espalierOptions?: object };
 
 /** `given` is a viewer token, or a URL that answers with one: as text, or as `{"token": …}`. */
-function tokenFrom(given: Token): Token {
-  if (typeof given !== "string" || /^(eyJ[\w-]*\.[\w-]+\.[\w-]+)?$/.test(given.trim()))
+function tokenFrom(given: Token | undefined): Token | undefined {
+  if (typeof given !== "string" || /^(eyJ[\w-]*\.[\w-]+\.[\w-]+|public)?$/.test(given.trim()))
     return given;
   return async () => {
     const answer = await fetch(given, { cache: "no-store" });

@@ -24,7 +24,7 @@ const NOT_REPEATED = /^(range|cmcd-.*|if-.*|accept|user-agent|sec-.*)$/;
 
 export class Supply {
   readonly names = new Names();
-  readonly catalogue = new Catalogue(this.names, () => this.descriptors);
+  catalogue = new Catalogue(this.names, () => this.descriptors);
   use = new Use();
   /** The last segment of any stream that the page has requested. */
   lastUrl = "";
@@ -33,7 +33,7 @@ export class Supply {
   /** The bytes of the stream that the player has read from the CDN. */
   plainBytes = 0;
   private readonly rate = new Rate();
-  private readonly tracks = new Tracks(this.names, (url) => this.request(url, {}));
+  private tracks = new Tracks(this.names, (url) => this.request(url, {}));
   private readonly deliveries = new Set<Delivery>();
   private master: readonly MasterTrack[] = [];
   private demand: Demand | undefined;
@@ -56,6 +56,13 @@ export class Supply {
     return indices
       .flatMap((index) => [index, index + PARTS_INDEX])
       .map((index) => this.viewer().descriptors(index));
+  }
+
+  /** Forgets the channel's tracks, because another channel follows. */
+  forget(): void {
+    this.catalogue = new Catalogue(this.names, () => this.descriptors);
+    this.tracks = new Tracks(this.names, (url) => this.request(url, {}));
+    [this.master, this.demand] = [[], undefined];
   }
 
   take(publication: Publication): void {
@@ -161,8 +168,10 @@ export class Supply {
 
   private ended({ found, isRefuted, samples }: Delivery, asked: Asked): void {
     if (found || !this.model) this.model = asked;
+    // While nothing is shared, a place in the tree costs nothing.
+    if (this.catalogue.isUnread) this.use.begin(performance.now());
     this.lacksRanges = samples?.lacksRanges ?? this.lacksRanges;
-    if (!found || isRefuted) return;
+    if (!found || found.isUnread || isRefuted) return;
     this.names.learn(asked.url, found.uri);
     this.use.taken(performance.now());
   }
@@ -180,7 +189,7 @@ export class Supply {
     this.count(body.byteLength);
     this.rate.measured(body.byteLength, ms);
     if (found) {
-      if (!isRefuted) this.timed(body.byteLength, true);
+      if (!isRefuted && !found.isUnread) this.timed(body.byteLength, true);
       return;
     }
     void digestOf(body).then((digest) => {
@@ -218,7 +227,7 @@ export class Supply {
 
   /** Sends a request to the CDN as the player would, or else as the signer has. */
   async request(url: string, init: RequestInit): Promise<Response> {
-    const own = this.names.ownUrl(url);
+    const own = this.names.ownUrl(url, this.lastUrl);
     const answer = await this.send(own, init);
     return answer.ok || own === url ? answer : this.send(url, init);
   }

@@ -251,6 +251,9 @@ export function completeObject(e: RelayEngine, track: Track, key: ObjectKey): vo
   const object = e.ring.get(key);
   if (!object) return;
   object.playerWaits = undefined;
+  // The player reads it. A root must count as fed, or it would never get a child.
+  if (object.descriptor.isUnread)
+    for (const stripe of track.stripes) stripe.cdnFlowed ||= stripe.rootSince !== undefined;
   e.counters.objectsCompleted += 1;
   for (const id of object.takeReadings()) cancelFetch(e, id);
   if (!object.isSilent)

@@ -31,6 +31,7 @@ export class Ring {
     now: number,
   ): "new" | "known" | "conflict" {
     const known = this.objects.get(descriptor.key);
+    if (known && (known.descriptor.isUnread || descriptor.isUnread)) return "known";
     if (known) return sameBytes(known.signed.payload, signed.payload) ? "known" : "conflict";
     this.objects.set(descriptor.key, new RingObject(signed, descriptor, stripes, now));
     return "new";

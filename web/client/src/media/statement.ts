@@ -52,6 +52,8 @@ export interface Descriptor {
   readonly key: ObjectKey;
   readonly length: number;
   readonly chunkHashes: Uint8Array;
+  /** Set if no viewers share the track. The length is then 0, and the player reads from the CDN. */
+  readonly isUnread?: true;
   readonly durationMs: number;
   readonly programDateTimeMs: number | undefined;
   readonly lines: readonly string[];
@@ -250,6 +252,12 @@ function fromWire(statement: wire.Statement): Statement {
       return headerFromWire(statement.kind.value);
     case "object":
       return descriptorFromWire(statement.kind.value);
+    case "unread": {
+      const { byteRange: range, ...rest } = statement.kind.value;
+      if (rest.length > 0n) invalid("length is malformed");
+      const byteRange = range && rangeFromWire(range, Number(range.length));
+      return { ...descriptorFromWire(rest), byteRange, isUnread: true };
+    }
     case undefined:
       return invalid("this version does not know the type of the statement");
   }

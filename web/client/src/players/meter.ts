@@ -200,7 +200,7 @@ export class Meter {
 
 /** Asks the nodes whether the channel would let a viewer into its trees. Nothing is recorded. */
 export async function isAdmitted(
-  { endpoints, channel, token: source }: EspalierOptions,
+  { endpoints, channel, token: source }: Pick<EspalierOptions, "endpoints" | "channel" | "token">,
   peer: string,
 ): Promise<boolean> {
   const token = await new Tokens(source).next();

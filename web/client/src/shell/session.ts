@@ -50,7 +50,7 @@ export interface Wanted {
 
 export interface SessionOptions {
   readonly endpoints: readonly string[];
-  readonly token: Token;
+  readonly token: Token | undefined;
   readonly peer: string;
   readonly channel: string;
   readonly role: Role;

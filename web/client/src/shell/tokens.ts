@@ -7,7 +7,8 @@ const TIMEOUT_MS = 5_000;
 export class Tokens {
   private last: string | undefined;
 
-  constructor(private readonly source: Token) {}
+  /** The viewers of a public channel send this word. */
+  constructor(private readonly source: Token = "public") {}
 
   /**
    * Returns a new token, or the last one if there is no new one in time. The server that issues

@@ -1,10 +1,14 @@
 /** Plays with Video.js. */
 import videojs from "video.js";
 
-export function play(video: HTMLVideoElement, src: string): void {
+/** Video.js removes the element when it ends, so one player serves all streams. */
+let player: ReturnType<typeof videojs> | undefined;
+
+export function play(video: HTMLVideoElement, src: string, isDash: boolean): () => void {
   // The page has no styles for Video.js, so the browser's own controls are used.
-  const type = /\.mpd($|\?)/i.test(src) ? "application/dash+xml" : "application/x-mpegURL";
-  videojs(video, { children: ["mediaLoader"], sources: [{ src, type }] }, () => {
+  player ??= videojs(video, { children: ["mediaLoader"] }, () => {
     video.controls = true;
   });
+  player.src({ src, type: isDash ? "application/dash+xml" : "application/x-mpegURL" });
+  return () => undefined;
 }

@@ -4,19 +4,22 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use espalier_orchestrator_core::channel::{SignerDemand, SignerWork, Signers};
+use espalier_media::TrackIndex;
+use espalier_orchestrator_core::channel::{Shared, Sharing, SignerDemand, SignerWork, Signers};
+use espalier_orchestrator_core::state::CellTable;
 use espalier_orchestrator_core::{ChannelId, ShardId};
-use espalier_signer::{Sources, Work};
+use espalier_signer::{Selection, Sources, Work};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::transport::Channel as Transport;
 
+use crate::channels::registry::{CellStates, Registry};
 use crate::owner::ownership::Ownership;
 
 /// How long a channel's origin is still read after the last user has gone.
 const LINGER: Duration = Duration::from_secs(60);
-/// How often to check which nodes sign, while the statements are in use.
-const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// How often to check which nodes sign which tracks, while the statements are in use.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Counts the users of a channel's statements at this node.
 #[derive(Debug, Clone)]
@@ -27,6 +30,8 @@ pub(super) struct Users {
     here: Group,
     nodes: Group,
     watchers: Group,
+    of_all: Group,
+    creators: Group,
 }
 
 /// The users of one kind.
@@ -48,6 +53,10 @@ pub(crate) enum User {
     Watcher,
     /// The same, but it counts only until its guard is dropped.
     Glance,
+    /// A viewer or a node that is also counted as such, and does not accept unread objects.
+    OfAll,
+    /// The caller that has created the channel, and wants to know whether its media can be read.
+    Creator,
 }
 
 /// Counts as one user of the statements until it is dropped.
@@ -88,7 +97,7 @@ impl Demand {
 
 impl Users {
     fn are_there(&self) -> bool {
-        self.here.is_there() || self.nodes.is_there() || self.watchers.is_there()
+        [self.here, self.nodes, self.watchers, self.creators].iter().any(Group::is_there)
     }
 
     fn group(&mut self, user: User) -> &mut Group {
@@ -96,6 +105,8 @@ impl Users {
             User::Viewer => &mut self.here,
             User::Node => &mut self.nodes,
             User::Watcher | User::Glance => &mut self.watchers,
+            User::OfAll => &mut self.of_all,
+            User::Creator => &mut self.creators,
         }
     }
 }
@@ -121,7 +132,10 @@ impl Drop for DemandGuard {
 /// Follows where a channel's statements come from at this node.
 pub(super) struct SourceSelector {
     pub(super) channel: ChannelId,
+    pub(super) incarnation: u64,
     pub(super) shard: ShardId,
+    pub(super) registry: Arc<Registry>,
+    pub(super) cells: watch::Receiver<Arc<CellTable>>,
     /// A connection to the channel's external signer, which is then the only source.
     pub(super) external_signer: Option<Transport>,
     pub(super) ownership: Arc<dyn Ownership>,
@@ -130,13 +144,14 @@ pub(super) struct SourceSelector {
 impl SourceSelector {
     /// Sends the sources to `sender` whenever they change, for as long as the future is polled.
     pub(super) async fn run(self, demand: watch::Receiver<Users>, sender: watch::Sender<Sources>) {
-        let mut demand = demand;
+        let (mut demand, mut sharing, begun) = (demand, Sharing::default(), Instant::now());
         loop {
             let users = *demand.borrow_and_update();
-            let sources = self.sources(&users);
+            let sources = self.sources(&users, self.shared(&mut sharing, begun.elapsed()));
             sender.send_if_modified(|known| {
-                let same =
-                    known.work == sources.work && known.mirrors.keys().eq(sources.mirrors.keys());
+                let same = known.work == sources.work
+                    && known.selection == sources.selection
+                    && known.mirrors.keys().eq(sources.mirrors.keys());
                 if !same {
                     *known = sources;
                 }
@@ -153,7 +168,27 @@ impl SourceSelector {
         }
     }
 
-    fn sources(&self, users: &Users) -> Sources {
+    /// Returns what the viewers share; `None` if they are so many that everything is read.
+    fn shared(&self, sharing: &mut Sharing, now: Duration) -> Option<Shared> {
+        let states = CellStates {
+            registry: &self.registry,
+            channel: &self.channel,
+            incarnation: self.incarnation,
+            home: self.shard,
+        };
+        if self.cells.borrow().is_divided() {
+            return None;
+        }
+        let shared = states.read(0, |cell| {
+            let edges = cell.peers().flat_map(|(peer, record)| {
+                record.edges.iter().map(move |it| (peer, it.track, it.edge.source))
+            });
+            (cell.peer_count() < Sharing::ALL_FROM).then(|| sharing.update(edges, now))
+        });
+        shared.unwrap_or_else(|| Some(Shared::default()))
+    }
+
+    fn sources(&self, users: &Users, shared: Option<Shared>) -> Sources {
         let signers = match (&self.external_signer, self.ownership.signers()) {
             (Some(_), _) => Signers::External,
             (None, None) => Signers::EachNode,
@@ -162,7 +197,8 @@ impl SourceSelector {
             }
         };
         let demand = SignerDemand {
-            viewers: users.here.is_there(),
+            viewers: users.here.is_there() || users.creators.is_there(),
+            is_small: shared.as_ref().is_some_and(|it| !it.twice) && !users.of_all.is_there(),
             nodes: users.nodes.is_there(),
             watchers: users.watchers.is_there(),
         };
@@ -170,7 +206,13 @@ impl SourceSelector {
         let external = self.external_signer.clone().filter(|_| plan.mirrors_external);
         let nodes = plan.mirrored_nodes.iter();
         let nodes = nodes.filter_map(|node| self.ownership.versioned_transport(*node));
+        let samples = users.creators.is_there();
+        let selection = shared.map_or(Selection::All, |shared| Selection::Only {
+            tracks: shared.tracks.iter().map(|it| TrackIndex(it.0)).collect(),
+            samples,
+        });
         Sources {
+            selection: (!users.of_all.is_there()).then_some(selection),
             work: plan.work.map(|work| match work {
                 SignerWork::Look => Work::Look,
                 SignerWork::Sign => Work::Sign,

@@ -255,13 +255,16 @@ impl Directory {
         let (client, read) = (self.origins.clone(), origin.subscribe());
         let signer = signing::start(&record, Box::new(kept), client, (read, sources))?;
         let demand = Demand::default();
-        if is_new(&record) && self.probes.check().is_ok() {
-            // The caller that created the channel wants to see whether its media can be read.
-            demand.note(User::Viewer);
+        if is_new(&record) && !record.is_on_demand() && self.probes.check().is_ok() {
+            demand.note(User::Creator);
         }
+        let cells = Cells::default();
         let selector = SourceSelector {
             channel: id.clone(),
             shard,
+            incarnation: record.incarnation,
+            registry: Arc::clone(&self.registry),
+            cells: cells.table.subscribe(),
             external_signer,
             ownership: Arc::clone(&self.ownership),
         };
@@ -275,7 +278,7 @@ impl Directory {
             demand,
             ended: CancellationToken::new(),
             is_deleted: AtomicBool::new(false),
-            cells: Cells::default(),
+            cells,
             cell_size: self.limits.cell_size,
             shard: Arc::clone(local),
             ownership: Arc::clone(&self.ownership),

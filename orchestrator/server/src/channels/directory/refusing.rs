@@ -8,15 +8,25 @@ use std::sync::Arc;
 
 use espalier_orchestrator_core::state::OWNERS_FORMAT;
 use espalier_orchestrator_core::{ChannelId, PeerId};
+use espalier_token::Claims;
 
 use super::{Channel, Directory, Refused};
-use crate::api::status::ChannelError;
+use crate::access::is_guest_id;
+use crate::api::status::{AccessError, ChannelError};
 use crate::channels::registry::{ChannelRecord, MAX_REFUSED};
 
 /// How long a removal waits for the viewer's gateway, or for the viewer to connect again.
 const TOKEN_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Directory {
+    /// Checks that a guest's channel is public. The cluster is not asked about an unknown name, and the
+    /// guest does not learn whether a private channel has it.
+    pub(crate) fn check_guest(&self, claims: &Claims) -> Result<(), AccessError> {
+        let is_public = |it: Arc<Channel>| it.record.borrow().policy.public();
+        let may = !is_guest_id(&claims.id) || self.find(&claims.channel).is_ok_and(is_public);
+        may.then_some(()).ok_or(AccessError::NotPublic)
+    }
+
     /// Refuses a token until it has expired.
     pub(crate) async fn revoke(
         self: &Arc<Self>,

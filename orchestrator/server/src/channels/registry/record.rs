@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use espalier_orchestrator_core::state::{
-    ChannelSettings, EVENTS_FORMAT, FIRST_FORMAT, OWNERS_FORMAT, PROGRAMS_FORMAT, Sealed,
+    ChannelSettings, EVENTS_FORMAT, FIRST_FORMAT, OWNERS_FORMAT, PROGRAMS_FORMAT, PUBLIC_FORMAT,
+    Sealed,
 };
 use espalier_orchestrator_core::{ChannelId, PeerId, PolicyDraft, SealedPolicy};
 use espalier_records::{Experiment, Prices};
@@ -152,6 +153,13 @@ pub(crate) fn public_etag(etag: &str) -> &str {
 }
 
 impl ChannelRecord {
+    /// The label of a channel that a viewer's page has caused. It is deleted when it is idle.
+    pub(crate) const ON_DEMAND: &str = "espalier/on-demand";
+
+    pub(crate) fn is_on_demand(&self) -> bool {
+        self.labels.contains_key(Self::ON_DEMAND)
+    }
+
     /// Whether the two records differ in more than whom the channel refuses.
     pub(crate) fn differs_in_settings(&self, other: &Self) -> bool {
         let refusals = self.refusals.clone();
@@ -231,7 +239,9 @@ impl ChannelRecord {
 
     /// Returns the oldest format that has all fields that the record uses.
     pub(super) fn needed_format(&self) -> u32 {
-        if self.refusals.awaits_any() {
+        if self.policy.public() {
+            PUBLIC_FORMAT
+        } else if self.refusals.awaits_any() {
             OWNERS_FORMAT
         } else if !self.labels.is_empty() || self.experiment.is_some() || self.prices.is_some() {
             EVENTS_FORMAT

@@ -7,7 +7,7 @@ use espalier_orchestrator_core::PeerId;
 use espalier_token::Claims;
 use serde::{Deserialize, Serialize};
 
-use crate::access::{RESUME_GRACE, now};
+use crate::access::{RESUME_GRACE, is_guest_id, now};
 use crate::api::status::AccessError;
 
 /// The largest number of tokens and viewers that a channel can refuse at the same time.
@@ -31,12 +31,15 @@ pub(crate) const MAX_TTL: Duration = Duration::from_secs(30 * 86_400);
 /// How long a revoked token is refused if its expiry is unknown. It is longer than [`MAX_TTL`],
 /// because other issuers may issue tokens with longer lifetimes.
 const REVOKED_FOR: Duration = Duration::from_secs(400 * 86_400);
+/// How long the address of a removed guest is refused. Providers pass addresses on to other people.
+const GUEST_REFUSED_FOR: Duration = Duration::from_secs(86_400);
 
 impl Refused {
     /// Returns when the refusal may be forgotten, in seconds since the Unix epoch.
     fn until(&self) -> u64 {
         match self {
             Self::Peer(_) => now() + MAX_TTL.as_secs(),
+            Self::TokenOf(_, id) if is_guest_id(id) => now() + GUEST_REFUSED_FOR.as_secs(),
             Self::Token(id) | Self::TokenOf(_, id) => expiry_in(id).map_or_else(
                 || now() + REVOKED_FOR.as_secs(),
                 |expires| expires + RESUME_GRACE.as_secs(),
@@ -99,7 +102,8 @@ impl Refusals {
     /// Returns whether the token or the viewer is refused.
     pub(crate) fn refuse(&self, token: &str, peer: Option<PeerId>) -> bool {
         let peer = peer.map(|peer| peer.to_string());
-        self.tokens.contains_key(token) || peer.is_some_and(|peer| self.peers.contains_key(&peer))
+        self.tokens.get(token).is_some_and(|until| *until > now())
+            || peer.is_some_and(|peer| self.peers.contains_key(&peer))
     }
 
     /// Returns whether the viewer itself is refused, whatever its token.
@@ -131,8 +135,11 @@ impl super::ChannelRecord {
     ///
     /// # Errors
     /// Returns an error when the token was issued for an earlier channel of the same name, or when
-    /// the viewer or the token is refused.
+    /// the viewer or the token is refused. Only a public channel admits guests.
     pub(crate) fn admit(&self, claims: &Claims, peer: Option<PeerId>) -> Result<(), AccessError> {
+        if is_guest_id(&claims.id) && !self.policy.public() {
+            return Err(AccessError::NotPublic);
+        }
         let made = u64::try_from(self.create_time_ms / 1_000).unwrap_or(0);
         let earlier = match claims.channel_created {
             Some(created) => created < self.create_time_ms,

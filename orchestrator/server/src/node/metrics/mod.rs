@@ -13,6 +13,7 @@ const LAGGARDS: &str = "espalier_orchestrator_laggards_dropped_total";
 const EVENTS_DROPPED: &str = "espalier_orchestrator_events_dropped_total";
 const ENGINES: &str = "espalier_orchestrator_engines_replaced_total";
 const REFUSED: &str = "espalier_orchestrator_calls_refused_total";
+const MEASUREMENTS_DROPPED: &str = "espalier_orchestrator_measurements_dropped_total";
 const BYSTANDERS: &str = "espalier_orchestrator_bystanders_total";
 
 /// Installs the process's metrics recorder on the first call, and returns the handle that renders
@@ -37,6 +38,10 @@ fn describe() {
     describe_counter!(LAGGARDS, "Sessions dropped because the peer did not read");
     describe_counter!(EVENTS_DROPPED, "Events dropped because each caused a panic in two engines");
     describe_counter!(BYSTANDERS, "Pages that played without the tree, by reason");
+    describe_counter!(
+        MEASUREMENTS_DROPPED,
+        "Measurements of guests that were impossible or too many"
+    );
     describe_counter!(ENGINES, "Channel engines replaced after a panic");
     describe_counter!(REFUSED, "Calls refused before they reached a service, by reason");
 }
@@ -76,4 +81,8 @@ pub(crate) fn bystander(reason: &'static str) {
 
 pub(crate) fn call_refused(reason: &'static str) {
     counter!(REFUSED, "reason" => reason).increment(1);
+}
+
+pub(crate) fn measurement_dropped() {
+    counter!(MEASUREMENTS_DROPPED).increment(1);
 }

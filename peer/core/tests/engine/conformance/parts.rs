@@ -67,6 +67,7 @@ pub(super) fn described(key: ObjectKey, length: u64) -> Statement {
     Statement::Object(Descriptor {
         length: hashed.length,
         chunk_hashes: hashed.chunk_hashes,
+        is_unread: false,
         duration: Duration::from_millis(if is_part { 500 } else { 2_000 }),
         program_date_time_ms: None,
         lines: vec!["#EXT-X-PART:DURATION=0.5".into()],

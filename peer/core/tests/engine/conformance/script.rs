@@ -44,6 +44,7 @@ pub(super) fn descriptor(key: ObjectKey, byte_range: Option<ByteRange>) -> State
         key,
         length: hashed.length,
         chunk_hashes: hashed.chunk_hashes,
+        is_unread: false,
         duration: Duration::from_secs(2),
         program_date_time_ms: None,
         lines: vec!["#EXTINF:2,".into()],

@@ -1,0 +1,124 @@
+//! Requests as a page makes them, and what any answer shows: HTTPS, CORS and the server's clock.
+
+use std::error::Error;
+use std::time::{Duration, SystemTime};
+
+use reqwest::header::{ACCESS_CONTROL_ALLOW_ORIGIN, DATE, ORIGIN};
+use reqwest::{Client, Method, RequestBuilder, Response};
+use url::{Host, Url};
+
+use super::finding::Finding;
+
+/// MediaMTX holds a first request until it has a segment.
+const TIMEOUT: Duration = Duration::from_secs(20);
+/// The header `Date` has whole seconds.
+const SAME_TIME: Duration = Duration::from_secs(3);
+
+pub(super) struct Browser {
+    client: Client,
+    /// The page's origin.
+    pub(super) origin: String,
+}
+
+impl Browser {
+    pub(super) fn new(page: Option<&Url>) -> reqwest::Result<Self> {
+        let origin = page
+            .map_or("https://any-site.example".to_owned(), |it| it.origin().ascii_serialization());
+        Ok(Self { client: Client::builder().timeout(TIMEOUT).build()?, origin })
+    }
+
+    pub(super) fn request(&self, method: Method, url: &str) -> RequestBuilder {
+        self.client.request(method, url).header(ORIGIN, &self.origin)
+    }
+
+    /// Whether the page may read an answer. Browsers refuse a header that is there twice.
+    pub(super) fn may_read(&self, answer: &Response) -> bool {
+        let allowed: Vec<_> =
+            answer.headers().get_all(ACCESS_CONTROL_ALLOW_ORIGIN).iter().collect();
+        answer.url().origin().ascii_serialization() == self.origin
+            || matches!(allowed[..], [only] if only == "*" || *only == self.origin)
+    }
+
+    pub(super) fn https(&self, what: &str, url: &Url) -> Finding {
+        let change =
+            "`espalier setup NAME --origin URL` puts HTTPS in front of the stream and the node";
+        let is_local = match url.host() {
+            Some(Host::Ipv4(address)) => address.is_loopback(),
+            Some(Host::Ipv6(address)) => address.is_loopback(),
+            host @ (Some(Host::Domain(_)) | None) => host == Some(Host::Domain("localhost")),
+        };
+        if url.scheme() == "https" {
+            Finding::ok("HTTPS", format!("{what} has a valid certificate"))
+        } else if is_local {
+            Finding::advice("HTTPS", format!("only this machine can reach {what}"), change)
+        } else if self.origin.starts_with("https:") {
+            Finding::problem(
+                "HTTPS",
+                format!("{what} uses HTTP, which pages with HTTPS may not load"),
+                change,
+            )
+        } else {
+            Finding::advice(
+                "HTTPS",
+                format!("{what} uses HTTP, so only pages without HTTPS can use it"),
+                change,
+            )
+        }
+    }
+}
+
+/// Explains a request that got no answer.
+pub(super) fn unanswered(error: &reqwest::Error) -> Finding {
+    let causes = std::iter::successors(Some(error as &dyn Error), |it| (*it).source());
+    let cause = causes.last().map(ToString::to_string).unwrap_or_default();
+    let seen = format!(
+        "{}: {cause}",
+        error.url().map_or("the server".to_owned(), |it| it.origin().ascii_serialization())
+    );
+    if cause.contains("certificate") || cause.contains("alert") {
+        Finding::problem(
+            "HTTPS",
+            seen,
+            "the server needs a valid certificate for this name; `journalctl -u caddy` says why Caddy has none",
+        )
+    } else {
+        Finding::problem(
+            "address",
+            seen,
+            "check the name's DNS record, that the server runs, and that the firewall has its port open",
+        )
+    }
+}
+
+/// Compares the clock of a server that has just answered with this machine's.
+pub(super) fn clock(what: &str, answer: &Response) -> Option<Finding> {
+    let header = |name| answer.headers().get(name)?.to_str().ok();
+    let age = header("age").and_then(|it| it.parse::<u32>().ok()).unwrap_or(0);
+    let date = httpdate::parse_http_date(header(DATE.as_str())?).ok()?;
+    let apart = date.elapsed().unwrap_or_else(|ahead| ahead.duration());
+    // Some caches keep the date of the answer that they have stored.
+    let cached =
+        if date < SystemTime::now() { Duration::from_secs(age.into()) } else { Duration::ZERO };
+    Some(match apart <= SAME_TIME + cached {
+        true => Finding::ok("clock", format!("{what} has this machine's time")),
+        false => Finding::advice(
+            "clock",
+            format!(
+                "{what} and this machine are {} s apart, which misleads DASH players and tokens",
+                apart.as_secs()
+            ),
+            "run `timedatectl set-ntp true` on both",
+        ),
+    })
+}
+
+/// Reads the beginning of a body.
+pub(super) async fn beginning(mut answer: Response, length: usize) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    while bytes.len() < length
+        && let Ok(Some(more)) = answer.chunk().await
+    {
+        bytes.extend(more);
+    }
+    bytes
+}

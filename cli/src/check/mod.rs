@@ -1,0 +1,64 @@
+//! `espalier check`: tries a stream, and the node of a player page, as a viewer would.
+//!
+//! It needs no API token, and changes nothing.
+
+mod finding;
+mod http;
+mod node;
+mod segments;
+mod stream;
+
+use espalier_process::{Failure, OrFail as _};
+use url::Url;
+
+use self::finding::Verdict;
+use self::http::Browser;
+pub(crate) use self::stream::has_mediamtx_sessions;
+use crate::args::{RecordFormat, web_url};
+use crate::output;
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  espalier check https://tv.example.org/watch/stream      # the node, its STUN service and the stream
+  espalier check https://cdn.example/news/master.m3u8 --page https://www.example.org
+
+Run it while the stream is on the air, and from another network than the server's, so that it meets the firewall.
+It exits with 1 if viewers cannot play or share the stream.")]
+pub(crate) struct CheckArgs {
+    /// The address of a playlist or an MPD, or a link to a node's player page
+    #[arg(value_parser = web_url)]
+    url: Url,
+    /// The page that shows the stream [default: the player page, or any site]
+    #[arg(long, value_name = "URL", value_parser = web_url)]
+    page: Option<Url>,
+    #[arg(long, value_enum, default_value_t)]
+    format: RecordFormat,
+}
+
+pub(crate) async fn run(args: CheckArgs) -> Result<(), Failure> {
+    let channel = node::channel_in(&args.url);
+    let page = args.page.as_ref().or(channel.map(|_| &args.url));
+    let browser = Browser::new(page).or_fail("cannot create an HTTP client")?;
+    let mut findings = Vec::new();
+    let stream = match channel {
+        Some(channel) => node::check(&browser, &args.url, channel, &mut findings).await,
+        None => Ok((args.url.clone(), false)),
+    };
+    let checked = match stream {
+        Ok((url, has_parts)) => {
+            Box::pin(stream::check(&browser, &url, has_parts, &mut findings)).await
+        }
+        Err(finding) => Err(finding),
+    };
+    findings.extend(checked.err());
+    output::show(args.format, &findings, |all| {
+        all.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
+    })?;
+    match findings.iter().filter(|it| it.verdict == Verdict::Problem).count() {
+        0 => Ok(()),
+        count => {
+            Err(Failure::failed(format!("{count} of {} checks found a problem", findings.len())))
+        }
+    }
+}

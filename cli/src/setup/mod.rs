@@ -1,0 +1,151 @@
+//! `espalier setup`: prepares one machine to take a stream from OBS and to serve its audience.
+//!
+//! MediaMTX takes the stream, and Caddy gets the certificate and stands in front of it and of the node.
+//!
+//! Invariant: the only existing file that changes is Caddy's own, which gets one line.
+
+mod channel;
+mod configuration;
+mod machine;
+mod plan;
+mod site;
+
+use std::io::{IsTerminal as _, stdin};
+use std::path::{Path, PathBuf};
+
+use espalier_process::{Failure, OrFail as _};
+use url::Url;
+
+use self::plan::Plan;
+use self::site::{Site, host_name, stream_address};
+use crate::args::{channel_id, web_url};
+use crate::output::{print, say};
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  sudo espalier setup tv.example.org              # prints the address and key for OBS, and the link to share
+  sudo espalier setup tv.example.org --dry-run    # only shows what would change
+  sudo espalier setup tv.example.org --origin http://127.0.0.1:8080/hls/stream.m3u8       # a media server of your own
+  sudo espalier setup tv.example.org --origin 'http://127.0.0.1:8888/{name}/index.m3u8'   # all of its streams
+  sudo espalier setup --undo
+
+It needs Caddy, and MediaMTX unless you give --origin. You can repeat it: the key stays, and only services whose
+settings change are restarted. Everybody who has the link can watch.")]
+pub(crate) struct SetupArgs {
+    /// This machine's name in the DNS
+    #[arg(value_parser = host_name, required_unless_present = "undo")]
+    name: Option<String>,
+    /// The last word of the link
+    #[arg(long, value_parser = channel_id, default_value = "stream")]
+    channel: String,
+    /// The playlist or MPD at your own media server; with {name}, channels are created on demand
+    #[arg(long, value_name = "URL", value_parser = stream_address)]
+    origin: Option<Url>,
+    /// Stay about 2 s behind live instead of 7. Viewers then share less
+    #[arg(long, conflicts_with = "origin")]
+    low_latency: bool,
+    /// Replace the key for OBS
+    #[arg(long, conflicts_with = "origin")]
+    new_key: bool,
+    /// The directory of an ACME server [default: Caddy's, Let's Encrypt first]
+    #[arg(long, value_name = "URL", value_parser = web_url)]
+    acme: Option<Url>,
+    /// Only write the configurations to this folder, for containers and machines without systemd
+    #[arg(long, value_name = "DIR")]
+    files: Option<PathBuf>,
+    /// Remove what this command has set up, also its channel and the key
+    #[arg(long, conflicts_with_all = ["origin", "files"])]
+    undo: bool,
+    /// Show the changes, and make none
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask before the changes
+    #[arg(long, short)]
+    yes: bool,
+}
+
+pub(crate) async fn run(args: SetupArgs) -> Result<(), Failure> {
+    if args.files.is_none() {
+        machine::check_systemd()?;
+    }
+    let Some(name) = args.name.clone().filter(|_| !args.undo) else {
+        return undo(&args).await;
+    };
+    let site = Site::new(name, &args).await;
+    match &args.files {
+        Some(folder) => write_files(&site, folder, &args),
+        None => install(&site, &args).await,
+    }
+}
+
+async fn install(site: &Site, args: &SetupArgs) -> Result<(), Failure> {
+    let mediamtx = machine::check(site)?;
+    let plan = Plan::install(site, mediamtx.as_deref())?;
+    let channel = match site.pattern() {
+        Some(pattern) => format!("make the streams at {pattern} public"),
+        None => format!("make {} the public channel `{}`", site.source(), site.channel),
+    };
+    if !is_agreed(&format!("{plan}  {channel}"), args)? {
+        return Ok(());
+    }
+    plan.apply()?;
+    channel::publish(site).await?;
+    say(format!("waiting for the certificate of {}", site.name));
+    machine::await_https(&site.name).await?;
+    plan.check_services()?;
+    print(site.instructions())
+}
+
+async fn undo(args: &SetupArgs) -> Result<(), Failure> {
+    if !Path::new(plan::FOLDER).exists() {
+        return print("Nothing is set up.");
+    }
+    let plan = Plan::undo()?;
+    if !is_agreed(&format!("{plan}  delete the channels that it has created"), args)? {
+        return Ok(());
+    }
+    plan.apply()?;
+    channel::withdraw().await?;
+    std::fs::remove_dir_all(plan::FOLDER).or_fail(format!("cannot remove {}", plan::FOLDER))?;
+    print("The set-up is undone. The records of viewers and Caddy's certificate are kept.")
+}
+
+fn write_files(site: &Site, folder: &Path, args: &SetupArgs) -> Result<(), Failure> {
+    let plan = Plan::files(site, folder)?;
+    if !is_agreed(plan.to_string().trim_end(), args)? {
+        return Ok(());
+    }
+    plan.apply()?;
+    say(format!(
+        "Run these in {}:\n  espalier-orchestrator --config node.toml\n  caddy run --config Caddyfile",
+        folder.display()
+    ));
+    if site.origin.is_none() {
+        say(format!("  {} mediamtx mediamtx.yml", configuration::MEDIAMTX_ENVIRONMENT));
+    } else if site.pattern().is_none() {
+        let (channel, source) = (&site.channel, site.source());
+        say(format!(
+            "  ESPALIER_TOKEN=$(cat data/admin.token) espalier channel create {channel} --public --origin '{source}'"
+        ));
+    }
+    print(site.instructions())
+}
+
+/// Shows the changes. A person is asked whether to make them.
+fn is_agreed(changes: &str, args: &SetupArgs) -> Result<bool, Failure> {
+    if args.dry_run {
+        return print(format!("This would:\n{changes}")).map(|()| false);
+    }
+    say(format!("This will:\n{changes}"));
+    if args.yes || !stdin().is_terminal() {
+        return Ok(true);
+    }
+    say("Continue? [Y/n]");
+    let mut answer = String::new();
+    let length = stdin().read_line(&mut answer).or_fail("cannot read the answer")?;
+    match length > 0 && ["", "y", "yes"].contains(&answer.trim().to_lowercase().as_str()) {
+        true => Ok(true),
+        false => Err(Failure::failed("nothing was changed")),
+    }
+}

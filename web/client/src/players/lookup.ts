@@ -1,0 +1,37 @@
+/** Asks a node for the stream of a channel, or for the public channel of a stream. */
+import { CallError, Unreachable } from "../shell/grpc_web.js";
+
+const ANSWER_MS = 10_000;
+
+export interface Stream {
+  /** Null if the channel is created on demand, and was not asked for by its stream. */
+  readonly channel: string | null;
+  readonly source: string;
+  readonly viewer_address_parts: readonly string[];
+}
+
+/** The node's answer, which another attempt would not change. */
+export class Refusal extends Error {}
+
+export async function lookUp(
+  endpoint: string,
+  query: { channel: string } | { source: string },
+  token?: string,
+): Promise<Stream> {
+  const answer = await fetch(
+    `${endpoint.replace(/\/+$/, "")}/stream?${new URLSearchParams(query).toString()}`,
+    {
+      method: "POST",
+      headers: token === undefined ? {} : { Authorization: `Bearer ${token}` },
+      signal: AbortSignal.timeout(ANSWER_MS),
+    },
+  ).catch((error: unknown) => {
+    throw new Unreachable(endpoint, error);
+  });
+  const type = answer.headers.get("Content-Type") ?? "";
+  if (answer.ok && type === "application/json") return (await answer.json()) as Stream;
+  const text = type.startsWith("text/plain")
+    ? await answer.text()
+    : `${endpoint} does not look up streams now`;
+  throw [401, 403, 404].includes(answer.status) ? new Refusal(text) : new CallError(text);
+}

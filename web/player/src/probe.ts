@@ -1,0 +1,68 @@
+/** Finds out whether a stream is on the air, without a player. */
+
+/** A stream that lists media. Times are in ms. */
+export interface Listing {
+  readonly state: "live";
+  readonly isDash: boolean;
+  /** Changes with each new segment. */
+  readonly mark: string;
+  readonly targetMs: number;
+  /** Whether it lists enough for a player to stay as far behind live as it should. */
+  readonly isLong: boolean;
+}
+
+export interface Absence {
+  readonly state: "absent" | "ended" | "cors" | "offline" | "insecure" | "refused" | "invalid";
+}
+
+export type Probe = Listing | Absence;
+
+/** MediaMTX holds the request until it has a segment. */
+const ANSWER_MS = 15_000;
+
+export async function probe(source: string, isMaster = true): Promise<Probe> {
+  const init: RequestInit = { cache: "no-store", signal: AbortSignal.timeout(ANSWER_MS) };
+  try {
+    const answer = await fetch(source, init);
+    if (!answer.ok)
+      return { state: isMaster && [401, 403].includes(answer.status) ? "refused" : "absent" };
+    const text = (await answer.text()).trim();
+    const variant = /^#EXT-X-STREAM-INF.*(?:\s+#.*)*\s+([^#\s].*)/m.exec(text)?.[1];
+    // A player resolves the variables in such an address.
+    if (variant?.includes("{$")) return { ...UNKNOWN, isDash: false, mark: String(Date.now()) };
+    return variant && isMaster ? await probe(new URL(variant, answer.url).href, false) : read(text);
+  } catch {
+    // Browsers do not say why a request has failed. Without CORS, it works if its answer stays hidden.
+    const isInsecure = location.protocol === "https:" && source.startsWith("http:");
+    return fetch(source, { ...init, mode: "no-cors" }).then(
+      () => ({ state: "cors" }),
+      () => ({ state: isInsecure ? "insecure" : "offline" }),
+    );
+  }
+}
+
+const UNKNOWN = { state: "live", targetMs: 6_000, isLong: true } as const;
+
+/** Reads a media playlist or an MPD. */
+export function read(text: string): Probe {
+  if (/<(\w+:)?MPD\s/.test(text)) {
+    if (!/type\s*=\s*["']dynamic/.test(text)) return { state: "ended" };
+    // Without a timeline, the clock says which segments exist.
+    const mark = text.match(/<(\w+:)?S\s[^>]*/g)?.join() ?? String(Date.now());
+    return { ...UNKNOWN, isDash: true, mark };
+  }
+  if (!text.startsWith("#EXTM3U")) return { state: text === "" ? "absent" : "invalid" };
+  if (/^#EXT-X-ENDLIST/m.test(text)) return { state: "ended" };
+  const segments = text.match(/^[^#\s][^?\r\n]*/gm) ?? [];
+  const count = segments.length - (text.match(/^#EXT-X-GAP/gm)?.length ?? 0);
+  const number = (tag: string): number =>
+    Number(new RegExp(`^#EXT-X-${tag}:(\\d+)`, "m").exec(text)?.[1] ?? 0);
+  if (count <= 0) return { state: "absent" };
+  return {
+    state: "live",
+    isDash: false,
+    mark: `${number("MEDIA-SEQUENCE") + segments.length} ${segments.at(-1)}`,
+    targetMs: Math.max(number("TARGETDURATION"), 1) * 1_000,
+    isLong: count >= 3 || /^#EXT-X-PART:/m.test(text),
+  };
+}

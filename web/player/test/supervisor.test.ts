@@ -1,0 +1,63 @@
+import { expect, test } from "vitest";
+import { read, type Probe } from "../src/probe.js";
+import { Supervisor } from "../src/supervisor.js";
+
+const playlist = (count: number, end = ""): Probe =>
+  read(`#EXTM3U\n#EXT-X-TARGETDURATION:2\n${"#EXTINF:2,\na.ts\n".repeat(count)}${end}`);
+
+/** Returns the seconds at which players are started, and the last notice. */
+function run(
+  seconds: number,
+  stream: (second: number) => Probe,
+  moves: (second: number) => boolean,
+): [number[], string | undefined] {
+  const [supervisor, starts] = [new Supervisor(), [] as number[]];
+  for (let second = 0; second < seconds; second++) {
+    if (moves(second)) supervisor.moves(second * 1_000);
+    if (supervisor.probed(stream(second), second * 1_000)) starts.push(second);
+  }
+  return [starts, supervisor.notice];
+}
+
+const live = (second: number): Probe => playlist(Math.max(0, Math.floor(second / 2)));
+const atFirst = (second: number): boolean => second > 0 && second < 10;
+
+test("a stream that begins gets a lead, and one that runs plays at once", () => {
+  expect(run(1, live, () => false)).toEqual([[], expect.stringContaining("not begun")]);
+  expect(run(60, live, (at) => at > 5)).toEqual([[5], undefined]);
+  expect(
+    run(
+      60,
+      (at) => live(at + 20),
+      (at) => at > 0,
+    ),
+  ).toEqual([[0], undefined]);
+});
+
+test("a playlist that stands still is not played again until it goes on", () => {
+  expect(run(60, () => playlist(5), atFirst)).toEqual([[0], expect.stringContaining("paused")]);
+  expect(run(200, () => playlist(5), atFirst)).toEqual([[0], expect.stringContaining("ended")]);
+  expect(run(62, (at) => playlist(at < 60 ? 5 : 6), atFirst)[0]).toEqual([0, 60]);
+  expect(run(15, (at) => playlist(5, at > 5 ? "#EXT-X-ENDLIST" : ""), atFirst)[1]).toContain(
+    "ended",
+  );
+});
+
+test("a slow line gets more time with each player", () => {
+  expect(
+    run(
+      200,
+      (at) => live(at + 20),
+      () => false,
+    )[0],
+  ).toEqual([0, 13, 38, 87, 184]);
+});
+
+test.each([
+  ['<?xml version="1.0"?>\n<d:MPD\ntype="dynamic">', { state: "live", isDash: true }],
+  ['<MPD type="static">', { state: "ended" }],
+  ["#EXTM3U\n#EXT-X-GAP\n#EXTINF:2,\ngap.mp4", { state: "absent" }],
+  ["<!doctype html>", { state: "invalid" }],
+])("%s is known by its content", (text, found) => {
+  expect(read(text)).toMatchObject(found);
+});
