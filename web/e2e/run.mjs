@@ -32,7 +32,12 @@ const chosen = files
 if (chosen.length === 0) throw new Error(`there is no such scene: ${files.join(", ")}`);
 
 /** Scenes whose names begin with these words need a variable that names their programs. */
-const NEEDED = { released: "ESPALIER_RELEASED", packager: "ESPALIER_PACKAGER" };
+const NEEDED = {
+  released: "ESPALIER_RELEASED",
+  packager: "ESPALIER_PACKAGER",
+  servers: "ESPALIER_MEDIAMTX",
+  setup: "ESPALIER_SYSTEM",
+};
 const needed = (name) => NEEDED[name.split("-")[0]];
 const canPlay = (name) => !needed(name) || process.env[needed(name)];
 const names = chosen.filter(canPlay);
@@ -54,6 +59,7 @@ const ALONE = [
   "node-killed",
   "records",
   "released-low-latency",
+  "servers-sessions",
 ];
 const playsAlone = (name) =>
   ALONE.includes(name) || name.startsWith("low-latency") || isMeasurement(name);

@@ -57,10 +57,18 @@ export class Stage {
   /**
    * Starts Chromium. `mdns`: tabs hide their addresses, as they do for users.
    * `unreachable`: tabs have no address that others could use. `line`: the browser has its
-   * own connection to the network.
+   * own connection to the network. `flags` and `env` are added to its own.
    */
-  async launch({ mdns = false, unreachable = false, line, secure = this.origin.uri } = {}) {
+  async launch({
+    mdns = false,
+    unreachable = false,
+    line,
+    secure = this.origin.uri,
+    flags = [],
+    env,
+  } = {}) {
     const args = [
+      ...flags,
       "--no-sandbox",
       "--autoplay-policy=no-user-gesture-required",
       "--allow-loopback-in-peer-connection",
@@ -71,7 +79,7 @@ export class Stage {
     if (unreachable) args.push("--webrtc-ip-handling-policy=disable_non_proxied_udp");
     const browser = await chromium.launch({
       executablePath: line?.program ?? CHROMIUM,
-      env: { ...process.env, CHROMIUM },
+      env: { ...process.env, CHROMIUM, ...env },
       ignoreDefaultArgs: NOT_FOR_US,
       timeout: DEADLINE * 1000,
       args,
@@ -143,6 +151,21 @@ export class Stage {
     await stage.firstNode("secured", `${tls}\n${stun}`);
     this.peers.push(stage.node);
     return stage;
+  }
+
+  /** Returns this stage with another node, which has further settings. */
+  async withNode(settings) {
+    const { tabs, peers } = this;
+    const stage = this.forScene({ shared: {}, tabs, peers });
+    await stage.firstNode(`node-${this.watched}`, "", settings);
+    peers.push(stage.node);
+    return stage;
+  }
+
+  /** Starts a program that ends with the scene. */
+  start(program, args, options) {
+    this.peers.push(new Program(program, args, options));
+    return this.peers.at(-1);
   }
 
   async cli(...args) {

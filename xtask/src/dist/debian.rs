@@ -111,6 +111,7 @@ fn control(architecture: &str, libraries: &str, size: &str) -> String {
          Maintainer: {maintainer}\n\
          Installed-Size: {size}\n\
          Depends: {libraries}, passwd\n\
+         Suggests: caddy\n\
          Section: video\n\
          Priority: optional\n\
          Description: CDN for live HLS streams that consists of their viewers\n \

@@ -19,7 +19,7 @@ use anyhow::{Context, Result, ensure};
 use super::stream::{open, read_byte, segment};
 use super::system::{Program, System, eventually};
 use super::{DistArgs, PROGRAMS, container, create, debian, output, readme};
-use crate::cargo::programs_directory;
+use crate::cargo::{programs_directory, workspace};
 use crate::console::{say, time};
 use crate::tools::as_root;
 
@@ -64,7 +64,7 @@ pub(crate) fn check() -> Result<()> {
     let directory = programs_directory()?.with_file_name("debian");
     let root = directory.join("root");
     create(&root)?;
-    let archive = clean_system(&directory)?;
+    let archive = clean_system(&directory, "systemd-sysv")?;
     let newer = newer(&packages.debian, &directory)?;
     let this = env::current_exe().context("the path of this program is unknown")?;
     let mut command = as_root("timeout")?;
@@ -79,9 +79,36 @@ pub(crate) fn check() -> Result<()> {
     Ok(())
 }
 
-/// Returns an archive of a minimal Debian. The first call makes it, which downloads packages.
-fn clean_system(directory: &Path) -> Result<PathBuf> {
-    let archive = directory.join(format!("{RELEASE}-systemd.tar"));
+/// Plays the scene of `espalier setup` on a clean system.
+///
+/// # Errors
+///
+/// When the package or the system cannot be made, or the scene fails.
+pub(crate) fn check_setup() -> Result<()> {
+    let programs = env::var_os(PROGRAMS).map_or_else(programs_directory, |it| Ok(it.into()))?;
+    let packages = super::run(&DistArgs { programs: Some(programs.clone()) })?;
+    let directory = programs_directory()?.with_file_name("debian");
+    create(&directory)?;
+    let variables = [
+        ("PATH", crate::tools::path().into()),
+        (PROGRAMS, programs),
+        (
+            "ESPALIER_SYSTEM",
+            clean_system(&directory, "systemd-sysv,ca-certificates,iproute2,caddy")?,
+        ),
+        ("ESPALIER_PACKAGE", packages.debian),
+        ("ESPALIER_MEDIAMTX", super::deployment::mediamtx()?),
+    ];
+    let mut command = as_root("env")?;
+    command.args(variables.map(|(name, path)| format!("{name}={}", path.display())));
+    crate::tools::run(
+        command.args(["node", "e2e/run.mjs", "setup"]).current_dir(workspace().join("web")),
+    )
+}
+
+/// Returns an archive of a minimal Debian with these packages. The first call downloads them.
+fn clean_system(directory: &Path, packages: &str) -> Result<PathBuf> {
+    let archive = directory.join(format!("{RELEASE}-{packages}.tar"));
     if archive.exists() {
         return Ok(archive);
     }
@@ -91,7 +118,9 @@ fn clean_system(directory: &Path) -> Result<PathBuf> {
     output(as_root("rm")?.arg("-rf").arg(&system))?;
     let mut debootstrap = as_root("debootstrap")?;
     output(
-        debootstrap.args(["--variant=minbase", "--include=systemd-sysv", RELEASE]).arg(&system),
+        debootstrap
+            .args(["--variant=minbase", &format!("--include={packages}"), RELEASE])
+            .arg(&system),
     )?;
     let mut tar = as_root("tar")?;
     tar.arg("--create").arg("--file").arg(&partial);
@@ -134,7 +163,7 @@ pub(crate) fn run(args: &InsideArgs) -> Result<()> {
     system.add(&args.package, &name.to_string_lossy())?;
     system.add(&args.newer, "newer.deb")?;
 
-    let example = readme::commands("apt install")?;
+    let example = readme::commands("channel create")?;
     let (install, first_steps) = example.split_first().context("an example has commands")?;
     let started = Instant::now();
     run_example(&system, install)?;

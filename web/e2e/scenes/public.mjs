@@ -1,0 +1,36 @@
+// A channel on demand, without any token: the player page, that page in another site's frame, and the one
+// line without attributes beside a site's own service worker.
+import assert from "node:assert/strict";
+import { anyPlayer, fedByPeers } from "../any_player.mjs";
+import { guest, says, share, shows } from "../watching.mjs";
+
+const PICTURES = new URL("../../../target/pictures/player/", import.meta.url).pathname;
+
+export default async function onDemand(first, say) {
+  const stage = await first.withNode(`on_demand.patterns = ["${first.origin.playlist("{name}")}"]`);
+  const page = await guest(stage, `${stage.endpoint}/watch/public`);
+  await shows(page);
+  await page.screenshot({ path: `${PICTURES}guest.png` });
+
+  const site = await stage.tab(stage.viewerUri("frame"), { viewport: { width: 640, height: 460 } });
+  const frame = site.frameLocator("iframe");
+  await shows(frame);
+  const yes = frame.locator(".espalier-question button").first();
+  await yes.waitFor();
+  await site.screenshot({ path: `${PICTURES}frame.png` });
+  await yes.click();
+  await share([page, frame]);
+  await site.goto(stage.viewerUri("frame", { channel: ".none" }));
+  await says(frame, /no public channel/);
+
+  const source = `${stage.source}?cachebust=1`;
+  const own = await anyPlayer(stage, "videojs", {
+    channel: "",
+    token: "",
+    site: "",
+    source,
+    consent: "receive",
+  });
+  say(`${await fedByPeers(own)} % from other viewers with the one line`);
+  assert.equal((await stage.cli("channel", "list")).match(/auto-public/g).length, 1);
+}

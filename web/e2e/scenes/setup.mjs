@@ -1,0 +1,136 @@
+// `espalier setup` on a clean Debian, from its refusals to its undoing. The two browsers hide their
+// addresses in different networks, so they need the node's STUN service.
+import assert from "node:assert/strict";
+import { ACME, ADDRESS, Machine, NAME } from "../machine.mjs";
+import { encoder, nginxRtmp } from "../media_servers.mjs";
+import { until } from "../processes.mjs";
+import { guest, says, share, shows, text } from "../watching.mjs";
+
+const SETUP = `espalier setup ${NAME} --acme ${ACME}`;
+const FILES = "find /etc/espalier /etc/caddy /etc/systemd -type f | sort | xargs sha256sum";
+const PROCESSES = "systemctl show -p MainPID caddy espalier-media espalier-orchestrator";
+
+/** Returns what the command has printed for the streamer. */
+function read(printed) {
+  const value = (name) => new RegExp(`^  ${name} +(.*)`, "m").exec(printed)?.[1];
+  return {
+    link: /https:\S+watch\S+/.exec(printed)[0],
+    rtmp: `${value("Server")}/${value("Stream Key")}`.replace(NAME, ADDRESS),
+    srt: value("SRT")?.replace(NAME, ADDRESS),
+    whip: [value("WHIP"), value("its token")],
+  };
+}
+
+/** Runs in a page, and publishes a canvas. Returns the server's status. */
+async function publishByWhip([address, token]) {
+  const canvas = Object.assign(document.createElement("canvas"), { width: 160, height: 120 });
+  const drawing = canvas.getContext("2d");
+  window.setInterval(
+    () =>
+      Object.assign(drawing, { fillStyle: `hsl(${Date.now() % 360} 50% 50%)` }).fillRect(
+        0,
+        0,
+        99,
+        99,
+      ),
+    40,
+  );
+  const link = (window.link = new window.RTCPeerConnection());
+  const { codecs } = window.RTCRtpSender.getCapabilities("video");
+  link
+    .addTransceiver(canvas.captureStream().getTracks()[0], { direction: "sendonly" })
+    .setCodecPreferences(codecs.filter((it) => /H264|VP9/.test(it.mimeType)));
+  await link.setLocalDescription();
+  const headers = { authorization: `Bearer ${token}`, "content-type": "application/sdp" };
+  const answer = await fetch(address, { method: "POST", headers, body: link.localDescription.sdp });
+  if (answer.ok) await link.setRemoteDescription({ type: "answer", sdp: await answer.text() });
+  return answer.status;
+}
+
+async function obstaclesAreNamed(machine) {
+  await machine.run("systemd-run --unit other systemd-socket-activate -l 1935 true");
+  await until("the port is taken", () => machine.run("ss -Hltn sport = :1935"));
+  await assert.rejects(machine.run(SETUP), /MediaMTX is missing.*1935 is taken by systemd/s);
+  await machine.run("systemctl stop other; install /mediamtx /usr/local/bin");
+  assert.match(await machine.run(`${SETUP} --dry-run`), /add one line to/);
+}
+
+async function onlyTheKeyPublishes(stage, send, { rtmp, srt, whip }, [tab]) {
+  const key = whip[1].split(":")[1];
+  for (const address of [
+    rtmp.split("?")[0],
+    rtmp.replace(key, "wrong"),
+    srt.replace(key, "wrong"),
+  ]) {
+    const sender = send(address);
+    await until("it is refused", () => !sender.running);
+  }
+  const studio = await stage.tab(`https://${NAME}/`, {}, tab.context().browser());
+  assert.equal(await studio.evaluate(publishByWhip, [whip[0], "obs:wrong"]), 401);
+  assert.equal(await studio.evaluate(publishByWhip, whip), 201);
+  await shows(tab, 120);
+  await studio.close();
+}
+
+async function play(stage, say, machine) {
+  const [send, files] = [await encoder(stage), await machine.run(FILES)];
+  const browsers = [await machine.browser(), await machine.browser()];
+  await obstaclesAreNamed(machine);
+  assert.equal(await machine.run(FILES), files);
+
+  const begun = performance.now();
+  const time = () => `${((performance.now() - begun) / 1000).toFixed(0)} s`;
+  const printed = await machine.run(SETUP);
+  say(`the command took ${time()}: ${printed}`);
+  const site = read(printed);
+  const tabs = await Promise.all(browsers.map((browser) => guest(stage, site.link, { browser })));
+  const watch = async (what, address, link) => {
+    const sender = send(address);
+    if (link) await Promise.all(tabs.map((tab) => tab.goto(link)));
+    await Promise.all(tabs.map((tab) => shows(tab, 180)));
+    await share(tabs);
+    say(
+      `${what}: two browsers share after ${time()}, ${await text(tabs[1], "latency")} behind live`,
+    );
+    const found = await machine.run(`espalier check ${link ?? site.link}`);
+    assert.match(found, /ok +STUN.*ok +ranges.*ok +keyframes/s);
+    await sender.end();
+  };
+  await says(tabs[0], /not begun/);
+  await watch("RTMP", site.rtmp);
+  const processes = await machine.run(PROCESSES);
+  assert.equal(await machine.run(SETUP), printed);
+  assert.equal(await machine.run(PROCESSES), processes);
+  await onlyTheKeyPublishes(stage, send, site, tabs);
+  await machine.boot();
+  await until("MediaMTX listens", () => machine.run("ss -Hlun sport = :8890"));
+  await watch("SRT after a reboot", site.srt);
+
+  const own = await nginxRtmp(stage);
+  const { link } = read(
+    await machine.run(`${SETUP} --origin '${own.source.replace("show", "{name}")}'`),
+  );
+  await watch("nginx-rtmp on demand", own.ingest, link.replace("NAME", "show"));
+  await machine.run("espalier setup --undo");
+  assert.equal(await machine.run(FILES), files);
+
+  // This is what deploy/compose.yaml runs.
+  await machine.run("systemctl stop caddy espalier-orchestrator");
+  const plain = read(await machine.run(`${SETUP} --files /srv --low-latency`));
+  for (const command of [
+    "espalier-orchestrator --config node.toml",
+    "mediamtx mediamtx.yml",
+    "caddy run --config Caddyfile",
+  ])
+    await machine.run(`systemd-run --working-directory /srv ${command}`);
+  await until("the certificate", () => tabs[0].goto(plain.link));
+  await watch("--files --low-latency", plain.rtmp, plain.link);
+}
+
+export default async function setup(stage, say) {
+  const machine = await Machine.make(stage);
+  await play(stage, say, machine).catch(async (error) => {
+    say(await machine.run("journalctl -n 60 -o cat"));
+    throw error;
+  });
+}
