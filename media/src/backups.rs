@@ -3,6 +3,7 @@
 //! A statement has the address that its signer has read. The playlists of a track show how the CDNs'
 //! addresses differ, and an object beside or below its playlist differs in the same way.
 
+use crate::dash;
 use crate::statement::MasterHeader;
 
 impl MasterHeader {
@@ -10,6 +11,12 @@ impl MasterHeader {
     #[must_use]
     pub fn elsewhere(&self, uri: &str) -> Vec<String> {
         let tracks = self.tracks.iter().filter(|track| !track.backup_uris.is_empty());
+        if tracks.clone().any(|track| dash::is_track(&track.uri)) {
+            return tracks
+                .clone()
+                .find_map(|track| dash::elsewhere(&track.uri, uri))
+                .unwrap_or_default();
+        }
         let playlists = tracks.flat_map(|track| {
             let all = std::iter::once(&track.uri).chain(&track.backup_uris);
             all.clone().map(move |playlist| (playlist, all.clone()))

@@ -6,6 +6,7 @@
 //!   [`SignedStatement`], which others verify with [`TrustedKeys`].
 //! - [`hls`] parses the origin's playlists into the contents of statements, and renders playlists
 //!   from statements.
+//! - [`dash`] presents a live MPD as such playlists.
 //! - [`fragment`] splits fragmented MP4, and [`CompletenessCheck`] notices files that are cut off.
 //!
 //! Invariant: a [`SignedStatement`] has been signed or verified by this process. It keeps its
@@ -19,6 +20,7 @@ mod backups;
 mod chunk;
 mod codec;
 mod completeness;
+pub mod dash;
 pub mod fragment;
 pub mod hls;
 mod key;

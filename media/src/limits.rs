@@ -46,11 +46,14 @@ pub const MAX_LINE_LEN: usize = 16 * 1024;
 /// The maximum length of a master playlist, in bytes.
 pub const MAX_MASTER_LEN: usize = 96 * 1024;
 
-/// The maximum length of a media playlist, in bytes.
+/// The maximum length of a media playlist or an MPD, in bytes.
 pub const MAX_PLAYLIST_LEN: usize = 16 * 1024 * 1024;
 
 /// The maximum number of segments in a media playlist.
 pub const MAX_SEGMENTS: usize = 65_536;
+
+/// The maximum number of elements that are read of an MPD.
+pub const MAX_MPD_ELEMENTS: usize = 1_000_000;
 
 /// The maximum duration of a segment, in milliseconds: 15 minutes.
 pub const MAX_SEGMENT_MS: u64 = 900_000;

@@ -93,6 +93,11 @@ fn signed_statements_can_be_read() {
         Statement::Track(header()),
         Statement::Object(descriptor(CHUNK_SIZE * 2 + 5)),
         Statement::Object(Descriptor { byte_range: None, ..descriptor(0) }),
+        Statement::Object(Descriptor {
+            is_unread: true,
+            byte_range: descriptor(9).byte_range,
+            ..descriptor(0)
+        }),
     ];
     for statement in statements {
         let signed = sign(statement.clone());

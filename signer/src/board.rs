@@ -9,10 +9,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use espalier_media::{ObjectKey, SignedStatement};
+use espalier_media::dash::Anchor;
+use espalier_media::{ObjectKey, SignedStatement, TrackIndex};
 use tokio::sync::watch;
 
 use crate::feed::StatementFeed;
+use crate::fetch::Signed;
+use crate::state::SignerState;
 use crate::status::{Announcement, OriginState, OriginStatus, SignerStatus, TrackBook};
 use crate::window::Inserted;
 
@@ -27,6 +30,7 @@ pub(crate) struct Board {
 #[derive(Debug, Default)]
 struct Shared {
     next: AtomicU64,
+    signed: Signed,
     inner: Mutex<Inner>,
 }
 
@@ -51,6 +55,22 @@ impl Board {
     /// Returns a receiver for the status of the origin and its tracks.
     pub(crate) fn status(&self) -> watch::Receiver<SignerStatus> {
         self.status.subscribe()
+    }
+
+    /// Returns what was signed, including what an earlier signer has stored.
+    pub(crate) fn signed(&self, stored: &SignerState) -> Signed {
+        for (track, last) in
+            stored.tracks.iter().filter_map(|it| Some((it.index, it.segments.last()?)))
+        {
+            let anchor = Anchor {
+                sequence: last.sequence,
+                discontinuities: last.discontinuity_sequence.unwrap_or(0),
+                date_ms: last.program_date_time_ms,
+                uri: String::new(),
+            };
+            self.shared.signed.lock().resume(TrackIndex(track), anchor);
+        }
+        self.shared.signed.clone()
     }
 
     /// Adds a source.
@@ -83,6 +103,7 @@ impl Source {
         let shared = statement.shared_statement();
         let inserted = self.feed.statement(statement);
         if inserted == Inserted::New {
+            self.shared.signed.lock().observe(&shared);
             let mut inner = self.shared.lock();
             if inner.book.observe(&shared) {
                 let tracks = inner.book.tracks().to_vec();

@@ -6,14 +6,16 @@
 //! may be secret. Objects are hashed while they arrive, and their bytes are not kept.
 
 mod error;
+mod mpd;
 mod response;
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use espalier_media::dash::is_mpd;
 use espalier_media::hls::{Playlist, PreloadHint, Variables, parse_with};
-use espalier_media::limits::{MAX_OBJECT_LEN, MAX_PLAYLIST_LEN};
+use espalier_media::limits::MAX_OBJECT_LEN;
 use espalier_media::{
     ByteRange, Completeness, CompletenessCheck, HashedObject, ObjectHasher, ObjectKind,
 };
@@ -26,11 +28,9 @@ use url::Url;
 
 pub(crate) use self::error::FetchError;
 use self::error::describe;
-use self::response::{
-    body, expect, is_from_cache, object_body, pieces, redirected, with_directives,
-};
+pub(crate) use self::mpd::Signed;
+use self::response::{expect, is_from_cache, object_body, pieces, redirected, with_directives};
 use crate::credentials::{Origin, Shown};
-use crate::dash;
 use crate::origins::{Forbidden, Guard, OriginRules};
 use crate::parts::PartsCheck;
 use crate::throttle::Throttle;
@@ -100,6 +100,8 @@ pub struct OriginClient {
     previous_headers: Option<Arc<Shown>>,
     cuts_segments: bool,
     throttle: Arc<Throttle>,
+    /// `None`: nothing is remembered between two reads of an MPD.
+    mpd: Option<Arc<mpd::Mpd>>,
 }
 
 impl OriginClient {
@@ -129,6 +131,7 @@ impl OriginClient {
             headers: None,
             previous_headers: None,
             cuts_segments: false,
+            mpd: None,
             throttle: Arc::default(),
         })
     }
@@ -250,6 +253,12 @@ impl OriginClient {
         Err(FetchError::Connection("too many redirects".to_owned()))
     }
 
+    /// Returns a client for one stream, which remembers an MPD between reads.
+    #[must_use]
+    pub fn for_one_stream(self) -> Self {
+        self.continuing(Signed::default(), false)
+    }
+
     /// Reads and parses a playlist that may import these variables, or an MPD as one.
     ///
     /// # Errors
@@ -269,23 +278,22 @@ impl OriginClient {
         uri: &str,
         etag: Option<&str>,
     ) -> Result<PlaylistAnswer, FetchError> {
+        if self.is_mpd(uri).await {
+            return Box::pin(self.mpd_playlist(uri, None)).await;
+        }
+        let sent = SystemTime::now();
         let known = etag.map(|etag| (IF_NONE_MATCH, etag.to_owned()));
         let response = self.get(uri, known, PLAYLIST_TIMEOUT).await?;
         if response.status() == StatusCode::NOT_MODIFIED && etag.is_some() {
             return Ok(PlaylistAnswer::NotModified);
         }
-        let response = expect(response, StatusCode::OK)?;
-        let base = response.url().clone();
         let etag =
             response.headers().get(ETAG).and_then(|etag| etag.to_str().ok()).map(str::to_owned);
-        let text = body(response, MAX_PLAYLIST_LEN).await?;
-        let (text, etag) = match dash::is_mpd(&text) {
-            // The same MPD may describe more segments later, so it has no entity tag.
-            true => (dash::playlist(&text, (uri, &base), SystemTime::now())?.into(), None),
-            false => (text, etag),
-        };
-        let uri = base.into();
-        Ok(PlaylistAnswer::Body { text, uri, etag })
+        let answer = mpd::answer(response, sent).await?;
+        if is_mpd(&answer.body) {
+            return Box::pin(self.mpd_playlist(uri, Some(answer))).await;
+        }
+        Ok(PlaylistAnswer::Body { text: answer.body.into(), uri: answer.url.into(), etag })
     }
 
     /// Reads an object and returns its hashes.

@@ -18,7 +18,6 @@ mod board;
 mod convert;
 mod credentials;
 mod cut;
-mod dash;
 mod failures;
 mod feed;
 mod fetch;

@@ -2,6 +2,7 @@
 //!
 //! Invariant: an index or a name that was assigned to a track is never assigned to another one.
 
+use espalier_media::dash::is_track;
 use espalier_media::hls::DeclaredTrack;
 use espalier_media::limits::{MAX_TRACK_INDEX, MAX_TRACKS};
 use espalier_media::{Track, TrackIndex, TrackKind};
@@ -33,6 +34,7 @@ pub(crate) fn assign(
     places.by_succession(declared, known);
     places.by_address_and_traits(declared, known);
     places.by_traits(declared, current, known);
+    places.by_order(declared, known);
     places.by_address(declared, known);
     let mut assigned: Vec<Track> = Vec::with_capacity(declared.len());
     for (track, place) in declared.iter().zip(places.0) {
@@ -120,6 +122,14 @@ impl Places {
                     self.0[new] = Some(old);
                 }
             }
+        }
+    }
+
+    /// Lets the new representations of an MPD continue the tracks of those that have gone.
+    fn by_order(&mut self, declared: &[DeclaredTrack], known: &[TrackState]) {
+        for (index, track) in declared.iter().enumerate().filter(|(_, it)| is_track(&it.uri)) {
+            let fits = |at: &usize| is_named_for(&known[*at].name, track.kind) && self.is_free(*at);
+            self.0[index] = self.0[index].or_else(|| (0..known.len()).find(fits));
         }
     }
 

@@ -293,7 +293,11 @@ impl Pipeline {
     pub(crate) fn pass_over(&mut self, now: Duration) {
         let sample = match self.reading {
             Reading::All => return,
-            Reading::Sample if !self.has_sample => self.pending().last().map(|it| it.key),
+            Reading::Sample if !self.has_sample => self
+                .pending()
+                .filter(|it| it.key.is_played() && !matches!(it.progress, Progress::Done(_)))
+                .map(|it| it.key)
+                .next(),
             Reading::Sample | Reading::Nothing => None,
         };
         for pending in self.pending_mut() {

@@ -16,6 +16,8 @@ pub enum Selection {
         tracks: BTreeSet<TrackIndex>,
         /// Whether to read one segment of each other track, to show that it can be read.
         samples: bool,
+        /// Whether the viewers save enough for trials, which read some segments once more.
+        trials: bool,
     },
 }
 

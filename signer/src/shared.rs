@@ -27,6 +27,8 @@ use crate::state::SignerState;
 pub struct Sources {
     /// What this node does with the origin itself, if anything.
     pub work: Option<Work>,
+    /// Whether it signs beside a mirrored node, from which it takes the numbers of an MPD's segments.
+    pub is_second: bool,
     /// The tracks that this node reads. `None`: a reader does not accept unread objects, so all
     /// signers read everything, also what they have described as unread.
     pub selection: Option<Selection>,
@@ -129,10 +131,13 @@ impl Follower {
         self.selection.send_replace(now.selection.unwrap_or_default());
         self.signing.take_if(|(work, _)| Some(*work) != now.work);
         if let (Some(work), Some(key), None) = (now.work, &self.config.key, &self.signing) {
+            let stored = (self.config.state)();
+            let client =
+                self.config.client.clone().continuing(self.board.signed(&stored), now.is_second);
             let shell = Shell::new(
                 self.config.origin.clone(),
-                (key.clone(), (self.config.state)(), work),
-                self.config.client.clone(),
+                (key.clone(), stored, work),
+                client,
                 self.board.source(),
                 self.state.clone(),
             );

@@ -65,10 +65,11 @@ impl Signer {
         let board = Board::default();
         let (state, state_reader) = watch::channel(config.state.clone());
         let keys = vec![config.key.public_key()];
+        let client = config.client.continuing(board.signed(&config.state), false);
         let shell = Shell::new(
             origin.clone(),
             (config.key, config.state, Work::Sign),
-            config.client,
+            client,
             board.source(),
             state,
         );

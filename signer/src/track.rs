@@ -165,6 +165,8 @@ impl TrackWatcher {
     /// Sets whether segments and parts are read, and passes over those that are not.
     pub(crate) fn select(&mut self, selection: &Selection, now: Duration) {
         let index = self.track.index;
+        self.pipeline.timing.trials.is_paused = selection.of(index) != Reading::All
+            || matches!(selection, Selection::Only { trials: false, .. });
         for (pipeline, index) in
             [(&mut self.pipeline, index), (&mut self.parts.pipeline, index.parts())]
         {
@@ -417,7 +419,7 @@ impl TrackWatcher {
     /// it covers.
     fn update_header(&mut self, playlist: &MediaPlaylist, first_new: Option<u64>) {
         let listed = u32::try_from(playlist.segments.len()).unwrap_or(u32::MAX);
-        self.window = self.window.max(listed);
+        self.window = self.window.max(listed).max(playlist.window_segments);
         let ended_now =
             playlist.ended && self.header.as_ref().is_some_and(|held| held.end_sequence.is_none());
         let from = match (first_new, &self.header) {
@@ -451,7 +453,6 @@ impl TrackWatcher {
     fn offer_trial(&mut self, new: &[Segment], when: Range<Duration>) {
         if let ([segment], Some(_)) = (new, self.newest)
             && !segment.gap
-            && self.pipeline.reading == Reading::All
         {
             let download = Download {
                 uri: segment.uri.clone(),

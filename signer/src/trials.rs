@@ -35,6 +35,7 @@ pub(crate) struct Trials {
     /// The number of passed trials, including the first one.
     passed: u32,
     has_failed: bool,
+    pub(crate) is_paused: bool,
     /// The shortest time after its listing at which a new segment is known to have been there.
     soonest: Option<Duration>,
     /// The trial that has the newest signed segment for its subject.
@@ -87,6 +88,7 @@ impl Trials {
         let can_tell_more = |wait: Duration| self.passed < MOST && when.end - when.start < wait / 2;
         if self.running.is_some()
             || self.has_failed
+            || self.is_paused
             || !self.proven_wait().is_none_or(can_tell_more)
         {
             return;

@@ -311,8 +311,12 @@ impl OriginWatcher {
             // An object may be listed a moment before it exists.
             let is_early =
                 result.as_ref().is_err_and(FetchError::is_gone) && outcome == Outcome::Retry;
-            if !is_early {
+            if !is_early || track.has_base_urls() {
                 track.note_read(Read::Object, result.is_err());
+            }
+            // A timeout has taken as long as many other failures.
+            if matches!(result, Err(FetchError::Timeout)) {
+                track.note_read(Read::Object, true);
             }
             let problem = result.err().unwrap_or(FetchError::Incomplete).to_string();
             let state = OriginState::Unreachable;

@@ -50,6 +50,7 @@ if (names.length < chosen.length) {
 
 /** Scenes that run alone, because they disturb the node for others or need the whole machine. */
 const ALONE = [
+  "any-broadcast",
   "any-players",
   "churn",
   "demo",
@@ -59,10 +60,10 @@ const ALONE = [
   "node-killed",
   "records",
   "released-low-latency",
-  "servers-sessions",
+  "public",
 ];
 const playsAlone = (name) =>
-  ALONE.includes(name) || name.startsWith("low-latency") || isMeasurement(name);
+  ALONE.includes(name) || /^(low-latency|servers)/.test(name) || isMeasurement(name);
 /** How many scenes run at the same time. Most of a scene is waiting for the live stream. */
 const LANES = 2;
 

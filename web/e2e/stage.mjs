@@ -279,7 +279,8 @@ export class Stage {
         .evaluate(() =>
           JSON.stringify([
             { ...window.state, fragments: window.state?.fragments?.length },
-            window.espalier?.statistics(),
+            window.espalier?.statistics() ??
+              document.querySelector("aside")?.textContent.replace(/\s+/g, " "),
           ]),
         )
         .catch(String);

@@ -19,6 +19,8 @@ struct Bench {
 const BENCHES: &[Bench] = &[
     Bench { name: "signer", what: "how soon a root has the statements about new segments and parts, and how many requests the signer sends",
             commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-signer", "--bench=detection"])] },
+    Bench { name: "mpd", what: "time and memory for an MPD of 12 hours and one of 120, compared with quick-xml alone",
+            commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-media", "--bench=mpd"])] },
     Bench { name: "rebuild", what: "a channel of a million peers: applying entries, writing and reading a snapshot, rebuilding an owner",
             commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-orchestrator-core", "--bench=rebuild"])] },
     Bench { name: "planner", what: "the planner with a million peers: a join, a leave, the loss of a region, a rebuild",

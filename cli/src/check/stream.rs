@@ -63,6 +63,7 @@ pub(super) async fn check(
     let settings = settings_of(&entry);
     findings.extend(clock("the stream's server", &entry));
     let client = OriginClient::new(None).map_err(|error| unusable(error.to_string()))?;
+    let (client, other) = (client.clone().for_one_stream(), client);
     let (address, variables, first) = rendition(&client, url).await?;
     let later = advanced(&client, (&address, &variables), &first).await?;
     findings.extend(segments::check(&first, &later));
@@ -71,7 +72,7 @@ pub(super) async fn check(
         .iter()
         .rfind(|it| !it.gap)
         .ok_or_else(|| unusable("it lists no segment".to_owned()))?;
-    findings.push(sessions(newest, &rendition(&client, url).await?.2, has_parts, &settings));
+    findings.push(sessions(newest, &rendition(&other, url).await?.2, has_parts, &settings));
 
     let listing = get(browser, "the media playlist", &address, None).await?;
     let range = ByteRange { offset: newest.byte_range.map_or(0, |it| it.offset) + 1, length: 8 };
@@ -176,7 +177,8 @@ async fn advanced(
 
 /// Compares a segment's address with the one that another viewer gets.
 fn sessions(own: &Segment, other: &MediaPlaylist, has_parts: bool, settings: &Settings) -> Finding {
-    let other = other.segments.iter().find(|it| it.sequence == own.sequence && it.uri != own.uri);
+    let place = |it: &Segment| it.program_date_time_ms.ok_or(it.sequence);
+    let other = other.segments.iter().find(|it| place(it) == place(own) && it.uri != own.uri);
     let Some(other) = other else {
         return Finding::ok("sessions", "all viewers get the same addresses");
     };

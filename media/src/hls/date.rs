@@ -7,7 +7,7 @@
 const MS_PER_DAY: i64 = 86_400_000;
 
 /// Parses a date into milliseconds since the Unix epoch.
-pub(super) fn parse(text: &str) -> Option<i64> {
+pub(crate) fn parse(text: &str) -> Option<i64> {
     let text = text.trim();
     let date = text.get(..10)?;
     let (year, month, day) = (number(date, 0..4)?, number(date, 5..7)?, number(date, 8..10)?);
@@ -22,7 +22,7 @@ pub(super) fn parse(text: &str) -> Option<i64> {
 }
 
 /// Formats milliseconds since the Unix epoch as a date in UTC.
-pub(super) fn format(ms: i64) -> String {
+pub(crate) fn format(ms: i64) -> String {
     let (days, ms) = (ms.div_euclid(MS_PER_DAY), ms.rem_euclid(MS_PER_DAY));
     let (year, month, day) = civil_from_days(days);
     let (hour, minute, second) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60);

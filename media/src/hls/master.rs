@@ -267,8 +267,8 @@ impl<'a> Parser<'a> {
             return Err(PlaylistError::Exceeds("the number of media playlists"));
         }
         self.tracks.push(DeclaredTrack {
+            backup_uris: crate::dash::backups(&uri),
             uri,
-            backup_uris: Vec::new(),
             bandwidth_bps: 0,
             kind: TrackKind::Variant,
             group: String::new(),

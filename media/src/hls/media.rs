@@ -26,6 +26,8 @@ pub struct MediaPlaylist {
     pub counts_discontinuities: bool,
     /// Whether the origin never removes a segment (`EXT-X-PLAYLIST-TYPE`).
     pub lists_all: bool,
+    /// The number of segments in the MPD whose newest ones it lists; 0 for HLS.
+    pub window_segments: u32,
     /// Whether the origin supports blocking playlist reloads (`CAN-BLOCK-RELOAD`).
     pub blocks_reload: bool,
     /// Whether the playlist has ended (`EXT-X-ENDLIST`).

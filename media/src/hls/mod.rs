@@ -8,7 +8,7 @@
 //! not part of the result, because they point to the origin and would let players bypass the tree.
 //! Only [`parse_update`] returns them, for the signer.
 
-mod date;
+pub(crate) mod date;
 mod delivery;
 mod line;
 mod low_latency;

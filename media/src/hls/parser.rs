@@ -113,6 +113,7 @@ struct Parser {
     numbered: bool,
     counts_discontinuities: bool,
     lists_all: bool,
+    window_segments: u32,
     blocks_reload: bool,
     ended: bool,
     segments: Vec<Segment>,
@@ -172,6 +173,7 @@ impl Parser {
             numbered: false,
             counts_discontinuities: false,
             lists_all: false,
+            window_segments: 0,
             blocks_reload: false,
             ended: false,
             segments: Vec::new(),
@@ -194,6 +196,7 @@ impl Parser {
             "M3U" | "-X-MEDIA-SEQUENCE" | "-X-DISCONTINUITY-SEQUENCE" => {}
             "-X-DATERANGE" => self.date_ranges.push(tag.with_absolute_uris(&self.base)),
             "-X-ENDLIST" => self.ended = true,
+            "-X-ESPALIER-WINDOW" => self.window_segments = tag.value().parse().unwrap_or(0),
             "-X-SKIP" | "-X-PRELOAD-HINT" | "-X-RENDITION-REPORT" => {}
             "-X-PART" => self.part(tag),
             name if is_playlist_wide(name) => self.playlist_tag(tag),
@@ -414,6 +417,7 @@ impl Parser {
             numbered: self.numbered,
             counts_discontinuities: self.counts_discontinuities,
             lists_all: self.lists_all,
+            window_segments: self.window_segments,
             blocks_reload: self.blocks_reload,
             ended: self.ended,
             segments: self.segments,

@@ -7,7 +7,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use espalier_media::Statement;
 use espalier_peer_core as core;
 use espalier_peer_core::{Command, Event, Publication, RelayEngine, Snapshot};
 use espalier_proto::{convert, v1};
@@ -238,10 +237,8 @@ impl EngineTask {
         {
             self.outputs.milestones.playable(self.now());
         }
-        if let Publication::Header(header) = &publication
-            && let Statement::Master(master) = &**header
-        {
-            self.outputs.cdn.client().follow(master);
+        if let Publication::Header(statement) | Publication::Listed(statement) = &publication {
+            self.outputs.cdn.client().follow(statement);
         }
         self.outputs.store.apply(publication);
     }

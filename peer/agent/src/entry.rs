@@ -19,7 +19,7 @@ use reqwest::header::RANGE;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::cdn::{CdnClient, read_playlist};
+use crate::cdn::{CdnClient, Extent, read_playlist};
 use crate::store::Store;
 
 /// The shortest time between two reads of a playlist that lacks an object.
@@ -178,7 +178,7 @@ impl Entry {
 
     /// Reads a playlist. Returns its text, and its URL after redirects.
     async fn text(&self, uri: &str) -> Option<(Vec<u8>, String)> {
-        let read = read_playlist(&self.http, uri).await;
+        let read = read_playlist(&self.http, uri, Extent::Newest).await;
         read.inspect_err(|error| tracing::warn!(%error, "cannot read this viewer's own playlist"))
             .ok()
     }

@@ -62,6 +62,17 @@ impl Playout {
         }
     }
 
+    /// Gives the next segment some time if the stream has paused. A player that went on at the live edge
+    /// would need all further segments at once, so none of them could come from a parent.
+    pub(crate) fn resume(&mut self, time: Duration, now: Duration) {
+        if let Some(Playhead::Stalled { at, since }) = self.playhead
+            && self.segments.back().is_some_and(|last| last.end <= at)
+        {
+            self.stalled += now.saturating_sub(since);
+            self.playhead = Some(Playhead::Running { from: at.saturating_sub(time), since: now });
+        }
+    }
+
     /// Starts the playhead so far before the end of the newest segment, unless it has already
     /// started.
     pub(crate) fn start(&mut self, behind: Duration, now: Duration) {
@@ -282,6 +293,19 @@ mod tests {
         assert_eq!(playout.latency(S), T * 3);
         assert_eq!(playout.time_to(&key(12), S), Some(T * 2));
         assert_eq!(playout.stalls(S), (0, Duration::ZERO));
+    }
+
+    #[test]
+    fn after_a_pause_of_the_stream_parents_have_time_again() {
+        let mut playout = joined();
+        for (sequence, now) in [(11, S * 20), (12, S * 22)] {
+            playout.advance(now);
+            playout.resume(T, now);
+            playout.append(key(sequence), T);
+            assert_eq!(playout.time_to(&key(sequence), now), Some(T));
+            playout.make_available(&key(sequence), now + S);
+        }
+        assert_eq!(playout.stalls(S * 23), (1, S * 14));
     }
 
     #[test]

@@ -378,6 +378,7 @@ impl Origin {
             numbered: true,
             counts_discontinuities: true,
             lists_all: false,
+            window_segments: 0,
             blocks_reload: false,
             ended: false,
             segments: (first..next).map(segment).collect(),

@@ -1,6 +1,7 @@
 //! The reasons why a request to the origin fails.
 
-use crate::dash::MpdError;
+use espalier_media::dash::MpdError;
+
 use crate::origins::Forbidden;
 use crate::status::OriginState;
 
@@ -55,7 +56,7 @@ impl FetchError {
 
     /// Returns whether the origin answered that the resource does not exist.
     pub(crate) fn is_gone(&self) -> bool {
-        matches!(self, Self::Status(404 | 410) | Self::Mpd(MpdError::Gone))
+        matches!(self, Self::Status(404 | 410))
     }
 
     /// Returns whether the origin does not know the address, or does not accept it any more. Object

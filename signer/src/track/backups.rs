@@ -53,9 +53,16 @@ impl TrackWatcher {
         backup.unwrap_or(&self.track.uri)
     }
 
+    /// Whether the addresses are an MPD's base URLs. The MPD does not show whether one of them works, so
+    /// the signer stays with the one that does.
+    pub(crate) fn has_base_urls(&self) -> bool {
+        espalier_media::dash::is_track(&self.track.uri)
+    }
+
     /// Says for users that a backup is being read.
     pub(super) fn backup_note(&self) -> Option<String> {
-        let place = Some(self.backups.current).filter(|place| *place > 0)?;
+        let place =
+            Some(self.backups.current).filter(|place| *place > 0 && !self.has_base_urls())?;
         Some(format!("the first CDN has failed, so the stream is read from backup {place}"))
     }
 
@@ -77,7 +84,8 @@ impl TrackWatcher {
         }
         match self.is_failing() {
             true => Some(backups.answered + PAUSE.max(self.schedule.target() / 4)),
-            false => (backups.current > 0).then(|| backups.answered + RETURN_AFTER),
+            false => (backups.current > 0 && !self.has_base_urls())
+                .then(|| backups.answered + RETURN_AFTER),
         }
     }
 

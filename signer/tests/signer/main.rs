@@ -7,5 +7,6 @@ mod moves;
 mod origin;
 mod parts;
 mod process;
+mod selection;
 mod service;
 mod support;

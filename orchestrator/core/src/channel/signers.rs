@@ -53,6 +53,8 @@ pub enum SignerWork {
 pub struct SignerPlan {
     /// What it reads from the origin.
     pub work: Option<SignerWork>,
+    /// Whether it signs beside the first signer. It then mirrors that one, to use the same numbers.
+    pub is_second: bool,
     /// Whether it mirrors the external signer.
     pub mirrors_external: bool,
     /// The nodes that it mirrors.
@@ -75,8 +77,11 @@ impl Signers {
             true => Some(SignerWork::Sign),
             false => (watchers && !viewers).then_some(SignerWork::Look),
         };
-        let mirrored_nodes = signers.into_iter().filter(|node| viewers && *node != this).collect();
-        SignerPlan { work, mirrors_external: false, mirrored_nodes }
+        let is_second =
+            work == Some(SignerWork::Sign) && signers.first().is_some_and(|it| *it != this);
+        let mirrored = signers.into_iter().take(if viewers { 2 } else { is_second.into() });
+        let mirrored_nodes = mirrored.filter(|node| *node != this).collect();
+        SignerPlan { work, is_second, mirrors_external: false, mirrored_nodes }
     }
 }
 

@@ -55,7 +55,8 @@ async fn guests_may_only_watch_and_only_while_a_channel_is_public() {
     let changed = node.channels_as(Bearer::new(GUEST)).update_channel(change(false)).await;
     assert_eq!(changed.unwrap_err().code(), Code::Unauthenticated);
     let relay = v1::Open { role: v1::PeerRole::Relay.into(), ..open("news", 2) };
-    assert_eq!(refused(&node, relay).await.code(), Code::PermissionDenied);
+    let _relay = FakePeer::join(&node, GUEST, relay).await.unwrap();
+    assert_eq!(node.node_when("news", 2, |_| true).await.role(), v1::PeerRole::Contributor);
 
     let mut guest = FakePeer::join(&node, GUEST, open("news", 1)).await.unwrap();
     guest.assigned(|it| !it.tracks.is_empty()).await;
@@ -72,6 +73,7 @@ async fn the_limit_and_a_removal_apply_to_the_guests_of_an_address() {
     drop(first);
     let mut second =
         until(|| async { FakePeer::join(&node, GUEST, open("news", 2)).await.ok() }).await;
+    node.node_when("news", 2, |_| true).await;
     let request = v1::RemoveViewerRequest { channel: "channels/news".to_owned(), peer: hex(2) };
     node.channels().remove_viewer(request).await.unwrap();
     assert_eq!(second.end().await.code(), Code::PermissionDenied);

@@ -18,6 +18,7 @@ mod listener;
 mod many_channels;
 mod members;
 mod moving_leaders;
+mod mpd;
 mod on_demand;
 mod origins;
 mod profiles;

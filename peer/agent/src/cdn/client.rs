@@ -5,7 +5,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use espalier_media::MasterHeader;
+use espalier_media::dash::Known;
+use espalier_media::{MasterHeader, Statement};
 use futures::FutureExt as _;
 use reqwest::header::RETRY_AFTER;
 use reqwest::{RequestBuilder, Response, StatusCode};
@@ -22,11 +23,13 @@ pub(crate) struct CdnClient {
     http: reqwest::Client,
     retry_limiter: Arc<RetryLimiter>,
     cdns: Arc<Mutex<Cdns>>,
+    pub(super) mpd: Arc<super::playlist::Mpd>,
 }
 
 #[derive(Debug, Default)]
 struct Cdns {
     master: Option<MasterHeader>,
+    signed: Known,
     /// When each server has failed last, if others have the same stream.
     failed: HashMap<String, Instant>,
 }
@@ -42,12 +45,21 @@ pub(crate) struct Permitted<'a> {
 
 impl CdnClient {
     pub(super) fn new(http: reqwest::Client) -> Self {
-        Self { http, retry_limiter: Arc::default(), cdns: Arc::default() }
+        Self { http, retry_limiter: Arc::default(), cdns: Arc::default(), mpd: Arc::default() }
     }
 
-    /// Learns the channel's CDNs.
-    pub(crate) fn follow(&self, master: &MasterHeader) {
-        self.cdns().master = Some(master.clone());
+    /// Learns the channel's CDNs, and the numbers of an MPD's segments.
+    pub(crate) fn follow(&self, statement: &Statement) {
+        let mut cdns = self.cdns();
+        cdns.signed.observe(statement);
+        if let Statement::Master(master) = statement {
+            cdns.master = Some(master.clone());
+        }
+    }
+
+    /// Returns a copy, because the engine must not wait while a long playlist is written.
+    pub(super) fn signed(&self) -> Known {
+        self.cdns().signed.clone()
     }
 
     /// Waits until the server may be asked. Reads of parts are urgent.

@@ -27,7 +27,7 @@ use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
 pub(crate) use client::CdnClient;
-pub(crate) use playlist::read_playlist;
+pub(crate) use playlist::{Extent, read_playlist};
 pub(crate) use reader::has_expired;
 
 use crate::entry::Entry;

@@ -17,7 +17,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
 
 use super::client::CdnClient;
-use super::playlist::playlist_text;
+use super::playlist::{Extent, read_playlist};
 use super::response::{CdnError, is_partial};
 use crate::entry::Entry;
 
@@ -148,12 +148,7 @@ impl Reader {
         {
             (uri, variables) = (own, entry.variables().await);
         }
-        let get = self.http.get(&uri, false).await;
-        let response = get.send(|get| get.timeout(READ_TIMEOUT)).await?;
-        if response.status() != StatusCode::OK {
-            return Err(CdnError::Status(response.status()));
-        }
-        let (text, base) = playlist_text(response).await?;
+        let (text, base) = read_playlist(&self.http, &uri, Extent::Newest).await?;
         Ok(parse_media_playlist(&text, &base, &variables)?)
     }
 

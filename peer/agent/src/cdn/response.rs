@@ -10,7 +10,7 @@ use crate::error_chain;
 
 /// Why a read failed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum CdnError {
+pub(crate) enum CdnError {
     #[error("the server answered {0}")]
     Status(StatusCode),
     #[error("the server's Content-Range {0:?} does not fit the request")]
@@ -19,6 +19,8 @@ pub(super) enum CdnError {
     TooLong(u64),
     #[error("the response is not a valid playlist")]
     NoPlaylist(#[from] PlaylistError),
+    #[error(transparent)]
+    Mpd(#[from] espalier_media::dash::MpdError),
     #[error("the request failed")]
     Http(#[source] reqwest::Error),
 }
@@ -34,7 +36,11 @@ impl CdnError {
     pub(super) fn into_update(self) -> FetchUpdate {
         let status = match &self {
             Self::Status(status) => Some(status.as_u16()),
-            Self::ContentRange(_) | Self::TooLong(_) | Self::NoPlaylist(_) | Self::Http(_) => None,
+            Self::ContentRange(_)
+            | Self::TooLong(_)
+            | Self::NoPlaylist(_)
+            | Self::Mpd(_)
+            | Self::Http(_) => None,
         };
         FetchUpdate::Failed { status, reason: error_chain(&self) }
     }

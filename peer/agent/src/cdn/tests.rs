@@ -204,10 +204,11 @@ async fn a_read_that_fails_goes_to_the_next_cdn_and_later_ones_begin_there() {
         default_rendition: false,
     };
     let master = MasterHeader { revision: 1, tracks: vec![track], playlist: String::new() };
-    scene.cdn.client().follow(&master);
+    scene.cdn.client().follow(&espalier_media::Statement::Master(master.clone()));
     scene.base = first;
     scene.fetch("/whole", None);
     assert_eq!(scene.outcome().await.1, BODY);
-    let (_, base) = read_playlist(&scene.cdn.client(), &master.tracks[0].uri).await.unwrap();
+    let (_, base) =
+        read_playlist(&scene.cdn.client(), &master.tracks[0].uri, Extent::All).await.unwrap();
     assert_eq!((&base, asked.load(Ordering::Relaxed)), (&master.tracks[0].backup_uris[0], 1));
 }

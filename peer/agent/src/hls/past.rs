@@ -18,7 +18,7 @@ use espalier_media::{Descriptor, HashedObject, ObjectHasher, ObjectKey, ObjectKi
 use futures::StreamExt as _;
 use tokio::time::{Instant, timeout};
 
-use crate::cdn::{CdnClient, read_playlist};
+use crate::cdn::{CdnClient, Extent, read_playlist};
 use crate::store::{Store, TrackView};
 
 /// If an origin lists no more segments than this, the peer has all of them after some seconds, and
@@ -177,9 +177,12 @@ impl Past {
     }
 
     async fn read(&self, source: impl Future<Output = (String, Variables)>, known: Known) -> bool {
-        let Ok(mut failed) = self.reading.try_lock() else {
-            return false;
-        };
+        let mut failed = self.reading.lock().await;
+        let end = self.track(known.track).filter(|it| it.epoch == known.epoch).map(|it| it.end);
+        if end != known.earlier.as_ref().map(|it| it.end) {
+            // Another request has read it meanwhile.
+            return true;
+        }
         if failed.is_some_and(|at| at.elapsed() < PAUSE) {
             return false;
         }
@@ -200,7 +203,7 @@ impl Past {
     }
 
     async fn playlist(&self, uri: &str, variables: &Variables) -> Result<MediaPlaylist, String> {
-        let read = read_playlist(&self.http, uri).await;
+        let read = read_playlist(&self.http, uri, Extent::All).await;
         let (text, base) = read.map_err(|error| error.to_string())?;
         let playlist = hls::parse_media_playlist(&text, &base, variables);
         playlist.map_err(|error| error.to_string())

@@ -321,6 +321,7 @@ impl RelayEngine {
         self.list(key);
         if key.is_played() {
             let track = &mut self.tracks[t];
+            track.playout.resume(track.hold_back() / 2, self.now);
             track.playout.append(key, duration);
             if track.is_in_parts() {
                 let behind = track.hold_back();

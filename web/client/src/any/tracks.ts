@@ -64,12 +64,14 @@ export class Tracks {
   }
 
   private load({ name, uri }: MasterTrack): Promise<unknown> {
+    // The examples from an MPD change with its programme.
+    const key = name + new URL(uri).hash;
     const read =
-      this.reads.get(name) ??
+      this.reads.get(key) ??
       this.read(uri)
         .catch(() => [])
         .then((urls) => this.examples.set(name, urls));
-    this.reads.set(name, read);
+    this.reads.set(key, read);
     return read;
   }
 

@@ -33,6 +33,18 @@ export class Playout {
     if (this.segments.length > MAX_SEGMENTS) this.segments.shift();
   }
 
+  /**
+   * Gives the next segment some time if the stream has paused. A player that went on at the live edge
+   * would need all further segments at once, so none of them could come from a parent.
+   */
+  resume(time: number, now: number): void {
+    const { playhead } = this;
+    if (playhead?.state !== "stalled" || playhead.at < (this.segments.at(-1)?.end ?? Infinity))
+      return;
+    this.stalledMs += Math.max(0, now - playhead.since);
+    this.playhead = { state: "running", from: playhead.at - time, since: now };
+  }
+
   start(behind: number, now: number): void {
     const last = this.segments.at(-1);
     if (!this.playhead && last)

@@ -237,6 +237,7 @@ function admit(e: RelayEngine, track: Track, key: ObjectKey): void {
   const { descriptor } = object;
   list(e, object);
   if (isPlayed(key)) {
+    track.playout.resume(track.holdBack / 2, e.now);
     track.playout.append(key, descriptor.durationMs);
     if (track.isInParts) track.playout.catchUp(track.holdBack, e.now);
   }

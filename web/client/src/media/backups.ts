@@ -27,6 +27,11 @@ function moved(uri: string, from: string, to: string): string[] {
 
 /** Returns the URLs of a track's object at the other CDNs, as far as they can be derived. */
 export function elsewhere(uri: string, track: Pick<MasterTrack, "uri" | "backupUris">): string[] {
+  // The address of a track in an MPD names its base URLs.
+  const bases = new URLSearchParams(track.uri.split("#")[1]).getAll("base");
+  const own = bases.find((base) => uri.startsWith(base));
+  if (bases.length > 0)
+    return bases.flatMap((base) => (own && base !== own ? base + uri.slice(own.length) : []));
   const all = [track.uri, ...(track.backupUris ?? [])];
   return all.flatMap((from) => all.flatMap((to) => (to === from ? [] : moved(uri, from, to))));
 }

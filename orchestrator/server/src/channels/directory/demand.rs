@@ -210,8 +210,10 @@ impl SourceSelector {
         let selection = shared.map_or(Selection::All, |shared| Selection::Only {
             tracks: shared.tracks.iter().map(|it| TrackIndex(it.0)).collect(),
             samples,
+            trials: shared.twice,
         });
         Sources {
+            is_second: plan.is_second,
             selection: (!users.of_all.is_there()).then_some(selection),
             work: plan.work.map(|work| match work {
                 SignerWork::Look => Work::Look,

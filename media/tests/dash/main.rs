@@ -1,0 +1,8 @@
+//! Tests how live MPDs become playlists.
+
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod forms;
+mod presentations;
+mod support;
+mod updates;
