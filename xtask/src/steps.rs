@@ -97,7 +97,7 @@ pub(crate) const STEPS: &[Step] = &[
            action: Npm("web", &["run", "installation"]) },
     Step { name: "package", always: false, what: "the container image, and the Debian package on a clean system from the installation to the purge",
            action: AsRoot(installation::check) },
-    Step { name: "chart", always: false, what: "Helm's output for the chart is valid, and the orchestrator accepts the configuration in it",
+    Step { name: "chart", always: false, what: "kube-apiserver accepts the chart, and its configurations form a cluster",
            action: OnX86(deployment::check_chart) },
     Step { name: "monitoring", always: false, what: "the alert rules and the dashboard's queries work in Prometheus",
            action: Own(deployment::check_monitoring) },

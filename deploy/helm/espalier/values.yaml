@@ -1,6 +1,9 @@
 # The number of nodes: 1, or 3 to survive the loss of one. It cannot be changed after the installation.
 nodes: 1
 
+# The id of the node in each of three pods. A pod that has lost its volume needs a new one: see deploy/README.md.
+nodeIds: [1, 2, 3]
+
 image:
   # The repository to which you pushed the image that `cargo xtask dist` makes.
   repository: espalier
@@ -23,7 +26,7 @@ tlsSecret: ""
 publicUris: []
 
 # For three nodes: gateways without votes, whose number follows the number of sessions. The Secret must also have gateway.pem
-# and gateway.key, and extraConfig a [records] section.
+# and gateway.key. A gateway's records go to the nodes' volumes, unless [records] in extraConfig names a bucket.
 gateways:
   # With a maximum of 0, there are none.
   min: 1
@@ -73,5 +76,30 @@ resources:
   limits:
     memory: 2Gi
 
+# As in the nodes' StatefulSet.
+updateStrategy: {}
+
+# The following values apply to the pods of nodes and gateways, and have the forms of Kubernetes.
 nodeSelector: {}
 tolerations: []
+affinity: {}
+priorityClassName: ""
+podLabels: {}
+podAnnotations: {}
+extraEnv: []
+# Such as [{ secretRef: { name: bucket } }], with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+envFrom: []
+# Such as the databases of [locality].
+extraVolumes: []
+extraVolumeMounts: []
+
+serviceAccount:
+  create: false
+  # Default: the name of the nodes' StatefulSet, if it is created.
+  name: ""
+  annotations: {}
+
+# Needs the Prometheus Operator.
+podMonitor:
+  enabled: false
+  labels: {}

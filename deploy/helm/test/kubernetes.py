@@ -1,136 +1,85 @@
-"""A small fake of the Kubernetes API server on 127.0.0.1, with only what Helm needs to install a chart.
-
-It stores the objects that it receives, and starts no pods. Each object is checked against the schemas of Kubernetes.
-"""
+"""Runs etcd and kube-apiserver on 127.0.0.1, and Helm against them. There is no kubelet, so no pod runs."""
 
 import json
-import threading
-from functools import cache
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from importlib.util import find_spec
+import secrets
+import socket
+import ssl
+import subprocess
+import time
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
 from pathlib import Path
-from urllib.parse import urlsplit
+from tempfile import TemporaryDirectory
+from urllib.request import HTTPSHandler, ProxyHandler, Request, build_opener
 
-from jsonschema import Draft202012Validator
-from jsonschema.validators import extend
-
-# The package's own Python code needs further packages.
-SCHEMAS = Path(find_spec("kubernetes_validate").origin).parent / "kubernetes-json-schema"
-
-# The oldest version that the chart accepts, and the newest one that has schemas here.
-VERSIONS = ("1.27.0", "1.37.0")
-
-# The kinds that the chart may have. Helm keeps its own records in memory (HELM_DRIVER).
-KINDS = {
-    "/api/v1": {"ConfigMap": "configmaps", "Service": "services"},
-    "/apis/apps/v1": {"StatefulSet": "statefulsets"},
-    "/apis/autoscaling/v2": {"HorizontalPodAutoscaler": "horizontalpodautoscalers"},
-    "/apis/policy/v1": {"PodDisruptionBudget": "poddisruptionbudgets"},
+GROUPS = {
+    "StatefulSet": "apis/apps/v1",
+    "HorizontalPodAutoscaler": "apis/autoscaling/v2",
+    "PodDisruptionBudget": "apis/policy/v1",
 }
 
 
-@cache
-def schema(kubernetes: str, name: str) -> dict:
-    return json.loads((SCHEMAS / f"v{kubernetes}-local-strict" / f"{name}.json").read_text())
+class HelmError(Exception):
+    """What Helm prints when it fails."""
 
 
-def check(thing: dict) -> None:
-    """Raises a ValidationError if a version of Kubernetes would reject an object or ignore one of its fields."""
-    group, _, version = thing["apiVersion"].rpartition("/")
-    name = "-".join(filter(None, [thing["kind"].lower(), group.split(".")[0], version]))
-    for kubernetes in VERSIONS:
-        definitions = schema(kubernetes, "_definitions")["$defs"]
-
-        # All references are to these definitions. The library's own search for them takes seconds.
-        def refer(validator, reference: str, value, _):
-            return validator.descend(value, definitions[reference.rpartition("/")[2]])
-
-        extend(Draft202012Validator, {"$ref": refer})(schema(kubernetes, name)).validate(thing)
+def free_port() -> int:
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        return probe.getsockname()[1]
 
 
-class Kubernetes(ThreadingHTTPServer):
-    """The server, with all objects by their paths."""
+def until(what: str, test: Callable[[], object]) -> None:
+    for _ in range(600):
+        with suppress(OSError, subprocess.CalledProcessError):
+            if test():
+                return
+        time.sleep(0.2)
+    raise TimeoutError(what)
 
-    daemon_threads = True
 
-    def __init__(self) -> None:
-        super().__init__(("127.0.0.1", 0), Handler)
-        self.things: dict[str, dict] = {}
-        threading.Thread(target=self.serve_forever, daemon=True).start()
+def start(stack: ExitStack, command: list, log: Path) -> subprocess.Popen:
+    """Starts a program that ends with the stack."""
+    with log.open("a") as file:
+        process = stack.enter_context(subprocess.Popen(command, stdout=file, stderr=file, cwd=log.parent))
+    stack.callback(process.kill)
+    return process
 
-    def configuration(self) -> dict:
-        """Returns a kubeconfig for this server."""
-        cluster = {"server": f"http://127.0.0.1:{self.server_port}"}
-        return {
-            "apiVersion": "v1",
-            "kind": "Config",
-            "clusters": [{"name": "test", "cluster": cluster}],
-            "contexts": [{"name": "test", "context": {"cluster": "test"}}],
-            "current-context": "test",
-        }
+
+class Kubernetes(ExitStack):
+    """The server, and the release `espalier` in its namespace `media`."""
+
+    def run(self) -> None:
+        home = self.home = Path(self.enter_context(TemporaryDirectory()))
+        clients, peers = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
+        etcd = f"etcd --listen-client-urls {clients} --advertise-client-urls {clients} --listen-peer-urls {peers}"
+        start(self, etcd.split(), home / "etcd.log")
+        self.token, port = secrets.token_hex(), free_port()
+        self.address, self.authority = f"https://127.0.0.1:{port}", home / "apiserver.crt"
+        (home / "tokens").write_text(f"{self.token},test,1,system:masters\n")
+        subprocess.run(["openssl", "genrsa", "-out", home / "key"], check=True, capture_output=True)
+        server = f"""kube-apiserver --etcd-servers {clients} --cert-dir . --token-auth-file tokens --secure-port {port}
+            --bind-address 127.0.0.1 --advertise-address 127.0.0.1 --endpoint-reconciler-type none
+            --service-account-issuer test --service-account-key-file key --service-account-signing-key-file key"""
+        start(self, server.split(), home / "server.log")
+        until("the server is ready", lambda: self.call("readyz") and self.call("api/v1/namespaces/default/services/kubernetes"))
+
+    def call(self, path: str, patch: dict | None = None) -> bytes:
+        headers = {"Authorization": f"Bearer {self.token}", "Content-Type": "application/merge-patch+json"}
+        request = Request(f"{self.address}/{path}", patch and json.dumps(patch).encode(), headers, method=patch and "PATCH")
+        opener = build_opener(ProxyHandler({}), HTTPSHandler(context=ssl.create_default_context(cafile=self.authority)))
+        with opener.open(request) as answer:
+            return answer.read()
 
     def of(self, kind: str) -> dict[str, dict]:
         """Returns all objects of a kind, by their names."""
-        things = [thing for thing in self.things.values() if thing["kind"] == kind]
-        return {thing["metadata"]["name"]: thing for thing in things}
+        found = self.call(f"{GROUPS.get(kind, 'api/v1')}/namespaces/media/{kind.lower()}s")
+        return {thing["metadata"]["name"]: thing for thing in json.loads(found)["items"]}
 
-
-class Handler(BaseHTTPRequestHandler):
-    protocol_version = "HTTP/1.1"
-    server: Kubernetes
-
-    def do_GET(self) -> None:
-        path = urlsplit(self.path).path
-        if path == "/version":
-            self.answer({"major": "1", "minor": "37", "gitVersion": "v1.37.0"})
-        elif path == "/api":
-            self.answer({"kind": "APIVersions", "versions": ["v1"]})
-        elif path == "/apis":
-            self.answer({"kind": "APIGroupList", "apiVersion": "v1", "groups": [*map(group, KINDS)][1:]})
-        elif path in KINDS:
-            self.answer(resources(path))
-        elif path in self.server.things:
-            self.answer(self.server.things[path])
-        else:
-            self.missing()
-
-    def do_PATCH(self) -> None:
-        """Keeps an object. With server-side apply, Helm sends each as a whole."""
-        thing = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        if self.headers["Content-Type"] != "application/apply-patch+yaml":
-            self.missing()
-            return
-        self.server.things[urlsplit(self.path).path] = thing
-        self.answer(thing)
-
-    def missing(self) -> None:
-        message = f"the test's server has no {self.command} {self.path}"
-        status = {"kind": "Status", "apiVersion": "v1", "status": "Failure", "reason": "NotFound"}
-        self.answer(status | {"code": 404, "message": message}, 404)
-
-    def answer(self, value: dict, code: int = 200) -> None:
-        body = json.dumps(value).encode()
-        self.send_response(code)
-        self.send_header("Content-Type", "application/json")
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    def log_message(self, *_) -> None:
-        pass
-
-
-def group(path: str) -> dict:
-    _, _, name, *version = path.split("/")
-    version = {"groupVersion": "/".join([name, *version]), "version": "".join(version)}
-    return {"name": name, "versions": [version], "preferredVersion": version}
-
-
-def resources(path: str) -> dict:
-    verbs = ["get", "list", "create", "update", "patch", "delete"]
-    found = [
-        {"name": plural, "singularName": kind.lower(), "kind": kind, "namespaced": True, "verbs": verbs}
-        for kind, plural in KINDS[path].items()
-    ]
-    version = path.removeprefix("/apis/").removeprefix("/api/")
-    return {"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": version, "resources": found}
+    def helm(self, *words: str, **values) -> str:
+        where = [f"--kubeconfig={self.home}/none", f"--kube-apiserver={self.address}", f"--kube-token={self.token}"]
+        command = ["helm", *words, *where, f"--kube-ca-file={self.authority}", "--namespace=media", *["--values=-"] * bool(values)]
+        (self.home / "none").touch(0o600)
+        done = subprocess.run(command, input=json.dumps(values), capture_output=True, text=True, timeout=120)
+        if done.returncode:
+            raise HelmError(done.stdout + done.stderr)
+        return done.stdout

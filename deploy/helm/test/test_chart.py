@@ -1,18 +1,20 @@
-"""Installs the chart with Helm on a fake Kubernetes API server, and checks the objects that arrive there.
+"""Installs the chart with Helm on a real Kubernetes API server, and checks the objects that arrive there.
 
 `cargo xtask test --only chart` installs what this needs and runs it. ESPALIER_BIN_DIR names the directory with Espalier's
-programs. No pod runs: the orchestrator only reads the configuration that the pod would have, with its mounted files.
+programs. No pod runs: the orchestrator gets the configuration that the pod would have, with its mounted files.
 """
 
 import json
 import os
+import re
+import shutil
 import subprocess
 import unittest
+from contextlib import ExitStack
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from helm import Helm, HelmError
-from kubernetes import Kubernetes, check
+from kubernetes import HelmError, Kubernetes, start, until
 
 CHART = str(Path(__file__).parent.parent / "espalier")
 PROGRAMS = Path(os.environ["ESPALIER_BIN_DIR"])
@@ -21,21 +23,19 @@ URIS = [f"https://node-{number}.example.org:7300" for number in (1, 2, 3)]
 
 
 class Chart(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls) -> None:
+        cls.kubernetes = cls.enterClassContext(Kubernetes())
+        cls.kubernetes.run()
+
     def setUp(self) -> None:
         directory = TemporaryDirectory()
         self.addCleanup(directory.cleanup)
         self.directory = Path(directory.name)
-        self.kubernetes = Kubernetes()
-        self.addCleanup(self.kubernetes.server_close)
-        self.addCleanup(self.kubernetes.shutdown)
-        configuration = self.directory / "kubeconfig"
-        configuration.write_text(json.dumps(self.kubernetes.configuration()))
-        self.helm = Helm(str(configuration), "media")
+        self.addCleanup(self.kubernetes.helm, "uninstall", "espalier", "--ignore-not-found")
 
-    def install(self, **values) -> None:
-        self.helm.install("espalier", CHART, values)
-        for thing in self.kubernetes.things.values():
-            check(thing)
+    def install(self, *options: str, chart: str = CHART, **values) -> None:
+        self.kubernetes.helm("upgrade", "espalier", chart, "--install", "--create-namespace", *options, **values)
 
     def pod(self, name: str) -> dict:
         return self.kubernetes.of("StatefulSet")[name.rpartition("-")[0]]["spec"]["template"]["spec"]
@@ -70,19 +70,17 @@ class Chart(unittest.TestCase):
         self.assertEqual([mistake.split(":")[0] for mistake in mistakes], ["planted"], mistakes)
         return text
 
-    def cluster_secret(self, pods: list[str]) -> dict[str, bytes]:
+    def cluster_secret(self, pods: list[str], host=str) -> dict[str, bytes]:
         """Makes the Secret for three nodes as deploy/README.md does."""
         secrets = self.directory / "secrets"
-        nodes = [f"--node={number}={pod}.espalier-nodes.media.svc" for number, pod in enumerate(pods, 1)]
-        for command in (["init"], ["certs", *nodes, "--gateways=*.espalier-gateways-nodes.media.svc"]):
+        nodes = [host(f"--node={number}={pod}.espalier-nodes.media.svc") for number, pod in enumerate(pods, 1)]
+        for command in (["init"], ["certs", *nodes, host("--gateways=*.espalier-gateways-nodes.media.svc")]):
             espalier = [PROGRAMS / "espalier", "cluster", *command, "--dir", secrets]
             subprocess.run(espalier, check=True, capture_output=True, timeout=60)
         return {file.name: file.read_bytes() for file in secrets.iterdir()}
 
     def test_lint(self) -> None:
-        # Severity 1 is advice, 2 is a warning.
-        messages = self.helm.lint(CHART)["Messages"]
-        self.assertEqual([message for message in messages if message["Severity"] > 1], [])
+        self.kubernetes.helm("lint", "--strict", CHART)
 
     def test_one_node(self) -> None:
         self.install(
@@ -125,14 +123,12 @@ class Chart(unittest.TestCase):
 
     def test_gateways_follow_the_number_of_sessions(self) -> None:
         gateways = {"max": 12, "sessions": 20000, "publicUri": "https://live.example.org"}
-        with self.assertRaisesRegex(HelmError, "name a bucket in .records."):
-            self.install(**THREE, gateways=gateways)
-        self.install(**THREE, gateways=gateways, extraConfig="[records]\noff = true\n")
+        self.install(**THREE, gateways=gateways)
         scaler = self.kubernetes.of("HorizontalPodAutoscaler")["espalier-gateways"]["spec"]
         self.assertEqual((scaler["minReplicas"], scaler["maxReplicas"]), (1, 12))
-        self.assertEqual(scaler["metrics"][0]["pods"]["target"]["averageValue"], "20000")
+        self.assertEqual(scaler["metrics"][0]["pods"]["target"]["averageValue"], "20k")
         sets = self.kubernetes.of("StatefulSet")
-        self.assertNotIn("replicas", sets[scaler["scaleTargetRef"]["name"]]["spec"])
+        self.assertNotIn("f:replicas", sets[scaler["scaleTargetRef"]["name"]]["metadata"]["managedFields"][0]["fieldsV1"]["f:spec"])
         labels = sets["espalier-gateways"]["spec"]["template"]["metadata"]["labels"].items()
         selected = {name for name, it in self.services().items() if it["selector"].items() <= labels}
         self.assertEqual(selected, {"espalier-gateways", "espalier-gateways-nodes"})
@@ -153,14 +149,68 @@ class Chart(unittest.TestCase):
     def test_an_upgrade_keeps_the_number_of_nodes(self) -> None:
         self.install()
         with self.assertRaisesRegex(HelmError, "has nodes=1, which an upgrade cannot change to 3: .* restore a backup"):
-            self.helm.upgrade("espalier", CHART, THREE)
+            self.install(**THREE)
         stateful_set = self.kubernetes.of("StatefulSet")["espalier"]
         self.assertEqual(stateful_set["spec"]["replicas"], 1)
         # Somebody has stopped the node with `kubectl scale`.
-        stateful_set["spec"]["replicas"] = 0
-        self.helm.upgrade("espalier", CHART, {"limits": {"max_channels": 7}})
+        self.kubernetes.call("apis/apps/v1/namespaces/media/statefulsets/espalier/scale", {"spec": {"replicas": 0}})
+        self.install("--force-conflicts", limits={"max_channels": 7})
         self.assertEqual(self.kubernetes.of("StatefulSet")["espalier"]["spec"]["replicas"], 1)
         self.assertIn("\nmax_channels = 7\n", self.check_configuration("espalier-0"))
+
+    def test_the_values_of_an_older_chart_can_be_reused(self) -> None:
+        older = shutil.copytree(CHART, self.directory / "older")
+        shutil.copy(Path(__file__).with_name("values-0.2.0.yaml"), older / "values.yaml")
+        self.install(chart=str(older), **THREE)
+        self.install("--reuse-values")
+        self.assertEqual(self.kubernetes.of("StatefulSet")["espalier"]["spec"]["replicas"], 3)
+
+    def test_all_pods_get_secrets_volumes_and_an_account(self) -> None:
+        secret, variable, mount = {"secretRef": {"name": "bucket"}}, {"name": "A", "value": "b"}, {"name": "geo", "mountPath": "/geo"}
+        volume = {"name": "geo", "emptyDir": {}}
+        self.install(
+            **THREE, gateways={"max": 1}, envFrom=[secret], extraEnv=[variable], extraVolumes=[volume], extraVolumeMounts=[mount],
+            serviceAccount={"create": True, "annotations": {"role": "r"}}, podAnnotations={"a": "1"}, podLabels={"b": "2"},
+        )
+        self.assertEqual(self.kubernetes.of("ServiceAccount")["espalier"]["metadata"]["annotations"]["role"], "r")
+        for name in ("espalier", "espalier-gateways"):
+            about, pod = self.kubernetes.of("StatefulSet")[name]["spec"]["template"].values()
+            [container] = pod["containers"]
+            self.assertEqual((about["annotations"]["a"], about["labels"]["b"], pod["serviceAccountName"]), ("1", "2", "espalier"))
+            self.assertEqual((container["envFrom"], container["env"][-1]), ([secret], variable))
+            self.assertTrue(mount in container["volumeMounts"] and volume in pod["volumes"])
+        self.assertIn("kind: PodMonitor", self.kubernetes.helm("template", CHART, podMonitor={"enabled": True}))
+
+    def run_pod(self, pod: str, secret: dict[str, bytes]) -> subprocess.Popen:
+        """Starts a pod's program with an empty volume, at a loopback address in the place of its name."""
+        root = self.directory / pod
+        shutil.rmtree(root, ignore_errors=True)
+        text = on_loopback(self.check_configuration(pod, {"espalier-cluster": secret})).replace('"/', f'"{root}/')
+        host = re.search(r'advertise = "(.*):', text)[1]
+        text = text.replace("0.0.0.0", host).replace("[cluster]", f'[cluster]\nlisten = "{host}:7301"')
+        (root / "node.toml").write_text(f'listen = "{host}:7300"\n{text}')
+        return start(self.enterContext(ExitStack()), [PROGRAMS / "espalier-orchestrator", "--config=node.toml"], root / "log")
+
+    def test_the_pods_form_a_cluster_and_one_returns_without_its_volume(self) -> None:
+        self.install(**THREE, gateways={"max": 1})
+        pods = ["espalier-0", "espalier-1", "espalier-2"]
+        secret = self.cluster_secret([*pods, "espalier-2"], on_loopback)
+        running = [self.run_pod(pod, secret) for pod in [*pods, "espalier-gateways-0"]]
+        variables = {"ESPALIER_ENDPOINT": "http://127.0.35.10:7300", "ESPALIER_TOKEN": secret["admin.token"].decode().strip()}
+
+        def cluster(*words: str) -> bytes:
+            return subprocess.run([PROGRAMS / "espalier", "cluster", *words], env=variables, check=True, capture_output=True).stdout
+
+        def active() -> list[int]:
+            return [it["node"] for it in json.loads(cluster("status", "--format=json"))["nodes"] if it["state"] == "active"]
+
+        until("all are in service", lambda: len(active()) == 4)
+        running[2].kill()
+        until("node 3 is removed", lambda: [cluster("remove", "3", "--wait")])
+        self.install("--reuse-values", nodeIds=[1, 2, 4], updateStrategy={"type": "OnDelete"})
+        self.run_pod("espalier-2", secret)
+        until("it is added", lambda: [cluster("add", "127.0.35.12:7301", "--wait")])
+        self.assertEqual(active()[:3], [1, 2, 4])
 
     def test_wrong_values_are_refused(self) -> None:
         for name, values in {
@@ -174,8 +224,13 @@ class Chart(unittest.TestCase):
             "settings": {"settings": {"admin_listen": "127.0.0.1:9"}},
         }.items():
             with self.subTest(name), self.assertRaisesRegex(HelmError, f"'/{name}"):
-                self.helm.install("espalier", CHART, values)
-        self.assertEqual(self.kubernetes.things, {})
+                self.install(**values)
+        self.assertEqual(self.kubernetes.of("StatefulSet"), {})
+
+
+def on_loopback(text: str) -> str:
+    text = re.sub(r"[\w*-]+\.espalier-gateways-nodes\.media\.svc", "127.0.35.20", text)
+    return re.sub(r"espalier-(\d)\.espalier-nodes\.media\.svc", r"127.0.35.1\1", text)
 
 
 def content_of(volume: dict, kubernetes: Kubernetes, secrets: dict[str, dict[str, bytes]]) -> dict[str, bytes]:

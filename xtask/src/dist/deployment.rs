@@ -1,8 +1,7 @@
 //! Tests the files in `deploy` with the programs that they are for: Helm, Prometheus and proxies.
 //! Shaka Packager, and the programs that read the records, are installed in the same way.
 //!
-//! Helm is a library in a package from PyPI, which exists for x86-64 only. It talks to a small server
-//! that the tests start, and to no Kubernetes cluster. Debian has neither Envoy nor Traefik: Envoy
+//! Helm and the API server of Kubernetes come from conda-forge. Debian has neither Envoy nor Traefik: Envoy
 //! comes from PyPI, and Traefik from conda-forge unless it is installed.
 
 use std::env;
@@ -24,14 +23,15 @@ use crate::tools::{find, path, run};
 /// When Helm cannot be installed, or a test fails.
 pub(crate) fn check_chart() -> Result<()> {
     let tests = workspace().join("deploy/helm/test");
-    let helm = programs_directory()?.with_file_name("helm");
-    install(&tests.join("requirements.txt"), &helm)?;
+    let programs = programs_directory()?.with_file_name("kubernetes");
+    if !programs.join("bin/helm").exists() {
+        from_conda_forge("kubernetes-helm=4 kubernetes-server=1.34 etcd", &programs)?;
+    }
+    let path = env::var_os("PATH").unwrap_or_default();
+    let path = env::join_paths([programs.join("bin")].into_iter().chain(env::split_paths(&path)))?;
     let mut python = unittest(&tests, "test_chart")?;
-    python
-        .env("PYTHONPATH", &helm)
-        // Helm keeps the releases in memory, and writes its caches to its home.
-        .env("HELM_DRIVER", "memory")
-        .env("HOME", helm.join("home"));
+    // Helm writes its caches to its home.
+    python.env("PATH", path).env("HOME", programs.join("home"));
     run(&mut python)
 }
 
@@ -97,8 +97,8 @@ pub(crate) fn check_records() -> Result<()> {
 
 fn from_conda_forge(package: &str, directory: &Path) -> Result<()> {
     ensure!(find("micromamba").is_some(), "install micromamba, to get {package} from conda-forge");
-    let options = ["create", "--yes", "--quiet", "--channel=conda-forge", package, "--prefix"];
-    run(Command::new("micromamba").args(options).arg(directory))
+    let options = ["create", "--yes", "--quiet", "--channel=conda-forge", "--prefix"];
+    run(Command::new("micromamba").args(options).arg(directory).args(package.split(' ')))
 }
 
 /// Returns MediaMTX. The first call installs it in the target directory.

@@ -1,4 +1,4 @@
-{{- /* The node.toml of a node or a gateway. Takes the root context, its host and its public URI. */ -}}
+{{- /* The node.toml of a node or a gateway. Takes the root context, its host, its public URI, and whether it joins later. */ -}}
 {{- define "espalier.nodeToml" -}}
 {{- $root := index . 0 -}}
 {{- $host := index . 1 -}}
@@ -30,7 +30,9 @@ key = "/run/espalier/public/tls.key"
 key_file = "/run/espalier/node/cluster.key"
 advertise = "{{ $host }}:7301"
 public_uri = {{ index . 2 | quote }}
+{{- if not (index . 3) }}
 bootstrap = {{ toJson $bootstrap }}
+{{- end }}
 
 [cluster.tls]
 authority = "/run/espalier/node/ca.pem"
@@ -52,6 +54,6 @@ key = "/run/espalier/node/node.key"
 {{- $host := printf "%s-%d.%s-nodes.%s.svc" $name $number $name $root.Release.Namespace }}
 {{ $name }}-{{ $number }}.toml: |
   role = "gateway"
-  {{- include "espalier.nodeToml" (list $root $host ($root.Values.gateways.publicUri | default $inside)) | nindent 2 }}
+  {{- include "espalier.nodeToml" (list $root $host ($root.Values.gateways.publicUri | default $inside) false) | nindent 2 }}
 {{- end }}
 {{- end }}

@@ -35,3 +35,8 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
+
+{{- /* The id of a node. Takes the root context and the number of the pod. */ -}}
+{{- define "espalier.nodeId" -}}
+{{ index ((index . 0).Values.nodeIds | default (list 1 2 3)) (index . 1) | int }}
+{{- end }}

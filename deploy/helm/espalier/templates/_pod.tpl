@@ -27,6 +27,15 @@ nodeSelector: {{- toYaml . | nindent 2 }}
 {{- with .Values.tolerations }}
 tolerations: {{- toYaml . | nindent 2 }}
 {{- end }}
+{{- with .Values.affinity }}
+affinity: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ . | quote }}
+{{- end }}
+{{- if or (.Values.serviceAccount).create (.Values.serviceAccount).name }}
+serviceAccountName: {{ .Values.serviceAccount.name | default (include "espalier.name" .) | quote }}
+{{- end }}
 containers:
   - name: node
     image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
@@ -37,6 +46,10 @@ containers:
         valueFrom:
           fieldRef:
             fieldPath: metadata.name
+      {{- with .Values.extraEnv }}{{ toYaml . | nindent 6 }}{{ end }}
+    {{- with .Values.envFrom }}
+    envFrom: {{- toYaml . | nindent 6 }}
+    {{- end }}
     ports:
       - { name: public, containerPort: 7300 }
       - { name: nodes, containerPort: 7301 }
@@ -68,6 +81,7 @@ containers:
     volumeMounts:
       - { name: data, mountPath: /var/lib/espalier }
       - { name: configuration, mountPath: /etc/espalier, readOnly: true }
+      {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 6 }}{{ end }}
       {{- if .Values.tlsSecret }}
       - { name: public, mountPath: /run/espalier/public, readOnly: true }
       {{- end }}
@@ -81,6 +95,7 @@ containers:
 - name: configuration
   configMap:
     name: {{ $name }}
+{{- with .Values.extraVolumes }}{{ toYaml . | nindent 0 }}{{ end }}
 {{- with .Values.tlsSecret }}
 - name: public
   secret:

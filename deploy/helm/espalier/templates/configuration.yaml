@@ -12,5 +12,6 @@ data:
     {{- $host := include "espalier.host" (list $root $number) }}
     {{- $uri := printf "%s://%s:7300" (include "espalier.scheme" $root) $host }}
     {{- if $root.Values.publicUris }}{{ $uri = index $root.Values.publicUris $number }}{{ end }}
-    {{- include "espalier.nodeToml" (list $root $host $uri) | nindent 4 }}
+    {{- $joins := gt (include "espalier.nodeId" (list $root $number) | int) 3 }}
+    {{- include "espalier.nodeToml" (list $root $host $uri $joins) | nindent 4 }}
   {{- end }}

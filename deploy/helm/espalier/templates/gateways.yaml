@@ -1,8 +1,6 @@
-{{- if .Values.gateways.max }}
+{{- /* With --reuse-values, all values that the installed chart did not have are absent. */ -}}
+{{- if (.Values.gateways).max }}
 {{- $name := printf "%s-gateways" (include "espalier.name" .) -}}
-{{- if not (contains "[records]" .Values.extraConfig) -}}
-{{- fail "a gateway that Kubernetes stops takes its records of viewers with it: in extraConfig, name a bucket in [records], or set off = true there (docs/records.md)" -}}
-{{- end -}}
 {{- $files := include "espalier.gatewayFiles" . -}}
 apiVersion: v1
 kind: ConfigMap
@@ -25,7 +23,9 @@ spec:
   template:
     metadata:
       labels: {{- include "espalier.gatewayLabels" . | nindent 8 }}
+        {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
       annotations:
+        {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
         # Only the first file counts, so that another maximum restarts no gateway.
         checksum/configuration: {{ get (fromYaml $files) (printf "%s-0.toml" $name) | sha256sum }}
     spec:

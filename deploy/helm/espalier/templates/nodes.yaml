@@ -15,12 +15,17 @@ spec:
   replicas: {{ .Values.nodes }}
   # At the first start, no node becomes ready before all of them run. Updates still restart one node after the other.
   podManagementPolicy: Parallel
+  {{- with .Values.updateStrategy }}
+  updateStrategy: {{- toYaml . | nindent 4 }}
+  {{- end }}
   selector:
     matchLabels: {{- include "espalier.selector" . | nindent 6 }}
   template:
     metadata:
       labels: {{- include "espalier.labels" . | nindent 8 }}
+        {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
       annotations:
+        {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
         # A changed configuration restarts the nodes.
         checksum/configuration: {{ include (print $.Template.BasePath "/configuration.yaml") . | sha256sum }}
     spec:
@@ -48,8 +53,8 @@ spec:
               {{- range $number := until (int .Values.nodes) }}
               - { key: cluster.key, path: {{ $name }}-{{ $number }}/cluster.key }
               - { key: ca.pem, path: {{ $name }}-{{ $number }}/ca.pem }
-              - { key: node-{{ add1 $number }}.pem, path: {{ $name }}-{{ $number }}/node.pem }
-              - { key: node-{{ add1 $number }}.key, path: {{ $name }}-{{ $number }}/node.key }
+              - { key: node-{{ include "espalier.nodeId" (list $ $number) }}.pem, path: {{ $name }}-{{ $number }}/node.pem }
+              - { key: node-{{ include "espalier.nodeId" (list $ $number) }}.key, path: {{ $name }}-{{ $number }}/node.key }
               {{- end }}
         {{- end }}
   volumeClaimTemplates:
