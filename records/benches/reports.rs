@@ -1,5 +1,4 @@
-//! Measures the size of ten million rows, and two questions of the dashboard beside DuckDB on one
-//! core.
+//! Measures the size of a day's rows, a report of them beside DuckDB on one core, and one of a month.
 //!
 //! ```sh
 //! cargo xtask bench records
@@ -17,8 +16,8 @@ use std::time::Instant;
 use anyhow::{Context as _, Result, ensure};
 use espalier_proto::v1::{self, Measurement};
 use espalier_records::{
-    DAY, Experiment, HOUR, MINUTE, ParentChange, Recorder, ReportReading, Source, Store, Table,
-    Target, Viewer, read,
+    DAY, Experiment, HOUR, MINUTE, ParentChange, Recorder, Reports, Selection, Source, Store,
+    Table, Target, Term, Viewer, rfc3339,
 };
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -141,13 +140,14 @@ async fn size(recorder: &Recorder) -> Result<f64> {
 }
 
 /// Returns the seconds of a report, and the bytes from the CDN in it.
-async fn ours(folder: &Path, parts: &[String]) -> Result<(f64, u64)> {
+async fn ours(folder: &Path, span: std::ops::Range<i64>) -> Result<(f64, u64)> {
     let (store, began) = (Store::open(&Target::Folder(folder.to_owned()))?, Instant::now());
-    let mut reading = ReportReading::new(START - MINUTE..START + DAY, parts, None);
-    for name in store.list(Table::Minutes, "news", START, START + DAY).await? {
-        read(store.get(&name).await?, &mut reading)?;
-    }
-    let total = reading.report("news", 1).total.unwrap_or_default();
+    let mut reports = Reports::new(&store, Selection::of(Some("news")), span.end);
+    let prices = toml::from_str(
+        "currency = 'EUR'\nnode_per_hour = 1\ncdn = [{ per_gb = 2 }, { per_gb = 1, from_gb = 1e5 }]",
+    )?;
+    reports.terms = vec![Term::prices("", 0, Some(&prices)), Term::nodes(3, &[])];
+    let total = reports.report(span, Vec::new()).await?.total.unwrap_or_default();
     Ok((began.elapsed().as_secs_f64(), total.bytes_from_cdn))
 }
 
@@ -185,22 +185,59 @@ async fn main() -> Result<()> {
     if let Some(folder) = std::env::args().skip_while(|it| it != "--sample").nth(1) {
         return record(Path::new(&folder), 200, 130).await;
     }
-    let folder = tempfile::tempdir()?;
-    record(folder.path(), 10_000, 1000).await?;
-    for (part, group) in
-        [("time", "epoch_ms(time) // 60000"), ("country", "epoch_ms(time) // 60000, country")]
-    {
-        let mut runs = Vec::new();
-        for _ in 0..3 {
-            let (own, other) =
-                (ours(folder.path(), &[part.to_owned()]).await?, theirs(folder.path(), group)?);
-            ensure!(own.1 == other.1, "the sums differ: {own:?} and {other:?}");
-            runs.push((own.0, other.0));
-        }
-        runs.sort_by(|one, other| one.0.total_cmp(&other.0));
-        let (own, other) = runs[1];
-        println!("by {part}: {own:.2} s, DuckDB {other:.2} s, ratio {:.2}", own / other);
+    if let Some(folder) = std::env::args().skip_while(|it| it != "--month").nth(1) {
+        return month(Path::new(&folder)).await;
     }
-    println!("all parts, with an experiment: {:.2} s", ours(folder.path(), &[]).await?.0);
+    let folder = tempfile::tempdir()?;
+    record(folder.path(), 10_000, 1440).await?;
+    let own = ours(folder.path(), START - HOUR..START + DAY + HOUR).await?;
+    let other = theirs(folder.path(), "epoch_ms(time) // 60000, country")?;
+    ensure!(own.1 == other.1, "the sums differ: {own:?} and {other:?}");
+    println!(
+        "a day, all parts: {:.2} s; DuckDB by time and country {:.2} s, ratio {:.2}",
+        own.0,
+        other.0,
+        own.0 / other.0
+    );
+    repeat_day(&folder.path().join("totals/hours/news"))?;
+    // Another process shows the memory of the report alone.
+    ensure!(
+        Command::new(std::env::current_exe()?)
+            .arg("--month")
+            .arg(folder.path())
+            .status()?
+            .success()
+    );
+    Ok(())
+}
+
+/// Gives the other days of the month the totals of the first one.
+fn repeat_day(totals: &Path) -> Result<()> {
+    let day = |number: i64| totals.join(&rfc3339(START + number * DAY)[..10]);
+    for file in std::fs::read_dir(day(0))? {
+        let file = file?;
+        for number in 1..31 {
+            std::fs::create_dir_all(day(number))?;
+            std::fs::write(
+                day(number).join(file.file_name()),
+                espalier_records::later(std::fs::read(file.path())?.into(), number * DAY)?,
+            )?;
+        }
+    }
+    Ok(())
+}
+
+async fn month(folder: &Path) -> Result<()> {
+    for (what, start) in
+        [("a month", START), ("a month from the middle of an hour", START + 90 * MINUTE)]
+    {
+        let (seconds, bytes) = ours(folder, start..START + 31 * DAY).await?;
+        let status = std::fs::read_to_string("/proc/self/status")?;
+        let memory =
+            status.lines().find_map(|it| it.strip_prefix("VmHWM:")).unwrap_or_default().trim();
+        println!(
+            "{what}, all parts, with an experiment: {seconds:.2} s, at most {memory}, {bytes} bytes from the CDN"
+        );
+    }
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use crate::file::Reading;
 use crate::rows::{Kind, Table};
 
 /// Stands for a missing number.
@@ -81,4 +82,19 @@ impl Batch {
 /// Converts a number to a place in a list. A negative one is beyond every list.
 pub(crate) fn place(number: i64) -> usize {
     usize::try_from(number).unwrap_or(usize::MAX)
+}
+
+/// A batch collects all rows.
+impl Reading for Batch {
+    fn table(&self) -> Table {
+        self.table
+    }
+
+    fn needs(&self, _column: &str) -> bool {
+        true
+    }
+
+    fn add(&mut self, rows: &Batch) {
+        self.append(rows);
+    }
 }

@@ -15,8 +15,9 @@
 //! This is exact for normal data of equal variance, and approximate otherwise. The tests of
 //! `groups` measure it with rare stalls, long tails and sessions that still run.
 
-/// The probability that an interval ever misses the truth.
-const ALPHA: f64 = 0.05;
+/// The probability that an interval ever misses the truth. Five figures can raise an alarm, each on one
+/// side, so false alarms have a probability of 5 % together.
+const ALPHA: f64 = 0.02;
 /// The probability that correct groups are ever called unbalanced.
 const BALANCE_ALPHA: f64 = 0.001;
 
@@ -24,6 +25,8 @@ const BALANCE_ALPHA: f64 = 0.001;
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Ratio {
     units: f64,
+    /// The sessions or periods in the units.
+    drawn: f64,
     x: f64,
     y: f64,
     xx: f64,
@@ -33,11 +36,12 @@ pub(crate) struct Ratio {
 
 impl Ratio {
     /// Adds a unit. One without weight and amount says nothing about the figure.
-    pub(crate) fn add(&mut self, [x, y]: [f64; 2]) {
+    pub(crate) fn add(&mut self, [x, y]: [f64; 2], drawn: f64) {
         if x == 0.0 && y == 0.0 {
             return;
         }
         self.units += 1.0;
+        self.drawn += drawn;
         self.x += x;
         self.y += y;
         self.xx += x * x;
@@ -63,7 +67,7 @@ impl Ratio {
 pub(crate) struct Tuning {
     /// The interval is narrowest, compared with an ordinary one, at about ten times as many units.
     pub(crate) g: f64,
-    /// The least units of each group, at least 2. Fewer may have none from the tail of their
+    /// The least size of each group. Fewer may have none from the tail of their
     /// distribution, and then seem more alike than they are.
     pub(crate) least: f64,
 }
@@ -71,9 +75,9 @@ pub(crate) struct Tuning {
 /// Returns the interval for the first figure minus the second; `None` while it is unbounded.
 pub(crate) fn difference(groups: [&Ratio; 2], tuning: Tuning, unseen: f64) -> Option<[f64; 2]> {
     let [one, other] = groups;
-    let freedom = Some(one.units.min(other.units)).filter(|it| *it >= tuning.least)? - 1.0;
+    let freedom = Some(one.units.min(other.units)).filter(|it| *it >= 2.0)? - 1.0;
     // The smaller group decides how far long tails distort the variance.
-    let size = 2.0 * (freedom + 1.0);
+    let size = 2.0 * Some(one.drawn.min(other.drawn)).filter(|it| *it >= tuning.least)?;
     let r = tuning.g / (tuning.g + size);
     let c = (ALPHA * ALPHA * r).powf(1.0 / (freedom + 1.0));
     let t_squared = (c > r).then(|| freedom * (1.0 - c) / (c - r))?;
@@ -101,14 +105,14 @@ mod tests {
         let tuning = Tuning { g: 50.0, least: 2.0 };
         let mut group = Ratio::default();
         for index in 0..100 {
-            group.add([f64::from(index % 2), 1.0]);
+            group.add([f64::from(index % 2), 1.0], 1.0);
         }
         let [low, high] = difference([&group, &group], tuning, 0.0).unwrap();
         assert_eq!(low, -high);
         let t_squared = high * high / (2.0 * 0.25 / 99.0);
         let r: f64 = 50.0 / 250.0;
         let mixture = r.sqrt() * ((99.0 + t_squared) / (99.0 + r * t_squared)).powi(50);
-        assert!((mixture - 20.0).abs() < 1e-6, "{mixture}");
+        assert!((mixture - 50.0).abs() < 1e-6, "{mixture}");
         assert_eq!(difference([&group, &Ratio::default()], tuning, 0.0), None);
     }
 

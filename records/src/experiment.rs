@@ -59,12 +59,10 @@ impl Experiment {
         self.draw(viewer, now).is_some_and(|it| !it.tree)
     }
 
-    /// Returns whether a result is this experiment's, and shows beyond doubt that more viewers stall
-    /// in the trees.
+    /// Returns whether a result is this experiment's, and shows beyond doubt that the trees are worse.
     pub fn is_worse(&self, result: &v1::ExperimentResult) -> bool {
-        let stalls = result.comparisons.iter().find(|it| it.figure == "stall_share");
         result.start_time == Some(timestamp(self.start_ms))
-            && stalls.is_some_and(|it| it.low > Some(0.0))
+            && !crate::verdict::harms(&result.comparisons).is_empty()
     }
 
     /// Returns when the next period begins.

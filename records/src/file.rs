@@ -65,11 +65,7 @@ pub fn read_for(
     reading: &mut impl Reading,
 ) -> Result<(), FileError> {
     let file = SerializedFileReader::new(content)?;
-    let since = match (reader, owner_in(&file)) {
-        (Some(reader), 0) => reader.since,
-        (Some(reader), owner) if owner != reader.id => return Ok(()),
-        (Some(_) | None, _) => 0,
-    };
+    let Some(since) = Owner::reads(reader, owner_in(&file)) else { return Ok(()) };
     for index in 0..file.num_row_groups() {
         let group = file.get_row_group(index)?;
         read_group(group.as_ref(), Since(since, reading))?;
@@ -164,6 +160,25 @@ fn is_optional(column: &Column) -> bool {
     matches!(column.kind, Kind::MaybeNumber | Kind::MaybeTime)
 }
 
+/// Moves a file of totals to a later time, for the benchmark.
+///
+/// # Errors
+/// If the file is damaged.
+#[doc(hidden)]
+pub fn later(totals: Bytes, by: i64) -> Result<Bytes, FileError> {
+    let mut batch = Batch::new(Table::Totals);
+    read(totals, &mut batch)?;
+    batch.columns[0].iter_mut().for_each(|time| *time += by);
+    encoded(&batch, 0)
+}
+
+/// Returns a file with one row group.
+pub(crate) fn encoded(batch: &Batch, owner: u64) -> Result<Bytes, FileError> {
+    let mut file = FileWriter::new(batch.table, owner)?;
+    file.write(batch)?;
+    file.finish()
+}
+
 /// A file that is being written to memory.
 pub(crate) struct FileWriter(SerializedFileWriter<Vec<u8>>);
 
@@ -190,9 +205,11 @@ impl FileWriter {
 
     /// Writes a batch as one row group.
     pub(crate) fn write(&mut self, batch: &Batch) -> Result<(), FileError> {
-        let (sessions, times) = (batch.column("session"), batch.column("time"));
         let mut order: Vec<usize> = (0..batch.rows()).collect();
-        order.sort_by_key(|row| (sessions[*row], times[*row]));
+        if batch.table.is_personal() {
+            let (sessions, times) = (batch.column("session"), batch.column("time"));
+            order.sort_by_key(|row| (sessions[*row], times[*row]));
+        }
         let texts: Vec<ByteArray> = batch.texts.iter().map(|it| it.as_str().into()).collect();
         let mut group = self.0.next_row_group()?;
         for (column, cells) in batch.table.columns().iter().zip(&batch.columns) {

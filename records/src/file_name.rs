@@ -47,6 +47,16 @@ impl FileName {
         (is_plain && name.to_string() == text).then_some(name)
     }
 
+    /// Returns the name of the file with the totals of this file's hour.
+    pub(crate) fn totals(&self) -> Self {
+        Self { table: Table::Totals, ..self.merged() }
+    }
+
+    /// Returns whether the file will never be merged into another one.
+    pub fn is_final(&self) -> bool {
+        self.number.is_none()
+    }
+
     /// Returns the name of the hour into which this file is merged.
     pub(crate) fn merged(&self) -> Self {
         Self { number: None, ..self.clone() }

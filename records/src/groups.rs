@@ -1,136 +1,143 @@
 //! Collects the two groups of an experiment from the records, and compares them.
 //!
-//! A row counts for the group that was drawn, whether or not the viewer got into a tree. The units
-//! of the comparison are what was drawn: sessions, or periods.
+//! A row counts for the group that was drawn, whether or not the viewer got into a tree. The units of
+//! the comparison are what was drawn: periods, or sessions. Totals name no sessions, so these are divided
+//! into buckets by their random ids, and the variance is that between the buckets.
 
-use std::collections::{BTreeMap, HashMap};
+use core::fmt;
+use std::collections::BTreeMap;
 
 use espalier_proto::v1;
 
-use crate::batch::{Batch, NULL};
+use crate::batch::NULL;
 use crate::comparison::{Ratio, Tuning, difference, is_unbalanced};
-use crate::text::conclusion;
+use crate::sums::Tally;
 use crate::times::{HOUR, timestamp};
+use crate::verdict::conclusion;
 
-/// The columns that are needed.
-pub(crate) const COLUMNS: [&str; 8] = [
-    "session",
-    "experiment",
-    "share_percent",
-    "period",
-    "drawn",
-    "first_frame_ms",
-    "latency_ms",
-    "bitrate_bps",
+/// With so many, the intervals are 3 % wider than with single sessions.
+const BUCKETS: i64 = 128;
+/// The figures, and the squares of two events that are rare. These keep an interval wide while few such
+/// events have been seen.
+const FIGURES: [(&str, f64); 7] = [
+    ("stall_share", 2.0),
+    ("first_frame_ms", 0.0),
+    ("latency_ms", 0.0),
+    ("bitrate_bps", 0.0),
+    ("cdn_bytes_per_hour", 0.0),
+    ("failed_start_share", 2.0),
+    ("stalled_time_share", 2.0 * 5e3 * 5e3),
 ];
-const FIGURES: [&str; 5] =
-    ["stall_share", "first_frame_ms", "latency_ms", "bitrate_bps", "cdn_bytes_per_hour"];
 /// The tuning of the intervals. Experiments have thousands of sessions, or dozens of periods.
 const SESSIONS_TUNING: Tuning = Tuning { g: 200.0, least: 100.0 };
 const PERIODS_TUNING: Tuning = Tuning { g: 5.0, least: 5.0 };
-/// Keeps the interval of the stalls wide while few have been seen.
-const UNSEEN_STALLS: f64 = 2.0;
 
-/// The amount and the weight of each figure.
-type Sums = [[f64; 2]; FIGURES.len()];
-
-/// The rows of the newest experiment.
-#[derive(Debug, Default)]
-pub(crate) struct Groups {
-    start: Option<i64>,
+/// A period, or a bucket of sessions. Its text is its key in the totals.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(crate) struct Unit {
+    start: i64,
     share_percent: i64,
-    /// By period, session, and whether the tree was drawn.
-    sessions: HashMap<(i64, i64, bool), Sums>,
+    is_tree: bool,
+    is_period: bool,
+    number: i64,
 }
 
-impl Groups {
-    /// Adds the rows at these places.
-    pub(crate) fn add(&mut self, batch: &Batch, rows: impl Iterator<Item = usize>) {
-        let [session, experiment, share, period, drawn, first_frame, latency, bitrate] =
-            COLUMNS.map(|name| batch.column(name));
-        let [watched, stalls, from_cdn] =
-            ["watched_ms", "stalls", "bytes_from_cdn"].map(|name| batch.column(name));
-        for row in rows.filter(|row| experiment[*row] != NULL) {
-            let start = Some(experiment[row]);
-            if start > self.start {
-                (self.start, self.share_percent) = (start, share[row]);
-                self.sessions.clear();
-            } else if start < self.start {
-                continue;
-            }
-            let unit = (period[row], session[row], batch.text(drawn[row]) == "tree");
-            let sums = self.sessions.entry(unit).or_default();
-            let hours = watched[row] as f64 / HOUR as f64;
-            let weighted = |cell: i64, weight: f64| match cell {
-                NULL => [0.0; 2],
-                known => [known as f64 * weight, weight],
-            };
-            let more = [
-                [0.0; 2],
-                weighted(first_frame[row], 1.0),
-                weighted(latency[row], hours),
-                weighted(bitrate[row], hours),
-                [from_cdn[row] as f64, hours],
-            ];
-            add(sums, &more);
-            sums[0] = [sums[0][0].max(f64::from(stalls[row] > 0)), 1.0];
+impl Unit {
+    pub(crate) fn of(
+        session: i64,
+        [start, share_percent, period]: [i64; 3],
+        is_tree: bool,
+    ) -> Self {
+        let is_period = period != NULL;
+        Self {
+            start,
+            share_percent,
+            is_tree,
+            is_period,
+            number: if is_period { period } else { session % BUCKETS },
         }
     }
 
-    /// Compares the groups. `price` is that of a byte from the CDN.
-    pub(crate) fn result(&self, price: Option<f64>) -> Option<v1::ExperimentResult> {
-        let start = self.start?;
-        let mut groups = [[Ratio::default(); FIGURES.len()]; 2];
-        let mut sizes = [0; 2];
-        let mut count = |is_tree: bool, sums: &Sums| {
-            let group = usize::from(!is_tree);
-            sizes[group] += 1;
-            for (ratio, sum) in groups[group].iter_mut().zip(sums) {
-                ratio.add(*sum);
-            }
-        };
-        let mut periods = BTreeMap::<_, Sums>::new();
-        for (&(period, _, is_tree), sums) in &self.sessions {
-            match period {
-                NULL => count(is_tree, sums),
-                period => add(periods.entry((period, is_tree)).or_default(), sums),
-            }
-        }
-        for ((_, is_tree), sums) in &periods {
-            count(*is_tree, sums);
-        }
-        let tuning = if periods.is_empty() { SESSIONS_TUNING } else { PERIODS_TUNING };
-        let compared = (0..FIGURES.len()).filter_map(|index| {
-            let both = [&groups[0][index], &groups[1][index]];
-            let interval = difference(both, tuning, if index == 0 { UNSEEN_STALLS } else { 0.0 });
-            Some(v1::Comparison {
-                figure: FIGURES[index].to_owned(),
-                tree: both[0].value()?,
-                cdn: both[1].value()?,
-                low: interval.map(|[low, _]| low),
-                high: interval.map(|[_, high]| high),
-            })
-        });
-        let mut comparisons: Vec<_> = compared.collect();
-        let bytes = comparisons.iter().find(|it| it.figure == "cdn_bytes_per_hour");
-        comparisons.extend(bytes.zip(price).map(|(bytes, price)| cost(bytes, price)));
-        Some(v1::ExperimentResult {
-            start_time: Some(timestamp(start)),
-            share_percent: u32::try_from(self.share_percent).unwrap_or(0),
-            by_periods: !periods.is_empty(),
-            tree_size: sizes[0],
-            cdn_size: sizes[1],
-            unbalanced: is_unbalanced(sizes, self.share_percent as f64 / 100.0),
-            summary: conclusion(&comparisons),
-            comparisons,
+    fn parse(key: &str) -> Option<Self> {
+        let mut words = key.split(' ');
+        Some(Self {
+            start: words.next()?.parse().ok()?,
+            share_percent: words.next()?.parse().ok()?,
+            is_tree: words.next()? == "tree",
+            is_period: words.next()? == "period",
+            number: words.next()?.parse().ok()?,
         })
     }
 }
 
-fn add(sums: &mut Sums, more: &Sums) {
-    for (sum, more) in sums.as_flattened_mut().iter_mut().zip(more.as_flattened()) {
-        *sum += more;
+impl fmt::Display for Unit {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { start, share_percent, number, .. } = self;
+        let group = if self.is_tree { "tree" } else { "cdn" };
+        let kind = if self.is_period { "period" } else { "bucket" };
+        write!(formatter, "{start} {share_percent} {group} {kind} {number}")
     }
+}
+
+/// Returns the amount and the weight of each figure, and how many sessions they stand for.
+fn figures(tally: &Tally) -> [[f64; 3]; FIGURES.len()] {
+    let (it, [viewers, stalled]) = (tally.sums, tally.viewers());
+    [
+        (stalled, 1, viewers, viewers),
+        (it.first_frame_ms, 1, it.first_frames, it.first_frames),
+        (it.latency_sum, 1, it.latency_weight, viewers),
+        (it.bitrate_sum, 1000, it.bitrate_weight, viewers),
+        (it.bytes_from_cdn, HOUR, it.watched_ms - it.uncounted_ms, viewers),
+        (it.failed_starts, 1, it.began, it.began),
+        (it.stall_ms, 1, it.watched_ms.saturating_add(it.stall_ms), viewers),
+    ]
+    .map(|(amount, scale, weight, count)| {
+        [amount as f64 * scale as f64, weight as f64, count as f64]
+    })
+}
+
+/// Compares the groups of the newest experiment. `price` is that of a byte from the CDN.
+pub(crate) fn compare<'a>(
+    units: impl IntoIterator<Item = (&'a String, &'a Tally)>,
+    price: Option<f64>,
+) -> Option<v1::ExperimentResult> {
+    let units: BTreeMap<_, _> =
+        units.into_iter().filter_map(|(key, it)| Some((Unit::parse(key)?, it))).collect();
+    let Unit { start, share_percent, is_period, .. } = *units.keys().next_back()?;
+    let (mut groups, mut sizes) = ([[Ratio::default(); FIGURES.len()]; 2], [0; 2]);
+    for (unit, tally) in units.iter().filter(|it| it.0.start == start) {
+        let group = usize::from(!unit.is_tree);
+        sizes[group] += if is_period { 1 } else { tally.viewers()[0].unsigned_abs() };
+        for (ratio, [amount, weight, count]) in groups[group].iter_mut().zip(figures(tally)) {
+            ratio.add([amount, weight], if is_period { 1.0 } else { count });
+        }
+    }
+    let tuning = if is_period { PERIODS_TUNING } else { SESSIONS_TUNING };
+    let compared = FIGURES.iter().enumerate().filter_map(|(index, (figure, unseen))| {
+        let both = [&groups[0][index], &groups[1][index]];
+        let interval = difference(both, tuning, *unseen);
+        Some(v1::Comparison {
+            figure: (*figure).to_owned(),
+            tree: both[0].value()?,
+            cdn: both[1].value()?,
+            low: interval.map(|[low, _]| low),
+            high: interval.map(|[_, high]| high),
+        })
+    });
+    let mut comparisons: Vec<_> = compared.collect();
+    let bytes = comparisons.iter().find(|it| it.figure == "cdn_bytes_per_hour");
+    comparisons.extend(bytes.zip(price).map(|(bytes, price)| cost(bytes, price)));
+    let unbalanced = is_unbalanced(sizes, share_percent as f64 / 100.0);
+    Some(v1::ExperimentResult {
+        start_time: Some(timestamp(start)),
+        share_percent: u32::try_from(share_percent).unwrap_or(0),
+        by_periods: is_period,
+        tree_size: sizes[0],
+        cdn_size: sizes[1],
+        unbalanced,
+        summary: conclusion(&comparisons, unbalanced),
+        comparisons,
+    })
 }
 
 fn cost(bytes: &v1::Comparison, price: f64) -> v1::Comparison {

@@ -14,7 +14,8 @@ table{border-collapse:collapse;width:100%;margin-top:8px;font-variant-numeric:ta
 th,td{padding:4px 8px;border-bottom:1px solid #dde2ea;text-align:right}\
 th:first-child,td:first-child{text-align:left;overflow-wrap:anywhere;width:30%}\
 svg{width:100%}text{font-size:12px;fill:#5b6473}line{stroke:#dde2ea}\
-.peers{fill:#0072b2}.cdn{fill:#d55e00}.problem{color:#b3261e}section{break-inside:avoid}";
+.peers{fill:#0072b2}.cdn{fill:#d55e00}.problem{color:#b3261e}section{break-inside:avoid;overflow-x:auto}\
+.leading{display:flex;flex-wrap:wrap;gap:12px 48px;margin:16px 0}.leading b{display:block;font-size:34px;line-height:1.2}";
 
 /// The size of a plot's area, and the room at its left for the labels.
 const WIDTH: f64 = 820.0;
@@ -30,7 +31,8 @@ pub fn page(report: &v1::ChannelReport) -> String {
     let warnings =
         report.warnings.iter().map(|it| format!("<p class=\"problem\">{}</p>", escaped(it)));
     let head = format!(
-        "<h1>{title}</h1>{}{}",
+        "<h1>{title}</h1>{}{}{}",
+        if report.steps.is_empty() { String::new() } else { leading(report) },
         paragraphs(&text::summary(report)),
         warnings.collect::<String>()
     );
@@ -55,11 +57,45 @@ pub fn page(report: &v1::ChannelReport) -> String {
     )
 }
 
+/// Returns the three large figures.
+fn leading(report: &v1::ChannelReport) -> String {
+    let total = report.total.clone().unwrap_or_default();
+    let saved = report.money.as_ref().map_or_else(
+        || text::bytes(total.bytes_received as f64 - text::from_cdn(&total)),
+        |it| format!("{:.2} {}", it.saved, it.currency),
+    );
+    let smooth = text::percent(text::stall_share(&total).map(|it| 1.0 - it));
+    let figures = [
+        (saved, "saved"),
+        (text::percent(text::offload(&total)), "offload"),
+        (smooth, "of the viewers had no stall"),
+    ];
+    format!(
+        "<div class=\"leading\">{}</div>",
+        figures.map(|(value, name)| format!("<p><b>{}</b>{name}</p>", escaped(&value))).concat()
+    )
+}
+
+/// Returns up to nine round times of a span, with their labels.
+fn ticks(start: i64, end: i64) -> Vec<(i64, String)> {
+    let minutes = [1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720, 1440, 2880, 7 * 1440];
+    let step = minutes.into_iter().map(|it| it * times::MINUTE).find(|it| (end - start) / it <= 8);
+    let unit = step.unwrap_or(times::DAY);
+    let all = (start / unit..=end / unit).map(|it| it * unit);
+    let round: Vec<_> =
+        all.filter(|it| *it >= start && (step.is_some() || *it == times::month_of(*it))).collect();
+    let label = |time: &i64| {
+        let shown = if time % times::DAY == 0 { 0..10 } else { 11..16 };
+        (*time, times::rfc3339(*time).get(shown).unwrap_or_default().to_owned())
+    };
+    round.iter().step_by(round.len() / 10 + 1).map(label).collect()
+}
+
 fn plots(report: &v1::ChannelReport) -> [String; 3] {
     let step = report.step.unwrap_or_default().seconds.max(1) as f64;
     let megabits = move |bytes: u64| bytes as f64 * 8e-6 / step;
     let received: Series<'_> = ("peers", &|it| megabits(it.bytes_received));
-    let from_cdn: Series<'_> = ("cdn", &|it| megabits(it.bytes_from_cdn));
+    let from_cdn: Series<'_> = ("cdn", &|it| megabits(it.bytes_from_cdn + it.bytes_to_signers));
     [
         plot(report, "Viewers", &[("peers", &|it| it.watched_ms as f64 / 1000.0 / step)]),
         plot(
@@ -101,17 +137,16 @@ fn plot(report: &v1::ChannelReport, title: &str, series: &[Series<'_>]) -> Strin
             ));
         }
     }
-    for (time, anchor) in [(start, "start"), (start.midpoint(end), "middle"), (end, "end")] {
-        let label = text::clock(&times::rfc3339(time));
+    for (time, label) in ticks(start, end) {
         shapes.push(format!(
-            "<text x=\"{:.1}\" y=\"{}\" text-anchor=\"{anchor}\">{label}</text>",
+            "<text x=\"{:.1}\" y=\"{}\" text-anchor=\"middle\">{label}</text>",
             x(time),
             HEIGHT + 18.0
         ));
     }
     format!(
         "<h2>{title}</h2><svg role=\"img\" aria-label=\"{title}\" shape-rendering=\"crispEdges\" viewBox=\"0 -10 {} {}\">{}</svg>",
-        LEFT + WIDTH,
+        LEFT + WIDTH + 40.0,
         HEIGHT + 34.0,
         shapes.concat(),
     )

@@ -1,7 +1,8 @@
 //! The records of what viewers watched, and the reports that are made of them.
 //!
 //! ```text
-//!   measurements ──► Recorder ──► Parquet files in a Store ──► a Reading ──► report, past tree, forecast
+//!   measurements ──► Recorder ──► minutes ──► totals by hour ──► Reports ──► report, forecast
+//!                       └───────► notes, terms ─────────────────────┘
 //! ```
 //!
 //! Each node writes its own files and never changes those of another node. A row is in one file,
@@ -10,38 +11,53 @@
 //! This crate has no clock and makes no calls to other nodes: the node passes the time, and fetches
 //! the files. All times are milliseconds since the Unix epoch.
 
+mod archive;
 mod batch;
+mod bill;
+mod bounds;
 pub mod cmcd;
 mod comparison;
+mod coverage;
 mod experiment;
 mod file;
 mod file_name;
 mod forecast;
 mod groups;
 pub mod html;
+mod notes;
 mod owner;
 mod past_tree;
 mod prices;
 mod recorder;
 mod report;
+mod reports;
 mod rows;
 mod site_lines;
 mod store;
+mod sums;
+mod terms;
 pub mod text;
 mod times;
+mod totals;
+mod verdict;
 mod viewer;
 
+pub use archive::{Archive, Listing, Wanted};
 pub use batch::Batch;
+pub use bounds::Bounds;
 pub use experiment::Experiment;
-pub use file::{FileError, Reading, read, read_for};
+pub use file::{FileError, Reading, later, read, read_for};
 pub use file_name::{FileName, without_merged};
-pub use forecast::{Audiences, SampledViewer, Traffic, Uploads};
+pub use forecast::Assumptions;
+pub use notes::Note;
 pub use owner::Owner;
 pub use past_tree::TreeReading;
 pub use prices::Prices;
 pub use recorder::Recorder;
-pub use report::{PARTS, ReportReading};
+pub use report::PARTS;
+pub use reports::{Reports, Selection};
 pub use rows::{Column, Table};
 pub use store::{Store, StoreError, Target};
+pub use terms::Term;
 pub use times::{DAY, HOUR, MINUTE, milliseconds, rfc3339, timestamp};
 pub use viewer::{ParentChange, Source, Viewer};

@@ -18,6 +18,17 @@ pub struct Owner {
     pub since: i64,
 }
 
+impl Owner {
+    /// Returns from when on a reader gets the rows of a file with this owner. The operator is `None`.
+    pub(crate) fn reads(reader: Option<Self>, owner: u64) -> Option<i64> {
+        match (reader, owner) {
+            (Some(reader), 0) => Some(reader.since),
+            (Some(reader), owner) if owner != reader.id => None,
+            (Some(_) | None, _) => Some(0),
+        }
+    }
+}
+
 /// Passes only the rows from some time on to a reading.
 pub(crate) struct Since<'a, R>(pub(crate) i64, pub(crate) &'a mut R);
 

@@ -1,11 +1,11 @@
 //! Prices, and what some traffic costs with them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use espalier_proto::v1;
 use serde::{Deserialize, Serialize};
 
-const GIGABYTE: f64 = 1e9;
+pub(crate) const GIGABYTE: f64 = 1e9;
 const MAX_PRICES: usize = 256;
 
 /// What the delivery of a channel costs. Files and a channel's settings have it in this form; the
@@ -13,14 +13,14 @@ const MAX_PRICES: usize = 256;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Prices {
-    currency: String,
+    pub(crate) currency: String,
     cdn: Vec<CdnPrice>,
     #[serde(default)]
-    relay_per_gb: f64,
+    pub(crate) relay_per_gb: f64,
     #[serde(default)]
-    relay_per_hour: f64,
+    pub(crate) relay_per_hour: f64,
     #[serde(default)]
-    node_per_hour: f64,
+    pub(crate) node_per_hour: f64,
 }
 
 /// Prices are only kept after [`Prices::checked`], so all their numbers are finite.
@@ -35,18 +35,6 @@ struct CdnPrice {
     #[serde(default)]
     from_gb: f64,
     per_gb: f64,
-}
-
-/// What is paid for.
-#[derive(Debug, Default)]
-pub(crate) struct Volumes<'a> {
-    /// The bytes by country that the CDN would have sent without the trees.
-    pub(crate) alone: Vec<(&'a str, f64)>,
-    /// Those that it did send.
-    pub(crate) cdn: Vec<(&'a str, f64)>,
-    pub(crate) relay_bytes: f64,
-    pub(crate) relay_hours: f64,
-    pub(crate) node_hours: f64,
 }
 
 impl Prices {
@@ -109,38 +97,25 @@ impl Prices {
         steps
     }
 
-    /// Returns what the CDN charges. Each gigabyte has the price of the step that it is in.
-    fn cdn_cost(&self, bytes: &[(&str, f64)]) -> f64 {
-        let others = BTreeSet::new();
-        let mut regions = BTreeMap::<_, f64>::new();
-        for (country, bytes) in bytes {
-            let own = self.cdn.iter().find(|it| it.countries.contains(*country));
-            *regions.entry(own.map_or(&others, |it| &it.countries)).or_default() +=
-                bytes / GIGABYTE;
-        }
-        let mut cost = 0.0;
-        for (region, mut volume) in regions {
-            for step in self.steps(region).into_iter().rev() {
-                cost += (volume - step.from_gb).max(0.0) * step.per_gb;
-                volume = volume.min(step.from_gb);
-            }
-        }
-        cost
+    pub(crate) fn has_steps(&self) -> bool {
+        self.cdn.iter().any(|it| it.from_gb > 0.0)
     }
 
-    pub(crate) fn money(&self, volumes: &Volumes<'_>) -> v1::Money {
-        let (cdn_alone, cdn) = (self.cdn_cost(&volumes.alone), self.cdn_cost(&volumes.cdn));
-        let relays = volumes.relay_bytes / GIGABYTE * self.relay_per_gb
-            + volumes.relay_hours * self.relay_per_hour;
-        let nodes = volumes.node_hours * self.node_per_hour;
-        v1::Money {
-            currency: self.currency.clone(),
-            cdn_alone,
-            cdn,
-            relays,
-            nodes,
-            saved: cdn_alone - cdn - relays - nodes,
+    /// Returns the first country of a country's region; empty for all other countries.
+    pub(crate) fn region_of(&self, country: &str) -> &str {
+        let own = self.cdn.iter().find(|it| it.countries.contains(country));
+        own.and_then(|it| it.countries.first()).map_or("", String::as_str)
+    }
+
+    /// Returns what the CDN charges in a region. Each gigabyte has the price of the step that it is in.
+    pub(crate) fn cdn_cost(&self, region: &str, bytes: f64) -> f64 {
+        let own = self.cdn.iter().find(|it| it.countries.contains(region));
+        let (mut cost, mut volume) = (0.0, bytes / GIGABYTE);
+        for step in self.steps(own.map_or(&BTreeSet::new(), |it| &it.countries)).into_iter().rev() {
+            cost += (volume - step.from_gb).max(0.0) * step.per_gb;
+            volume = volume.min(step.from_gb);
         }
+        cost
     }
 }
 
@@ -207,23 +182,5 @@ mod tests {
             let problem = prices(text).unwrap_err();
             assert!(problem.contains(words), "{text}: {problem}");
         }
-    }
-
-    #[test]
-    fn each_region_climbs_its_own_steps() {
-        let prices = prices(
-            "relay_per_gb = 0.5\nrelay_per_hour = 2\nnode_per_hour = 3\n\
-             cdn = [{ per_gb = 1, from_gb = 10, countries = ['FR', 'de'] }, { per_gb = 4 }, \
-             { per_gb = 2, countries = ['DE', 'FR'] }]",
-        );
-        let money = prices.unwrap().money(&Volumes {
-            alone: vec![("DE", 8e9), ("FR", 8e9), ("US", 5e9), ("", 5e9)],
-            cdn: vec![("DE", 4e9), ("US", 1e9)],
-            relay_bytes: 4e9,
-            relay_hours: 1.0,
-            node_hours: 2.0,
-        });
-        let figures = [money.cdn_alone, money.cdn, money.relays, money.nodes, money.saved];
-        assert_eq!(figures, [20.0 + 6.0 + 40.0, 12.0, 4.0, 6.0, 44.0]);
     }
 }

@@ -3,7 +3,9 @@
 //! Invariant: a row is written under one name, however often the attempt is repeated. Recent files
 //! are deleted only after their hour is in the store.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+mod tidy;
+
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
@@ -13,10 +15,12 @@ use sha2::Sha256;
 
 use crate::batch::Batch;
 use crate::experiment::Experiment;
-use crate::file::{FileError, FileWriter, Reading, owner_of, read};
+use crate::file::encoded;
 use crate::file_name::FileName;
-use crate::rows::{Edge, Row, Table, Viewing};
+use crate::notes::Note;
+use crate::rows::{Edge, Entry, Row, Table, Viewing};
 use crate::store::{LATEST, Store, StoreError};
+use crate::terms::{CLUSTER, Term};
 use crate::times::{DAY, HOUR, floor};
 use crate::viewer::{ParentChange, Source, Viewer};
 
@@ -24,8 +28,6 @@ use crate::viewer::{ParentChange, Source, Viewer};
 const MAX_PENDING_ROWS: usize = 1_000_000;
 /// The most bytes of files that wait for a store that fails.
 const MAX_UNSENT_BYTES: usize = 256 << 20;
-/// The rows of a row group in a merged hour. They are in memory at once.
-const GROUP_ROWS: usize = 400_000;
 
 /// The records of one node.
 #[derive(Debug)]
@@ -35,6 +37,8 @@ pub struct Recorder {
     run: u32,
     key: Hmac<Sha256>,
     pending: Mutex<Pending>,
+    /// The terms that were last written.
+    terms: Mutex<BTreeMap<(&'static str, String, u64), String>>,
     /// Its holder is the only one that writes to the store.
     files: tokio::sync::Mutex<Files>,
 }
@@ -44,7 +48,20 @@ struct Pending {
     /// By channel and owner.
     channels: BTreeMap<(String, u64), BTreeMap<Table, Batch>>,
     rows: usize,
-    dropped: usize,
+    /// The first time and the count, by channel, owner and kind.
+    notes: BTreeMap<((String, u64), Note), (i64, i64)>,
+}
+
+impl Pending {
+    fn batch(&mut self, channel: (String, u64), table: Table) -> &mut Batch {
+        self.channels.entry(channel).or_default().entry(table).or_insert_with(|| Batch::new(table))
+    }
+
+    fn note(&mut self, channel: (String, u64), note: Note, count: u64, now: i64) {
+        // A report that ends now has the note.
+        self.notes.entry((channel, note)).or_insert((floor(now - 1000, 1000), 0)).1 +=
+            count.cast_signed();
+    }
 }
 
 #[derive(Debug, Default)]
@@ -65,6 +82,7 @@ impl Recorder {
             run,
             key: Hmac::new_from_slice(key).expect("invariant: HMAC takes keys of any length"),
             pending: Mutex::default(),
+            terms: Mutex::default(),
             files: tokio::sync::Mutex::default(),
         }
     }
@@ -74,23 +92,25 @@ impl Recorder {
         &self.store
     }
 
-    /// Records a minute of a viewer, and its session if this was the last minute.
+    /// Records a minute of a viewer, and its session if this was the last minute. Returns false if the
+    /// measurement is set aside.
     pub fn measured(
         &self,
         viewer: &Viewer,
         measured: &Measurement,
         now: i64,
         experiment: Option<&Experiment>,
-    ) {
+    ) -> bool {
         let end = now - i64::from(measured.ago_ms);
+        if now - end > HOUR || viewer.bounds.is_some_and(|it| !it.admit(measured, viewer.relay)) {
+            self.note(viewer, Note::SetAside, 1, now);
+            return false;
+        }
         let add = |table, row: Viewing<'_>| {
             let session = self.session_id(&viewer.channel, viewer.id, row.time);
-            self.add(table, viewer, &Viewing { session, ..row });
+            self.add(table, viewer, now, &Viewing { session, ..row });
         };
         let minute = viewer.row(measured.before.unwrap_or_default(), measured, end, experiment);
-        if now - end > HOUR {
-            return;
-        }
         // After a computer has slept, its row may begin earlier than readers look.
         let time = minute.time.max(floor(now - LATEST / 4 * 3, 1000));
         if minute.duration_ms + minute.bytes_from_cdn + minute.bytes_from_peers > 0 {
@@ -98,6 +118,25 @@ impl Recorder {
         }
         if measured.last {
             add(Table::Sessions, viewer.row(Default::default(), measured, end, experiment));
+        }
+        true
+    }
+
+    /// Counts something for a viewer's channel and owner.
+    pub fn note(&self, viewer: &Viewer, note: Note, count: u64, now: i64) {
+        self.pending().note((viewer.channel.clone(), viewer.owner), note, count, now);
+    }
+
+    /// Records the terms that have changed.
+    pub fn terms(&self, present: Vec<Term>, now: i64) {
+        let mut known = self.terms.lock().unwrap_or_else(PoisonError::into_inner);
+        let before = std::mem::take(&mut *known);
+        for term in present {
+            if before.get(&term.subject) != Some(&term.value) {
+                term.row(now)
+                    .append_to(self.pending().batch((CLUSTER.to_owned(), 0), Table::Terms));
+            }
+            known.insert(term.subject, term.value);
         }
     }
 
@@ -120,7 +159,7 @@ impl Recorder {
             parent,
             changed: change.changed,
         };
-        self.add(Table::Edges, viewer, &edge);
+        self.add(Table::Edges, viewer, time, &edge);
     }
 
     /// Returns an id that is new each day. It has 53 bits, so that JavaScript reads it exactly.
@@ -139,15 +178,13 @@ impl Recorder {
         self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn add(&self, table: Table, viewer: &Viewer, row: &impl Row) {
-        let mut pending = self.pending();
+    fn add(&self, table: Table, viewer: &Viewer, now: i64, row: &impl Row) {
+        let (mut pending, channel) = (self.pending(), (viewer.channel.clone(), viewer.owner));
         if pending.rows == MAX_PENDING_ROWS {
-            pending.dropped += 1;
-            return;
+            return pending.note(channel, Note::Lost, 1, now);
         }
         pending.rows += 1;
-        let tables = pending.channels.entry((viewer.channel.clone(), viewer.owner)).or_default();
-        row.append_to(tables.entry(table).or_insert_with(|| Batch::new(table)));
+        row.append_to(pending.batch(channel, table));
     }
 
     /// Writes all rows that wait. It may be cancelled.
@@ -157,23 +194,31 @@ impl Recorder {
     pub async fn flush(&self, now: i64) -> Result<(), StoreError> {
         let mut files = self.files.lock().await;
         files.hour = files.hour.max(floor(now, HOUR));
-        let pending = std::mem::take(&mut *self.pending());
-        if pending.dropped > 0 {
-            tracing::warn!(rows = pending.dropped, "records were dropped, because too many waited");
+        let mut pending = std::mem::take(&mut *self.pending());
+        let notes = std::mem::take(&mut pending.notes);
+        for ((channel, note), (time, amount)) in notes {
+            let row = Entry { channel: &channel.0, time, kind: note.name(), amount, value: "" };
+            row.append_to(pending.batch(channel.clone(), Table::Notes));
         }
         for (channel, tables) in pending.channels {
             for batch in tables.values() {
-                self.enqueue(&mut files, &channel, batch);
+                self.enqueue(&mut files, &channel, batch, now);
             }
         }
         while let Some((name, content)) = files.unsent.front() {
-            self.store.put(name, content.clone()).await?;
+            self.store.put(self.node, name, content.clone()).await?;
             files.unsent.pop_front();
         }
         Ok(())
     }
 
-    fn enqueue(&self, files: &mut Files, (channel, owner): &(String, u64), batch: &Batch) {
+    fn enqueue(
+        &self,
+        files: &mut Files,
+        (channel, owner): &(String, u64),
+        batch: &Batch,
+        now: i64,
+    ) {
         files.number += 1;
         let name = FileName {
             table: batch.table,
@@ -185,89 +230,30 @@ impl Recorder {
             number: Some(files.number),
         };
         let waiting: usize = files.unsent.iter().map(|(_, content)| content.len()).sum();
-        let encoded = FileWriter::new(batch.table, *owner).and_then(|mut file| {
-            file.write(batch)?;
-            file.finish()
-        });
-        match encoded {
-            Ok(content) if waiting < MAX_UNSENT_BYTES => files.unsent.push_back((name, content)),
+        // There is still room for the notes that say what was lost.
+        let room =
+            MAX_UNSENT_BYTES + if batch.table.is_personal() { 0 } else { MAX_UNSENT_BYTES / 8 };
+        match encoded(batch, *owner) {
+            Ok(content) if waiting < room => files.unsent.push_back((name, content)),
             Ok(_) => {
-                tracing::warn!(%name, "records were dropped, because the store fails for too long")
+                self.pending().note(
+                    (channel.clone(), *owner),
+                    Note::Lost,
+                    batch.rows() as u64,
+                    now,
+                );
+                tracing::warn!(%name, "records were dropped, because the store fails for too long");
             }
             Err(error) => tracing::error!(%name, %error, "records cannot be encoded"),
         }
     }
 
-    /// Merges this node's hours that are over, also those of its earlier runs.
+    /// Stores a file of another node.
     ///
     /// # Errors
-    /// If the store fails. The next call continues.
-    pub async fn tidy(&self, now: i64) -> Result<(), StoreError> {
-        // After a flush, this node writes no recent file of an earlier hour.
-        self.flush(now).await?;
-        for table in Table::ALL {
-            let kept = BTreeSet::from_iter(self.store.list_after(table.name(), "").await?);
-            let is_due = |name: &&FileName| {
-                name.node == self.node && name.number.is_some() && name.hour + HOUR <= now
-            };
-            let due: Vec<&FileName> = kept.iter().filter(is_due).collect();
-            for pieces in due.chunk_by(|one, next| one.merged() == next.merged()) {
-                let hour = pieces[0].merged();
-                if kept.contains(&hour) || self.merge(&hour, pieces).await? {
-                    for piece in pieces {
-                        self.store.delete(piece).await?;
-                    }
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Writes an hour. Returns false if a piece is damaged; the pieces then stay as they are.
-    async fn merge(&self, hour: &FileName, pieces: &[&FileName]) -> Result<bool, StoreError> {
-        let mut contents = Vec::new();
-        for piece in pieces {
-            contents.push(self.store.get(piece).await?);
-        }
-        let table = hour.table;
-        match tokio::task::spawn_blocking(move || merged(table, contents)).await {
-            Ok(Ok(content)) => {
-                let _turn = self.files.lock().await;
-                self.store.put(hour, content).await.map(|()| true)
-            }
-            failed => {
-                tracing::warn!(%hour, ?failed, "an hour of records cannot be merged");
-                Ok(false)
-            }
-        }
-    }
-}
-
-fn merged(table: Table, contents: Vec<Bytes>) -> Result<Bytes, FileError> {
-    let owner = contents.first().cloned().map_or(Ok(0), owner_of)?;
-    let mut file = FileWriter::new(table, owner)?;
-    let mut rows = Batch::new(table);
-    let last = contents.len().saturating_sub(1);
-    for (index, content) in contents.into_iter().enumerate() {
-        read(content, &mut rows)?;
-        if rows.rows() >= GROUP_ROWS || index == last {
-            file.write(&std::mem::replace(&mut rows, Batch::new(table)))?;
-        }
-    }
-    file.finish()
-}
-
-/// A batch collects all rows.
-impl Reading for Batch {
-    fn table(&self) -> Table {
-        self.table
-    }
-
-    fn needs(&self, _column: &str) -> bool {
-        true
-    }
-
-    fn add(&mut self, rows: &Batch) {
-        self.append(rows);
+    /// If the store fails.
+    pub async fn keep(&self, name: &FileName, content: Bytes) -> Result<(), StoreError> {
+        let _turn = self.files.lock().await;
+        self.store.put(self.node, name, content).await
     }
 }

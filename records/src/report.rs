@@ -1,293 +1,242 @@
-//! Adds up the minutes of a span of time. A row counts for the time at which it begins.
+//! Adds up the totals and the notes of a span of time. A row counts for the time at which it begins.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 
 use espalier_proto::v1;
 
-use crate::batch::{Batch, NULL, place};
-use crate::file::Reading;
-use crate::groups::{self, Groups};
-use crate::prices::{Prices, Volumes};
-use crate::rows::Table;
+use crate::batch::Batch;
+use crate::bill::{self, Payer, Volumes};
+use crate::notes::Note;
 use crate::site_lines::SiteLines;
+use crate::sums::{Piece, Sums, Tally};
 use crate::times::{DAY, HOUR, MINUTE, floor, rfc3339, timestamp};
+use crate::totals::DIMENSIONS;
 
 /// The parts that a report can have.
 pub const PARTS: [&str; 9] =
     ["time", "country", "provider", "device", "player", "rendition", "site", "money", "experiment"];
-/// The parts that divide the audience, and their columns.
-const DIMENSIONS: [(&str, &str); 6] = [
-    ("country", "country"),
-    ("provider", "network"),
-    ("device", "device"),
-    ("player", "player"),
-    ("rendition", "rendition"),
-    ("site", "site"),
-];
-/// The columns that every report needs.
-const COLUMNS: [&str; 10] = [
-    "time",
-    "began",
-    "first_stall",
-    "watched_ms",
-    "stalls",
-    "stall_ms",
-    "bytes_from_cdn",
-    "bytes_from_peers",
-    "relay",
-    "estimated",
-];
-const MONEY_COLUMNS: [&str; 3] = ["country", "duration_ms", "bytes_to_peers"];
 const MAX_STEPS: i64 = 400;
 const MAX_GROUPS: usize = 50;
 const MAX_SITES: usize = 1_000;
 
-/// The numbers of a `Usage`, in its order.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct Sums([u64; 7]);
-
-impl Sums {
-    fn add(&mut self, more: &Self) {
-        for (sum, more) in self.0.iter_mut().zip(more.0) {
-            *sum = sum.wrapping_add(more);
-        }
-    }
-
-    fn usage(&self, key: impl Into<String>) -> v1::Usage {
-        let [
-            sessions,
-            sessions_with_stall,
-            watched_ms,
-            stalls,
-            stall_ms,
-            bytes_from_cdn,
-            bytes_received,
-        ] = self.0;
-        v1::Usage {
-            key: key.into(),
-            copies: None,
-            sessions,
-            sessions_with_stall,
-            watched_ms,
-            stalls,
-            stall_ms,
-            bytes_from_cdn,
-            bytes_received,
-        }
-    }
-}
-
-impl<'a> FromIterator<&'a Sums> for Sums {
-    fn from_iter<I: IntoIterator<Item = &'a Sums>>(all: I) -> Self {
-        let mut total = Self::default();
-        all.into_iter().for_each(|sums| total.add(sums));
-        total
-    }
+/// The origin of some rows.
+#[derive(Debug, Clone)]
+pub(crate) struct Place {
+    pub(crate) payer: Payer,
+    pub(crate) piece: Piece,
+    /// If not, they only count for the steps of the prices, and for the shares of the nodes.
+    pub(crate) is_shown: bool,
 }
 
 /// A report that is being made.
 #[derive(Debug)]
-pub struct ReportReading {
+pub(crate) struct Ledger {
     span: Range<i64>,
-    parts: Vec<String>,
-    prices: Option<Prices>,
-    /// Each minute from the beginning of the span's first day.
-    minutes: Vec<Sums>,
-    /// For each of the dimensions.
-    groups: [HashMap<String, Sums>; DIMENSIONS.len()],
-    estimated_bytes: f64,
-    relay_bytes: f64,
-    relay_ms: f64,
-    experiment: Groups,
+    step: i64,
+    /// With the signers' bytes.
+    steps: BTreeMap<i64, (Tally, u64)>,
+    channels: BTreeMap<Payer, (Tally, u64)>,
+    /// The minutes of the channel that is being read, if steps are shorter than an hour.
+    minutes: BTreeMap<(usize, i64), Sums>,
+    /// The bytes that viewers received in each minute.
+    pub(crate) traffic: BTreeMap<i64, f64>,
+    groups: [HashMap<String, Tally>; DIMENSIONS.len()],
+    pub(crate) units: HashMap<String, Tally>,
     sites: SiteLines,
+    pub(crate) notes: BTreeMap<Note, u64>,
+    pub(crate) volumes: Volumes,
 }
 
-impl ReportReading {
-    /// Begins a report with some of the [`PARTS`], or all if none is given. It needs 80 KB of memory
-    /// for each day of the span.
-    pub fn new(span: Range<i64>, parts: &[String], prices: Option<Prices>) -> Self {
-        let parts =
-            if parts.is_empty() { PARTS.map(str::to_owned).to_vec() } else { parts.to_vec() };
+impl Ledger {
+    pub(crate) fn new(span: Range<i64>) -> Self {
+        let fits = |step: &i64| (span.end - span.start) / step <= MAX_STEPS;
         Self {
-            minutes: vec![
-                Sums::default();
-                place((span.end - floor(span.start, DAY)).max(0) / MINUTE + 1)
-            ],
+            step: [MINUTE, 10 * MINUTE, HOUR].into_iter().find(fits).unwrap_or(DAY),
             span,
-            prices: prices.filter(|_| parts.iter().any(|it| it == "money")),
-            parts,
+            steps: BTreeMap::new(),
+            channels: BTreeMap::new(),
+            minutes: BTreeMap::new(),
+            traffic: BTreeMap::new(),
             groups: Default::default(),
-            estimated_bytes: 0.0,
-            relay_bytes: 0.0,
-            relay_ms: 0.0,
-            experiment: Groups::default(),
+            units: HashMap::new(),
             sites: SiteLines::default(),
+            notes: BTreeMap::new(),
+            volumes: Volumes::default(),
         }
     }
 
-    fn has(&self, part: &str) -> bool {
-        self.parts.iter().any(|it| it == part)
+    /// Adds the rows of these hours.
+    pub(crate) fn add_totals(&mut self, place: &Place, totals: &Batch, hours: &Range<i64>) {
+        let [times, parts, keys] = ["time", "part", "key"].map(|name| totals.column(name));
+        for row in (0..times.len()).filter(|row| hours.contains(&times[*row])) {
+            let (time, part, key, sums) = (
+                times[row],
+                totals.text(parts[row]),
+                totals.text(keys[row]),
+                Sums::in_row(totals, row),
+            );
+            match part {
+                "time" => self.volumes.at(&place.payer, time).add_minute(time, &sums),
+                "country" => self.volumes.at(&place.payer, time).add_country(key, &sums),
+                _ => {}
+            }
+            if place.is_shown {
+                self.show(place, time, (part, key), &sums);
+            }
+        }
     }
 
-    /// Returns the report. `nodes` is the number of nodes that are paid for while somebody watches.
-    pub fn report(&self, channel: &str, nodes: usize) -> v1::ChannelReport {
-        let total = self.minutes.iter().collect::<Sums>().usage("");
-        let fits = |step: &i64| (self.span.end - self.span.start) / step <= MAX_STEPS;
-        let step = [MINUTE, 10 * MINUTE, HOUR].into_iter().find(fits).unwrap_or(DAY);
-        let times = (0..).map(|index| floor(self.span.start, DAY) + index * step);
-        let steps = (self.minutes.chunks(place(step / MINUTE)).zip(times))
-            .map(|(minutes, time)| (minutes.iter().collect::<Sums>(), time))
-            .filter(|(sums, _)| *sums != Sums::default())
-            .map(|(sums, time)| sums.usage(rfc3339(time)));
+    fn show(
+        &mut self,
+        Place { payer, piece, .. }: &Place,
+        time: i64,
+        (part, key): (&str, &str),
+        sums: &Sums,
+    ) {
+        let count = |groups: &mut HashMap<String, Tally>| match groups.get_mut(key) {
+            Some(known) => known.add(*piece, time, sums),
+            None => groups.entry(key.to_owned()).or_default().add(*piece, time, sums),
+        };
+        match part {
+            "time" => {
+                *self.traffic.entry(time).or_default() += sums.bytes_received as f64;
+                if self.step < HOUR {
+                    self.settle_minutes(Some(piece.channel));
+                    self.minutes.entry((piece.channel, time)).or_default().add(sums);
+                }
+            }
+            "all" => {
+                self.channels.entry(payer.clone()).or_default().0.add(*piece, time, sums);
+                if self.step >= HOUR {
+                    self.steps.entry(floor(time, self.step)).or_default().0.add(*piece, time, sums);
+                }
+            }
+            "presence" => self.sites.add(key, time, sums.duration_ms),
+            "experiment" => count(&mut self.units),
+            _ => DIMENSIONS
+                .iter()
+                .zip(&mut self.groups)
+                .filter(|it| it.0.0 == part)
+                .for_each(|it| count(it.1)),
+        }
+    }
+
+    /// Moves the minutes into the steps, except those of a channel whose files are still being read.
+    pub(crate) fn settle_minutes(&mut self, except: Option<usize>) {
+        while let Some(first) = self.minutes.first_entry().filter(|it| Some(it.key().0) != except) {
+            let ((channel, start), sums) = first.remove_entry();
+            self.steps.entry(floor(start, self.step)).or_default().0.add(
+                Piece { channel, start },
+                start,
+                &sums,
+            );
+        }
+    }
+
+    pub(crate) fn add_notes(&mut self, place: &Place, notes: &Batch, span: &Range<i64>) {
+        let [times, kinds, amounts] = ["time", "kind", "amount"].map(|name| notes.column(name));
+        for row in (0..times.len()).filter(|row| span.contains(&times[*row])) {
+            let Some(note) = Note::ALL.into_iter().find(|it| it.name() == notes.text(kinds[row]))
+            else {
+                continue;
+            };
+            let (time, amount) = (times[row], amounts[row].unsigned_abs());
+            if note == Note::SignerBytes {
+                self.volumes
+                    .at(&place.payer, time)
+                    .add_country("", &Sums { bytes_from_cdn: amounts[row], ..Sums::default() });
+            }
+            if place.is_shown && note == Note::SignerBytes {
+                self.steps.entry(floor(time, self.step)).or_default().1 += amount;
+                self.channels.entry(place.payer.clone()).or_default().1 += amount;
+            } else if place.is_shown {
+                *self.notes.entry(note).or_default() += amount;
+            }
+        }
+    }
+
+    pub(crate) fn total(&self) -> (Tally, u64) {
+        joined(self.channels.values())
+    }
+
+    /// Returns the figures of the audience, with the breakdowns that are wanted.
+    pub(crate) fn report(&self, has: impl Fn(&str) -> bool) -> v1::ChannelReport {
+        let steps = self.steps.iter().filter(|(_, it)| it.0.sums != Sums::default());
         let breakdowns = (DIMENSIONS.iter().zip(&self.groups))
-            .filter(|((part, _), _)| self.has(part) && (*part != "site" || !self.sites.is_empty()))
+            .filter(|((part, _), _)| has(part) && (*part != "site" || !self.sites.is_empty()))
             .map(|((part, _), groups)| {
                 breakdown(part, groups, (*part == "site").then_some(&self.sites))
             });
-        let money = self.money(None, nodes);
-        let price = money.as_ref().map(|it| it.cdn_alone / total.bytes_received.max(1) as f64);
-        let estimated = 100.0 * self.estimated_bytes / total.bytes_from_cdn as f64;
-        let warning = format!(
-            "{estimated:.1} % of the CDN's bytes are estimates, because their players do not count them."
-        );
         v1::ChannelReport {
-            channel: channel.to_owned(),
             start_time: Some(timestamp(self.span.start)),
             end_time: Some(timestamp(self.span.end)),
-            total: Some(total),
-            step: Some(prost_types::Duration { seconds: step / 1000, nanos: 0 }),
-            steps: steps.collect(),
+            total: Some(usage(String::new(), &self.total())),
+            step: Some(prost_types::Duration { seconds: self.step / 1000, nanos: 0 }),
+            steps: steps.map(|(time, it)| usage(rfc3339(*time), it)).collect(),
             breakdowns: breakdowns.collect(),
-            money,
-            experiment: self.experiment.result(price),
-            warnings: (estimated >= 0.05).then_some(warning).into_iter().collect(),
-            html: String::new(),
+            measurements_set_aside: self.notes.get(&Note::SetAside).copied().unwrap_or(0),
+            ..v1::ChannelReport::default()
         }
     }
 
-    /// Returns the money as it was, or as it would be with this offload in every country.
-    pub fn money(&self, offload: Option<f64>, nodes: usize) -> Option<v1::Money> {
-        let countries =
-            || self.groups[0].iter().map(|(country, sums)| (country.as_str(), sums.usage("")));
-        let from_cdn = |it: v1::Usage| {
-            offload.map_or(it.bytes_from_cdn as f64, |offload| {
-                it.bytes_received as f64 * (1.0 - offload)
+    /// Returns a breakdown whose groups consist of whole channels.
+    pub(crate) fn by_payer(
+        &self,
+        dimension: &str,
+        money: &[(Payer, v1::Money)],
+        key: impl Fn(&Payer) -> String,
+    ) -> v1::Breakdown {
+        let mut all = BTreeMap::<String, (Vec<_>, Vec<_>)>::new();
+        self.channels.iter().for_each(|(payer, it)| all.entry(key(payer)).or_default().0.push(it));
+        money.iter().for_each(|(payer, it)| all.entry(key(payer)).or_default().1.push(it));
+        let mut groups: Vec<_> = all
+            .into_iter()
+            .map(|(key, (used, money))| v1::Usage {
+                money: bill::sum(money),
+                ..usage(key, &joined(used))
             })
-        };
-        let watched = self.minutes.iter().filter(|it| **it != Sums::default()).count();
-        // A forecast plans without relays.
-        let [relay_bytes, relay_ms] =
-            offload.map_or([self.relay_bytes, self.relay_ms], |_| [0.0; 2]);
-        Some(self.prices.as_ref()?.money(&Volumes {
-            alone: countries().map(|(country, it)| (country, it.bytes_received as f64)).collect(),
-            cdn: countries().map(|(country, it)| (country, from_cdn(it))).collect(),
-            relay_bytes,
-            relay_hours: relay_ms / HOUR as f64,
-            node_hours: (watched * nodes) as f64 / 60.0,
-        }))
-    }
-
-    /// Adds some rows that have the same value in each dimension.
-    fn add_to_groups(&mut self, batch: &Batch, keys: &[(usize, &[i64])], row: usize, sums: &Sums) {
-        for (index, cells) in keys {
-            let network;
-            let key = match (DIMENSIONS[*index].1, cells[row]) {
-                ("network", NULL) => "",
-                ("network", number) => {
-                    network = format!("AS{number}");
-                    &network
-                }
-                (_, cell) => batch.text(cell),
-            };
-            match self.groups[*index].get_mut(key) {
-                Some(known) => known.add(sums),
-                None => drop(self.groups[*index].insert(key.to_owned(), *sums)),
-            }
-        }
+            .collect();
+        groups.sort_by_key(|it| std::cmp::Reverse(it.watched_ms));
+        v1::Breakdown { dimension: dimension.to_owned(), groups }
     }
 }
 
-impl Reading for ReportReading {
-    fn table(&self) -> Table {
-        Table::Minutes
-    }
+fn joined<'a>(all: impl IntoIterator<Item = &'a (Tally, u64)>) -> (Tally, u64) {
+    all.into_iter().fold(Default::default(), |(mut tally, bytes): (Tally, u64), more| {
+        tally.join(&more.0);
+        (tally, bytes + more.1)
+    })
+}
 
-    fn needs(&self, column: &str) -> bool {
-        COLUMNS.contains(&column)
-            || DIMENSIONS.iter().any(|(part, name)| *name == column && self.has(part))
-            || (self.prices.is_some() && MONEY_COLUMNS.contains(&column))
-            || (self.has("site") && column == "duration_ms")
-            || (self.has("experiment") && groups::COLUMNS.contains(&column))
-    }
-
-    fn add(&mut self, batch: &Batch) {
-        let [time, began, first_stall, watched, stalls, stall_ms, cdn, peers, relay, estimated] =
-            COLUMNS.map(|name| batch.column(name));
-        let [_, duration, sent] = MONEY_COLUMNS.map(|name| batch.column(name));
-        let columns = DIMENSIONS.iter().map(|(_, name)| batch.column(name)).enumerate();
-        let keys: Vec<_> = columns.filter(|(_, cells)| !cells.is_empty()).collect();
-        let (span, first_day) = (self.span.clone(), floor(self.span.start, DAY));
-        let rows = (0..time.len()).filter(|row| span.contains(&time[*row]));
-        // The rows of a session follow each other, so the groups are looked up once for all of them.
-        let mut run: Option<(usize, Sums)> = None;
-        for row in rows.clone() {
-            let received = if relay[row] == 0 { cdn[row].wrapping_add(peers[row]) } else { 0 };
-            let cells = [
-                began[row],
-                first_stall[row],
-                watched[row],
-                stalls[row],
-                stall_ms[row],
-                cdn[row],
-                received,
-            ];
-            let sums = Sums(cells.map(|it| it as u64));
-            self.minutes[place((time[row] - first_day) / MINUTE)].add(&sums);
-            if estimated[row] != 0 {
-                self.estimated_bytes += cdn[row] as f64;
-            }
-            if relay[row] != 0 && self.prices.is_some() {
-                self.relay_bytes += sent[row] as f64;
-                self.relay_ms += duration[row] as f64;
-            }
-            if let Some((first, sums)) =
-                run.take_if(|(first, _)| keys.iter().any(|(_, it)| it[*first] != it[row]))
-            {
-                self.add_to_groups(batch, &keys, first, &sums);
-            }
-            run.get_or_insert((row, Sums::default())).1.add(&sums);
-        }
-        if let Some((first, sums)) = run {
-            self.add_to_groups(batch, &keys, first, &sums);
-        }
-        if self.has("site") {
-            self.sites.add(batch, rows.clone());
-        }
-        if self.has("experiment") {
-            self.experiment.add(batch, rows);
-        }
-    }
+fn usage(key: String, (tally, bytes): &(Tally, u64)) -> v1::Usage {
+    v1::Usage { bytes_to_signers: *bytes, ..tally.usage(key) }
 }
 
 fn breakdown(
     dimension: &str,
-    groups: &HashMap<String, Sums>,
+    groups: &HashMap<String, Tally>,
     sites: Option<&SiteLines>,
 ) -> v1::Breakdown {
     let mut sorted: Vec<_> = groups.iter().collect();
-    sorted.sort_by_key(|(key, sums)| (std::cmp::Reverse(sums.usage("").watched_ms), *key));
+    sorted.sort_by_key(|(key, it)| (std::cmp::Reverse(it.sums.watched_ms), *key));
     let rest = sorted.split_off(sorted.len().min(sites.map_or(MAX_GROUPS, |_| MAX_SITES)));
-    let others = rest.iter().map(|(_, sums)| *sums).collect::<Sums>().usage("others");
-    let first = sorted.into_iter().map(|(key, sums)| {
-        let usage = sums.usage(key);
+    let mut others = Tally::default();
+    rest.iter().for_each(|it| others.join(it.1));
+    let first = sorted.into_iter().map(|(key, tally)| {
+        let usage = tally.usage(key);
         // A named site gets nothing from peers outside it.
-        let copies =
-            sites.and_then(|it| Some(it.viewers(key)? * (1.0 - crate::text::offload(&usage)?)));
-        v1::Usage { copies, ..usage }
+        let viewers =
+            sites.and_then(|it| Some(tally.sums.duration_ms as f64 / it.used_ms(key)? as f64));
+        v1::Usage {
+            copies: viewers
+                .zip(crate::text::offload(&usage))
+                .map(|(viewers, offload)| viewers * (1.0 - offload)),
+            ..usage
+        }
     });
     v1::Breakdown {
         dimension: dimension.to_owned(),
-        groups: first.chain((!rest.is_empty()).then_some(others)).collect(),
+        groups: first.chain((!rest.is_empty()).then(|| others.usage("others"))).collect(),
     }
 }

@@ -13,11 +13,18 @@ pub enum Table {
     Sessions,
     /// One row for each change of a parent.
     Edges,
+    /// The sums of a file of minutes.
+    Totals,
+    /// What the nodes have counted themselves.
+    Notes,
+    /// One row for each change of prices, nodes or customers.
+    Terms,
 }
 
 impl Table {
     /// All tables.
-    pub const ALL: [Self; 3] = [Self::Minutes, Self::Sessions, Self::Edges];
+    pub const ALL: [Self; 6] =
+        [Self::Minutes, Self::Sessions, Self::Edges, Self::Totals, Self::Notes, Self::Terms];
 
     /// Returns the name of the table's folder.
     pub fn name(self) -> &'static str {
@@ -25,6 +32,9 @@ impl Table {
             Self::Minutes => "minutes",
             Self::Sessions => "sessions",
             Self::Edges => "edges",
+            Self::Totals => "totals",
+            Self::Notes => "notes",
+            Self::Terms => "terms",
         }
     }
 
@@ -33,11 +43,18 @@ impl Table {
         Self::ALL.into_iter().find(|table| table.name() == name)
     }
 
+    /// Returns whether the rows are about single sessions.
+    pub(crate) fn is_personal(self) -> bool {
+        matches!(self, Self::Minutes | Self::Sessions | Self::Edges)
+    }
+
     /// Returns the table's columns.
     pub fn columns(self) -> &'static [Column] {
         match self {
             Self::Minutes | Self::Sessions => Viewing::COLUMNS,
             Self::Edges => Edge::COLUMNS,
+            Self::Totals => crate::sums::COLUMNS,
+            Self::Notes | Self::Terms => Entry::COLUMNS,
         }
     }
 }
@@ -175,5 +192,16 @@ row! {
         source: Text "`peer`, `cdn`, or `none` if the peer no longer receives the stripe",
         parent: MaybeNumber "the session of that peer",
         changed: Flag "0 if the row repeats an edge: at each full hour, and when the peer connects again",
+    }
+}
+
+row! {
+    /// A note or a term.
+    Entry {
+        channel: Text "the channel's name; empty for the whole cluster",
+        time: Time "when a note was counted, or from when a term applies",
+        kind: Text "what the row says",
+        amount: Amount "a note's count, or the id of a term's customer",
+        value: Text "a term's value",
     }
 }

@@ -1,57 +1,53 @@
-//! Finds how many viewers each site had at once, from which the copies on its line follow.
+//! Finds when each site had viewers, from which the copies on its line follow.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
-use crate::batch::Batch;
+use crate::times::{HOUR, floor};
 
-/// The sessions of one site.
+/// For each named site, the spans with a viewer, as their ends by their beginnings. They do not overlap.
 #[derive(Debug, Default)]
-struct Presence {
-    /// The sum of their lengths.
-    viewer_ms: i64,
-    /// The spans in which there was one, as their ends by their beginnings. They do not overlap.
-    spans: BTreeMap<i64, i64>,
-}
-
-impl Presence {
-    fn add(&mut self, mut start: i64, duration: i64) {
-        self.viewer_ms = self.viewer_ms.saturating_add(duration);
-        let mut end = start.saturating_add(duration);
-        while let Some((&from, &to)) =
-            self.spans.range(..=end).next_back().filter(|(_, to)| **to >= start)
-        {
-            self.spans.remove(&from);
-            (start, end) = (start.min(from), end.max(to));
-        }
-        self.spans.insert(start, end);
-    }
-}
-
-/// The sessions of all named sites.
-#[derive(Debug, Default)]
-pub(crate) struct SiteLines(HashMap<String, Presence>);
+pub(crate) struct SiteLines(BTreeMap<String, BTreeMap<i64, i64>>);
 
 impl SiteLines {
-    pub(crate) fn add(&mut self, batch: &Batch, rows: impl Iterator<Item = usize>) {
-        let [site, time, duration, relay] =
-            ["site", "time", "duration_ms", "relay"].map(|name| batch.column(name));
-        for row in rows.filter(|row| relay[*row] == 0 && !batch.text(site[*row]).is_empty()) {
-            self.0
-                .entry(batch.text(site[row]).to_owned())
-                .or_default()
-                .add(time[row], duration[row]);
+    pub(crate) fn add(&mut self, site: &str, mut start: i64, duration: i64) {
+        if site.is_empty() || duration <= 0 {
+            return;
         }
+        let (spans, mut end) = (
+            self.0.entry(site.to_owned()).or_default(),
+            start.saturating_add(duration.min(2 * HOUR)),
+        );
+        while let Some((&from, &to)) =
+            spans.range(..=end).next_back().filter(|(_, to)| **to >= start)
+        {
+            spans.remove(&from);
+            (start, end) = (start.min(from), end.max(to));
+        }
+        spans.insert(start, end);
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Returns the mean number of a site's viewers while it had any.
-    pub(crate) fn viewers(&self, site: &str) -> Option<f64> {
-        let presence = self.0.get(site)?;
-        let used: i64 = presence.spans.iter().map(|(start, end)| end - start).sum();
-        (used > 0).then(|| presence.viewer_ms as f64 / used as f64)
+    /// Returns the site, the beginning and the length of each span, divided at full hours.
+    pub(crate) fn spans(&self) -> Vec<(&str, i64, i64)> {
+        let mut all = Vec::new();
+        for (site, spans) in &self.0 {
+            for (mut start, end) in spans.clone() {
+                while start < end {
+                    let next = end.min(floor(start, HOUR) + HOUR);
+                    all.push((site.as_str(), start, next - start));
+                    start = next;
+                }
+            }
+        }
+        all
+    }
+
+    /// Returns for how long a site had viewers.
+    pub(crate) fn used_ms(&self, site: &str) -> Option<i64> {
+        Some(self.0.get(site)?.iter().map(|(start, end)| end - start).sum())
     }
 }
 
@@ -61,10 +57,11 @@ mod tests {
 
     #[test]
     fn the_time_between_two_events_does_not_count() {
-        let mut presence = Presence::default();
-        for (start, duration) in [(0, 20), (40, 20), (1_000, 10), (0, 60), (5, 30)] {
-            presence.add(start, duration);
+        let mut lines = SiteLines::default();
+        for (start, duration) in [(0, 20), (40, 20), (HOUR - 4, 10), (0, 60), (5, 30)] {
+            lines.add("Oslo", start, duration);
         }
-        assert_eq!(SiteLines([("Oslo".to_owned(), presence)].into()).viewers("Oslo"), Some(2.0));
+        assert_eq!(lines.used_ms("Oslo"), Some(70));
+        assert_eq!(lines.spans(), [("Oslo", 0, 60), ("Oslo", HOUR - 4, 4), ("Oslo", HOUR, 6)]);
     }
 }

@@ -19,12 +19,15 @@ use object_store::{ObjectStore, ObjectStoreExt as _, RetryConfig};
 
 use crate::file_name::{FileName, hour_path};
 use crate::rows::Table;
-use crate::times::HOUR;
+use crate::times::{DAY, HOUR};
 
 /// The room that is left free on a disk, in bytes. The node's own data may be on the same one.
 const RESERVE: u128 = 512 << 20;
 /// How much later than its beginning a row may be written.
 pub(crate) const LATEST: i64 = 2 * HOUR;
+
+/// How long totals and notes are kept at least: 13 months.
+pub(crate) const TOTALS_KEPT: i64 = 397 * DAY;
 
 /// Where the files are to be.
 #[derive(Clone, PartialEq, Eq)]
@@ -61,6 +64,12 @@ pub enum StoreError {
     /// The file does not exist.
     #[error("the file was merged or has expired")]
     Missing,
+    /// Another node has failed.
+    #[error("a node failed while its records were being read")]
+    NodeLost,
+    /// The evaluation of a file has panicked.
+    #[error("the records could not be evaluated")]
+    Failed,
     /// Any other error.
     #[error(transparent)]
     Other(Box<object_store::Error>),
@@ -115,7 +124,7 @@ impl Store {
         }
     }
 
-    /// Lists the files that may have rows of a channel from `start` to `end`.
+    /// Lists the files that may have rows of a channel from `start` to `end`. An empty channel stands for all.
     ///
     /// # Errors
     /// If the store does not answer.
@@ -130,9 +139,10 @@ impl Store {
         // In this order, an hour that is merged meanwhile is not missed.
         for kind in ["recent", "hours"] {
             let folder = format!("{}/{kind}/{channel}", table.name());
-            names.extend(self.list_after(&folder, &hour_path(start)).await?);
+            let first = if channel.is_empty() { String::new() } else { hour_path(start) };
+            names.extend(self.list_after(&folder, &first).await?);
         }
-        names.retain(|name| name.hour <= end.saturating_add(LATEST));
+        names.retain(|name| start < name.hour + HOUR && name.hour <= end.saturating_add(LATEST));
         Ok(names)
     }
 
@@ -157,24 +167,39 @@ impl Store {
         Ok(found.bytes().await?)
     }
 
-    /// Writes a file. It does no harm to repeat this. A node writes one file at a time.
-    pub(crate) async fn put(&self, name: &FileName, content: Bytes) -> Result<(), StoreError> {
+    pub(crate) async fn has(&self, name: &FileName) -> Result<bool, StoreError> {
+        match self.objects.head(&name.to_string().into()).await.map_err(StoreError::from) {
+            Err(StoreError::Missing) => Ok(false),
+            other => other.map(|_| true),
+        }
+    }
+
+    /// Writes a file. It does no harm to repeat this. A `writer` writes one file at a time.
+    pub(crate) async fn put(
+        &self,
+        writer: u64,
+        name: &FileName,
+        content: Bytes,
+    ) -> Result<(), StoreError> {
         let Some(folder) = self.folder.clone() else {
             self.objects.put(&name.to_string().into(), content.into()).await?;
             return Ok(());
         };
         let (root, name) = (folder.clone(), name.clone());
-        let written = tokio::task::spawn_blocking(move || write_durably(&root, &name, &content));
+        let written =
+            tokio::task::spawn_blocking(move || write_durably(&root, writer, &name, &content));
         let written = written.await.unwrap_or_else(|error| Err(io::Error::other(error)));
         written.map_err(|error| StoreError::Folder(folder, error))
     }
 
-    /// Deletes the files of all nodes whose hours were over at this time.
+    /// Deletes the files of all nodes whose hours were over at this time. Totals and notes stay for 13
+    /// months, and terms for ever.
     ///
     /// # Errors
     /// If the store fails. The next call continues.
-    pub async fn delete_before(&self, time: i64) -> Result<(), StoreError> {
-        for table in Table::ALL {
+    pub async fn delete_before(&self, time: i64, now: i64) -> Result<(), StoreError> {
+        for table in Table::ALL.into_iter().filter(|it| *it != Table::Terms) {
+            let time = if table.is_personal() { time } else { time.min(now - TOTALS_KEPT) };
             let listed = self.list_after(table.name(), "").await?;
             for name in listed.iter().filter(|name| name.hour + HOUR <= time) {
                 self.delete(name).await?;
@@ -195,12 +220,17 @@ impl Store {
 
 /// Writes a file under another name and renames it. `object_store` does the same, but does not wait
 /// for the disk.
-fn write_durably(root: &FolderPath, name: &FileName, content: &[u8]) -> io::Result<()> {
+fn write_durably(
+    root: &FolderPath,
+    writer: u64,
+    name: &FileName,
+    content: &[u8],
+) -> io::Result<()> {
     let disk = nix::sys::statvfs::statvfs(root)?;
     if u128::from(disk.blocks_available()) * u128::from(disk.fragment_size()) < RESERVE {
         return Err(io::Error::other("less than 512 MiB of the disk are free"));
     }
-    let partial = root.join(format!(".partial-{}", name.node));
+    let partial = root.join(format!(".partial-{writer}"));
     let mut file = File::create(&partial)?;
     file.write_all(content)?;
     file.sync_all()?;

@@ -21,7 +21,9 @@ pub fn title(report: &v1::ChannelReport) -> String {
 }
 
 fn channel(report: &v1::ChannelReport) -> &str {
-    report.channel.trim_start_matches("channels/")
+    Some(report.channel.trim_start_matches("channels/"))
+        .filter(|it| *it != "-")
+        .unwrap_or("All channels")
 }
 
 /// Shortens a time in RFC 3339 to its day and minute.
@@ -40,17 +42,26 @@ pub fn summary(report: &v1::ChannelReport) -> Vec<String> {
     }
     let audience = format!(
         "Sessions: {}, of which {} had a stall. They watched for {} hours.",
-        total.sessions,
+        total.viewers.max(total.sessions),
         percent(stall_share(&total)),
         hours(total.watched_ms),
     );
     let traffic = format!(
         "The CDN sent {} instead of {}: an offload of {}.",
-        bytes(total.bytes_from_cdn as f64),
+        bytes(from_cdn(&total)),
         bytes(total.bytes_received as f64),
         percent(offload(&total)),
     );
-    [audience, traffic].into_iter().chain(report.money.as_ref().map(money)).collect()
+    let signers = format!(
+        "Of that, the nodes read {} to sign the stream.",
+        bytes(total.bytes_to_signers as f64)
+    );
+    let more = [
+        (total.bytes_to_signers > 0).then_some(signers),
+        report.money.as_ref().map(money),
+        Some(report.coverage.clone()).filter(|it| !it.is_empty()),
+    ];
+    [audience, traffic].into_iter().chain(more.into_iter().flatten()).collect()
 }
 
 /// Says what was saved, or would be.
@@ -63,35 +74,57 @@ pub fn money(money: &v1::Money) -> String {
 
 /// Returns the share of the bytes that the CDN did not send.
 pub fn offload(usage: &v1::Usage) -> Option<f64> {
-    (usage.bytes_received > 0)
-        .then(|| 1.0 - usage.bytes_from_cdn as f64 / usage.bytes_received as f64)
+    (usage.bytes_received > 0).then(|| 1.0 - from_cdn(usage) / usage.bytes_received as f64)
 }
 
-fn stall_share(usage: &v1::Usage) -> Option<f64> {
-    (usage.sessions > 0)
-        .then(|| (usage.sessions_with_stall as f64 / usage.sessions as f64).min(1.0))
+/// Returns what the CDN sent to viewers, relays and signers.
+pub(crate) fn from_cdn(usage: &v1::Usage) -> f64 {
+    usage.bytes_from_cdn as f64 + usage.bytes_to_signers as f64
+}
+
+/// Nodes of release 0.3 count only the sessions that began.
+pub(crate) fn stall_share(usage: &v1::Usage) -> Option<f64> {
+    let all = Some(usage.viewers.max(usage.sessions)).filter(|it| *it > 0)?;
+    Some((usage.viewers_with_stall.max(usage.sessions_with_stall) as f64 / all as f64).min(1.0))
 }
 
 /// Returns the table of a breakdown. That of sites has the copies on their lines in place of the
-/// bytes received.
+/// bytes received, and that of channels or customers with prices has the money.
 pub fn breakdown(breakdown: &v1::Breakdown) -> TextTable<7> {
     let of_sites = breakdown.dimension == "site";
+    let has_money = breakdown.groups.iter().any(|it| it.money.is_some());
+    let nameless = if breakdown.dimension == "customer" { "(the operator)" } else { "unknown" };
     let row = |usage: &v1::Usage| {
         [
-            if usage.key.is_empty() { "unknown".to_owned() } else { usage.key.clone() },
-            usage.sessions.to_string(),
+            if usage.key.is_empty() {
+                nameless.to_owned()
+            } else {
+                format!("{} {}", usage.key, usage.name).trim_end().to_owned()
+            },
+            usage.viewers.max(usage.sessions).to_string(),
             percent(stall_share(usage)),
             hours(usage.watched_ms),
             if of_sites {
                 usage.copies.map_or("-".to_owned(), |it| format!("{it:.1}"))
+            } else if has_money {
+                usage
+                    .money
+                    .as_ref()
+                    .map_or("-".to_owned(), |it| format!("{:.2} {}", it.saved, it.currency))
             } else {
                 bytes(usage.bytes_received as f64)
             },
-            bytes(usage.bytes_from_cdn as f64),
+            bytes(from_cdn(usage)),
             percent(offload(usage)),
         ]
     };
-    let amount = if of_sites { "copies on its line" } else { "received" };
+    let amount = if of_sites {
+        "copies on its line"
+    } else if has_money {
+        "saved"
+    } else {
+        "received"
+    };
     let name = breakdown.dimension.as_str();
     TextTable {
         heading: [name, "sessions", "with a stall", "hours", amount, "from the CDN", "offload"]
@@ -109,10 +142,7 @@ pub fn experiment_summary(result: &v1::ExperimentResult) -> Vec<String> {
         result.tree_size,
         result.cdn_size,
     );
-    let warning = format!(
-        "Warning: the tree should have {} % of them. Measurements of one group are missing, so the comparison may be wrong.",
-        result.share_percent
-    );
+    let warning = format!("Warning: the tree should have {} % of them.", result.share_percent);
     [result.summary.clone(), sizes]
         .into_iter()
         .chain(result.unbalanced.then_some(warning))
@@ -124,6 +154,8 @@ pub fn comparisons(result: &v1::ExperimentResult) -> TextTable<4> {
     let row = |it: &v1::Comparison| {
         let (name, scale, digits) = match it.figure.as_str() {
             "stall_share" => ("sessions with a stall, %", 100.0, 2),
+            "failed_start_share" => ("sessions without a picture, %", 100.0, 2),
+            "stalled_time_share" => ("stalled time, %", 100.0, 3),
             "first_frame_ms" => ("first frame, s", 1e-3, 2),
             "latency_ms" => ("behind live, s", 1e-3, 2),
             "bitrate_bps" => ("rendition, Mbit/s", 1e-6, 2),
@@ -138,42 +170,9 @@ pub fn comparisons(result: &v1::ExperimentResult) -> TextTable<4> {
         [name.to_owned(), tree, cdn, interval]
     };
     TextTable {
-        heading: ["figure", "tree", "CDN alone", "difference (95 %)"].map(str::to_owned),
+        heading: ["figure", "tree", "CDN alone", "difference (98 %)"].map(str::to_owned),
         rows: result.comparisons.iter().map(row).collect(),
     }
-}
-
-/// Says in one sentence what is known about stalls and traffic.
-pub(crate) fn conclusion(comparisons: &[v1::Comparison]) -> String {
-    let find = |figure: &str| {
-        let found = comparisons.iter().find(|it| it.figure == figure)?;
-        Some((found, found.low?, found.high?))
-    };
-    let points = |share: f64| format!("{:.1}", (share.abs() * 1000.0).ceil().min(1000.0) / 10.0);
-    let stalls = match find("stall_share") {
-        None => "Too few viewers so far to compare stalls".to_owned(),
-        Some((_, low, high)) if low > 0.0 => {
-            format!("More viewers stall in the tree, by {} to {} points", points(low), points(high))
-        }
-        Some((_, low, high)) if high < 0.0 => {
-            format!(
-                "Fewer viewers stall in the tree, by {} to {} points",
-                points(high),
-                points(low)
-            )
-        }
-        Some((_, low, high)) => {
-            format!("No difference in stalls larger than {} points", points(high.max(-low)))
-        }
-    };
-    let traffic = match find("cdn_bytes_per_hour") {
-        Some((it, low, high)) if (high < 0.0 || low > 0.0) && it.cdn > 0.0 => {
-            let direction = if high < 0.0 { "less" } else { "more" };
-            format!("{:.0} % {direction} CDN traffic", 100.0 * (it.tree / it.cdn - 1.0).abs())
-        }
-        Some(_) | None => "no clear difference in CDN traffic yet".to_owned(),
-    };
-    format!("{stalls}; {traffic}.")
 }
 
 /// Formats a share.
@@ -189,47 +188,7 @@ fn hours(ms: u64) -> String {
 /// Formats bytes in the decimal units by which CDNs charge.
 pub fn bytes(count: f64) -> String {
     let units = [("PB", 1e15), ("TB", 1e12), ("GB", 1e9), ("MB", 1e6)];
-    let (unit, size) = units.into_iter().find(|(_, size)| count >= *size).unwrap_or(("kB", 1e3));
+    let (unit, size) =
+        units.into_iter().find(|(_, size)| count.abs() >= *size).unwrap_or(("kB", 1e3));
     format!("{:.1} {unit}", count / size)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_conclusion_claims_only_what_the_intervals_show() {
-        let compared = |figure: &str, interval: Option<(f64, f64)>| v1::Comparison {
-            figure: figure.to_owned(),
-            tree: 29.0,
-            cdn: 100.0,
-            low: interval.map(|it| it.0),
-            high: interval.map(|it| it.1),
-        };
-        for (stalls, traffic, expected) in [
-            (
-                None,
-                None,
-                "Too few viewers so far to compare stalls; no clear difference in CDN traffic yet.",
-            ),
-            (
-                Some((-0.0029, 0.001)),
-                Some((-80.0, -60.0)),
-                "No difference in stalls larger than 0.3 points; 71 % less CDN traffic.",
-            ),
-            (
-                Some((0.01, 0.02)),
-                Some((-150.0, 8.0)),
-                "More viewers stall in the tree, by 1.0 to 2.0 points; no clear difference in CDN traffic yet.",
-            ),
-            (
-                Some((-0.02, -0.01)),
-                Some((-80.0, -60.0)),
-                "Fewer viewers stall in the tree, by 1.0 to 2.0 points; 71 % less CDN traffic.",
-            ),
-        ] {
-            let both = [compared("stall_share", stalls), compared("cdn_bytes_per_hour", traffic)];
-            assert_eq!(conclusion(&both), expected);
-        }
-    }
 }

@@ -41,3 +41,9 @@ pub(crate) fn parse(text: &str) -> Option<i64> {
     let time = OffsetDateTime::parse(text, &Rfc3339).ok()?;
     Some(time.unix_timestamp() * 1000)
 }
+
+/// Returns the beginning of the calendar month that a time is in.
+pub(crate) fn month_of(time: i64) -> i64 {
+    let day = OffsetDateTime::from_unix_timestamp(time.div_euclid(1000)).map_or(1, |it| it.day());
+    floor(time, DAY) - i64::from(day - 1) * DAY
+}

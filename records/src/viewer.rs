@@ -16,7 +16,8 @@ const MAX_BPS: u64 = 100_000_000_000;
 const MAX_MS: u64 = 400 * DAY as u64;
 
 /// Who watches. It contains no address.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, serde::Serialize, serde::Deserialize)]
+#[serde(default)]
 pub struct Viewer {
     /// The channel's id.
     pub channel: String,
@@ -37,9 +38,13 @@ pub struct Viewer {
     /// The player's name.
     pub player: String,
     /// The browser.
+    #[serde(skip)]
     pub client: ClientKind,
     /// The device and its connection.
+    #[serde(skip)]
     pub profile: v1::Profile,
+    /// What it can measure. `None`: anything.
+    pub bounds: Option<crate::Bounds>,
 }
 
 /// Where a peer gets a stripe from.

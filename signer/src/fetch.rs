@@ -10,6 +10,7 @@ mod mpd;
 mod response;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -100,6 +101,7 @@ pub struct OriginClient {
     previous_headers: Option<Arc<Shown>>,
     cuts_segments: bool,
     throttle: Arc<Throttle>,
+    media_bytes: Arc<AtomicU64>,
     /// `None`: nothing is remembered between two reads of an MPD.
     mpd: Option<Arc<mpd::Mpd>>,
 }
@@ -132,6 +134,7 @@ impl OriginClient {
             previous_headers: None,
             cuts_segments: false,
             mpd: None,
+            media_bytes: Arc::default(),
             throttle: Arc::default(),
         })
     }
@@ -140,6 +143,22 @@ impl OriginClient {
     #[must_use]
     pub fn cutting_segments(self, cuts_segments: bool) -> Self {
         Self { cuts_segments, ..self }
+    }
+
+    /// Returns a client that adds the bytes of the media that it reads to a counter.
+    #[must_use]
+    pub fn counting(&self, media_bytes: &Arc<AtomicU64>) -> Self {
+        Self { media_bytes: Arc::clone(media_bytes), ..self.clone() }
+    }
+
+    fn counted(
+        &self,
+        mut take: impl FnMut(&[u8]) -> bool + Send,
+    ) -> impl FnMut(&[u8]) -> bool + Send {
+        move |bytes| {
+            self.media_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+            take(bytes)
+        }
     }
 
     pub(crate) fn cuts_segments(&self) -> bool {
@@ -336,7 +355,9 @@ impl OriginClient {
         let response = response.filter(|response| !is_from_cache(response.headers()))?;
         let (mut hasher, answered) =
             (ObjectHasher::of(ObjectKind::Segment), tokio::time::Instant::now());
-        let read = object_body(response, byte_range, |bytes| hasher.push(bytes).is_ok()).await;
+        let read =
+            object_body(response, byte_range, self.counted(|bytes| hasher.push(bytes).is_ok()))
+                .await;
         read.ok().map(|()| (hasher.finish(), answered))
     }
 
@@ -390,10 +411,10 @@ impl OriginClient {
         let response = self.get(uri, range, OBJECT_TIMEOUT).await?;
         let is_rest = from > 0 && response.status() == StatusCode::PARTIAL_CONTENT;
         if is_rest {
-            return pieces(response, (0, MAX_OBJECT_LEN - from), None, take).await;
+            return pieces(response, (0, MAX_OBJECT_LEN - from), None, self.counted(take)).await;
         }
         let response = expect(response, StatusCode::OK)?;
-        pieces(response, (from, MAX_OBJECT_LEN - from), None, take).await
+        pieces(response, (from, MAX_OBJECT_LEN - from), None, self.counted(take)).await
     }
 
     /// Reads an object and returns whether it consists of the bytes of these parts.
@@ -420,7 +441,7 @@ impl OriginClient {
         take: impl FnMut(&[u8]) -> bool + Send,
     ) -> Result<(), FetchError> {
         let response = self.request_object(uri, byte_range).await?;
-        object_body(response, byte_range, take).await
+        object_body(response, byte_range, self.counted(take)).await
     }
 
     async fn request_object(

@@ -96,6 +96,8 @@ export const transport = (address) =>
 export class Origin {
   /** Media bytes that viewers have fetched, by channel. The signer's requests are not counted. */
   carried = new Map();
+  /** The same with the signer's requests. */
+  sent = new Map();
   /** Channels whose media require a session header, and the number of requests without one. */
   locked = new Map();
   /** Channels that are gone, and channels whose media fail, with the number of requests. */
@@ -167,6 +169,7 @@ export class Origin {
     const [start, end] = range ? [+range[1], Math.min(+range[2], size - 1)] : [0, size - 1];
     if (isMedia && request.headers["x-peer-id"] !== "signer")
       this.carried.set(channel, (this.carried.get(channel) ?? 0) + end - start + 1);
+    if (isMedia) this.sent.set(channel, (this.sent.get(channel) ?? 0) + end - start + 1);
     response.writeHead(range ? 206 : 200, {
       "Content-Type": TYPES[path.split(".").pop()] ?? "application/octet-stream",
       "Content-Length": end - start + 1,

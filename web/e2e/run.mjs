@@ -59,6 +59,7 @@ const ALONE = [
   "late-links",
   "node-killed",
   "records",
+  "records-players",
   "released-low-latency",
   "public",
 ];

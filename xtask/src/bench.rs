@@ -35,7 +35,9 @@ const BENCHES: &[Bench] = &[
             commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-orchestrator", "--bench=sessions"])] },
     Bench { name: "failover", what: "how soon three nodes serve a channel again after its owner was killed",
             commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-orchestrator", "--bench=failover"])] },
-    Bench { name: "records", what: "the size of ten million rows, reports of them compared with DuckDB, and what 10,000 viewers cost a node",
+    Bench { name: "forecast", what: "forecasts, compared with what 100 simulated audiences reach",
+            commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-records", "--bench=forecast"])] },
+    Bench { name: "records", what: "the size of a day's rows, reports of them compared with DuckDB, and what 10,000 viewers cost a node",
             commands: &[
                 Own(deployment::install_databases),
                 Cargo(&["bench", "--profile=release", "--package=espalier-records", "--bench=reports"]),

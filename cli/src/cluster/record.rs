@@ -40,6 +40,8 @@ pub(crate) struct NodeRecord {
     pub(crate) clock_error_seconds: i64,
     /// Why the node cannot be reached although something listens at its address; null otherwise.
     pub(crate) connection_problem: Option<String>,
+    /// Why the node cannot store the records of its viewers. Null if it can.
+    pub(crate) records_problem: Option<String>,
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -83,6 +85,7 @@ impl From<v1::ClusterNode> for NodeRecord {
             certificate_days: wire.certificate_expire_time.map(days_until),
             problem: Some(wire.problem).filter(|problem| !problem.is_empty()),
             clock_error_seconds: wire.clock_error_seconds,
+            records_problem: Some(wire.records_problem).filter(|it| !it.is_empty()),
             connection_problem: Some(wire.connection_problem).filter(|it| !it.is_empty()),
         }
     }

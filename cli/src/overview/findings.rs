@@ -158,6 +158,13 @@ fn of_node(node: &NodeRecord, decides: bool) -> Vec<Finding> {
         let next = "free some space on its disk; the node then continues by itself";
         findings.push(Finding::problem(what, next).because(Some(problem.clone())));
     }
+    if node.records_problem.is_some() {
+        let next = "let it write to `records.target`; until then, the rows wait in its memory";
+        findings.push(
+            Finding::problem(format!("node {id} cannot store its records"), next)
+                .because(node.records_problem.clone()),
+        );
+    }
     if node.state == "draining" {
         let next = format!("when it should serve again: `espalier cluster drain {id} --undo`");
         findings.push(Finding::step(format!("node {id} is drained"), next));

@@ -41,7 +41,7 @@ pub(crate) struct StartArgs {
     /// Draw periods of this length for all viewers, instead of each viewer (5m to 7d)
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     periods: Option<Duration>,
-    /// Turn the trees off for new viewers if more viewers stall in them, beyond doubt
+    /// Turn the trees off for new viewers if starts, stalls or the rendition are worse in them, beyond doubt
     #[arg(long)]
     stop_if_worse: bool,
 }
@@ -111,7 +111,7 @@ async fn result(args: ResultArgs) -> Result<(), Failure> {
         parts: ["experiment", "money"].map(str::to_owned).to_vec(),
         ..v1::GetReportRequest::default()
     };
-    report::show(&args.channel, request, args.format).await?;
+    report::show(&args.channel.connection, Some(name), request, args.format).await?;
     if experiment.trees_off {
         output::say(format!(
             "The trees are off for new viewers. `espalier experiment stop {name}` turns them on again."

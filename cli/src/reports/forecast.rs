@@ -18,7 +18,7 @@ use crate::output;
 Examples:
   espalier channel update news --rollout 0    # pages only measure, and play from the CDN
   espalier forecast news --from 7d
-  espalier forecast news --upload 10mbit
+  espalier forecast news --upload 10mbit --consent 60
 
 The planner arranges the viewers of eight typical moments, with the channel's policy.")]
 pub(crate) struct ForecastArgs {
@@ -29,6 +29,12 @@ pub(crate) struct ForecastArgs {
     /// The upload of viewers who never were in a tree (default: a fifth of their download rate)
     #[arg(long, value_name = "RATE")]
     upload: Option<BitRate>,
+    /// How many viewers in browsers agree to share (default: as recorded, or all if the pages do not ask yet)
+    #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(0..=100))]
+    consent: Option<u32>,
+    /// Assume that all viewers reach each other over steady lines, instead of the NATs and the Wi-Fi of homes
+    #[arg(long)]
+    ideal_lines: bool,
 }
 
 pub(crate) async fn run(args: ForecastArgs) -> Result<(), Failure> {
@@ -38,6 +44,8 @@ pub(crate) async fn run(args: ForecastArgs) -> Result<(), Failure> {
         start_time: args.span.from,
         end_time: args.span.to,
         upload_bps: args.upload.map_or(0, BitRate::bits_per_second),
+        consent_percent: args.consent,
+        ideal_lines: args.ideal_lines,
     };
     let mut reports = channel.connection.connect().await?.reports();
     let forecast = waiting(reports.get_forecast(request)).await;
@@ -60,13 +68,10 @@ fn text(forecast: &v1::Forecast) -> String {
     let [offload, low, high] =
         [forecast.offload, forecast.offload_low, forecast.offload_high].map(|it| percent(Some(it)));
     let mut lines = vec![format!(
-        "With the trees, the CDN would send {} instead of {}: an offload of {offload}.",
+        "Expect an offload from {low} to {high}.\nWith the trees, the CDN would send {} instead of {}: an offload of {offload}.",
         bytes(received * (1.0 - forecast.offload)),
         bytes(received),
     )];
-    lines.extend((low != high).then(|| {
-        format!("With half the assumed upload it is {low}, and with twice as much {high}.")
-    }));
     lines.extend(forecast.money.as_ref().map(money));
     lines.extend(forecast.warnings.iter().cloned());
     lines.join("\n")

@@ -10,11 +10,16 @@ use serde_json::{Value, json};
 use super::table;
 use crate::channel::rfc3339;
 
-pub(super) fn text(report: &v1::ChannelReport) -> String {
-    let mut blocks = vec![words::title(report), words::summary(report).join("\n")];
+pub(super) fn text(report: &v1::ChannelReport, experiment_leads: bool) -> String {
+    let warnings = report.warnings.iter().map(|it| format!("\nWarning: {}", one_line(it)));
+    let mut blocks = vec![
+        words::title(report),
+        words::summary(report).join("\n") + &warnings.collect::<String>(),
+    ];
     if let Some(result) = &report.experiment {
         blocks.push(words::experiment_summary(result).join("\n"));
         blocks.extend((!result.comparisons.is_empty()).then(|| table(words::comparisons(result))));
+        blocks.rotate_left(if experiment_leads { 2 } else { 0 });
     }
     let breakdowns = report.breakdowns.iter().filter(|it| !it.groups.is_empty());
     blocks.extend(breakdowns.map(|it| table(words::breakdown(it))));
@@ -22,7 +27,7 @@ pub(super) fn text(report: &v1::ChannelReport) -> String {
 }
 
 /// The names of a usage's numbers.
-const FIGURES: [&str; 7] = [
+const FIGURES: [&str; 10] = [
     "sessions",
     "sessions_with_stall",
     "watched_ms",
@@ -30,9 +35,12 @@ const FIGURES: [&str; 7] = [
     "stall_ms",
     "bytes_from_cdn",
     "bytes_received",
+    "viewers",
+    "viewers_with_stall",
+    "bytes_to_signers",
 ];
 
-fn figures(it: &v1::Usage) -> [u64; 7] {
+fn figures(it: &v1::Usage) -> [u64; 10] {
     [
         it.sessions,
         it.sessions_with_stall,
@@ -41,13 +49,21 @@ fn figures(it: &v1::Usage) -> [u64; 7] {
         it.stall_ms,
         it.bytes_from_cdn,
         it.bytes_received,
+        it.viewers,
+        it.viewers_with_stall,
+        it.bytes_to_signers,
     ]
 }
 
 pub(super) fn usage_json(usage: &v1::Usage) -> Value {
     let numbers = FIGURES.into_iter().zip(figures(usage).map(Value::from));
     let others = [("key", json!(usage.key)), ("offload", json!(words::offload(usage)))];
-    Value::from_iter(numbers.chain(others).chain(usage.copies.map(|it| ("copies", json!(it)))))
+    let optional = [
+        usage.copies.map(|it| ("copies", json!(it))),
+        (!usage.name.is_empty()).then(|| ("name", json!(usage.name))),
+        usage.money.as_ref().map(|it| ("money", money_json(it))),
+    ];
+    Value::from_iter(numbers.chain(others).chain(optional.into_iter().flatten()))
 }
 
 pub(super) fn money_json(money: &v1::Money) -> Value {
@@ -82,6 +98,8 @@ pub(super) fn json(report: &v1::ChannelReport) -> Value {
         "by": Value::from_iter(breakdowns),
         "money": report.money.as_ref().map(money_json),
         "experiment": report.experiment.as_ref().map(experiment_json),
+        "coverage": report.coverage,
+        "measurements_set_aside": report.measurements_set_aside,
         "warnings": report.warnings,
     })
 }
@@ -96,6 +114,27 @@ pub(super) fn csv(report: &v1::ChannelReport) -> String {
             format!("{part},{},{}", cell(&it.key), figures(it).map(|it| it.to_string()).join(","))
         };
         lines.extend(all.iter().map(line));
+    }
+    if let Some(result) = &report.experiment {
+        lines[0].push_str(",tree,cdn,low,high");
+        lines[1..].iter_mut().for_each(|line| line.push_str(",,,,"));
+        let sizes = v1::Comparison {
+            figure: "size".to_owned(),
+            tree: result.tree_size as f64,
+            cdn: result.cdn_size as f64,
+            low: None,
+            high: None,
+        };
+        for it in [&sizes].into_iter().chain(&result.comparisons) {
+            let numbers = [Some(it.tree), Some(it.cdn), it.low, it.high]
+                .map(|it| it.map(|it| it.to_string()).unwrap_or_default());
+            lines.push(format!(
+                "experiment,{},{}{}",
+                cell(&it.figure),
+                ",".repeat(FIGURES.len()),
+                numbers.join(",")
+            ));
+        }
     }
     lines.join("\n")
 }
@@ -155,6 +194,34 @@ mod tests {
             assert_eq!(cell(text), expected);
         }
         assert!(!cell("a\nb").contains('\n'));
+    }
+
+    #[test]
+    fn an_experiment_is_in_the_csv_and_can_lead_the_text() {
+        let compared = v1::Comparison {
+            figure: "stall_share".to_owned(),
+            tree: 0.5,
+            cdn: 0.25,
+            low: Some(-1.0),
+            high: Some(1.0),
+        };
+        let experiment = v1::ExperimentResult {
+            summary: "Worse.".to_owned(),
+            comparisons: vec![compared],
+            ..Default::default()
+        };
+        let report = v1::ChannelReport {
+            total: Some(v1::Usage::default()),
+            experiment: Some(experiment),
+            ..Default::default()
+        };
+        assert!(text(&report, true).starts_with("Worse."));
+        let table = csv(&report);
+        assert!(
+            table.ends_with(",0.5,0.25,-1,1")
+                && table.lines().all(|it| it.split(',').count() == 16),
+            "{table}"
+        );
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! `espalier report`: the audience, the traffic and the money of a span of time, or a past tree.
 
+use std::io::IsTerminal as _;
+
 use clap::ValueEnum;
 use clap::builder::PossibleValuesParser;
 use espalier_process::Failure;
@@ -9,28 +11,32 @@ use prost_types::Timestamp;
 
 use super::span::{SpanArgs, moment};
 use super::{formats, waiting, warn};
-use crate::args::ChannelArgs;
+use crate::args::channel_id;
 use crate::channel::resource;
-use crate::connection::Answer as _;
+use crate::connection::{Answer as _, ConnectionArgs};
 use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
   espalier report news                                  # the last 24 hours
-  espalier report news --from 2026-03-01 --to 2026-03-31 --format html > march.html
+  espalier report --from last-month --to last-month     # all channels and customers
+  espalier report news --from 2026-03 --to 2026-03 --format html > march.html
   espalier report news --from 2h --only country --format csv
   espalier report news --tree-at '2026-03-01 20:15:30'")]
 pub(crate) struct ReportArgs {
     #[command(flatten)]
-    channel: ChannelArgs,
+    connection: ConnectionArgs,
+    /// The channel (default: all)
+    #[arg(value_parser = channel_id)]
+    name: Option<String>,
     #[command(flatten)]
     span: SpanArgs,
-    /// Compute only these parts, separated by commas, which is faster
+    /// Show only these parts, separated by commas
     #[arg(long, value_name = "PARTS", value_delimiter = ',', value_parser = PossibleValuesParser::new(PARTS))]
     only: Vec<String>,
     /// Show the trees as they were at this time instead
-    #[arg(long, value_name = "TIME", value_parser = moment, conflicts_with_all = ["from", "to", "only"])]
+    #[arg(long, value_name = "TIME", value_parser = moment, requires = "name", conflicts_with_all = ["from", "to", "only"])]
     tree_at: Option<Timestamp>,
     #[arg(long, value_enum, default_value_t)]
     format: ReportFormat,
@@ -60,30 +66,36 @@ pub(crate) async fn run(args: ReportArgs) -> Result<(), Failure> {
         parts: args.only,
         ..v1::GetReportRequest::default()
     };
-    show(&args.channel, request, args.format).await
+    show(&args.connection, args.name.as_deref(), request, args.format).await
 }
 
-/// Requests a report of a channel, and prints it.
+/// Requests a report of a channel or of all, and prints it.
 pub(super) async fn show(
-    channel: &ChannelArgs,
+    connection: &ConnectionArgs,
+    name: Option<&str>,
     request: v1::GetReportRequest,
     format: ReportFormat,
 ) -> Result<(), Failure> {
     let request = v1::GetReportRequest {
-        channel: resource(&channel.name),
+        channel: resource(name.unwrap_or("-")),
         html: format == ReportFormat::Html,
         ..request
     };
-    let mut reports = channel.connection.connect().await?.reports();
+    let leads = request.parts.first().is_some_and(|it| it == "experiment");
+    let mut reports = connection.connect().await?.reports();
     let report = waiting(reports.get_report(request)).await;
-    let report = report.or_refused(format!("there is no report of {}", channel.name))?;
+    let report =
+        report.or_refused(format!("there is no report of {}", name.unwrap_or("all channels")))?;
     match format {
-        ReportFormat::Text => output::print(formats::text(&report)),
+        ReportFormat::Text => output::print(formats::text(&report, leads)),
         ReportFormat::Json => output::print_json(&formats::json(&report)),
         ReportFormat::Csv => output::print(formats::csv(&report)),
         ReportFormat::Html => output::print(&report.html),
     }?;
-    warn(&report.warnings);
+    // On a terminal, the text shows them already.
+    if format != ReportFormat::Text || !std::io::stdout().is_terminal() {
+        warn(&report.warnings);
+    }
     Ok(())
 }
 
@@ -91,11 +103,11 @@ async fn past_tree(args: ReportArgs) -> Result<(), Failure> {
     if ![ReportFormat::Text, ReportFormat::Json].contains(&args.format) {
         return Err(Failure::usage("a past tree can only be shown as text or as JSON"));
     }
-    let request =
-        v1::GetPastTreeRequest { channel: resource(&args.channel.name), time: args.tree_at };
-    let mut reports = args.channel.connection.connect().await?.reports();
+    let name = args.name.unwrap_or_default();
+    let request = v1::GetPastTreeRequest { channel: resource(&name), time: args.tree_at };
+    let mut reports = args.connection.connect().await?.reports();
     let tree = waiting(reports.get_past_tree(request)).await;
-    let tree = tree.or_refused(format!("there is no past tree of {}", args.channel.name))?;
+    let tree = tree.or_refused(format!("there is no past tree of {name}"))?;
     if args.format == ReportFormat::Json {
         output::print_json(&formats::tree_json(&tree))?;
     } else {

@@ -2,44 +2,73 @@
 
 use espalier_process::parse_duration;
 use prost_types::Timestamp;
-use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
-
-/// The length of a date such as 2026-03-01.
-const DATE: usize = 10;
+use time::{Date, Month, OffsetDateTime};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct SpanArgs {
-    /// The beginning: 2026-03-01, '2026-03-01 20:15' (in UTC), a time in RFC 3339, or 2h for two
-    /// hours ago (default: a day before the end)
+    /// The beginning: 2026-03, 2026-03-01, '2026-03-01 20:15' (in UTC), a time in RFC 3339, today,
+    /// yesterday, this-month, last-month, or 2h, 7d and 3M for hours, days and months ago (default: a day before the end)
     #[arg(long, value_name = "TIME", value_parser = moment)]
     pub(super) from: Option<Timestamp>,
-    /// The end, in the same forms; a date includes its whole day (default: now)
+    /// The end, in the same forms; a day or a month is included whole (default: now)
     #[arg(long, value_name = "TIME", value_parser = end)]
     pub(super) to: Option<Timestamp>,
 }
 
 pub(super) fn moment(text: &str) -> Result<Timestamp, String> {
-    let found = parse(text.trim(), OffsetDateTime::now_utc());
-    let seconds = found.ok_or("write a time such as 2026-03-01, '2026-03-01 20:15' or 2h")?;
-    Ok(Timestamp { seconds, nanos: 0 })
+    edges(text).map(|[start, _]| start)
 }
 
 fn end(text: &str) -> Result<Timestamp, String> {
-    let is_date = text.trim().len() == DATE && text.contains('-');
-    let seconds = moment(text)?.seconds + if is_date { 86_400 } else { 0 };
-    Ok(Timestamp { seconds, nanos: 0 })
+    edges(text).map(|[_, end]| end)
 }
 
-/// Returns seconds since the Unix epoch.
-fn parse(text: &str, now: OffsetDateTime) -> Option<i64> {
-    if let Ok(ago) = parse_duration(text) {
-        return Some(now.unix_timestamp() - i64::try_from(ago.as_secs()).ok()?);
+fn edges(text: &str) -> Result<[Timestamp; 2], String> {
+    let found = parse(text.trim(), OffsetDateTime::now_utc());
+    let both = found.ok_or(
+        "write a time such as 2026-03, 2026-03-01, '2026-03-01 20:15', last-month, now or 2h",
+    )?;
+    Ok(both
+        .map(|it| Timestamp { seconds: it.unix_timestamp(), nanos: it.nanosecond().cast_signed() }))
+}
+
+/// Returns the beginning and the end of what a text names.
+fn parse(text: &str, now: OffsetDateTime) -> Option<[OffsetDateTime; 2]> {
+    let midnight = |date: Date| date.midnight().assume_utc();
+    let day = |date: Date| Some([date, date.next_day()?].map(midnight));
+    let month = |date: Date| {
+        let first = date.replace_day(1).ok()?;
+        Some([first, months_later(first, 1)?].map(midnight))
+    };
+    let with =
+        |rest: &str| OffsetDateTime::parse(&(text.replacen(' ', "T", 1) + rest), &Rfc3339).ok();
+    match text {
+        "now" => Some([now; 2]),
+        "today" => day(now.date()),
+        "yesterday" => day(now.date().previous_day()?),
+        "this-month" => month(now.date()),
+        "last-month" => month(months_later(now.date(), -1)?),
+        _ if text.ends_with('M') && !text.contains(['h', 'H']) => {
+            let count: u16 = text.trim_end_matches('M').parse().ok()?;
+            Some([now.replace_date(months_later(now.date(), -i32::from(count))?); 2])
+        }
+        _ => {
+            let ago = parse_duration(text).ok().and_then(|it| now.checked_sub(it.try_into().ok()?));
+            let moment =
+                ago.or_else(|| ["", "Z", ":00Z"].into_iter().find_map(with)).map(|it| [it; 2]);
+            moment
+                .or_else(|| day(with("T00:00:00Z")?.date()))
+                .or_else(|| month(with("-01T00:00:00Z")?.date()))
+        }
     }
-    let text = text.replacen(' ', "T", 1);
-    let completed = ["", "Z", ":00Z", "T00:00:00Z"].map(|rest| format!("{text}{rest}"));
-    let time = completed.iter().find_map(|it| OffsetDateTime::parse(it, &Rfc3339).ok())?;
-    Some(time.unix_timestamp())
+}
+
+/// Returns the same day of another month, or its last one.
+fn months_later(date: Date, count: i32) -> Option<Date> {
+    let months = date.year() * 12 + i32::from(u8::from(date.month())) - 1 + count;
+    let (year, month) = (months / 12, Month::January.nth_next(u8::try_from(months % 12).ok()?));
+    Date::from_calendar_date(year, month, date.day().min(month.length(year))).ok()
 }
 
 #[cfg(test)]
@@ -50,7 +79,14 @@ mod tests {
     fn times_have_several_forms() {
         let now = OffsetDateTime::from_unix_timestamp(100_000).unwrap();
         for (text, expected) in [
-            ("yesterday", None),
+            ("soon", None),
+            ("1.5M", None),
+            ("now", Some(100_000)),
+            ("yesterday", Some(0)),
+            ("last-month", Some(-31 * 86_400)),
+            ("1970-02", Some(31 * 86_400)),
+            ("3m", Some(99_820)),
+            ("3M", Some(100_000 - 92 * 86_400)),
             ("1970-02-30", None),
             ("5", None),
             ("1h", Some(96_400)),
@@ -59,8 +95,9 @@ mod tests {
             ("1970-01-01T01:01:01", Some(3661)),
             ("1970-01-01T03:00:00+02:00", Some(3600)),
         ] {
-            assert_eq!(parse(text, now), expected, "{text}");
+            assert_eq!(parse(text, now).map(|it| it[0].unix_timestamp()), expected, "{text}");
         }
+        assert_eq!(end("1970-02").unwrap().seconds, 59 * 86_400);
         assert_eq!(end("1970-01-02").unwrap().seconds, 2 * 86_400);
         assert_eq!(end("1970-01-02 00:00").unwrap().seconds, 86_400);
     }

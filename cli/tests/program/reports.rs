@@ -6,13 +6,13 @@ use serde_json::Value;
 
 use crate::cluster::{Cluster, assert_fails, espalier, free_port};
 
-/// Sends a node the only minute of a viewer that got a quarter of 4 GB from the CDN.
+/// Sends a node the only minute of a viewer that got a quarter of 400 MB from the CDN.
 async fn measure(endpoint: String, token: &str, peer: usize) {
     let after = v1::PlaybackTotals {
         age_ms: 60_000,
         watched_ms: 60_000,
-        bytes_from_cdn: 1_000_000_000,
-        bytes_from_peers: 3_000_000_000,
+        bytes_from_cdn: 100_000_000,
+        bytes_from_peers: 300_000_000,
         ..Default::default()
     };
     let mut request = tonic::Request::new(v1::MeasureRequest {
@@ -56,7 +56,7 @@ fn a_report_has_the_viewers_of_all_nodes_and_says_if_one_is_missing() {
     let set = format!("prices news --set {}", file.display());
     std::fs::write(&file, "currency = 'EUR'\ncdn = [{ per_gb = 0.5, from_gb = 1 }]").unwrap();
     assert_fails(&run(&set), 64, &["no price from 0 GB on"]);
-    std::fs::write(&file, "currency = 'EUR'\ncdn = [{ per_gb = 0.5 }]").unwrap();
+    std::fs::write(&file, "currency = 'EUR'\ncdn = [{ per_gb = 5 }]").unwrap();
     ok(&set);
     std::fs::write(&file, ok("prices news")).unwrap();
     ok(&set);
@@ -68,12 +68,16 @@ fn a_report_has_the_viewers_of_all_nodes_and_says_if_one_is_missing() {
     }
     let text = ok("report news --from 1h");
     for words in
-        ["Sessions: 3,", "3.0 GB instead of 12.0 GB: an offload of 75.0 %", "Saved: 4.50 EUR"]
+        ["Sessions: 3,", "300.0 MB instead of 1.2 GB: an offload of 75.0 %", "Saved: 4.50 EUR"]
     {
         assert!(text.contains(words), "{text}");
     }
+    assert!(ok("report --from last-month --to now").contains("(the operator)"));
     let csv = ok("report news --only player --format csv");
-    assert!(csv.ends_with("player,\"'=cmd()\",3,0,180000,0,0,3000000000,12000000000\n"), "{csv}");
+    assert!(
+        csv.ends_with("player,\"'=cmd()\",3,0,180000,0,0,300000000,1200000000,3,0,0\n"),
+        "{csv}"
+    );
     assert!(ok("report news --format html").contains("<svg"));
     assert!(ok("report news --tree-at 1m").contains("Nobody was in a tree"));
     assert!(ok("forecast news").contains("an offload of 0.0 %"));

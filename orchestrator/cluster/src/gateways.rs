@@ -64,7 +64,7 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
                     (false, _) => {}
                 }
             }
-            let node = state.unused_node_id();
+            let node = state.unused_gateway_id();
             ops.push(new_node(node, address, Membership::Learner));
             match self.change(ops).await {
                 Ok(()) => return self.invite(node.0, address).await.map(drop),
@@ -75,11 +75,26 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
         Err(MetaError::Unavailable.into())
     }
 
+    /// Whether a caller is a gateway of an earlier cluster with the same key, as after a restore. Its id may
+    /// be in use again.
+    pub(crate) async fn is_stray_gateway(&self, node: NodeId, address: &str) -> bool {
+        let lacks = |state: &MetaState| {
+            state
+                .nodes()
+                .get(&node)
+                .is_none_or(|it| !it.addresses.cluster.iter().any(|it| it == address))
+        };
+        node >= MetaState::FIRST_GATEWAY
+            && !self.is_gateway
+            && lacks(&self.meta_client.state())
+            && self.current_meta().await.is_ok_and(|state| lacks(&state))
+    }
+
     /// Removes this node from the cluster if it is a gateway.
     pub(crate) async fn leave_if_gateway(&self) -> Result<(), MetaError> {
         let node = NodeId(self.identity.node);
         let has_record = self.meta_client.state().nodes().contains_key(&node);
-        match self.is_gateway && has_record {
+        match self.is_gateway && has_record && !*self.removed.borrow() {
             true => self.change(vec![MetaOp::RemoveNode { node }]).await,
             false => Ok(()),
         }

@@ -260,6 +260,11 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
         failed.map(|fault| fault.expect("invariant: the wait ends with a fault")).boxed()
     }
 
+    /// Tells the other nodes why this one cannot store the records of viewers; empty if it can.
+    pub fn publish_records_problem(&self, problem: String) {
+        self.status.send_modify(|own| own.records_problem = problem);
+    }
+
     /// Tells the other nodes how long this one wants the records of viewers to be kept.
     pub fn publish_retention(&self, retention: Duration) {
         self.status.send_modify(|own| own.retention_s = retention.as_secs());

@@ -176,7 +176,7 @@ impl Advice {
     fn on_removal(&self) -> Failure {
         if self.is_gateway {
             return Failure::failed("the gateway has ended")
-                .because("it was removed from its cluster, by an operator or because the nodes could not reach it")
+                .because("it was removed from its cluster, by an operator, by a restore, or because the nodes could not reach it")
                 .next("start it again, and it joins under a new id");
         }
         Failure::usage("the node has ended")

@@ -1,7 +1,7 @@
 //! The nodes that this peer knows, and the one that it uses.
 //!
-//! The peer stays with its node as long as that works. After a loss it tries the other nodes in
-//! turn. It puts the nodes that it has learned of in a random order, so that an audience that lost
+//! The peer stays with its node as long as that works. After a loss it tries two gateways, and then
+//! the other nodes in turn. It puts the nodes that it has learned of in a random order, so that an audience that lost
 //! a node spreads over the others.
 //!
 //! A node names the other nodes of its cluster. The peer adds them to the nodes that it was
@@ -25,6 +25,8 @@ pub(crate) struct Endpoints {
     /// The nodes that a node has named, in random order.
     learned: Vec<(String, Endpoint)>,
     at: usize,
+    /// The places of the gateways to try next.
+    preferred: Vec<usize>,
     authorities: Option<PathBuf>,
 }
 
@@ -45,7 +47,7 @@ impl Endpoints {
         if configured.is_empty() {
             return Err(EndpointError::Uri(String::new()));
         }
-        Ok(Self { configured, learned: Vec::new(), at: 0, authorities })
+        Ok(Self { configured, learned: Vec::new(), at: 0, preferred: Vec::new(), authorities })
     }
 
     /// Returns the current node.
@@ -64,7 +66,7 @@ impl Endpoints {
     /// Makes the next node the current one. Returns whether it is a different node.
     pub(crate) fn advance(&mut self) -> bool {
         let count = self.all().count();
-        self.at = (self.at + 1) % count;
+        self.at = self.preferred.pop().unwrap_or(self.at + 1) % count;
         count > 1
     }
 
@@ -100,6 +102,14 @@ impl Endpoints {
         self.learned = learned;
         let at = self.all().position(|(uri, _)| *uri == current);
         self.at = at.unwrap_or(0);
+    }
+
+    /// Sets the known addresses that lead to gateways. One that is alone is tried twice.
+    pub(crate) fn prefer(&mut self, gateways: &[String]) {
+        let place = |uri: &String| self.all().position(|it| same_as_one_of([it].into_iter(), uri));
+        let mut places: Vec<_> = gateways.iter().filter_map(place).collect();
+        places.shuffle(&mut rand::rng());
+        self.preferred = places.into_iter().cycle().take(2).collect();
     }
 
     fn all(&self) -> impl Iterator<Item = &(String, Endpoint)> + Clone {
@@ -141,6 +151,15 @@ mod tests {
             uri.trim_end_matches('/').to_owned()
         };
         (0..count).map(|_| one(endpoints)).collect()
+    }
+
+    #[test]
+    fn voting_nodes_come_after_the_address_of_the_gateways() {
+        let mut endpoints = Endpoints::new(&uris(&["http://g:1"]), None).unwrap();
+        endpoints.learn(&uris(&["http://v:1", "http://g:1"]));
+        endpoints.prefer(&uris(&["http://g:1"]));
+        assert_eq!(round(&mut endpoints), ["http://g:1"; 2]);
+        assert_eq!(round(&mut endpoints), ["http://g:1", "http://v:1"]);
     }
 
     #[test]

@@ -1078,6 +1078,9 @@ pub struct NodeStatus {
     /// How long the node wants the records of viewers to be kept, in seconds; 0: it has not said.
     #[prost(uint64, tag = "12")]
     pub retention_s: u64,
+    /// Why the node cannot store these records; empty if it can.
+    #[prost(string, tag = "13")]
+    pub records_problem: ::prost::alloc::string::String,
 }
 /// The time from a start of a node to its end. A node that does not know of one of its runs has an older copy of its
 /// data.
@@ -2372,11 +2375,19 @@ pub struct ListRecordFilesRequest {
     pub start_ms: i64,
     #[prost(int64, tag = "4")]
     pub end_ms: i64,
+    /// Release 0.3 ignores the following fields.
+    #[prost(string, repeated, tag = "5")]
+    pub more_tables: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "6")]
+    pub all_channels: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListRecordFilesResponse {
     #[prost(string, repeated, tag = "1")]
     pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether the node has rows that it could not write.
+    #[prost(bool, tag = "2")]
+    pub has_unwritten: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadRecordFileRequest {
@@ -2388,6 +2399,28 @@ pub struct ReadRecordFileResponse {
     #[prost(bytes = "bytes", tag = "1")]
     pub content: ::prost::bytes::Bytes,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeepRecordFileRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(bytes = "vec", tag = "2")]
+    pub content: ::prost::alloc::vec::Vec<u8>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeepRecordFileResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddCmcdRequest {
+    #[prost(string, tag = "1")]
+    pub events: ::prost::alloc::string::String,
+    /// What the receiving node knows of the viewer, in JSON.
+    #[prost(string, tag = "2")]
+    pub viewer: ::prost::alloc::string::String,
+    /// Its `espalier.v1.DeviceClass`.
+    #[prost(int32, tag = "3")]
+    pub device: i32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddCmcdResponse {}
 /// Generated client implementations.
 pub mod record_file_service_client {
     #![allow(
@@ -2400,7 +2433,7 @@ pub mod record_file_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// The files with the records of a node, for another node that makes a report. Both calls can be retried.
+    /// The files with the records of a node, for another node that makes a report. All calls can be retried.
     #[derive(Debug, Clone)]
     pub struct RecordFileServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -2540,6 +2573,63 @@ pub mod record_file_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Keeps a file of a gateway. Since release 0.4.
+        pub async fn keep_record_file(
+            &mut self,
+            request: impl tonic::IntoRequest<super::KeepRecordFileRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::KeepRecordFileResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/espalier.cluster.v1.RecordFileService/KeepRecordFile",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "espalier.cluster.v1.RecordFileService",
+                        "KeepRecordFile",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Takes events of CMCD whose session this node follows. Since release 0.4.
+        pub async fn add_cmcd(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AddCmcdRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AddCmcdResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/espalier.cluster.v1.RecordFileService/AddCmcd",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("espalier.cluster.v1.RecordFileService", "AddCmcd"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -2571,8 +2661,21 @@ pub mod record_file_service_server {
             tonic::Response<super::ReadRecordFileResponse>,
             tonic::Status,
         >;
+        /// Keeps a file of a gateway. Since release 0.4.
+        async fn keep_record_file(
+            &self,
+            request: tonic::Request<super::KeepRecordFileRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::KeepRecordFileResponse>,
+            tonic::Status,
+        >;
+        /// Takes events of CMCD whose session this node follows. Since release 0.4.
+        async fn add_cmcd(
+            &self,
+            request: tonic::Request<super::AddCmcdRequest>,
+        ) -> std::result::Result<tonic::Response<super::AddCmcdResponse>, tonic::Status>;
     }
-    /// The files with the records of a node, for another node that makes a report. Both calls can be retried.
+    /// The files with the records of a node, for another node that makes a report. All calls can be retried.
     #[derive(Debug)]
     pub struct RecordFileServiceServer<T> {
         inner: Arc<T>,
@@ -2726,6 +2829,97 @@ pub mod record_file_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReadRecordFileSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/espalier.cluster.v1.RecordFileService/KeepRecordFile" => {
+                    #[allow(non_camel_case_types)]
+                    struct KeepRecordFileSvc<T: RecordFileService>(pub Arc<T>);
+                    impl<
+                        T: RecordFileService,
+                    > tonic::server::UnaryService<super::KeepRecordFileRequest>
+                    for KeepRecordFileSvc<T> {
+                        type Response = super::KeepRecordFileResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::KeepRecordFileRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as RecordFileService>::keep_record_file(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = KeepRecordFileSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/espalier.cluster.v1.RecordFileService/AddCmcd" => {
+                    #[allow(non_camel_case_types)]
+                    struct AddCmcdSvc<T: RecordFileService>(pub Arc<T>);
+                    impl<
+                        T: RecordFileService,
+                    > tonic::server::UnaryService<super::AddCmcdRequest>
+                    for AddCmcdSvc<T> {
+                        type Response = super::AddCmcdResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AddCmcdRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as RecordFileService>::add_cmcd(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AddCmcdSvc(inner);
                         let codec = crate::codec::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -262,6 +262,10 @@ pub struct Welcome {
     /// As in Policy.
     #[prost(string, repeated, tag = "12")]
     pub viewer_address_parts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Those of `endpoints` that lead to gateways. When the session ends, the peer tries two of them before any other node,
+    /// even the address that it has just used: several gateways may share it.
+    #[prost(string, repeated, tag = "13")]
+    pub gateway_endpoints: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Everything that the peer must do now.
 ///
@@ -5408,6 +5412,9 @@ pub struct ClusterNode {
     /// Whether it is a gateway without a vote, which joins and leaves the cluster by itself.
     #[prost(bool, tag = "14")]
     pub gateway: bool,
+    /// Why it cannot store the records of its viewers, according to its last status; empty if it can.
+    #[prost(string, tag = "15")]
+    pub records_problem: ::prost::alloc::string::String,
 }
 /// A Raft group.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7421,7 +7428,7 @@ pub mod measurement_service_server {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetReportRequest {
-    /// "channels/{channel}".
+    /// "channels/{channel}". "channels/-": all channels that the token reaches, also deleted ones.
     #[prost(string, tag = "1")]
     pub channel: ::prost::alloc::string::String,
     /// By default, a day before `end_time`.
@@ -7431,7 +7438,8 @@ pub struct GetReportRequest {
     #[prost(message, optional, tag = "3")]
     pub end_time: ::core::option::Option<::prost_types::Timestamp>,
     /// The parts to compute: "time", "country", "provider", "device", "player", "rendition", "site", "money",
-    /// "experiment". By default all. The total and the steps are always there. Each further part takes time.
+    /// "experiment". By default all. The total and the steps are always there. A report of all channels also
+    /// has the breakdowns "channel" and "customer", and no experiment.
     #[prost(string, repeated, tag = "4")]
     pub parts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Whether to fill `html`.
@@ -7468,6 +7476,12 @@ pub struct ChannelReport {
     /// The report as a web page that needs no other file.
     #[prost(string, tag = "11")]
     pub html: ::prost::alloc::string::String,
+    /// What the report covers, in one sentence.
+    #[prost(string, tag = "12")]
+    pub coverage: ::prost::alloc::string::String,
+    /// The measurements that were impossible, and are in no figure.
+    #[prost(uint64, tag = "13")]
+    pub measurements_set_aside: u64,
 }
 /// What a part of the audience watched.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7495,6 +7509,21 @@ pub struct Usage {
     /// Only for a named site: the mean number of copies of the stream on its line while somebody watched there.
     #[prost(double, optional, tag = "9")]
     pub copies: ::core::option::Option<f64>,
+    /// The sessions that watched, also if they began before, and those of them that had a stall.
+    #[prost(uint64, tag = "10")]
+    pub viewers: u64,
+    #[prost(uint64, tag = "11")]
+    pub viewers_with_stall: u64,
+    /// The media bytes that the CDN sent to the nodes, beside `bytes_from_cdn`. Only in totals, steps, channels and
+    /// customers.
+    #[prost(uint64, tag = "12")]
+    pub bytes_to_signers: u64,
+    /// Only for a provider: its name, if the node's database has one.
+    #[prost(string, tag = "13")]
+    pub name: ::prost::alloc::string::String,
+    /// Only for a channel or a customer with prices.
+    #[prost(message, optional, tag = "14")]
+    pub money: ::core::option::Option<Money>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Breakdown {
@@ -7549,14 +7578,15 @@ pub struct ExperimentResult {
 /// A figure of both groups.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Comparison {
-    /// "stall_share" (0 to 1), "first_frame_ms", "latency_ms", "bitrate_bps", "cdn_bytes_per_hour" or "cost_per_hour".
+    /// "stall_share", "failed_start_share", "stalled_time_share" (each 0 to 1), "first_frame_ms", "latency_ms",
+    /// "bitrate_bps", "cdn_bytes_per_hour" or "cost_per_hour".
     #[prost(string, tag = "1")]
     pub figure: ::prost::alloc::string::String,
     #[prost(double, tag = "2")]
     pub tree: f64,
     #[prost(double, tag = "3")]
     pub cdn: f64,
-    /// The interval for `tree` − `cdn`. With a probability of 95 %, all intervals that were ever reported for this figure
+    /// The interval for `tree` − `cdn`. With a probability of 98 %, all intervals that were ever reported for this figure
     /// and experiment contain the true difference. Absent while the groups are too small.
     #[prost(double, optional, tag = "4")]
     pub low: ::core::option::Option<f64>,
@@ -7606,6 +7636,12 @@ pub struct GetForecastRequest {
     /// The upload to assume for viewers whose upload was never measured. 0: a fifth of their download rate.
     #[prost(uint64, tag = "4")]
     pub upload_bps: u64,
+    /// The percentage of the viewers in browsers who agree to share. By default as recorded, or 100 if pages do not ask yet.
+    #[prost(uint32, optional, tag = "5")]
+    pub consent_percent: ::core::option::Option<u32>,
+    /// Whether all viewers reach each other over steady lines. By default, they have the NATs and the Wi-Fi of homes.
+    #[prost(bool, tag = "6")]
+    pub ideal_lines: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Forecast {
@@ -7615,7 +7651,7 @@ pub struct Forecast {
     /// The share of `bytes_received` that the CDN would not send.
     #[prost(double, tag = "2")]
     pub offload: f64,
-    /// The same if the assumed uploads are half, or twice as high.
+    /// The range in which it is expected, if the assumptions hold.
     #[prost(double, tag = "3")]
     pub offload_low: f64,
     #[prost(double, tag = "4")]

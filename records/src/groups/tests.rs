@@ -4,9 +4,14 @@ use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
 use super::*;
+use crate::batch::Batch;
 use crate::experiment::Experiment;
+use crate::file::Reading as _;
+use crate::report::{Ledger, Place};
 use crate::rows::{Row as _, Table, Viewing};
+use crate::sums::Piece;
 use crate::times::MINUTE;
+use crate::totals::Summing;
 
 const EVENTS: u64 = 1000;
 
@@ -46,7 +51,7 @@ fn play(event: Event, seed: u64, mut look: impl FnMut(&Experiment, &v1::Experime
         stop_if_worse: true,
         trees_off: false,
     };
-    let (mut groups, mut watching) = (Groups::default(), Vec::new());
+    let (mut ledger, mut watching) = (Ledger::new(0..1), Vec::new());
     // The CDN has good and bad times, which all viewers share.
     let mut weather = 1.0;
     for minute in 0..event.minutes {
@@ -57,22 +62,29 @@ fn play(event: Event, seed: u64, mut look: impl FnMut(&Experiment, &v1::Experime
         watching.retain(|_| random.random_bool(2.0 / 3.0));
         watching.extend(
             (0..event.arrivals_per_minute)
-                .map(|_| (random.random::<u32>(), minute, random.random_bool(0.1))),
+                .map(|_| (random.random::<u32>(), minute, random.random_bool(0.1), false)),
         );
         let mut batch = Batch::new(Table::Minutes);
-        for &(viewer, began, is_root) in &watching {
+        for &mut (viewer, began, is_root, ref mut has_stalled) in &mut watching {
             let draw = experiment.draw_between(viewer.into(), time, time + 1).unwrap();
             let share = weather * event.stalls[usize::from(!draw.tree)];
             let chance =
                 if event.stalls_late { share / 3.0 } else { share * f64::from(began == minute) };
             // A few viewers wait very long.
             let wait = 300 + 200_000 / random.random_range(10..1000);
+            let (stalls, fails) =
+                (random.random_bool(chance), began == minute && random.random_bool(0.01));
             Viewing {
                 session: viewer.into(),
-                watched_ms: MINUTE,
-                first_frame_ms: (began == minute).then_some(wait),
-                stalls: random.random_bool(chance).into(),
-                bytes_from_cdn: if draw.tree && !is_root { 0 } else { 1_000_000 },
+                began: began == minute,
+                duration_ms: MINUTE,
+                watched_ms: if fails { 0 } else { MINUTE },
+                first_frame_ms: (began == minute && !fails).then_some(wait),
+                bitrate_bps: Some(1_000_000 << (viewer % 3)),
+                stalls: stalls.into(),
+                stall_ms: if stalls { 200 + 300_000 / random.random_range(10..1000) } else { 0 },
+                first_stall: stalls && !std::mem::replace(has_stalled, true),
+                bytes_from_cdn: if fails || draw.tree && !is_root { 0 } else { 1_000_000 },
                 experiment: Some(experiment.start_ms),
                 share_percent: Some(event.share_percent.into()),
                 period: draw.period,
@@ -81,8 +93,15 @@ fn play(event: Event, seed: u64, mut look: impl FnMut(&Experiment, &v1::Experime
             }
             .append_to(&mut batch);
         }
-        groups.add(&batch, 0..batch.rows());
-        look(&experiment, &groups.result(None).unwrap());
+        let mut summing = Summing::new(0..1);
+        summing.add(&batch);
+        let place = Place {
+            payer: Default::default(),
+            piece: Piece { channel: 0, start: time },
+            is_shown: true,
+        };
+        ledger.add_totals(&place, &summing.finish(), &(0..1));
+        look(&experiment, &compare(&ledger.units, None).unwrap());
     }
 }
 

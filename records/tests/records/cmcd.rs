@@ -1,20 +1,18 @@
 //! Events of CMCD become rows.
 
-use espalier_records::cmcd::CmcdSessions;
+use espalier_records::cmcd::{CmcdSessions, parse};
 use espalier_records::{MINUTE, Table};
 
 use crate::support::{Folder, NOON, sum, viewer};
 
 #[test]
 fn wrong_lines_are_named() {
-    let folder = Folder::new();
     for (body, words) in [
         ("e=t,ts=1", "line 1 has no `sid`"),
         ("sid=\"a\",ts=1\n\nsid=\"a\"", "line 3 has no `ts`"),
         ("{\"sid\": \"a\"}", "line 1 is not CMCD"),
     ] {
-        let added = CmcdSessions::default().add(body, &viewer(0, ""), &folder.recorder(1, 1), NOON);
-        let problem = added.unwrap_err().to_string();
+        let problem = parse(body).unwrap_err().to_string();
         assert!(problem.contains(words), "{problem}");
     }
 }
@@ -30,7 +28,7 @@ async fn play_states_give_times_and_stalls_also_if_a_request_is_repeated() {
                  e=ps,sid=\"a,b\",sta=p,ts=33000,v=2\r\n";
     let second = "e=t,ltc=6200,sid=\"a,b\",sta=p,ts=61000,v=2\ne=ps,sid=\"a,b\",sta=a,ts=71000,v=2\ne=t,sid=\"a,b\",sta=a,ts=91000,v=2";
     for body in [first, first, second] {
-        sessions.add(body, &viewer(0, "DE"), &recorder, NOON).unwrap();
+        sessions.add(&parse(body).unwrap(), &viewer(0, "DE"), &recorder, NOON).unwrap();
     }
     for minutes in [2, 3, 4] {
         sessions.expire(&recorder, NOON + minutes * MINUTE, false);
@@ -52,4 +50,41 @@ async fn play_states_give_times_and_stalls_also_if_a_request_is_repeated() {
         columns.map(|it| sum(&rows, it)),
         [1, 1000, 1, 1000, 6200, 48_000_000, 68 * 500_000, 1]
     );
+}
+
+#[tokio::test]
+async fn the_habits_of_real_players_are_understood() {
+    // Each event begins with its second. The results are sessions, stalls, and kilobytes.
+    for (events, expected, warning) in [
+        ("0,sta=s,br=(80) 1,sta=p 11,sta=k 11,sta=r 13,sta=p,bl=(6000)", [1, 0, 160], ""),
+        ("0,sta=s 1,sta=p,br=(80) 11,sta=r 11,sta=p 11,sta=r 12,sta=p", [1, 1, 100], ""),
+        (
+            "0,sta=s 1,e=rr,ot=v,d=2000,br=(80;v_8;a) 2,sta=p,e=rr,ot=a,d=2000,br=(80;v_8;a) 30",
+            [1, 0, 22],
+            "",
+        ),
+        ("0,sta=p,msd=900,br=(80) 10 600,sta=p,msd=900 610", [1, 0, 200], ""),
+        ("0,sn=0 1,sn=1,br=(80) 11,sn=2", [1, 0, 100], "without `sta`"),
+        ("0,sta=s 1,sta=p 11", [1, 0, 0], "without `br`"),
+    ] {
+        let folder = Folder::new();
+        let (recorder, mut sessions) = (folder.recorder(1, 1), CmcdSessions::default());
+        for event in events.split(' ') {
+            let (second, keys) = event.split_once(',').unwrap_or((event, "e=t"));
+            let now = NOON + 1000 * second.parse::<i64>().unwrap();
+            sessions.expire(&recorder, now, false);
+            let line = format!("sid=\"a\",ts={now},{}", keys.replace('_', " "));
+            sessions.add(&parse(&line).unwrap(), &viewer(0, ""), &recorder, now).unwrap();
+        }
+        sessions.expire(&recorder, NOON + 20 * MINUTE, false);
+        recorder.flush(NOON).await.unwrap();
+        let report = folder.report(Some("news"), NOON..NOON + 30 * MINUTE).await;
+        let total = report.total.unwrap();
+        assert_eq!(
+            [total.sessions, total.stalls, total.bytes_from_cdn / 1000],
+            expected,
+            "{events}"
+        );
+        assert!(report.warnings.concat().contains(warning), "{events}");
+    }
 }

@@ -99,7 +99,7 @@ async fn old_files_of_all_nodes_are_deleted_and_other_files_stay() {
     watch(&folder.recorder(2, 2), 1, NOON + HOUR).await;
     let notes = folder.dir.path().join("minutes/notes.parquet");
     fs::write(&notes, "").unwrap();
-    folder.store.delete_before(NOON + HOUR).await.unwrap();
+    folder.store.delete_before(NOON + HOUR, NOON + DAY).await.unwrap();
     assert_eq!(
         folder.rows(Table::Minutes).await.column("time"),
         [0, 1, 2].map(|it| NOON + HOUR + it * MINUTE)

@@ -4,5 +4,8 @@
 
 mod cmcd;
 mod files;
+mod forecasts;
+mod money;
 mod reports;
 mod support;
+mod totals;

@@ -1,9 +1,8 @@
-//! Reports, past trees and the audiences of a forecast.
+//! Reports and past trees.
 
 use espalier_proto::v1::{self, Measurement, PlaybackTotals};
 use espalier_records::{
-    DAY, Experiment, HOUR, MINUTE, ParentChange, Prices, ReportReading, Source, Traffic,
-    TreeReading, Uploads, Viewer, html,
+    Experiment, HOUR, MINUTE, ParentChange, Prices, Source, Term, TreeReading, Viewer, html,
 };
 
 use crate::support::{Folder, NOON, minute, viewer};
@@ -31,17 +30,17 @@ async fn a_report_adds_up_viewers_and_relays_within_its_span() {
     ] {
         recorder.measured(&who, &measured, NOON + end * MINUTE, None);
     }
-    recorder.flush(NOON + 61 * MINUTE).await.unwrap();
     let prices: Prices = toml::from_str(
         "currency = 'EUR'\nrelay_per_gb = 200\nrelay_per_hour = 60\nnode_per_hour = 30\n\
          cdn = [{ per_gb = 1000 }, { per_gb = 2000, countries = ['FR'] }]",
     )
     .unwrap();
-    let reading = folder.read(ReportReading::new(NOON..NOON + HOUR, &[], Some(prices))).await;
-    let report = reading.report("channels/news", 3);
+    recorder.terms(vec![Term::prices("news", 0, Some(&prices)), Term::nodes(3, &[])], NOON);
+    recorder.flush(NOON + 61 * MINUTE).await.unwrap();
+    let report = folder.report(Some("news"), NOON..NOON + HOUR).await;
     let total = v1::Usage {
-        copies: None,
-        key: String::new(),
+        viewers: 2,
+        viewers_with_stall: 1,
         sessions: 2,
         sessions_with_stall: 1,
         watched_ms: 180_000,
@@ -49,6 +48,7 @@ async fn a_report_adds_up_viewers_and_relays_within_its_span() {
         stall_ms: 900,
         bytes_from_cdn: 4_000_000,
         bytes_received: 12_000_000,
+        ..Default::default()
     };
     assert_eq!(report.total, Some(total));
     let shown = |all: &[v1::Usage]| {
@@ -61,6 +61,7 @@ async fn a_report_adds_up_viewers_and_relays_within_its_span() {
     let breakdowns: Vec<_> = report.breakdowns.iter().map(|it| shown(&it.groups)).collect();
     assert_eq!(breakdowns, ["DE=3 FR=1", "=3 AS3320=1", "=4", "hls.js=3 <script>=1", "720p=4"]);
     let page = html::page(&report);
+    assert!(page.contains("<b>6.00 EUR</b>saved") && page.contains(">12:10</text>"), "{page}");
     let money = "Saved: 6.00 EUR. The CDN costs 5.00 instead of 16.00, relays 2.00, nodes 3.00.";
     assert!(page.contains(money) && page.contains("an offload of 66.7 %"), "{page}");
     assert!(
@@ -85,8 +86,7 @@ async fn viewers_count_for_the_group_that_was_drawn_in_the_newest_experiment() {
         }
     }
     recorder.flush(NOON + 10 * MINUTE).await.unwrap();
-    let reading = folder.read(ReportReading::new(NOON..NOON + HOUR, &[], None)).await;
-    let result = reading.report("news", 1).experiment.unwrap();
+    let result = folder.report(Some("news"), NOON..NOON + HOUR).await.experiment.unwrap();
     let drawn = (0..400).filter(|id| !newer.excludes(*id, NOON + HOUR)).count();
     assert_eq!(result.tree_size, drawn as u64);
     assert!(result.cdn_size < 40 && result.unbalanced, "{result:?}");
@@ -121,33 +121,4 @@ async fn the_tree_of_a_past_second_follows_the_newest_connection() {
     assert_eq!(parents(1).await, [None, Some(0)]);
     assert_eq!(parents(6).await, [None, Some(0), Some(1)]);
     assert_eq!(parents(7).await, [None, Some(0)]);
-}
-
-#[tokio::test]
-async fn a_forecast_looks_where_the_traffic_is() {
-    let folder = Folder::new();
-    let recorder = folder.recorder(1, 1);
-    for (viewers, end) in [(100, NOON), (300, NOON + 10 * MINUTE)] {
-        for id in 0..viewers {
-            let measured =
-                Measurement { consent: "off".to_owned(), download_bps: 30_400_000, ..minute(5) };
-            recorder.measured(&viewer(id, "DE"), &measured, end, None);
-        }
-    }
-    recorder.flush(NOON + 10 * MINUTE).await.unwrap();
-    let traffic = folder.read(Traffic::new(NOON - HOUR..NOON + DAY)).await;
-    let audiences = folder.read(traffic.audiences()).await;
-    let moments = audiences.each();
-    assert_eq!(
-        moments.iter().map(Vec::len).collect::<Vec<_>>(),
-        [100, 100, 250, 250, 250, 250, 250, 250]
-    );
-    let one = &moments[0][0];
-    let uploads = [(None, 100), (Some(8_000_000), 50)]
-        .map(|(given_bps, percent)| one.upload_bps(Uploads { given_bps, percent }));
-    assert_eq!(
-        (one.rate_bps, one.consent.as_str(), uploads),
-        (533_333, "", [6_000_000, 4_000_000])
-    );
-    assert!(audiences.assumptions(None).concat().contains("All are assumed to share"));
 }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use espalier_proto::v1::{Measurement, PlaybackTotals};
+use espalier_proto::v1::{ChannelReport, Measurement, PlaybackTotals};
 use espalier_records::{
-    Batch, DAY, FileName, HOUR, MINUTE, Reading, Recorder, Store, Table, Target, Viewer, read,
-    without_merged,
+    Batch, DAY, FileName, HOUR, MINUTE, Reading, Recorder, Reports, Selection, Store, Table,
+    Target, Viewer, read, without_merged,
 };
 use tempfile::TempDir;
 
@@ -37,6 +37,17 @@ impl Folder {
             read(self.store.get(&name).await.unwrap(), &mut reading).unwrap();
         }
         reading
+    }
+
+    pub(crate) async fn report(
+        &self,
+        channel: Option<&str>,
+        span: std::ops::Range<i64>,
+    ) -> ChannelReport {
+        Reports::new(&self.store, Selection::of(channel), NOON + 99 * DAY)
+            .report(span, Vec::new())
+            .await
+            .unwrap()
     }
 
     pub(crate) async fn rows(&self, table: Table) -> Batch {

@@ -13,3 +13,4 @@ export * from "./players/objects.js";
 export * from "./players/rate.js";
 export * from "./players/samples.js";
 export * from "./players/worth.js";
+export { LEAST_HOLD_BACK } from "./engine/timing.js";

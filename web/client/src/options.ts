@@ -52,6 +52,11 @@ export interface EspalierOptions {
    */
   readonly parts?: boolean;
   /**
+   * Whether the player reads objects with `isUnread` from the CDN itself. Otherwise the signer reads all
+   * renditions, even for a viewer who is alone.
+   */
+  readonly unread?: boolean;
+  /**
    * Returns the URL to fetch an object from, for signed URLs or several CDNs. `object` is the key
    * of the object if the relay engine reads it.
    */

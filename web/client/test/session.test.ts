@@ -14,7 +14,11 @@ let refuses: { stream?: number; calls?: number };
 let named: string[];
 
 const welcome = () => {
-  const value = { session: new Uint8Array([1]), endpoints: named };
+  const value = {
+    session: new Uint8Array([1]),
+    endpoints: named,
+    gatewayEndpoints: named.filter((uri) => uri.includes("gateways")),
+  };
   const message = toBinary(
     NodeMessageSchema,
     create(NodeMessageSchema, { kind: { case: "welcome", value } }),
@@ -233,5 +237,17 @@ test.each([
   await vi.advanceTimersByTimeAsync(lasts + 2_000);
   expect(asked).toHaveLength(2);
   expect(states.filter(Boolean)).toHaveLength(reports);
+  session.close();
+});
+
+test("voting nodes come after the address of the gateways", async () => {
+  answers = { stream: true, calls: true };
+  named = ["https://voter.example", "https://gateways.example"];
+  const session = open({}, ["https://gateways.example"]);
+  await vi.advanceTimersByTimeAsync(1_000);
+  refuses = { stream: 14, calls: 5 };
+  session.want({ tracks: ["v1"], parts: false });
+  await vi.advanceTimersByTimeAsync(20_000);
+  expect(asked.slice(1, 4)).toEqual(["gateways.example", "gateways.example", "voter.example"]);
   session.close();
 });

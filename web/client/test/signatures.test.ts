@@ -66,15 +66,15 @@ test("a forged statement is refused, also from the feed", async () => {
   await vi.waitFor(() => expect([...told].sort()).toEqual(["feed signature", "frame signature"]));
 });
 
-test("events after a statement wait for it, but not those of other peers", async () => {
+test("events after a statement wait for it, but neither pings nor those of other peers", async () => {
   const { signatures, told } = stage();
-  signatures.pass(ping);
   signatures.pass(statement(good));
+  signatures.pass({ type: "link_up", peer: "a" });
   signatures.pass(ping);
   signatures.pass({ type: "link_up", peer: "b" });
   expect(told).toEqual(["ping", "link_up"]);
   await vi.waitFor(() => expect(told.length).toBe(4));
-  expect(told[3]).toBe("ping");
+  expect(told[3]).toBe("link_up");
 });
 
 test("a statement in several frames is verified when it is complete", async () => {

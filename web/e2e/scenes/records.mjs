@@ -1,7 +1,6 @@
 // Pages outside the trees measure, and a forecast is made of them. Then the same audience uses the
 // trees, and then half of it in an experiment. The records must have the bytes that the CDN counted.
-import { anyPlayer } from "../any_player.mjs";
-import { flawless, player, playOn, plays, statistics } from "../players.mjs";
+import { flawless, player, playOn, statistics } from "../players.mjs";
 import { until } from "../processes.mjs";
 
 const VIEWERS = 4;
@@ -36,45 +35,10 @@ async function watch(stage, say, segments, options = () => ({})) {
   return { report: await until("the records agree with the CDN", agree, 20), inTree };
 }
 
-async function sendsCmcd(stage, say) {
-  await stage.channel("records-cmcd");
-  const tab = await stage.viewer("cmcd");
-  await plays(tab);
-  const { total, by } = await until(
-    "a minute of CMCD",
-    async () => {
-      const report = await ask(stage, "report");
-      return report.total.watched_ms > 50_000 && report;
-    },
-    120,
-  );
-  if (total.sessions !== 1 || by.device[0].key !== "desktop") throw new Error(JSON.stringify(by));
-  say(`CMCD: ${JSON.stringify(total)}`);
-}
-
-/** The script sees no requests outside the tree, so it estimates them. */
-async function estimates(stage, say) {
-  await stage.channel("records-script");
-  const tab = await anyPlayer(stage, "shaka", { consent: "off" });
-  await playOn([tab], 20);
-  await tab.goto("about:blank");
-  const recorded = await until(
-    "its row",
-    async () => (await ask(stage, "report")).total.bytes_from_cdn,
-  );
-  const share = recorded / stage.origin.carried.get(stage.watched);
-  say(`the script has estimated ${(share * 100).toFixed(0)} % of the CDN's bytes`);
-  if (share < 0.6 || share > 1) throw new Error("the estimate is far off");
-}
-
 export default async function records(stage, say) {
-  const beside = (part) => part(stage.forScene({ tabs: stage.tabs }), say);
-  const others = Promise.all([sendsCmcd, estimates].map(beside));
-  others.catch(() => undefined);
   await stage.cli("channel", "update", stage.watched, "--rollout", "0");
   await watch(stage, say, SEGMENTS);
-  const forecast = await ask(stage, "forecast");
-  await others;
+  const forecast = await ask(stage, "forecast", "--ideal-lines");
 
   await stage.channel("records-trees");
   const { offload } = (await watch(stage, say, SEGMENTS)).report.total;

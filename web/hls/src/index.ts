@@ -101,6 +101,7 @@ export class EspalierPlayer {
       // Join the tree later: the first picture needs the network and the processor.
       consent: "off",
       measure: options.measure !== false,
+      unread: true,
       request: (uri, init) => this.request(uri, init),
       resolve: async (uri, object) =>
         this.resolve(object ? await this.playlists.addressOf(uri, object) : uri),

@@ -4,6 +4,7 @@
  * hls.js alone never catches up after a late start. A player that is far behind its distance is
  * left where it is if its viewer may have gone back on purpose.
  */
+import { LEAST_HOLD_BACK } from "@espalier/client/internal";
 import type Hls from "hls.js";
 import type { HlsConfig, LevelDetails } from "hls.js";
 import { classOf } from "./presence.js";
@@ -114,7 +115,10 @@ class Distance {
     Object.assign(this, { isNear, isStarting });
     const isAtItsDistance = this.isAtItsDistance(targetduration);
     const { liveSyncDuration, liveSyncDurationCount } = this.own;
-    const near = this.near(partHoldBack, targetduration);
+    const near = Math.min(
+      this.near(partHoldBack, targetduration),
+      isStarting ? afterGaps(details) : Infinity,
+    );
     // Once this is set, hls.js no longer looks at the distance that the stream states.
     const stated = liveSyncDurationCount === undefined && holdBack > 0 ? holdBack : undefined;
     // Older versions of hls.js do not allow this. They stay at the distance that the stream states.
@@ -163,7 +167,10 @@ class Distance {
   private near(partHoldBack: number, targetduration: number): number {
     const { liveSyncDuration, liveMaxLatencyDuration, ...own } = this.own;
     const { liveSyncDurationCount: count, liveMaxLatencyDurationCount: most = Infinity } = own;
-    const counted = count === undefined ? partHoldBack + MARGIN : count * targetduration;
+    const counted =
+      count === undefined
+        ? Math.max(partHoldBack, LEAST_HOLD_BACK / 1_000) + MARGIN
+        : count * targetduration;
     const near = liveSyncDuration ?? counted;
     if (!this.isStarting) return near;
     // If the distance exceeded the page's maximum, hls.js would skip forward.
@@ -207,4 +214,10 @@ class Distance {
     // With this maximum, hls.js does not set the speed back to 1.
     if (rate === 1 && this.media && !this.hasOwnSpeed) this.media.playbackRate = 1;
   }
+}
+
+/** MediaMTX lists gaps before its first segment, and hls.js does not start in one. Returns the seconds after them. */
+function afterGaps({ fragments, edge }: LevelDetails): number {
+  const first = fragments[0]?.gap ? fragments.find(({ gap }) => !gap) : undefined;
+  return first ? edge - first.start - MARGIN : Infinity;
 }

@@ -9,7 +9,13 @@ beforeEach(() => {
   vi.useFakeTimers({ toFake: ["performance"] });
 });
 
-const IN_PARTS = { live: true, partList: [{}], partHoldBack: 1.5, targetduration: 2 };
+const IN_PARTS = {
+  live: true,
+  fragments: [],
+  partList: [{}],
+  partHoldBack: 1.5,
+  targetduration: 2,
+};
 const WHOLE = { ...IN_PARTS, partList: null, partHoldBack: 0 };
 
 /** Returns a simulated player. Its tree has delivered for a while, unless the player `starts`. */
@@ -219,4 +225,19 @@ test("a speed that the viewer has chosen is kept", () => {
   choose(1.25);
   expect([loads(IN_PARTS), media.playbackRate]).toEqual([1, 1.25]);
   expect(player({ maxLiveSyncPlaybackRate: 1.2 }).loads(WHOLE)).toBe(1.2);
+});
+
+test("a player of MediaMTX starts after its gaps, and then leaves time for a parent", () => {
+  const { hls, loads } = player({}, { starts: true });
+  const details = {
+    ...IN_PARTS,
+    partHoldBack: 0.5,
+    edge: 14,
+    fragments: [{ gap: true }, { start: 12 }],
+  };
+  loads(details);
+  expect(hls.targetLatency).toBeCloseTo(1.8);
+  vi.advanceTimersByTime(10_000);
+  loads(details);
+  expect(hls.targetLatency).toBe(1.7);
 });

@@ -8,11 +8,14 @@ export const get = (id: string): HTMLElement => document.getElementById(id) as H
 const percent = (part: number) => `${(part * 100).toFixed(0)} %`;
 const seconds = (value: number) => `${value.toFixed(1)} s`;
 /** Local time, with tenths of a second. */
-const clock = (at: number) => {
-  const two = "2-digit";
-  const parts = { hour: two, minute: two, second: two, fractionalSecondDigits: 1 } as const;
-  return new Date(at).toLocaleTimeString("en-GB", parts);
-};
+const CLOCK = new Intl.DateTimeFormat("en-GB", {
+  hour: "2-digit",
+  minute: "2-digit",
+  second: "2-digit",
+  fractionalSecondDigits: 1,
+});
+/** Drawing the figures delays the answers to other viewers' pings, so it is done seldom. In ms. */
+const DRAW_MS = 950;
 
 function size(bytes: number): string {
   return bytes < 1e6 ? `${(bytes / 1e3).toFixed(0)} kB` : `${(bytes / 1e6).toFixed(1)} MB`;
@@ -20,6 +23,7 @@ function size(bytes: number): string {
 
 export class Panel {
   private stalls = 0;
+  private drawnAt = -Infinity;
   /** The figures of earlier players. */
   private earlier: Totals = { fromCdn: 0, fromPeers: 0, toPeers: 0, corruptChunks: 0 };
   private readonly known: Known = {
@@ -56,6 +60,8 @@ export class Panel {
   }
 
   show({ player, shownDate, latency }: Playback, nodes: readonly Node[]): void {
+    if (performance.now() < this.drawnAt + DRAW_MS) return;
+    this.drawnAt = performance.now();
     const [totals, { viewer }] = [this.sum(player.totals), player];
     const all = totals.fromPeers + totals.fromCdn;
     const share = all > 0 ? totals.fromPeers / all : 0;
@@ -71,8 +77,8 @@ export class Panel {
     write("children", String(statistics?.children.length ?? 0));
     const [now, at] = [Date.now(), shownDate()?.getTime()];
     const behind = at === undefined ? latency() : (now - at) / 1000;
-    write("clock", clock(now));
-    write("encoded", at === undefined ? "–" : clock(at));
+    write("clock", CLOCK.format(now));
+    write("encoded", at === undefined ? "–" : CLOCK.format(at));
     write("latency", behind > 0 ? seconds(behind) : "–");
     write("buffer", seconds(this.ahead()));
     write("stalls", String(this.stalls));
@@ -88,7 +94,8 @@ export class Panel {
       row.textContent = text;
       return row;
     });
-    get("place").replaceChildren(...rows);
+    if (get("place").textContent !== steps.map(({ text }) => text).join(""))
+      get("place").replaceChildren(...rows);
   }
 
   private ahead(): number {

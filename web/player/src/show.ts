@@ -73,7 +73,7 @@ export class Show {
     this.position = video.currentTime;
     const { notice } = supervisor;
     write("notice", notice ?? "");
-    get("sound").hidden = !video.muted || notice !== undefined;
+    get("sound").toggleAttribute("hidden", !video.muted || notice !== undefined);
     this.panel.know({ notice });
     if (this.playback) this.panel.show(this.playback, this.nodes);
     question?.show(

@@ -13,8 +13,8 @@ use crate::steady::FORMING;
 
 const PEERS: usize = 6;
 
-fn ask(scene: &Scene, command: &str) -> Result<Value> {
-    Ok(serde_json::from_str(&scene.cli.text(&[command, CHANNEL, "--format", "json"])?)?)
+fn ask(scene: &Scene, command: &[&str]) -> Result<Value> {
+    Ok(serde_json::from_str(&scene.cli.text(&[command, &[CHANNEL, "--format", "json"]].concat())?)?)
 }
 
 fn begin(scene: &mut Scene) -> Result<()> {
@@ -37,7 +37,7 @@ fn end(scene: &mut Scene) -> Result<(Value, u64)> {
     }
     let requests = scene.cdn.requests()?;
     let logged = requests.iter().filter(|it| it.is_peer_media()).map(|it| it.bytes).sum();
-    Ok((ask(scene, "report")?["total"].clone(), logged))
+    Ok((ask(scene, &["report"])?["total"].clone(), logged))
 }
 
 fn number(value: &Value, key: &str) -> Result<f64> {
@@ -50,10 +50,15 @@ fn the_records_have_the_bytes_of_nginx_and_forecast_the_offload() -> Result<()> 
         begin(scene)?;
         scene.play_on(60)?;
         let (total, logged) = end(scene)?;
-        let forecast = ask(scene, "forecast")?;
+        let forecast = ask(scene, &["forecast", "--ideal-lines"])?;
         eprintln!("nginx {logged}\nrecords {total}\nforecast {forecast}");
         let error = number(&total, "bytes_from_cdn")? / logged as f64 - 1.0;
         ensure!(error.abs() <= 0.001 && total["sessions"] == PEERS, "{total} beside {logged}");
+        let whole: u64 = scene.cdn.requests()?.iter().map(|it| it.bytes).sum();
+        let share = (number(&total, "bytes_from_cdn")? + number(&total, "bytes_to_signers")?)
+            / whole as f64;
+        eprintln!("{share:.4} of the whole log");
+        ensure!((share - 1.0).abs() <= 0.02, "{total} beside {whole}");
         let difference = number(&forecast, "offload")? - number(&total, "offload")?;
         ensure!(difference.abs() <= 0.05, "{forecast} beside {total}");
         Ok(())

@@ -194,6 +194,18 @@ impl Incoming {
             Some(_) => return Ok(()),
             None => {}
         }
+        let named = self.host.connections.certificates().and_then(|it| it.now().node());
+        if let Some(named) = named.filter(|it| *it != identity.node) {
+            let node = identity.node;
+            let wanted = if NodeId(node) < MetaState::FIRST_GATEWAY {
+                format!("--node {node}=HOST")
+            } else {
+                "--gateways HOST".to_owned()
+            };
+            return Err(Status::failed_precondition(format!(
+                "its certificate is for node {named}, but its id is {node}: install one from `espalier cluster certs {wanted}`, and add it again"
+            )));
+        }
         let kept = identity.keep(&self.host.dir);
         kept.map_err(|error| Status::internal(error.to_string()))?;
         self.host.identity.send_replace(Some(identity));
@@ -306,9 +318,13 @@ impl RaftService for RaftApi {
         self.0.admit(request.get_ref().to.as_ref())?;
         let from = verified_caller(&request, request.get_ref().from)?;
         let host = &self.0.host;
-        host.connections.learn(from, request.into_inner().address);
+        let address = request.into_inner().address;
+        // A gateway keeps its address for as long as its id.
+        if NodeId(from) < MetaState::FIRST_GATEWAY {
+            host.connections.learn(from, address.clone());
+        }
         let end = host.stopping.clone().cancelled_owned();
-        let replies = presence_replies(Arc::clone(&self.0), from).take_until(end);
+        let replies = presence_replies(Arc::clone(&self.0), from, address).take_until(end);
         Ok(Response::new(replies.map(Ok).boxed()))
     }
 
@@ -426,16 +442,22 @@ fn invite_reply() -> proto::InviteReply {
 fn presence_replies(
     incoming: Arc<Incoming>,
     from: RaftNodeId,
+    address: String,
 ) -> impl Stream<Item = proto::PresenceReply> + Send {
-    let last = (incoming, None::<proto::PresenceReply>);
-    futures::stream::unfold(last, move |(incoming, last)| async move {
+    let last = (incoming, address, None::<proto::PresenceReply>);
+    futures::stream::unfold(last, move |(incoming, address, last)| async move {
         let mut status = incoming.host.status.subscribe();
         let begun = Instant::now();
         loop {
-            let reply = incoming.presence_reply(from);
+            let mut reply = incoming.presence_reply(from);
+            if let Some(cluster) =
+                incoming.cluster.get().filter(|_| last.is_some() && !reply.removed)
+            {
+                reply.removed = cluster.is_stray_gateway(NodeId(from), &address).await;
+            }
             if last.as_ref() != Some(&reply) || begun.elapsed() >= CLOCK_INTERVAL {
                 let sent = proto::PresenceReply { time_ms: Some(now_ms()), ..reply.clone() };
-                return Some((sent, (incoming, Some(reply))));
+                return Some((sent, (incoming, address, Some(reply))));
             }
             let stopping = status.borrow().stopping;
             let soon = status.wait_for(|now| now.stopping != stopping);

@@ -102,6 +102,11 @@ pub fn days_until(then: SystemTime) -> i64 {
 }
 
 impl Loaded {
+    /// Returns the node that the certificate names.
+    pub(crate) fn node(&self) -> Option<RaftNodeId> {
+        Some(super::NodeName::of(read_all(&self.pems.certificate).ok()?.first()?)?.node)
+    }
+
     /// Returns the configuration for accepting connections.
     pub(crate) fn server(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.server)

@@ -183,11 +183,24 @@ impl MetaState {
         self.inner.count_channels(prefix)
     }
 
-    /// Returns an id that no node has ever had.
+    /// Gateways have the ids from this one on. The certificates of the other nodes name their ids, so
+    /// these must not depend on how often gateways have started.
+    pub const FIRST_GATEWAY: NodeId = NodeId(1_000_001);
+
+    /// Returns the id for a new voting node, which no node has ever had.
     pub fn unused_node_id(&self) -> NodeId {
-        let nodes = self.inner.nodes.last_key_value().map(|(id, _)| *id);
-        let highest = nodes.max(self.inner.used.last().copied());
-        NodeId(highest.unwrap_or_default().0.saturating_add(1))
+        self.next_id(NodeId(1)..Self::FIRST_GATEWAY)
+    }
+
+    /// Returns the same for a new gateway.
+    pub fn unused_gateway_id(&self) -> NodeId {
+        self.next_id(Self::FIRST_GATEWAY..NodeId(u64::MAX))
+    }
+
+    fn next_id(&self, ids: core::ops::Range<NodeId>) -> NodeId {
+        let present = self.inner.nodes.range(ids.clone()).next_back().map(|(id, _)| id);
+        let highest = present.max(self.inner.used.range(ids.clone()).next_back());
+        highest.map_or(ids.start, |id| NodeId(id.0 + 1))
     }
 
     /// Returns whether a node with this id existed and was removed.

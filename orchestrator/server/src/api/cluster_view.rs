@@ -71,6 +71,7 @@ impl ClusterView {
             certificate_expire_time: (reachable && expires > 0)
                 .then(|| timestamp(SystemTime::UNIX_EPOCH + Duration::from_secs(expires))),
             problem: if reachable { status.problem } else { String::new() },
+            records_problem: if reachable { status.records_problem } else { String::new() },
             clock_error_seconds: self.cluster.clock_error(node),
             connection_problem,
             gateway: is_gateway(record),

@@ -1,6 +1,7 @@
 //! Accepts what players measure: the service `espalier.v1.MeasurementService`, and events of CMCD
 //! at `POST /cmcd/{channel}`.
 
+use core::time::Duration;
 use std::sync::Arc;
 
 use axum::Router;
@@ -12,8 +13,8 @@ use espalier_orchestrator_core::PeerId;
 use espalier_proto::convert::Faults;
 use espalier_proto::v1::measurement_service_server::MeasurementService;
 use espalier_proto::v1::{self, DeviceClass};
-use espalier_records::Viewer;
 use espalier_records::cmcd::CmcdError;
+use espalier_records::{Note, Viewer};
 use http::header::{AUTHORIZATION, USER_AGENT};
 use http::{Extensions, HeaderMap, StatusCode};
 use tonic::{Code, Request, Response, Status};
@@ -21,11 +22,10 @@ use tonic::{Code, Request, Response, Status};
 use super::MAX_REQUEST;
 use crate::access::{Access, ClientAddress, is_guest};
 use crate::api::status::{ChannelError, ReportError};
-use crate::channels::directory::{Channel, Directory};
+use crate::channels::directory::{Channel, Directory, User};
 use crate::gateway::Locator;
-use crate::lock;
 use crate::node::metrics;
-use crate::records::{Bounds, Records, now};
+use crate::records::{Records, bounds, now};
 
 const MAX_MEASUREMENTS: usize = 64;
 
@@ -45,19 +45,20 @@ impl MeasurementApi {
         Router::new().route("/cmcd/{channel}", post(cmcd)).with_state(self)
     }
 
-    /// Whether a guest's measurement is possible, also together with the others of its address.
-    fn is_credible(
+    /// Whether the guests of an address can have watched for the time of a possible measurement.
+    fn guests_have_time(
         &self,
         measured: &v1::Measurement,
-        channel: &Channel,
+        viewer: &Viewer,
         extensions: &Extensions,
     ) -> bool {
-        let Some(time) = Bounds::of(&channel.signer).admit(measured) else { return false };
-        let may = self.access.guests.may_report(ClientAddress::of(extensions), time);
-        if !may {
-            metrics::measurement_dropped();
-        }
-        may
+        let [before, after] =
+            [measured.before, measured.after].map(|it| it.unwrap_or_default().age_ms);
+        viewer.bounds.is_some_and(|it| it.admit(measured, false))
+            && self.access.guests.may_report(
+                ClientAddress::of(extensions),
+                Duration::from_millis(after.saturating_sub(before)),
+            )
     }
 
     /// Checks the viewer's token. Returns the channel, and a viewer with its place.
@@ -85,7 +86,7 @@ impl MeasurementApi {
         let address = ClientAddress::of(extensions).0;
         let viewer =
             self.locator.viewer(address, local_ipv4, &record, &self.access.registry.accounts());
-        Ok((Arc::clone(&channel), viewer))
+        Ok((Arc::clone(&channel), Viewer { bounds: Some(bounds(&channel.signer)), ..viewer }))
     }
 }
 
@@ -113,11 +114,20 @@ impl MeasurementService for MeasurementApi {
             Viewer { id: peer.0, client: sent.client(), player: sent.player, profile, ..placed };
         let (record, now) = (channel.record.borrow(), now());
         if let Some(records) = &self.records {
-            let counts = |it: &&v1::Measurement| {
-                !is_guest(metadata.as_ref()) || self.is_credible(it, &channel, &extensions)
-            };
-            for measured in sent.measurements.iter().filter(counts) {
-                records.recorder.measured(&viewer, measured, now, record.experiment.as_ref());
+            for measured in &sent.measurements {
+                if is_guest(metadata.as_ref())
+                    && !self.guests_have_time(measured, &viewer, &extensions)
+                {
+                    records.recorder.note(&viewer, Note::SetAside, 1, now);
+                } else if records.recorder.measured(
+                    &viewer,
+                    measured,
+                    now,
+                    record.experiment.as_ref(),
+                ) {
+                    continue;
+                }
+                metrics::measurement_dropped();
             }
         }
         Ok(Response::new(v1::MeasureResponse {
@@ -143,7 +153,11 @@ async fn cmcd(
         return Err((StatusCode::UNAUTHORIZED, "CMCD needs a viewer token".to_owned()));
     }
     let admitted = api.admit(&head.headers, &head.extensions, &channel, None, 0).await;
-    let (_, placed) = admitted.map_err(|status| refusal(&status))?;
+    let (channel, placed) = admitted.map_err(|status| refusal(&status))?;
+    // The master playlist has the rate for players that tell none.
+    if channel.signer.master().is_none() {
+        channel.demand.note(User::Watcher);
+    }
     // Players stop sending when they get this status.
     let records = api.records.ok_or((StatusCode::GONE, ReportError::Off.to_string()))?;
     let too_long =
@@ -155,8 +169,7 @@ async fn cmcd(
         ..v1::Profile::default()
     };
     let viewer = Viewer { player: "cmcd".to_owned(), profile, ..placed };
-    let added =
-        lock(&records.cmcd).add(&String::from_utf8_lossy(&body), &viewer, &records.recorder, now());
+    let added = records.add_cmcd(String::from_utf8_lossy(&body).into_owned(), viewer).await;
     added.map(|()| StatusCode::NO_CONTENT).map_err(|error| match error {
         CmcdError::Full => (StatusCode::TOO_MANY_REQUESTS, error.to_string()),
         CmcdError::Syntax(..) | CmcdError::Missing(..) => {

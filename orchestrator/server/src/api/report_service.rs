@@ -8,7 +8,7 @@ use espalier_proto::v1;
 use espalier_proto::v1::report_service_client::ReportServiceClient as Client;
 use espalier_proto::v1::report_service_server::ReportService;
 use espalier_records::{
-    DAY, Experiment, PARTS, Prices, ReportReading, TreeReading, html, milliseconds,
+    Assumptions, DAY, Experiment, PARTS, Prices, Selection, html, milliseconds,
 };
 use prost_types::Timestamp;
 use tonic::{Request, Response, Status};
@@ -22,7 +22,7 @@ use crate::access::Caller;
 use crate::api::status::{ChannelError, ReportError};
 use crate::channels::directory::Directory;
 use crate::channels::registry::ChannelRecord;
-use crate::records::{Records, Selection, now};
+use crate::records::{Records, now};
 
 /// The longest span of a report.
 const MAX_DAYS: i64 = 800;
@@ -39,15 +39,22 @@ pub(crate) struct ReportApi {
 }
 
 impl ReportApi {
-    /// Returns the records, and those of a channel that the caller may read.
+    /// Returns the records, and those of a channel, or of all, that the caller may read.
     fn readable<T>(
         &self,
         request: &Request<T>,
-        name: &str,
+        id: Option<&ChannelId>,
     ) -> Result<(&Records, Selection), Status> {
-        let id = channel_id("channel", name)?;
-        let owner = self.directory.registry().owner_of_records(&reaching(request, &id)?.grant);
-        Ok((self.records.as_ref().ok_or(ReportError::Off)?, Selection { channel: id, owner }))
+        let grant = match id {
+            Some(id) => reaching(request, id)?.grant,
+            None => Caller::of(request)?.grant.clone(),
+        };
+        let owner = self.directory.registry().owner_of_records(&grant);
+        let reaches = Arc::new(move |name: &str| name.parse().is_ok_and(|id| grant.reaches(&id)));
+        Ok((
+            self.records.as_ref().ok_or(ReportError::Off)?,
+            Selection { channel: id.map(ToString::to_string), reaches, owner },
+        ))
     }
 
     /// Fails if neither a channel nor its records exist, which is mostly a mistyped name.
@@ -80,17 +87,31 @@ impl ReportService for ReportApi {
         request: Request<v1::GetReportRequest>,
     ) -> Answer<v1::ChannelReport> {
         let wanted = request.get_ref();
-        let (records, own) = self.readable(&request, &wanted.channel)?;
+        let id = (wanted.channel != "channels/-")
+            .then(|| channel_id("channel", &wanted.channel))
+            .transpose()?;
+        let (records, own) = self.readable(&request, id.as_ref())?;
         let span = check_span(wanted.start_time, wanted.end_time)?;
         if let Some(wrong) = wanted.parts.iter().find(|it| !PARTS.contains(&it.as_str())) {
             let problem = format!("`{}` is not one of {}", short(wrong), PARTS.join(", "));
             return Err(invalid("parts", &problem).into());
         }
-        let begin = || ReportReading::new(span.clone(), &wanted.parts, records.prices(&own));
-        let (reading, warnings) = records.read(&own, &span, begin).await?;
-        let mut report = reading.report(&wanted.channel, records.nodes());
-        self.expect_known(&own.channel, !report.steps.is_empty()).await?;
-        report.warnings.extend(warnings);
+        let mut report = records
+            .answer(own, |it| Box::pin(it.report(span.clone(), wanted.parts.clone())))
+            .await?;
+        if let Some(id) = &id {
+            self.expect_known(id, !report.steps.is_empty()).await?;
+        }
+        if let Some((systems, providers)) = records
+            .systems
+            .as_ref()
+            .zip(report.breakdowns.iter_mut().find(|it| it.dimension == "provider"))
+        {
+            let names = systems.names().await;
+            for provider in &mut providers.groups {
+                provider.name = names.get(&provider.key).cloned().unwrap_or_default();
+            }
+        }
         if wanted.html {
             report.html = html::page(&report);
         }
@@ -101,31 +122,42 @@ impl ReportService for ReportApi {
         &self,
         request: Request<v1::GetPastTreeRequest>,
     ) -> Answer<v1::PastTree> {
-        let (records, own) = self.readable(&request, &request.get_ref().channel)?;
+        let id = channel_id("channel", &request.get_ref().channel)?;
+        let (records, own) = self.readable(&request, Some(&id))?;
         let time = check_time("time", request.get_ref().time, now())?;
-        let begin = || TreeReading::new(time);
-        let (reading, warnings) = records.read(&own, &begin().span(), begin).await?;
-        let tree = v1::PastTree { warnings, ..reading.tree() };
-        self.expect_known(&own.channel, !tree.edges.is_empty()).await?;
+        let tree = records.answer(own, |it| Box::pin(it.past_tree(time))).await?;
+        self.expect_known(&id, !tree.edges.is_empty()).await?;
         Ok(Response::new(tree))
     }
 
     async fn get_forecast(&self, request: Request<v1::GetForecastRequest>) -> Answer<v1::Forecast> {
         let wanted = request.get_ref();
-        let (records, own) = self.readable(&request, &wanted.channel)?;
+        let id = channel_id("channel", &wanted.channel)?;
+        let (records, own) = self.readable(&request, Some(&id))?;
         let span = check_span(wanted.start_time, wanted.end_time)?;
         let channel = self
             .directory
-            .find_anywhere(&own.channel)
+            .find_anywhere(&id)
             .await?
-            .ok_or_else(|| ChannelError::NotFound(own.channel.to_string()))?;
+            .ok_or_else(|| ChannelError::NotFound(id.to_string()))?;
         // Simulated viewers send nothing from which the planner could learn their uploads.
         let policy = check_policy(&PolicyDraft {
             learn_upload: Some(false),
             ..channel.record.borrow().policy.clone()
         })?;
-        let upload = Some(wanted.upload_bps).filter(|it| *it > 0);
-        Ok(Response::new(records.forecast(&own, span, policy, upload).await?))
+        let v1::GetForecastRequest { upload_bps, consent_percent, ideal_lines, .. } = *wanted;
+        if consent_percent > Some(100) {
+            return Err(invalid("consent_percent", "must be from 0 to 100").into());
+        }
+        let assumed = Assumptions {
+            policy,
+            upload_bps: Some(upload_bps).filter(|it| *it > 0),
+            consent_percent,
+            ideal_lines,
+        };
+        let made =
+            records.answer(own, |it| Box::pin(it.forecast(span.clone(), assumed.clone()))).await?;
+        Ok(Response::new(made.ok_or(ReportError::NoAudience)?))
     }
 
     async fn start_experiment(
@@ -133,7 +165,8 @@ impl ReportService for ReportApi {
         request: Request<v1::StartExperimentRequest>,
     ) -> Answer<v1::Experiment> {
         retry_without_owner(request, |request| async move {
-            let id = self.readable(&request, &request.get_ref().channel)?.1.channel;
+            let id = channel_id("channel", &request.get_ref().channel)?;
+            self.readable(&request, Some(&id))?;
             let started =
                 Experiment::start(&request.get_ref().experiment.unwrap_or_default(), now());
             let experiment = started.map_err(|(field, problem)| invalid(field, problem))?;
@@ -190,6 +223,7 @@ impl ReportService for ReportApi {
             let record = self
                 .change(Caller::of(&request)?, &id, "changed the prices of channel", set)
                 .await?;
+            self.records.iter().for_each(|it| it.note_terms());
             Ok(Response::new(record.prices.map(Into::into).unwrap_or_default()))
         })
         .await

@@ -4,14 +4,51 @@
 //! unexpected form, the result is "unknown" and not an error: a stale or incomplete database must
 //! not keep peers out.
 
+use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 use std::path::Path;
+use std::sync::Arc;
 
 use espalier_orchestrator_core::region_from;
-use maxminddb::{MaxMindDbError, Reader, path};
+use maxminddb::{LookupResult, MaxMindDbError, PathElement, Reader, WithinOptions};
+use tokio::sync::OnceCell;
+
+/// Where MaxMind, DB-IP, IPinfo and others have each value.
+const COUNTRY: [&str; 4] =
+    ["country.iso_code", "country_code", "country", "registered_country.iso_code"];
+const SYSTEM: [&str; 4] =
+    ["autonomous_system_number", "asn", "as_number", "traits.autonomous_system_number"];
+const NAME: [&str; 5] = [
+    "autonomous_system_organization",
+    "as_name",
+    "org",
+    "name",
+    "traits.autonomous_system_organization",
+];
+/// How many networks show what kind of values a database has.
+const SAMPLE: usize = 1_000;
+
+type Entry<'a> = LookupResult<'a, Vec<u8>>;
+
+fn value<'a, T: serde::Deserialize<'a>>(entry: &Entry<'a>, path: &str) -> Option<T> {
+    entry.decode_path(&path.split('.').map(PathElement::Key).collect::<Vec<_>>()).ok()?
+}
+
+fn country_in(entry: &Entry<'_>) -> Option<u16> {
+    COUNTRY.iter().find_map(|path| {
+        value::<&str>(entry, path).filter(|code| code.len() == 2).and_then(region_from)
+    })
+}
+
+fn system_in(entry: &Entry<'_>) -> Option<u32> {
+    SYSTEM.iter().find_map(|path| {
+        value(entry, path)
+            .or_else(|| value::<&str>(entry, path)?.trim_start_matches("AS").parse().ok())
+    })
+}
 
 /// A database of IP addresses.
-pub(crate) struct GeoDatabase(Reader<Vec<u8>>);
+pub(crate) struct GeoDatabase(Reader<Vec<u8>>, OnceCell<HashMap<String, String>>);
 
 impl core::fmt::Debug for GeoDatabase {
     fn fmt(&self, formatter: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
@@ -26,22 +63,48 @@ impl GeoDatabase {
     /// # Errors
     /// If the file cannot be read or is not a database in this format.
     pub(crate) fn open(path: &Path) -> Result<Self, MaxMindDbError> {
-        Reader::open_readfile(path).map(Self)
+        Reader::open_readfile(path).map(|reader| Self(reader, OnceCell::new()))
     }
 
     /// Returns the region code of the country that the address is in; 0 if unknown.
     pub(crate) fn country(&self, address: IpAddr) -> u16 {
-        let found = self.0.lookup(address);
-        let code = found.and_then(|it| it.decode_path::<&str>(&path!["country", "iso_code"]));
-        let code = code.ok().flatten().filter(|code| code.len() == 2);
-        code.and_then(region_from).unwrap_or(0)
+        self.0.lookup(address).ok().and_then(|it| country_in(&it)).unwrap_or(0)
     }
 
     /// Returns the number of the autonomous system that announces the address; 0 if unknown.
     pub(crate) fn system(&self, address: IpAddr) -> u32 {
-        let found = self.0.lookup(address);
-        let number = found.and_then(|it| it.decode_path(&path!["autonomous_system_number"]));
-        number.ok().flatten().unwrap_or(0)
+        self.0.lookup(address).ok().and_then(|it| system_in(&it)).unwrap_or(0)
+    }
+
+    fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
+        self.0.networks(WithinOptions::default()).into_iter().flatten().map_while(Result::ok)
+    }
+
+    pub(crate) fn has_countries(&self) -> bool {
+        self.entries().take(SAMPLE).any(|it| country_in(&it).is_some())
+    }
+
+    pub(crate) fn has_systems(&self) -> bool {
+        self.entries().take(SAMPLE).any(|it| system_in(&it).is_some())
+    }
+
+    /// Returns the names of the autonomous systems, by keys such as `AS3320`. The first call reads the
+    /// whole database.
+    pub(crate) async fn names(self: &Arc<Self>) -> &HashMap<String, String> {
+        let this = Arc::clone(self);
+        let read = move || {
+            let mut seen = HashSet::new();
+            let named = |it: Entry<'_>| {
+                Some((
+                    format!("AS{}", system_in(&it)?),
+                    NAME.iter().find_map(|path| value::<String>(&it, path))?,
+                ))
+            };
+            this.entries().filter(|it| seen.insert(it.offset())).filter_map(named).collect()
+        };
+        self.1
+            .get_or_init(|| async { tokio::task::spawn_blocking(read).await.unwrap_or_default() })
+            .await
     }
 }
 
@@ -137,7 +200,7 @@ pub(crate) mod tests {
     }
 
     pub(crate) fn database(subnet: &str, record: &Value) -> GeoDatabase {
-        GeoDatabase(Reader::from_source(bytes(subnet, record)).unwrap())
+        GeoDatabase(Reader::from_source(bytes(subnet, record)).unwrap(), OnceCell::new())
     }
 
     #[test]
@@ -159,6 +222,25 @@ pub(crate) mod tests {
         assert_eq!(systems.system(at("192.0.2.128")), 0);
     }
 
+    #[tokio::test]
+    async fn the_layouts_of_other_makers_are_read() {
+        let address = "192.0.2.7".parse().unwrap();
+        for fields in [
+            [("country", "DE"), ("asn", "AS9"), ("as_name", "Nine"), ("continent", "EU")],
+            [("country", "Germany"), ("country_code", "DE"), ("asn", "9"), ("name", "Nine")],
+        ] {
+            let found = Arc::new(database(
+                "192.0.2.0/24",
+                &Value::Map(fields.map(|it| (it.0, Value::Text(it.1))).into()),
+            ));
+            assert_eq!((found.country(address), found.system(address)), (83, 9));
+            assert_eq!(found.names().await["AS9"], "Nine");
+            assert!(found.has_countries() && found.has_systems());
+        }
+        let other = database("192.0.2.0/24", &Value::Map(vec![("is_vpn", Value::Number(1))]));
+        assert!(!other.has_countries() && !other.has_systems());
+    }
+
     #[test]
     fn other_files_are_refused_and_damaged_databases_cause_no_panic() {
         let dir = tempfile::tempdir().unwrap();
@@ -172,7 +254,7 @@ pub(crate) mod tests {
             let mut damaged = whole.clone();
             damaged[at] ^= 0xff;
             if let Ok(reader) = Reader::from_source(damaged) {
-                GeoDatabase(reader).system("192.0.2.7".parse().unwrap());
+                GeoDatabase(reader, OnceCell::new()).system("192.0.2.7".parse().unwrap());
             }
         }
     }

@@ -25,8 +25,14 @@ pub struct LocalityConfig {
 }
 
 pub(super) fn read(mut section: Section<'_>) -> LocalityConfig {
-    let countries = database(&mut section, "country_database");
-    let systems = database(&mut section, "asn_database");
+    let mut countries = database(&mut section, "country_database");
+    let mut systems = database(&mut section, "asn_database");
+    // The files have each other's keys.
+    if countries.iter().all(|it| it.has_systems() && !it.has_countries())
+        && systems.iter().all(|it| it.has_countries() && !it.has_systems())
+    {
+        std::mem::swap(&mut countries, &mut systems);
+    }
     let own = region(&mut section);
     let proxies = section.texts("proxies");
     let proxies =

@@ -27,7 +27,7 @@ use crate::api::status::SessionError;
 use crate::channels::directory::{Channel, DemandGuard, Directory, LocalCell, User};
 use crate::config::Limits;
 use crate::owner::cell::HandleError;
-use crate::records::{self, Bounds, PeerRecord, Records};
+use crate::records::{self, PeerRecord, Records};
 
 /// How long a peer may take to send its `Open`.
 const OPEN_WITHIN: Duration = Duration::from_secs(10);
@@ -270,9 +270,13 @@ impl Admission {
                 &accounts,
             )
         };
-        let mut record =
-            PeerRecord::new(&records.recorder, viewer, opened, is_measured, records::now());
-        record.bounds = self.guest.as_ref().map(|_| Bounds::of(&channel.signer));
+        let record = PeerRecord::new(
+            (&records.recorder, &channel.signer),
+            viewer,
+            opened,
+            is_measured,
+            records::now(),
+        );
         self.sender.begin_record(record);
     }
 
@@ -337,6 +341,7 @@ impl Admission {
             origin_uri: record.origin_uri.clone(),
             stun_uris: node.stun_uris.clone(),
             endpoints: node.directory.ownership().endpoints(),
+            gateway_endpoints: node.directory.ownership().gateway_endpoints(),
             stun_host: node.stun.0.clone(),
             stun_ports: node.stun.1.clone(),
             session: self.attached.as_ref().map(QueueGuard::name).unwrap_or_default(),

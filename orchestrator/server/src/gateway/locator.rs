@@ -11,7 +11,7 @@
 //! address has no location. A peer that moves to another network gets its new location when it
 //! attaches again.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use espalier_orchestrator_core::{Locality, SiteRule, SiteTable, region_name};
 use espalier_records::Viewer;
@@ -34,6 +34,16 @@ impl Locator {
     /// Creates a locator. All nodes of the cluster must use the same key, because they must give
     /// peers behind one public address the same id.
     pub(crate) fn new(config: LocalityConfig, key: [u8; 32]) -> Self {
+        if config.countries.as_ref().is_some_and(|it| !it.has_countries()) {
+            tracing::warn!(
+                "`locality.country_database` has no countries in a known layout: use a file such as GeoLite2-Country"
+            );
+        }
+        if config.systems.as_ref().is_some_and(|it| !it.has_systems()) {
+            tracing::warn!(
+                "`locality.asn_database` has no providers in a known layout: use a file such as GeoLite2-ASN"
+            );
+        }
         Self { config, key }
     }
 
@@ -50,7 +60,7 @@ impl Locator {
             .iter()
             .rev()
             .flat_map(|line| line.rsplit(','))
-            .map(|hop| hop.trim().parse::<IpAddr>().ok())
+            .map(address_in)
             .map(|hop| hop.map(|address| address.to_canonical()));
         hops.find(|hop| !hop.is_some_and(|address| self.is_proxy(address)))?
     }
@@ -128,6 +138,12 @@ impl Locator {
         let first = hash.first_chunk().copied().unwrap_or_default();
         u64::from_le_bytes(first).max(1)
     }
+}
+
+/// Parses an entry of `x-forwarded-for`. Some proxies add a port or brackets.
+fn address_in(hop: &str) -> Option<IpAddr> {
+    let hop = hop.trim_matches([' ', '\t', '"']);
+    hop.trim_matches(['[', ']']).parse().or_else(|_| hop.parse().map(|it: SocketAddr| it.ip())).ok()
 }
 
 #[cfg(test)]

@@ -182,7 +182,10 @@ impl Node {
         let directory = &self.directory;
         self.readiness.set(Some("the node is stopping".to_owned())).await;
         self.cluster.handle().hand_over().await;
-        wait_until_peers_moved(directory, self.stop_grace).await;
+        // The sessions of a removed gateway reach no owner.
+        if !self.cluster.is_gateway() || self.removed().now_or_never().is_none() {
+            wait_until_peers_moved(directory, self.stop_grace).await;
+        }
         if !has_elsewhere(directory) {
             let within_ms = u32::try_from(DRAIN.as_millis()).unwrap_or(u32::MAX);
             let drain = v1::notice::Kind::Drain(v1::Drain { within_ms });
@@ -201,10 +204,10 @@ impl Node {
                 abort.abort();
             }
         }
-        self.cluster.shutdown().await;
         if let Some(records) = &self.records {
             records.close().await;
         }
+        self.cluster.shutdown().await;
     }
 }
 

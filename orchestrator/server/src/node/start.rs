@@ -90,9 +90,8 @@ pub(super) async fn start(
     tokio::spawn(stopping.clone().run_until_cancelled_owned(delivering));
 
     let target = config.records.target.clone().unwrap_or(Target::Folder(path.join("records")));
-    let records = (!config.records.is_off).then(|| {
-        Records::open(&target, config.prices.clone(), &secrets.ticket_key, &directory, &place)
-    });
+    let records = (!config.records.is_off)
+        .then(|| Records::open(&target, &config, &secrets.ticket_key, &directory, &place));
     let records = records.transpose().map_err(StartError::Records)?;
     let expiring = expire_records(config.records.clone(), target, place.clone(), records.clone());
     tokio::spawn(stopping.clone().run_until_cancelled_owned(expiring));

@@ -48,6 +48,10 @@ pub(crate) trait Ownership: Send + Sync + 'static {
     /// Returns the addresses at which nodes accept peers, including this node's if it accepts them.
     /// Empty if no other node does.
     fn endpoints(&self) -> Vec<String>;
+    /// Returns those of them that lead to other gateways than this node.
+    fn gateway_endpoints(&self) -> Vec<String> {
+        Vec::new()
+    }
     /// Returns the log that stores the shard's decisions.
     fn log(&self, shard: ShardId) -> Arc<dyn Log>;
 }
@@ -73,6 +77,30 @@ impl Clustered {
             (ShardId(group.id().0), Shard::follow(group, Arc::new(log)))
         };
         Self { shards: cluster.shards().iter().map(shard).collect(), cluster, registry }
+    }
+
+    /// Returns the public addresses of the nodes that accept peers, selected by their ids and by whether
+    /// they are gateways.
+    fn addresses(&self, is_wanted: impl Fn(NodeId, bool) -> bool) -> Vec<String> {
+        let nodes: Vec<(NodeId, String)> = self.cluster.meta().read(|_, state| {
+            let wanted = state.nodes().iter().filter(|(node, record)| {
+                matches!(record.phase, NodePhase::Joining | NodePhase::Active)
+                    && is_wanted(**node, is_gateway(record))
+            });
+            wanted
+                .filter_map(|(node, record)| {
+                    Some((*node, record.addresses.public.first()?.clone()))
+                })
+                .collect()
+        });
+        let mut serving: Vec<_> = nodes
+            .into_iter()
+            .filter(|it| !self.cluster.is_stopping(it.0.0))
+            .map(|it| it.1)
+            .collect();
+        // Gateways behind a load balancer share an address.
+        serving.dedup();
+        serving
     }
 
     fn shard(&self, shard: ShardId) -> &Shard {
@@ -164,27 +192,15 @@ impl Ownership for Clustered {
     }
 
     fn endpoints(&self) -> Vec<String> {
-        let nodes: Vec<(NodeId, String)> = self.cluster.meta().read(|_, state| {
-            let nodes = state.nodes().iter();
-            let wanted = nodes.filter(|(_, record)| match record.phase {
-                NodePhase::Joining | NodePhase::Active => true,
-                NodePhase::Draining | NodePhase::Leaving => false,
-            });
-            wanted
-                .filter_map(|(node, record)| {
-                    Some((*node, record.addresses.public.first()?.clone()))
-                })
-                .collect()
-        });
-        let serving = nodes.into_iter().filter(|(node, _)| !self.cluster.is_stopping(node.0));
-        let (ids, mut endpoints): (Vec<_>, Vec<_>) = serving.unzip();
-        // Gateways behind a load balancer share an address.
-        endpoints.dedup();
         // A peer needs no list that contains only the node that it is connected to.
-        match ids.iter().any(|node| *node != self.this()) {
-            true => endpoints,
-            false => Vec::new(),
+        match self.addresses(|node, _| node != self.this()).is_empty() {
+            true => Vec::new(),
+            false => self.addresses(|_, _| true),
         }
+    }
+
+    fn gateway_endpoints(&self) -> Vec<String> {
+        self.addresses(|node, is_gateway| is_gateway && node != self.this())
     }
 
     fn log(&self, shard: ShardId) -> Arc<dyn Log> {

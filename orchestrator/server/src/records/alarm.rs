@@ -1,17 +1,14 @@
-//! Ends an experiment, and turns the trees off for new viewers, when more viewers stall in the trees
-//! beyond doubt. The owner of each channel looks after its experiment.
-//!
-//! Only the stalls count. A second figure would add false alarms, and a tree that is some
-//! milliseconds further behind live is no reason to turn it off.
+//! Ends an experiment, and turns the trees off for new viewers, when they are worse beyond doubt. The owner
+//! of each channel looks after its experiment.
 
 use core::time::Duration;
 use std::sync::Arc;
 
-use espalier_records::{Experiment, ReportReading};
+use espalier_records::{Experiment, Selection};
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::{Records, Selection, now};
+use super::{Records, now};
 use crate::access::Access;
 use crate::channels::directory::Channel;
 use crate::channels::registry::ChannelRecord;
@@ -49,10 +46,11 @@ async fn look(
 ) -> Result<(), Status> {
     // The times of rows are rounded down to a second.
     let span = experiment.start_ms - 1000..now();
-    let begin = || ReportReading::new(span.clone(), &["experiment".to_owned()], None);
-    let all = Selection { channel: channel.id.clone(), owner: None };
-    let (reading, _missing) = records.read(&all, &span, begin).await?;
-    let result = reading.report(channel.id.as_str(), 0).experiment;
+    let all = Selection::of(Some(channel.id.as_str()));
+    let result = records
+        .answer(all, |it| Box::pin(it.report(span.clone(), vec!["experiment".to_owned()])))
+        .await?
+        .experiment;
     let Some(result) = result.filter(|it| experiment.is_worse(it)) else {
         return Ok(());
     };

@@ -40,7 +40,7 @@ pub(crate) async fn expire_records(
                 tracing::info!(hours = retention.as_secs() / 3600, "older records are deleted");
             }
             let _turn = OptionFuture::from(records.as_ref().map(|it| it.tidying.lock())).await;
-            if let Err(error) = delete_older(&target, retention).await {
+            if let Err(error) = delete_older(&target, retention, records.as_deref()).await {
                 tracing::warn!(error = error_chain(&error), "old records cannot be deleted");
             }
             last = due;
@@ -49,12 +49,25 @@ pub(crate) async fn expire_records(
     }
 }
 
-async fn delete_older(target: &Target, retention: Duration) -> Result<(), StoreError> {
+async fn delete_older(
+    target: &Target,
+    retention: Duration,
+    records: Option<&Records>,
+) -> Result<(), StoreError> {
     if matches!(target, Target::Folder(path) if !path.exists()) {
         return Ok(());
     }
     let retention = i64::try_from(retention.as_millis()).unwrap_or(i64::MAX);
-    Store::open(target)?.delete_before(now() - retention).await
+    // Rows expire even if their totals cannot be written, as on a full disk.
+    let summed = OptionFuture::from(records.map(|it| it.recorder.add_totals(now()))).await;
+    Store::open(target)?.delete_before(now() - retention, now()).await.and(summed.unwrap_or(Ok(())))
+}
+
+/// Returns the retention of the cluster in milliseconds, or this node's while that is unknown.
+pub(super) fn known_ms(cluster: &ClusterHandle) -> i64 {
+    let own = Some(Duration::from_secs(cluster.status().retention_s)).filter(|it| !it.is_zero());
+    i64::try_from(of_cluster(cluster).or(own).unwrap_or(DEFAULT_RETENTION).as_millis())
+        .unwrap_or(i64::MAX)
 }
 
 /// Returns the longest retention of the voting nodes; `None` if one of them has not told its own.

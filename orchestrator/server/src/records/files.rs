@@ -1,173 +1,175 @@
-//! Reads the files of all nodes, and serves this node's files to the others.
+//! Reads the files of all nodes.
 //!
 //! Nodes may share a store or have one each. A file's name is the same everywhere, so the union of
 //! all lists has each file once.
 
-use core::ops::Range;
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::Mutex;
 
 use bytes::Bytes;
-use espalier_orchestrator_core::{ChannelId, NodeId};
+use espalier_orchestrator_core::NodeId;
 use espalier_proto::cluster::v1 as nodes;
 use espalier_proto::cluster::v1::record_file_service_client::RecordFileServiceClient;
-use espalier_proto::cluster::v1::record_file_service_server::RecordFileService;
-use espalier_records::{FileName, Reading, StoreError, Table, read_for, without_merged};
-use futures::future::join_all;
-use futures::{FutureExt as _, StreamExt as _};
-use tonic::{Code, Request, Response, Status};
+use espalier_records::{Archive, FileName, Listing, Reports, Selection, StoreError, Wanted};
+use futures::future::{BoxFuture, join_all};
+use tonic::Code;
 
-use super::{Records, Selection};
+use super::{Records, expiry, now};
 use crate::api::status::ReportError;
+use crate::lock;
 
 /// How long a report waits for the list of another node.
 const LIST_WITHIN: Duration = Duration::from_secs(5);
-/// The number of files that are fetched ahead.
-const FETCHED_AHEAD: usize = 8;
 /// The largest file, in bytes: an hour of a million viewers at one node.
-const MAX_FILE: usize = 2 << 30;
+pub(super) const MAX_FILE: usize = 2 << 30;
 
-type Client = RecordFileServiceClient<tonic::transport::Channel>;
+pub(super) type Client = RecordFileServiceClient<tonic::transport::Channel>;
+
+/// The files of the cluster, for one question.
+struct AllNodes<'a> {
+    records: &'a Records,
+    /// The channel for which nodes of release 0.3 are asked.
+    channel: String,
+    places: Mutex<BTreeMap<FileName, NodeId>>,
+    /// The nodes that have not answered. They are not waited for again.
+    silent: Mutex<Vec<NodeId>>,
+}
 
 impl Records {
-    /// Passes the rows of a channel to a reading, at least those of `span`. Returns the reading, and
-    /// sentences about what is missing.
-    pub(crate) async fn read<R: Reading>(
+    /// Answers a question from the records of all nodes.
+    pub(crate) async fn answer<T>(
         &self,
-        selection: &Selection,
-        span: &Range<i64>,
-        begin: impl Fn() -> R + Send + Sync,
-    ) -> Result<(R, Vec<String>), ReportError> {
-        match self.read_once(selection, span, begin()).boxed().await {
-            // A node has merged an hour meanwhile.
-            Err(ReportError::Store(StoreError::Missing)) => {
-                self.read_once(selection, span, begin()).boxed().await
-            }
-            read => read,
-        }
-    }
-
-    async fn read_once<R: Reading>(
-        &self,
-        Selection { channel, owner }: &Selection,
-        span: &Range<i64>,
-        mut reading: R,
-    ) -> Result<(R, Vec<String>), ReportError> {
-        let (places, mut warnings) = self.find(reading.table(), channel, span).await?;
-        let names = without_merged(&places.keys().cloned().collect());
-        let fetch =
-            |name: FileName| async { (self.fetch(&name, places[&name].clone()).await, name) };
-        let mut files = futures::stream::iter(names).map(fetch).buffered(FETCHED_AHEAD);
-        while let Some((content, name)) = files.next().await {
-            let (content, owner) = (content?, *owner);
-            let added = self.compute(move || (read_for(owner, content, &mut reading), reading));
-            let (outcome, continued) = added.await.ok_or(ReportError::Failed)?;
-            reading = continued;
-            if let Err(error) = outcome {
-                warnings.push(format!(
-                    "The file {name} is damaged, so its rows are missing ({error})."
-                ));
-            }
-        }
-        Ok((reading, warnings))
-    }
-
-    /// Lists the files of all nodes, each with the node to ask for it; `None` stands for this one.
-    async fn find(
-        &self,
-        table: Table,
-        channel: &ChannelId,
-        span: &Range<i64>,
-    ) -> Result<(BTreeMap<FileName, Option<Client>>, Vec<String>), ReportError> {
-        let this = self.directory.ownership().this();
-        let all: Vec<NodeId> =
-            self.cluster.meta().read(|_, state| state.nodes().keys().copied().collect());
-        let others = all.into_iter().filter(|node| *node != this);
-        let request = nodes::ListRecordFilesRequest {
-            table: table.name().to_owned(),
-            channel: channel.to_string(),
-            start_ms: span.start,
-            end_ms: span.end,
+        selection: Selection,
+        question: impl Fn(Reports<'_>) -> BoxFuture<'_, Result<T, StoreError>> + Send + Sync,
+    ) -> Result<T, ReportError> {
+        let archive = AllNodes {
+            records: self,
+            channel: selection.channel.clone().unwrap_or_default(),
+            places: Mutex::default(),
+            silent: Mutex::default(),
         };
-        let asked = others.map(async |node| (node, self.ask(node, request.clone()).await));
-        let (mut places, mut warnings) = (BTreeMap::new(), Vec::new());
-        for (node, answer) in join_all(asked).await {
-            match answer {
-                Some((client, names)) => {
-                    let names = names.iter().filter_map(|it| FileName::parse(it));
-                    places.extend(names.map(|name| (name, Some(client.clone()))));
-                }
-                None => warnings.push(format!(
-                    "Node {node} gave no records. Unless the nodes share a target, those of its viewers are missing."
-                )),
+        let accounts = self.directory.registry().accounts();
+        let ask = || {
+            let mut reports = Reports::new(&archive, selection.clone(), now());
+            let older = accounts.stored.customers.iter().filter(|it| it.created_ms.is_none());
+            reports.prefixes = older.map(|it| (it.prefix.clone(), it.name.clone())).collect();
+            (reports.terms, reports.retention) = (self.terms(), expiry::known_ms(&self.cluster));
+            question(reports)
+        };
+        // A node may merge an hour or stop meanwhile.
+        for _ in 0..2 {
+            match ask().await {
+                Err(StoreError::Missing | StoreError::NodeLost) => {}
+                other => return Ok(other?),
             }
         }
-        let own = self.list(table, channel, span).await?;
-        places.extend(own.into_iter().map(|name| (name, None)));
-        Ok((places, warnings))
+        Ok(ask().await?)
     }
 
-    async fn ask(
+    pub(super) fn client(&self, node: NodeId) -> Option<Client> {
+        Some(
+            Client::new(self.directory.ownership().transport(node)?)
+                .max_decoding_message_size(MAX_FILE),
+        )
+    }
+
+    /// Lists the files of this node.
+    pub(super) async fn list(
+        &self,
+        wanted: Wanted,
+    ) -> Result<nodes::ListRecordFilesResponse, StoreError> {
+        let has_unwritten = !self.flush().await;
+        let found = self.recorder.store().find(wanted).await?;
+        Ok(nodes::ListRecordFilesResponse {
+            names: found.names.iter().map(FileName::to_string).collect(),
+            has_unwritten,
+        })
+    }
+
+    /// Lists the files of another node.
+    pub(super) async fn list_at(
         &self,
         node: NodeId,
-        request: nodes::ListRecordFilesRequest,
-    ) -> Option<(Client, Vec<String>)> {
-        let transport = self.directory.ownership().transport(node)?;
-        let mut client = Client::new(transport).max_decoding_message_size(MAX_FILE);
-        let listed = tokio::time::timeout(LIST_WITHIN, client.list_record_files(request)).await;
-        Some((client, listed.ok()?.ok()?.into_inner().names))
-    }
-
-    async fn list(
-        &self,
-        table: Table,
-        channel: &ChannelId,
-        span: &Range<i64>,
-    ) -> Result<BTreeSet<FileName>, StoreError> {
-        // If this fails, the report lacks the last seconds, and the log says why.
-        self.flush().await;
-        self.recorder.store().list(table, channel.as_str(), span.start, span.end).await
-    }
-
-    async fn fetch(&self, name: &FileName, place: Option<Client>) -> Result<Bytes, ReportError> {
-        let Some(mut client) = place else {
-            return Ok(self.recorder.store().get(name).await?);
+        wanted: &Wanted,
+        channel: &str,
+    ) -> Option<nodes::ListRecordFilesResponse> {
+        let (first, more) = wanted.tables.split_first()?;
+        let request = nodes::ListRecordFilesRequest {
+            table: first.name().to_owned(),
+            more_tables: more.iter().map(|it| it.name().to_owned()).collect(),
+            channel: channel.to_owned(),
+            all_channels: wanted.channel.is_none(),
+            start_ms: wanted.span.start,
+            end_ms: wanted.span.end,
         };
-        let request = nodes::ReadRecordFileRequest { name: name.to_string() };
-        match client.read_record_file(request).await {
-            Ok(answer) => Ok(answer.into_inner().content),
-            Err(status) if status.code() == Code::NotFound => Err(StoreError::Missing.into()),
-            Err(_) => Err(ReportError::NodeLost),
-        }
+        let listed =
+            tokio::time::timeout(LIST_WITHIN, self.client(node)?.list_record_files(request)).await;
+        Some(listed.ok()?.ok()?.into_inner())
     }
 }
 
-/// Implements `espalier.cluster.v1.RecordFileService`.
-pub(crate) struct FileService(pub(crate) Option<Arc<Records>>);
-
-#[tonic::async_trait]
-impl RecordFileService for FileService {
-    async fn list_record_files(
+impl AllNodes<'_> {
+    async fn list_at(
         &self,
-        request: Request<nodes::ListRecordFilesRequest>,
-    ) -> Result<Response<nodes::ListRecordFilesResponse>, Status> {
-        let (records, wanted) = (self.0.as_ref().ok_or(ReportError::Off)?, request.into_inner());
-        let named = Table::named(&wanted.table).zip(wanted.channel.parse().ok());
-        let (table, channel) = named.ok_or(ReportError::Store(StoreError::Missing))?;
-        let listed = records.list(table, &channel, &(wanted.start_ms..wanted.end_ms)).await;
-        let names = listed.map_err(ReportError::from)?.iter().map(FileName::to_string).collect();
-        Ok(Response::new(nodes::ListRecordFilesResponse { names }))
+        node: NodeId,
+        wanted: &Wanted,
+    ) -> Option<nodes::ListRecordFilesResponse> {
+        if lock(&self.silent).contains(&node) {
+            return None;
+        }
+        let answer = self.records.list_at(node, wanted, &self.channel).await;
+        lock(&self.silent).extend(answer.is_none().then_some(node));
+        answer
+    }
+}
+
+impl Archive for AllNodes<'_> {
+    fn find(&self, wanted: Wanted) -> BoxFuture<'_, Result<Listing, StoreError>> {
+        Box::pin(async move {
+            let (records, this) = (self.records, self.records.directory.ownership().this());
+            let others: Vec<NodeId> = records
+                .cluster
+                .meta()
+                .read(|_, state| state.nodes().keys().copied().filter(|it| *it != this).collect());
+            let asked: Vec<_> = others.iter().map(|node| self.list_at(*node, &wanted)).collect();
+            let (answers, own) = tokio::join!(join_all(asked), records.list(wanted.clone()));
+            let (mut found, mut places) = (Listing::default(), lock(&self.places));
+            for (node, answer) in others.into_iter().zip(answers).chain([(this, Some(own?))]) {
+                let Some(answer) = answer else {
+                    found.warnings.push(format!("Node {node} gave no records. Unless the nodes share a target, those of its viewers are missing."));
+                    continue;
+                };
+                if answer.has_unwritten {
+                    found.warnings.push(format!("Node {node} has rows that it cannot store, so they are missing. `espalier status` has the cause."));
+                }
+                for name in answer.names.iter().filter_map(|it| FileName::parse(it)) {
+                    places.insert(name.clone(), node);
+                    found.names.insert(name);
+                }
+            }
+            Ok(found)
+        })
     }
 
-    async fn read_record_file(
-        &self,
-        request: Request<nodes::ReadRecordFileRequest>,
-    ) -> Result<Response<nodes::ReadRecordFileResponse>, Status> {
-        let records = self.0.as_ref().ok_or(ReportError::Off)?;
-        let name = FileName::parse(&request.get_ref().name)
-            .ok_or(ReportError::Store(StoreError::Missing))?;
-        let content = records.fetch(&name, None).await?;
-        Ok(Response::new(nodes::ReadRecordFileResponse { content }))
+    fn fetch(&self, name: FileName) -> BoxFuture<'_, Result<Bytes, StoreError>> {
+        let place = lock(&self.places).get(&name).copied();
+        let Some(node) = place.filter(|it| *it != self.records.directory.ownership().this()) else {
+            return self.records.recorder.store().fetch(name);
+        };
+        Box::pin(async move {
+            let request = nodes::ReadRecordFileRequest { name: name.to_string() };
+            match self
+                .records
+                .client(node)
+                .ok_or(StoreError::NodeLost)?
+                .read_record_file(request)
+                .await
+            {
+                Ok(answer) => Ok(answer.into_inner().content),
+                Err(status) if status.code() == Code::NotFound => Err(StoreError::Missing),
+                Err(_) => Err(StoreError::NodeLost),
+            }
+        })
     }
 }

@@ -2,29 +2,33 @@
 //! files of all nodes for reports. `espalier-records` has the files and the arithmetic.
 
 mod alarm;
-mod bounds;
+mod cmcd;
 mod expiry;
+mod file_service;
 mod files;
-mod forecast;
+mod handover;
 mod peer_record;
 
 use core::time::Duration;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
-use espalier_cluster::ClusterHandle;
-use espalier_orchestrator_core::ChannelId;
+use espalier_cluster::{ClusterHandle, is_gateway};
 use espalier_records::cmcd::CmcdSessions;
-use espalier_records::{HOUR, MINUTE, Owner, Prices, Recorder, Store, StoreError, Target};
-use tokio::sync::Semaphore;
+use espalier_records::{
+    Bounds, HOUR, MINUTE, Note, Prices, Recorder, Store, StoreError, Target, Term, Viewer,
+};
+use espalier_signer::SignerHandle;
 
 pub(crate) use self::alarm::watch_experiments;
-pub(crate) use self::bounds::Bounds;
 pub(crate) use self::expiry::expire_records;
-pub(crate) use self::files::FileService;
+pub(crate) use self::file_service::FileService;
 pub(crate) use self::peer_record::PeerRecord;
 use crate::access::secret;
 use crate::channels::directory::Directory;
-use crate::{error_chain, lock};
+use crate::config::geo::GeoDatabase;
+use crate::node::metrics;
+use crate::{NodeConfig, error_chain, lock};
 
 /// The interval at which rows are written, in milliseconds.
 const FLUSH: i64 = 15_000;
@@ -36,22 +40,23 @@ const FLUSH_WITHIN: Duration = Duration::from_secs(3);
 /// The records of this node, and its way to those of the others.
 pub(crate) struct Records {
     pub(crate) recorder: Arc<Recorder>,
-    pub(crate) cmcd: Mutex<CmcdSessions>,
+    cmcd: Mutex<CmcdSessions>,
     /// Held while old files are merged or deleted. A merge could write expired rows again.
     tidying: tokio::sync::Mutex<()>,
     /// The prices of channels that have none of their own.
     prices: Option<Prices>,
     directory: Arc<Directory>,
     cluster: ClusterHandle,
-    /// Lets one file be evaluated at a time, so that reports use at most one core.
-    turn: Arc<Semaphore>,
+    /// Has the names of the providers.
+    pub(crate) systems: Option<Arc<GeoDatabase>>,
+    has_folder: bool,
 }
 
-/// The records of a channel that a caller may read.
-pub(crate) struct Selection {
-    pub(crate) channel: ChannelId,
-    /// `None`: those of all its owners, for the operator.
-    pub(crate) owner: Option<Owner>,
+/// Returns what the viewers of a signer's stream can measure.
+pub(crate) fn bounds(signer: &SignerHandle) -> Bounds {
+    let declared = signer.master().into_iter().flat_map(|it| it.tracks).map(|it| it.bandwidth_bps);
+    let measured = signer.status().tracks.into_iter().map(|it| it.rate_bps);
+    Bounds::new(declared.max().unwrap_or(0), measured.max().unwrap_or(0))
 }
 
 /// Returns the cluster's time in milliseconds since the Unix epoch.
@@ -63,7 +68,7 @@ impl Records {
     /// Opens the node's store.
     pub(crate) fn open(
         target: &Target,
-        prices: Option<Prices>,
+        config: &NodeConfig,
         key: &[u8; 32],
         directory: &Arc<Directory>,
         cluster: &ClusterHandle,
@@ -74,10 +79,12 @@ impl Records {
             recorder: Arc::new(Recorder::new(store, directory.ownership().this().0, run, key)),
             cmcd: Mutex::default(),
             tidying: tokio::sync::Mutex::default(),
-            prices,
+            prices: config.prices.clone(),
             directory: Arc::clone(directory),
             cluster: cluster.clone(),
-            turn: Arc::new(Semaphore::new(1)),
+            systems: config.locality.systems.clone(),
+
+            has_folder: matches!(target, Target::Folder(_)),
         }))
     }
 
@@ -87,22 +94,10 @@ impl Records {
     }
 
     async fn keep_writing(&self) {
-        let mut was_failing = false;
         loop {
-            sleep_until_next(FLUSH, FLUSH_AFTER).await;
             lock(&self.cmcd).expire(&self.recorder, now(), false);
-            let written = self.recorder.flush(now()).await;
-            match &written {
-                Err(error) if !was_failing => {
-                    tracing::warn!(
-                        error = error_chain(error),
-                        "records cannot be written; they wait in memory"
-                    );
-                }
-                Ok(()) if was_failing => tracing::info!("records are written again"),
-                Ok(()) | Err(_) => {}
-            }
-            was_failing = written.is_err();
+            self.write().await;
+            sleep_until_next(FLUSH, FLUSH_AFTER).await;
         }
     }
 
@@ -112,15 +107,42 @@ impl Records {
             if let Err(error) = self.recorder.tidy(now()).await {
                 tracing::warn!(error = error_chain(&error), "old records cannot be merged");
             }
+            self.hand_over(false).await;
             drop(turn);
             sleep_until_next(HOUR, MINUTE).await;
         }
     }
 
+    /// Writes the rows that wait, and tells others if that fails.
+    async fn write(&self) -> bool {
+        self.note_terms();
+        let accounts = self.directory.registry().accounts();
+        for channel in self.directory.all() {
+            if let bytes @ 1.. = channel.signer_bytes.swap(0, Ordering::Relaxed) {
+                let owner = accounts.owner_id(channel.id.as_str());
+                let signer = Viewer { channel: channel.id.to_string(), owner, ..Viewer::default() };
+                self.recorder.note(&signer, Note::SignerBytes, bytes, now());
+            }
+        }
+        let error = self.recorder.flush(now()).await.err().map(|it| error_chain(&it));
+        metrics::records_failing(error.is_some());
+        if error.is_some() == self.cluster.status().records_problem.is_empty() {
+            match &error {
+                Some(error) => {
+                    tracing::warn!(error, "records cannot be written; they wait in memory")
+                }
+                None => tracing::info!("records are written again"),
+            }
+            self.cluster.publish_records_problem(
+                error.iter().flat_map(|it| it.chars()).take(500).collect(),
+            );
+        }
+        error.is_none()
+    }
+
     /// Writes the rows that wait. Returns whether that was done in time.
     async fn flush(&self) -> bool {
-        let written = tokio::time::timeout(FLUSH_WITHIN, self.recorder.flush(now())).await;
-        matches!(written, Ok(Ok(())))
+        tokio::time::timeout(FLUSH_WITHIN, self.write()).await.unwrap_or(false)
     }
 
     /// Writes what is left when the node stops.
@@ -129,29 +151,42 @@ impl Records {
         if !self.flush().await {
             tracing::warn!("the last records could not be written");
         }
+        self.hand_over(true).await;
     }
 
-    /// Returns the prices of a channel, which may no longer exist. Those of the node's configuration are
-    /// what the operator pays, so customers do not get them.
-    pub(crate) fn prices(&self, Selection { channel, owner }: &Selection) -> Option<Prices> {
-        let channel = self.directory.find(channel.as_str()).ok();
-        let own = channel.and_then(|it| it.record.borrow().prices.clone());
-        own.or_else(|| self.prices.clone().filter(|_| owner.is_none()))
+    /// Records the prices, nodes and customers that have changed.
+    pub(crate) fn note_terms(&self) {
+        let terms = if self.cluster.is_gateway() {
+            vec![Term::gateway(self.cluster.identity().node)]
+        } else {
+            self.terms()
+        };
+        self.recorder.terms(terms, now());
     }
 
-    /// Returns the number of the cluster's nodes.
-    pub(crate) fn nodes(&self) -> usize {
-        self.cluster.meta().read(|_, state| state.nodes().len())
-    }
-
-    /// Does long work on another thread.
-    async fn compute<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> Option<T> {
-        let turn = Arc::clone(&self.turn).acquire_owned().await.ok()?;
-        let done = tokio::task::spawn_blocking(move || (work(), turn).0);
-        done.await.ok()
+    fn terms(&self) -> Vec<Term> {
+        let accounts = self.directory.registry().accounts();
+        let nodes = self.cluster.meta().read(|_, state| {
+            let gateways: Vec<_> =
+                state.nodes().iter().filter(|it| is_gateway(it.1)).map(|it| it.0.0).collect();
+            Term::nodes(state.nodes().len() - gateways.len(), &gateways)
+        });
+        let mut terms = vec![nodes, Term::prices("", 0, self.prices.as_ref())];
+        terms.extend(
+            accounts
+                .stored
+                .customers
+                .iter()
+                .filter_map(|it| Some(Term::customer(it.created_ms?, &it.name))),
+        );
+        for channel in self.directory.all() {
+            let (name, record) = (channel.id.as_str(), channel.record.borrow());
+            // Terms stay for ever, and any visitor can cause a channel on demand.
+            if record.prices.is_some() || !record.is_on_demand() {
+                terms.push(Term::prices(name, accounts.owner_id(name), record.prices.as_ref()));
+            }
+        }
+        terms
     }
 }
 

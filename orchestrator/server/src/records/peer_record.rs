@@ -11,13 +11,13 @@ use espalier_orchestrator_core::{PeerId, PeerRole, SessionOpened};
 use espalier_proto::convert;
 use espalier_proto::v1::{self, Measurement, PlaybackTotals, node_message, source};
 use espalier_records::{HOUR, MINUTE, ParentChange, Recorder, Source, Viewer};
+use espalier_signer::SignerHandle;
 
 /// The record of one session.
 pub(crate) struct PeerRecord {
     recorder: Arc<Recorder>,
     viewer: Viewer,
-    /// Set for a guest.
-    pub(crate) bounds: Option<super::Bounds>,
+    signer: SignerHandle,
     connected: i64,
     /// Whether the peer was welcomed, and its session has not ended.
     is_open: bool,
@@ -47,7 +47,7 @@ impl core::fmt::Debug for PeerRecord {
 impl PeerRecord {
     /// Prepares the record. `viewer` has the channel, the place and the player.
     pub(crate) fn new(
-        recorder: &Arc<Recorder>,
+        (recorder, signer): (&Arc<Recorder>, &SignerHandle),
         viewer: Viewer,
         opened: &SessionOpened,
         is_measured: bool,
@@ -78,7 +78,7 @@ impl PeerRecord {
                 profile: convert::profile_out(&opened.profile),
                 ..viewer
             },
-            bounds: None,
+            signer: signer.clone(),
             connected: now,
             is_open: false,
             sources: held.collect(),
@@ -137,8 +137,9 @@ impl PeerRecord {
             measured.rendition.clone_from(track);
         }
         measured.last = last;
-        if self.bounds.is_none_or(|bounds| bounds.admit(measured).is_some()) {
-            self.recorder.measured(&self.viewer, measured, *heard, None);
+        self.viewer.bounds = Some(super::bounds(&self.signer));
+        if !self.recorder.measured(&self.viewer, measured, *heard, None) {
+            crate::node::metrics::measurement_dropped();
         }
         (measured.before, *written) = (measured.after, *heard);
     }

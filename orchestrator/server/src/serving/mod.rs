@@ -14,7 +14,6 @@ use axum::middleware::from_fn_with_state;
 use espalier_cluster::{Certificates, ClusterHandle, Connection, UntrustedConnections};
 use espalier_proto::cluster::v1::cell_service_server::CellServiceServer;
 use espalier_proto::cluster::v1::gateway_link_service_server::GatewayLinkServiceServer;
-use espalier_proto::cluster::v1::record_file_service_server::RecordFileServiceServer;
 use espalier_proto::v1::access_service_server::AccessServiceServer;
 use espalier_proto::v1::channel_service_server::ChannelServiceServer;
 use espalier_proto::v1::cluster_service_server::ClusterServiceServer;
@@ -265,7 +264,7 @@ fn services_for_nodes(common: Routes, shared: &ServiceContext<'_>) -> Routes {
     let streams = StreamService { directory: Arc::clone(directory) };
     common
         .add_service(SignerServiceServer::new(Opaque::new(SignerApi::new(directory, None))))
-        .add_service(RecordFileServiceServer::new(FileService(shared.records.clone())))
+        .add_service(FileService(shared.records.clone()).server())
         .add_service(CellServiceServer::new(CellApi { directory: Arc::clone(directory) }))
         .add_service(GatewayLinkServiceServer::new(Opaque::new(streams)))
 }

@@ -320,15 +320,16 @@ async fn a_forecast_follows_from_the_uplinks() {
         measure(&page, peer, totals).await.unwrap();
     }
     let end_time = report(&node).await.end_time.map(|it| timestamp(milliseconds(it) + 1));
-    // With headers, each copy of 6 Mbit/s takes 6.6.
+    // With headers, each copy of 6 Mbit/s takes 6.6. The signer reads one more.
     for (upload_bps, expected) in
-        [(20_000_000, 0.95..=0.95), (4_000_000, 0.45..=0.61), (1000, 0.0..=0.0)]
+        [(20_000_000, 0.9..=0.9), (4_000_000, 0.4..=0.56), (1000, 0.0..=0.0)]
     {
         let request = v1::GetForecastRequest {
             channel: NEWS.to_owned(),
             upload_bps,
             end_time,
-            start_time: None,
+            ideal_lines: true,
+            ..Default::default()
         };
         let forecast = reports(&node).get_forecast(request).await.unwrap().into_inner();
         assert!(
@@ -367,6 +368,14 @@ async fn records_and_events_stay_with_the_customer_that_owned_the_channel() {
         in_all += bytes_from_cdn;
         let (seen, all) =
             (own.get_report(asked()).await.unwrap().into_inner(), report(&node).await);
+        let of_all = own
+            .get_report(v1::GetReportRequest { channel: "channels/-".to_owned(), ..asked() })
+            .await
+            .unwrap()
+            .into_inner();
+        let customers: Vec<_> =
+            of_all.breakdowns[1].groups.iter().map(|it| (&*it.key, it.bytes_from_cdn)).collect();
+        assert_eq!((customers, of_all.money), (vec![(name, bytes_from_cdn)], None));
         assert_eq!((seen.total.unwrap().bytes_from_cdn, seen.money), (bytes_from_cdn, None));
         assert_eq!((all.total.unwrap().bytes_from_cdn, all.money.is_some()), (in_all, true));
 

@@ -137,13 +137,26 @@ impl Past {
         descriptor: &Descriptor,
         asked: Option<&header::HeaderValue>,
     ) -> Option<Response> {
-        let get = self.http.get(&descriptor.uri, false).await;
-        let sent = get.send(|get| match (descriptor.byte_range, asked) {
-            (Some(range), _) => get.header(header::RANGE, range.http_value()),
-            (None, Some(range)) => get.header(header::RANGE, range),
-            (None, None) => get,
-        });
-        let answer = match sent.await {
+        // Some origins list a segment before they have it. For a shared one, the signer waits.
+        let mut pauses = [4, 2, 1]
+            .map(|share| descriptor.duration / share)
+            .into_iter()
+            .take(if descriptor.is_unread { 3 } else { 0 });
+        let sent = loop {
+            let get = self.http.get(&descriptor.uri, false).await;
+            let sent = get.send(|get| match (descriptor.byte_range, asked) {
+                (Some(range), _) => get.header(header::RANGE, range.http_value()),
+                (None, Some(range)) => get.header(header::RANGE, range),
+                (None, None) => get,
+            });
+            match (sent.await, pauses.next()) {
+                (Ok(answer), Some(pause)) if answer.status() == StatusCode::NOT_FOUND => {
+                    tokio::time::sleep(pause).await
+                }
+                (sent, _) => break sent,
+            }
+        };
+        let answer = match sent {
             Ok(answer) if answer.status().is_success() => answer,
             Ok(answer) => {
                 let why = format!("the CDN answers {}\n", answer.status());

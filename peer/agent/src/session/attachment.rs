@@ -54,6 +54,7 @@ impl Session {
         drop(self.leaving.take());
         self.renewing = None;
         self.nodes.learn(&welcome.endpoints);
+        self.nodes.prefer(&welcome.gateway_endpoints);
         self.attached_to.send_replace(self.nodes.nearest());
         self.serve(streams, welcome).await
     }

@@ -8,12 +8,14 @@
 
 mod figures;
 mod people;
+mod recorded;
 mod run;
 mod scenes;
 mod screen;
 mod viewer;
 
 pub use figures::Figures;
+pub use recorded::RecordedVisit;
 pub use run::Delivery;
 pub use scenes::{Scene, scenes};
 

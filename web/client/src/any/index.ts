@@ -10,6 +10,7 @@ import { Meter, type PlayerState } from "../players/meter.js";
 import { Worth } from "../players/worth.js";
 import { ChannelFinder } from "./channel_finder.js";
 import { Installation } from "./installation.js";
+import { Measures } from "./measures.js";
 import type { Reply } from "./messages.js";
 import { answerers, wrapRequests, type Answerer } from "./page_requests.js";
 import { Screen, streamAddress } from "./screen.js";
@@ -25,7 +26,7 @@ const CONSENTS: readonly Consent[] = ["off", "receive", "share"];
 
 export interface AnyPlayerOptions extends Omit<
   EspalierOptions,
-  "channel" | "request" | "tracks" | "parts"
+  "channel" | "request" | "tracks" | "parts" | "unread"
 > {
   /** Without it, the node is asked for the public channel of the stream that the page plays. */
   readonly channel?: string | undefined;
@@ -63,8 +64,7 @@ export class AnyPlayer extends EventTarget {
   private readonly explained = new Set<Obstacle>();
   private consent: Consent;
   private origin: string | undefined;
-  /** The bytes from the CDN in the last measurement. */
-  private estimate = 0;
+  private readonly measures = new Measures(this.screen, this.removed.signal);
   private hasPlayed = false;
   /** Since when the stream plays that the following fields are about. */
   private since = 0;
@@ -100,6 +100,7 @@ export class AnyPlayer extends EventTarget {
       consent: "off",
       measure: options.measure !== false,
       parts: true,
+      unread: true,
       request: (url, init) => supply.request(url, init),
       onPublication: (publication) => {
         supply.take(publication);
@@ -138,22 +139,14 @@ export class AnyPlayer extends EventTarget {
     wrapRequests();
   }
 
-  /**
-   * Outside the tree, the player's requests are not counted. What was decoded and did not come from
-   * other viewers has come from the CDN.
-   */
-  private readonly state = (): PlayerState => {
-    const { totals, consent, screen } = this;
-    const decoded = screen.decodedBytes - totals.fromPeers;
-    this.estimate = Math.max(this.estimate, decoded, totals.fromCdn);
-    const height = screen.live instanceof HTMLVideoElement ? screen.live.videoHeight : 0;
-    // Figures that only viewers in the tree have would make the groups of an experiment differ.
-    const unknown = { bitrate: 0, download: 0, latencyMs: 0 };
-    return { ...totals, ...unknown, fromCdn: this.estimate, estimated: true, consent, height };
-  };
+  private readonly state = (): PlayerState => ({
+    ...this.measures.state(this.totals, this.supply.plainBytes),
+    consent: this.consent,
+  });
 
   protected look(): void {
     const idleness = this.screen.look();
+    this.measures.look(this.supply.plainBytes, this.installation.isAnswering);
     if (this.since !== this.screen.since)
       [this.since, this.supply.use] = [this.screen.since, new Use()];
     if (this.screen.live && !this.removed.signal.aborted && !mistakeIn(this.target))

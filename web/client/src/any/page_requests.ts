@@ -7,6 +7,7 @@
  */
 import { OWN, type Asked } from "./messages.js";
 import { Exchange, type Network } from "./response.js";
+import { counted } from "./traffic.js";
 import { wrapXhr } from "./xhr.js";
 
 /** A viewer that may have what the page requests. */
@@ -45,12 +46,22 @@ export function wrapRequests(): void {
   if (isWrapped) return;
   isWrapped = true;
   redirectShaka();
-  const plain = globalThis.fetch.bind(globalThis);
+  const found = globalThis.fetch.bind(globalThis);
+  const plain: typeof fetch = async (...given) => {
+    const [input] = given;
+    return counted(
+      "fromNetwork",
+      input instanceof Request ? input.url : String(input),
+      await found(...given),
+    );
+  };
   const wrapped: typeof fetch = (...given) => {
     const [input, init] = given;
     const exchange = exchangeFor(input, init, (signal) => plain(input, { ...init, signal }));
     return exchange
-      ? exchange.fromTree().then((tree) => tree ?? exchange.fromCdn())
+      ? exchange
+          .fromTree()
+          .then((tree) => (tree ? counted("fromTree", tree.url, tree) : exchange.fromCdn()))
       : plain(...given);
   };
   // A page may have frozen the function.

@@ -15,6 +15,8 @@ interface Decoding {
 export class Screen {
   /** Whether the browser's own player plays a stream. Its requests cannot be answered. */
   isNative = false;
+  /** Whether something has played for a while, and no live stream. */
+  playsOnlyRecordings = false;
   private element: HTMLMediaElement | undefined;
   private source = "";
   /** The first duration that each stream was seen with. */
@@ -48,6 +50,9 @@ export class Screen {
       .filter((one) => this.isLive(one))
       .sort((one, other) => other.clientWidth - one.clientWidth);
     const [element = this.element] = live;
+    this.playsOnlyRecordings =
+      !element &&
+      byScript.some(({ played }) => played.length > 0 && played.end(0) - played.start(0) > 12);
     if (element !== this.element) this.since = now;
     [this.element, this.source] = [element, element?.currentSrc ?? ""];
   }

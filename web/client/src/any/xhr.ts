@@ -4,6 +4,7 @@
  */
 import { joined } from "../players/joined.js";
 import type { Exchange } from "./response.js";
+import { countXhr } from "./traffic.js";
 
 const [UNSENT, HEADERS_RECEIVED, LOADING, DONE] = [0, 2, 3, 4];
 type Method = "open" | "setRequestHeader" | "send" | "abort";
@@ -158,6 +159,7 @@ export function wrapXhr(begin: (url: string, init: RequestInit) => Exchange | un
   });
   wrap("send", (xhr, plain) => {
     const call = xhr.responseType === "arraybuffer" ? calls.get(xhr) : undefined;
+    if (call) xhr.addEventListener("load", countXhr);
     const credentials = xhr.withCredentials ? "include" : "same-origin";
     const exchange = call && begin(call.url, { headers: call.headers, credentials });
     if (exchange) void call.answer(exchange, plain);

@@ -105,7 +105,7 @@ function restripe(e: RelayEngine, track: Track, assigned: readonly Assigned[]): 
 }
 
 function addTrack(e: RelayEngine, name: string, stripes: readonly Assigned[]): void {
-  const track = new Track(name, stripes, e.now);
+  const track = new Track(name, stripes, e.now, e.config.leastHoldBack);
   if (e.master?.statement.type === "master") track.resolve(e.master.statement);
   e.tracks.push(track);
   e.tracks.sort((a, b) => (a.name < b.name ? -1 : 1));

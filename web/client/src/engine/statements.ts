@@ -60,6 +60,7 @@ export function onStatement(e: RelayEngine, encoded: Uint8Array, from: string | 
     return;
   }
   const { statement } = signed;
+  if (statement.type === "object" && statement.isUnread && e.config.ignoresUnread) return;
   const index =
     statement.type === "object"
       ? statement.key.track

@@ -210,6 +210,7 @@ export class Track {
     readonly name: string,
     assigned: readonly Assigned[],
     now: number,
+    private readonly leastHoldBack = 0,
   ) {
     this.stripes = assigned.map((one) => new Stripe(one, now));
   }
@@ -265,7 +266,9 @@ export class Track {
    */
   get holdBack(): number {
     const said = Number(/PART-HOLD-BACK=([\d.]+)/.exec(this.trackHeader?.lines.join() ?? "")?.[1]);
-    return said && this.isInParts ? Math.max(said * 1_000, this.target * 2) : this.target * 3;
+    return said && this.isInParts
+      ? Math.max(said * 1_000, this.target * 2, this.leastHoldBack)
+      : this.target * 3;
   }
 
   /** How long players can wait for a segment or part after it was listed, in ms. */

@@ -33,6 +33,10 @@ export interface EngineConfig {
    * spare.
    */
   readonly uploadIsLimited: boolean;
+  /** Whether the player needs the bytes of every object. */
+  readonly ignoresUnread?: boolean;
+  /** How far a player of parts is behind live at least, unless it names an earlier time, in ms. */
+  readonly leastHoldBack?: number;
   readonly defaultLease: CdnLease;
 }
 

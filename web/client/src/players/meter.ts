@@ -37,6 +37,8 @@ export interface PlayerState extends Omit<Totals, "corruptChunks"> {
   readonly latencyMs: number;
   /** Whether `fromCdn` is an estimate. */
   readonly estimated: boolean;
+  /** For an element that was found when it already played. */
+  readonly firstFrameMs?: number;
 }
 
 /** One viewing, from the first wish to play until the page is closed. */
@@ -120,7 +122,7 @@ export class Meter {
     const after: PlaybackTotals = {
       ageMs: whole(at - viewing.began),
       watchedMs: whole(playback.watchedMs),
-      firstFrameMs: whole(playback.firstFrameMs),
+      firstFrameMs: whole(state.firstFrameMs ?? playback.firstFrameMs),
       stalls: whole(playback.stalls),
       stallMs: whole(playback.stallMs),
       bytesFromCdn: bytes("fromCdn"),

@@ -2,6 +2,7 @@
  * The shell of one relay engine. It translates inputs into events for the engine, and executes the
  * engine's commands. It lives as long as the viewer's session.
  */
+import { LEAST_HOLD_BACK } from "../engine/timing.js";
 import { RelayEngine } from "../engine/relay_engine.js";
 import {
   browserConfig,
@@ -80,7 +81,13 @@ export class EngineShell {
     const { profile } = this.device;
     const uploadIsLimited = options.uploadBps !== undefined;
     const config = browserConfig(peer, channel, profile.mobile);
-    this.engine = new RelayEngine({ ...config, role, uploadIsLimited });
+    this.engine = new RelayEngine({
+      ...config,
+      role,
+      uploadIsLimited,
+      ignoresUnread: !options.unread,
+      leastHoldBack: LEAST_HOLD_BACK,
+    });
     this.media = new Media(this.engine);
     this.links = new Links(
       peer,
@@ -122,9 +129,14 @@ export class EngineShell {
         },
       },
     );
-    this.feed = new Feed(this.session, channel, (event) => {
-      this.signatures.pass({ type: "feed", event });
-    });
+    this.feed = new Feed(
+      this.session,
+      channel,
+      (event) => {
+        this.signatures.pass({ type: "feed", event });
+      },
+      options.unread,
+    );
   }
 
   /** Leaves the tree for some minutes. */
@@ -165,9 +177,17 @@ export class EngineShell {
     if (!this.closed) this.clock.set(Math.max(0, this.engine.timeout() - this.now()));
   }
 
-  /** Returns the next command. There is none after a callback of the page has closed the viewer. */
+  /**
+   * Returns the next command. There is none after a callback of the page has closed the viewer. The player
+   * may work for 20 ms on a publication, so pings and data leave first.
+   */
   private next(): Command | undefined {
-    return this.closed ? undefined : this.engine.commands.shift();
+    const { commands } = this.engine;
+    const first = Math.max(
+      0,
+      commands.findIndex(({ type }) => type !== "publish"),
+    );
+    return this.closed ? undefined : commands.splice(first, 1)[0];
   }
 
   private execute(command: Command): void {

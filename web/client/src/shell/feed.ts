@@ -16,6 +16,7 @@ export class Feed {
     private readonly session: Pick<Session, "endpoint" | "tokens">,
     private readonly channel: string,
     private readonly tell: (event: FeedEvent) => void,
+    private readonly unread = false,
   ) {}
 
   open(): void {
@@ -38,7 +39,7 @@ export class Feed {
         const { watchStatements } = SignerService;
         // Also while the player takes whole segments: it may change to parts at any time, and the
         // tree of parts cannot do without their statements then.
-        const request = { channel: this.channel, parts: true, unread: true };
+        const request = { channel: this.channel, parts: true, unread: this.unread };
         const messages = stream(endpoint, watchStatements, request, { token, signal });
         this.tell({ type: "opened" });
         for await (const message of messages) {

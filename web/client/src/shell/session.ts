@@ -76,6 +76,10 @@ export class Session {
   readonly tokens: Tokens;
   private readonly stop = new AbortController();
   private endpoints: readonly string[];
+  /** The gateways to try before any other node. */
+  private preferred: string[] = [];
+  /** The last address at which a node has asked the viewer to leave, and when. */
+  private drained = { endpoint: "", at: 0 };
   private wanted: Wanted;
   private profile: Profile;
   /** What was sent to the node when the session was opened. */
@@ -131,13 +135,27 @@ export class Session {
       const isRenewed = Date.now() - opened >= RENEWED_AFTER_MS;
       if (!isRenewed) this.events.state(problem);
       const turn = this.endpoints.indexOf(this.endpoint) + 1;
-      this.endpoint = this.endpoints[turn % this.endpoints.length] ?? "";
+      this.endpoint = this.preferred.pop() ?? this.endpoints[turn % this.endpoints.length] ?? "";
       await new Promise((resolve) => setTimeout(resolve, backoff.next()));
     }
   }
 
   private isStopped(): boolean {
     return this.stop.signal.aborted;
+  }
+
+  /**
+   * Returns whether to leave a node that asks for it. A browser reuses its connection, so behind a load
+   * balancer it may reach the same gateway until that has ended.
+   */
+  private leaves(): boolean {
+    const { endpoint, drained, preferred } = this;
+    this.drained = { endpoint, at: Date.now() };
+    return (
+      preferred.at(-1) !== endpoint ||
+      drained.endpoint !== endpoint ||
+      Date.now() > drained.at + 60_000
+    );
   }
 
   private async attach(welcomed: () => void): Promise<void> {
@@ -162,7 +180,7 @@ export class Session {
         this.welcomed(message.kind.value);
         welcomed();
       } else if (message.kind.case === "notice" && message.kind.value.kind.case === "drain") {
-        return;
+        if (this.leaves()) return;
       }
       this.events.message(message);
       void this.flush();
@@ -208,6 +226,9 @@ export class Session {
     const places = new Map(others.map((uri) => [uri, Math.random()]));
     others.sort((a, b) => (places.get(a) ?? 0) - (places.get(b) ?? 0));
     this.endpoints = [...known, ...others];
+    const gateways = welcome.gatewayEndpoints;
+    const first = Math.floor(Math.random() * gateways.length);
+    this.preferred = [first, first + 1].flatMap((at) => gateways[at % gateways.length] ?? []);
     if (this.told.wanted !== this.wanted) this.want(this.wanted);
     if (this.told.profile !== this.profile) this.describe(this.profile);
     this.events.state(undefined);

@@ -49,12 +49,12 @@ export class Signatures {
 
   /**
    * Passes an event to the engine: at once, unless it is a statement or follows
-   * one that is being verified.
+   * one that is being verified. A ping never waits, because its sender would take that for a full uplink.
    */
   pass(event: Event): void {
     const from = "peer" in event ? event.peer : FEED;
     const waiting = this.waiting.get(from);
-    if (waiting) waiting.push(event);
+    if (waiting && event.type !== "ping") waiting.push(event);
     else if (isStatement(event)) void this.work(from, [event]);
     else this.tell(event);
   }

@@ -18,15 +18,9 @@ pub(crate) enum ReportError {
         "no viewer was recorded in this time: let your pages measure first, or choose another time"
     )]
     NoAudience,
-    /// This node's store fails.
+    /// A file cannot be fetched or evaluated.
     #[error("the records cannot be read: the node's log has the cause")]
     Store(#[from] StoreError),
-    /// Another node failed while its files were being read.
-    #[error("a node failed while its records were being read")]
-    NodeLost,
-    /// The evaluation panicked.
-    #[error("the records could not be evaluated")]
-    Failed,
 }
 
 impl From<ReportError> for Status {
@@ -38,12 +32,16 @@ impl From<ReportError> for Status {
             ReportError::Store(error @ StoreError::Missing) => {
                 plain(Code::NotFound, error.to_string(), "NO_FILE")
             }
+            ReportError::Store(error @ StoreError::NodeLost) => {
+                later(Code::Unavailable, error.to_string(), "NODE_LOST", soon)
+            }
+            ReportError::Store(error @ StoreError::Failed) => {
+                plain(Code::Internal, error.to_string(), "REPORT_FAILED")
+            }
             ReportError::Store(error) => {
                 tracing::error!(error = crate::error_chain(&error), "the records cannot be read");
                 plain(Code::Internal, message, "STORAGE")
             }
-            ReportError::NodeLost => later(Code::Unavailable, message, "NODE_LOST", soon),
-            ReportError::Failed => plain(Code::Internal, message, "REPORT_FAILED"),
         }
     }
 }

@@ -37,6 +37,8 @@ pub(crate) struct Channel {
     /// The origin that the signer reads.
     pub(super) origin: watch::Sender<Origin>,
     pub(crate) signer: SignerHandle,
+    /// The media bytes that the signer has read here, and that are not in the records yet.
+    pub(crate) signer_bytes: Arc<std::sync::atomic::AtomicU64>,
     /// Counts the users of the signer's statements.
     pub(crate) demand: Demand,
     /// Cancelled when the channel ends.

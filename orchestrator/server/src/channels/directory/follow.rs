@@ -252,7 +252,8 @@ impl Directory {
         let (sender, sources) = watch::channel(Sources::default());
         let external_signer = signing::external_signer(&record, &self.origins)?;
         let origin = watch::Sender::new(record.origin());
-        let (client, read) = (self.origins.clone(), origin.subscribe());
+        let signer_bytes = Arc::default();
+        let (client, read) = (self.origins.counting(&signer_bytes), origin.subscribe());
         let signer = signing::start(&record, Box::new(kept), client, (read, sources))?;
         let demand = Demand::default();
         if is_new(&record) && !record.is_on_demand() && self.probes.check().is_ok() {
@@ -275,6 +276,7 @@ impl Directory {
             record: watch::Sender::new(record),
             origin,
             signer,
+            signer_bytes,
             demand,
             ended: CancellationToken::new(),
             is_deleted: AtomicBool::new(false),

@@ -14,6 +14,7 @@ const EVENTS_DROPPED: &str = "espalier_orchestrator_events_dropped_total";
 const ENGINES: &str = "espalier_orchestrator_engines_replaced_total";
 const REFUSED: &str = "espalier_orchestrator_calls_refused_total";
 const MEASUREMENTS_DROPPED: &str = "espalier_orchestrator_measurements_dropped_total";
+const RECORDS_FAILING: &str = "espalier_orchestrator_records_failing";
 const BYSTANDERS: &str = "espalier_orchestrator_bystanders_total";
 
 /// Installs the process's metrics recorder on the first call, and returns the handle that renders
@@ -33,15 +34,18 @@ pub(crate) fn install() -> PrometheusHandle {
 }
 
 fn describe() {
+    // Autoscalers and alerts need a value before anything has happened.
+    gauge!(SESSIONS).increment(0.0);
+    for name in [SESSIONS_OPENED, LAGGARDS, EVENTS_DROPPED, ENGINES, MEASUREMENTS_DROPPED] {
+        counter!(name).increment(0);
+    }
     describe_gauge!(SESSIONS, "Open peer sessions");
     describe_counter!(SESSIONS_OPENED, "Peer sessions opened");
     describe_counter!(LAGGARDS, "Sessions dropped because the peer did not read");
     describe_counter!(EVENTS_DROPPED, "Events dropped because each caused a panic in two engines");
     describe_counter!(BYSTANDERS, "Pages that played without the tree, by reason");
-    describe_counter!(
-        MEASUREMENTS_DROPPED,
-        "Measurements of guests that were impossible or too many"
-    );
+    describe_counter!(MEASUREMENTS_DROPPED, "Measurements that were set aside");
+    describe_gauge!(RECORDS_FAILING, "1 while the records of viewers cannot be stored");
     describe_counter!(ENGINES, "Channel engines replaced after a panic");
     describe_counter!(REFUSED, "Calls refused before they reached a service, by reason");
 }
@@ -85,4 +89,8 @@ pub(crate) fn call_refused(reason: &'static str) {
 
 pub(crate) fn measurement_dropped() {
     counter!(MEASUREMENTS_DROPPED).increment(1);
+}
+
+pub(crate) fn records_failing(is_failing: bool) {
+    gauge!(RECORDS_FAILING).set(u8::from(is_failing));
 }

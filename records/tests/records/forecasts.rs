@@ -1,0 +1,56 @@
+//! What a forecast makes of consent, of players, and of hours with different traffic.
+
+use espalier_orchestrator_core::{Policy, PolicyDraft};
+use espalier_proto::v1::Measurement;
+use espalier_records::{Assumptions, DAY, HOUR, Reports, Selection, Viewer};
+
+use crate::support::{Folder, NOON, minute, viewer};
+
+/// Returns the offload in percent. Each hour has so many viewers, who agree, and who only send CMCD.
+async fn forecast(hours: &[[u64; 3]], consent_percent: Option<u32>) -> f64 {
+    let folder = Folder::new();
+    let recorder = folder.recorder(1, 1);
+    for (hour, [all, agree, cmcd]) in (0..).zip(hours) {
+        for id in 0..*all {
+            let measured = Measurement {
+                consent: if id < *agree { "share" } else { "off" }.to_owned(),
+                ..minute(5)
+            };
+            let player = if id < all - cmcd { "script" } else { "cmcd" }.to_owned();
+            recorder.measured(
+                &Viewer { player, ..viewer(id, "DE") },
+                &measured,
+                NOON + hour * HOUR,
+                None,
+            );
+        }
+        recorder.tidy(NOON + hour * HOUR).await.unwrap();
+    }
+    let policy =
+        Policy::validate(&PolicyDraft { learn_upload: Some(false), ..Default::default() }).unwrap();
+    let assumed = Assumptions { policy, upload_bps: None, consent_percent, ideal_lines: true };
+    let reports = Reports::new(&folder.store, Selection::of(Some("news")), NOON + DAY);
+    let made = reports.forecast(NOON - HOUR..NOON + DAY, assumed).await.unwrap().unwrap();
+    assert!(
+        ["Consent:", "Players:", "NATs:", "Visits:"]
+            .iter()
+            .all(|it| made.warnings.concat().contains(it))
+    );
+    (made.offload * 100.0).round()
+}
+
+#[tokio::test]
+async fn only_viewers_who_can_and_will_take_part_count() {
+    // A root and the signer read from the CDN.
+    for (hours, consent, expected) in [
+        (&[[50, 0, 0]][..], None, 96.0),
+        (&[[50, 1, 0]], None, 96.0),
+        (&[[50, 25, 0]], None, 46.0),
+        (&[[50, 0, 0]], Some(50), 46.0),
+        (&[[50, 0, 25]], None, 46.0),
+        (&[[50, 0, 50]], None, 0.0),
+        (&[[50, 0, 0], [150, 0, 150]], None, 24.0),
+    ] {
+        assert_eq!(forecast(hours, consent).await, expected, "{hours:?}");
+    }
+}
