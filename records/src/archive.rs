@@ -30,6 +30,15 @@ pub struct Listing {
     pub warnings: Vec<String>,
 }
 
+impl Listing {
+    /// Returns whether it has a merged hour of minutes without its totals.
+    pub fn lacks_totals(&self) -> bool {
+        self.names.iter().any(|it| {
+            it.table == Table::Minutes && it.is_final() && !self.names.contains(&it.totals())
+        })
+    }
+}
+
 /// A source of files.
 pub trait Archive: Send + Sync {
     /// Lists files.

@@ -101,8 +101,16 @@ pub(crate) fn compare<'a>(
     units: impl IntoIterator<Item = (&'a String, &'a Tally)>,
     price: Option<f64>,
 ) -> Option<v1::ExperimentResult> {
-    let units: BTreeMap<_, _> =
-        units.into_iter().filter_map(|(key, it)| Some((Unit::parse(key)?, it))).collect();
+    compare_units(
+        &units.into_iter().filter_map(|(key, it)| Some((Unit::parse(key)?, *it))).collect(),
+        price,
+    )
+}
+
+fn compare_units(
+    units: &BTreeMap<Unit, Tally>,
+    price: Option<f64>,
+) -> Option<v1::ExperimentResult> {
     let Unit { start, share_percent, is_period, .. } = *units.keys().next_back()?;
     let (mut groups, mut sizes) = ([[Ratio::default(); FIGURES.len()]; 2], [0; 2]);
     for (unit, tally) in units.iter().filter(|it| it.0.start == start) {

@@ -97,7 +97,8 @@ export class Machine {
     return stage.launch({
       line,
       mdns: true,
-      flags: [`--host-resolver-rules=MAP ${NAME} ${ADDRESS}`],
+      // WebRTC adds a dot to the name.
+      flags: [`--host-resolver-rules=MAP ${NAME}* ${ADDRESS}`],
       env: { HOME: stage.directory },
     });
   }

@@ -29,8 +29,7 @@ fn edges(text: &str) -> Result<[Timestamp; 2], String> {
     let both = found.ok_or(
         "write a time such as 2026-03, 2026-03-01, '2026-03-01 20:15', last-month, now or 2h",
     )?;
-    Ok(both
-        .map(|it| Timestamp { seconds: it.unix_timestamp(), nanos: it.nanosecond().cast_signed() }))
+    Ok(both.map(|it| Timestamp { seconds: it.unix_timestamp(), nanos: 0 }))
 }
 
 /// Returns the beginning and the end of what a text names.

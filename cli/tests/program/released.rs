@@ -51,7 +51,9 @@ fn offers(help: &str, what: &str) -> bool {
         Some(("value", value)) => help
             .split(|c: char| !c.is_alphanumeric() && c != '-' && c != '_')
             .any(|word| word == value),
-        Some(_) | None => help.contains(what),
+        // An argument may become optional.
+        None => help.contains(what) || help.contains(&what.replace('<', "[").replace('>', "]")),
+        Some(_) => help.contains(what),
     }
 }
 
@@ -83,6 +85,8 @@ fn every_exit_code_of_released_programs_is_the_same() {
     let all: BTreeSet<_> = texts.iter().flat_map(|text| lines(text)).collect();
     let check = |line: &str| {
         let (code, command) = line.trim_start().split_once(' ').unwrap();
+        // Without a channel, this was a mistake. Now it asks the node for all channels.
+        let code = if command.starts_with("espalier report --endpoint") { "69" } else { code };
         // The commands name port 1 for a node that does not answer. This test uses a port of
         // its own instead.
         let output = run(&command.replace("http://127.0.0.1:1 ", &(nobody() + " ")));

@@ -4,14 +4,9 @@ use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
 use super::*;
-use crate::batch::Batch;
 use crate::experiment::Experiment;
-use crate::file::Reading as _;
-use crate::report::{Ledger, Place};
-use crate::rows::{Row as _, Table, Viewing};
-use crate::sums::Piece;
+use crate::sums::{Piece, Sums};
 use crate::times::MINUTE;
-use crate::totals::Summing;
 
 const EVENTS: u64 = 1000;
 
@@ -51,7 +46,7 @@ fn play(event: Event, seed: u64, mut look: impl FnMut(&Experiment, &v1::Experime
         stop_if_worse: true,
         trees_off: false,
     };
-    let (mut ledger, mut watching) = (Ledger::new(0..1), Vec::new());
+    let (mut units, mut watching) = (BTreeMap::<Unit, Tally>::new(), Vec::new());
     // The CDN has good and bad times, which all viewers share.
     let mut weather = 1.0;
     for minute in 0..event.minutes {
@@ -64,7 +59,6 @@ fn play(event: Event, seed: u64, mut look: impl FnMut(&Experiment, &v1::Experime
             (0..event.arrivals_per_minute)
                 .map(|_| (random.random::<u32>(), minute, random.random_bool(0.1), false)),
         );
-        let mut batch = Batch::new(Table::Minutes);
         for &mut (viewer, began, is_root, ref mut has_stalled) in &mut watching {
             let draw = experiment.draw_between(viewer.into(), time, time + 1).unwrap();
             let share = weather * event.stalls[usize::from(!draw.tree)];
@@ -74,34 +68,30 @@ fn play(event: Event, seed: u64, mut look: impl FnMut(&Experiment, &v1::Experime
             let wait = 300 + 200_000 / random.random_range(10..1000);
             let (stalls, fails) =
                 (random.random_bool(chance), began == minute && random.random_bool(0.01));
-            Viewing {
-                session: viewer.into(),
-                began: began == minute,
-                duration_ms: MINUTE,
-                watched_ms: if fails { 0 } else { MINUTE },
-                first_frame_ms: (began == minute && !fails).then_some(wait),
-                bitrate_bps: Some(1_000_000 << (viewer % 3)),
-                stalls: stalls.into(),
+            let is_first = stalls && !std::mem::replace(has_stalled, true);
+            let (watched_ms, first_frames) =
+                (i64::from(!fails) * MINUTE, i64::from(began == minute && !fails));
+            let sums = Sums {
+                began: (began == minute).into(),
+                continued: (began < minute).into(),
+                failed_starts: fails.into(),
+                watched_ms,
+                first_frames,
+                first_frame_ms: first_frames * wait,
+                bitrate_weight: watched_ms,
+                bitrate_sum: watched_ms << (viewer % 3),
                 stall_ms: if stalls { 200 + 300_000 / random.random_range(10..1000) } else { 0 },
-                first_stall: stalls && !std::mem::replace(has_stalled, true),
+                first_stalls: is_first.into(),
+                stalled_again: (stalls && !is_first).into(),
                 bytes_from_cdn: if fails || draw.tree && !is_root { 0 } else { 1_000_000 },
-                experiment: Some(experiment.start_ms),
-                share_percent: Some(event.share_percent.into()),
-                period: draw.period,
-                drawn: if draw.tree { "tree" } else { "cdn" },
-                ..Viewing::default()
-            }
-            .append_to(&mut batch);
+                ..Sums::default()
+            };
+            let drawn =
+                [experiment.start_ms, event.share_percent.into(), draw.period.unwrap_or(NULL)];
+            let tally = units.entry(Unit::of(viewer.into(), drawn, draw.tree)).or_default();
+            tally.add(Piece { channel: 0, start: time }, time, &sums);
         }
-        let mut summing = Summing::new(0..1);
-        summing.add(&batch);
-        let place = Place {
-            payer: Default::default(),
-            piece: Piece { channel: 0, start: time },
-            is_shown: true,
-        };
-        ledger.add_totals(&place, &summing.finish(), &(0..1));
-        look(&experiment, &compare(&ledger.units, None).unwrap());
+        look(&experiment, &compare_units(&units, None).unwrap());
     }
 }
 

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use espalier_orchestrator_core::NodeId;
 use espalier_proto::cluster::v1 as nodes;
 use espalier_proto::cluster::v1::record_file_service_client::RecordFileServiceClient;
-use espalier_records::{Archive, FileName, Listing, Reports, Selection, StoreError, Wanted};
+use espalier_records::{Archive, FileName, Listing, Reports, Selection, StoreError, Table, Wanted};
 use futures::future::{BoxFuture, join_all};
 use tonic::Code;
 
@@ -80,7 +80,11 @@ impl Records {
         wanted: Wanted,
     ) -> Result<nodes::ListRecordFilesResponse, StoreError> {
         let has_unwritten = !self.flush().await;
+        let needs_totals = wanted.tables.contains(&Table::Totals);
         let found = self.recorder.store().find(wanted).await?;
+        if needs_totals && found.lacks_totals() {
+            self.untidy.notify_one();
+        }
         Ok(nodes::ListRecordFilesResponse {
             names: found.names.iter().map(FileName::to_string).collect(),
             has_unwritten,

@@ -43,6 +43,8 @@ pub(crate) struct Records {
     cmcd: Mutex<CmcdSessions>,
     /// Held while old files are merged or deleted. A merge could write expired rows again.
     tidying: tokio::sync::Mutex<()>,
+    /// Notified when a report finds hours without totals, such as copies from another disk.
+    untidy: tokio::sync::Notify,
     /// The prices of channels that have none of their own.
     prices: Option<Prices>,
     directory: Arc<Directory>,
@@ -79,6 +81,7 @@ impl Records {
             recorder: Arc::new(Recorder::new(store, directory.ownership().this().0, run, key)),
             cmcd: Mutex::default(),
             tidying: tokio::sync::Mutex::default(),
+            untidy: tokio::sync::Notify::new(),
             prices: config.prices.clone(),
             directory: Arc::clone(directory),
             cluster: cluster.clone(),
@@ -109,7 +112,10 @@ impl Records {
             }
             self.hand_over(false).await;
             drop(turn);
-            sleep_until_next(HOUR, MINUTE).await;
+            tokio::select! {
+                () = sleep_until_next(HOUR, MINUTE) => {}
+                () = self.untidy.notified() => {}
+            }
         }
     }
 

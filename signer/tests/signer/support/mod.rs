@@ -31,7 +31,7 @@ pub(crate) struct Reader {
 impl Reader {
     /// Subscribes to the signer's feed.
     pub(crate) fn new(signer: &SignerHandle) -> Self {
-        Self { subscription: signer.subscribe(true), events: Vec::new() }
+        Self { subscription: signer.subscribe(true).with_unread(true), events: Vec::new() }
     }
 
     /// Reads events until the condition holds.
