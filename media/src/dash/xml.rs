@@ -63,7 +63,7 @@ pub(super) fn parse(text: &str) -> Result<Element<'_>, MpdError> {
                 open.push(Element { tag, children: Vec::new(), text: String::new() });
                 count += 1;
             }
-            Event::Start(tag) => drop(reader.read_to_end(tag.name()).map_err(syntax)?),
+            Event::Start(tag) => _ = reader.read_to_end(tag.name()).map_err(syntax)?,
             Event::End(end) => {
                 match (open.pop_if(|it| it.tag.name() == end.name()), open.last_mut()) {
                     (Some(element), Some(parent)) => parent.children.push(element),

@@ -59,10 +59,12 @@ pub(super) struct Sampled {
     pub(super) upload_bps: Option<u64>,
 }
 
+/// By session and time. Session ids are random, so the lowest ones are a fair sample.
+type Rows = BTreeMap<(i64, i64), Sampled>;
+
 #[derive(Debug)]
 pub(crate) struct Audiences {
-    /// The rows by session and time. Session ids are random, so the lowest ones are a fair sample.
-    minutes: Vec<(i64, BTreeMap<(i64, i64), Sampled>)>,
+    minutes: Vec<(i64, Rows)>,
     pub(super) total: Sums,
 }
 

@@ -91,7 +91,7 @@ test("a statement in several frames is verified when it is complete", async () =
 test("the waiting events of a link that has ended are dropped", async () => {
   const { signatures, told } = stage();
   signatures.pass(statement(good));
-  signatures.pass(ping);
+  signatures.pass(statement(forged));
   signatures.forget("a");
   signatures.pass({ type: "link_up", peer: "a" });
   signatures.pass(statement(good));

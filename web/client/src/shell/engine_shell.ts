@@ -183,11 +183,9 @@ export class EngineShell {
    */
   private next(): Command | undefined {
     const { commands } = this.engine;
-    const first = Math.max(
-      0,
-      commands.findIndex(({ type }) => type !== "publish"),
-    );
-    return this.closed ? undefined : commands.splice(first, 1)[0];
+    const first = commands.findIndex(({ type }) => type !== "publish");
+    const sends = commands[first]?.type.startsWith("send_");
+    return this.closed ? undefined : commands.splice(sends ? first : 0, 1)[0];
   }
 
   private execute(command: Command): void {
