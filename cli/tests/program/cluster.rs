@@ -301,13 +301,17 @@ async fn a_cluster_can_be_created_inspected_and_changed_only_with_a_token() {
     let replacement = cluster.start(free_port(), "secrets", 3, false);
     listens(replacement.between);
     let address = format!("127.0.0.1:{}", replacement.between);
-    cluster.json(&fourth, &["add", &address]);
+    assert_fails(&cluster.run(&fourth, &["add", &address]), 1, &["for node 3", "--node 5=HOST"]);
+    let between = replacement.between;
+    drop(replacement);
+    for file in ["node-5.pem", "node-5.key"] {
+        fs::remove_file(cluster.secret(file)).unwrap();
+    }
+    ok(espalier(&["cluster", "certs", "--node", "5=127.0.0.1", "--dir"]).arg(cluster.secret("")));
+    let replacement = cluster.start(between, "secrets", 5, false);
+    listens(between);
+    cluster.json(&fourth, &["add", &address, "--wait"]);
     cluster.until(&fourth, |it| all(it, &[1, 2, 4, 5], in_service));
-    assert_fails(
-        &cluster.run(&fourth, &["drain", "5", "--undo", "--wait", "--timeout", "1s"]),
-        1,
-        &["its certificate must be the one for node 5"],
-    );
     cluster.json(&fourth, &["remove", "5", "--wait"]);
     drop(replacement);
 
