@@ -30,7 +30,7 @@ const FIGURES: [(&str, f64); 7] = [
 ];
 /// The tuning of the intervals. Experiments have thousands of sessions, or dozens of periods.
 const SESSIONS_TUNING: Tuning = Tuning { g: 200.0, least: 100.0 };
-const PERIODS_TUNING: Tuning = Tuning { g: 5.0, least: 5.0 };
+const PERIODS_TUNING: Tuning = Tuning { g: 3.0, least: 5.0 };
 
 /// A period, or a bucket of sessions. Its text is its key in the totals.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
