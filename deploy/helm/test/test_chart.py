@@ -207,10 +207,16 @@ class Chart(unittest.TestCase):
         until("all are in service", lambda: len(active()) == 4)
         running[2].kill()
         until("node 3 is removed", lambda: [cluster("remove", "3", "--wait")])
-        self.install("--reuse-values", nodeIds=[1, 2, 4], updateStrategy={"type": "OnDelete"})
+        nodes = "apis/apps/v1/namespaces/media/statefulsets/espalier"
+        self.kubernetes.call(nodes, {"spec": {"updateStrategy": {"type": "OnDelete", "rollingUpdate": None}}})
+        self.install("--reuse-values", nodeIds=[1, 2, 4])
+        self.assertEqual(self.kubernetes.of("StatefulSet")["espalier"]["spec"]["updateStrategy"], {"type": "OnDelete"})
         self.run_pod("espalier-2", secret)
         until("it is added", lambda: [cluster("add", "127.0.35.12:7301", "--wait")])
         self.assertEqual(active()[:3], [1, 2, 4])
+        self.kubernetes.call(nodes, {"spec": {"updateStrategy": {"type": "RollingUpdate"}}})
+        self.install("--reuse-values")
+        self.assertEqual(self.kubernetes.of("StatefulSet")["espalier"]["spec"]["updateStrategy"]["type"], "RollingUpdate")
 
     def test_wrong_values_are_refused(self) -> None:
         for name, values in {
