@@ -129,17 +129,29 @@ mod tests {
                 &[("stall_share", 0.01, 0.02), ("cdn_bytes_per_hour", -150.0, 8.0)],
                 "More viewers stall in the tree, by 1.0 to 2.0 points; no clear difference in CDN traffic yet.",
             ),
-            (&[fewer], "Fewer viewers stall in the tree, by 1.0 to 2.0 points;"),
+            (
+                &[fewer],
+                "Fewer viewers stall in the tree, by 1.0 to 2.0 points; too little is known of failed starts, stalled time, first picture or rendition; no clear difference in CDN traffic yet.",
+            ),
             (
                 &[fewer, ("failed_start_share", 0.5, 0.75), saves],
-                "More viewers get no picture in the tree, by 50.0 to 75.0 points; 71 %",
+                "More viewers get no picture in the tree, by 50.0 to 75.0 points; 71 % less CDN traffic.",
             ),
-            (&[fewer, ("stalled_time_share", 0.01, 0.02)], "More of the time is stalled"),
-            (&[fewer, ("first_frame_ms", 400.0, 600.0)], "The first picture comes 0.5 s later"),
-            (&[fewer, ("bitrate_bps", -600.0, -400.0)], "The rendition has a 50 % lower"),
+            (
+                &[fewer, ("stalled_time_share", 0.01, 0.02)],
+                "More of the time is stalled in the tree, by 1.0 to 2.0 points; no clear difference in CDN traffic yet.",
+            ),
+            (
+                &[fewer, ("first_frame_ms", 400.0, 600.0)],
+                "The first picture comes 0.5 s later in the tree; no clear difference in CDN traffic yet.",
+            ),
+            (
+                &[fewer, ("bitrate_bps", -600.0, -400.0)],
+                "The rendition has a 50 % lower bitrate in the tree; no clear difference in CDN traffic yet.",
+            ),
         ] {
             let said = conclusion(&intervals.iter().map(compared).collect::<Vec<_>>(), false);
-            assert!(said.starts_with(expected), "{said}");
+            assert_eq!(said, expected);
         }
         assert!(
             conclusion(&[compared(&fewer)], true)

@@ -168,3 +168,52 @@ fn sampled(batch: &Batch, row: usize) -> Sampled {
         upload_bps: known("upload_bps"),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use espalier_orchestrator_core::{Policy, PolicyDraft};
+
+    use super::*;
+    use crate::{Assumptions, DAY, Recorder, Store, Target, Viewer, read};
+
+    #[tokio::test]
+    async fn a_moment_has_at_most_250_viewers_with_their_rates() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(&Target::Folder(dir.path().to_owned())).unwrap();
+        let recorder = Recorder::new(store.clone(), 1, 1, &[7; 32]);
+        let [before, after] = [5, 6].map(|minutes| {
+            let (age_ms, bytes_from_cdn) = (minutes * 60_000, minutes * 4_000_000);
+            Some(v1::PlaybackTotals { age_ms, bytes_from_cdn, ..Default::default() })
+        });
+        let measured = v1::Measurement {
+            before,
+            after,
+            download_bps: 30_400_000,
+            consent: "off".to_owned(),
+            ..Default::default()
+        };
+        let mut audiences = Audiences { minutes: Vec::new(), total: Sums::default() };
+        for (viewers, start) in [(100, DAY), (300, DAY + 10 * MINUTE)] {
+            for id in 0..viewers {
+                let viewer = Viewer { channel: "news".to_owned(), id, ..Viewer::default() };
+                recorder.measured(&viewer, &measured, start + MINUTE, None);
+            }
+            audiences.minutes.push((start, Rows::new()));
+        }
+        recorder.flush(DAY + 11 * MINUTE).await.unwrap();
+        for name in store.list(Table::Minutes, "news", 0, 2 * DAY).await.unwrap() {
+            read(store.get(&name).await.unwrap(), &mut audiences).unwrap();
+        }
+        let moments = audiences.each();
+        assert_eq!(moments.iter().map(Vec::len).collect::<Vec<_>>(), [100, 250]);
+        assert_eq!(moments[0][0].rate_bps, 533_333);
+        for (upload_bps, ideal_lines, expected) in
+            [(None, true, 6_000_000), (Some(8_000_000), false, 6_400_000)]
+        {
+            let policy = Policy::validate(&PolicyDraft::default()).unwrap();
+            let assumed = Assumptions { policy, upload_bps, consent_percent: None, ideal_lines };
+            assert_eq!(assumed.upload_of(&moments[0][0]), expected);
+            assert!(assumed.decide(&mut moments.clone()).contains("All are assumed to share"));
+        }
+    }
+}

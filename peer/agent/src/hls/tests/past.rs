@@ -183,3 +183,24 @@ async fn an_init_section_keeps_its_name_while_the_origins_window_moves() {
     let left = scene.get("/demo/v0/0-1.m4s").await;
     assert_eq!(left.text().await.unwrap(), "/s1.m4s");
 }
+
+#[tokio::test]
+async fn an_unread_segment_that_the_origin_lacks_is_requested_up_to_four_times() {
+    for (misses, status) in [(3, StatusCode::OK), (u32::MAX, StatusCode::BAD_GATEWAY)] {
+        let asked = Arc::new(AtomicU32::new(0));
+        let counted = Arc::clone(&asked);
+        let cdn = axum::Router::new().fallback(async move || {
+            let is_missing = counted.fetch_add(1, Ordering::Relaxed) < misses;
+            if is_missing { StatusCode::NOT_FOUND } else { StatusCode::OK }
+        });
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let uri = format!("http://{}/s5.ts", listener.local_addr().unwrap());
+        tokio::spawn(async move { axum::serve(listener, cdn).await });
+        let scene = Scene::new().await;
+        scene.headers();
+        let listed = Descriptor { uri, is_unread: true, ..descriptor(5, b"") };
+        scene.store.apply(Publication::Listed(Arc::new(Statement::Object(listed))));
+        assert_eq!(scene.get("/demo/v0/0-5.ts").await.status(), status);
+        assert_eq!(asked.load(Ordering::Relaxed), 4);
+    }
+}
