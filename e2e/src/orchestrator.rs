@@ -102,6 +102,33 @@ impl Orchestrator {
         Ok(nodes)
     }
 
+    /// Starts a gateway of this node's cluster and release, and waits until it is ready.
+    ///
+    /// # Errors
+    /// When it does not become ready.
+    pub fn gateway(&self, number: u64) -> Result<Self> {
+        let directory = self.directory.with_file_name(format!("gateway-{number}"));
+        fs::create_dir_all(&directory)?;
+        let own = fs::read_to_string(self.directory.join("node.toml"))?;
+        let values = |key: &str| {
+            let line = own.lines().find(|line| line.starts_with(key)).unwrap_or_default();
+            Vec::from_iter(line.split('"').skip(1).step_by(2))
+        };
+        let place = Place::of(&Ground::Plain, "127.0.0.1")?;
+        let text = place.configuration(
+            &directory,
+            values("key_file").concat().as_ref(),
+            &values("bootstrap"),
+        );
+        let arguments = configured(&directory, &format!("role = \"gateway\"\n{text}"))?;
+        let (programs, token) = (self.programs.clone(), self.token.clone());
+        let mut gateway =
+            Self::launch(number, Ground::Plain, programs, directory, arguments, token)?;
+        gateway.admin = place.admin;
+        gateway.wait_until_ready()?;
+        Ok(gateway)
+    }
+
     fn launch(
         number: u64,
         ground: Ground,

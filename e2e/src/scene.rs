@@ -99,7 +99,8 @@ pub struct Scene {
     pub cli: Cli,
     /// An HTTP client for the scenario's own requests.
     pub http: Http,
-    invitation: Invitation,
+    /// Where and with which token new peers attach.
+    pub invitation: Invitation,
     launched: u32,
     /// Peers that were a root at any time when the scenario read the trees.
     roots_seen: RefCell<BTreeSet<String>>,

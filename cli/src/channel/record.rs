@@ -71,6 +71,8 @@ struct AudienceRecord {
     late: u32,
     /// The number of objects whose bytes at the CDN differ from the signed ones.
     origin_mismatches: u64,
+    /// Whether the figures lack some cells.
+    partial: bool,
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -292,6 +294,9 @@ pub(crate) fn text(record: &ChannelRecord) -> String {
     if audience.late > 0 {
         let late = format!("{} peers are too deep for the latency target", audience.late);
         row("latency", late);
+    }
+    if audience.partial {
+        row("partial", "the figures lack some cells; ask again in a moment".to_owned());
     }
     if audience.origin_mismatches > 0 {
         let differ =

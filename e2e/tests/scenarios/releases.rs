@@ -107,6 +107,37 @@ fn a_cluster_is_upgraded_with_a_step_back_while_a_stream_plays() -> Result<()> {
     })
 }
 
+#[test]
+fn a_cluster_with_gateways_is_upgraded_while_a_stream_plays() -> Result<()> {
+    let setup = Setup { programs: Some(released()?), ..three_nodes() };
+    Scene::play("upgrade_gateways", setup, |scene| {
+        let mut gateways = [scene.nodes[0].gateway(4)?, scene.nodes[0].gateway(5)?];
+        scene.invitation.endpoints = gateways.iter().map(|it| it.endpoint.clone()).collect();
+        mixed_audience(scene)?;
+        let before = scene.cli.status()?.version;
+        // So a new gateway meets old nodes, and an old one new nodes.
+        gateways[0].replace(None)?;
+        for node in 0..scene.nodes.len() {
+            scene.nodes[node].replace(None)?;
+            scene.play_on(2)?;
+        }
+        for gateway in &mut gateways {
+            gateway.replace(None)?;
+            scene.play_on(2)?;
+        }
+        wait_until("the cluster's version is raised", TIMEOUT, || {
+            Ok((scene.cli.status()?.version == before + 1).then_some(()))
+        })?;
+        // The signals of these newcomers pass from one gateway to the other.
+        let newcomer = scene.contributor("5mbit")?;
+        scene.start_peers(&[newcomer.clone(), newcomer])?;
+        scene
+            .wait_for_tree("a tree with the newcomers", FORMING, |tree| tree.roots().len() == 1)?;
+        scene.play_on(2)?;
+        nobody_noticed(scene)
+    })
+}
+
 fn the_older_program_refuses_the_data(scene: &mut Scene) -> Result<()> {
     let old = released()?;
     let refused = scene.nodes[2].replace(Some(&old));

@@ -24,6 +24,7 @@ use crate::founders::may_begin;
 use crate::gateways::ask_to_be_added;
 use crate::handle::ClusterHandle;
 use crate::health::{HealthMonitor, Replication};
+use crate::heartbeats::send_heartbeats;
 use crate::identity::Identity;
 use crate::leader_contact::LeaderContact;
 use crate::member::Member;
@@ -212,6 +213,12 @@ impl Cluster {
             replicating: handle.replicating.clone(),
             store_figures: handle.store_figures.clone(),
         };
+        if !is_gateway {
+            let timeout = Duration::from_millis(config.settings.election_min_ms);
+            let beats =
+                send_heartbeats(Arc::clone(&handle.groups), host.leader_contact.clone(), timeout);
+            tokio::spawn(until(host.stopping.clone(), beats));
+        }
         let mut checks = vec![monitor.run().boxed()];
         if config.listen.is_some() && !is_gateway {
             checks.push(progress.run(config.dir.clone(), handle.clone()).boxed());

@@ -114,6 +114,8 @@ pub struct Report {
     pub status: NodeStatus,
     /// Whether the node that opened the connection was removed from the cluster.
     pub removed: bool,
+    /// The status of the gateways that the node reaches, if a gateway opened the connection.
+    pub gateways: BTreeMap<RaftNodeId, NodeStatus>,
 }
 
 /// A group with the state `S` on the network `N`.

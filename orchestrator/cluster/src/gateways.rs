@@ -4,13 +4,15 @@
 //! A gateway keeps no data from one start to the next, so it gets a new id each time. It asks a node
 //! to add it, and removes itself when it stops. The leader of the meta group removes one that has
 //! been unreachable for [`GONE_AFTER`].
+//!
+//! Gateways do not connect to each other. Voting nodes pass on their status, their signals and their calls.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use espalier_orchestrator_core::NodeId;
 use espalier_orchestrator_core::state::{
-    CELLS_FORMAT, Membership, MetaOp, MetaState, NodeRecord, Refusal,
+    CELLS_FORMAT, Membership, MetaOp, MetaState, NodeRecord, Refusal, SITES_FORMAT,
 };
 
 use crate::changes::{ChangeError, new_node};
@@ -19,6 +21,7 @@ use crate::error::MetaError;
 use crate::groups::RaftNodeId;
 use crate::handle::ClusterHandle;
 use crate::network::connections::Connections;
+use crate::node_status::NodeStatus;
 use crate::waiting::Waiting;
 
 /// How long a gateway may be unreachable before it is removed.
@@ -35,7 +38,36 @@ pub fn is_gateway(record: &NodeRecord) -> bool {
     record.membership != Membership::Voter
 }
 
+/// Whether two nodes reach each other only through a voting node. Gateways that 0.3.0 has added have
+/// the ids of nodes, and are reached like these.
+#[must_use]
+pub fn are_apart(one: RaftNodeId, other: RaftNodeId) -> bool {
+    NodeId(one.min(other)) >= MetaState::FIRST_GATEWAY
+}
+
 impl<N: ClusterNetwork> ClusterHandle<N> {
+    /// Returns the status of the reachable gateways that another node does not watch itself.
+    #[must_use]
+    pub fn gateways_for(&self, watcher: RaftNodeId) -> BTreeMap<RaftNodeId, NodeStatus> {
+        let neighbours = self.neighbours.borrow();
+        let others = neighbours.iter().filter(|(node, it)| {
+            !self.is_gateway && it.reachable && **node != watcher && are_apart(watcher, **node)
+        });
+        others.map(|(node, it)| (*node, it.status.clone())).collect()
+    }
+
+    /// Returns the node to which this one sends a message for another.
+    #[must_use]
+    pub fn next_hop(&self, to: RaftNodeId) -> RaftNodeId {
+        if !are_apart(self.identity.node, to) {
+            return to;
+        }
+        let state = self.meta_client.state();
+        let voters = Vec::from_iter(self.may_lead(&state));
+        let turn = usize::try_from(to).ok().and_then(|it| it.checked_rem(voters.len()));
+        turn.filter(|_| state.format() >= SITES_FORMAT).map_or(to, |turn| voters[turn])
+    }
+
     /// Whether this node is a gateway. It is one before the cluster has its record, and afterwards.
     #[must_use]
     pub fn is_gateway(&self) -> bool {
@@ -43,7 +75,11 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
     }
 
     /// Adds the gateway that waits at this address, in place of an earlier one that had the address.
-    pub(crate) async fn add_gateway(&self, address: &str) -> Result<(), ChangeError> {
+    ///
+    /// # Errors
+    ///
+    /// When no gateway waits there, or the cluster cannot be changed now.
+    pub async fn add_gateway(&self, address: &str) -> Result<(), ChangeError> {
         let unfit = |reason: &str| ChangeError::Unfit {
             address: address.to_owned(),
             reason: reason.to_owned(),

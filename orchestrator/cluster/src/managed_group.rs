@@ -27,6 +27,10 @@ pub trait ManagedGroup: Send + Sync {
     fn status(&self) -> GroupStatus;
     /// Whether this node leads the group, and a majority has answered within this time.
     fn leads_a_majority(&self, within: Duration) -> bool;
+    /// Sets whether the group checks by itself if a heartbeat or an election is due.
+    fn set_timer(&self, is_on: bool);
+    /// Sends a heartbeat, if this node leads.
+    fn heartbeat(&self) -> BoxFuture<'_, ()>;
     /// Takes one step of a change of the members.
     fn step(&self, step: Step) -> BoxFuture<'_, Result<(), MembershipError>>;
     /// Transfers the leadership to another node, if this node leads.
@@ -61,6 +65,15 @@ impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> ManagedGroup for Group<Rt, 
         let answered = metrics.last_quorum_acked;
         let lately = answered.is_some_and(|at| at.elapsed() <= within);
         metrics.state == ServerState::Leader && (alone || lately)
+    }
+
+    fn set_timer(&self, is_on: bool) {
+        self.inner.raft.runtime_config().tick(is_on);
+    }
+
+    fn heartbeat(&self) -> BoxFuture<'_, ()> {
+        // This fails only if the group has stopped.
+        async { drop(self.inner.raft.trigger().heartbeat().await) }.boxed()
     }
 
     fn step(&self, step: Step) -> BoxFuture<'_, Result<(), MembershipError>> {

@@ -5,12 +5,14 @@
 //! the shard. The leader sends it an *outline* instead, whenever that has changed: a snapshot without
 //! these decisions. The gateway's idle replica installs it like any other snapshot.
 
+use std::borrow::Borrow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use espalier_orchestrator_core::state::MetaState;
+use espalier_orchestrator_core::state::{MetaState, ShardState};
 use futures::future::OptionFuture;
+use openraft::AsyncRuntime;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft_rt_tokio::TokioRuntime;
 use tokio::sync::watch;
@@ -18,7 +20,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::cluster::ShardGroup;
 use crate::gateways::is_gateway;
-use crate::groups::{GroupId, RaftNodeId, Vote, encode_meta, lock};
+use crate::groups::{Group, GroupId, RaftNodeId, Replica, SnapshotStore, Vote, encode_meta, lock};
 use crate::handle::ClusterHandle;
 use crate::network::connections::Connections;
 use crate::network::outgoing::send_outline;
@@ -29,11 +31,54 @@ const INTERVAL: Duration = Duration::from_millis(50);
 const RETRY: Duration = Duration::from_millis(250);
 
 /// A shard's outline, as it is sent.
-#[derive(Clone)]
-pub(crate) struct Outline {
-    pub(crate) vote: Vote<TokioRuntime>,
-    pub(crate) meta: Vec<u8>,
-    pub(crate) content: Bytes,
+pub struct Outline<Rt: AsyncRuntime = TokioRuntime> {
+    /// The vote of the leader that has made it.
+    pub vote: Vote<Rt>,
+    /// The snapshot's description.
+    pub meta: Vec<u8>,
+    /// The snapshot.
+    pub content: Bytes,
+}
+
+impl<Rt: AsyncRuntime> Clone for Outline<Rt> {
+    fn clone(&self) -> Self {
+        Self { vote: self.vote, meta: self.meta.clone(), content: self.content.clone() }
+    }
+}
+
+/// Makes the outlines of a shard during one term of its leader.
+#[derive(Debug)]
+pub struct Outliner {
+    term: u64,
+    /// The log index of the members and the hash of the last outline.
+    version: Option<(Option<u64>, u64)>,
+}
+
+impl Outliner {
+    /// Begins with a term.
+    #[must_use]
+    pub fn new(term: u64) -> Self {
+        Self { term, version: None }
+    }
+
+    /// Returns the shard's outline if it has changed since the last call.
+    pub fn changed<Rt: AsyncRuntime, R: Replica + Borrow<ShardState>, S: SnapshotStore>(
+        &mut self,
+        shard: &Group<Rt, R, S>,
+    ) -> Option<Outline<Rt>> {
+        let (meta, replica) = lock(&shard.inner.shared.state).freeze();
+        let state: &ShardState = replica.borrow();
+        // Entries of a later term must not be sent with this term's vote.
+        meta.last_log_id.filter(|id| **id.committed_leader_id() == self.term)?;
+        let now = (meta.last_membership.log_id().map(|id| id.index), state.outline_hash());
+        if self.version.replace(now) == Some(now) {
+            return None;
+        }
+        let mut content = Vec::new();
+        state.outline().write_snapshot(&mut content).ok()?;
+        let vote = openraft::Vote::new_committed(self.term, shard.node());
+        Some(Outline { vote, meta: encode_meta::<Rt>(&meta).ok()?, content: content.into() })
+    }
 }
 
 /// Sends a shard's outlines whenever this node leads it. Ends when the group stops.
@@ -52,33 +97,22 @@ pub(crate) async fn send_outlines(cluster: ClusterHandle, shard: ShardGroup) {
 /// Runs a task for each gateway, and gives them the newest outline. Ends when a group stops.
 async fn send_in_term(cluster: &ClusterHandle, shard: &ShardGroup, term: u64) {
     let (mut meta_applied, mut applied) = (cluster.meta().applied(), shard.applied());
-    let (newest, mut version) = (watch::Sender::new(None), None);
+    let (newest, mut outliner) = (watch::Sender::new(None), Outliner::new(term));
     let mut tasks = BTreeMap::new();
     loop {
         let gateways = cluster.meta().read(|_, state| gateways(state));
         tasks.retain(|gateway, _| gateways.contains(gateway));
-        let (meta, state) = lock(&shard.inner.shared.state).freeze();
-        // Entries of a later term must not be sent with this term's vote.
-        let is_in_term = meta.last_log_id.is_some_and(|id| **id.committed_leader_id() == term);
-        if is_in_term && !gateways.is_empty() {
-            let now = Some((*meta.last_membership.log_id(), state.outline_hash()));
-            let mut content = Vec::new();
-            if std::mem::replace(&mut version, now) != now
-                && let Ok(meta) = encode_meta::<TokioRuntime>(&meta)
-                && state.outline().write_snapshot(&mut content).is_ok()
-            {
-                let vote = openraft::Vote::new_committed(term, shard.node());
-                newest.send_replace(Some(Outline { vote, meta, content: content.into() }));
-            }
-            for gateway in gateways {
-                tasks.entry(gateway).or_insert_with(|| {
-                    let to = (cluster.meta_client.network.clone(), gateway, shard.id());
-                    AbortOnDropHandle::new(tokio::spawn(keep_informed(to, newest.subscribe())))
-                });
-            }
+        if !gateways.is_empty()
+            && let Some(outline) = outliner.changed(shard)
+        {
+            newest.send_replace(Some(outline));
         }
-        // While a copy exists, the next entries would have to copy what they change.
-        drop(state);
+        for gateway in gateways {
+            tasks.entry(gateway).or_insert_with(|| {
+                let to = (cluster.meta_client.network.clone(), gateway, shard.id());
+                AbortOnDropHandle::new(tokio::spawn(keep_informed(to, newest.subscribe())))
+            });
+        }
         tokio::time::sleep(INTERVAL).await;
         let entries = OptionFuture::from((!tasks.is_empty()).then(|| applied.changed()));
         let changed = tokio::select! {

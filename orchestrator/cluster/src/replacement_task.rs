@@ -1,5 +1,5 @@
 //! Watches all other nodes and replaces killed leaders: one task for each node, which serves all of
-//! its groups.
+//! its groups. A gateway learns about the other gateways from the voting nodes.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -14,12 +14,13 @@ use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::cluster_network::{ClusterNetwork, Report};
+use crate::gateways::are_apart;
 use crate::groups::RaftNodeId;
 use crate::groups::leader_replacement::{ConnectionEvent, LeaderReplacement, ReplacementCommand};
 use crate::handle::ClusterHandle;
 use crate::managed_group::ManagedGroup;
 use crate::network::presence::{self, PresenceEvent};
-use crate::node_status::{Neighbours, replace};
+use crate::node_status::{Neighbour, Neighbours, NodeStatus, replace};
 
 /// Watches the other nodes, publishes whether they are reachable, and runs the engine
 /// [`LeaderReplacement`].
@@ -32,6 +33,8 @@ pub(crate) struct ReplacementTask<N: ClusterNetwork> {
     neighbours: watch::Sender<Neighbours>,
     removed: watch::Sender<bool>,
     watches: BTreeMap<RaftNodeId, (String, AbortHandle)>,
+    /// What each reachable node has last reported of the gateways that this one does not watch.
+    relayed: BTreeMap<RaftNodeId, BTreeMap<RaftNodeId, NodeStatus>>,
     sender: mpsc::Sender<presence::NodeEvent>,
     receiver: mpsc::Receiver<presence::NodeEvent>,
 }
@@ -51,6 +54,7 @@ impl<N: ClusterNetwork> ReplacementTask<N> {
             neighbours,
             removed,
             watches: BTreeMap::new(),
+            relayed: BTreeMap::new(),
             sender,
             receiver,
         }
@@ -78,18 +82,36 @@ impl<N: ClusterNetwork> ReplacementTask<N> {
                     match event {
                         PresenceEvent::Connection(event) => {
                             self.note(node, event);
+                            self.relayed.remove(&node);
                             if links.send((node, event)).await.is_err() {
                                 return;
                             }
                         }
-                        PresenceEvent::Report(report) => self.handle_report(node, report),
+                        PresenceEvent::Report(report) => self.handle_report(node, *report),
                         PresenceEvent::Unopened(why) => self.note_refusal(node, why),
                     }
                 }
                 Select2::Second(Ok(())) => self.follow_nodes(),
                 Select2::First(None) | Select2::Second(Err(_)) => return,
             }
+            self.note_relayed();
         }
+    }
+
+    fn note_relayed(&self) {
+        let nodes = Vec::from_iter(self.nodes.borrow().keys().copied());
+        let apart = nodes.into_iter().filter(|node| *node != self.me && are_apart(self.me, *node));
+        self.neighbours.send_if_modified(|known| {
+            apart.fold(false, |changed, node| {
+                let status = self.relayed.values().find_map(|it| it.get(&node)).cloned();
+                let seen = Neighbour {
+                    reachable: status.is_some(),
+                    refusal: String::new(),
+                    status: status.unwrap_or_default(),
+                };
+                replace(known.entry(node).or_default(), seen) | changed
+            })
+        });
     }
 
     fn note(&self, node: RaftNodeId, event: ConnectionEvent) {
@@ -117,8 +139,9 @@ impl<N: ClusterNetwork> ReplacementTask<N> {
         });
     }
 
-    fn handle_report(&self, node: RaftNodeId, report: Report) {
-        let Report { status, removed } = report;
+    fn handle_report(&mut self, node: RaftNodeId, report: Report) {
+        let Report { status, removed, gateways } = report;
+        self.relayed.insert(node, gateways);
         self.neighbours
             .send_if_modified(|nodes| replace(&mut nodes.entry(node).or_default().status, status));
         // A removal is permanent, so this is never reset to `false`.
@@ -142,7 +165,8 @@ impl<N: ClusterNetwork> ReplacementTask<N> {
             known.retain(|node, _| nodes.contains_key(node));
             known.len() != before
         });
-        for (node, address) in nodes {
+        self.relayed.retain(|node, _| nodes.contains_key(node));
+        for (node, address) in nodes.into_iter().filter(|(node, _)| !are_apart(self.me, *node)) {
             if node == self.me || address.is_empty() || self.watches.contains_key(&node) {
                 continue;
             }

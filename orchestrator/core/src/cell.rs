@@ -250,6 +250,7 @@ impl CellEngine {
             suspect.last_report = (started + suspect.last_report).saturating_sub(self.ahead);
         }
         Summary {
+            further_cells: 0,
             started,
             stripes: self.stripes(),
             audience: self.audience(now),

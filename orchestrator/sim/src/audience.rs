@@ -24,8 +24,8 @@ pub(crate) struct Peer {
     pub(crate) channel: ChannelId,
     /// The last session that the peer opened. Its number counts the attempts to attach.
     opened: SessionOpened,
-    /// Whether the peer has been accepted once and holds a ticket.
-    proven: bool,
+    /// The cell in the peer's ticket, once it has been accepted.
+    pub(crate) cell: Option<u32>,
     pub(crate) connection: Option<ConnectionId>,
     pub(crate) welcomed: bool,
     pub(crate) assignment: Option<Assignment>,
@@ -71,10 +71,18 @@ impl Audience {
         if self.calm {
             return;
         }
-        let wait = self.rng.millis(5, 400);
+        let wait = self.rng.millis(5, if context.gateways > 0 { 200 } else { 400 });
         context.after(wait, Event::Arrival);
         if self.peers.len() < self.most {
             self.join(context);
+        }
+    }
+
+    /// Lets two thirds of the peers leave for good.
+    pub(crate) fn shrink(&mut self, context: &mut Context) {
+        self.most /= 3;
+        for id in Vec::from_iter(self.peers.keys().copied().skip(self.most)) {
+            self.leave(id, context);
         }
     }
 
@@ -107,7 +115,7 @@ impl Audience {
         let peer = Peer {
             channel,
             opened,
-            proven: false,
+            cell: None,
             connection: None,
             welcomed: false,
             assignment: None,
@@ -156,7 +164,7 @@ impl Audience {
             ..peer.opened.clone()
         };
         let open =
-            Up::Open { channel: peer.channel.clone(), opened: opened.clone(), proven: peer.proven };
+            Up::Open { channel: peer.channel.clone(), opened: opened.clone(), previous: peer.cell };
         let connection = context.dial(End::Peer(id), node);
         context.audit.note(id.0 ^ node << 40, || format!("{id} opens a session at node {node}"));
         context.send(connection, Side::Caller, Payload::Up(open));
@@ -180,7 +188,7 @@ impl Audience {
             return context.close(connection, Side::Caller);
         };
         match payload {
-            Payload::Down(Down::Welcome) => (peer.welcomed, peer.proven) = (true, true),
+            Payload::Down(Down::Welcome(cell)) => (peer.welcomed, peer.cell) = (true, Some(cell)),
             Payload::Down(Down::Assign(assignment)) => self.assign(id, assignment, context),
             Payload::Down(Down::Signal(from, signal)) => match signal {
                 PeerSignal::Offer => {

@@ -4,12 +4,12 @@
 //! after it, the leader of each term, and each peer's assignment under each generation. The first
 //! contradiction ends the run.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use espalier_cluster::groups::{GroupId, Leadership, LogPosition, RaftNodeId};
-use espalier_orchestrator_core::{Assignment, ChannelId, Generation, PeerId};
+use espalier_orchestrator_core::{Assignment, CellId, Generation, PeerId};
 
 use crate::node::SHARD;
 use crate::runtime::{ProcessLife, lock, now};
@@ -41,8 +41,10 @@ type Applied = BTreeMap<u64, (u64, u64, u128)>;
 struct Inner {
     applied: BTreeMap<GroupId, Applied>,
     leaders: BTreeMap<(GroupId, u64), RaftNodeId>,
-    senders: BTreeMap<(ChannelId, u64, u64), (RaftNodeId, u64)>,
-    assigned: BTreeMap<(ChannelId, PeerId), (Generation, u64)>,
+    senders: BTreeMap<(CellId, u64, u64), (RaftNodeId, u64)>,
+    assigned: BTreeMap<(CellId, PeerId), (Generation, u64)>,
+    merged: BTreeSet<CellId>,
+    watches: usize,
     violation: Option<Violation>,
     history: u64,
     recording: bool,
@@ -196,7 +198,7 @@ impl Audit {
     pub(crate) fn assigned(
         &self,
         (by, term): (&ProcessLife, u64),
-        channel: &ChannelId,
+        cell: &CellId,
         peer: PeerId,
         assignment: &Assignment,
     ) {
@@ -204,26 +206,25 @@ impl Audit {
         // A later owner resends the decisions of an earlier one, perhaps before the earlier one
         // learns that they were committed.
         let again = term > generation.term;
-        let key = (channel.clone(), generation.incarnation, generation.term);
+        let key = (cell.clone(), generation.incarnation, generation.term);
         let sender = (by.node, by.boot);
         let known = if again { sender } else { *self.lock().senders.entry(key).or_insert(sender) };
         if term < generation.term || known != sender {
-            let detail = format!(
-                "{channel} {generation}: told by {known:?} and in term {term} by {sender:?}"
-            );
+            let detail =
+                format!("{cell} {generation}: told by {known:?} and in term {term} by {sender:?}");
             self.violated("one actor a generation", detail);
         }
         let decided = self.lock().at(SHARD, generation.index).map(|seen| seen.0);
         if decided != Some(generation.term) {
-            let detail = format!("{channel} {peer} is told {generation}, which is not in the log");
+            let detail = format!("{cell} {peer} is told {generation}, which is not in the log");
             self.violated("assignments are sent after their commit", detail);
         }
         let digest = content_digest(assignment);
-        let key = (channel.clone(), peer);
+        let key = (cell.clone(), peer);
         let assigned = self.lock().assigned.get(&key).copied();
         match assigned {
             Some((at, known)) if at == generation && known != digest => {
-                let detail = format!("{channel} {peer}: two assignments under {generation}");
+                let detail = format!("{cell} {peer}: two assignments under {generation}");
                 self.violated("one assignment a generation", detail);
             }
             Some((at, _)) if at > generation => {}
@@ -231,6 +232,21 @@ impl Audit {
                 self.lock().assigned.insert(key, (generation, digest));
             }
         }
+    }
+
+    /// Records that a viewer has been sent away from a cell that closes.
+    pub(crate) fn merges(&self, cell: &CellId) {
+        self.lock().merged.insert(cell.clone());
+    }
+
+    pub(crate) fn count_watches(&self, count: usize) {
+        self.lock().watches = count;
+    }
+
+    /// Returns the numbers of merged cells and of watches.
+    pub(crate) fn counts(&self) -> (usize, usize) {
+        let inner = self.lock();
+        (inner.merged.len(), inner.watches)
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {

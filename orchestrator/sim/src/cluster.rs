@@ -26,6 +26,10 @@ pub enum Kind {
     Shard,
     /// All groups of a cluster whose nodes start, move, lose their data, join and leave.
     Members,
+    /// Like `Shard`, with gateways, and with an audience whose cells divide and merge.
+    Cells,
+    /// Like `Members`. Then gateways join and fail.
+    Gateways,
 }
 
 /// The parameters of a run.
@@ -37,6 +41,8 @@ pub struct Run {
     pub kind: Kind,
     /// The initial number of nodes. `None` lets the seed decide.
     pub nodes: Option<u64>,
+    /// The number of gateways, in the kinds that have some. `None` lets the seed decide.
+    pub gateways: Option<u64>,
     /// The bug to plant.
     pub bug: Option<Bug>,
     /// Whether to keep the last events for display. This does not change the run.
@@ -56,6 +62,10 @@ pub struct Outcome {
     pub applied: u64,
     /// The number of API calls whose outcomes were checked.
     pub operations: usize,
+    /// The number of cells that had viewers and were merged.
+    pub merged_cells: usize,
+    /// The number of connections on which the final nodes watch each other, with `Gateways`.
+    pub watches: usize,
     /// The virtual duration of the run.
     pub virtual_time: Duration,
 }
@@ -64,7 +74,14 @@ impl Run {
     /// Creates a run with this seed and without planted bugs.
     #[must_use]
     pub fn of(seed: u64) -> Self {
-        Self { seed, kind: Kind::default(), nodes: None, bug: None, recording: false }
+        Self {
+            seed,
+            kind: Kind::default(),
+            nodes: None,
+            gateways: None,
+            bug: None,
+            recording: false,
+        }
     }
 
     /// Plays the run.
@@ -78,12 +95,17 @@ impl Run {
             let audit = audit.clone();
             runtime.block_on(async move {
                 audit.note(self.seed, || format!("{self:?}"));
+                let has_gateways = matches!(self.kind, Kind::Cells | Kind::Gateways);
+                let gateways =
+                    if has_gateways { self.gateways.unwrap_or(1 + self.seed % 3) } else { 0 };
                 let operations = match self.kind {
-                    Kind::Shard => {
-                        let plan = Plan::draw(&seed, self.nodes);
+                    Kind::Shard | Kind::Cells => {
+                        let plan = Plan::draw(&seed, self.nodes, gateways);
                         World::new(&seed, plan, self.bug, &audit).run().await
                     }
-                    Kind::Members => members::play(&seed, self.nodes, self.bug, &audit).await,
+                    Kind::Members | Kind::Gateways => {
+                        members::play(&seed, (self.nodes, gateways), self.bug, &audit).await
+                    }
                 };
                 (audit.entries(), operations, now())
             })
@@ -95,7 +117,17 @@ impl Run {
         }
         let (applied, operations, virtual_time) = played.unwrap_or_default();
         let (history, events) = audit.history();
-        Outcome { violation, history, events, applied, operations, virtual_time }
+        let (merged_cells, watches) = audit.counts();
+        Outcome {
+            merged_cells,
+            watches,
+            violation,
+            history,
+            events,
+            applied,
+            operations,
+            virtual_time,
+        }
     }
 }
 

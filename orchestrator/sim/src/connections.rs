@@ -49,8 +49,8 @@ pub(crate) enum End {
 pub(crate) enum Payload {
     ToOwner(ToOwner),
     ToGateway(ToGateway),
-    /// A signal from one gateway to another.
-    Signal(RaftNodeId, ForwardedSignal<PeerSignal>),
+    /// A signal from the first node to the second. A voting node passes it on between gateways.
+    Signal([RaftNodeId; 2], ForwardedSignal<PeerSignal>),
     Up(Up),
     Down(Down),
     /// The connection was closed by the other end, or broke.
@@ -60,7 +60,7 @@ pub(crate) enum Payload {
 /// A message from a peer to its gateway.
 #[derive(Debug, Clone)]
 pub(crate) enum Up {
-    Open { channel: ChannelId, opened: SessionOpened, proven: bool },
+    Open { channel: ChannelId, opened: SessionOpened, previous: Option<u32> },
     Update(PeerUpdate),
     Report(PeerReport),
     Signal(PeerId, PeerSignal),
@@ -79,7 +79,8 @@ pub(crate) enum PeerSignal {
 /// A message from a gateway to a peer.
 #[derive(Debug, Clone)]
 pub(crate) enum Down {
-    Welcome,
+    /// The peer is in the cell with this number.
+    Welcome(u32),
     Assign(Assignment),
     Signal(PeerId, PeerSignal),
     /// Another peer has this id. The peer must return with a new one.

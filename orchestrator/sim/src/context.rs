@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use espalier_cluster::groups::RaftNodeId;
+use espalier_orchestrator_core::state::MetaState;
 use espalier_orchestrator_core::{ChannelId, PeerId, TrackInfo};
 use futures::channel::mpsc;
 
@@ -18,6 +19,8 @@ use crate::node::{NodeEvent, ShardGroup};
 use crate::planted::Bug;
 use crate::runtime::ProcessLife;
 use espalier_peer_network::SimRng;
+
+const MAX_MACHINES: u64 = 1_000;
 
 /// An event on the agenda.
 #[derive(Debug)]
@@ -40,6 +43,8 @@ pub(crate) enum Event {
     Attach(PeerId),
     /// A new peer arrives.
     Arrival,
+    /// Most peers leave.
+    Exodus,
     /// An API client sends its next request.
     Client(u32),
     /// An API client gives up waiting.
@@ -68,6 +73,9 @@ pub(crate) struct Context {
     pub(crate) mail: mpsc::UnboundedSender<TaskMessage>,
     pub(crate) rng: SimRng,
     pub(crate) bug: Option<Bug>,
+    /// The numbers of nodes with a vote, and of gateways.
+    pub(crate) voters: u64,
+    pub(crate) gateways: u64,
     /// The running process of each node.
     pub(crate) boots: BTreeMap<RaftNodeId, u64>,
     /// The tracks of each channel, as its signer reports them.
@@ -102,10 +110,21 @@ impl Context {
         self.agenda.at(self.now + wait, event);
     }
 
+    /// Returns the id of a process in its cluster. A gateway has a new one after each start.
+    pub(crate) fn id_of(&self, life: &ProcessLife) -> RaftNodeId {
+        match life.node > self.voters {
+            true => MetaState::FIRST_GATEWAY.0 + life.boot * MAX_MACHINES + life.node,
+            false => life.node,
+        }
+    }
+
     /// Connects to the process that runs on a node. If there is none, the connection is closed
     /// soon.
     pub(crate) fn dial(&mut self, caller: End, node: RaftNodeId) -> ConnectionId {
-        let boot = self.boots.get(&node).copied().unwrap_or(0);
+        let (node, boot) = match node.checked_sub(MetaState::FIRST_GATEWAY.0) {
+            Some(gateway) => (gateway % MAX_MACHINES, gateway / MAX_MACHINES),
+            None => (node, self.boots.get(&node).copied().unwrap_or(0)),
+        };
         self.connections.dial(caller, End::Node(node, boot))
     }
 

@@ -28,6 +28,9 @@ impl World {
         life.end();
         self.context.boots.remove(&node);
         let lost = self.disks[&node].crash(lose_all);
+        if node > self.plan.nodes {
+            self.disks[&node].empty();
+        }
         self.context
             .audit
             .note(node << 16 ^ lost as u64, || format!("node {node} dies, {lost} writes are lost"));

@@ -69,6 +69,8 @@ impl Fault {
 #[derive(Debug, Clone)]
 pub(crate) struct Plan {
     pub(crate) nodes: u64,
+    /// Their machines have the numbers after those of the nodes. With gateways, there are cells too.
+    pub(crate) gateways: u64,
     /// How long faults happen.
     pub(crate) trouble: Duration,
     pub(crate) quality: NetworkQuality,
@@ -88,17 +90,18 @@ pub(crate) struct Plan {
 const KINDS: usize = 9;
 
 impl Plan {
-    pub(crate) fn draw(seed: &SimRng, nodes: Option<u64>) -> Self {
+    pub(crate) fn draw(seed: &SimRng, nodes: Option<u64>, gateways: u64) -> Self {
         let mut rng = seed.stream("plan", 0);
         let wanted = if rng.chance(250) { 5 } else { 3 };
         let fault_mix = FaultMix::draw(KINDS, &mut rng);
         let busy = rng.range(100, 900);
         Self {
             nodes: nodes.unwrap_or(wanted),
+            gateways,
             trouble: rng.millis(6_000, 12_000),
             quality: NetworkQuality::draw(&mut rng),
             slowest_sync: rng.millis(1, 25),
-            peers: usize::try_from(rng.range(4, 18)).unwrap_or(8),
+            peers: usize::try_from(rng.range(4, 18) + gateways.min(1) * 8).unwrap_or(8),
             clients: u32::try_from(rng.range(1, 4)).unwrap_or(2),
             settings: Settings {
                 snapshot_log_bytes: rng.range(2_000, 60_000),
@@ -113,7 +116,7 @@ impl Plan {
     }
 
     pub(crate) fn all_nodes(&self) -> Vec<RaftNodeId> {
-        (1..=self.nodes).collect()
+        (1..=self.nodes + self.gateways).collect()
     }
 
     /// Returns all faults of a run. They start at `from`.
@@ -134,13 +137,16 @@ impl Plan {
                 faults.push((at + lasts, Event::Fault(over)));
             }
         }
+        if self.gateways > 0 {
+            faults.push((from + self.trouble / 2, Event::Exodus));
+        }
         faults.push((end, Event::Fault(Fault::Heal)));
         faults
     }
 
     fn fault(&self, rng: &mut SimRng) -> Fault {
         let kind = self.fault_mix.pick(rng);
-        let node = rng.range(1, self.nodes);
+        let node = rng.range(1, self.nodes + self.gateways);
         match kind {
             0 => Fault::Crash(node, down(rng)),
             1 => Fault::CrashAll(down(rng)),
@@ -156,7 +162,7 @@ impl Plan {
             }),
             5 => Fault::Storm(rng.millis(100, 3_000)),
             6 => Fault::Break(rng.range(1, 12)),
-            7 => Fault::Transfer(node),
+            7 => Fault::Transfer(node.min(self.nodes)),
             _ => Fault::Snapshot(node),
         }
     }
@@ -195,7 +201,7 @@ impl FaultMix {
 /// Returns links that fail together: all of one node, one direction of one node, or all between two
 /// parts of the cluster.
 pub(crate) fn lines(all: &[RaftNodeId], rng: &mut SimRng) -> Vec<(RaftNodeId, RaftNodeId)> {
-    let count = all.len() as u64;
+    let count = all.len().min(60) as u64;
     let node = rng.range(1, count) - 1;
     let kind = rng.below(4);
     let side: u64 = rng.range(1, (1 << count) - 2);

@@ -55,6 +55,9 @@ struct ClusterArguments {
     /// Initial number of nodes (default: the seed decides)
     #[arg(long, value_parser = clap::value_parser!(u64).range(3..=5))]
     nodes: Option<u64>,
+    /// Number of gateways, in the kinds that have some (default: the seed decides)
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=200))]
+    gateways: Option<u64>,
     /// Start no more runs after this many minutes
     #[arg(long)]
     minutes: Option<u64>,
@@ -76,8 +79,13 @@ enum Played {
     Shard,
     /// All groups of a cluster whose nodes start, move, lose their data, join and leave
     Members,
-    /// Both, one after the other
-    Both,
+    /// Like `shard`, with gateways, and with cells that divide and merge
+    Cells,
+    /// Like `members`; then gateways join and fail
+    Gateways,
+    /// All of these, one after the other
+    #[value(alias = "both")]
+    All,
 }
 
 impl ClusterArguments {
@@ -88,7 +96,9 @@ impl ClusterArguments {
             None => vec![self.planted.map(Bug::kind).unwrap_or_default()],
             Some(Played::Shard) => vec![Kind::Shard],
             Some(Played::Members) => vec![Kind::Members],
-            Some(Played::Both) => vec![Kind::Shard, Kind::Members],
+            Some(Played::Cells) => vec![Kind::Cells],
+            Some(Played::Gateways) => vec![Kind::Gateways],
+            Some(Played::All) => vec![Kind::Shard, Kind::Members, Kind::Cells, Kind::Gateways],
         }
     }
 }
@@ -210,7 +220,12 @@ fn play(batch: &Batch) -> Summary {
 }
 
 fn run(arguments: &ClusterArguments) -> Run {
-    Run { nodes: arguments.nodes, bug: arguments.planted, ..Run::of(0) }
+    Run {
+        nodes: arguments.nodes,
+        gateways: arguments.gateways,
+        bug: arguments.planted,
+        ..Run::of(0)
+    }
 }
 
 /// Returns the arguments, apart from the seed, that are needed to repeat a run.
@@ -219,11 +234,14 @@ fn flags(arguments: &ClusterArguments, kind: Kind) -> String {
     let kind = (kind != usual).then_some(match kind {
         Kind::Shard => " --kind shard",
         Kind::Members => " --kind members",
+        Kind::Cells => " --kind cells",
+        Kind::Gateways => " --kind gateways",
     });
     let nodes = arguments.nodes.map(|nodes| format!(" --nodes {nodes}"));
     let bug = arguments.planted.and_then(|bug| bug.to_possible_value());
     let bug = bug.map(|bug| format!(" --planted {}", bug.get_name()));
-    kind.unwrap_or_default().to_owned() + &nodes.unwrap_or_default() + &bug.unwrap_or_default()
+    let gateways = arguments.gateways.map(|count| format!(" --gateways {count}"));
+    [kind.map(str::to_owned), nodes, gateways, bug].into_iter().flatten().collect()
 }
 
 fn per_minute(summary: &Summary) -> f64 {

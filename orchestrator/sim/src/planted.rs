@@ -30,11 +30,13 @@ pub enum Bug {
     HalfChange,
     /// A node that has moved reports its new address only to a leader that it knows.
     UnheardMove,
+    /// An outline that has not reached a gateway is not sent again.
+    LostOutline,
 }
 
 impl Bug {
     /// All bugs that are found within a few hundred seeds. `StaleCreate` takes more.
-    pub const ALL: [Bug; 10] = [
+    pub const ALL: [Bug; 11] = [
         Bug::AckBeforeSync,
         Bug::LeaderRestore,
         Bug::LeaseReads,
@@ -45,6 +47,7 @@ impl Bug {
         Bug::WholeRecord,
         Bug::HalfChange,
         Bug::UnheardMove,
+        Bug::LostOutline,
     ];
 
     /// Returns the kind of run that can find the bug.
@@ -62,6 +65,7 @@ impl Bug {
             | Self::StaleCreate
             | Self::HalfChange
             | Self::UnheardMove => Kind::Members,
+            Self::LostOutline => Kind::Cells,
         }
     }
 }

@@ -3,24 +3,26 @@
 use std::collections::BTreeMap;
 
 use espalier_cluster::groups::{Leadership, Replica as _};
-use espalier_orchestrator_core::state::{CellState, EdgeRecord, LogPosition};
+use espalier_orchestrator_core::state::{
+    CellPhase, CellState, EdgeRecord, LogPosition, ShardState,
+};
 use espalier_orchestrator_core::{
-    CellEngine, ChannelId, Generation, NodeState, NodeView, PeerId, Reason, Source,
+    CellEngine, CellId, Generation, NodeState, NodeView, PeerId, Reason, Source,
 };
 
-use crate::node::{Node, SHARD};
+use crate::node::{Node, SHARD, cells};
 use crate::world::World;
 
 /// Checks the replicated states of all nodes, and that the engines agree with them.
 pub(crate) fn check_states(world: &World) {
     let audit = &world.context.audit;
-    for (id, node) in &world.nodes {
+    for node in world.voters() {
         let (at, replica) = node.me.group.state();
         if let Some(at) = at {
-            audit.state_seen(SHARD, *id, at, replica.hash());
+            audit.state_seen(SHARD, node.me.life.node, at, replica.hash());
         }
     }
-    let furthest = world.nodes.values().max_by_key(|node| node.me.group.read(|at, _| at));
+    let furthest = world.voters().max_by_key(|node| node.me.group.read(|at, _| at));
     if let Some(node) = furthest {
         rebuild(node, world);
     }
@@ -32,17 +34,18 @@ pub(crate) fn check_states(world: &World) {
 /// Checks that an owner that started now would have valid trees.
 fn rebuild(node: &Node, world: &World) {
     let (at, replica) = node.me.group.state();
-    for (channel, kept) in replica.state.channels() {
+    for cell in cells(&replica.state).keys() {
+        let Some(kept) = replica.state.cell(cell) else { continue };
         let now = node.me.clock.at(world.context.now);
-        let rebuilt = CellEngine::from_state(&kept.state, u64::MAX, now);
+        let rebuilt = CellEngine::from_state(kept, u64::MAX, now);
         if let Some(finding) = rebuilt.check().first() {
-            let of = finding.peer.and_then(|peer| kept.state.peer(peer));
+            let of = finding.peer.and_then(|peer| kept.peer(peer));
             let rows: Vec<_> = rebuilt
                 .topology()
                 .into_iter()
                 .filter(|row| Some(row.peer) == finding.peer)
                 .collect();
-            let detail = format!("{channel} rebuilt at {at:?}: {finding:?}; {of:?}; {rows:?}");
+            let detail = format!("{cell} rebuilt at {at:?}: {finding:?}; {of:?}; {rows:?}");
             world.context.audit.violated("planner invariants of the records", detail);
         }
     }
@@ -54,17 +57,17 @@ fn compare(node: &Node, world: &World) {
     let (_, replica) = node.me.group.state();
     let term = node.leadership.leading_term();
     let now = node.me.clock.at(world.context.now);
-    for (channel, engine, idle) in node.engines() {
-        let Some(kept) = replica.state.channel(channel).filter(|_| idle) else {
+    for (cell, engine, idle) in node.engines() {
+        let Some(kept) = replica.state.cell(cell).filter(|_| idle) else {
             continue;
         };
         let leads = node.me.group.current_leadership().leading_term();
         if term != Some(engine.generation().term) || leads != term {
             continue;
         }
-        let rebuilt = CellEngine::from_state(&kept.state, engine.generation().term, now);
+        let rebuilt = CellEngine::from_state(kept, engine.generation().term, now);
         if let Some(difference) = difference(engine, &rebuilt) {
-            let detail = format!("{channel} at node {}: {difference}", node.me.life.node);
+            let detail = format!("{cell} at node {}: {difference}", node.me.life.node);
             world.context.audit.violated("engines agree with the records", detail);
         }
     }
@@ -95,7 +98,7 @@ fn difference(live: &CellEngine, rebuilt: &CellEngine) -> Option<String> {
 /// Returns why the world has not settled yet. `None` if it has.
 pub(crate) fn unsettled_reason(world: &World) -> Option<String> {
     let nodes: Vec<&Node> = world.nodes.values().collect();
-    if nodes.len() as u64 != world.plan.nodes {
+    if nodes.len() as u64 != world.plan.nodes + world.plan.gateways {
         return Some(format!("{} nodes run", nodes.len()));
     }
     let leaders: Vec<_> = nodes
@@ -111,25 +114,28 @@ pub(crate) fn unsettled_reason(world: &World) -> Option<String> {
     if let Some(differing) = nodes.iter().find(differing) {
         return Some(format!("node {} is {:?}", differing.me.life.node, differing.leadership));
     }
-    let states: Vec<_> = nodes.iter().map(|node| node.me.group.state()).collect();
+    let states: Vec<_> = world.voters().map(|node| node.me.group.state()).collect();
     let hashes: Vec<_> = states.iter().map(|(at, replica)| (*at, replica.hash())).collect();
     if hashes.windows(2).any(|pair| pair[0] != pair[1]) {
         return Some(format!("states differ: {hashes:x?}"));
     }
     let (_, replica) = states.into_iter().next()?;
     let engines: BTreeMap<_, _> =
-        leader.engines().map(|(channel, engine, idle)| (channel.clone(), (engine, idle))).collect();
-    for channel in &world.channels {
-        let Some(kept) = replica.state.channel(channel) else {
-            return Some(format!("{channel} is gone"));
+        leader.engines().map(|(cell, engine, idle)| (cell.clone(), (engine, idle))).collect();
+    if let Some(why) = unsettled_cells(world, &replica.state) {
+        return Some(why);
+    }
+    for cell in cells(&replica.state).keys() {
+        let Some(kept) = replica.state.cell(cell) else {
+            return Some(format!("{cell} has not started"));
         };
-        let Some((engine, idle)) = engines.get(channel) else {
-            return Some(format!("{channel} has no actor"));
+        let Some((engine, idle)) = engines.get(cell) else {
+            return Some(format!("{cell} has no actor"));
         };
         if !idle {
-            return Some(format!("{channel} is deciding"));
+            return Some(format!("{cell} is deciding"));
         }
-        let unsettled_reason = unserved(world, channel, &kept.state, engine);
+        let unsettled_reason = unserved(world, cell, kept, engine);
         if unsettled_reason.is_some() {
             return unsettled_reason;
         }
@@ -137,21 +143,49 @@ pub(crate) fn unsettled_reason(world: &World) -> Option<String> {
     None
 }
 
-/// Returns why a channel has not settled: its peers differ from the records, or a peer does not
+/// Returns why the lists of cells have not settled, or which node has an old one.
+fn unsettled_cells(world: &World, state: &ShardState) -> Option<String> {
+    for channel in &world.channels {
+        let Some(kept) = state.channel(channel) else { return Some(format!("{channel} is gone")) };
+        if kept
+            .cells
+            .cells
+            .iter()
+            .any(|it| matches!(it.phase, CellPhase::Starting | CellPhase::Closing))
+        {
+            return Some(format!("{channel} has {:?}", kept.cells.cells));
+        }
+    }
+    let listed = cells(state);
+    let watched = world.audience.peers.values().map(|it| it.channel.cell(it.cell.unwrap_or(0)));
+    let mut used = watched.chain(state.further_cells().map(|(cell, _)| cell.clone()));
+    if let Some(cell) = used.find(|cell| !listed.contains_key(cell)) {
+        return Some(format!("{cell} has closed, but has a state or a peer"));
+    }
+    let is_old =
+        |node: &&Node| node.me.group.read(|_, it| it.state.outline_hash()) != state.outline_hash();
+    world
+        .nodes
+        .values()
+        .find(is_old)
+        .map(|node| format!("node {} has an old outline", node.me.life.node))
+}
+
+/// Returns why a cell has not settled: its peers differ from the records, or a peer does not
 /// have or follow its newest assignment.
 fn unserved(
     world: &World,
-    channel: &ChannelId,
+    cell: &CellId,
     state: &CellState,
     engine: &CellEngine,
 ) -> Option<String> {
     let known: Vec<PeerId> = state.peers().map(|(peer, _)| peer).collect();
-    let present = world.present(channel);
+    let present = world.present(cell);
     if known != present {
-        return Some(format!("{channel} has {known:?}, there are {present:?}"));
+        return Some(format!("{cell} has {known:?}, there are {present:?}"));
     }
     if let Some(finding) = engine.check().first() {
-        return Some(format!("{channel}: {finding:?}"));
+        return Some(format!("{cell}: {finding:?}"));
     }
     for (id, record) in state.peers() {
         let peer = world.audience.peers.get(&id)?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use espalier_cluster::groups::leader_replacement::ConnectionEvent;
 use espalier_cluster::groups::{NodeInfo, Placement, RaftNodeId, Settings};
-use espalier_orchestrator_core::{ChannelId, PeerId, TrackIndex, TrackInfo};
+use espalier_orchestrator_core::{CellId, ChannelId, PeerId, TrackIndex, TrackInfo};
 use futures::StreamExt as _;
 use futures::channel::mpsc;
 use futures::future::{Either, select};
@@ -61,7 +61,7 @@ impl World {
         let (dying, fatal) = mpsc::unbounded();
         let channels = channels();
         let tracks = channels.iter().map(|id| (id.clone(), tracks(id)));
-        let watched = channels[..2].to_vec();
+        let watched = channels[..if plan.gateways > 0 { 1 } else { 2 }].to_vec();
         let network = SimNetwork::new(plan.quality.good(), seed.stream("sky", 0), dying);
         let context = Context {
             now: Duration::ZERO,
@@ -72,6 +72,8 @@ impl World {
             mail,
             rng: seed.stream("world", 0),
             bug,
+            voters: plan.nodes,
+            gateways: plan.gateways,
             boots: BTreeMap::new(),
             tracks: tracks.collect(),
         };
@@ -128,7 +130,7 @@ impl World {
             if !made {
                 made = true;
                 let members: BTreeMap<_, _> =
-                    all.iter().map(|node| (*node, NodeInfo::default())).collect();
+                    (1..=self.plan.nodes).map(|node| (node, NodeInfo::default())).collect();
                 let group = self.nodes[&1].me.group.clone();
                 self.nodes[&1].me.spawn(async move { drop(group.initialize(members).await) });
             }
@@ -261,6 +263,7 @@ impl World {
             Event::Flow(peer) => self.audience.flow(peer, &mut self.context),
             Event::Attach(peer) => self.audience.attach(peer, &mut self.context),
             Event::Arrival => self.audience.arrive(&mut self.context),
+            Event::Exodus => self.audience.shrink(&mut self.context),
             Event::Client(client) => self.client(client),
             Event::Late(client, number) => self.clients.late(client, number),
             Event::Look => {
@@ -272,7 +275,7 @@ impl World {
 
     /// Lets an API client call a node: usually one that believes it leads, otherwise any.
     fn client(&mut self, client: u32) {
-        let all: Vec<&Node> = self.nodes.values().collect();
+        let all: Vec<&Node> = self.nodes.range(..=self.plan.nodes).map(|it| it.1).collect();
         let leaders: Vec<&Node> = all.iter().filter(|node| node.leads()).copied().collect();
         let calls_leader = self.context.rng.chance(900) && !leaders.is_empty();
         let called = if calls_leader { leaders } else { all };
@@ -301,6 +304,7 @@ impl World {
             group: SHARD,
             settings: Settings {
                 restores_leader: self.context.bug == Some(Bug::LeaderRestore),
+                has_timers: node <= self.plan.nodes,
                 ..self.plan.settings
             },
         };
@@ -336,16 +340,21 @@ impl World {
         }
     }
 
-    /// Returns the peers that actually watch a channel.
-    pub(crate) fn present(&self, channel: &ChannelId) -> Vec<PeerId> {
+    /// Returns the running nodes that are no gateways.
+    pub(crate) fn voters(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.range(..=self.plan.nodes).map(|(_, node)| node)
+    }
+
+    /// Returns the peers that actually watch in a cell.
+    pub(crate) fn present(&self, cell: &CellId) -> Vec<PeerId> {
         let peers = self.audience.peers.iter();
-        let present = peers.filter(|(_, peer)| peer.channel == *channel);
+        let present = peers.filter(|(_, peer)| peer.channel.cell(peer.cell.unwrap_or(0)) == *cell);
         present.map(|(id, _)| *id).collect()
     }
 }
 
 /// Returns a node's address, which never changes in this kind of run.
-fn address(node: RaftNodeId) -> String {
+pub(crate) fn address(node: RaftNodeId) -> String {
     format!("n{node}")
 }
 

@@ -535,6 +535,9 @@ pub struct ForwardedSignal {
     /// The signal. Its field `peer` is empty.
     #[prost(message, optional, tag = "6")]
     pub signal: ::core::option::Option<super::super::v1::Signal>,
+    /// The gateway to which a voting node passes the signal on; 0: it is for the node that receives it. Since format 4.
+    #[prost(uint64, tag = "7")]
+    pub destination: u64,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -1033,6 +1036,9 @@ pub struct PresenceReply {
     /// The node's clock, in milliseconds since the Unix epoch.
     #[prost(int64, optional, tag = "5")]
     pub time_ms: ::core::option::Option<i64>,
+    /// For a gateway, which watches no other gateways: the status of those that the node reaches, by id.
+    #[prost(btree_map = "uint64, message", tag = "6")]
+    pub gateways: ::prost::alloc::collections::BTreeMap<u64, NodeStatus>,
 }
 /// A node's status, for the other nodes. It is not stored.
 #[derive(Clone, PartialEq, ::prost::Message)]

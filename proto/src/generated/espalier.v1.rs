@@ -188,6 +188,9 @@ pub struct Open {
     /// keep it out of the trees.
     #[prost(bool, tag = "15")]
     pub measured: bool,
+    /// Whether the viewer is an app that can play without a session. The rollout then applies to it as to a browser.
+    #[prost(bool, tag = "16")]
+    pub app: bool,
 }
 /// The peer's device, power supply and network. The node determines the peer's location itself.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -266,6 +269,9 @@ pub struct Welcome {
     /// even the address that it has just used: several gateways may share it.
     #[prost(string, repeated, tag = "13")]
     pub gateway_endpoints: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether this node is a gateway. A peer that has had to leave the gateways tries them again from time to time.
+    #[prost(bool, tag = "14")]
+    pub is_gateway: bool,
 }
 /// Everything that the peer must do now.
 ///
@@ -3320,6 +3326,9 @@ pub struct Audience {
     /// peers, at least two must have reported some. Returns to 0 when no peer has reported such an object for ten minutes.
     #[prost(uint64, tag = "11")]
     pub origin_mismatches: u64,
+    /// Whether the figures lack some cells, as they do for a moment after the channel has got another owner.
+    #[prost(bool, tag = "12")]
+    pub partial: bool,
 }
 /// Statistics about the peers of a channel. Each peer counts once, however many trees it is in.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7122,8 +7131,8 @@ pub mod measurement_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// What viewers in browsers measure at their players, whether or not they are in a tree. The nodes keep it in their
-    /// records.
+    /// What viewers in browsers and apps measure at their players, whether or not they are in a tree. The nodes keep it
+    /// in their records.
     ///
     /// Every node accepts every call. A viewer sends one measurement a minute, and a last one when it ends.
     ///
@@ -7258,8 +7267,8 @@ pub mod measurement_service_server {
             request: tonic::Request<super::MeasureRequest>,
         ) -> std::result::Result<tonic::Response<super::MeasureResponse>, tonic::Status>;
     }
-    /// What viewers in browsers measure at their players, whether or not they are in a tree. The nodes keep it in their
-    /// records.
+    /// What viewers in browsers and apps measure at their players, whether or not they are in a tree. The nodes keep it
+    /// in their records.
     ///
     /// Every node accepts every call. A viewer sends one measurement a minute, and a last one when it ends.
     ///

@@ -188,6 +188,7 @@ fn report(reply: proto::PresenceReply) -> Report {
     Report {
         status: NodeStatus { clock_ahead_s, ..received(reply.status) },
         removed: reply.removed,
+        gateways: reply.gateways,
     }
 }
 

@@ -153,6 +153,7 @@ impl Incoming {
             removed: meta.is_some_and(|meta| meta.read(|_, state| gone(state))),
             status: Some(self.host.status.borrow().clone()),
             time_ms: None,
+            gateways: self.cluster.get().map(|it| it.gateways_for(from)).unwrap_or_default(),
         }
     }
 

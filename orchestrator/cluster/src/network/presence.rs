@@ -30,7 +30,7 @@ pub(crate) enum PresenceEvent {
     /// The connection has changed.
     Connection(ConnectionEvent),
     /// The node has sent a report.
-    Report(Report),
+    Report(Box<Report>),
     /// A connection was not opened. The text is the reason, if something listens at the address.
     Unopened(String),
 }
@@ -55,7 +55,7 @@ pub(crate) async fn watch<N: ClusterNetwork>(
                     if same { ConnectionEvent::Opened } else { ConnectionEvent::OpenedToAnother };
                 send(PresenceEvent::Connection(opened)).await.ok()?;
                 while let Some(report) = reports.next().await {
-                    send(PresenceEvent::Report(report)).await.ok()?;
+                    send(PresenceEvent::Report(Box::new(report))).await.ok()?;
                 }
                 pause = FIRST_PAUSE;
                 send(PresenceEvent::Connection(ConnectionEvent::Broken)).await.ok()?;

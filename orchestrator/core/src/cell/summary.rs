@@ -13,6 +13,7 @@ use super::audience::Audience;
 use super::census::Census;
 use super::view::{ExceededBudget, Suspect};
 use crate::cell::potential::{MAX_LOSSES, OffloadLoss, PossibleOffload};
+use crate::state::{CellPhase, CellTable};
 
 /// The most suspects of several cells that are listed: those with the most accusers.
 const MAX_SUSPECTS: usize = 1_024;
@@ -37,6 +38,9 @@ pub struct Summary {
     pub budgets: Vec<BudgetUse>,
     /// Whether an engine has dropped an event because handling it caused a panic.
     pub degraded: bool,
+    /// How many cells other than cell 0 are included.
+    #[serde(skip)]
+    pub further_cells: usize,
 }
 
 /// How much of one of the CDN's budgets is used.
@@ -56,6 +60,12 @@ pub struct BudgetUse {
 }
 
 impl Summary {
+    /// Whether a channel has more running cells than these figures include.
+    pub fn lacks_cells(&self, table: &CellTable) -> bool {
+        let running = table.cells.iter().filter(|cell| cell.phase != CellPhase::Starting);
+        running.count() > 1 + self.further_cells
+    }
+
     /// Returns the figures of several cells together.
     pub fn of_all(cells: &[&Self]) -> Self {
         let mut by_stripes: BTreeMap<u8, u32> = BTreeMap::new();
@@ -72,6 +82,7 @@ impl Summary {
             suspects: cells.iter().flat_map(|cell| &cell.suspects).cloned().collect(),
             budgets: budgets(cells),
             degraded: cells.iter().any(|cell| cell.degraded),
+            further_cells: cells.iter().map(|cell| cell.further_cells).sum(),
         };
         sum.suspects.sort_by_key(|suspect| Reverse(suspect.accusers));
         sum.suspects.truncate(MAX_SUSPECTS);

@@ -35,7 +35,7 @@ impl Totals {
     pub fn sum(&self) -> Summary {
         let mut sum = Summary::of_all(&Vec::from_iter(self.cells.values()));
         sum.audience.add_counters(&self.ended);
-        sum
+        Summary { further_cells: self.cells.len(), ..sum }
     }
 
     /// Returns each cell's share: of each budget by the streams that it needs from the CDN, and of the

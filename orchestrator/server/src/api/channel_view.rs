@@ -57,7 +57,10 @@ pub(super) fn describe(channel: &Channel, view: &Summary) -> v1::Channel {
         origin_state: state.into(),
         origin_problem: signer.origin.problem,
         tracks: signer.tracks.iter().map(track_status).collect(),
-        audience: Some(statistics::audience_out(view.audience)),
+        audience: Some(v1::Audience {
+            partial: view.lacks_cells(&channel.cells.table.borrow()),
+            ..statistics::audience_out(view.audience)
+        }),
         suspects: suspects.collect(),
         degraded: view.degraded,
         census: None,

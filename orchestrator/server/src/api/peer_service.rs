@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use espalier_cluster::ConnectionInfo;
+use espalier_orchestrator_core::state::MetaState;
 use espalier_proto::v1;
 use espalier_proto::v1::peer_message;
 use espalier_proto::v1::peer_service_client::PeerServiceClient;
@@ -124,9 +125,10 @@ impl PeerService for Opaque<PeerApi> {
             }
             SendOutcome::There(node) => node,
         };
-        let transport = self.node.directory.ownership().transport(node);
-        match transport {
-            Some(transport) if !is_forwarded(&request) => {
+        let ownership = self.node.directory.ownership();
+        let passes_on = !ownership.is_gateway() && node >= MetaState::FIRST_GATEWAY;
+        match ownership.transport(ownership.next_hop(node)) {
+            Some(transport) if passes_on || !is_forwarded(&request) => {
                 let request = forwarded(request.into_inner());
                 answer(PeerServiceClient::new(transport).send(request).await)
             }

@@ -14,6 +14,7 @@ use crate::owner::cell::AudienceHistory;
 
 pub(crate) fn audience_out(audience: Audience) -> v1::Audience {
     v1::Audience {
+        partial: false,
         peers: audience.peers,
         roots: audience.roots,
         max_depth: audience.max_depth,

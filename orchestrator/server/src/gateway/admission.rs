@@ -81,6 +81,8 @@ struct Admitted {
     claims: Claims,
     /// Whether the viewer measures itself.
     is_measured: bool,
+    /// Whether the rollout applies to the viewer, as it does to pages and apps.
+    is_optional: bool,
     /// The permit is returned when the session ends.
     _place: OwnedSemaphorePermit,
     _wanted: DemandGuard,
@@ -104,7 +106,7 @@ impl Admission {
                     admitted.party,
                     &admitted.claims,
                     guard,
-                    admitted.is_measured,
+                    (admitted.is_optional, admitted.is_measured),
                 );
                 tokio::join!(withdrawal, Box::pin(admitted.session.run(incoming)));
             }
@@ -120,6 +122,7 @@ impl Admission {
         let mut open = first_message(incoming).await?;
         let node = &self.node;
         let (parts, is_measured) = (core::mem::take(&mut open.parts), open.measured);
+        let is_optional = open.app || self.attached.is_some();
         // The token is checked first, so that a caller without a valid one learns nothing about the
         // channel.
         let (id, claims, previous) = self.authorize(&open)?;
@@ -152,7 +155,9 @@ impl Admission {
         if let Some(subnet) = site.subnet {
             subnet.apply(&mut opened);
         }
-        self.check_browser(&channel, opened.peer, is_measured, returns)?;
+        if is_optional {
+            Self::check_rollout(&channel, opened.peer, is_measured, returns)?;
+        }
         let counted = self.count(&id, returns)?;
         self.begin_record(&channel, &opened, local_ipv4, is_measured);
         let profile = opened.profile;
@@ -177,6 +182,7 @@ impl Admission {
             party,
             claims,
             is_measured,
+            is_optional,
             _place: place,
             _wanted: wanted,
             _counted: counted,
@@ -228,9 +234,8 @@ impl Admission {
         Ok(())
     }
 
-    /// Refuses a viewer in a browser that is to play from the CDN.
-    fn check_browser(
-        &self,
+    /// Refuses a page or an app that is to play from the CDN.
+    fn check_rollout(
         channel: &Channel,
         peer: PeerId,
         is_measured: bool,
@@ -238,7 +243,7 @@ impl Admission {
     ) -> Result<(), SessionError> {
         let record = channel.record.borrow();
         let belongs = record.has_browser(peer, is_measured, records::now());
-        if self.attached.is_none() || (belongs && (returns || record.takes_new_browsers())) {
+        if belongs && (returns || record.takes_new_browsers()) {
             Ok(())
         } else {
             Err(SessionError::NotRolledOut)
@@ -342,6 +347,7 @@ impl Admission {
             stun_uris: node.stun_uris.clone(),
             endpoints: node.directory.ownership().endpoints(),
             gateway_endpoints: node.directory.ownership().gateway_endpoints(),
+            is_gateway: node.directory.ownership().is_gateway(),
             stun_host: node.stun.0.clone(),
             stun_ports: node.stun.1.clone(),
             session: self.attached.as_ref().map(QueueGuard::name).unwrap_or_default(),

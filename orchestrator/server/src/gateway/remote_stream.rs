@@ -106,7 +106,9 @@ impl GatewayLinkService for Opaque<StreamService> {
     ) -> Result<Response<()>, Status> {
         let mut incoming = request.into_inner();
         while let Some(forwarded) = incoming.message().await? {
-            if let Some((gateway, signal)) = signal_in(forwarded)
+            if forwarded.destination != 0 {
+                self.directory.forwarder.pass_on(forwarded);
+            } else if let Some((gateway, signal)) = signal_in(forwarded)
                 && let Some(local) =
                     self.directory.local_shard(self.directory.shard_of_cell(&signal.cell))
             {

@@ -1,6 +1,6 @@
 //! Forwards signals to other gateways.
 //!
-//! There is one stream for each destination node, opened with the first signal to it. Signals are
+//! There is one stream to each node, opened with the first signal for it or through it. Signals are
 //! useful only for a moment, so those that are lost with a stream are not sent again; the peers
 //! start a new connection attempt.
 
@@ -12,10 +12,8 @@ use espalier_orchestrator_core::{NodeId, PeerId};
 use espalier_proto::cluster::v1 as wire;
 use espalier_proto::cluster::v1::gateway_link_service_client::GatewayLinkServiceClient;
 use espalier_proto::v1;
-use futures::StreamExt as _;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
-use tokio::sync::mpsc::error::TrySendError;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
@@ -28,7 +26,7 @@ const MAX_WAITING: usize = 1_024;
 /// The streams to the other gateways.
 pub(crate) struct SignalForwarder {
     ownership: Arc<dyn Ownership>,
-    streams: Mutex<BTreeMap<NodeId, mpsc::Sender<ForwardedSignal<v1::Signal>>>>,
+    streams: Mutex<BTreeMap<NodeId, mpsc::Sender<wire::ForwardedSignal>>>,
     /// The node's runtime. Actors send signals on threads with a runtime of their own.
     runtime: Handle,
 }
@@ -47,39 +45,49 @@ impl SignalForwarder {
         node: NodeId,
         signal: ForwardedSignal<v1::Signal>,
     ) -> Result<(), ForwardedSignal<v1::Signal>> {
+        let hop = self.ownership.next_hop(node);
+        let Some(room) = self.stream(hop).and_then(|it| it.try_reserve_owned().ok()) else {
+            return Err(signal);
+        };
+        let destination = if hop == node { 0 } else { node.0 };
+        room.send(signal_out(signal, self.ownership.this(), destination));
+        Ok(())
+    }
+
+    /// Passes one gateway's signal on to another.
+    pub(crate) fn pass_on(&self, mut signal: wire::ForwardedSignal) {
+        if let Some(stream) = self.stream(NodeId(core::mem::take(&mut signal.destination))) {
+            drop(stream.try_send(signal));
+        }
+    }
+
+    fn stream(&self, node: NodeId) -> Option<mpsc::Sender<wire::ForwardedSignal>> {
         let _runtime = self.runtime.enter();
         let mut streams = lock(&self.streams);
-        let stream = match streams.get(&node).filter(|stream| !stream.is_closed()) {
-            Some(stream) => stream.clone(),
-            None => {
-                let Some(transport) = self.ownership.transport(node) else {
-                    return Err(signal);
-                };
-                let (stream, signals) = mpsc::channel(MAX_WAITING);
-                streams.insert(node, stream.clone());
-                tokio::spawn(run(node, transport, signals, self.ownership.this()));
-                stream
-            }
-        };
-        stream.try_send(signal).map_err(TrySendError::into_inner)
+        if streams.get(&node).is_none_or(mpsc::Sender::is_closed) {
+            let (stream, signals) = mpsc::channel(MAX_WAITING);
+            tokio::spawn(run(node, self.ownership.transport(node)?, signals));
+            streams.retain(|_, stream| !stream.is_closed());
+            streams.insert(node, stream);
+        }
+        streams.get(&node).cloned()
     }
 }
 
-async fn run(
-    node: NodeId,
-    transport: Channel,
-    signals: mpsc::Receiver<ForwardedSignal<v1::Signal>>,
-    this: NodeId,
-) {
-    let signals = ReceiverStream::new(signals).map(move |signal| signal_out(signal, this));
+async fn run(node: NodeId, transport: Channel, signals: mpsc::Receiver<wire::ForwardedSignal>) {
     let mut client = GatewayLinkServiceClient::new(transport);
-    if let Err(status) = client.signals(signals).await {
+    if let Err(status) = client.signals(ReceiverStream::new(signals)).await {
         tracing::debug!(%node, code = ?status.code(), message = status.message(), "the stream of signals has ended");
     }
 }
 
-fn signal_out(signal: ForwardedSignal<v1::Signal>, this: NodeId) -> wire::ForwardedSignal {
+fn signal_out(
+    signal: ForwardedSignal<v1::Signal>,
+    this: NodeId,
+    destination: u64,
+) -> wire::ForwardedSignal {
     wire::ForwardedSignal {
+        destination,
         channel: signal.cell.to_string(),
         from: signal.from.0,
         to: signal.to.0,

@@ -43,14 +43,13 @@ impl Admission {
         party: Option<Party>,
         claims: &Claims,
         guard: Arc<SessionGuard>,
-        is_measured: bool,
+        (is_optional, is_measured): (bool, bool),
     ) {
         let peer = guard.peer;
         let mut record = channel.record.subscribe();
-        let in_browser = self.attached.is_some();
         let refused = async {
             let refuses = |record: &ChannelRecord| {
-                let rolled_back = in_browser && !record.has_browser(peer, is_measured, now());
+                let rolled_back = is_optional && !record.has_browser(peer, is_measured, now());
                 rolled_back || record.admit(claims, Some(peer)).is_err()
             };
             while !refuses(&record.borrow_and_update()) {

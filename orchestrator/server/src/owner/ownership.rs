@@ -35,6 +35,15 @@ pub(crate) trait Ownership: Send + Sync + 'static {
     fn leading(&self, shard: ShardId) -> watch::Receiver<Option<u64>>;
     /// Returns a connection to the services that another node offers to nodes.
     fn transport(&self, node: NodeId) -> Option<Channel>;
+    /// Returns the node to which to send a peer's message for another node: that one, or a voting
+    /// node that passes it on.
+    fn next_hop(&self, to: NodeId) -> NodeId {
+        to
+    }
+    /// Whether this node is a gateway.
+    fn is_gateway(&self) -> bool {
+        false
+    }
     /// Returns the nodes that can sign and own channels now: no gateways. `None`: not all nodes can
     /// share signers yet, so each node signs for itself.
     fn signers(&self) -> Option<Vec<NodeId>> {
@@ -168,6 +177,14 @@ impl Ownership for Clustered {
 
     fn transport(&self, node: NodeId) -> Option<Channel> {
         self.cluster.transport(node.0)
+    }
+
+    fn next_hop(&self, to: NodeId) -> NodeId {
+        NodeId(self.cluster.next_hop(to.0))
+    }
+
+    fn is_gateway(&self) -> bool {
+        self.cluster.is_gateway()
     }
 
     fn signers(&self) -> Option<Vec<NodeId>> {

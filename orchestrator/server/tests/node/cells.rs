@@ -288,3 +288,17 @@ async fn a_gateway_follows_new_owners_and_changes_of_channels() {
     let attach = || FakePeer::attach(&gateways[0].transport, &token, open("news", 100));
     until(|| async { attach().await.err().filter(|it| it.code() == Code::NotFound) }).await;
 }
+
+#[tokio::test]
+async fn after_a_change_of_owner_the_audience_is_whole_or_called_partial() {
+    let (_cluster, voters) = ClusterDir::founded::<3>(LIMITS).await;
+    let _audience = audience(&voters).await;
+    let home = channel(&voters[0]).await.unwrap().cells[0].shard.clone();
+    for node in [1, 2, 3] {
+        let request = v1::TransferShardRequest { name: home.clone(), node: name(node) };
+        until(|| async { voters[0].clusters().transfer_shard(request.clone()).await.ok() }).await;
+        let whole =
+            until(|| async { channel(&voters[0]).await?.audience.filter(|it| !it.partial) });
+        assert_eq!(whole.await.peers, 60);
+    }
+}

@@ -1,9 +1,10 @@
 //! The procedures of the manual while gateways run.
 
-use espalier_proto::v1;
+use espalier_proto::v1::peer_service_client::PeerServiceClient;
+use espalier_proto::v1::{self, node_message, peer_message, signal};
 
 use crate::members::{ClusterDir, loopback};
-use crate::support::{FakePeer, create_request, open, origin, until};
+use crate::support::{Bearer, FakePeer, create_request, hex, open, origin, until, within};
 
 #[tokio::test]
 async fn a_gateway_is_preferred_has_metrics_and_uses_up_no_id_of_a_node() {
@@ -36,4 +37,35 @@ async fn a_gateway_ends_when_its_cluster_was_founded_anew() {
     assert_eq!(gateway.ended().await.code(), Some(1));
     let _again = cluster.start(&gateway.place);
     voter.sees_in_service(2).await;
+}
+
+#[tokio::test]
+async fn a_browsers_call_and_its_signal_pass_from_one_gateway_to_another() {
+    let (cluster, voters) = ClusterDir::founded::<1>("").await;
+    let [one, other] = [2, 3].map(|number| cluster.start(&cluster.gateway(number)));
+    one.sees_in_service(3).await;
+    voters[0].channels().create_channel(create_request("news", &origin().await)).await.unwrap();
+    let token = voters[0].viewer_token().await;
+    let mut parent = FakePeer::attach(&one.transport, &token, open("news", 1)).await.unwrap();
+    assert!(parent.welcome.is_gateway);
+    let assignment = parent.assigned(|it| !it.tracks.is_empty()).await;
+    parent.flows(&assignment).await;
+
+    let mut browser =
+        PeerServiceClient::with_interceptor(other.transport.clone(), Bearer::new(&token));
+    let mut stream = browser
+        .attach(v1::AttachRequest { open: Some(open("news", 2)) })
+        .await
+        .unwrap()
+        .into_inner();
+    let mut next = async || within(stream.message()).await.unwrap().unwrap().kind;
+    let Some(node_message::Kind::Welcome(welcome)) = next().await else { panic!("no Welcome") };
+    while !format!("{:?}", next().await).contains(&hex(1)) {}
+    let offer =
+        v1::Signal { peer: hex(1), attempt: 7, kind: Some(signal::Kind::OfferSdp("v=0".into())) };
+    let messages = vec![v1::PeerMessage { kind: Some(peer_message::Kind::Signal(offer.clone())) }];
+    let call = v1::SendRequest { session: welcome.session, sequence: 1, messages };
+    PeerServiceClient::new(one.transport.clone()).send(call).await.unwrap();
+    let arrived = node_message::Kind::Signal(v1::Signal { peer: hex(2), ..offer.clone() });
+    while parent.receive().await.unwrap() != arrived {}
 }

@@ -16,6 +16,7 @@ mod acknowledged;
 mod callers;
 mod channels;
 mod fault_injection;
+mod gateways;
 mod machine;
 mod missing;
 mod node;
@@ -51,7 +52,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Plays a run until the cluster has settled or a rule is violated. Returns the number of API calls.
 pub(crate) async fn play(
     seed: &SimRng,
-    founders: Option<u64>,
+    (founders, gateways): (Option<u64>, u64),
     bug: Option<Bug>,
     audit: &Audit,
 ) -> usize {
@@ -81,6 +82,9 @@ pub(crate) async fn play(
     if audit.violation().is_none() {
         site.move_majority();
         settle(&site).await;
+    }
+    if gateways > 0 && audit.violation().is_none() {
+        gateways::play(&site, gateways, seed).await;
     }
     state_checks::describe(&site);
     site.clear();

@@ -5,13 +5,16 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-use espalier_cluster::groups::{GroupId, LogPosition, Placement, RaftNodeId, Replica, StartError};
+use espalier_cluster::groups::{
+    GroupId, LogPosition, Placement, RaftNodeId, Replica, Settings, StartError,
+};
 use espalier_cluster::{ClusterHandle, Identity, Member, MemberTasks, Report};
 use espalier_orchestrator_core::NodeId;
 use espalier_orchestrator_core::state::{MetaState, NEWEST_FORMAT, NodeAddresses};
 use futures::channel::oneshot;
 use openraft::AsyncRuntime as _;
 
+use super::gateways::is_gateway;
 use super::node_network::NodeNetwork;
 use super::site::Site;
 use crate::disk::{Disk, Mounted};
@@ -53,7 +56,8 @@ struct Starter<'a> {
 impl Starter<'_> {
     /// Starts a group, reports its leaders to the audit and makes it reachable.
     async fn group<R: Replica + Default>(&self, group: GroupId) -> Result<GroupOf<R>, StartError> {
-        let placement = Placement { node: self.node, group, settings: self.site.plan.settings };
+        let settings = Settings { has_timers: !is_gateway(self.node), ..self.site.plan.settings };
+        let placement = Placement { node: self.node, group, settings };
         let (node, audit) = (self.node, self.site.audit.clone());
         let started = start_group(placement, &self.lines, &self.disk, &audit).await?;
         follow_leadership(&started, &self.listener.life, move |now| {
@@ -105,7 +109,7 @@ impl Node {
         let member = Member {
             identity,
             founders,
-            is_gateway: false,
+            is_gateway: is_gateway(id),
             addresses: NodeAddresses {
                 cluster: vec![address.clone()],
                 public: vec![format!("{address}:443")],
@@ -153,6 +157,7 @@ impl Node {
         let removed = |state: &MetaState| state.is_gone(NodeId(node));
         Report {
             status: self.status(),
+            gateways: self.gateways_for(node),
             removed: self.meta().read(|_, replica| removed(&replica.state)),
         }
     }

@@ -201,6 +201,7 @@ impl ClusterNetwork for NodeNetwork {
         if site.bug != Some(Bug::UnheardMove) {
             lock(&there.network.book).learn(me, self.address.clone());
         }
+        lock(&site.watches).insert((me, node));
         Ok(Opened { boot: there.network.life.boot, reports: self.reports(me, there) })
     }
 

@@ -41,6 +41,8 @@ pub(super) struct Site {
     /// The newest state of the meta group that any node has had.
     pub(super) newest: Mutex<(Option<LogPosition>, MetaState)>,
     healed_at: Mutex<Option<Duration>>,
+    /// Each node that has watched another one, with that one.
+    pub(super) watches: Mutex<BTreeSet<(u64, u64)>>,
     calm: AtomicBool,
 }
 
@@ -66,6 +68,7 @@ impl Site {
             addresses: Mutex::new(plan.founders + plan.spares),
             newest: Mutex::default(),
             healed_at: Mutex::new(None),
+            watches: Mutex::default(),
             calm: AtomicBool::new(false),
             plan,
         }
@@ -282,8 +285,12 @@ impl Site {
         self.lock().get(&id)?.identity.clone()
     }
 
-    /// Returns the nodes whose groups run.
+    /// Returns the nodes whose groups run, without gateways.
     pub(super) fn nodes(&self) -> Vec<Arc<Node>> {
+        self.with_gateways().into_iter().filter(|node| !node.is_gateway()).collect()
+    }
+
+    pub(super) fn with_gateways(&self) -> Vec<Arc<Node>> {
         let machines = self.lock();
         let processes = machines.values().filter_map(|it| it.process.as_ref());
         processes.filter_map(|it| it.node()).collect()

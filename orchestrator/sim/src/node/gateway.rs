@@ -4,20 +4,30 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use espalier_cluster::are_apart;
 use espalier_orchestrator_core::gateway::{
     EndReason, ForwardedSignal, GatewayCommand, GatewaySessions, NewSession, ReplaceStream,
+    enter_cell,
 };
-use espalier_orchestrator_core::state::ShardState;
+use espalier_orchestrator_core::state::CellPhase;
 use espalier_orchestrator_core::stream::{Refusal, ToGateway};
-use espalier_orchestrator_core::{CellId, NodeId, PeerId, SessionOpened};
+use espalier_orchestrator_core::{CellId, ChannelId, NodeId, PeerId, SessionOpened};
 
 use super::NodeContext;
+use super::coordinator::CELL_SIZE;
 use crate::connections::{ConnectionId, Down, Payload, PeerSignal, Side, Up};
 use crate::context::Context;
-use crate::replica::Audited;
+
+/// How long a peer that goes to another cell keeps its place in the old one, as in a node.
+const KEEP_PLACE: Duration = Duration::from_secs(5);
 
 pub(super) struct Gateway {
     me: NodeContext,
+    id: u64,
+    /// The cells that have had sessions here, and since when each is known to close.
+    cells: BTreeMap<CellId, Option<Duration>>,
+    /// The sessions of peers that were sent to another cell, and until when they are kept.
+    moved: Vec<(Duration, (CellId, PeerId, u64))>,
     /// The sessions. The handle of each is the connection to its peer.
     sessions: GatewaySessions<ConnectionId, PeerSignal>,
     /// The cell, peer and attachment of each connection.
@@ -29,13 +39,16 @@ pub(super) struct Gateway {
 }
 
 impl Gateway {
-    pub(super) fn new(me: NodeContext) -> Self {
-        let (node, boot) = (NodeId(me.life.node), me.life.boot);
+    pub(super) fn new(me: NodeContext, id: u64) -> Self {
+        let (node, boot) = (NodeId(id), me.life.boot);
         Self {
             sessions: GatewaySessions::new(node, boot, |_, _| PeerSignal::Refused),
             peers: BTreeMap::new(),
             forwards: BTreeMap::new(),
             stream: None,
+            id,
+            cells: BTreeMap::new(),
+            moved: Vec::new(),
             me,
         }
     }
@@ -72,15 +85,14 @@ impl Gateway {
         context: &mut Context,
     ) {
         let (to, down) = match command {
-            GatewayCommand::Welcome { to } => (to, Down::Welcome),
+            GatewayCommand::Welcome { to } => {
+                let Some((cell, ..)) = self.peers.get(&to) else { return };
+                (to, Down::Welcome(cell.number))
+            }
             GatewayCommand::Assign { to, assignment } => (to, Down::Assign(assignment)),
             GatewayCommand::Signal { to, from, signal, .. } => (to, Down::Signal(from, signal)),
             GatewayCommand::Forward { node, signal } => {
-                let connection = self.forwards.entry(node.0);
-                let dial = || context.dial(self.me.end(), node.0);
-                let connection = *connection.or_insert_with(dial);
-                let signal = Payload::Signal(self.me.life.node, signal);
-                return context.send(connection, Side::Caller, signal);
+                return self.forward([self.id, node.0], signal, context);
             }
             // These nodes are never drained.
             GatewayCommand::SendElsewhere { .. } => return,
@@ -93,6 +105,50 @@ impl Gateway {
             }
         };
         context.send(to, Side::Called, Payload::Down(down));
+    }
+
+    fn forward(
+        &mut self,
+        way @ [_, to]: [u64; 2],
+        signal: ForwardedSignal<PeerSignal>,
+        context: &mut Context,
+    ) {
+        let voter =
+            context.boots.range(..=context.voters).next().filter(|_| are_apart(self.id, to));
+        let hop = voter.map_or(to, |(node, _)| *node);
+        let connection =
+            *self.forwards.entry(hop).or_insert_with(|| context.dial(self.me.end(), hop));
+        context.send(connection, Side::Caller, Payload::Signal(way, signal));
+    }
+
+    /// Ends the cells that are gone, and sends the peers of closing ones away, each in its turn.
+    pub(super) fn follow_cells(&mut self, context: &mut Context) {
+        let now = context.now;
+        self.cells.retain(|cell, closing| {
+            let phase = self.me.group.read(|_, it| {
+                Some(it.state.channel(&cell.channel)?.cells.cell(cell.number)?.phase)
+            });
+            if phase.is_none() {
+                self.sessions.end_cell(cell, EndReason::Stopped);
+            }
+            *closing = closing.or((phase == Some(CellPhase::Closing)).then_some(now));
+            phase.is_some()
+        });
+        let due = self.peers.extract_if(.., |_, (cell, peer, _)| {
+            self.cells
+                .get(cell)
+                .copied()
+                .flatten()
+                .is_some_and(|at| now >= at + CELL_SIZE.turn_to_move(*peer))
+        });
+        for (connection, session) in due {
+            context.audit.merges(&session.0);
+            context.close(connection, Side::Called);
+            self.moved.push((now + KEEP_PLACE, session));
+        }
+        for (_, (cell, peer, attachment)) in self.moved.extract_if(.., |(until, _)| *until <= now) {
+            self.sessions.leave(&cell, peer, attachment);
+        }
     }
 
     /// Handles the end of a connection that this node opened.
@@ -120,10 +176,13 @@ impl Gateway {
     /// Handles a signal that another gateway forwards.
     pub(super) fn handle_gateway_message(
         &mut self,
-        from: u64,
+        [from, to]: [u64; 2],
         signal: ForwardedSignal<PeerSignal>,
         context: &mut Context,
     ) {
+        if to != self.id {
+            return self.forward([from, to], signal, context);
+        }
         let now = self.me.now(context);
         self.sessions.signal_forwarded(NodeId(from), signal, now);
         self.execute_commands(context);
@@ -136,8 +195,8 @@ impl Gateway {
         up: Up,
         context: &mut Context,
     ) {
-        if let Up::Open { channel, opened, proven } = up {
-            self.add_session(connection, &channel.cell(0), (opened, proven), context);
+        if let Up::Open { channel, opened, previous } = up {
+            self.add_session(connection, &channel, (opened, previous), context);
         } else if let Some((cell, peer, attachment)) = self.peers.get(&connection).cloned() {
             let sessions = &mut self.sessions;
             match up {
@@ -166,14 +225,21 @@ impl Gateway {
     fn add_session(
         &mut self,
         connection: ConnectionId,
-        cell: &CellId,
-        (opened, proven): (SessionOpened, bool),
+        channel: &ChannelId,
+        (mut opened, previous): (SessionOpened, Option<u32>),
         context: &mut Context,
     ) {
-        let exists = |_, replica: &Audited<ShardState>| replica.state.cell(cell).is_some();
-        if self.me.group.read(exists) {
-            self.sessions.add_cell(cell);
-        }
+        let table = self.me.group.read(|_, it| Some(it.state.channel(channel)?.cells.clone()));
+        let Some(table) = table else { return context.close(connection, Side::Called) };
+        let cell = &channel.cell(table.cell_for(
+            opened.peer,
+            opened.role,
+            &opened.profile.locality,
+            previous,
+        ));
+        let proven = enter_cell(&mut opened, previous, cell.number);
+        self.cells.entry(cell.clone()).or_default();
+        self.sessions.add_cell(cell);
         let peer = opened.peer;
         let new_session = NewSession { handle: connection, opened, proven, clock_ms: 0 };
         match self.sessions.add_session(cell, new_session) {

@@ -3,6 +3,7 @@
 //! those of production.
 
 mod clock;
+mod coordinator;
 mod gateway;
 mod owner;
 mod running;
@@ -13,12 +14,13 @@ use std::time::Duration;
 use espalier_cluster::groups::leader_replacement::ConnectionEvent;
 use espalier_cluster::groups::{GroupId, Leadership, RaftNodeId};
 use espalier_cluster::replace_leaders;
-use espalier_orchestrator_core::ChannelId;
 use espalier_orchestrator_core::owner::OwnerEvent;
 use espalier_orchestrator_core::state::ShardState;
+use espalier_orchestrator_core::{CellId, ChannelId};
 use futures::channel::{mpsc, oneshot};
 
 pub(crate) use clock::Clock;
+pub(crate) use coordinator::cells;
 
 use self::gateway::Gateway;
 use self::owner::Owner;
@@ -48,7 +50,7 @@ pub(crate) enum NodeEvent {
     Line(RaftNodeId, ConnectionEvent),
     Connection(ConnectionId, Side, Payload),
     /// The outcome of a proposal: the run, the channel, the proposal and its index in the log.
-    ProposalDone(u64, ChannelId, u64, Option<u64>),
+    ProposalDone(u64, CellId, u64, Option<u64>),
     /// Whether an entry without operations is applied in this term.
     Settled(u64, bool),
     /// New settings for a channel ([`OwnerEvent::Change`]). The client gets the proposal.
@@ -114,7 +116,7 @@ impl Node {
         let (node, group) = (me.life.node, Arc::new(me.group.clone()));
         me.spawn(async move { replace_leaders::<NodeRuntime>(node, &[group], links).await });
         Self {
-            gateway: Gateway::new(me.clone()),
+            gateway: Gateway::new(me.clone(), context.id_of(&me.life)),
             owner: Owner::new(me.clone()),
             lines,
             leadership: Leadership::Unknown,
@@ -153,6 +155,7 @@ impl Node {
         if self.follow_at <= context.now {
             self.follow_at = context.now + FOLLOW;
             self.owner.follow_channels(context);
+            self.gateway.follow_cells(context);
         }
         self.owner.tick(context);
         self.gateway.tick(context);
@@ -235,7 +238,7 @@ impl Node {
     /// Returns the engines that run here, and whether each has no decision on its way to the log.
     pub(crate) fn engines(
         &self,
-    ) -> impl Iterator<Item = (&ChannelId, &espalier_orchestrator_core::CellEngine, bool)> {
+    ) -> impl Iterator<Item = (&CellId, &espalier_orchestrator_core::CellEngine, bool)> {
         let running = self.owner.running.iter();
         let actors = running.flat_map(|running| running.actors.iter());
         actors.map(|(channel, actor)| (channel, actor.owner.engine(), actor.owner.is_idle()))

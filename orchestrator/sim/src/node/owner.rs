@@ -6,14 +6,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use espalier_orchestrator_core::ChannelId;
 use espalier_orchestrator_core::owner::{OwnerEvent, START_TIMEOUT, ShardTerm, TermCommand};
 use espalier_orchestrator_core::stream::ToOwner;
+use espalier_orchestrator_core::{CellId, ChannelId};
 use futures::channel::oneshot;
 use openraft::AsyncRuntime as _;
 
 use super::running::{Actor, Proposal, Running};
-use super::{NodeContext, NodeEvent};
+use super::{NodeContext, NodeEvent, cells};
 use crate::connections::{ConnectionId, Side};
 use crate::context::Context;
 use crate::planted::Bug;
@@ -83,18 +83,11 @@ impl Owner {
         let Some(running) = &mut self.running else {
             return;
         };
-        let actors = running.actors.iter().map(|(id, actor)| (id, actor.incarnation));
-        let (ended, active) = self.me.group.read(|_, replica| {
-            let active: Vec<_> = replica
-                .state
-                .active_channels()
-                .map(|(id, channel)| (id.clone(), channel.settings.incarnation))
-                .collect();
-            (replica.state.ended_channels(actors), active)
-        });
-        for id in ended {
-            running.handle(&id, OwnerEvent::Deleted, context);
-            running.actors.remove(&id);
+        let (_, replica) = self.me.group.state();
+        let active = cells(&replica.state);
+        running.actors.retain(|id, actor| active.get(id) == Some(&actor.incarnation));
+        if context.gateways > 0 {
+            running.coordinator.tick(&self.me, running.term, context);
         }
         for (id, incarnation) in active {
             if !running.actors.contains_key(&id) {
@@ -116,7 +109,7 @@ impl Owner {
             return;
         };
         running.proposed = None;
-        running.handle(channel, change, context);
+        running.handle(&channel.cell(0), change, context);
         if let Some(proposal) = running.proposed.take() {
             // The client may have given up.
             drop(caller.send(proposal));
@@ -162,7 +155,7 @@ impl Owner {
     /// Handles the outcome of a proposal.
     pub(super) fn proposal_done(
         &mut self,
-        (run, channel, proposal): (u64, ChannelId, u64),
+        (run, channel, proposal): (u64, CellId, u64),
         outcome: Option<u64>,
         context: &mut Context,
     ) {

@@ -1,4 +1,4 @@
-//! The owners of the shard's channels during one term of leadership, and the gateways' streams to
+//! The owners of the shard's cells during one term of leadership, and the gateways' streams to
 //! them.
 
 use std::collections::BTreeMap;
@@ -11,10 +11,11 @@ use espalier_orchestrator_core::owner::{
 };
 use espalier_orchestrator_core::state::{Refusal, ShardOp};
 use espalier_orchestrator_core::stream::{ToGateway, ToOwner};
-use espalier_orchestrator_core::{CellEvent, CellId, ChannelId, NodeId, Share};
+use espalier_orchestrator_core::{CellEvent, CellId, NodeId, Share};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared};
 
+use super::coordinator::Coordinator;
 use super::{NodeContext, NodeEvent};
 use crate::connections::{ConnectionId, Payload, Side};
 use crate::context::Context;
@@ -28,7 +29,8 @@ pub(super) struct Running {
     pub(super) term: u64,
     pub(super) streams: GatewayStreams<ConnectionId>,
     routers: BTreeMap<ConnectionId, StreamRouter>,
-    pub(super) actors: BTreeMap<ChannelId, Actor>,
+    pub(super) actors: BTreeMap<CellId, Actor>,
+    pub(super) coordinator: Coordinator,
     pub(super) failed: bool,
     /// The last proposal.
     pub(super) proposed: Option<Proposal>,
@@ -65,17 +67,18 @@ impl Running {
             streams: GatewayStreams::default(),
             routers: BTreeMap::new(),
             actors: BTreeMap::new(),
+            coordinator: Coordinator::default(),
             failed: false,
             proposed: None,
         }
     }
 
-    /// Starts a channel's actor.
-    pub(super) fn start(&mut self, id: ChannelId, incarnation: u64, context: &mut Context) {
+    /// Starts a cell's actor.
+    pub(super) fn start(&mut self, id: CellId, incarnation: u64, context: &mut Context) {
         let now = self.me.now(context);
         let config =
-            OwnerConfig { cell: id.cell(0), incarnation, term: self.term, share: Share::default() };
-        let (group, of) = (self.me.group.clone(), id.cell(0));
+            OwnerConfig { cell: id.clone(), incarnation, term: self.term, share: Share::default() };
+        let (group, of) = (self.me.group.clone(), id.clone());
         let read_state = move || group.read(|_, replica| replica.state.stored_cell(&of));
         let actor = Actor {
             owner: CellOwner::new(config, Box::new(read_state), now),
@@ -124,9 +127,9 @@ impl Running {
         let gateway = router.key().gateway;
         for command in router.receive([message]) {
             match command {
-                StreamCommand::ToCell { cell: CellId { channel, .. }, messages, refusals } => {
-                    if self.actors.contains_key(&channel) {
-                        self.handle(&channel, OwnerEvent::Gateways(messages), context);
+                StreamCommand::ToCell { cell, messages, refusals } => {
+                    if self.actors.contains_key(&cell) {
+                        self.handle(&cell, OwnerEvent::Gateways(messages), context);
                     } else {
                         let refusals = refusals.into_iter();
                         refusals.for_each(|refusal| self.send(gateway, refusal, context));
@@ -142,52 +145,52 @@ impl Running {
         }
     }
 
-    fn channels(&self) -> Vec<ChannelId> {
+    fn cells(&self) -> Vec<CellId> {
         self.actors.keys().cloned().collect()
     }
 
     fn notify_all(&mut self, message: &FromGateway, context: &mut Context) {
-        for channel in self.channels() {
+        for cell in self.cells() {
             let event = OwnerEvent::Gateways(vec![message.clone()]);
-            self.handle(&channel, event, context);
+            self.handle(&cell, event, context);
         }
     }
 
     /// Performs what is due.
     pub(super) fn tick(&mut self, context: &mut Context) {
         let now = self.me.now(context);
-        for channel in self.channels() {
-            let actor = self.actors.get_mut(&channel);
+        for cell in self.cells() {
+            let actor = self.actors.get_mut(&cell);
             if actor.is_some_and(|it| it.tracks_at.take_if(|due| *due <= now).is_some()) {
-                let tracks = context.tracks.get(&channel).cloned().unwrap_or_default();
+                let tracks = context.tracks.get(&cell.channel).cloned().unwrap_or_default();
                 let event = OwnerEvent::Cell(CellEvent::TracksChanged { tracks });
-                self.handle(&channel, event, context);
+                self.handle(&cell, event, context);
             }
-            let actor = self.actors.get(&channel);
+            let actor = self.actors.get(&cell);
             let due = actor.and_then(|actor| actor.owner.poll_timeout());
             if due.is_some_and(|due| due <= now) {
-                self.handle(&channel, OwnerEvent::Tick, context);
+                self.handle(&cell, OwnerEvent::Tick, context);
             }
         }
     }
 
-    pub(super) fn handle(&mut self, channel: &ChannelId, event: OwnerEvent, context: &mut Context) {
-        let Some(actor) = self.actors.get_mut(channel) else {
+    pub(super) fn handle(&mut self, cell: &CellId, event: OwnerEvent, context: &mut Context) {
+        let Some(actor) = self.actors.get_mut(cell) else {
             return;
         };
         let node = self.me.life.node;
-        context.audit.note(channel.as_str().len() as u64 ^ node, || {
-            format!("node {node} {channel}: {event:?}")
+        context.audit.note(cell.channel.as_str().len() as u64 ^ node, || {
+            format!("node {node} {cell}: {event:?}")
         });
         actor.touched = true;
         actor.owner.handle(event, self.me.now(context));
-        self.execute_commands(channel, context);
+        self.execute_commands(cell, context);
     }
 
     /// Executes the commands of an owner.
-    pub(super) fn execute_commands(&mut self, channel: &ChannelId, context: &mut Context) {
+    pub(super) fn execute_commands(&mut self, cell: &CellId, context: &mut Context) {
         while let Some(command) =
-            self.actors.get_mut(channel).and_then(|actor| actor.owner.poll_command())
+            self.actors.get_mut(cell).and_then(|actor| actor.owner.poll_command())
         {
             match command {
                 OwnerCommand::Send(gateway, message) => {
@@ -195,12 +198,12 @@ impl Running {
                     self.send(gateway, message, context);
                 }
                 OwnerCommand::Propose { proposal, ops } => {
-                    self.propose(channel, (proposal, ops), context);
+                    self.propose(cell, (proposal, ops), context);
                 }
                 OwnerCommand::Raise(_) | OwnerCommand::Explain(_) => {}
                 OwnerCommand::Fail => self.failed = true,
                 OwnerCommand::EngineReplaced | OwnerCommand::EventDropped(_) => {
-                    let detail = format!("{channel} at node {}: {command:?}", self.me.life.node);
+                    let detail = format!("{cell} at node {}: {command:?}", self.me.life.node);
                     context.audit.violated("planners do not panic", detail);
                 }
             }
@@ -208,15 +211,14 @@ impl Running {
     }
 
     fn audit(&self, message: &ToGateway, context: &mut Context) {
-        let ToGateway::Assigned { cell: CellId { channel, .. }, peer, assignment, .. } = message
-        else {
+        let ToGateway::Assigned { cell, peer, assignment, .. } = message else {
             return;
         };
-        context.audit.assigned((&self.me.life, self.term), channel, *peer, assignment);
+        context.audit.assigned((&self.me.life, self.term), cell, *peer, assignment);
         let generation = assignment.generation;
         context.audit.note(peer.0 ^ generation.index << 8, || {
             format!(
-                "node {} {channel} tells {peer} {generation}: {:?} children {:?}",
+                "node {} {cell} tells {peer} {generation}: {:?} children {:?}",
                 self.me.life.node, assignment.tracks, assignment.children
             )
         });
@@ -231,11 +233,11 @@ impl Running {
     /// Handles the outcome of a proposal.
     pub(super) fn proposal_done(
         &mut self,
-        channel: &ChannelId,
+        cell: &CellId,
         (proposal, mut index): (u64, Option<u64>),
         context: &mut Context,
     ) {
-        let Some(actor) = self.actors.get_mut(channel) else {
+        let Some(actor) = self.actors.get_mut(cell) else {
             return;
         };
         if context.bug == Some(Bug::OutlivingActor) {
@@ -243,17 +245,17 @@ impl Running {
             index = index.or(Some(actor.index + 1));
         }
         actor.index = index.unwrap_or(actor.index);
-        self.handle(channel, OwnerEvent::Proposed { proposal, index }, context);
+        self.handle(cell, OwnerEvent::Proposed { proposal, index }, context);
     }
 
     fn propose(
         &mut self,
-        channel: &ChannelId,
+        cell: &CellId,
         (proposal, ops): (u64, Vec<ShardOp>),
         context: &mut Context,
     ) {
         context.audit.note(proposal ^ (ops.len() as u64) << 32, || {
-            format!("node {} {channel} proposes {ops:?}", self.me.life.node)
+            format!("node {} {cell} proposes {ops:?}", self.me.life.node)
         });
         let (group, audit, term) = (self.me.group.clone(), context.audit.clone(), self.term);
         let outcome = async move {
@@ -270,10 +272,10 @@ impl Running {
         };
         let outcome = outcome.boxed().shared();
         self.proposed = Some(outcome.clone());
-        let (me, run, channel) = (self.me.clone(), self.run, channel.clone());
+        let (me, run, cell) = (self.me.clone(), self.run, cell.clone());
         self.me.spawn(async move {
             let index = outcome.await.ok();
-            me.tell(NodeEvent::ProposalDone(run, channel, proposal, index));
+            me.tell(NodeEvent::ProposalDone(run, cell, proposal, index));
         });
     }
 }

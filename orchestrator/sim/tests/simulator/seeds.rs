@@ -209,3 +209,35 @@ fn a_change_of_voters_that_stays_half_done_is_found() {
 fn a_moved_node_that_waits_to_hear_of_a_leader_is_found() {
     is_found(Bug::UnheardMove, 50, &["the cluster settles after the faults"]);
 }
+
+#[test]
+fn cells_divide_and_merge_behind_gateways() {
+    let runs = (1..41).map(|seed| {
+        let outcome = Run { kind: Kind::Cells, ..Run::of(seed) }.play();
+        assert_eq!(outcome.violation, None, "seed {seed}");
+        outcome.merged_cells
+    });
+    let merged: usize = runs.sum();
+    assert!(merged >= 20, "{merged} cells with viewers were merged");
+}
+
+#[test]
+fn a_lost_outline_is_found() {
+    is_found(Bug::LostOutline, 400, &["the cluster settles after the faults"]);
+}
+
+#[test]
+fn gateways_join_and_fail() {
+    nothing_is_violated(1..21, Run { kind: Kind::Gateways, ..Run::of(0) }, (50, 10));
+}
+
+#[test]
+fn each_further_gateway_adds_the_same_number_of_connections() {
+    let [one, two, hundred] = [1, 2, 100].map(|count| {
+        let outcome = Run { kind: Kind::Gateways, gateways: Some(count), ..Run::of(1) }.play();
+        assert_eq!(outcome.violation, None, "{count} gateways");
+        outcome.watches
+    });
+    assert!(two > one);
+    assert_eq!(hundred, one + 99 * (two - one));
+}

@@ -80,6 +80,7 @@ pub(crate) struct NewChannel {
 
 /// The channels of this node.
 pub(crate) struct Directory {
+    pub(crate) forwarder: Arc<SignalForwarder>,
     channels: RwLock<BTreeMap<ChannelId, Arc<Channel>>>,
     /// Shared while one channel is created, changed or deleted, and exclusive for other changes.
     changing: tokio::sync::RwLock<()>,
@@ -128,6 +129,7 @@ impl Directory {
             stopping: AtomicBool::new(false),
             registry,
             shards: ownership.shards().into_iter().map(local).collect(),
+            forwarder,
             arbiters,
             ownership,
             limits,
