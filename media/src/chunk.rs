@@ -173,6 +173,14 @@ impl ObjectHasher {
     }
 }
 
+/// Returns the SHA-256 of a chunk. On processors without instructions for it, ring is much faster than sha2.
+#[must_use]
+pub fn chunk_hash(bytes: &[u8]) -> [u8; 32] {
+    let mut hash = [0; 32];
+    hash.copy_from_slice(ring::digest::digest(&ring::digest::SHA256, bytes).as_ref());
+    hash
+}
+
 /// Checks bytes against one chunk of an object, which is given by its type and its length in bytes.
 pub(crate) fn verify(
     (kind, length): (ObjectKind, u64),
@@ -186,7 +194,7 @@ pub(crate) fn verify(
     if bytes.len() != expected {
         return Err(ChunkError::WrongLength { index: index.0, expected, actual: bytes.len() });
     }
-    if Sha256::digest(bytes).as_slice() != hash {
+    if chunk_hash(bytes).as_slice() != hash {
         return Err(ChunkError::WrongHash { index: index.0 });
     }
     Ok(())

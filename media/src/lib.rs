@@ -32,7 +32,9 @@ mod signed;
 mod statement;
 pub mod track_format;
 
-pub use chunk::{ChunkError, ChunkHashes, HashedObject, ObjectHasher, ObjectTooLong, chunk_count};
+pub use chunk::{
+    ChunkError, ChunkHashes, HashedObject, ObjectHasher, ObjectTooLong, chunk_count, chunk_hash,
+};
 pub use completeness::{Completeness, CompletenessCheck};
 pub use key::{KeyError, KeyId, PublicKey, StatementKey, TrustedKeys};
 pub use limits::CHUNK_SIZE;

@@ -2,7 +2,10 @@
 
 use std::future::Future;
 
-use tokio::signal::unix::{Signal, SignalKind, signal};
+#[cfg(unix)]
+use tokio::signal::unix::{SignalKind, signal};
+#[cfg(windows)]
+use tokio::signal::windows::{ctrl_c, ctrl_close};
 
 use crate::ExitCode;
 
@@ -11,7 +14,7 @@ use crate::ExitCode;
 pub enum ShutdownSignal {
     /// SIGINT, sent by Ctrl-C.
     Interrupt,
-    /// SIGTERM, sent by a service manager.
+    /// SIGTERM, sent by a service manager. On Windows, the console is being closed.
     Terminate,
 }
 
@@ -26,8 +29,11 @@ pub enum ShutdownSignal {
 /// When called outside of a tokio runtime, or in one without its IO driver.
 #[must_use = "futures do nothing unless polled"]
 pub fn shutdown() -> impl Future<Output = ShutdownSignal> + Send + 'static {
-    let mut interrupt = catch(SignalKind::interrupt());
-    let mut terminate = catch(SignalKind::terminate());
+    #[cfg(unix)]
+    let signals = (signal(SignalKind::interrupt()), signal(SignalKind::terminate()));
+    #[cfg(windows)]
+    let signals = (ctrl_c(), ctrl_close());
+    let (mut interrupt, mut terminate) = (caught(signals.0), caught(signals.1));
     async move {
         let seen = tokio::select! {
             _ = interrupt.recv() => ShutdownSignal::Interrupt,
@@ -42,6 +48,6 @@ pub fn shutdown() -> impl Future<Output = ShutdownSignal> + Send + 'static {
     }
 }
 
-fn catch(kind: SignalKind) -> Signal {
-    signal(kind).expect("invariant: SIGINT and SIGTERM can be caught, inside a tokio runtime")
+fn caught<T>(signal: std::io::Result<T>) -> T {
+    signal.expect("invariant: SIGINT and SIGTERM can be caught, inside a tokio runtime")
 }

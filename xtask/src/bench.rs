@@ -4,7 +4,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::cargo::Profile;
 use crate::console::say;
-use crate::dist::deployment;
+use crate::dist::{apps, deployment};
 use crate::pages;
 use crate::steps::Action::{self, Cargo, CargoBesideReleased, Npm, Own};
 use crate::tools::{self, Needed};
@@ -53,6 +53,8 @@ const BENCHES: &[Bench] = &[
             ] },
     Bench { name: "datapath", what: "receiving data once and sending it to 1, 4 and 8 children, compared with the webrtc crate alone",
             commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-peer", "--bench=datapath"])] },
+    Bench { name: "apps", what: "libespalier: mpv's first picture, compared with mpv at the CDN; memory; the return to the tree",
+            commands: &[Own(apps::measure)] },
     Bench { name: "e2e", what: "real processes: latency, a chain on slow links, joins, a frozen sibling, busy and slow disks, \
                                10,000 peers in the dashboard; figures go to target/e2e/figures",
             commands: &[

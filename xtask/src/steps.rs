@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::Result;
 
 use crate::cargo::{cargo, programs_directory, workspace};
-use crate::dist::{deployment, installation, quick_start};
+use crate::dist::{apps, deployment, installation, quick_start};
 use crate::{features, pages, purity, tools};
 
 /// A check with a name.
@@ -95,6 +95,12 @@ pub(crate) const STEPS: &[Step] = &[
            action: Npm("web/dashboard", &["run", "demo"]) },
     Step { name: "web: installation", always: false, what: "the browser packages in a new project: from files and from git, with Vite and without",
            action: Npm("web", &["run", "installation"]) },
+    Step { name: "apps", always: false, what: "libespalier's header is up to date, and a stream plays through an app's whole life",
+           action: Own(apps::check) },
+    Step { name: "apps: players", always: false, what: "the library's packages in new projects: mpv, GStreamer, the JVM and a browser in one tree",
+           action: Own(apps::check_players) },
+    Step { name: "apps: systems", always: false, what: "the peer and the library run under qemu and Wine, and compile for macOS, iOS and Android",
+           action: OnX86(apps::check_systems) },
     Step { name: "package", always: false, what: "the container image, and the Debian package on a clean system from the installation to the purge",
            action: AsRoot(installation::check) },
     Step { name: "chart", always: false, what: "kube-apiserver accepts the chart, and its configurations form a cluster",

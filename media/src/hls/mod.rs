@@ -17,6 +17,7 @@ mod media;
 mod parser;
 mod parts;
 mod render;
+mod rewrite;
 pub mod samples;
 mod variables;
 
@@ -26,6 +27,7 @@ pub use master::{DeclaredTrack, MasterPlaylist};
 pub use media::{DeclaredInit, MediaPlaylist, Segment};
 pub use parts::Part;
 pub use render::{render_master, render_media_playlist};
+pub use rewrite::{Resource, rewrite};
 pub use variables::Variables;
 
 /// The reason why a text is not a playlist that can be relayed.

@@ -69,7 +69,7 @@ pub struct Agent {
     peer: PeerId,
     channel: String,
     local_address: Option<SocketAddr>,
-    handle: EngineHandle,
+    pub(crate) served: Arc<Served>,
     attached: watch::Receiver<bool>,
     session: mpsc::Sender<SessionRequest>,
     ended: oneshot::Receiver<SessionEnd>,
@@ -154,6 +154,9 @@ impl Shared {
     ) -> Result<(Cdn, Option<Arc<Entry>>), StartError> {
         let mut cdn = Cdn::new(&config.peer.to_string(), events)
             .map_err(|error| StartError::Http(format!("{error:#}")))?;
+        if let Some(app) = &config.app {
+            cdn.client().add_headers(app.headers.subscribe());
+        }
         let entry = config.source.clone().map(|uri| {
             let entry = Entry::new(uri, cdn.client(), Arc::clone(&self.store));
             let entry = Arc::new(entry);
@@ -179,13 +182,13 @@ impl Shared {
         }
     }
 
-    /// Creates the routes of the local server.
-    fn router(
+    /// Creates what the requests of players share.
+    fn served(
         &self,
         config: &AgentConfig,
         engine: EngineHandle,
         cdn: (CdnClient, Option<Arc<Entry>>),
-    ) -> axum::Router {
+    ) -> Arc<Served> {
         let identity = Identity {
             peer: config.peer.to_string(),
             role: config.role,
@@ -193,8 +196,7 @@ impl Shared {
             milestones: Arc::clone(&self.milestones),
         };
         let (store, viewer) = (Arc::clone(&self.store), Arc::clone(&self.viewer));
-        let served = Served::new(config.channel.clone(), store, engine, identity, viewer, cdn);
-        hls::router(Arc::new(served), config.role != PeerRole::Relay)
+        Arc::new(Served::new(config.channel.clone(), store, engine, identity, viewer, cdn))
     }
 }
 
@@ -236,7 +238,8 @@ impl Agent {
         let (feed_plan, plan) = watch::channel(FeedPlan::default());
         let (cdn, entry) = shared.cdn(&config, events.clone())?;
         let handle = EngineHandle { events: events.clone(), queries };
-        let router = shared.router(&config, handle.clone(), (cdn.client(), entry));
+        let served = shared.served(&config, handle, (cdn.client(), entry));
+        let router = hls::router(Arc::clone(&served), config.role != PeerRole::Relay);
         let inputs = Inputs {
             session: from_session,
             transport: from_links,
@@ -271,7 +274,7 @@ impl Agent {
             peer,
             channel,
             local_address,
-            handle,
+            served,
             attached: shared.milestones.watch_attached(),
             session,
             ended,
@@ -324,20 +327,28 @@ impl Agent {
 
     /// Returns the engine's current state, or `None` if its task has ended.
     pub async fn snapshot(&self) -> Option<Snapshot> {
-        self.handle.snapshot().await
+        self.served.engine.snapshot().await
     }
 
     /// Leaves the channel: informs the node and the neighbours, then closes the links and stops the
     /// server and the tasks.
     pub fn shutdown(self) -> BoxFuture<'static, ()> {
-        self.leave().boxed()
+        self.leave(Duration::ZERO).boxed()
     }
 
-    async fn leave(mut self) {
+    /// Serves its children for up to `handover` after the node has given them other sources.
+    pub(crate) async fn leave(mut self, handover: Duration) {
         let tasks = &mut self.tasks;
         // The send fails if the session's task has already ended.
         drop(self.session.try_send(SessionRequest::Leave));
         drop(timeout(ENDING, &mut tasks.session).await);
+        let has_children = |it: Snapshot| it.links.iter().any(|link| link.up && link.child);
+        let until = Instant::now() + handover;
+        while Instant::now() < until
+            && self.served.engine.snapshot().await.is_some_and(has_children)
+        {
+            tokio::time::sleep(handover / 10).await;
+        }
         tasks.end.cancel();
         drop(timeout(ENDING, &mut tasks.engine).await);
         if timeout(ENDING, tasks.transport.shutdown()).await.is_err() {
@@ -346,14 +357,18 @@ impl Agent {
     }
 }
 
-async fn listen(address: SocketAddr) -> Result<(TcpListener, SocketAddr), StartError> {
+pub(crate) async fn listen(address: SocketAddr) -> Result<(TcpListener, SocketAddr), StartError> {
     let refused = |source| StartError::Listen { address, source };
     let listener = TcpListener::bind(address).await.map_err(refused)?;
     let local = listener.local_addr().map_err(refused)?;
     Ok((listener, local))
 }
 
-fn serve(listener: TcpListener, router: axum::Router, end: CancellationToken) -> JoinHandle<()> {
+pub(crate) fn serve(
+    listener: TcpListener,
+    router: axum::Router,
+    end: CancellationToken,
+) -> JoinHandle<()> {
     let listener = listener.tap_io(|connection| {
         if let Err(error) = connection.set_nodelay(true) {
             tracing::debug!(%error, "cannot set TCP_NODELAY on a player's connection");

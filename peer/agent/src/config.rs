@@ -2,9 +2,12 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use espalier_protocol::{PeerId, PeerProfile, PeerRole};
+
+use crate::app::AppSession;
 
 /// The upload in bit/s that a contributor offers if its line is not known.
 const DEFAULT_UPLOAD: u64 = 20_000_000;
@@ -40,6 +43,8 @@ pub struct AgentConfig {
     pub listen: Option<SocketAddr>,
     /// How long to try to attach for the first time. Once attached, the peer never gives up.
     pub first_contact: Duration,
+    /// Set if the peer is part of an [app](crate::app), which can play without it.
+    pub app: Option<Arc<AppSession>>,
 }
 
 impl AgentConfig {
@@ -65,6 +70,7 @@ impl AgentConfig {
             source: None,
             listen: None,
             first_contact: Duration::from_secs(10),
+            app: None,
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Creates the endpoints through which this peer connects to gRPC servers.
 //!
 //! HTTP/2 pings detect a dead server within seconds. An `http://` URI means no TLS. An `https://`
-//! URI means TLS with the system's certificate authorities, or with those in a given file.
+//! URI means TLS with the system's certificate authorities, or with those in a given file. Systems that
+//! keep none in a file, such as Windows and Android, get those of Mozilla.
 
 use std::path::Path;
 use std::time::Duration;
@@ -33,9 +34,6 @@ pub enum EndpointError {
         #[source]
         source: std::io::Error,
     },
-    /// No file with the system's certificate authorities was found.
-    #[error("this system has no file of certificate authorities; name one with --ca")]
-    NoAuthorities,
     /// The TLS settings were rejected.
     #[error("TLS cannot be set up")]
     Tls(#[source] tonic::transport::Error),
@@ -62,15 +60,16 @@ pub(crate) fn parse(uri: &str, ca: Option<&Path>) -> Result<Endpoint, EndpointEr
     if parsed.scheme() == "http" {
         return Ok(endpoint);
     }
-    let pem = authorities(ca)?;
-    let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(pem));
-    endpoint.tls_config(tls).map_err(EndpointError::Tls)
+    endpoint.tls_config(trusting(ca)?).map_err(EndpointError::Tls)
 }
 
-fn authorities(ca: Option<&Path>) -> Result<Vec<u8>, EndpointError> {
+fn trusting(ca: Option<&Path>) -> Result<ClientTlsConfig, EndpointError> {
     let system = || SYSTEM_AUTHORITIES.iter().map(Path::new).find(|path| path.exists());
-    let path = ca.or_else(system).ok_or(EndpointError::NoAuthorities)?;
+    let Some(path) = ca.or_else(system) else {
+        return Ok(ClientTlsConfig::new().trust_anchors(webpki_roots::TLS_SERVER_ROOTS.to_vec()));
+    };
     std::fs::read(path)
+        .map(|pem| ClientTlsConfig::new().ca_certificate(Certificate::from_pem(pem)))
         .map_err(|source| EndpointError::Authorities { path: path.display().to_string(), source })
 }
 

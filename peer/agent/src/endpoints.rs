@@ -8,6 +8,7 @@
 //! configured with, and never replaces those.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use rand::seq::SliceRandom as _;
 use tonic::transport::Endpoint;
@@ -16,6 +17,9 @@ use crate::endpoint::{self, EndpointError};
 
 /// How many nodes are taken from the list that a node sends.
 const MOST_LEARNED: usize = 32;
+
+/// The first and the longest time that a peer from a gateway stays at a voting node.
+const STAY: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(600));
 
 /// The known nodes, and which of them is the current one.
 #[derive(Debug, Clone)]
@@ -27,6 +31,8 @@ pub(crate) struct Endpoints {
     at: usize,
     /// The places of the gateways to try next.
     preferred: Vec<usize>,
+    /// How long to stay at the next voting node, once the peer has been at a gateway.
+    stay: Option<Duration>,
     authorities: Option<PathBuf>,
 }
 
@@ -47,7 +53,14 @@ impl Endpoints {
         if configured.is_empty() {
             return Err(EndpointError::Uri(String::new()));
         }
-        Ok(Self { configured, learned: Vec::new(), at: 0, preferred: Vec::new(), authorities })
+        Ok(Self {
+            configured,
+            learned: Vec::new(),
+            at: 0,
+            preferred: Vec::new(),
+            stay: None,
+            authorities,
+        })
     }
 
     /// Returns the current node.
@@ -110,6 +123,20 @@ impl Endpoints {
         let mut places: Vec<_> = gateways.iter().filter_map(place).collect();
         places.shuffle(&mut rand::rng());
         self.preferred = places.into_iter().cycle().take(2).collect();
+    }
+
+    /// Records a session at the current node. Returns after how long to look for a gateway again.
+    pub(crate) fn arrived(&mut self, is_gateway: bool) -> Option<Duration> {
+        if is_gateway {
+            self.stay = Some(STAY.0);
+            return None;
+        }
+        let stay = self.stay?;
+        self.stay = Some((stay * 2).min(STAY.1));
+        if self.preferred.is_empty() {
+            self.preferred.push(0);
+        }
+        Some(stay.mul_f64(rand::random_range(0.5..1.0)))
     }
 
     fn all(&self) -> impl Iterator<Item = &(String, Endpoint)> + Clone {
@@ -208,5 +235,19 @@ mod tests {
             assert_eq!(may_learn(uri, safe), expect, "{uri} {safe}");
         }
         assert!(Endpoints::new(&[], None).is_err());
+    }
+
+    #[test]
+    fn only_a_peer_from_a_gateway_leaves_voting_nodes_and_ever_more_rarely() {
+        let mut nodes = Endpoints::new(&["http://front".to_owned()], None).expect("a URI");
+        assert_eq!([false, true].map(|it| nodes.arrived(it)), [None; 2]);
+        nodes.learn(&["http://one".to_owned(), "http://two".to_owned()]);
+        for most in [10, 20, 40] {
+            nodes.advance();
+            let stay = nodes.arrived(false).expect("it leaves").as_secs();
+            assert!((most / 2..=most).contains(&stay), "{stay}");
+            nodes.advance();
+            assert_eq!(nodes.current().uri().host(), Some("front"));
+        }
     }
 }

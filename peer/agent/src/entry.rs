@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use espalier_media::hls::{self, MediaPlaylist, Playlist, Segment, Variables};
@@ -32,7 +33,7 @@ const PAUSE: Duration = Duration::from_secs(10);
 const LOOKS: usize = 4;
 /// By how much two dates of the same segment may differ. Dates that are derived from others contain
 /// rounding errors.
-const SAME_DATE_MS: u64 = 1_000;
+pub(crate) const SAME_DATE_MS: u64 = 1_000;
 const SAME_DURATION: Duration = Duration::from_millis(50);
 /// The base URL for parsing the tree's own master playlist. Nothing is requested from it.
 const TREE: &str = "http://tree.invalid/";
@@ -47,6 +48,8 @@ pub(crate) struct Entry {
     http: CdnClient,
     store: Arc<Store>,
     known: Mutex<Known>,
+    /// Set while this viewer's addresses are known to be the signer's.
+    pub(crate) is_signers: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -63,7 +66,7 @@ struct Known {
 
 impl Entry {
     pub(crate) fn new(uri: String, http: CdnClient, store: Arc<Store>) -> Self {
-        Self { uri, http, store, known: Mutex::default() }
+        Self { uri, http, store, known: Mutex::default(), is_signers: AtomicBool::new(false) }
     }
 
     /// Returns where this viewer can read an object, or the range `part` of its resource. `None`:
@@ -73,6 +76,9 @@ impl Entry {
         key: &ObjectKey,
         part: Option<ByteRange>,
     ) -> Option<ResourceRange> {
+        if self.is_signers.load(Ordering::Relaxed) {
+            return None;
+        }
         let object = self.store.object(key);
         let descriptor = object.as_ref().and_then(|object| object.descriptor());
         shifted(self.listed(key, descriptor).await?, part, descriptor)
@@ -185,7 +191,11 @@ impl Entry {
 }
 
 /// Finds each track of the tree in the playlist at this viewer's own URL.
-fn playlists(tree: &MasterHeader, entry: &Playlist, uri: &str) -> BTreeMap<TrackIndex, String> {
+pub(crate) fn playlists(
+    tree: &MasterHeader,
+    entry: &Playlist,
+    uri: &str,
+) -> BTreeMap<TrackIndex, String> {
     let own = match entry {
         Playlist::Media(_) => {
             let only = tree.tracks.iter().take(1);

@@ -16,6 +16,7 @@
 
 mod agent;
 mod alarm;
+pub mod app;
 mod backoff;
 mod cdn;
 mod config;
@@ -43,7 +44,7 @@ pub use espalier_protocol::{DeviceClass, PeerProfile};
 pub use session::SessionEnd;
 
 /// Formats an error and its sources on one line.
-pub(crate) fn error_chain(error: &dyn std::error::Error) -> String {
+pub fn error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
     while let Some(inner) = source {

@@ -291,8 +291,9 @@ impl Links {
         }
         if slot.open {
             // The other end has given this link up. The engine gets `LinkDown` and asks for a new
-            // link, for which the offer is already waiting.
-            self.lose(peer, LinkDown::Lost);
+            // link, for which the offer is already waiting. After a lost link, the planner would keep
+            // the two apart.
+            self.lose(peer, LinkDown::Closed);
             let kind = Some(Kind::OfferSdp(sdp));
             self.signal(v1::Signal { peer: peer.to_string(), attempt, kind });
             return;

@@ -9,7 +9,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 
 use super::{PROGRAMS, copy};
 use crate::cargo::{programs_directory, workspace};
@@ -95,10 +95,14 @@ pub(crate) fn check_records() -> Result<()> {
         .env("RCLONE", rclone.join("bin/rclone")))
 }
 
-fn from_conda_forge(package: &str, directory: &Path) -> Result<()> {
-    ensure!(find("micromamba").is_some(), "install micromamba, to get {package} from conda-forge");
-    let options = ["create", "--yes", "--quiet", "--channel=conda-forge", "--prefix"];
-    run(Command::new("micromamba").args(options).arg(directory).args(package.split(' ')))
+/// Installs packages, whose names are separated by spaces, in a directory.
+pub(super) fn from_conda_forge(packages: &str, directory: &Path) -> Result<()> {
+    let client = programs_directory()?.with_file_name("rattler");
+    install(&workspace().join("xtask/conda.txt"), &client)?;
+    say(format!("installing {packages} from conda-forge in {}", directory.display()));
+    let mut python = Command::new("python3");
+    python.arg(workspace().join("xtask/conda.py")).env("PYTHONPATH", client);
+    run(python.arg(directory).args(packages.split(' ')))
 }
 
 /// Returns MediaMTX. The first call installs it in the target directory.
@@ -142,7 +146,7 @@ pub(crate) fn check_packager() -> Result<()> {
 }
 
 /// Returns the command that runs a module of tests with the programs.
-fn unittest(directory: &Path, module: &str) -> Result<Command> {
+pub(super) fn unittest(directory: &Path, module: &str) -> Result<Command> {
     let programs = match env::var_os(PROGRAMS) {
         Some(programs) => PathBuf::from(programs),
         None => programs_directory()?,

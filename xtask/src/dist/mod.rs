@@ -1,12 +1,13 @@
 //! Makes release packages.
 //!
 //! `target/dist` then contains a tarball, a Debian package, a container image, a Helm chart, the
-//! packages for browsers, a bill of materials, and the checksums of all these files. The programs
+//! packages for browsers and apps, a bill of materials, and the checksums of all these files. The programs
 //! are for machines like the one on which the packages are made: they write their own man pages and
 //! shell completions, so they must run here.
 //!
 //! This module does not publish anything.
 
+pub(crate) mod apps;
 mod bill;
 mod browser;
 mod container;
@@ -15,6 +16,7 @@ pub(crate) mod deployment;
 mod documents;
 mod image;
 pub(crate) mod installation;
+mod library;
 mod licences;
 mod programs;
 pub(crate) mod quick_start;
@@ -30,7 +32,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::cargo::{Profile, build_programs, programs_directory, workspace};
+use crate::cargo::{programs_directory, workspace};
 use crate::console::say;
 use crate::tools;
 
@@ -67,7 +69,7 @@ pub(crate) fn run(args: &DistArgs) -> Result<Packages> {
         Some(directory) => directory.clone(),
         None => {
             tools::set_up_build()?;
-            build_programs(Profile::Release)?
+            apps::build_release()?
         }
     };
     let target = programs_directory()?.with_file_name("");
@@ -95,6 +97,7 @@ pub(crate) fn run(args: &DistArgs) -> Result<Packages> {
     let image = image::image(&stripped, &documents, &libraries, &staging, &dist)?;
     browser::chart(&dist)?;
     browser::packages(&dist)?;
+    library::packages(&built, &documents, &staging, &dist)?;
     checksums(&dist)?;
     fs::remove_dir_all(&staging).with_context(|| format!("remove {}", staging.display()))?;
     say_sizes(&dist)?;

@@ -66,6 +66,20 @@ const TOOLS: &[Tool] = &[
     Tool { program: "certutil", from: Debian("libnss3-tools"), needed: All, why: "a browser that trusts this server" },
     Tool { program: "/usr/lib/nginx/modules/ngx_rtmp_module.so", from: Debian("libnginx-mod-rtmp"), needed: All, why: "a media server" },
     Tool { program: "yq", from: Debian("yq"), needed: All, why: "the commands in compose.yaml" },
+    Tool { program: "mpv", from: Debian("mpv"), needed: All, why: "a player for apps" },
+    Tool { program: "/usr/include/mpv/client.h", from: Debian("libmpv-dev"), needed: All, why: "the example in C" },
+    Tool { program: "pkg-config", from: Debian("pkg-config"), needed: All, why: "the example in C" },
+    Tool { program: "/usr/lib/python3/dist-packages/gi/__init__.py", from: Debian("python3-gi"), needed: All, why: "the example in Python" },
+    Tool { program: "/usr/share/doc/gir1.2-gstreamer-1.0/copyright", from: Debian("gir1.2-gstreamer-1.0"), needed: All, why: "the example in Python" },
+    Tool { program: "/usr/share/doc/gstreamer1.0-plugins-bad/copyright", from: Debian("gstreamer1.0-plugins-bad"), needed: All, why: "the example in Python" },
+    Tool { program: "/usr/share/doc/gstreamer1.0-libav/copyright", from: Debian("gstreamer1.0-libav"), needed: All, why: "the example in Python" },
+    Tool { program: "/usr/lib/python3/dist-packages/wheel/__init__.py", from: Debian("python3-wheel"), needed: All, why: "the library's wheel" },
+    Tool { program: "/usr/share/java/jna.jar", from: Debian("libjna-java"), needed: All, why: "the wrapper for Kotlin" },
+    Tool { program: "aarch64-linux-gnu-gcc", from: Debian("gcc-aarch64-linux-gnu"), needed: All, why: "programs for ARM" },
+    Tool { program: "/usr/aarch64-linux-gnu/include/stdio.h", from: Debian("libc6-dev-arm64-cross"), needed: All, why: "programs for ARM" },
+    Tool { program: "qemu-aarch64", from: Debian("qemu-user"), needed: All, why: "running them" },
+    Tool { program: "x86_64-w64-mingw32-gcc", from: Debian("gcc-mingw-w64-x86-64-win32"), needed: All, why: "programs for Windows" },
+    Tool { program: "wine", from: Debian("wine"), needed: All, why: "running them" },
     Tool { program: "setpriv", from: Debian("util-linux"), needed: Test, why: "child processes that end with their test" },
     Tool { program: "unshare", from: Debian("util-linux"), needed: Test, why: "network namespaces without root" },
     Tool { program: "nsenter", from: Debian("util-linux"), needed: Test, why: "programs inside network namespaces" },
@@ -152,12 +166,14 @@ pub(crate) fn set_up_packaging() -> Result<()> {
         ("busybox", "busybox"),
         // It checks the unit.
         ("systemd-analyze", "systemd"),
+        ("/usr/lib/python3/dist-packages/wheel/__init__.py", "python3-wheel"),
+        ("/usr/share/java/jna.jar", "libjna-java"),
     ];
     let missing = needed.iter().filter(|(program, _)| find(program).is_none());
     let mut packages: Vec<&str> = missing.map(|(_, package)| *package).collect();
     // npm packs the packages for browsers.
-    let (has_npm, has_pip) = (has_npm(), has_pip());
-    if !has_npm && !has_pip {
+    let has_npm = has_npm();
+    if !has_pip() {
         packages.push("python3-pip");
     }
     debian::install(&packages)?;

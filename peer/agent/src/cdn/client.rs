@@ -8,14 +8,18 @@ use std::time::{Duration, SystemTime};
 use espalier_media::dash::Known;
 use espalier_media::{MasterHeader, Statement};
 use futures::FutureExt as _;
-use reqwest::header::RETRY_AFTER;
+use reqwest::header::{HeaderMap, RETRY_AFTER};
 use reqwest::{RequestBuilder, Response, StatusCode};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::retry_limiter::{RetryLimiter, RetryPermit, server};
 
 /// How long a CDN that has failed is asked after the others.
 const AVOIDED_FOR: Duration = Duration::from_secs(30);
+
+/// The headers that a player has last sent to each server, such as cookies.
+pub(crate) type PlayerHeaders = HashMap<String, HeaderMap>;
 
 /// An HTTP client that waits for failing servers. Clones share what they know.
 #[derive(Debug, Clone, Default)]
@@ -30,6 +34,7 @@ pub(crate) struct CdnClient {
 struct Cdns {
     master: Option<MasterHeader>,
     signed: Known,
+    headers: Option<watch::Receiver<PlayerHeaders>>,
     /// When each server has failed last, if others have the same stream.
     failed: HashMap<String, Instant>,
 }
@@ -44,8 +49,25 @@ pub(crate) struct Permitted<'a> {
 }
 
 impl CdnClient {
-    pub(super) fn new(http: reqwest::Client) -> Self {
+    pub(crate) fn new(http: reqwest::Client) -> Self {
         Self { http, retry_limiter: Arc::default(), cdns: Arc::default(), mpd: Arc::default() }
+    }
+
+    /// Adds these headers to all further requests.
+    pub(crate) fn add_headers(&self, headers: watch::Receiver<PlayerHeaders>) {
+        self.cdns().headers = Some(headers);
+    }
+
+    /// Returns a client that knows the same, and uses other connections.
+    pub(crate) fn with_connections(&self, http: reqwest::Client) -> Self {
+        Self { http, retry_limiter: Arc::default(), ..self.clone() }
+    }
+
+    /// Prepares a request that does not wait for a failing server.
+    pub(crate) fn request(&self, uri: &str) -> RequestBuilder {
+        let cdns = self.cdns();
+        let headers = cdns.headers.as_ref().and_then(|it| it.borrow().get(server(uri)).cloned());
+        self.http.get(uri).headers(headers.unwrap_or_default())
     }
 
     /// Learns the channel's CDNs, and the numbers of an MPD's segments.
@@ -96,7 +118,7 @@ impl Permitted<'_> {
             answer.as_ref().is_ok_and(|response| response.status().is_success())
         };
         let ask = async |permit, uri: &str| {
-            let answer = attempt(permit, prepare(client.http.get(uri))).await;
+            let answer = attempt(permit, prepare(client.request(uri))).await;
             if addresses.len() > 1 && !is_good(&answer) {
                 client.cdns().failed.insert(server(uri).to_owned(), Instant::now());
             }

@@ -26,7 +26,7 @@ use espalier_peer_core::{Event, FetchId, FetchRequest, FetchUpdate, TrackName};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
-pub(crate) use client::CdnClient;
+pub(crate) use client::{CdnClient, PlayerHeaders};
 pub(crate) use playlist::{Extent, read_playlist};
 pub(crate) use reader::has_expired;
 

@@ -14,7 +14,7 @@ use super::{BODY_TIMEOUT, Served};
 use crate::store::PlayerObject;
 
 /// A reader of a range of an object.
-pub(super) struct Reading {
+pub(crate) struct Reading {
     served: Arc<Served>,
     object: Arc<PlayerObject>,
     /// The bytes that the player has not received yet.
@@ -51,9 +51,8 @@ impl Reading {
                 continue;
             }
             if let Some(descriptor) = self.object.descriptor().filter(|_| !asked) {
-                self.served
-                    .engine
-                    .tell(Event::PlayerWants { object: descriptor.key, within: None });
+                let within = self.served.buffer();
+                self.served.engine.tell(Event::PlayerWants { object: descriptor.key, within });
                 asked = true;
             }
             let is_gone = self.object.is_gone();
@@ -88,7 +87,7 @@ impl Reading {
 
     /// Returns the bytes as a stream. An error aborts the response, so that the player notices that
     /// it is incomplete.
-    pub(super) fn into_stream(self) -> impl Stream<Item = io::Result<Bytes>> {
+    pub(crate) fn into_stream(self) -> impl Stream<Item = io::Result<Bytes>> {
         futures::stream::try_unfold(self, |mut reading| async move {
             if reading.range.is_empty() {
                 return Ok(None);

@@ -33,10 +33,15 @@ use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
+use tokio::sync::watch;
+use tokio::time::Instant;
 
 use self::demand::Demand;
 use self::numbering::Numbering;
+pub(crate) use self::objects::{find, readings};
+pub(crate) use self::own_programme::has_same_bytes;
 use self::past::Past;
+pub(crate) use self::playlists::wait_for;
 pub(crate) use self::viewer::Viewer;
 use crate::engine_task::EngineHandle;
 use crate::entry::Entry;
@@ -62,7 +67,9 @@ pub(crate) struct Served {
     demand: Demand,
     numbering: Numbering,
     past: Arc<Past>,
-    entry: Option<Arc<Entry>>,
+    pub(crate) entry: Option<Arc<Entry>>,
+    /// When the player's buffer will be empty, if its app says so.
+    pub(crate) empty_at: watch::Sender<Option<Instant>>,
     first_wait: Duration,
     /// Limits the wait for the next part further, in tests.
     part_wait: Duration,
@@ -90,7 +97,12 @@ impl Served {
             entry,
             first_wait: FIRST_WAIT,
             part_wait: Duration::MAX,
+            empty_at: watch::Sender::default(),
         }
+    }
+
+    pub(crate) fn buffer(&self) -> Option<Duration> {
+        self.empty_at.borrow().map(|at| at.saturating_duration_since(Instant::now()))
     }
 }
 
@@ -117,7 +129,7 @@ async fn healthz(State(served): State<Arc<Served>>) -> Response {
 }
 
 /// Allows pages of any origin to read every response, because the server belongs to the viewer.
-async fn allow_all_origins(request: Request, next: Next) -> Response {
+pub(crate) async fn allow_all_origins(request: Request, next: Next) -> Response {
     let mut response = if request.method() == Method::OPTIONS {
         StatusCode::NO_CONTENT.into_response()
     } else {
@@ -133,7 +145,7 @@ async fn allow_all_origins(request: Request, next: Next) -> Response {
 }
 
 /// Returns the media type for a file name extension.
-fn content_type(ext: &str) -> &'static str {
+pub(crate) fn content_type(ext: &str) -> &'static str {
     match ext {
         "ts" | "m2ts" | "mts" => "video/mp2t",
         "mp4" | "m4s" | "m4v" | "cmfv" | "m4f" | "mov" => "video/mp4",

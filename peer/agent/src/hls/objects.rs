@@ -199,7 +199,7 @@ fn opening_of_next(served: &Served, key: &ObjectKey) -> Option<Vec<Arc<PlayerObj
 
 /// Returns the pieces of an object. If the store has a segment both whole and in parts, the form
 /// that is complete is preferred, and then the form in which the peer receives the track now.
-fn find(served: &Served, key: &ObjectKey) -> Option<Vec<Arc<PlayerObject>>> {
+pub(crate) fn find(served: &Served, key: &ObjectKey) -> Option<Vec<Arc<PlayerObject>>> {
     let store = &served.store;
     let whole = store.object(key).map(|object| vec![object]);
     let in_parts = in_parts(served, key);
@@ -285,7 +285,7 @@ fn left_behind(served: &Served, pieces: &[Arc<PlayerObject>]) -> Option<Descript
 }
 
 /// Creates the readers that together return a range of an object.
-pub(super) fn readings(
+pub(crate) fn readings(
     served: &Arc<Served>,
     pieces: &[Arc<PlayerObject>],
     range: &Range<u64>,

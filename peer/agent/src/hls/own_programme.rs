@@ -33,10 +33,26 @@ pub(super) async fn instead_of(
     let signed = object.descriptor()?;
     let (uri, byte_range) =
         entry.listed(&signed.key, None).await.filter(|(uri, _)| *uri != signed.uri)?;
+    if has_same_bytes(served, pieces, &uri, byte_range).await {
+        return None;
+    }
+    // If the address has expired, the playlist has a new one.
+    let (uri, byte_range) = entry.listed(&signed.key, None).await.unwrap_or((uri, byte_range));
+    served.past.plain(&Descriptor { uri, byte_range, ..signed.clone() }, asked).await
+}
+
+/// Returns whether samples at the viewer's own address equal those of these pieces.
+pub(crate) async fn has_same_bytes(
+    served: &Arc<Served>,
+    pieces: &[Arc<PlayerObject>],
+    uri: &str,
+    byte_range: Option<ByteRange>,
+) -> bool {
+    let Some(entry) = &served.entry else { return false };
     let length: u64 = pieces.iter().map(|piece| piece.length()).sum();
     let is_same = async |range: Range<u64>| {
         let offset = range.start + byte_range.map_or(0, |it| it.offset);
-        let own = entry.sample(&uri, ByteRange { offset, length: range.end - range.start });
+        let own = entry.sample(uri, ByteRange { offset, length: range.end - range.start });
         let tree =
             stream::iter(readings(served, pieces, &range).into_iter().map(Reading::into_stream))
                 .flatten();
@@ -46,10 +62,5 @@ pub(super) async fn instead_of(
     // A longer file would answer with one byte more.
     let tail = length.saturating_sub(TAIL)..length + u64::from(byte_range.is_none());
     let is_as_long = length > 0 && byte_range.is_none_or(|it| it.length == length);
-    if is_as_long && tokio::try_join!(is_same(0..HEAD.min(length)), is_same(tail)).is_ok() {
-        return None;
-    }
-    // If the address has expired, the playlist has a new one.
-    let (uri, byte_range) = entry.listed(&signed.key, None).await.unwrap_or((uri, byte_range));
-    served.past.plain(&Descriptor { uri, byte_range, ..signed.clone() }, asked).await
+    is_as_long && tokio::try_join!(is_same(0..HEAD.min(length)), is_same(tail)).is_ok()
 }

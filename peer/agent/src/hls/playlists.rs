@@ -235,7 +235,7 @@ async fn hold(
 }
 
 /// Calls `look` again after each change of the store, until it returns something or the time is up.
-pub(super) async fn wait_for<T>(
+pub(crate) async fn wait_for<T>(
     served: &Served,
     until: Instant,
     look: impl Fn() -> Option<T>,

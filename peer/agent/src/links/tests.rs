@@ -210,6 +210,7 @@ async fn an_offer_for_an_open_link_says_that_the_other_end_lost_it() {
     high.links.owners.clear();
     high.links.connect(LOW, LinkSide::Offer);
     carry(&mut low, &mut high, |low, _| low.down().is_some()).await;
+    assert_eq!(low.down(), Some(LinkDown::Closed));
     low.told.clear();
     low.links.connect(HIGH, LinkSide::Await);
     carry(&mut low, &mut high, both_up).await;

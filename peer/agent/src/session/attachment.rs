@@ -78,7 +78,8 @@ impl Session {
         let config = &self.config;
         v1::Open {
             peer: config.peer.to_string(),
-            measured: false,
+            measured: config.app.as_ref().is_some_and(|app| app.is_measured),
+            app: config.app.is_some(),
             channel: config.channel.clone(),
             role: convert::role_out(config.role).into(),
             upload_bps: config.upload_bps,
@@ -98,7 +99,11 @@ impl Session {
     /// Serves a session that a node has accepted, until it ends.
     async fn serve(&mut self, streams: Streams, mut welcome: v1::Welcome) -> Outcome {
         self.ticket = welcome.ticket.clone().into();
+        if let Some(app) = &self.config.app {
+            app.ticket.send_replace(self.ticket.clone());
+        }
         self.attached_once = true;
+        let moving = self.nodes.arrived(welcome.is_gateway).map(|stay| Instant::now() + stay);
         let stun = StunPorts::of(&welcome, self.nodes.current().uri().host());
         welcome.stun_uris.extend(stun.as_ref().map(StunPorts::uri));
         let report_interval = match welcome.report_interval_ms {
@@ -109,7 +114,7 @@ impl Session {
             return outcome;
         }
         let begun = Instant::now();
-        match self.exchange(streams, report_interval, observe(stun)).await {
+        match self.exchange(streams, report_interval, moving, observe(stun)).await {
             Outcome::Lost { problem, .. } if begun.elapsed() >= RENEWED_AFTER => {
                 Outcome::Ended { problem }
             }
@@ -144,12 +149,12 @@ impl Session {
         &mut self,
         mut streams: Streams,
         report_interval: Duration,
+        mut moving: Option<Instant>,
         nat_class: impl Future<Output = Line>,
     ) -> Outcome {
         let mut nat_class = std::pin::pin!(nat_class.fuse());
         let mut ticks = tokio::time::interval(report_interval);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut moving = None;
         loop {
             // Receives from the node only when the engine's task has room for an event. So this
             // loop never waits for that task and always drains its requests.
@@ -211,7 +216,8 @@ impl Session {
                 let within = Duration::from_millis(u64::from(drain.within_ms));
                 tracing::info!(?within, "the node is about to stop");
                 if self.nodes.has_others() {
-                    moving.get_or_insert(Instant::now() + moment(within));
+                    let at = Instant::now() + moment(within);
+                    *moving = Some(moving.map_or(at, |planned| planned.min(at)));
                 }
             }
             None => {}

@@ -147,6 +147,7 @@ impl Session {
     ) -> Self {
         Self {
             profile: convert::profile_out(&config.profile),
+            ticket: config.app.as_ref().map(|app| app.ticket.borrow().clone()).unwrap_or_default(),
             config,
             nodes,
             attached_to,
@@ -154,7 +155,6 @@ impl Session {
             requests,
             reports,
             state: CurrentState::default(),
-            ticket: bytes::Bytes::new(),
             attached_once: false,
             attempt: 0,
             leaving: None,
@@ -193,7 +193,7 @@ impl Session {
                     }
                     problem
                 }
-                Outcome::Refused { code, message } if !self.attached_once => {
+                Outcome::Refused { code, message } if self.accepts_refusal() => {
                     return SessionEnd::Refused { code, message };
                 }
                 Outcome::Refused { code, message } => {
@@ -222,6 +222,11 @@ impl Session {
                 return SessionEnd::Left;
             }
         }
+    }
+
+    /// Returns whether a refusal is final. An app plays on without its peer.
+    fn accepts_refusal(&self) -> bool {
+        self.ticket.is_empty() && (self.config.app.is_some() || !self.attached_once)
     }
 
     /// Reports that the session is lost. `None`: the engine's task has ended.

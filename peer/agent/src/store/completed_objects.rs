@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use espalier_media::ObjectKey;
 use espalier_peer_core::Provenance;
-use sha2::{Digest as _, Sha256};
+use ring::digest::{Context, SHA256};
 use tokio::sync::mpsc;
 
 use super::PlayerObject;
@@ -81,7 +81,7 @@ async fn hash_all(
     entries: Arc<Mutex<VecDeque<CompletedObject>>>,
 ) {
     while let Some(Completed { key, object, from, at_unix_ms }) = completed.recv().await {
-        let mut hasher = Sha256::new();
+        let mut hasher = Context::new(&SHA256);
         for chunk in object.contiguous() {
             hasher.update(chunk);
             // Lets other tasks of this thread run while a long object is hashed.
@@ -91,7 +91,7 @@ async fn hash_all(
             key,
             length: object.length(),
             uri: object.descriptor().map(|descriptor| descriptor.uri.clone()).unwrap_or_default(),
-            sha256: format!("{:x}", hasher.finalize()),
+            sha256: hasher.finish().as_ref().iter().map(|byte| format!("{byte:02x}")).collect(),
             first_chunk_unix_ms: object.progress().borrow().first_unix_ms.unwrap_or(at_unix_ms),
             completed_unix_ms: at_unix_ms,
             from,

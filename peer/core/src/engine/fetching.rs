@@ -4,7 +4,6 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use espalier_media::{ByteRange, ChunkIndex, ObjectKey, ObjectKind, TrackIndex};
-use sha2::{Digest as _, Sha256};
 
 use crate::cdn::{Body, Fetch, Purpose, TooLong};
 use crate::command::{Command, FetchRequest, Publication};
@@ -185,7 +184,7 @@ impl RelayEngine {
             match purpose {
                 Purpose::Verified => self.verify_fetched(t, key, index, bytes),
                 Purpose::Unsigned => {
-                    let hash = Sha256::digest(&bytes).into();
+                    let hash = espalier_media::chunk_hash(&bytes);
                     if let Some(unsigned) = self.tracks[t].unsigned.get_mut(&key) {
                         unsigned.chunks.push((bytes, hash));
                     }

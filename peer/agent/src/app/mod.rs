@@ -1,0 +1,279 @@
+//! The viewer for apps: a local proxy of the stream that takes segments from a tree while it may.
+//!
+//! ```text
+//!  player ─► proxy ─┬─► upstream ─► CDN         playlists, and all that the tree lacks
+//!                   └─► tree ─► Agent           started and stopped by `membership`
+//! ```
+//!
+//! Invariant: the player reads the CDN's own playlists. So it needs no node, and notices nothing when
+//! the agent comes or goes.
+
+mod addresses;
+mod catalogue;
+mod membership;
+mod meter;
+mod playback;
+mod presence;
+mod proxy;
+mod tree;
+mod upstream;
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use espalier_media::hls::Resource;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use tokio::sync::{broadcast, mpsc, oneshot, watch};
+use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
+
+use self::addresses::Addresses;
+use self::catalogue::Catalogue;
+use self::membership::Membership;
+use self::playback::Playback;
+pub use self::playback::PlayerState;
+use self::presence::Presence;
+use self::tree::Tree;
+use self::upstream::Upstream;
+use crate::agent::listen;
+use crate::cdn::PlayerHeaders;
+use crate::endpoints::Endpoints;
+use crate::{AgentConfig, PeerProfile, StartError};
+
+/// How many events wait for the app. It loses the oldest ones.
+const EVENTS: usize = 64;
+/// How long the last measurement may delay the end.
+const LAST_CALL: Duration = Duration::from_millis(700);
+
+/// What the viewer has agreed to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Consent {
+    /// To play from the CDN alone.
+    Off,
+    /// To receive from other viewers.
+    Receive,
+    /// To send to them too.
+    Share,
+}
+
+/// What an app can change while it plays.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Terms {
+    /// What the viewer has agreed to.
+    pub consent: Consent,
+    /// Whether the app is in the background.
+    pub is_paused: bool,
+    /// The device and its connection.
+    pub profile: PeerProfile,
+    /// The viewer's token.
+    pub token: String,
+}
+
+/// A change of the viewer's part in the tree.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum AppEvent {
+    /// It is in the tree.
+    Joined,
+    /// It plays from the CDN, for this reason.
+    Outside(String),
+    /// The same, because it needs another token.
+    TokenRefused(String),
+}
+
+/// Counters since the start, and the viewer's place in the tree.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Statistics {
+    /// Media bytes from the CDN.
+    pub bytes_from_cdn: u64,
+    /// Media bytes from other viewers.
+    pub bytes_from_peers: u64,
+    /// Media bytes to other viewers.
+    pub bytes_to_peers: u64,
+    /// Media bytes in memory.
+    pub bytes_in_memory: u64,
+    /// The viewers whose parent or standby this one is.
+    pub children: u64,
+    /// Whether it has a session at a node.
+    pub is_in_tree: bool,
+}
+
+/// What the successive agents of an app share.
+#[derive(Debug, Default)]
+pub struct AppSession {
+    pub(crate) is_measured: bool,
+    /// Proves that the peer's id is its own, if the last agent could not say that it left.
+    pub(crate) ticket: watch::Sender<Bytes>,
+    pub(crate) headers: watch::Sender<PlayerHeaders>,
+}
+
+/// What the tasks share.
+#[derive(Debug)]
+struct Shared {
+    source: String,
+    addresses: Addresses,
+    upstream: Upstream,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    terms: Terms,
+    catalogue: Catalogue,
+    presence: Presence,
+    playback: Playback,
+    tree: Option<Tree>,
+    /// The counters without those of the present agent, and these.
+    earlier: Statistics,
+    present: Statistics,
+}
+
+impl Shared {
+    /// After a panic the player must still get the stream, and no field depends on another.
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Counts media that the player got from the CDN without the engine.
+    fn count_plain(&self, bytes: u64) {
+        let state = &mut *self.state();
+        match &state.tree {
+            Some(tree) => tree.served.store.count_plain(bytes),
+            None => state.earlier.bytes_from_cdn += bytes,
+        }
+    }
+}
+
+impl State {
+    fn statistics(&self) -> Statistics {
+        let Self { earlier, present, .. } = self;
+        let plain = self.tree.as_ref().map_or(0, |tree| tree.served.store.plain_bytes());
+        Statistics {
+            bytes_from_cdn: earlier.bytes_from_cdn + present.bytes_from_cdn + plain,
+            bytes_from_peers: earlier.bytes_from_peers + present.bytes_from_peers,
+            bytes_to_peers: earlier.bytes_to_peers + present.bytes_to_peers,
+            ..*present
+        }
+    }
+}
+
+/// A running viewer. Its tasks end with their runtime.
+#[derive(Debug)]
+pub struct AppViewer {
+    shared: Arc<Shared>,
+    /// Asks `membership` to apply the terms, and to say when it has.
+    reviews: mpsc::Sender<oneshot::Sender<()>>,
+    events: tokio::sync::Mutex<broadcast::Receiver<AppEvent>>,
+    stopping: CancellationToken,
+    measured: CancellationToken,
+}
+
+impl AppViewer {
+    /// Starts to serve the stream at `config.source`. If the `player` has a name, the nodes' records
+    /// get what it has played.
+    ///
+    /// # Errors
+    /// If the configuration does not work on this machine.
+    pub fn start(
+        mut config: AgentConfig,
+        consent: Consent,
+        player: Option<String>,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        async move {
+            let nodes = Endpoints::new(&config.orchestrators, config.authorities.clone())?;
+            let wanted = config.listen.take().unwrap_or(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
+            let (listener, address) = listen(wanted).await?;
+            let session =
+                Arc::new(AppSession { is_measured: player.is_some(), ..AppSession::default() });
+            let (profile, token, now) = (config.profile, config.token.clone(), Instant::now());
+            let shared = Arc::new(Shared {
+                source: config.source.clone().unwrap_or_default(),
+                addresses: Addresses::new(address),
+                upstream: Upstream::new(session.headers.clone())?,
+                state: Mutex::new(State {
+                    terms: Terms { consent, is_paused: false, profile, token },
+                    catalogue: Catalogue::default(),
+                    presence: Presence::default(),
+                    playback: Playback::new(now),
+                    tree: None,
+                    earlier: Statistics::default(),
+                    present: Statistics::default(),
+                }),
+            });
+            config.app = Some(session);
+            let (stopping, measured) = (CancellationToken::new(), CancellationToken::new());
+            let done = measured.clone().drop_guard();
+            if let Some(player) = player {
+                let meter = meter::Meter::new(Arc::clone(&shared), &config, nodes, player);
+                tokio::spawn(meter.run(stopping.clone()).map(|()| drop(done)));
+            }
+            let ((reviews, asked), (tell, events)) = (mpsc::channel(1), broadcast::channel(EVENTS));
+            let server = proxy::Server::start(Arc::clone(&shared), listener);
+            tokio::spawn(Membership::new(Arc::clone(&shared), config, tell).run(asked, server));
+            Ok(Self { shared, reviews, events: events.into(), stopping, measured })
+        }
+        .boxed()
+    }
+
+    /// Returns the address for the player. It never changes.
+    #[must_use]
+    pub fn url(&self) -> String {
+        let Shared { addresses, source, .. } = &*self.shared;
+        addresses.local(Resource::Playlist, source)
+    }
+
+    /// Records what the player does, and how much it has buffered.
+    pub fn set_player_state(&self, state: PlayerState, buffer: Option<Duration>) {
+        self.shared.state().playback.told(state, buffer, Instant::now());
+    }
+
+    /// Returns the counters. They are up to a quarter of a second old.
+    #[must_use]
+    pub fn statistics(&self) -> Statistics {
+        self.shared.state().statistics()
+    }
+
+    /// Waits for the next event; `None` when the viewer stops.
+    pub async fn next_event(&self) -> Option<AppEvent> {
+        let next = async {
+            let mut events = self.events.lock().await;
+            loop {
+                match events.recv().await {
+                    Err(broadcast::error::RecvError::Lagged(_)) => {}
+                    event => return event.ok(),
+                }
+            }
+        };
+        self.stopping.run_until_cancelled(next).await?
+    }
+
+    /// Changes the terms. A viewer in the tree leaves it, and joins again if the new ones allow that.
+    pub fn change(&self, change: impl FnOnce(&mut Terms)) {
+        change(&mut self.shared.state().terms);
+        // If the queue is full, a review is due anyway.
+        drop(self.reviews.try_send(oneshot::channel().0));
+    }
+
+    /// Waits until the terms apply and the local server listens.
+    pub async fn settled(&self) {
+        let (done, waited) = oneshot::channel();
+        if self.reviews.send(done).await.is_ok() {
+            waited.await.unwrap_or(());
+        }
+    }
+
+    /// Replaces all connections, because the device has another address.
+    pub fn network_changed(&self) {
+        self.shared.upstream.reconnect();
+    }
+
+    /// Leaves the tree, and sends the last measurement.
+    pub async fn stop(&self) {
+        self.stopping.cancel();
+        timeout(LAST_CALL, self.measured.cancelled()).await.unwrap_or(());
+        self.change(|terms| terms.is_paused = true);
+        self.settled().await;
+    }
+}

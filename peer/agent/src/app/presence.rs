@@ -1,0 +1,123 @@
+//! When an app has a use for the tree: while its player takes segments from it, and for a few seconds
+//! more. Pure.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// A player that starts gets the whole line until it has loaded nothing for the first of these times,
+/// or for the second at most.
+const START: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(4));
+/// The player may take nothing for so many target durations, and this time.
+const PATIENCE: (u32, Duration) = (3, Duration::from_secs(4));
+/// The pause after the tree had nothing for a player that read the stream.
+const USELESS_PAUSE: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Default)]
+pub(super) struct Presence {
+    /// The first and the last request for live media, since the player began or resumed.
+    requests: Option<(Instant, Instant)>,
+    patience: Duration,
+    loaded_at: Option<Instant>,
+    /// The number of requests in a row that the tree has not answered, and the time of the first.
+    missed: Option<(u32, Instant)>,
+    /// Until when the viewer does not try again, and whether a node can end that.
+    barred: Option<(Instant, bool)>,
+}
+
+/// Why the tree is of no use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Unused {
+    #[error("the player reads no live segments")]
+    Idle,
+    #[error(
+        "the tree does not deliver the player's segments; check that `source` is the channel's stream"
+    )]
+    Useless,
+}
+
+impl Presence {
+    pub(super) fn requested(&mut self, target: Duration, now: Instant) {
+        let first = self.requests.filter(|_| self.is_playing(now)).map_or(now, |it| it.0);
+        (self.requests, self.patience) = (Some((first, now)), target * PATIENCE.0 + PATIENCE.1);
+        self.missed.get_or_insert((0, now)).0 += 1;
+    }
+
+    /// Records that media have arrived from the CDN.
+    pub(super) fn loaded(&mut self, now: Instant) {
+        self.loaded_at = Some(now);
+    }
+
+    /// Records that the tree has answered a request, or is new, or costs nothing.
+    pub(super) fn taken(&mut self) {
+        self.missed = None;
+    }
+
+    pub(super) fn is_playing(&self, now: Instant) -> bool {
+        self.requests.is_some_and(|(_, last)| now < last + self.patience)
+    }
+
+    pub(super) fn may_join(&self, now: Instant) -> bool {
+        let has_started = self.requests.is_some_and(|(first, last)| {
+            now >= first + START.1
+                || self.loaded_at.is_some_and(|at| at >= last && now >= at + START.0)
+        });
+        has_started && self.is_playing(now) && self.barred.is_none_or(|(until, _)| now >= until)
+    }
+
+    /// Decides whether a viewer in the tree stays.
+    pub(super) fn stay(&mut self, now: Instant) -> Result<(), Unused> {
+        if !self.is_playing(now) {
+            Err(Unused::Idle)
+        } else if self
+            .missed
+            .is_some_and(|(count, since)| count > PATIENCE.0 && now > since + self.patience)
+        {
+            self.bar(now + USELESS_PAUSE, false);
+            Err(Unused::Useless)
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(super) fn bar(&mut self, until: Instant, is_by_node: bool) {
+        self.barred = Some((until, is_by_node));
+    }
+
+    /// Records that a node would let the viewer in.
+    pub(super) fn admitted(&mut self) {
+        self.barred.take_if(|(_, is_by_node)| *is_by_node);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TARGET: Duration = Duration::from_secs(2);
+
+    #[test]
+    fn a_starting_player_has_the_line_and_a_silent_one_leaves() {
+        let (mut presence, zero) = (Presence::default(), Instant::now());
+        let at = |ms| zero + Duration::from_millis(ms);
+        assert!(!presence.may_join(zero));
+        presence.requested(TARGET, zero);
+        assert_eq!([3_900, 4_000].map(|ms| presence.may_join(at(ms))), [false, true]);
+        presence.loaded(at(500));
+        assert_eq!([600, 700].map(|ms| presence.may_join(at(ms))), [false, true]);
+        assert_eq!([9_900, 10_100].map(|ms| presence.stay(at(ms))), [Ok(()), Err(Unused::Idle)]);
+    }
+
+    #[test]
+    fn a_tree_with_other_bytes_is_left_for_a_minute_whatever_the_node_says() {
+        let (mut presence, zero) = (Presence::default(), Instant::now());
+        (0..7).for_each(|n| presence.requested(TARGET, zero + TARGET * n));
+        assert_eq!(presence.stay(zero + TARGET * 6), Err(Unused::Useless));
+        presence.admitted();
+        let again = (7..99).find(|n| {
+            presence.requested(TARGET, zero + TARGET * *n);
+            presence.may_join(zero + TARGET * *n)
+        });
+        assert_eq!(again, Some(36));
+    }
+}

@@ -1,0 +1,106 @@
+//! Checks libespalier: its header, its packages with real players, and its builds for other systems.
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+
+use super::deployment::{from_conda_forge, unittest};
+use super::{PROGRAMS, bill, documents, host, library, output, write};
+use crate::cargo::{Profile, build_programs, cargo, programs_directory, workspace};
+use crate::tools::run;
+
+/// The systems whose programs are run, under qemu and Wine, and those that have no linker here.
+const BUILT: [&str; 2] = ["aarch64-unknown-linux-gnu", "x86_64-pc-windows-gnu"];
+const CHECKED: [&str; 3] = ["aarch64-apple-darwin", "aarch64-apple-ios", "aarch64-linux-android"];
+
+fn tests(module: &str) -> Result<Command> {
+    unittest(&workspace().join("peer/library/tests"), module)
+}
+
+/// Builds the programs and the library for speed, and returns their directory.
+pub(super) fn build_release() -> Result<PathBuf> {
+    let built = build_programs(Profile::Release)?;
+    run(&mut cargo(["build", "--release", "--package=espalier-library"]))?;
+    Ok(built)
+}
+
+/// Generates the header, and plays streams through the library.
+///
+/// # Errors
+///
+/// When the committed header was out of date, or a test fails.
+pub(crate) fn check() -> Result<()> {
+    let tool = programs_directory()?.with_file_name("cbindgen");
+    if !tool.join("bin/cbindgen").exists() {
+        run(cargo(["install", "--locked", "--debug", "cbindgen@0.29.4", "--root"]).arg(&tool))?;
+    }
+    let folder = workspace().join("peer/library");
+    let mut cbindgen = Command::new(tool.join("bin/cbindgen"));
+    let header =
+        output(cbindgen.args(["--config=cbindgen.toml", "src/lib.rs"]).current_dir(&folder))?;
+    let path = folder.join("include/espalier.h");
+    let committed = fs::read_to_string(&path).context("read the header")?;
+    write(&path, &header)?;
+    ensure!(header == committed, "{} was out of date: commit the new one", path.display());
+    run(&mut tests("test_viewer")?)
+}
+
+/// Builds the examples from the packages, outside the checkout, and lets them play.
+///
+/// # Errors
+///
+/// When a package cannot be made, or a test fails.
+pub(crate) fn check_players() -> Result<()> {
+    let built = std::env::var_os(PROGRAMS).map_or_else(programs_directory, |it| Ok(it.into()))?;
+    let packages = programs_directory()?.with_file_name("apps");
+    if packages.exists() {
+        fs::remove_dir_all(&packages).context("remove the old packages")?;
+    }
+    let documents = packages.join("documents");
+    documents::collect(&bill::components(&host()?)?, &documents)?;
+    library::packages(&built, &documents, &packages, &packages)?;
+    run(tests("test_players")?
+        .env("ESPALIER_PACKAGES", packages)
+        .env("JAVA_HOME", library::kotlin()?))
+}
+
+/// Measures the library beside mpv alone.
+///
+/// # Errors
+///
+/// When it cannot be built, or a player fails.
+pub(crate) fn measure() -> Result<()> {
+    run(tests("figures")?.env(PROGRAMS, build_release()?))
+}
+
+/// Compiles the native peer and the library for other systems, and runs them where that is possible.
+///
+/// # Errors
+///
+/// When a build or a test fails.
+pub(crate) fn check_systems() -> Result<()> {
+    let sources = programs_directory()?.with_file_name("rust-src");
+    let standard_library = sources.join("lib/rustlib/src/rust/library");
+    if !standard_library.exists() {
+        from_conda_forge("rust-src=1.95.0", &sources)?;
+    }
+    let compile = |verb, target| {
+        let mut cargo = cargo([verb, "-Zbuild-std", "--profile=cross", "--target", target]);
+        cargo.args(["--package=espalier-peer", "--package=espalier-library"]);
+        // The standard library is built from sources outside the toolchain, which stays as it is.
+        cargo.env("RUSTC_BOOTSTRAP", "1").env("__CARGO_TESTS_ONLY_SRC_ROOT", &standard_library);
+        cargo.env("CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER", "aarch64-linux-gnu-gcc");
+        cargo
+    };
+    for target in BUILT {
+        run(&mut compile("build", target))?;
+    }
+    for target in CHECKED {
+        // The C code of ring would need the system's SDK.
+        run(compile("check", target)
+            .arg(format!("--config=target.{target}.ring_core_0_17_14_.rustc-link-lib=[]")))?;
+    }
+    run(tests("test_systems")?.env("ESPALIER_TARGETS", sources.with_file_name("")))
+}
