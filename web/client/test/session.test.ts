@@ -17,6 +17,7 @@ const welcome = () => {
   const value = {
     session: new Uint8Array([1]),
     endpoints: named,
+    isGateway: asked.at(-1) === "gateways.example",
     gatewayEndpoints: named.filter((uri) => uri.includes("gateways")),
   };
   const message = toBinary(
@@ -249,5 +250,19 @@ test("voting nodes come after the address of the gateways", async () => {
   session.want({ tracks: ["v1"], parts: false });
   await vi.advanceTimersByTimeAsync(20_000);
   expect(asked.slice(1, 4)).toEqual(["gateways.example", "gateways.example", "voter.example"]);
+  session.close();
+});
+
+test("a viewer that has reached a voting node returns to the gateways, and stays there", async () => {
+  answers = { stream: true, calls: true };
+  named = ["https://voter.example", "https://gateways.example"];
+  const session = open({}, ["https://gateways.example"]);
+  await vi.advanceTimersByTimeAsync(1_000);
+  refuses = { stream: 14, calls: 5 };
+  session.want({ tracks: ["v1"], parts: false });
+  while (asked.length < 3) await vi.advanceTimersByTimeAsync(5);
+  refuses = {};
+  await vi.advanceTimersByTimeAsync(40_000);
+  expect(asked.slice(3)).toEqual(["voter.example", "gateways.example"]);
   session.close();
 });

@@ -168,7 +168,7 @@ export class Links {
     if (place === undefined) {
       // The other side has dropped this link. Keep its offer for the new link.
       this.waiting.push({ until: performance.now() + SIGNAL_LIFETIME, signal });
-      this.ended(slot, 0, "lost", "the peer has opened a new link");
+      this.ended(slot, 0, "closed", "the peer has opened a new link");
       return;
     }
     const own = slot.connections[place];

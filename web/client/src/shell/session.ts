@@ -72,12 +72,18 @@ export interface SessionEvents {
 
 const ROLES = { contributor: 1, consumer: 2, relay: 3 };
 
+/** The first and the longest time that a viewer from a gateway stays at a voting node, in ms. */
+const STAY_MS = { first: 10_000, most: 600_000 };
+
 export class Session {
   readonly tokens: Tokens;
   private readonly stop = new AbortController();
   private endpoints: readonly string[];
   /** The gateways to try before any other node. */
   private preferred: string[] = [];
+  /** How long to stay at the next voting node, once the viewer has been at a gateway. */
+  private stayMs: number | undefined;
+  private stay: ReturnType<typeof setTimeout> | undefined;
   /** The last address at which a node has asked the viewer to leave, and when. */
   private drained = { endpoint: "", at: 0 };
   private wanted: Wanted;
@@ -123,6 +129,7 @@ export class Session {
       } catch (error) {
         end = error;
       } finally {
+        clearTimeout(this.stay);
         this.release();
       }
       this.name = undefined;
@@ -231,7 +238,18 @@ export class Session {
     this.preferred = [first, first + 1].flatMap((at) => gateways[at % gateways.length] ?? []);
     if (this.told.wanted !== this.wanted) this.want(this.wanted);
     if (this.told.profile !== this.profile) this.describe(this.profile);
+    this.planReturn(welcome);
     this.events.state(undefined);
+  }
+
+  /** Lets a viewer that has had to leave the gateways look for one again, ever more rarely. */
+  private planReturn({ isGateway }: Welcome): void {
+    if (isGateway) this.stayMs = STAY_MS.first;
+    if (isGateway || this.stayMs === undefined) return;
+    if (this.preferred.length === 0) this.preferred = this.options.endpoints.slice(0, 1);
+    const leave = (): void => this.ending?.abort(new CallError("the viewer returns to a gateway"));
+    this.stay = setTimeout(leave, this.stayMs * (1 + Math.random() / 2));
+    this.stayMs = Math.min(this.stayMs * 2, STAY_MS.most);
   }
 
   /** Sends the peer's changed profile. */
