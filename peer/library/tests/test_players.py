@@ -25,7 +25,7 @@ class Players(Stage):
         flags = self.run_program("pkg-config", "--cflags", "--libs", "espalier", "mpv").split()
         self.run_program("cc", "-Wall", "-Wextra", "-Werror", here / "play.c", "-o", here / "play", *flags, f"-Wl,-rpath,{lib}")
         self.run_program(sys.executable, "-m", "pip", "install", "--no-index", "--target", here / "site", *packages.glob("*.whl"))
-        self.run_program(java / "kotlinc", "-Werror", here / "Play.kt", "-cp", jar, "-include-runtime", "-d", here / "play.jar")
+        self.run_program(java / "../libexec/kotlin/bin/kotlinc", "-Werror", here / "Play.kt", "-cp", jar, "-include-runtime", "-d", here / "play.jar")
         return {
             "c": ([here / "play"], ["vo=null", "ao=null"]),
             "python": (["/usr/bin/python3", here / "play.py"], ["video-sink=fakevideosink", "audio-sink=fakeaudiosink"]),

@@ -19,7 +19,7 @@ class Systems(Stage):
         self.create(self.source())
         app = self.dir / f"serve{peer.suffix}"
         self.run_program(compiler, TESTS / "serve.c", "-I", TESTS / "../include", shutil.copy(library, self.dir), "-o", app)
-        self.start("peer", *runner, shutil.copy(peer, self.dir), "play", "--channel", "news", "--token", self.token)
+        self.start("peer", *runner, shutil.copy(peer, self.dir), "play", "--channel", "news", "--token", self.token, "--listen", "127.0.0.1:0")
         self.start("app", *runner, app, "source", self.source(), "endpoints", self.endpoint, "channel", "news", "token", self.token, "consent", "receive")
         try:
             urls = [until(name, lambda: re.search(r"ESPALIER_URL=(\S+)\s", self.log(name)))[1] for name in ("peer", "app")]

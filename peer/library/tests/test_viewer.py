@@ -152,12 +152,12 @@ class Life(Stage):
             return status("Threads"), len(os.listdir("/proc/self/fd")), status("SigCgt"), status("SigIgn")
 
         before = held()
-        self.start("parent", PROGRAMS / "espalier-peer", "play", "--channel", "news", "--token", self.token)
+        self.start("parent", PROGRAMS / "espalier-peer", "play", "--channel", "news", "--token", self.token, "--listen", "127.0.0.1:0")
         cycles(101)
         memory = allocated()
         cycles(1_000)
-        # The parent's log is the one further file.
-        until("the origin's threads", lambda: held() == (before[0], before[1] + 1, *before[2:]), 10)
+        # The further files are the parent's log, and a pair of sockets that tokio opens once in a process.
+        until("the origin's threads", lambda: held() == (before[0], before[1] + 3, *before[2:]), 10)
         print(f"allocated bytes before and after: {memory}, {allocated()}")
         self.assertLess(allocated(), memory + 500_000)
 

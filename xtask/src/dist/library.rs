@@ -20,7 +20,7 @@ const KOTLIN: &str = "2.3.20";
 /// Returns the directory of Kotlin's compiler and a JDK. The first call installs them.
 pub(super) fn kotlin() -> Result<PathBuf> {
     let directory = programs_directory()?.with_file_name("kotlin");
-    if !directory.join("bin/kotlinc").exists() {
+    if !directory.join("libexec/kotlin/bin/kotlinc").exists() {
         from_conda_forge(&format!("kotlin={KOTLIN}"), &directory)?;
     }
     Ok(directory)
@@ -91,7 +91,7 @@ impl Packer<'_> {
 
     fn maven(&self) -> Result<()> {
         let (kotlin, classes) = (kotlin()?, self.staging.join("classes"));
-        let mut compiler = Command::new(kotlin.join("bin/kotlinc"));
+        let mut compiler = Command::new(kotlin.join("libexec/kotlin/bin/kotlinc"));
         compiler.env("JAVA_HOME", &kotlin).arg(self.sources.join("kotlin/Viewer.kt"));
         output(
             compiler
