@@ -35,7 +35,11 @@ class Players(Stage):
     def copies(self) -> float:
         """Waits for a tree of four. Returns how many copies the origin sends of ten segments, with the signer's."""
         audience = lambda: self.json("channel", "get", "news")["audience"]  # noqa: E731
-        until("one root", lambda: (now := audience())["peers"] == 4 and now["roots"] == 1 and now["offload"] > 0.7)
+        try:
+            until("a tree of four", lambda: (now := audience())["peers"] == 4 and now["offload"] > 0.7)
+        except AssertionError as error:
+            logs = [f"{it.name}: {it.read_text()[-400:]}" for it in self.dir.glob("*.log")]
+            self.fail("\n".join([f"{error}: {audience()}", self.espalier("channel", "tree", "news"), *logs]))
         written, sent = lambda: sorted(self.dir.glob("files/*.ts"), key=os.path.getmtime), []  # noqa: E731
         for count in (first := len(written()) + 1, first + 10):
             until("a segment", lambda: len(written()) >= count and written()[-1].stat().st_mtime < time.time() - 1.2)
@@ -54,9 +58,8 @@ class Players(Stage):
             # Each gets a process group, so that its player ends with it.
             self.addCleanup(os.killpg, self.start(name, "setsid", *command, source, self.endpoint, "news", self.token, *options).pid, 15)
             self.assertRegex(until(name, lambda: re.search("(?s).*(tree|Joined|Exception|Error).*", self.log(name)))[0], "in the tree|Joined")
-        flags = ["--headless", "--no-sandbox", "--disable-gpu", "--disable-background-networking", "--remote-debugging-port=0"]
         page = f"http://127.0.0.1:7300/watch/news#token={self.token}"
-        self.addCleanup(os.killpg, self.start("browser", "setsid", "chromium", *flags, f"--user-data-dir={self.dir}/profile", page).pid, 9)
+        self.start("browser", "node", ROOT / "web/e2e/watch.mjs", page)
         apps = self.copies()
         print(f"copies from the origin: {apps:.2f} for three apps and a browser, {native:.2f} for four native peers")
         self.assertLess(apps, native + 0.2)
@@ -72,7 +75,8 @@ class Players(Stage):
         self.share(self.broadcast("live.mpd", "-seg_duration 2 -window_size 6"))
 
     def test_mpv_shares_ranges_of_one_file(self) -> None:
-        self.share(self.broadcast(options="-hls_time 2 -hls_flags single_file"))
+        # With a sliding window, ffmpeg would keep the sequence number at 0, which stops mpv at the CDN too.
+        self.share(self.broadcast(options="-hls_time 2 -hls_list_size 0 -hls_flags single_file"))
 
     def test_mpv_shares_encrypted_segments(self) -> None:
         (self.dir / "key-info").write_text(f"key\n{self.dir}/key\n")

@@ -39,4 +39,5 @@ class Systems(Stage):
         self.environment.update(WINEPREFIX=str(TARGETS / "wine"), WINEDEBUG="fixme-all")
         self.addCleanup(subprocess.run, ["wineserver", "--wait"], env=self.environment)
         self.run_program(compiler, "-shared", TESTS / "wine_random.c", "-o", self.dir / "bcryptprimitives.dll")
-        self.share(compiler, ["wine"], built / "espalier-peer.exe", built / "espalier.dll")
+        self.run_program("cc", "-shared", "-fPIC", TESTS / "wine_sockets.c", "-o", self.dir / "sockets.so")
+        self.share(compiler, ["env", f"LD_PRELOAD={self.dir}/sockets.so", "wine"], built / "espalier-peer.exe", built / "espalier.dll")
