@@ -30,8 +30,8 @@ pub enum Bug {
     HalfChange,
     /// A node that has moved reports its new address only to a leader that it knows.
     UnheardMove,
-    /// An outline that has not reached a gateway is not sent again.
-    LostOutline,
+    /// A gateway gets only one outline from each leader.
+    OldOutline,
 }
 
 impl Bug {
@@ -47,7 +47,7 @@ impl Bug {
         Bug::WholeRecord,
         Bug::HalfChange,
         Bug::UnheardMove,
-        Bug::LostOutline,
+        Bug::OldOutline,
     ];
 
     /// Returns the kind of run that can find the bug.
@@ -65,7 +65,7 @@ impl Bug {
             | Self::StaleCreate
             | Self::HalfChange
             | Self::UnheardMove => Kind::Members,
-            Self::LostOutline => Kind::Cells,
+            Self::OldOutline => Kind::Cells,
         }
     }
 }

@@ -90,7 +90,10 @@ impl Coordinator {
 
     fn inform_gateways(&mut self, me: &NodeContext, term: u64, context: &Context) {
         if let Some(new) = self.outliner.get_or_insert(Outliner::new(term)).changed(&me.group) {
-            (self.outline, self.informed) = (Some(new), Arc::default());
+            self.outline = Some(new);
+            if context.bug != Some(Bug::OldOutline) {
+                self.informed = Arc::default();
+            }
         }
         for (&gateway, &boot) in context.boots.range(context.voters + 1..) {
             let is_due = lock(&self.informed).get(&gateway) != Some(&boot);
@@ -111,10 +114,9 @@ impl Coordinator {
                 Some(installed.boxed())
             };
             let (network, informed) = (context.network.clone(), Arc::clone(&self.informed));
-            let (way, gives_up) =
-                ((me.life.node, address(gateway)), context.bug == Some(Bug::LostOutline));
+            let way = (me.life.node, address(gateway));
             me.spawn(async move {
-                if network.call(way, INTERVAL, install, |_| false).await.is_ok() || gives_up {
+                if network.call(way, INTERVAL, install, |_| false).await.is_ok() {
                     lock(&informed).insert(gateway, boot);
                 }
             });

@@ -222,8 +222,8 @@ fn cells_divide_and_merge_behind_gateways() {
 }
 
 #[test]
-fn a_lost_outline_is_found() {
-    is_found(Bug::LostOutline, 400, &["the cluster settles after the faults"]);
+fn an_old_outline_is_found() {
+    is_found(Bug::OldOutline, 20, &["the cluster settles after the faults"]);
 }
 
 #[test]
