@@ -125,7 +125,7 @@ class Player(threading.Thread):
     def plays_on(self, segments: int) -> None:
         goal = self.played + segments
         until("segments", lambda: self.played >= goal or self.faults)
-        assert not self.faults, self.faults
+        assert not self.faults, (self.faults, self.url)
 
     def close(self) -> None:
         self.ended.set()
