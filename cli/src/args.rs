@@ -291,7 +291,7 @@ pub(crate) struct UpdateArgs {
     #[arg(long, value_name = "FILE")]
     #[arg(required_unless_present_any = ["rollout", "public", "private", "origin", "origin_headers", "no_origin_headers", "labels", "no_labels"])]
     pub(crate) policy: Option<PathBuf>,
-    /// The percentage of browsers that use the trees
+    /// The percentage of browsers and apps that use the trees
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(0..=100))]
     pub(crate) rollout: Option<u32>,
     /// Let everybody watch without a token

@@ -133,13 +133,13 @@ macro_rules! policy_settings {
                 /// Changes apply to sessions that are opened afterwards.
                 sites: Sites [] [0, 1024] "sites"
                     "[[sites]]                 # the subnets of each site\n  subnet = \"203.0.113.0/24\"\n  site = 7\n  region = \"DE\"";
-                /// Browsers that use the trees, %.
+                /// Viewers that use the trees, %.
                 ///
-                /// The percentage of viewers in browsers that use the trees. The others play from
-                /// the CDN alone. With 0, current viewers leave the trees at once and continue to
-                /// play.
+                /// The percentage of viewers in browsers and apps that use the trees. The others
+                /// play from the CDN alone. With 0, current viewers leave the trees at once and
+                /// continue to play.
                 ///
-                /// Native peers are not affected.
+                /// `espalier-peer` is not affected.
                 rollout_percent: Number [100] [0, 100] "rollout_percent"
                     "rollout_percent = 100     # percentage of browsers that use the trees; the others play from the CDN";
             }

@@ -14,7 +14,7 @@ use crate::output;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ExperimentCommand {
-    /// Draw the viewers in browsers into two groups, of which one plays from the CDN alone
+    /// Draw the viewers in browsers and apps into two groups. One plays from the CDN alone
     Start(StartArgs),
     /// Show what is known so far; the intervals hold however often you look
     #[command(

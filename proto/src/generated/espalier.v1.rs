@@ -3180,7 +3180,7 @@ pub struct Experiment {
     /// Absent: each viewer is drawn. Otherwise each period of this length is drawn, for all viewers: 5 minutes to 7 days.
     #[prost(message, optional, tag = "2")]
     pub period: ::core::option::Option<::prost_types::Duration>,
-    /// Whether to turn the trees off for new viewers in browsers if more viewers stall in the trees, beyond doubt.
+    /// Whether to turn the trees off for new viewers in browsers and apps if playback is worse there, beyond doubt.
     #[prost(bool, tag = "3")]
     pub stop_if_worse: bool,
     /// Output only.
@@ -3529,8 +3529,9 @@ pub struct Policy {
     /// public address, the smallest one applies. Changes apply to sessions that are opened afterwards. At most 1024.
     #[prost(message, repeated, tag = "14")]
     pub sites: ::prost::alloc::vec::Vec<SiteRule>,
-    /// The percentage of viewers in browsers that use the trees. The others play from the CDN alone. With 0, current
-    /// viewers leave the trees at once and continue to play. Native peers are not affected. From 0 to 100. Default: 100.
+    /// The percentage of viewers in browsers and apps that use the trees. The others play from the CDN alone. With 0,
+    /// current viewers leave the trees at once and continue to play. `espalier-peer` is not affected. From 0 to 100.
+    /// Default: 100.
     #[prost(uint32, optional, tag = "16")]
     pub rollout_percent: ::core::option::Option<u32>,
     /// If true, a viewer's session ends when its token expires. Otherwise the token is only checked when a session
@@ -7855,7 +7856,7 @@ pub mod report_service_client {
                 .insert(GrpcMethod::new("espalier.v1.ReportService", "GetForecast"));
             self.inner.unary(req, path, codec).await
         }
-        /// \[channels:write\] Starts to draw viewers in browsers into two groups, of which one plays from the CDN alone.
+        /// \[channels:write\] Starts to draw viewers in browsers and apps into two groups. One plays from the CDN alone.
         pub async fn start_experiment(
             &mut self,
             request: impl tonic::IntoRequest<super::StartExperimentRequest>,
@@ -7952,7 +7953,7 @@ pub mod report_service_server {
             &self,
             request: tonic::Request<super::GetForecastRequest>,
         ) -> std::result::Result<tonic::Response<super::Forecast>, tonic::Status>;
-        /// \[channels:write\] Starts to draw viewers in browsers into two groups, of which one plays from the CDN alone.
+        /// \[channels:write\] Starts to draw viewers in browsers and apps into two groups. One plays from the CDN alone.
         async fn start_experiment(
             &self,
             request: tonic::Request<super::StartExperimentRequest>,

@@ -77,8 +77,8 @@ export const POLICY_SETTINGS = [
   },
   {
     name: "rollout_percent", kind: "Number", default: "100", limits: [0, 100],
-    label: "Browsers that use the trees, %",
-    help: "The percentage of viewers in browsers that use the trees. The others play from the CDN alone. With 0, current viewers leave the trees at once and continue to play.",
+    label: "Viewers that use the trees, %",
+    help: "The percentage of viewers in browsers and apps that use the trees. The others play from the CDN alone. With 0, current viewers leave the trees at once and continue to play.",
   },
   {
     name: "end_sessions_with_token", kind: "Switch", default: "false", limits: [],
