@@ -67,7 +67,8 @@ impl Bench {
             bench.hear(parent(0), &signed(statement, &key));
         }
         for (peer, stripe) in (0..children).flat_map(|c| (0..stripes).map(move |s| (child(c), s))) {
-            let subscribe = Subscribe { track: TRACK, stripe, stripes, cursor: None };
+            let subscribe =
+                Subscribe { track: TRACK, stripe, stripes, forwards: false, cursor: None };
             bench.hear(peer, &Frame::Subscribe(subscribe));
         }
         bench

@@ -77,6 +77,7 @@ pub(crate) struct Subscription {
     pub(crate) track: TrackIndex,
     pub(crate) stripe: u8,
     pub(crate) stripes: u8,
+    pub(crate) forwards: bool,
     cursor: Option<Cursor>,
     /// Whether the track's statement cursor covers this subscription.
     is_covered: bool,
@@ -109,6 +110,7 @@ impl Downstream {
             track,
             stripe: subscribe.stripe,
             stripes: subscribe.stripes,
+            forwards: subscribe.forwards,
             cursor: subscribe.cursor,
             is_covered: false,
             cancelled: VecDeque::new(),

@@ -84,7 +84,9 @@ pub(crate) struct Stripe {
     /// source.
     pub(crate) refused: BTreeMap<PeerId, Duration>,
     pub(crate) decision: Decision,
-    /// Whether the parents have to send chunks that they were told to omit.
+    /// Whether this peer has children in this stripe.
+    pub(crate) forwards: bool,
+    /// Whether the parents have to send chunks that they were told to omit, or to learn of `forwards`.
     pub(crate) needs_renewal: bool,
     /// When the CDN became the stripe's source; `None` if it is not.
     pub(crate) root_since: Option<Duration>,

@@ -122,6 +122,8 @@ pub(crate) struct Uplink {
     read_at: Option<Duration>,
     /// Whether the rate is still rising to [`FIRST`] on a narrow line.
     is_cautious: bool,
+    /// When to begin a second time; [`Duration::MAX`] once that was done.
+    restart_at: Option<Duration>,
     /// Whether a ping has ever waited.
     has_queued: bool,
     /// Whether two pings in a row have ever waited.
@@ -162,6 +164,7 @@ impl Uplink {
             has_queued: false,
             was_full: false,
             is_cautious: false,
+            restart_at: None,
             waits: [Duration::ZERO; PROBES],
             noise: Duration::ZERO,
             last_wait: Duration::ZERO,
@@ -330,10 +333,22 @@ impl Uplink {
     /// Forgets what was learned about a busy line if nothing was sent for a while. The orchestrator
     /// would otherwise never let this peer try again. A line that was always slow gets twice the rate.
     pub(crate) fn tend(&mut self, now: Duration) {
+        self.restart(now);
         let is_old = |at: Duration| now >= at + LINE_MEMORY;
         if self.rate_bps < self.first_bps() && self.probed_at.is_some_and(is_old) {
             self.probed_at = Some(now);
             self.set_rate(self.proven_bps.max(self.rate_bps * 2).min(self.first_bps()), now);
+        }
+    }
+
+    /// Begins again after the first deep fall. Its cause is often a neighbour that has just started
+    /// too, and at so low a rate this peer gets no children with which to find that out.
+    fn restart(&mut self, now: Duration) {
+        let has_fallen = !self.is_cautious && self.rate_bps < self.first_bps().min(FIRST) / 3;
+        if has_fallen && now >= *self.restart_at.get_or_insert(now + REPORTED_OVER) {
+            (self.is_cautious, self.has_queued, self.was_full) = (true, false, false);
+            (self.restart_at, self.waits) = (Some(Duration::MAX), Default::default());
+            self.set_rate(self.rate_bps, now);
         }
     }
 

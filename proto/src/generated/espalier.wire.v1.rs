@@ -197,6 +197,9 @@ pub struct Subscribe {
     /// The next chunk that the child needs. Absent: the start of the newest segment that the parent has or is receiving.
     #[prost(message, optional, tag = "4")]
     pub cursor: ::core::option::Option<Cursor>,
+    /// Whether the child passes the stripe on to others. The parent serves such children first.
+    #[prost(bool, tag = "5")]
+    pub forwards: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Cursor {

@@ -76,6 +76,15 @@ impl RelayEngine {
                 None => self.add_track(name, stripes),
             }
         }
+        for track in &mut self.tracks {
+            for (number, stripe) in (0..).zip(&mut track.stripes) {
+                let forwards =
+                    self.active_children.iter().any(|it| it.0 == track.name && it.1 == number);
+                stripe.needs_renewal |=
+                    forwards != stripe.forwards && !stripe.subscribed.is_empty();
+                stripe.forwards = forwards;
+            }
+        }
     }
 
     fn reassign(&mut self, t: usize, assigned: Vec<Assigned>) {

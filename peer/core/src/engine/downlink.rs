@@ -23,7 +23,7 @@ pub(super) const LAN_ROUND_TRIP: Duration = Duration::from_millis(10);
 /// A peer waits so many times as long for a parent in its LAN before it tries the CDN again. The tries
 /// of a whole office would keep its line full.
 const LAN_PATIENCE: u32 = 5;
-/// A CDN that is so many times as fast as the stream has room for all that a new player loads.
+/// A CDN that is so many times as fast as the stream has room for a new player's second segment.
 const AMPLE: u32 = 3;
 
 impl RelayEngine {
@@ -53,17 +53,18 @@ impl RelayEngine {
             && !object.share(number).is_refused_by(parent)
     }
 
-    /// Returns whether a new peer reads an object from the CDN at once, so that its player starts with a
-    /// full buffer. A CDN with little room delivers only what cannot wait for a parent.
+    /// Returns whether a new peer reads an object from the CDN at once, so that its player starts with two
+    /// segments. A CDN with little room delivers only what cannot wait for a parent.
     pub(super) fn starts_with(&self, t: usize, object: &Object) -> bool {
         let (track, descriptor) = (&self.tracks[t], object.descriptor());
         let transfer = self.cdn_speed.transfer_time(descriptor, self.now);
         let may_wait = || {
+            let left = self.time_left(t, &descriptor.key);
             track.asked.is_some()
                 && track.stripes.iter().all(|stripe| !stripe.decision.root)
                 && !track.is_in_parts()
-                && transfer * AMPLE > descriptor.duration
-                && self.time_left(t, &descriptor.key) > transfer + self.lead(t)
+                && (transfer * AMPLE > descriptor.duration || left > track.target())
+                && left > transfer + self.lead(t)
         };
         object.player_waits.is_some() && track.is_wanted(&descriptor.key) && !may_wait()
     }

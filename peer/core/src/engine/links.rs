@@ -269,6 +269,7 @@ impl RelayEngine {
         link.liveness.on_bytes(now);
         self.dirty |= was_silent;
         if was_silent && was_out {
+            self.had_outage = true;
             self.renew_fetches(PING_AGAIN_AFTER);
         }
     }

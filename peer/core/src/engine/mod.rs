@@ -103,6 +103,8 @@ pub struct RelayEngine {
     ignores_ranges: bool,
     lease: Lease,
     cdn_speed: CdnSpeed,
+    /// Whether this peer's line has ever been out, as happens with Wi-Fi.
+    had_outage: bool,
 
     uplink: Uplink,
     overload: Overload,
@@ -150,6 +152,7 @@ impl RelayEngine {
             fetches: BTreeMap::new(),
             next_fetch: 0,
             ignores_ranges: false,
+            had_outage: false,
             lease: Lease::new(config.default_lease),
             cdn_speed: CdnSpeed::default(),
             uplink: Uplink::new(config.upload_is_limited),

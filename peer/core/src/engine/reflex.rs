@@ -186,6 +186,7 @@ impl RelayEngine {
                 stripe: on_the_wire(number),
                 stripes: self.tracks[t].stripe_count(),
                 cursor,
+                forwards: self.tracks[t].stripes[number].forwards,
             }),
         );
         if let Some(cursor) = cursor {
@@ -246,7 +247,7 @@ impl RelayEngine {
 
     /// Returns the next chunk of a stripe that this peer needs. This is the first missing chunk
     /// that is not being read from the CDN. If there is none, it is the first one after
-    /// the newest segment that was signed or played.
+    /// the newest segment that was signed.
     fn cursor(&self, t: usize, track: TrackIndex, stripe: usize) -> Option<Cursor> {
         let start = self.tracks[t].start?;
         let missing = self
@@ -258,10 +259,10 @@ impl RelayEngine {
         if let Some((object, chunk)) = missing {
             return Some(Cursor { object, chunk });
         }
-        // An object that was not finished in bypass must come first, together with its statement.
-        let unfinished = self.tracks[t].unplayed();
-        let newest = self.tracks[t].newest?;
-        Some(Cursor::at(unfinished.unwrap_or(newest.behind())))
+        // Children need the statements of what this peer has played in bypass, and the peer itself that
+        // of an object which it has not finished.
+        let next = self.tracks[t].signed.or(self.tracks[t].newest)?.behind();
+        Some(Cursor::at(self.tracks[t].unplayed().map_or(next, |unfinished| unfinished.min(next))))
     }
 
     /// Returns the chunks of a stripe at or after the cursor's object that this peer holds or reads

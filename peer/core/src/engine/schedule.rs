@@ -75,7 +75,7 @@ impl RelayEngine {
                 continue;
             }
             transfer += self.transfer_time(object);
-            let usable = left.saturating_sub(self.lead(t));
+            let usable = left.min(self.time_to_low_buffer(t, &key)).saturating_sub(self.lead(t));
             let outlook = Outlook {
                 usable: usable.max(transfer),
                 is_urgent: usable <= transfer,
@@ -134,6 +134,9 @@ impl RelayEngine {
         let (stripe, share) = (&track.stripes[number], object.share(number));
         let open = object.unread(number).count();
         let is_alone = !stripe.is_in_flow(&key);
+        if !outlook.is_close && self.awaits_new_parent(t, number, object) {
+            return Choice::Wait;
+        }
         if open == 0 || stripe.decision.root || is_alone && self.starts_with(t, object) {
             return Choice::Cdn(open);
         }
@@ -157,7 +160,10 @@ impl RelayEngine {
         if let count @ 1.. = withdrawn.max(late) {
             return Choice::Cdn(count);
         }
-        let is_stalled = silence >= track.patience() && !stripe.decision.patient;
+        // Parents serve the children without children last.
+        let turns =
+            if stripe.forwards || !stripe.decision.flowing || track.is_in_parts() { 1 } else { 2 };
+        let is_stalled = silence >= track.patience() * turns && !stripe.decision.patient;
         let needs_help = is_stalled
             || late_with(outlook.usable + self.lead(t), stripe.chunk_interval) > 0
             || share.refusers().next().is_some();
@@ -171,6 +177,17 @@ impl RelayEngine {
             None if has_no_sender => Choice::Cdn(open),
             Some(_) | None => Choice::Wait,
         }
+    }
+
+    /// Returns whether a root leaves a new segment to the parent that it is moving to. The CDN would
+    /// always be faster. Children do not have to wait for a link that may never open.
+    fn awaits_new_parent(&self, t: usize, number: usize, object: &Object) -> bool {
+        let (track, stripe) = (&self.tracks[t], &self.tracks[t].stripes[number]);
+        stripe.previous_root
+            && !(stripe.forwards && stripe.subscribed.is_empty())
+            && !track.is_in_parts()
+            && object.player_waits.is_none()
+            && self.now < object.arrived + track.target()
     }
 
     /// Chooses the parent for an object from before the subscription, for which the player has waited
@@ -203,6 +220,17 @@ impl RelayEngine {
     /// Returns how long before a deadline the CDN must be asked, beside the time for the transfer.
     pub(super) fn lead(&self, t: usize) -> Duration {
         self.tracks[t].margin() + self.cdn_speed.latency
+    }
+
+    /// Returns how long it takes until the usual player has too little buffered for another outage of
+    /// its line. Players of parts never have enough.
+    fn time_to_low_buffer(&self, t: usize, key: &ObjectKey) -> Duration {
+        let track = &self.tracks[t];
+        let modelled = track
+            .playout
+            .time_to(key, self.now)
+            .filter(|_| self.had_outage && !track.is_in_parts());
+        modelled.map_or(Duration::MAX, |time| time.saturating_sub(track.reserve() / 4))
     }
 
     /// Returns how long it takes until the player needs an object.

@@ -40,7 +40,7 @@ impl RelayEngine {
         if self.uplink.is_slow() && self.tracks.iter().any(|track| track.held_up_to.is_some()) {
             return;
         }
-        let mut queues: [Vec<PeerId>; 3] = Default::default();
+        let mut queues: [Vec<PeerId>; 4] = Default::default();
         for peer in peers.into_iter().filter(|peer| self.serves(*peer)) {
             queues[self.rank(peer)].push(peer);
         }
@@ -56,16 +56,19 @@ impl RelayEngine {
     fn rank(&self, peer: PeerId) -> usize {
         let link = self.links.get(&peer);
         let mut subscriptions = link.into_iter().flat_map(|link| link.downstream.subscriptions());
-        if subscriptions.any(|subscription| subscription.track.is_parts()) {
+        if subscriptions.clone().any(|subscription| subscription.track.is_parts()) {
             // Players of parts are near live. A whole segment that was assembled from parts is sent
             // all at once, and would delay the next parts.
             0
-        } else if self.depends(peer) {
+        } else if subscriptions.any(|subscription| subscription.forwards) {
+            // What is late for this child is late for all peers below it.
             1
+        } else if self.depends(peer) {
+            2
         } else {
             // This peer only requests missing chunks. Otherwise, repairs for one late peer would
             // delay the children, which would then need repairs themselves.
-            2
+            3
         }
     }
 

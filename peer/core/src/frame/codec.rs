@@ -105,7 +105,7 @@ fn subscribe(message: wire::Subscribe) -> Result<Frame, FrameError> {
     let track = track(message.track)?;
     let cursor = message.cursor.map(cursor).transpose()?;
     check(cursor.is_none_or(|cursor| cursor.object.track == track), "cursor")?;
-    Ok(Frame::Subscribe(Subscribe { track, stripe, stripes, cursor }))
+    Ok(Frame::Subscribe(Subscribe { track, stripe, stripes, cursor, forwards: message.forwards }))
 }
 
 fn unsubscribe(message: wire::Unsubscribe) -> Result<Frame, FrameError> {
@@ -209,6 +209,7 @@ pub(super) fn encode(frame: &Frame) -> OutgoingFrame {
                 track: subscribe.track.0,
                 stripe: u32::from(subscribe.stripe),
                 stripes: u32::from(subscribe.stripes),
+                forwards: subscribe.forwards,
                 cursor: subscribe.cursor.map(|cursor| wire::Cursor {
                     object: Some(wire_key(&cursor.object)),
                     chunk: cursor.chunk.0,

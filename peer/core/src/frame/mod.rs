@@ -175,6 +175,8 @@ pub struct Subscribe {
     /// The next chunk that the child needs; `None` for the start of the newest segment that the
     /// parent has or is receiving.
     pub cursor: Option<Cursor>,
+    /// Whether the child passes the stripe on to others.
+    pub forwards: bool,
 }
 
 /// A position in a track: a chunk of an object. The object may not exist yet.

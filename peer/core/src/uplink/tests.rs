@@ -292,3 +292,20 @@ fn a_line_with_a_slow_download_begins_slowly_and_still_finds_a_fast_uplink() {
     line.send(5);
     assert!(line.uplink.spare_bps() > 8 * MBIT, "{}", line.uplink.spare_bps());
 }
+
+#[test]
+fn a_start_that_was_disturbed_is_repeated_once() {
+    let mut line = Line::new(false, 3 * MBIT, 10 * MBIT);
+    line.uplink.begin(12 * MBIT, Duration::ZERO);
+    for is_repeated in [true, false] {
+        line.others = 6 * MBIT;
+        line.send(12);
+        line.others = 0;
+        line.uplink.tend(line.now);
+        assert!(line.uplink.spare_bps() < MBIT / 2, "{}", line.uplink.spare_bps());
+        line.now += REPORTED_OVER;
+        line.pongs.clear();
+        line.uplink.tend(line.now);
+        assert_eq!(line.uplink.spare_bps() == 3 * MBIT, is_repeated);
+    }
+}

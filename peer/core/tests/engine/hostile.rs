@@ -297,8 +297,13 @@ fn a_verified_chunk_is_published_and_passed_on_at_once() {
     for said in [master(), header(), descriptor(1, b"right")] {
         peer.hear(PARENT, &statement(said, &key()));
     }
-    let subscribe =
-        espalier_peer_core::frame::Subscribe { track: TRACK, stripe: 0, stripes: 1, cursor: None };
+    let subscribe = espalier_peer_core::frame::Subscribe {
+        track: TRACK,
+        stripe: 0,
+        stripes: 1,
+        forwards: false,
+        cursor: None,
+    };
     peer.hear(CHILD, &Frame::Subscribe(subscribe));
     let half = peer.hear(PARENT, &data(1, 0, 0, b"ri"));
     assert_eq!(published(&half), 0);
@@ -450,6 +455,7 @@ fn a_fast_uplink_serves_all_children_without_waiting_for_a_timer() {
                 track: TRACK,
                 stripe: 0,
                 stripes: 1,
+                forwards: false,
                 cursor: None,
             };
             peer.hear(child, &Frame::Subscribe(subscribe));
@@ -467,8 +473,13 @@ fn only_children_are_served() {
     for said in [master(), header(), descriptor(1, b"right")] {
         peer.hear(PARENT, &statement(said, &key()));
     }
-    let subscribe =
-        espalier_peer_core::frame::Subscribe { track: TRACK, stripe: 0, stripes: 1, cursor: None };
+    let subscribe = espalier_peer_core::frame::Subscribe {
+        track: TRACK,
+        stripe: 0,
+        stripes: 1,
+        forwards: false,
+        cursor: None,
+    };
     peer.hear(PARENT, &Frame::Subscribe(subscribe));
     let commands = peer.hear(PARENT, &data(1, 0, 0, b"right"));
     let payload = |c: &Command| matches!(c, Command::SendFrame { frame, .. } if frame.payload()[..] == *b"right");
@@ -539,6 +550,7 @@ fn mangled() -> impl Strategy<Value = Bytes> {
             track: TRACK,
             stripe: 0,
             stripes: 2,
+            forwards: false,
             cursor: None,
         }),
         Frame::Cancel { object: ObjectKey::segment(TRACK, 0, 2), first: ChunkIndex(0), count: 0 },

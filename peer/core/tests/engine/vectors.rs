@@ -88,6 +88,7 @@ fn frame(value: &Value) -> Frame {
             track: TrackIndex(number(value, "track")),
             stripe: number(value, "stripe"),
             stripes: number(value, "stripes"),
+            forwards: value["forwards"] == true,
             cursor: value["cursor"].as_object().map(|_| Cursor {
                 object: object(&value["cursor"]["object"]),
                 chunk: ChunkIndex(number(&value["cursor"], "chunk")),

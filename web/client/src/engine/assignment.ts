@@ -72,6 +72,14 @@ function adopt(e: RelayEngine, assignment: Assignment): void {
     if (track) reassign(e, track, stripes);
     else addTrack(e, name, stripes);
   }
+  for (const { name, stripes } of e.tracks)
+    for (const [number, stripe] of stripes.entries()) {
+      const forwards = assignment.children.some(
+        (child) => !child.standby && child.track === name && child.stripe === number,
+      );
+      stripe.needsRenewal ||= forwards !== stripe.forwards && stripe.subscribed.size > 0;
+      stripe.forwards = forwards;
+    }
 }
 
 function reassign(e: RelayEngine, track: Track, assigned: readonly Assigned[]): void {

@@ -214,6 +214,7 @@ export class Subscription {
   readonly track: number;
   readonly stripe: number;
   readonly stripes: number;
+  readonly forwards: boolean;
   private cursor: Cursor | undefined;
   private cancelled: { object: ObjectKey; first: number; end: number }[] = [];
   /** The init section that was last sent to the child, and which step of it comes next. */
@@ -227,6 +228,7 @@ export class Subscription {
       stripe: this.stripe,
       stripes: this.stripes,
       cursor: this.cursor,
+      forwards: this.forwards = false,
     } = subscribe);
   }
 

@@ -52,6 +52,8 @@ export interface Subscribe {
   readonly stripe: number;
   readonly stripes: number;
   readonly cursor: Cursor | undefined;
+  /** Whether the child passes the stripe on to others. */
+  readonly forwards?: boolean;
 }
 
 export interface Hello {
@@ -242,7 +244,7 @@ function data(message: Uint8Array): Frame {
 }
 
 function subscribe(message: wire.Subscribe): Frame {
-  const { stripes } = message;
+  const { stripes, forwards } = message;
   const read = { track: track(message.track), stripe: stripe(message.stripe) };
   if (stripes === 0 || stripes > MAX_STRIPES || read.stripe >= stripes) throw bad("stripes");
   const cursor = message.cursor && {
@@ -250,7 +252,7 @@ function subscribe(message: wire.Subscribe): Frame {
     chunk: chunk(message.cursor.chunk),
   };
   if (cursor && cursor.object.track !== read.track) throw bad("cursor");
-  return { type: "subscribe", ...read, stripes, cursor };
+  return { type: "subscribe", ...read, stripes, cursor, ...(forwards && { forwards }) };
 }
 
 function request(message: wire.Request): Frame {
@@ -306,6 +308,7 @@ export function encodeFrame(frame: Frame): Uint8Array<ArrayBuffer> {
           track: frame.track,
           stripe: frame.stripe,
           stripes: frame.stripes,
+          forwards: frame.forwards ?? false,
           ...(cursor ? { cursor } : {}),
         }),
       );

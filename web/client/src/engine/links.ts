@@ -215,7 +215,9 @@ export function onBye(e: RelayEngine, peer: string, reason: string): void {
 export function hear(e: RelayEngine, link: Link): void {
   if (link.health(e.now) !== "alive") {
     e.dirty = true;
-    if (![...e.links.keys()].some((peer) => canAsk(e, peer))) renewFetches(e, PING_AGAIN_AFTER);
+    const wasOut = ![...e.links.keys()].some((peer) => canAsk(e, peer));
+    e.hadOutage ||= wasOut;
+    if (wasOut) renewFetches(e, PING_AGAIN_AFTER);
   }
   link.liveness.onBytes(e.now);
 }

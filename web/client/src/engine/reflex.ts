@@ -153,8 +153,8 @@ function subscribe(
     continued: track.stale.some((stale) => stale.peer === peer && stale.flowing),
   });
   stripe.begun = e.now;
-  const stripes = track.stripes.length;
-  send(e, peer, { type: "subscribe", track: index, stripe: number, stripes, cursor });
+  const [stripes, { forwards }] = [track.stripes.length, stripe];
+  send(e, peer, { type: "subscribe", track: index, stripe: number, stripes, cursor, forwards });
   if (!cursor) return;
   let cancels = 0;
   for (const object of e.ring.ofTrack(index)) {

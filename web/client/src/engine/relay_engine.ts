@@ -95,6 +95,8 @@ export class RelayEngine {
   readonly fetches = new Map<number, Fetch>();
   nextFetch = 0;
   ignoresRanges = false;
+  /** Whether this viewer's line has ever been out, as happens with Wi-Fi. */
+  hadOutage = false;
   readonly lease: Lease;
   readonly cdnSpeed = new CdnSpeed();
 

@@ -51,7 +51,8 @@ export function scheduleChunks(e: RelayEngine): void {
       continue;
     }
     transfer += transferTime(e, object);
-    const usable = Math.max(left - lead(e, track), transfer);
+    const safe = Math.min(left, timeToLowBuffer(e, track, key));
+    const usable = Math.max(safe - lead(e, track), transfer);
     if (pressed.has(track)) continue;
     scheduleObject(e, track, object, {
       usable,
@@ -125,6 +126,7 @@ function choose(
     object.unread(number),
   ];
   const [open, isAlone] = [unread.length, !stripe.isInFlow(object.key)];
+  if (!isClose && awaitsNewParent(e, track, number, object)) return 0;
   if (open === 0 || stripe.decision.root || (isAlone && startsWith(e, track, object))) return open;
   if (object.playerWaits !== undefined && isAlone && !track.isWanted(object.key))
     return chooseForPast(e, track, number, object, object.playerWaits) ?? open;
@@ -139,8 +141,10 @@ function choose(
     (flowing ? isClose : isUrgent) ? late : 0,
   );
   if (count > 0) return count;
+  // Parents serve the children without children last.
+  const turns = stripe.forwards || !flowing || track.isInParts ? 1 : 2;
   const needsHelp =
-    (silence >= track.patience && !stripe.decision.patient) ||
+    (silence >= track.patience * turns && !stripe.decision.patient) ||
     lateWith(usable + lead(e, track), stripe.chunkInterval) > 0 ||
     share.refusedBy.length > 0;
   const helper = helperOf(e, stripe, share);
@@ -150,6 +154,23 @@ function choose(
       ? needsHelp && !isStarting(e, track)
       : share.refusedBy.some((peer) => stripe.subscribed.has(peer));
   return hasNoSender ? open : 0;
+}
+
+/** Whether a root leaves a new segment to the parent that it is moving to. */
+function awaitsNewParent(
+  e: RelayEngine,
+  track: Track,
+  number: number,
+  object: RingObject,
+): boolean {
+  const { previousRoot, forwards, subscribed } = track.stripe(number);
+  return (
+    previousRoot &&
+    !(forwards && subscribed.size === 0) &&
+    !track.isInParts &&
+    object.playerWaits === undefined &&
+    e.now < object.arrived + track.target
+  );
 }
 
 /** Chooses the parent for an object from before the subscription, if there is time for that. */
@@ -197,13 +218,13 @@ function leavesToParent(e: RelayEngine, track: Track, number: number, object: Ri
 /** Whether a new peer reads an object from the CDN at once. */
 function startsWith(e: RelayEngine, track: Track, object: RingObject): boolean {
   if (object.playerWaits === undefined || !track.isWanted(object.key)) return false;
-  const transfer = wholeTime(e, object);
+  const [transfer, left] = [wholeTime(e, object), timeLeft(e, track, object.key)];
   return (
     !track.asked ||
     track.stripes.some(({ decision }) => decision.root) ||
     track.isInParts ||
-    transfer * AMPLE <= object.descriptor.durationMs ||
-    timeLeft(e, track, object.key) <= transfer + lead(e, track)
+    (transfer * AMPLE <= object.descriptor.durationMs && left <= track.target) ||
+    left <= transfer + lead(e, track)
   );
 }
 
@@ -242,6 +263,12 @@ export function takeTurn(e: RelayEngine, track: Track, key: ObjectKey): boolean 
     .map((one) => e.ring.get(one))
     .reduce((sum, object) => sum + (object ? transferTime(e, object) : track.target), 0);
   return timeLeft(e, track, first) >= together + lead(e, track);
+}
+
+/** Returns how long it takes until the usual player has too little buffered for another outage. */
+function timeToLowBuffer(e: RelayEngine, track: Track, key: ObjectKey): number {
+  const modelled = track.isInParts || !e.hadOutage ? undefined : track.playout.timeTo(key, e.now);
+  return (modelled ?? Infinity) - track.reserve / 4;
 }
 
 /** Returns how long it takes until the player needs an object, in ms. */

@@ -28,7 +28,7 @@ export function pump(e: RelayEngine): void {
   // Data in a slow uplink would delay the acknowledgements for what the player waits for.
   if (e.uplink.isSlow && e.tracks.some((track) => track.heldUpTo)) return;
   const served = peers.filter((peer) => serves(e, peer));
-  for (const rank of [0, 1, 2]) {
+  for (const rank of [0, 1, 2, 3]) {
     const queue = served.filter((peer) => rankOf(e, peer) === rank);
     if (!serveInTurn(e, queue)) return;
   }
@@ -42,7 +42,9 @@ export function pump(e: RelayEngine): void {
 function rankOf(e: RelayEngine, peer: string): number {
   const subscriptions = e.links.get(peer)?.downstream.subscriptions ?? [];
   if (subscriptions.some(({ track }) => isInParts(track))) return 0;
-  return subscriptions.length > 0 || [...e.activeChildren.values()].includes(peer) ? 1 : 2;
+  // What is late for such a child is late for all peers below it.
+  if (subscriptions.some(({ forwards }) => forwards)) return 1;
+  return subscriptions.length > 0 || [...e.activeChildren.values()].includes(peer) ? 2 : 3;
 }
 
 /**

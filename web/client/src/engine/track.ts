@@ -67,6 +67,8 @@ export class Stripe {
   decision: Decision = UNDECIDED;
   /** Whether the parents have to send chunks that they were told to omit. */
   needsRenewal = false;
+  /** Whether this viewer has children in this stripe. */
+  forwards = false;
   rootSince: number | undefined;
   cdnFlowed = false;
   progress: number;

@@ -59,6 +59,8 @@ export class Uplink {
   private readAt = -Infinity;
   /** Whether the rate is still rising to the first one on a narrow line. */
   private isCautious = false;
+  /** When to begin a second time; infinite once that was done. */
+  private restartAt: number | undefined;
   /** Whether a ping has ever waited. */
   private hasQueued = false;
   /** Whether two pings in a row have ever waited. */
@@ -216,8 +218,19 @@ export class Uplink {
     return join(TIMED, this.pings);
   }
 
+  /** Begins again after the first deep fall, which a neighbour's own start may have caused. */
+  private restart(now: number): void {
+    if (this.isCautious || this.rate >= Math.min(this.first, FIRST) / 3) return;
+    this.restartAt ??= now + REPORTED_OVER;
+    if (now < this.restartAt) return;
+    [this.isCautious, this.hasQueued, this.wasFull] = [true, false, false];
+    [this.restartAt, this.waits] = [Infinity, this.waits.map(() => 0)];
+    this.setRate(this.rate, now);
+  }
+
   /** Forgets what was learned about a busy line if nothing was sent for a while. */
   tend(now: number): void {
+    this.restart(now);
     const { pingedAt } = this;
     const isOld = pingedAt >= 0 && now >= pingedAt + LINE_MEMORY;
     if (this.rate >= this.first || !isOld) return;

@@ -57,9 +57,13 @@ pub(crate) fn all() -> Value {
         reads::another_track(),
         reads::returned(),
         schedule::narrow_start(),
+        schedule::wide_start(),
+        schedule::new_parent(),
+        schedule::forwarding_child(),
         schedule::full_line(),
         schedule::deadline(),
         schedule::outage(),
+        schedule::second_outage(),
         schedule::noise(),
         schedule::slow_link(),
         schedule::late_answers(),
@@ -155,7 +159,7 @@ fn standby_that_lacks_the_same() -> Value {
     let name = "a standby that lacks the same is told so, and the parent is to bring it after all";
     let mut script = Script::under_parent(name, json!(id(STANDBY)), &[]);
     script.link(STANDBY).wait(900).statement(PARENT, "s3").data(PARENT, 3, 0);
-    for _ in 0..3 {
+    for _ in 0..5 {
         script.idle_with(PARENT, 250).idle_with(STANDBY, 250);
     }
     let ranges = vec![ChunkRun { first: ChunkIndex(1), count: 1 }];

@@ -120,6 +120,7 @@ pub(super) fn subscribed(
         track: TRACK,
         stripe,
         stripes,
+        forwards: false,
         cursor: start.map(|object| Cursor { object, chunk: espalier_media::ChunkIndex(0) }),
     };
     script.frame(peer, &Frame::Subscribe(subscribe));

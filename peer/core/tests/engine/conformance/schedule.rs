@@ -1,10 +1,11 @@
 //! Conformance cases for the choice between parents and the CDN, and what they must show.
 
-use espalier_peer_core::frame::Ping;
+use espalier_media::TrackIndex;
+use espalier_peer_core::frame::{Frame, Ping, Subscribe};
 use serde_json::{Value, json};
 
 use super::replay::{hex, key_text, play};
-use super::script::{CHILD, LENGTH, PARENT, Script, id, segment, statements};
+use super::script::{CHILD, LENGTH, PARENT, SECOND, Script, id, segment, statements};
 
 fn wants(script: &mut Script, sequence: u64, within: Option<u64>) {
     let object = key_text(&segment(sequence));
@@ -46,6 +47,40 @@ pub(super) fn narrow_start() -> Value {
     // The parent does not deliver. It is told to hold back until the CDN has.
     wants(script.idle_with(PARENT, 250).said("s5"), 5, Some(2_000));
     trickle(&mut script, (5, 5), 25_000, 6);
+    script.done()
+}
+
+pub(super) fn wide_start() -> Value {
+    let mut script = newcomer("on a wide line, the third segment comes from the parent");
+    script.wait(50).answer(1, segment(1), LENGTH).wait(50).answer(2, segment(2), LENGTH);
+    script.idle_with(PARENT, 500).whole(PARENT, 3);
+    script.done()
+}
+
+pub(super) fn new_parent() -> Value {
+    let mut script = Script::root("a root waits one segment's time for its new parent", &[]);
+    script.assign(json!(id(PARENT)), Value::Null, &[]).idle(1_000).said("s3").link(PARENT);
+    script.idle_with(PARENT, 2_250);
+    script.done()
+}
+
+pub(super) fn forwarding_child() -> Value {
+    let name = "a peer says that it has children, and serves those first that say so too";
+    let mut script = Script::under_parent(name, Value::Null, &[]);
+    script.assign(json!(id(PARENT)), Value::Null, &[CHILD, SECOND]).link(CHILD).link(SECOND);
+    for (child, forwards) in [(CHILD, false), (SECOND, true)] {
+        let subscribe =
+            Subscribe { track: TrackIndex(0), stripe: 0, stripes: 1, cursor: None, forwards };
+        script.frame(child, &Frame::Subscribe(subscribe));
+    }
+    script.idle(500);
+    script.done()
+}
+
+pub(super) fn second_outage() -> Value {
+    let name = "after an outage, the CDN is asked a second earlier";
+    let mut script = Script::under_parent(name, Value::Null, &[]);
+    script.idle(1_000).statement(PARENT, "s3").idle_with(PARENT, 3_500);
     script.done()
 }
 
@@ -171,10 +206,19 @@ fn the_cases_show_the_rule() {
     for (case, command, expected) in [
         (narrow_start(), " fetch ", vec![0, 1_500, 3_000, 4_500, 6_250]),
         (narrow_start(), &subscribes, vec![5_850, 7_750]),
+        (wide_start(), " fetch ", vec![0, 50]),
+        (new_parent(), " fetch ", vec![10, 3_050]),
+        (forwarding_child(), &subscribes, vec![100, 1_220]),
+        (
+            forwarding_child(),
+            &format!("{} data", id(SECOND)),
+            vec![1_270, 1_320, 1_370, 1_420, 1_470],
+        ),
         (full_line(), "fetch ", vec![0, 550]),
         // The player needs the segment at 3,620, and the CDN is taken to need a second for it.
         (deadline(), " fetch ", vec![1_920, 2_270]),
         (outage(), " fetch ", vec![2_220, 4_570]),
+        (second_outage(), " fetch ", vec![5_420]),
         (outage(), "disconnect", vec![]),
         (slow_link(), "add_connections", vec![1_250]),
         (busy_processor(), "disconnect", vec![7_220]),

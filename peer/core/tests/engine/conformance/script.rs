@@ -304,7 +304,10 @@ impl Script {
             chunk: espalier_media::ChunkIndex(chunk),
         });
         let track = TrackIndex(0);
-        self.frame(peer, &Frame::Subscribe(Subscribe { track, stripe, stripes, cursor }))
+        self.frame(
+            peer,
+            &Frame::Subscribe(Subscribe { track, stripe, stripes, forwards: false, cursor }),
+        )
     }
 
     /// Creates a peer that has received two segments from its parent.

@@ -133,7 +133,13 @@ pub(super) fn parts_first() -> Value {
     ]);
     script.tracks(json!([whole(), parts(json!(id(PARENT)))]), children, 4 * MBIT);
     script.feed("caught_up").link(PARENT).link(SECOND);
-    let subscribe = Subscribe { track: TrackIndex(0).parts(), stripe: 0, stripes: 1, cursor: None };
+    let subscribe = Subscribe {
+        track: TrackIndex(0).parts(),
+        stripe: 0,
+        stripes: 1,
+        forwards: false,
+        cursor: None,
+    };
     script.frame(SECOND, &Frame::Subscribe(subscribe));
     for number in 0..PARTS {
         comes(&mut script, 3, number);
