@@ -92,7 +92,7 @@ impl Forest {
         self[tree].best.maturities = self.maturities(tree);
         let mut rest = Vec::new();
         for node in self[tree].members.iter().copied().collect::<Vec<_>>() {
-            let capacity = self.capacity(node);
+            let capacity = if self.is_isolated(node) { 0 } else { self.capacity(node) };
             self[node].merit = self.merit(node, capacity);
             let previous_level = core::mem::take(&mut self[node].level);
             rest.push(Member { node, capacity, previous_level, rank: Rank::default() });

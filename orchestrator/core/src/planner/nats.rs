@@ -269,6 +269,14 @@ impl Forest {
             || self.share_lan(self[one].peer, self[other].peer)
     }
 
+    /// Whether a symmetric NAT has left the node without a parent and without children. A tree cannot
+    /// count on its upload.
+    pub(super) fn is_isolated(&self, node: NodeRef) -> bool {
+        self.group_of(node).class == NatClass::Symmetric
+            && self[node].depth == 1
+            && self[node].children.is_empty()
+    }
+
     /// Frees a slot for a root behind a symmetric NAT, which can reach few parents: a child of such a
     /// parent moves to one of the others.
     pub(super) fn free_reachable_slot(&mut self, root: NodeRef) -> Option<NodeRef> {
@@ -295,10 +303,12 @@ impl Forest {
     }
 
     /// Returns a parent to try for a root that NATs keep from all others. The CDN feeds the root
-    /// meanwhile, so a failed attempt does not interrupt playback.
+    /// meanwhile, so a failed attempt does not interrupt playback. A root with children does not try,
+    /// because its whole tree would be planned a level too deep.
     pub(super) fn find_blocked_link(&mut self, root: NodeRef) -> Option<NodeRef> {
         let (here, now) = (self.group_of(root), self.now);
-        if now < self.nats.next_attempt || here.class == NatClass::NoUdp {
+        if now < self.nats.next_attempt || here.class == NatClass::NoUdp || self[root].carried() > 0
+        {
             return None;
         }
         self.nats.next_attempt = now + PAUSE_IN_CELL;

@@ -9,7 +9,8 @@
 //!   several others. The median uplink decides, in copies of what the viewer itself receives: see
 //!   [`suitable`].
 //! - **Rest.** What is left of an uplink below the cost of a stripe is lost. If the uplinks together
-//!   cannot carry a track to all of its viewers, [`MAX_STRIPES`] lose the least.
+//!   cannot carry a track to all of its viewers, [`MAX_STRIPES`] lose the least. A track below
+//!   [`SLOW_TRACK`] gets half as many.
 //!
 //! What a new viewer claims counts until its reports show what it has.
 //!
@@ -32,6 +33,9 @@ use crate::policy::Policy;
 const MAX_STRIPE: u64 = 2_200_000;
 /// The largest number of stripes.
 const MAX_STRIPES: u8 = 8;
+/// Below this rate in bit/s, a segment of 2 s has about one chunk for each of [`MAX_STRIPES`]. Each level
+/// of a tree could then take as long as the segment.
+const SLOW_TRACK: u64 = 2_500_000;
 /// How long a child's report of a slow link counts.
 const SLOW_COUNTS: Duration = Duration::from_secs(60);
 /// How long the links of an audience count as slow. With small stripes nobody reports them, so only
@@ -146,8 +150,15 @@ impl Forest {
         let least = self.least_stripes(current).unwrap_or(current);
         // A number between the two would change whenever the uplinks are measured anew.
         // More stripes mean more parents, so they must carry a twentieth more.
-        let gains = |tree| self.carried(tree, MAX_STRIPES) * 20 > self.carried(tree, least) * 21;
-        let best = if self.watched_trees().any(gains) { MAX_STRIPES } else { least };
+        let more = |tree: &Tree| {
+            let most = if tree.track.rate_bps < SLOW_TRACK && !tree.key.track.is_parts() {
+                MAX_STRIPES / 2
+            } else {
+                MAX_STRIPES
+            };
+            (self.carried(tree, most) * 20 > self.carried(tree, least) * 21).then_some(most)
+        };
+        let best = self.watched_trees().filter_map(more).fold(least, u8::max);
         let before = self.striping.candidate.filter(|(number, _)| *number == best);
         let since = before.map_or(now, |(_, since)| since);
         let peers = u64::from(count(peers));

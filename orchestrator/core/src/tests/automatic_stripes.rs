@@ -156,6 +156,17 @@ fn a_dear_stream_is_divided_so_that_links_and_uplinks_carry_it() {
 }
 
 #[test]
+fn a_slow_stream_gets_four_stripes_at_most_for_narrow_uplinks() {
+    let mut world = World::new(draft(None));
+    set_policy(&mut world, &draft(None));
+    // A quarter of the rates that get eight stripes above.
+    world.event(CellEvent::TracksChanged { tracks: vec![info(0, 1_500_000)] });
+    (1..=6).for_each(|id| world.join(id, Contributor, 1_250_000));
+    world.run(60);
+    assert_eq!(stripes(&world), 4);
+}
+
+#[test]
 fn narrow_uplinks_of_a_rendition_with_few_viewers_count_too() {
     for (upload, expected) in [(4 * MBIT, 4), (1_500_000, 8)] {
         let mut world = World::new(draft(None));

@@ -170,3 +170,17 @@ fn a_child_of_an_open_parent_makes_way_for_a_peer_behind_a_symmetric_nat() {
     world.run(30);
     assert_eq!((world.row(4).source, world.roots().len()), (Some(Source::Peer(peer(1))), 1));
 }
+
+#[test]
+fn a_strong_peer_that_nobody_can_reach_does_not_disturb_the_others() {
+    let mut world = world(1);
+    world.join(101, Contributor, 4 * MBIT);
+    world.join(102, Consumer, 0);
+    world.follows_assignments = false;
+    world.join(201, Contributor, 100 * MBIT);
+    for _ in 0..120 {
+        fail_all(&mut world, 201..=201);
+        world.run(1);
+        assert_eq!([101, 102].map(|id| parent_of(&world, id)), [None, Some(101)]);
+    }
+}
