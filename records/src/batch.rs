@@ -1,6 +1,7 @@
 //! Rows of one table in memory, column by column.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use crate::file::Reading;
 use crate::rows::{Kind, Table};
@@ -14,8 +15,8 @@ pub(crate) const NULL: i64 = i64::MIN;
 pub struct Batch {
     pub(crate) table: Table,
     pub(crate) columns: Vec<Vec<i64>>,
-    pub(crate) texts: Vec<String>,
-    numbers: HashMap<String, i64>,
+    pub(crate) texts: Vec<Arc<str>>,
+    numbers: HashMap<Arc<str>, i64>,
 }
 
 impl Batch {
@@ -45,7 +46,7 @@ impl Batch {
 
     /// Returns the text that a cell stands for.
     pub fn text(&self, cell: i64) -> &str {
-        self.texts.get(place(cell)).map_or("", String::as_str)
+        self.texts.get(place(cell)).map_or("", AsRef::as_ref)
     }
 
     /// Returns the cell for a text.
@@ -53,9 +54,9 @@ impl Batch {
         if let Some(known) = self.numbers.get(text) {
             return *known;
         }
-        let number = self.texts.len() as i64;
-        self.texts.push(text.to_owned());
-        self.numbers.insert(text.to_owned(), number);
+        let (number, text) = (self.texts.len() as i64, Arc::from(text));
+        self.texts.push(Arc::clone(&text));
+        self.numbers.insert(text, number);
         number
     }
 
@@ -96,5 +97,9 @@ impl Reading for Batch {
 
     fn add(&mut self, rows: &Batch) {
         self.append(rows);
+    }
+
+    fn add_last(&mut self, rows: Batch) {
+        if self.rows() == 0 { *self = rows } else { self.append(&rows) }
     }
 }

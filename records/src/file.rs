@@ -45,6 +45,10 @@ pub trait Reading: Send + 'static {
     fn needs(&self, column: &str) -> bool;
     /// Looks at some rows. They may be outside the time that was asked for.
     fn add(&mut self, rows: &Batch);
+    /// The same for the last rows of a row group, which the reading may keep instead of a copy.
+    fn add_last(&mut self, rows: Batch) {
+        self.add(&rows);
+    }
 }
 
 /// Passes the rows of a file to a reading.
@@ -64,29 +68,47 @@ pub fn read_for(
     content: Bytes,
     reading: &mut impl Reading,
 ) -> Result<(), FileError> {
-    let file = SerializedFileReader::new(content)?;
-    let Some(since) = Owner::reads(reader, owner_in(&file)) else { return Ok(()) };
-    for index in 0..file.num_row_groups() {
-        let group = file.get_row_group(index)?;
-        read_group(group.as_ref(), Since(since, reading))?;
-    }
-    Ok(())
+    File::open(content)?.read(reader, reading)
 }
 
 /// Returns the owner that a file names; 0 if it names none.
 pub(crate) fn owner_of(content: Bytes) -> Result<u64, FileError> {
-    Ok(owner_in(&SerializedFileReader::new(content)?))
+    Ok(File::open(content)?.owner())
 }
 
-fn owner_in(file: &SerializedFileReader<Bytes>) -> u64 {
-    let mut pairs = file.metadata().file_metadata().key_value_metadata().into_iter().flatten();
-    let named = pairs.find(|pair| pair.key == OWNER);
-    named.and_then(|pair| pair.value.as_ref()?.parse().ok()).unwrap_or(0)
+/// A file whose metadata have been read.
+pub(crate) struct File(SerializedFileReader<Bytes>);
+
+impl File {
+    pub(crate) fn open(content: Bytes) -> Result<Self, FileError> {
+        Ok(Self(SerializedFileReader::new(content)?))
+    }
+
+    /// See [`owner_of`].
+    pub(crate) fn owner(&self) -> u64 {
+        let mut pairs =
+            self.0.metadata().file_metadata().key_value_metadata().into_iter().flatten();
+        let named = pairs.find(|pair| pair.key == OWNER);
+        named.and_then(|pair| pair.value.as_ref()?.parse().ok()).unwrap_or(0)
+    }
+
+    /// See [`read_for`].
+    pub(crate) fn read(
+        &self,
+        reader: Option<Owner>,
+        reading: &mut impl Reading,
+    ) -> Result<(), FileError> {
+        let Some(since) = Owner::reads(reader, self.owner()) else { return Ok(()) };
+        for index in 0..self.0.num_row_groups() {
+            read_group(self.0.get_row_group(index)?.as_ref(), Since(since, reading))?;
+        }
+        Ok(())
+    }
 }
 
 fn read_group(
     group: &dyn RowGroupReader,
-    mut reading: Since<'_, impl Reading>,
+    reading: Since<'_, impl Reading>,
 ) -> Result<(), FileError> {
     let mut batch = Batch::new(reading.table());
     let stored = group.metadata().schema_descr().columns();
@@ -120,7 +142,12 @@ fn read_group(
             }
             batch.columns[*index] = cells;
         }
-        reading.add(&mut batch);
+        reading.filter(&mut batch);
+        if first + rows == all {
+            reading.1.add_last(batch);
+            break;
+        }
+        reading.1.add(&batch);
     }
     Ok(())
 }
@@ -148,10 +175,11 @@ fn read_texts(
 ) -> Result<(), FileError> {
     let mut values = Vec::<ByteArray>::new();
     reader.read_records(rows, None, None, &mut values)?;
+    cells.reserve(rows);
     // Repeated values share their bytes in the file's dictionary.
     for run in values.chunk_by(|one, next| std::ptr::eq(one.data(), next.data())) {
-        let number = batch.number_of(&String::from_utf8_lossy(run[0].data()));
-        cells.resize(cells.len() + run.len(), number);
+        let text = str::from_utf8(run[0].data()).unwrap_or("\u{fffd}");
+        cells.extend(std::iter::repeat_n(batch.number_of(text), run.len()));
     }
     Ok(())
 }
@@ -210,7 +238,7 @@ impl FileWriter {
             let (sessions, times) = (batch.column("session"), batch.column("time"));
             order.sort_by_key(|row| (sessions[*row], times[*row]));
         }
-        let texts: Vec<ByteArray> = batch.texts.iter().map(|it| it.as_str().into()).collect();
+        let texts: Vec<ByteArray> = batch.texts.iter().map(|it| it.as_bytes().into()).collect();
         let mut group = self.0.next_row_group()?;
         for (column, cells) in batch.table.columns().iter().zip(&batch.columns) {
             let mut writer = group.next_column()?.ok_or(FileError::Column(column.name))?;

@@ -29,7 +29,7 @@ impl Owner {
     }
 }
 
-/// Passes only the rows from some time on to a reading.
+/// A reading that may only get the rows from some time on.
 pub(crate) struct Since<'a, R>(pub(crate) i64, pub(crate) &'a mut R);
 
 impl<R: Reading> Since<'_, R> {
@@ -41,7 +41,7 @@ impl<R: Reading> Since<'_, R> {
         self.1.needs(column) || (self.0 > 0 && column == "time")
     }
 
-    pub(crate) fn add(&mut self, rows: &mut Batch) {
+    pub(crate) fn filter(&self, rows: &mut Batch) {
         if self.0 > 0 {
             let kept: Vec<bool> = rows.column("time").iter().map(|time| *time >= self.0).collect();
             for cells in &mut rows.columns {
@@ -49,6 +49,5 @@ impl<R: Reading> Since<'_, R> {
                 cells.retain(|_| kept.next() == Some(&true));
             }
         }
-        self.1.add(rows);
     }
 }

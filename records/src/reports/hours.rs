@@ -4,12 +4,11 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use bytes::Bytes;
 use futures::StreamExt as _;
 
 use super::{FETCHED_AHEAD, Reports, compute, damaged};
 use crate::batch::Batch;
-use crate::file::{FileError, owner_of, read};
+use crate::file::{File, FileError, owner_of};
 use crate::file_name::FileName;
 use crate::owner::Owner;
 use crate::report::{Ledger, Place};
@@ -36,12 +35,11 @@ impl Reports<'_> {
         let mut place =
             Place { payer: Default::default(), piece: Piece::default(), is_shown: false };
         for (files, name) in groups.into_iter().zip(last) {
-            let mut content = contents.next().await.ok_or(StoreError::Missing)??;
-            let mut owner = owner_of(content.clone());
-            if owner.is_err() && files.len() > 1 {
-                (owner, content) = (owner_of(archive.fetch(files[0].clone()).await?), Bytes::new());
-            }
-            let owner = owner.unwrap_or(0);
+            let content = File::open(contents.next().await.ok_or(StoreError::Missing)??);
+            let owner = match &content {
+                Ok(file) => file.owner(),
+                Err(_) => owner_of(archive.fetch(files[0].clone()).await?).unwrap_or(0),
+            };
             let Some(since) = Owner::reads(self.selection.owner, owner).filter(|it| *it < span.end)
             else {
                 continue;
@@ -65,7 +63,7 @@ impl Reports<'_> {
         &mut self,
         mut ledger: Ledger,
         mut place: Place,
-        (files, content): (&[FileName], Bytes),
+        (files, content): (&[FileName], Result<File, FileError>),
         span: Range<i64>,
     ) -> Result<Ledger, StoreError> {
         let Some((last, rows)) = files.split_last() else { return Ok(ledger) };
@@ -112,12 +110,12 @@ fn by_hour(names: &[FileName], span: &Range<i64>) -> Vec<Vec<FileName>> {
 fn add(
     ledger: &mut Ledger,
     place: &Place,
-    (table, content): (Table, Bytes),
+    (table, content): (Table, Result<File, FileError>),
     span: &Range<i64>,
     has_rows: bool,
 ) -> Result<bool, FileError> {
     let mut batch = Batch::new(table);
-    read(content, &mut batch)?;
+    content?.read(None, &mut batch)?;
     if table == Table::Notes {
         ledger.add_notes(place, &batch, span);
         return Ok(true);
