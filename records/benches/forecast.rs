@@ -4,7 +4,7 @@
 //! cargo xtask bench forecast
 //! ```
 //!
-//! Two numbers as arguments select other seeds. Adjust the forecast's losses only with seeds below 1,000.
+//! Two numbers as arguments select other seeds. Adjust the forecast's losses only with seeds below 2,000.
 
 #![expect(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
@@ -65,7 +65,7 @@ async fn forecast(visits: &[RecordedVisit]) -> Result<v1::Forecast> {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     let mut numbers = std::env::args().filter_map(|it| it.parse().ok());
-    let seeds = numbers.next().unwrap_or(1_000)..numbers.next().unwrap_or(1_100);
+    let seeds = numbers.next().unwrap_or(2_000)..numbers.next().unwrap_or(2_100);
     let (mut inside, mut widest) = (0, 0.0_f64);
     for seed in seeds.clone() {
         let scene = Scene::random(seed);

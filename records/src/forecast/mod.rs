@@ -34,7 +34,7 @@ struct Losses {
 /// A new viewer reads three segments of 2 s to fill its buffer, and one while its links open.
 const IDEAL: Losses = Losses { visit_ms: 8_000.0, upload_percent: 100, reached: 1.0 };
 /// Estimates. `cargo xtask bench forecast` compares them with simulated audiences.
-const HOMES: Losses = Losses { visit_ms: 14_000.0, upload_percent: 80, reached: 0.88 };
+const HOMES: Losses = Losses { visit_ms: 12_000.0, upload_percent: 80, reached: 0.9 };
 
 /// What the records do not tell.
 #[derive(Debug, Clone)]
