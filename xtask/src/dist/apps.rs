@@ -19,10 +19,12 @@ fn tests(module: &str) -> Result<Command> {
     unittest(&workspace().join("peer/library/tests"), module)
 }
 
-/// Builds the programs and the library for speed, and returns their directory.
+/// Builds the programs for speed and the library for size, and returns a directory with all of them.
 pub(super) fn build_release() -> Result<PathBuf> {
     let built = build_programs(Profile::Release)?;
-    run(&mut cargo(["build", "--release", "--package=espalier-library"]))?;
+    run(&mut cargo(["build", "--profile=library", "--package=espalier-library"]))?;
+    fs::rename(built.with_file_name("library").join(library::FILE), built.join(library::FILE))
+        .context("move the library to the programs")?;
     Ok(built)
 }
 

@@ -12,7 +12,7 @@ use super::{VERSION, create, host, output, pack, write};
 use crate::cargo::{programs_directory, workspace};
 use crate::console::say;
 
-const FILE: &str = "libespalier.so";
+pub(super) const FILE: &str = "libespalier.so";
 const SUMMARY: &str = "Shares a live stream with other viewers";
 const LICENCE: &str = "MIT OR Apache-2.0";
 const KOTLIN: &str = "2.3.20";
