@@ -11,9 +11,9 @@ use std::time::Duration;
 use common::memory_disk::{Faults, MemoryDisk};
 use common::{Config, Entry, GroupStore, append_later, entry, log_id, read, vote};
 use espalier_raft_store::{QueueLimits, Store};
+use espalier_virtual_time::SimRuntime;
 use openraft::storage::RaftLogStorage;
 use openraft::{AsyncRuntime, RaftLogReader};
-use openraft_rt_sim::SimRuntime;
 use proptest::prelude::*;
 
 const GROUPS: u64 = 2;
@@ -93,7 +93,7 @@ async fn open(disk: &MemoryDisk) -> (Store, Vec<GroupStore>) {
     let engine = disk.engine::<SimRuntime>(|_| Duration::from_millis(3));
     let (store, writer) =
         Store::with_engine(engine, QueueLimits::default(), 700).expect("undamaged");
-    SimRuntime::spawn(writer);
+    drop(SimRuntime::spawn(writer));
     let mut logs = Vec::new();
     for group in 0..GROUPS {
         logs.push(store.group(group).await.expect("a group"));
@@ -344,7 +344,7 @@ fn waiting_operations_are_limited() {
         let limits = QueueLimits { waiting_bytes: 10_000, batch_bytes: 4_000 };
         let engine = disk.engine::<SimRuntime>(|_| Duration::from_millis(3));
         let (store, writer) = Store::with_engine(engine, limits, 700).expect("undamaged");
-        SimRuntime::spawn(writer);
+        drop(SimRuntime::spawn(writer));
         let mut log: espalier_raft_store::GroupStore<Config> =
             store.group(1).await.expect("a group");
         disk.set_full(true);

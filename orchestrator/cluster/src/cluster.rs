@@ -215,8 +215,7 @@ impl Cluster {
         };
         if !is_gateway {
             let timeout = Duration::from_millis(config.settings.election_min_ms);
-            let beats =
-                send_heartbeats(Arc::clone(&handle.groups), host.leader_contact.clone(), timeout);
+            let beats = send_heartbeats(Arc::clone(&handle.groups), timeout * 5 / 6);
             tokio::spawn(until(host.stopping.clone(), beats));
         }
         let mut checks = vec![monitor.run().boxed()];

@@ -27,8 +27,8 @@ pub trait ManagedGroup: Send + Sync {
     fn status(&self) -> GroupStatus;
     /// Whether this node leads the group, and a majority has answered within this time.
     fn leads_a_majority(&self, within: Duration) -> bool;
-    /// Sets whether the group checks by itself if a heartbeat or an election is due.
-    fn set_timer(&self, is_on: bool);
+    /// Leaves the heartbeats to the caller. Elections have a timer of their own.
+    fn stop_heartbeat_timer(&self);
     /// Sends a heartbeat, if this node leads.
     fn heartbeat(&self) -> BoxFuture<'_, ()>;
     /// Takes one step of a change of the members.
@@ -67,8 +67,8 @@ impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> ManagedGroup for Group<Rt, 
         metrics.state == ServerState::Leader && (alone || lately)
     }
 
-    fn set_timer(&self, is_on: bool) {
-        self.inner.raft.runtime_config().tick(is_on);
+    fn stop_heartbeat_timer(&self) {
+        self.inner.raft.runtime_config().tick(false);
     }
 
     fn heartbeat(&self) -> BoxFuture<'_, ()> {

@@ -7,9 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use crate::groups::{
-    Group, GroupId, Placement, RaftNodeId, Replica, Settings, StartError as GroupError,
-};
+use crate::groups::{Group, GroupId, Placement, RaftNodeId, Replica, StartError as GroupError};
 use axum::extract::Request;
 use axum::middleware::{Next, from_fn};
 use espalier_orchestrator_core::state::NEWEST_FORMAT;
@@ -61,8 +59,7 @@ impl Starter<'_> {
         let files = self.store.snapshots().cloned();
         let files = files.expect("invariant: a store on disk has snapshot files");
         let snapshots = DiskSnapshots::new(files, &self.config.dir.join(SPOOL), group);
-        let has_timers = !matches!(self.config.formation, Formation::Gateway(_));
-        let settings = Settings { has_timers, ..self.config.settings };
+        let settings = self.config.settings;
         let placement = Placement { node: self.identity.node, group, settings };
         let network = Outgoing::new(self.connections.clone(), group);
         Group::start(placement, network, log, snapshots, replica).await.map_err(started)

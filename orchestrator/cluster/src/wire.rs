@@ -1,14 +1,16 @@
 //! The encoding of Raft messages: one version byte, then postcard.
 //!
 //! postcard encodes fields by position, so a new openraft release with other types needs a new
-//! version.
+//! version, or a type of ours with the old fields.
 
 use bytes::Bytes;
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult, TransferLeaderRequest};
 use openraft::raft::{SnapshotResponse, TransferLeaderResponse, VoteRequest, VoteResponse};
 use openraft_rt_tokio::TokioRuntime;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::groups::{LogId, Vote};
 
 /// openraft's types for the groups of a node.
 pub(crate) type Types = crate::groups::Types<TokioRuntime>;
@@ -21,6 +23,27 @@ pub(crate) type Transferred = TransferLeaderResponse<Types>;
 pub(crate) type Installed = SnapshotResponse<Types>;
 
 const VERSION: u8 = 1;
+
+/// A request for a vote, as all releases send it.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Candidacy {
+    vote: Vote<TokioRuntime>,
+    last_log_id: Option<LogId<TokioRuntime>>,
+    is_transfer: bool,
+}
+
+impl From<VoteAsked> for Candidacy {
+    fn from(VoteRequest { vote, last_log_id, leadership_transfer_from }: VoteAsked) -> Self {
+        Self { vote, last_log_id, is_transfer: leadership_transfer_from.is_some() }
+    }
+}
+
+impl From<Candidacy> for VoteAsked {
+    /// The group that answers fills in the leader of a transfer.
+    fn from(Candidacy { vote, last_log_id, is_transfer }: Candidacy) -> Self {
+        Self { vote, last_log_id, leadership_transfer_from: is_transfer.then_some(vote) }
+    }
+}
 
 /// A message from another node cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -61,7 +84,7 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, WireError> 
 
 #[cfg(test)]
 mod tests {
-    use crate::groups::{Command, LogId, Vote};
+    use crate::groups::Command;
     use openraft::raft::StreamAppendError;
     use openraft::vote::{RaftLeaderId, RaftVote};
     use openraft::{Entry, EntryPayload};
@@ -106,7 +129,10 @@ mod tests {
         let ninth = LogId::<TokioRuntime>::new(leader.to_committed(), 9);
         let last = Some(ninth);
         check(&append(b"ab"), &[7, 1, 2, 1, 1, 7, 8, 1, 7, 9, 1, 2, b'a', b'b', 0]);
-        check(&VoteAsked::new(vote, last), &[7, 1, 2, 1, 1, 7, 9, 0]);
+        for is_transfer in [false, true] {
+            let asked = VoteAsked::from(Candidacy { vote, last_log_id: last, is_transfer });
+            check(&Candidacy::from(asked), &[7, 1, 2, 1, 1, 7, 9, is_transfer.into()]);
+        }
         check(&VoteAnswered::new(vote, last, true), &[7, 1, 2, 1, 1, 1, 7, 9]);
         check::<Appended>(&Ok(last), &[0, 1, 7, 9]);
         check::<Appended>(&Err(StreamAppendError::Conflict(ninth)), &[1, 0, 7, 9]);

@@ -5,8 +5,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Once;
 use std::time::Duration;
 
+use espalier_virtual_time::SimRuntime;
 use openraft::AsyncRuntime as _;
-use openraft_rt_sim::SimRuntime;
 use serde::Serialize;
 
 use crate::audit::{Audit, Violation};

@@ -19,8 +19,8 @@ use futures::{FutureExt as _, Stream, StreamExt as _};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-    StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
@@ -33,7 +33,7 @@ use crate::runtime::NodeRuntime;
 type Rt = NodeRuntime;
 /// The answers to a stream of appends.
 type Appends<'s> =
-    openraft::base::BoxStream<'s, Result<StreamAppendResult<Types<Rt>>, RPCError<Types<Rt>>>>;
+    openraft::base::BoxStream<'s, Result<AppendResult<Types<Rt>>, RPCError<Types<Rt>>>>;
 
 /// Returns the current address of a node, as far as the caller knows it.
 pub(crate) type Book = Arc<dyn Fn(RaftNodeId) -> Option<String> + Send + Sync>;
@@ -116,7 +116,7 @@ impl RaftNetworkV2<Types<Rt>> for Line {
         &mut self,
         request: AppendEntriesRequest<Types<Rt>>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types<Rt>>, RPCError<Types<Rt>>> {
+    ) -> Result<AppendResult<Types<Rt>>, RPCError<Types<Rt>>> {
         let ask = move |there: Endpoint| {
             let request = request.clone();
             async move {
@@ -126,11 +126,7 @@ impl RaftNetworkV2<Types<Rt>> for Line {
             }
             .boxed()
         };
-        Ok(match self.ask(option.hard_ttl(), ask, |_| false).await? {
-            Ok(matching) => AppendEntriesResponse::PartialSuccess(matching),
-            Err(StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
-            Err(StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
-        })
+        Ok(self.ask(option.hard_ttl(), ask, |_| false).await?.map_err(Into::into))
     }
 
     fn stream_append<'s, S>(

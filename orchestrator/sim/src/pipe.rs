@@ -11,7 +11,7 @@ use futures::stream::BoxStream;
 use futures::{Stream, StreamExt as _, stream};
 use openraft::AsyncRuntime as _;
 use openraft::errors::{NetworkError, RPCError};
-use openraft::raft::AppendEntriesRequest;
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 
 use crate::network::{Arrival, Endpoint, SimNetwork};
 use crate::runtime::{NodeRuntime, ProcessLife, now, spawn_in};
@@ -38,14 +38,17 @@ pub(crate) struct Route {
 
 impl Route {
     /// Delivers the requests and returns the answers.
-    pub(crate) fn append<S>(self, input: S) -> BoxStream<'static, Answer>
+    pub(crate) fn append<S>(
+        self,
+        input: S,
+    ) -> BoxStream<'static, Result<AppendResult<Types<Rt>>, Rpc>>
     where
         S: Stream<Item = Request> + Send + Unpin + 'static,
     {
         let (sent, arriving) = mpsc::unbounded();
         let (answer, answers) = mpsc::unbounded();
         spawn_in(None, self.deliver_requests(arriving, answer));
-        let open = OpenAppends::<Rt>::default();
+        let open = OpenAppends::default();
         // The requests are sent while the answers are read. This stream has no items. It ends with the
         // input and then drops `sent`, so nothing more is sent.
         let sending = (open.requests(input), sent);

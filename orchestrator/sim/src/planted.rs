@@ -9,8 +9,6 @@ use crate::cluster::Kind;
 pub enum Bug {
     /// A log entry counts as durable as soon as it is handed to the disk.
     AckBeforeSync,
-    /// A restarted leader resumes its term (openraft's default).
-    LeaderRestore,
     /// Linearizable reads rely on the leader's lease, although killed leaders are replaced before
     /// their lease ends.
     LeaseReads,
@@ -36,9 +34,8 @@ pub enum Bug {
 
 impl Bug {
     /// All bugs that are found within a few hundred seeds. `StaleCreate` takes more.
-    pub const ALL: [Bug; 11] = [
+    pub const ALL: [Bug; 10] = [
         Bug::AckBeforeSync,
-        Bug::LeaderRestore,
         Bug::LeaseReads,
         Bug::UnsyncedVote,
         Bug::OutlivingActor,
@@ -54,11 +51,9 @@ impl Bug {
     #[must_use]
     pub fn kind(self) -> Kind {
         match self {
-            Self::AckBeforeSync
-            | Self::LeaderRestore
-            | Self::LeaseReads
-            | Self::UnsyncedVote
-            | Self::OutlivingActor => Kind::Shard,
+            Self::AckBeforeSync | Self::LeaseReads | Self::UnsyncedVote | Self::OutlivingActor => {
+                Kind::Shard
+            }
             Self::SilentConsent
             | Self::KeptAddress
             | Self::WholeRecord

@@ -14,11 +14,11 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use espalier_cluster::groups::RaftNodeId;
+use espalier_virtual_time::{SimInstant, SimRuntime};
 use futures::FutureExt as _;
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, Shared};
 use openraft::{AsyncRuntime, Instant as _, OptionalSend};
-use openraft_rt_sim::{SimInstant, SimRuntime};
 
 thread_local! {
     static CURRENT: RefCell<Option<Arc<ProcessLife>>> = const { RefCell::new(None) };

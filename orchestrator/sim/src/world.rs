@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use espalier_cluster::groups::leader_replacement::ConnectionEvent;
-use espalier_cluster::groups::{NodeInfo, Placement, RaftNodeId, Settings};
+use espalier_cluster::groups::{NodeInfo, Placement, RaftNodeId};
 use espalier_orchestrator_core::{CellId, ChannelId, PeerId, TrackIndex, TrackInfo};
 use futures::StreamExt as _;
 use futures::channel::mpsc;
@@ -299,15 +299,7 @@ impl World {
             pipelined: self.plan.pipelined,
             keeping: false,
         };
-        let placement = Placement {
-            node,
-            group: SHARD,
-            settings: Settings {
-                restores_leader: self.context.bug == Some(Bug::LeaderRestore),
-                has_timers: node <= self.plan.nodes,
-                ..self.plan.settings
-            },
-        };
+        let placement = Placement { node, group: SHARD, settings: self.plan.settings };
         let (disk, audit) = (self.disks[&node].clone(), self.context.audit.clone());
         let mail = self.context.mail.clone();
         spawn_in(Some(Arc::clone(&life)), async move {

@@ -115,8 +115,8 @@ where
             Term = u64,
             LeaderId = LeaderId<u64, u64>,
             Vote = Vote<LeaderId<u64, u64>>,
-            Payload = EntryPayload<D, u64, N>,
-            Entry = Entry<Committed, EntryPayload<D, u64, N>>,
+            Payload = EntryPayload<D, Membership<u64, N>>,
+            Entry = Entry<Committed, EntryPayload<D, Membership<u64, N>>>,
         >,
 {
     type EntryRecord = EntryRecord<D, N>;
@@ -187,7 +187,9 @@ mod tests {
             AsyncRuntime = openraft_rt_tokio::TokioRuntime,
     );
 
-    fn entry(payload: EntryPayload<String, u64, String>) -> <Config as RaftTypeConfig>::Entry {
+    fn entry(
+        payload: EntryPayload<String, Membership<u64, String>>,
+    ) -> <Config as RaftTypeConfig>::Entry {
         let log_id = Config::log_id_in(LogIdRecord { term: 300, index: 7 });
         Entry { log_id, payload }
     }

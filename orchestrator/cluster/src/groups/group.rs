@@ -9,56 +9,25 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, InitializeError, LinearizableReadError, RaftError};
 use openraft::impls::ProgressResponder;
 use openraft::network::NetSnapshot;
-use openraft::raft::VoteRequest;
 use openraft::storage::RaftLogStorage;
 use openraft::type_config::alias::{WatchReceiverOf, WatchSenderOf};
-use openraft::vote::{RaftLeaderId, RaftVote};
+use openraft::vote::RaftLeaderId;
 use openraft::{AsyncRuntime, Raft, RaftNetworkFactory, RaftTypeConfig, ReadPolicy, ServerState};
 
 use crate::groups::errors::{MembershipError, ProposeError, ReadError, StartError, Stopped};
 use crate::groups::machine::{Machine, Shared};
 use crate::groups::settings::MAX_COMMAND;
-use crate::groups::types::{Vote, position};
+use crate::groups::types::position;
 use crate::groups::{
     Command, GroupId, Leadership, LogPosition, NodeInfo, RaftNodeId, Replica, Settings,
     SnapshotStore, Types, group_task, lock,
 };
-
-/// How long the other nodes may take to elect a leader after a transfer has begun. It is longer than
-/// an election that begins when the leader falls silent.
-const TRANSFER: Duration = Duration::from_secs(2);
-
-/// The number of linearizable reads that this process is serving, in all groups.
-static READS: AtomicUsize = AtomicUsize::new(0);
-
-/// Whether this process is serving a linearizable read.
-pub(crate) fn is_reading() -> bool {
-    READS.load(Ordering::SeqCst) > 0
-}
-
-/// Counts a read for as long as it exists.
-struct CountedRead;
-
-impl CountedRead {
-    fn begin() -> Self {
-        READS.fetch_add(1, Ordering::SeqCst);
-        Self
-    }
-}
-
-impl Drop for CountedRead {
-    fn drop(&mut self) {
-        READS.fetch_sub(1, Ordering::SeqCst);
-    }
-}
 
 /// A leader's id, as votes contain it.
 pub(crate) type LeaderId<Rt> = openraft::type_config::alias::LeaderIdOf<Types<Rt>>;
@@ -154,9 +123,7 @@ impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> Group<Rt, R, S> {
     ) -> Result<(), MembershipError> {
         match self.inner.raft.initialize(members).await {
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
-            Err(RaftError::APIError(error @ InitializeError::NotInMembers(_))) => {
-                Err(MembershipError::Refused(error.to_string()))
-            }
+            Err(RaftError::APIError(error)) => Err(MembershipError::Refused(error.to_string())),
             Err(RaftError::Fatal(_)) => Err(MembershipError::Stopped),
         }
     }
@@ -210,7 +177,6 @@ impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> Group<Rt, R, S> {
     ///
     /// See [`Group::read_index`].
     pub async fn read_by(&self, policy: ReadPolicy) -> Result<LogPosition, ReadError> {
-        let _counted = CountedRead::begin();
         match self.inner.raft.ensure_linearizable(policy).await {
             Ok(read) => Ok(position::<Rt>(read.log_id())),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(_))) => {
@@ -260,50 +226,18 @@ impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> Group<Rt, R, S> {
     }
 
     /// Transfers the leadership to `to`, if this node leads. This takes a few milliseconds if that
-    /// node has the whole log. Watch the leadership for the outcome. If no node has taken over after
-    /// `TRANSFER`, this node takes part in the next election too.
+    /// node has the whole log. Watch the leadership for the outcome. If no node takes over,
+    /// this node takes part in the next election too.
     ///
     /// # Errors
     ///
     /// When the group has stopped.
     pub async fn transfer(&self, to: RaftNodeId) -> Result<(), Stopped> {
-        let (state, term) = {
-            let metrics = self.inner.raft.metrics();
-            let metrics = metrics.borrow_watched();
-            (metrics.state, metrics.current_term)
-        };
+        let state = self.inner.raft.metrics().borrow_watched().state;
         if state != ServerState::Leader || to == self.inner.node {
             return Ok(());
         }
-        let trigger = self.inner.raft.trigger();
-        trigger.transfer_leader(to).await.map_err(Stopped::of)?;
-        let group = self.clone();
-        drop(Rt::spawn(async move {
-            Rt::sleep(TRANSFER).await;
-            group.step_down(term, to).await;
-        }));
-        Ok(())
-    }
-
-    /// Ends a transfer of the leadership that this node had in `term`, if no node has taken over.
-    ///
-    /// After a transfer has begun, openraft's leader accepts no commands and sends no heartbeats, and
-    /// this never ends if the other nodes cannot elect a leader without its candidacy. So this node
-    /// votes for `to` in the next term, as if `to` had asked. It then follows, and can be elected.
-    async fn step_down(&self, term: u64, to: RaftNodeId) {
-        let last_log = {
-            let metrics = self.inner.raft.data_metrics();
-            let metrics = metrics.borrow_watched();
-            metrics.last_log
-        };
-        let next = LeaderId::<Rt>::new(term + 1, to);
-        let request = VoteRequest {
-            vote: <Vote<Rt> as RaftVote>::from_leader_id(next, false),
-            last_log_id: last_log,
-            leadership_transfer: true,
-        };
-        // If this node has voted in a later election, it refuses. Nobody waits for the answer.
-        drop(self.inner.raft.vote(request).await);
+        self.inner.raft.trigger().transfer_leader(to).await.map_err(Stopped::of)
     }
 
     /// Writes and publishes a snapshot now, so that openraft can purge the log before it.
@@ -320,6 +254,9 @@ impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> Group<Rt, R, S> {
         if let Err(error) = self.inner.raft.shutdown().await {
             tracing::warn!(group = %self.inner.id, %error, "the group did not stop properly");
         }
+        // Until then, this node would still ask the leader for a read index, and answer from its state.
+        let _ended =
+            self.inner.leadership.clone().wait_until(|it| *it == Leadership::Stopped).await;
     }
 }
 

@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
 use openraft::AsyncRuntime;
-use openraft::async_runtime::WatchSender as _;
+use openraft::async_runtime::{WatchReceiver as _, WatchSender as _};
 use openraft::raft::{
     AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
@@ -79,11 +79,16 @@ impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> Inbound<Rt, S> for Group<Rt
             heard.send_if_greater((leader.term(), *leader.node_id()));
         });
         let answers = self.inner.raft.stream_append(requests);
-        answers.map(|answer| answer.map_err(Stopped::of)).boxed()
+        answers.map(|answer| Ok(answer.map_err(Stopped::of)?.map_err(Into::into))).boxed()
     }
 
-    fn vote(&self, request: VoteRequest<Types<Rt>>) -> Reply<VoteResponse<Types<Rt>>> {
+    fn vote(&self, mut request: VoteRequest<Types<Rt>>) -> Reply<VoteResponse<Types<Rt>>> {
         let raft = self.inner.raft.clone();
+        // Messages between nodes do not say which leader has handed over, so any lease gives way. No
+        // read relies on one.
+        if let Some(leader) = &mut request.leadership_transfer_from {
+            *leader = raft.metrics().borrow_watched().vote;
+        }
         async move { raft.vote(request).await.map_err(Stopped::of) }.boxed()
     }
 

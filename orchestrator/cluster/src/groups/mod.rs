@@ -37,7 +37,6 @@ pub use addresses::{AddressBook, addresses, next_node_to_ask, register_addresses
 pub use answers::{ANSWER_INTERVAL, AppendAnswer, OpenAppends};
 pub use errors::{MembershipError, ProposeError, ReadError, StartError, Stopped};
 pub(crate) use group::LeaderId;
-pub(crate) use group::is_reading;
 pub use group::{Group, Placement};
 pub use inbound::{Appends, Inbound};
 pub use leadership::Leadership;

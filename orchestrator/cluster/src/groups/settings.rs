@@ -27,12 +27,6 @@ pub struct Settings {
     /// The number of entries kept before a snapshot, so that a follower that is slightly behind
     /// needs no snapshot.
     pub kept_entries: u64,
-    /// Whether a restarted leader resumes its term. It may then have lost entries that followers
-    /// hold. It would replace them, and acknowledged writes would be lost. Only for simulators that
-    /// plant bugs.
-    pub restores_leader: bool,
-    /// Whether the replica checks its timers, fifty times a second. One that never votes has none.
-    pub has_timers: bool,
 }
 
 impl Default for Settings {
@@ -43,8 +37,6 @@ impl Default for Settings {
             election_max_ms: 600,
             snapshot_log_bytes: 64 << 20,
             kept_entries: 1_024,
-            restores_leader: false,
-            has_timers: true,
         }
     }
 }
@@ -72,12 +64,12 @@ impl Settings {
         let config = Config {
             cluster_name: name,
             heartbeat_interval: self.heartbeat_ms,
-            enable_tick: self.has_timers,
             election_timeout_min: self.election_min_ms,
             election_timeout_max: self.election_max_ms,
             // A node that returns after a partition must not force a new term on the others.
             enable_pre_vote: Some(true),
-            enable_leader_restore: Some(self.restores_leader),
+            // Nor must a leader that was restarted.
+            enable_leader_restore: Some(false),
             // A node may run with an older copy of its data, although operators are told not to do
             // that. Otherwise the leaders would never send it the lost entries, and a group that is
             // handed over to it would accept no changes.
@@ -89,7 +81,7 @@ impl Settings {
             max_payload_entries: PAYLOAD_ENTRIES,
             // This covers the transfer of a whole snapshot over a slow connection.
             install_snapshot_timeout: 600_000,
-            backoff: "20ms 50ms 100ms ...500ms".to_owned(),
+            backoff: Some("20ms 50ms 100ms ...500ms".to_owned()),
             ..Config::default()
         };
         config.validate()

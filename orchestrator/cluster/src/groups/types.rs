@@ -79,7 +79,9 @@ impl<Rt: AsyncRuntime> RaftTypeConfig for Types<Rt> {
     type Term = u64;
     type LeaderId = leader_id_std::LeaderId<u64, RaftNodeId>;
     type Vote = openraft::Vote<Self::LeaderId>;
-    type Payload = EntryPayload<Command, RaftNodeId, NodeInfo>;
+    type Membership = openraft::Membership<RaftNodeId, NodeInfo>;
+    type MembershipEdit = openraft::ChangeMembers<RaftNodeId, NodeInfo>;
+    type Payload = EntryPayload<Command, Self::Membership>;
     type Entry =
         openraft::Entry<<Self::LeaderId as openraft::vote::RaftLeaderId>::Committed, Self::Payload>;
     type AsyncRuntime = Rt;

@@ -40,7 +40,7 @@ use crate::network::connections::Connections;
 use crate::node_status::NodeStatus;
 use crate::snapshots::DiskSnapshots;
 use crate::tls::NodeName;
-use crate::wire::{Append, VoteAnswered, VoteAsked, decode, encode};
+use crate::wire::{Append, Candidacy, VoteAnswered, VoteAsked, decode, encode};
 
 /// The shortest interval between two status updates to a watching node.
 const STATUS_INTERVAL: Duration = Duration::from_millis(250);
@@ -218,7 +218,8 @@ impl Incoming {
         message: proto::RaftMessage,
         ask: impl FnOnce(Served, VoteAsked) -> F,
     ) -> RaftReply {
-        let checked = |group, asked: VoteAsked| async {
+        let checked = |group, asked: Candidacy| async {
+            let asked = VoteAsked::from(asked);
             self.host.connections.may_vote_with(*asked.vote.leader_id().node_id())?;
             ask(group, asked).await
         };

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use crate::groups::{
     ANSWER_INTERVAL, GroupId, NodeInfo, OpenAppends, RaftNodeId, SnapshotFile, Vote, encode_meta,
-    is_reading,
 };
 use bytes::Bytes;
 use espalier_proto::cluster::v1 as proto;
@@ -20,7 +19,7 @@ use futures::{FutureExt, Stream, StreamExt};
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, stream_append_sequential};
-use openraft::raft::{AppendEntriesResponse, StreamAppendError};
+use openraft::raft::AppendResult;
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use openraft_rt_tokio::TokioRuntime;
@@ -34,8 +33,8 @@ use super::connections::{Client, Connections, client};
 use crate::outlines::Outline;
 use crate::snapshots::DiskSnapshot;
 use crate::wire::{
-    Append, Appended, Installed, Transfer, Transferred, Types, VoteAnswered, VoteAsked, decode,
-    encode,
+    Append, Appended, Candidacy, Installed, Transfer, Transferred, Types, VoteAnswered, VoteAsked,
+    decode, encode,
 };
 
 /// The size of a snapshot's parts in transit, and how many of them are read ahead.
@@ -138,21 +137,17 @@ impl RaftNetworkV2<Types> for Line {
         &mut self,
         request: Append,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, Rpc> {
+    ) -> Result<AppendResult<Types>, Rpc> {
         let call = |mut client: Client, message| async move { client.heartbeat(message).await };
         let answer: Appended = self.ask(&request, &option, call).await?;
-        Ok(match answer {
-            Ok(matching) => AppendEntriesResponse::PartialSuccess(matching),
-            Err(StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
-            Err(StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
-        })
+        Ok(answer.map_err(Into::into))
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<Appended, Rpc>>, Rpc>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<Types>, Rpc>>, Rpc>>
     where
         S: Stream<Item = Append> + OptionalSend + Unpin + 'static,
     {
@@ -160,7 +155,7 @@ impl RaftNetworkV2<Types> for Line {
             return stream_append_sequential(self, input, option);
         }
         async move {
-            let open = OpenAppends::<TokioRuntime>::new(is_reading);
+            let open = OpenAppends::default();
             let mut input = open.requests(input);
             // openraft pauses after a failure by delaying this stream. So wait for the first
             // request before connecting; otherwise a dead node would be retried without a pause.
@@ -180,7 +175,7 @@ impl RaftNetworkV2<Types> for Line {
     async fn vote(&mut self, request: VoteAsked, option: RPCOption) -> Result<VoteAnswered, Rpc> {
         self.connections.may_vote_with(self.to).map_err(|why| unreachable(&why))?;
         let call = |mut client: Client, message| async move { client.vote(message).await };
-        self.ask(&request, &option, call).await
+        self.ask(&Candidacy::from(request), &option, call).await
     }
 
     async fn pre_vote(
@@ -190,7 +185,7 @@ impl RaftNetworkV2<Types> for Line {
     ) -> Result<VoteAnswered, Rpc> {
         self.connections.may_vote_with(self.to).map_err(|why| unreachable(&why))?;
         let call = |mut client: Client, message| async move { client.pre_vote(message).await };
-        self.ask(&request, &option, call).await
+        self.ask(&Candidacy::from(request), &option, call).await
     }
 
     async fn transfer_leader(

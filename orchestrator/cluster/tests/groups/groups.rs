@@ -108,7 +108,8 @@ fn a_killed_leader_is_replaced_and_returns_as_a_follower() {
 fn after_a_refused_connection_the_others_elect_at_once() {
     on_tokio(async {
         let mut cluster = three().await;
-        cluster.write("before").await;
+        // Only one node stands here, so it needs the whole log.
+        cluster.converged(cluster.write("before").await.index).await;
         let (killed, term) = cluster.leader().await;
         let vote = SeenVote { term, candidate: killed, committed: true };
         cluster.kill(killed).await;

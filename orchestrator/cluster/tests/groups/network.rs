@@ -16,8 +16,8 @@ use futures::StreamExt;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{AsyncRuntime, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
@@ -156,17 +156,13 @@ impl<Rt: AsyncRuntime, S: SnapshotStore> RaftNetworkV2<Types<Rt>> for MemoryNetw
         &mut self,
         request: AppendEntriesRequest<Types<Rt>>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types<Rt>>, RPCError<Types<Rt>>> {
+    ) -> Result<AppendResult<Types<Rt>>, RPCError<Types<Rt>>> {
         let ask = |there: Endpoint<Rt, S>| async move {
             let mut answers = there.append(futures::stream::iter([request]).boxed());
             let ended = || Stopped { reason: "the stream ended without an answer".into() };
             answers.next().await.ok_or_else(ended)?
         };
-        Ok(match self.call(ask).await? {
-            Ok(matching) => AppendEntriesResponse::PartialSuccess(matching),
-            Err(StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
-            Err(StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
-        })
+        Ok(self.call(ask).await?.map_err(Into::into))
     }
 
     async fn vote(

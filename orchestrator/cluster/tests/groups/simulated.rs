@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use espalier_cluster::groups::Settings;
+use espalier_virtual_time::SimRuntime;
 use openraft::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 
 use crate::support::Cluster;
 

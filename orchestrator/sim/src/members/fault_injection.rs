@@ -160,8 +160,7 @@ impl Site {
     fn add(self: &Arc<Self>) {
         let wanted = self.wanted();
         let machines = self.plan.machines();
-        let spare = machines.into_iter().find(|id| !wanted.contains(id));
-        if let Some(machine) = spare {
+        for machine in machines.into_iter().filter(|id| !wanted.contains(id)) {
             let site = Arc::clone(self);
             self.operate(machine, Work::Adding, async move {
                 site.want(machine, true);

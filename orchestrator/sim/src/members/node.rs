@@ -5,9 +5,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-use espalier_cluster::groups::{
-    GroupId, LogPosition, Placement, RaftNodeId, Replica, Settings, StartError,
-};
+use espalier_cluster::groups::{GroupId, LogPosition, Placement, RaftNodeId, Replica, StartError};
 use espalier_cluster::{ClusterHandle, Identity, Member, MemberTasks, Report};
 use espalier_orchestrator_core::NodeId;
 use espalier_orchestrator_core::state::{MetaState, NEWEST_FORMAT, NodeAddresses};
@@ -56,7 +54,7 @@ struct Starter<'a> {
 impl Starter<'_> {
     /// Starts a group, reports its leaders to the audit and makes it reachable.
     async fn group<R: Replica + Default>(&self, group: GroupId) -> Result<GroupOf<R>, StartError> {
-        let settings = Settings { has_timers: !is_gateway(self.node), ..self.site.plan.settings };
+        let settings = self.site.plan.settings;
         let placement = Placement { node: self.node, group, settings };
         let (node, audit) = (self.node, self.site.audit.clone());
         let started = start_group(placement, &self.lines, &self.disk, &audit).await?;

@@ -209,6 +209,14 @@ impl ClusterNetwork for NodeNetwork {
         let node = self.life.node;
         let note = || format!("machine {node} {}: {step:?}", group.group);
         self.site.audit.note(node, note);
+        // Only a change of several voters has two halves, between which its leader can be lost.
+        if let Step::SetVoters(voters) = step
+            && voters.symmetric_difference(&group.voters).count() > 1
+            && !group.changing
+        {
+            let soon = self.site.rng(|rng| rng.millis(0, 40));
+            self.site.after(soon, move |site| site.crash_voter(node));
+        }
         !group.changing || self.site.bug != Some(Bug::HalfChange)
     }
 }

@@ -28,7 +28,7 @@ pub(super) enum Fault {
     Move(MachineId, Duration),
     /// A node is drained for a while.
     Drain(MachineId, Duration),
-    /// A machine without a node gets one.
+    /// Each machine without a node gets one.
     Add,
     /// A node is removed permanently.
     Remove(MachineId),
