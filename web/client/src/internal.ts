@@ -12,5 +12,5 @@ export * from "./players/meter.js";
 export * from "./players/objects.js";
 export * from "./players/rate.js";
 export * from "./players/samples.js";
-export * from "./players/worth.js";
+export * from "./players/use.js";
 export { LEAST_HOLD_BACK } from "./engine/timing.js";

@@ -4,7 +4,6 @@ import { Catalogue } from "../src/any/catalogue.js";
 import { Delivery } from "../src/any/delivery.js";
 import { Names } from "../src/any/names.js";
 import { Tracks } from "../src/any/tracks.js";
-import { Use } from "../src/any/use.js";
 import { wordsFor } from "../src/any/words.js";
 import { PARTS_INDEX } from "../src/media/limits.js";
 import { Rate } from "../src/players/rate.js";
@@ -201,24 +200,6 @@ test.each([
     isSame,
     status === 200,
   ]);
-});
-
-test.each([
-  ["another channel", false, 20_000],
-  ["other bytes under the same names", true, 72_000],
-])("a player that reads %s lets the viewer leave, and return later", (_, matches, returns) => {
-  const use = Object.assign(new Use(), { segmentMs: 2_000 });
-  use.taken(0);
-  const changes = [];
-  for (let now = 2_000, isIn = true; changes.length < 2 && now < 400_000; now += 2_000) {
-    use.askedAt = now;
-    if (matches || now >= 20_000) use.matched(now);
-    if (use.isNeeded(now, isIn) !== isIn) {
-      changes.push(now);
-      isIn = !isIn;
-    }
-  }
-  expect(changes).toEqual([12_000, returns]);
 });
 
 test("the question follows the page's language, and the page's own words come first", () => {

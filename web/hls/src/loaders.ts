@@ -104,7 +104,8 @@ class FragmentLoader extends TreeLoader {
       () => (library.mayCome(key) && slow() === undefined ? deadline() : 0),
       (body) => {
         const bps = body ? undefined : slow();
-        if (this.samples?.lacksRanges) this.tree.recognition.leave(this.listed?.discontinuity ?? 0);
+        if (this.samples?.lacksRanges)
+          this.tree.recognition.giveUp(this.listed?.discontinuity ?? 0);
         this.samples?.cancel();
         if (body && this.samples?.confirm(body) !== false)
           this.succeed(body, rate.timeFor(length, durationMs, moved - since.at));

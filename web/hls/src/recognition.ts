@@ -6,7 +6,7 @@
  * leaves it, and tries again later.
  */
 import type { Descriptor } from "@espalier/client";
-import { Worth, digestOf, type Digest } from "@espalier/client/internal";
+import { Use, digestOf, type Digest } from "@espalier/client/internal";
 import type { PlayerSegment } from "./epochs.js";
 import type { Library } from "./library.js";
 import type { Listed, Matcher } from "./matcher.js";
@@ -22,8 +22,11 @@ interface Evidence {
 
 export class Recognition {
   private evidence: Evidence[] = [];
-  private isOut = false;
-  private readonly worth = new Worth();
+  private readonly use = new Use();
+  /** The number of discontinuities when the viewer left the tree. Undefined while it stays. */
+  private leftIn: number | undefined;
+  /** The URL of the last segment that the tree had, and whether it has lacked one since. */
+  private last = { uri: "", isMissing: false };
 
   constructor(
     private readonly library: Library,
@@ -50,8 +53,13 @@ export class Recognition {
     // The object must be as long as the player's playlist states.
     if (!found || found.isUnread || (length !== undefined && length !== found.length))
       return undefined;
-    this.worth.hit(this.now());
+    this.taken(uri);
     return found;
+  }
+
+  private taken(uri: string): void {
+    this.use.taken(this.now());
+    this.last = { uri, isMissing: false };
   }
 
   private match(listed: Listed): Descriptor | undefined {
@@ -64,9 +72,13 @@ export class Recognition {
    * then transfers them to its worker.
    */
   came(listed: Listed, body: ArrayBuffer): void {
-    if (this.isOut) {
-      if (!this.worth.isWorthAnotherTry(this.now(), listed.discontinuity)) return;
-      this.isOut = false;
+    const { use } = this;
+    const now = (use.askedAt = this.now());
+    if (patternOf(listed.uri) === patternOf(this.last.uri)) use.matched(now);
+    if (this.leftIn !== undefined) {
+      if (listed.discontinuity !== this.leftIn) use.changed();
+      if (!use.isNeeded(now, false)) return;
+      [this.leftIn, this.last.isMissing] = [undefined, false];
       this.matcher.forget();
       this.helps(true);
     }
@@ -75,14 +87,18 @@ export class Recognition {
       this.evidence = all.slice(-MAX_EVIDENCE);
       // The tree may never get this far, because it has another stream.
       const isOld = all.length > MAX_EVIDENCE && this.library.hasMaster;
-      if (isOld && !this.worth.wasHelped) this.miss(listed, false);
+      if (isOld && !use.hasTaken) this.miss(listed);
       this.compare();
     });
   }
 
-  private miss({ discontinuity }: Listed, isCovered: boolean): void {
-    if (this.worth.miss(this.now(), discontinuity, isCovered) || this.matcher.isRefuted)
-      this.leave(discontinuity);
+  private miss({ discontinuity, durationMs }: Listed): void {
+    if (this.leftIn !== undefined) return;
+    // Time counts from the first miss, because the viewer may have had no session before.
+    if (!this.last.isMissing) this.use.begin(this.now());
+    [this.last.isMissing, this.use.segmentMs] = [true, durationMs];
+    if (this.matcher.isRefuted) this.use.giveUp(this.now());
+    if (!this.use.isNeeded(this.now(), true)) this.leave(discontinuity);
   }
 
   /** Whether samples have to show that a URL has the bytes of an object. */
@@ -91,9 +107,13 @@ export class Recognition {
   }
 
   /** Leaves the tree until it is worth another try. */
-  leave(discontinuity: number): void {
-    this.worth.left(this.now(), discontinuity);
-    this.isOut = true;
+  giveUp(discontinuity: number): void {
+    this.use.giveUp(this.now());
+    this.leave(discontinuity);
+  }
+
+  private leave(discontinuity: number): void {
+    this.leftIn = discontinuity;
     this.evidence = [];
     this.helps(false);
   }
@@ -106,7 +126,7 @@ export class Recognition {
   };
 
   private weigh(one: Evidence): void {
-    if (this.isOut) return;
+    if (this.leftIn !== undefined) return;
     const { listed, digest } = one;
     const track = this.playlists.trackOf(listed.playlist);
     const known = track ? this.library.descriptors(track.index) : [];
@@ -114,14 +134,13 @@ export class Recognition {
     const segments = known.filter(({ key }) => key.kind === "segment" && key.epoch === epoch);
     const [oldest, newest] = [segments[0], segments.at(-1)];
     const isAhead = !newest || this.compareTimes(listed, newest) > 0;
-    const isBehind = oldest !== undefined && this.compareTimes(listed, oldest) < 0;
     const waits = track && (isAhead || !this.library.isSettled(track.index));
     // Nothing can be compared with segments that the signer has not read.
     const place = segments.findLast((one) => this.compareTimes(listed, one) >= 0) ?? oldest;
     if (place?.isUnread) return;
-    if (this.matcher.prove(listed, digest, known)) this.worth.hit(this.now());
+    if (this.matcher.prove(listed, digest, known)) this.taken(listed.uri);
     else if (waits) this.evidence.push(one);
-    else if (listed.kind === "segment") this.miss(listed, !isBehind);
+    else if (listed.kind === "segment") this.miss(listed);
   }
 
   /** Returns a positive number if the viewer's segment is later than the object. */
@@ -132,3 +151,6 @@ export class Recognition {
       : sequence - this.matcher.offset(playlist) - Number(key.sequence);
   }
 }
+
+/** Returns what the URLs of a track's segments usually have in common. */
+const patternOf = (uri: string): string => uri.replace(/\?.*|\d+/g, "");

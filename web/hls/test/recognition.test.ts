@@ -12,9 +12,10 @@ beforeEach(() => {
   vi.useFakeTimers();
 });
 
-test("a viewer leaves if its segments have numbers that the tree never reaches", async () => {
+/** Returns a viewer whose tree has these segments. */
+function viewer(segments: unknown[]) {
   const track = { index: 0, name: "v0", kind: "variant", playsWith: [], uri: "a", bandwidthBps: 1 };
-  const store = { descriptors: () => [], wantTracks: () => undefined };
+  const store = { descriptors: () => segments, wantTracks: () => undefined };
   const library = new Library(() => store as any);
   library.take({
     type: "header",
@@ -26,17 +27,39 @@ test("a viewer leaves if its segments have numbers that the tree never reaches",
   const recognition = new Recognition(library, playlists, matcher, (can) => helps.push(can));
   const digest = vi.spyOn(globalThis.crypto.subtle, "digest");
   /** Reads a new segment of two seconds. */
-  const reads = async (sequence: number) => {
-    const text = `#EXTM3U\n#EXT-X-MEDIA-SEQUENCE:${sequence}\n#EXTINF:2,\n${sequence}.ts\n`;
+  const reads = async (sequence: number, name = "") => {
+    const text = `#EXTM3U\n#EXT-X-MEDIA-SEQUENCE:${sequence}\n#EXTINF:2,\n${name}${sequence}.ts\n`;
     playlists.take("main/0", rendition, { text, url: LIST });
-    const uri = `https://cdn.example/${sequence}.ts`;
+    const uri = `https://cdn.example/${name}${sequence}.ts`;
     recognition.came(playlists.listed("main/0", uri, 0, sequence)!, new ArrayBuffer(8));
     // Hashing takes real time, so the fake clock waits for it.
     await digest.mock.results.at(-1)!.value;
     await vi.advanceTimersByTimeAsync(2_000);
   };
-  for (let sequence = 9_000; sequence < 9_080; sequence++) await reads(sequence);
+  return { library, recognition, helps, reads };
+}
+
+test("a viewer leaves if its segments have numbers that the tree never reaches", async () => {
+  const { helps, reads } = viewer([]);
+  for (let sequence = 9_000; sequence < 9_012; sequence++) await reads(sequence);
   expect(helps).toEqual([]);
-  for (let sequence = 9_080; sequence < 9_110; sequence++) await reads(sequence);
+  await reads(9_012);
   expect(helps).toEqual([false]);
+});
+
+test("a viewer stays for a short advertisement, leaves for a long one, and returns with the programme", async () => {
+  const key = { track: 0, kind: "segment", epoch: 0n, sequence: 99n };
+  const segment = { key, uri: "https://cdn.example/99.ts", length: 1 };
+  const { library, recognition, helps, reads } = viewer([segment]);
+  vi.spyOn(library, "isSettled").mockReturnValue(true);
+  vi.spyOn(library, "object").mockReturnValue(segment as any);
+  let sequence = 0;
+  for (const length of [6, 6, 15]) {
+    expect(helps).toEqual([]);
+    recognition.object(segment.uri, 0, undefined, { sn: 0, programDateTime: null }, undefined);
+    for (let count = 0; count < length; count++) await reads(sequence++, "ad");
+  }
+  expect(helps).toEqual([false]);
+  await reads(sequence);
+  expect(helps).toEqual([false, true]);
 });

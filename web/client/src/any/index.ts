@@ -7,7 +7,7 @@ import { agreed, mistakeIn, warnings, type Consent, type EspalierOptions } from 
 import { cutsOf } from "../players/addresses.js";
 import { placeOf, totalsOf, type PlayerStatistics, type Totals } from "../players/figures.js";
 import { Meter, type PlayerState } from "../players/meter.js";
-import { Worth } from "../players/worth.js";
+import { Use } from "../players/use.js";
 import { ChannelFinder } from "./channel_finder.js";
 import { Installation } from "./installation.js";
 import { Measures } from "./measures.js";
@@ -15,7 +15,6 @@ import type { Reply } from "./messages.js";
 import { answerers, wrapRequests, type Answerer } from "./page_requests.js";
 import { Screen, streamAddress } from "./screen.js";
 import { Supply } from "./supply.js";
-import { Use } from "./use.js";
 
 export type { Consent, PlayerStatistics, Totals };
 
@@ -56,7 +55,6 @@ export class AnyPlayer extends EventTarget {
   private readonly answerer: Answerer;
   /** Tells the site's other tabs when consent is withdrawn. */
   private readonly tabs = new BroadcastChannel("espalier");
-  private readonly worth = new Worth();
   private readonly supply: Supply;
   private readonly installation: Installation;
   private readonly meter: Meter | undefined;
@@ -70,7 +68,6 @@ export class AnyPlayer extends EventTarget {
   private since = 0;
   /** Why the player gets nothing from the tree. */
   private useless: string | undefined;
-  private isTooLate = false;
   private usesWorker = false;
   private workerProblem: string | undefined;
   private sessionProblem: string | undefined;
@@ -84,7 +81,6 @@ export class AnyPlayer extends EventTarget {
     const supply = (this.supply = new Supply(
       () => this.viewer,
       () => this.screen.buffer,
-      this.timed,
     ));
     this.installation = new Installation(options.worker ?? "/espalier-worker.js", (asked, port) => {
       if (supply.concerns(asked.url)) supply.asked(asked, port);
@@ -180,19 +176,18 @@ export class AnyPlayer extends EventTarget {
   /** Why the viewer would receive the stream in vain. */
   private get uselessness(): string | undefined {
     const now = performance.now();
-    this.isTooLate &&= !this.worth.isWorthAnotherTry(now, 0);
-    if (this.isTooLate)
-      return this.explain(
-        "too_late",
-        "the player needs its segments before the tree has them; let it stay three segments behind " +
-          "live, for example with suggestedPresentationDelay in the MPD",
-      );
     const isNeeded = this.supply.use.isNeeded(now, this.isInTree);
     return (this.useless = isNeeded ? undefined : (this.useless ?? this.whyUnused(now)));
   }
 
   private whyUnused(now: number): string {
     const { use, lacksRanges, lastUrl } = this.supply;
+    if (use.isTooLate)
+      return this.explain(
+        "too_late",
+        "the player needs its segments before the tree has them; let it stay three segments behind " +
+          "live, for example with suggestedPresentationDelay in the MPD",
+      );
     if (this.screen.live?.paused) return "playback is paused";
     if (use.isUnseen(now))
       return this.explain(
@@ -244,10 +239,6 @@ export class AnyPlayer extends EventTarget {
     this.isInTree = false;
     this.dispatchEvent(new CustomEvent("left", { detail: reason }));
     this.options.onLeft?.(reason);
-  };
-
-  private readonly timed = (bytes: number, isLate: boolean): void => {
-    this.isTooLate ||= this.worth.timed(performance.now(), 0, bytes, isLate);
   };
 
   /** Tells the page's developer and the node, once for each obstacle. Returns the reason. */

@@ -8,12 +8,12 @@ import { Demand } from "../players/demand.js";
 import { digestOf, type Digest } from "../players/objects.js";
 import { Rate } from "../players/rate.js";
 import { Samples } from "../players/samples.js";
+import { Use } from "../players/use.js";
 import { Catalogue } from "./catalogue.js";
 import { Delivery, type Source } from "./delivery.js";
 import { OWN, isOfInterest, type Asked, type Reply, type Report } from "./messages.js";
 import { Names } from "./names.js";
 import { MOST_IN_NAME, Tracks } from "./tracks.js";
-import { Use } from "./use.js";
 
 /** How often a delivery looks at the player's buffer, in ms. */
 const GLANCE_MS = 100;
@@ -46,8 +46,6 @@ export class Supply {
   constructor(
     private readonly viewer: () => Espalier,
     private readonly buffer: () => number,
-    /** Called with the size of a segment that the tree has, and whether the CDN had to send it. */
-    private readonly timed: (bytes: number, isLate: boolean) => void,
   ) {}
 
   private get descriptors(): (readonly Descriptor[])[] {
@@ -89,7 +87,7 @@ export class Supply {
       const isProven = this.catalogue.prove(url, digest);
       if (!isProven) return true;
       this.use.taken(performance.now());
-      this.timed(digest.length, true);
+      this.use.timed(performance.now(), digest.length, true);
       return false;
     });
     for (const delivery of this.deliveries) delivery.look();
@@ -155,7 +153,7 @@ export class Supply {
       port.postMessage(reply, reply.type === "bytes" ? [reply.body] : []);
       if (!delivery.isOver) return;
       end();
-      if (reply.type === "end") this.timed(sent, false);
+      if (reply.type === "end") this.use.timed(performance.now(), sent, false);
       this.ended(delivery, asked);
     });
     port.onmessage = ({ data }: MessageEvent<Report>) => {
@@ -189,7 +187,7 @@ export class Supply {
     this.count(body.byteLength);
     this.rate.measured(body.byteLength, ms);
     if (found) {
-      if (!isRefuted && !found.isUnread) this.timed(body.byteLength, true);
+      if (!isRefuted && !found.isUnread) this.use.timed(performance.now(), body.byteLength, true);
       return;
     }
     void digestOf(body).then((digest) => {
