@@ -100,6 +100,8 @@ pub struct PeerReport {
     pub client: ClientKind,
     /// The upload that the peer can spare, as it has measured, in bit/s on the wire; 0 if unknown.
     pub upload_bps: u64,
+    /// Whether the CDN has answered the last request for a range with the whole object.
+    pub cdn_ignores_ranges: bool,
 }
 
 /// The program that a peer runs. The planner does not use it.

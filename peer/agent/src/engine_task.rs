@@ -265,7 +265,8 @@ impl EngineTask {
     }
 
     fn refresh_report(&self) {
-        let Snapshot { counters, playout, upload_bps, .. } = self.engine.snapshot(self.now());
+        let Snapshot { counters, playout, upload_bps, cdn_ignores_ranges, .. } =
+            self.engine.snapshot(self.now());
         let (backlogged_ms, backlogged_bytes) = self.outputs.links.backlog();
         let whole_ms = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
         let report = PeerReport {
@@ -284,6 +285,7 @@ impl EngineTask {
             download_bps: self.outputs.cdn.fastest_bps(),
             client: ClientKind::Native,
             upload_bps,
+            cdn_ignores_ranges,
         };
         let report = convert::report_out(&report);
         self.outputs.reports.send_replace(report);

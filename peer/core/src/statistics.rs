@@ -110,6 +110,8 @@ pub struct Snapshot {
     pub ring_bytes: u64,
     /// The upload that the uplink can spare, as far as it is known, in wire bit/s.
     pub upload_bps: u64,
+    /// Whether the CDN has answered the last request for a range with the whole object.
+    pub cdn_ignores_ranges: bool,
     /// When the first verified chunk arrived from a peer, on the engine's clock.
     pub first_tree_byte: Option<Duration>,
     /// When the first byte arrived from the CDN, on the engine's clock.

@@ -108,6 +108,8 @@ pub(crate) struct Uplink {
     /// The upload that the peer has offered. It is the highest rate if the viewer has set it.
     offer_bps: u64,
     is_limited: bool,
+    /// The rate below which this peer can serve nobody; 0 if the stream has stripes.
+    needed_bps: u64,
     rate_bps: u64,
     best_bps: Windowed<u64>,
     /// The highest rate at which data has passed the uplink between two pings.
@@ -120,7 +122,7 @@ pub(crate) struct Uplink {
     received: u64,
     /// When data from the CDN arrived last.
     read_at: Option<Duration>,
-    /// Whether the rate is still rising to [`FIRST`] on a narrow line.
+    /// Whether the rate is still rising to [the first one](Self::first_bps).
     is_cautious: bool,
     /// When to begin a second time; [`Duration::MAX`] once that was done.
     restart_at: Option<Duration>,
@@ -138,6 +140,8 @@ pub(crate) struct Uplink {
     probe: Option<Probe>,
     probes: u32,
     probed_at: Option<Duration>,
+    /// When the rate was last in use, or was raised for another try.
+    used_at: Option<Duration>,
     /// Whether data has waited for the pacer since the last answer.
     has_waited: bool,
     /// Whether data waits for the pacer now.
@@ -154,6 +158,7 @@ impl Uplink {
             pacer: TokenBucket::new(0, 0, Duration::ZERO),
             offer_bps: 0,
             is_limited,
+            needed_bps: 0,
             rate_bps: 0,
             best_bps: Windowed::new(REPORTED_OVER),
             carried_bps: Windowed::new(CARRIED_OVER),
@@ -171,6 +176,7 @@ impl Uplink {
             probe: None,
             probes: 0,
             probed_at: None,
+            used_at: None,
             has_waited: false,
             waits_now: false,
             is_held: false,
@@ -187,7 +193,23 @@ impl Uplink {
 
     /// Returns the rate to begin with. A viewer who has set a limit probably knows the line.
     fn first_bps(&self) -> u64 {
-        if self.is_limited { self.offer_bps } else { self.offer_bps.min(FIRST) }
+        if self.is_limited || self.offer_bps == 0 {
+            return self.offer_bps;
+        }
+        self.offer_bps.min(FIRST).max(self.needed_bps)
+    }
+
+    /// Sets the rate that one child needs. The uplink claims it until pings show that the line is slower.
+    /// Otherwise it would never get a child with which to find that out.
+    pub(crate) fn need(&mut self, needed_bps: u64, now: Duration) {
+        let (before, is_untried) = (self.first_bps(), self.needed_bps == 0 || !self.has_queued);
+        self.needed_bps = needed_bps;
+        if is_untried && self.first_bps() > before.max(self.rate_bps) {
+            self.begin_again(now);
+        } else if self.is_cautious && self.first_bps() < before {
+            self.best_bps = Windowed::new(REPORTED_OVER);
+            self.set_rate(self.rate_bps, now);
+        }
     }
 
     /// Lets a narrow line begin below [`FIRST`]. Too much data in its uplink would delay its download.
@@ -327,16 +349,17 @@ impl Uplink {
             span: self.probed_at.map_or(Duration::MAX, |at| now.saturating_sub(at)),
         });
         self.probed_at = Some(now);
+        self.used_at.get_or_insert(now);
         timed(self.probes.into())
     }
 
-    /// Forgets what was learned about a busy line if nothing was sent for a while. The orchestrator
+    /// Forgets what was learned about a busy line if little was sent for a while. The orchestrator
     /// would otherwise never let this peer try again. A line that was always slow gets twice the rate.
     pub(crate) fn tend(&mut self, now: Duration) {
         self.restart(now);
         let is_old = |at: Duration| now >= at + LINE_MEMORY;
-        if self.rate_bps < self.first_bps() && self.probed_at.is_some_and(is_old) {
-            self.probed_at = Some(now);
+        if self.rate_bps < self.first_bps() && self.used_at.is_some_and(is_old) {
+            self.used_at = Some(now);
             self.set_rate(self.proven_bps.max(self.rate_bps * 2).min(self.first_bps()), now);
         }
     }
@@ -344,12 +367,20 @@ impl Uplink {
     /// Begins again after the first deep fall. Its cause is often a neighbour that has just started
     /// too, and at so low a rate this peer gets no children with which to find that out.
     fn restart(&mut self, now: Duration) {
-        let has_fallen = !self.is_cautious && self.rate_bps < self.first_bps().min(FIRST) / 3;
+        let first = self.first_bps();
+        let useful =
+            if first > FIRST && !self.is_limited { first / 4 * 3 } else { first.min(FIRST) / 3 };
+        let has_fallen = !self.is_cautious && self.rate_bps < useful;
         if has_fallen && now >= *self.restart_at.get_or_insert(now + REPORTED_OVER) {
-            (self.is_cautious, self.has_queued, self.was_full) = (true, false, false);
-            (self.restart_at, self.waits) = (Some(Duration::MAX), Default::default());
-            self.set_rate(self.rate_bps, now);
+            self.restart_at = Some(Duration::MAX);
+            self.begin_again(now);
         }
+    }
+
+    fn begin_again(&mut self, now: Duration) {
+        (self.is_cautious, self.has_queued, self.was_full) = (true, false, false);
+        self.waits = Default::default();
+        self.set_rate(self.rate_bps, now);
     }
 
     /// Returns the nonce of the answer to a ping that has just arrived: the same, or with the time in
@@ -426,6 +457,12 @@ impl Uplink {
     fn learn(&mut self, probe: Probe, waits: Duration, now: Duration) {
         let took = probe.span.saturating_add(waits).as_micros().max(1);
         let passed = u64::try_from(u128::from(probe.bytes) * 8_000_000 / took).unwrap_or(u64::MAX);
+        if self.has_waited && passed >= self.rate_bps / IN_USE {
+            self.used_at = Some(now);
+        } else if !self.has_waited && passed < LOWEST && !is_long(&waits) {
+            // So little, such as sound alone, never raises the rate. Noise must not lower it either.
+            return;
+        }
         self.carried_bps.note(passed.min(self.rate_bps), now, u64::max);
         let waits = self.without_noise(probe, waits);
         if waits <= TARGET {

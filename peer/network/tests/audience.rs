@@ -35,9 +35,14 @@ fn viewers_on_narrow_lines_start_as_with_the_cdn_alone() {
 
 #[test]
 fn on_good_lines_the_cdn_feeds_one_viewer() {
-    for (name, possible) in
-        [("hd", 75.0), ("hd-parts", 75.0), ("busy-page", 75.0), ("low-latency-home", 87.5)]
-    {
+    for (name, possible) in [
+        ("hd", 75.0),
+        ("hd-parts", 75.0),
+        ("busy-page", 75.0),
+        ("no-ranges", 75.0),
+        ("no-ranges-parts", 75.0),
+        ("low-latency-home", 87.5),
+    ] {
         let (with, _) = compare(name, 1);
         assert!(with.offload() > possible - 2.0, "{name}: {}", with.offload());
         assert!(with.received_twice() <= 2.0, "{name}: {}", with.received_twice());

@@ -99,6 +99,7 @@ pub fn report(given: &v1::Report) -> PeerReport {
         download_bps: given.download_bps,
         client: client(given.client()),
         upload_bps: given.upload_bps,
+        cdn_ignores_ranges: given.cdn_ignores_ranges,
     }
 }
 
@@ -120,6 +121,7 @@ pub fn report_out(report: &PeerReport) -> v1::Report {
         download_bps: report.download_bps,
         client: client_out(report.client).into(),
         upload_bps: report.upload_bps,
+        cdn_ignores_ranges: report.cdn_ignores_ranges,
     }
 }
 
@@ -149,6 +151,7 @@ mod tests {
             download_bps: 13,
             client: ClientKind::Firefox,
             upload_bps: 15,
+            cdn_ignores_ranges: true,
         };
         assert_eq!(report(&report_out(&counters)), counters);
     }

@@ -462,6 +462,9 @@ pub struct Report {
     /// than a limit that the viewer has set, and may be more than `Open.upload_bps` if there is none. 0: unknown.
     #[prost(uint64, tag = "15")]
     pub upload_bps: u64,
+    /// The CDN has answered the peer's last request for a range with the whole object.
+    #[prost(bool, tag = "16")]
+    pub cdn_ignores_ranges: bool,
 }
 /// The peer leaves the channel. The node ends the session.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -253,6 +253,9 @@ impl Forest {
         if let Some(peer) = self.find(id).filter(|peer| self[*peer].excluded_until.is_some()) {
             self.exclude_as_parent(peer, None);
         }
+        if report.cdn_ignores_ranges {
+            self.striping.lacked_ranges_at = Some(self.now);
+        }
         self.uploads.are_measured |= report.upload_bps > 0;
         // A report from before the first assignment has no measured rate yet.
         let trusts =

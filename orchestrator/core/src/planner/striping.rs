@@ -12,6 +12,9 @@
 //!   cannot carry a track to all of its viewers, [`MAX_STRIPES`] lose the least. A track below
 //!   [`SLOW_TRACK`] gets half as many.
 //!
+//! If the CDN ignores ranges, the root of each stripe reads the whole stream. A small audience then gets
+//! one stripe.
+//!
 //! What a new viewer claims counts until its reports show what it has.
 //!
 //! Another number changes all trees of the cell. So uplinks near a limit do not change it back (see
@@ -36,11 +39,13 @@ const MAX_STRIPES: u8 = 8;
 /// Below this rate in bit/s, a segment of 2 s has about one chunk for each of [`MAX_STRIPES`]. Each level
 /// of a tree could then take as long as the segment.
 const SLOW_TRACK: u64 = 2_500_000;
-/// How long a child's report of a slow link counts.
+/// How long a report of a slow link counts, or of a CDN without ranges.
 const SLOW_COUNTS: Duration = Duration::from_secs(60);
 /// How long the links of an audience count as slow. With small stripes nobody reports them, so only
 /// another try shows whether they still are.
 const SLOW_LINKS: Duration = Duration::from_secs(1_800);
+/// Without ranges, the roots of stripes cost so small an audience more than stripes gain.
+const FEW_PEERS: usize = 20;
 /// A chain of so many viewers is short enough without stripes.
 const SHORT_CHAIN: u32 = 4;
 /// How long the uplinks must have been too slow. New ones are not known at first.
@@ -67,6 +72,8 @@ pub(super) struct Striping {
     slow: BTreeMap<PeerId, (PeerId, Duration)>,
     /// Until when the links count as slow.
     slow_until: Duration,
+    /// When a peer last reported that the CDN ignores ranges.
+    pub(super) lacked_ranges_at: Option<Duration>,
 }
 
 impl Striping {
@@ -158,12 +165,16 @@ impl Forest {
             };
             (self.carried(tree, most) * 20 > self.carried(tree, least) * 21).then_some(most)
         };
-        let best = self.watched_trees().filter_map(more).fold(least, u8::max);
+        let mut best = self.watched_trees().filter_map(more).fold(least, u8::max);
+        let are_few = peers <= if current == 1 { FEW_PEERS * 2 } else { FEW_PEERS };
+        if are_few && self.striping.lacked_ranges_at.is_some_and(|at| now < at + SLOW_COUNTS) {
+            best = 1;
+        }
         let before = self.striping.candidate.filter(|(number, _)| *number == best);
         let since = before.map_or(now, |(_, since)| since);
         let peers = u64::from(count(peers));
         let settled =
-            if best == least { Duration::from_secs((peers / 25).min(5)) } else { SHORTAGE };
+            if best <= least { Duration::from_secs((peers / 25).min(5)) } else { SHORTAGE };
         let pause = Duration::from_secs((peers * peers / 60).clamp(10, 300));
         self.striping.candidate = (best != current).then_some((best, since));
         let has_paused = self.striping.changed_at.is_none_or(|at| now >= at + pause);

@@ -350,3 +350,18 @@ fn a_large_audience_changes_the_number_too() {
     (0..12).for_each(|_| world.run(1));
     assert_eq!(stripes(&world), 2);
 }
+
+#[test]
+fn a_small_audience_has_one_stripe_while_its_cdn_ignores_ranges() {
+    for (count, expected) in [(12, 1), (24, 2)] {
+        let mut world = viewers(draft(None), &vec![NARROW; count], 0);
+        world.run(40);
+        let report = PeerReport { cdn_ignores_ranges: true, ..PeerReport::default() };
+        world.event(CellEvent::Report { peer: peer(1), report });
+        for (seconds, expected) in [(15, expected), (60, 2)] {
+            world.run(seconds);
+            world.attach(1);
+            assert_eq!(stripes(&world), expected, "{count} viewers");
+        }
+    }
+}

@@ -213,6 +213,9 @@ impl RelayEngine {
     fn tick(&mut self) {
         self.dirty = false;
         self.tend_overload();
+        if self.now.as_secs() > self.last_tick.as_secs() {
+            self.uplink.need(self.copy_bps(), self.now);
+        }
         self.last_tick = self.now;
         self.uplink.tend(self.now);
         self.tend_links();
@@ -355,6 +358,7 @@ impl RelayEngine {
             tracks: self.tracks.iter().flat_map(snapshot_track).collect(),
             links: self.links.iter().map(|(peer, link)| self.snapshot_link(*peer, link)).collect(),
             ring_bytes: self.ring.bytes(),
+            cdn_ignores_ranges: self.ignores_ranges,
             // For the orchestrator, 0 means that nothing was measured.
             upload_bps: self.uplink.spare_bps().min(if self.overload.takes_children(now) {
                 u64::MAX

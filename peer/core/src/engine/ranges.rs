@@ -25,8 +25,9 @@ impl RelayEngine {
             return;
         };
         let mut runs = object.unread_runs(|stripe| counts[stripe]);
+        // Each answer contains the whole object then, so one request is enough, and no peer is needed.
+        let whole = self.ignores_ranges.then(|| (0, object.chunk_count()));
         if self.ignores_ranges {
-            // Each answer contains the whole object, so one request is enough.
             runs.truncate(usize::from(!object.is_being_read()));
         }
         for (first, count) in runs {
@@ -35,6 +36,7 @@ impl RelayEngine {
                 return;
             }
             self.fetch_chunks(key, first, count);
+            let (first, count) = whole.unwrap_or((first, count));
             self.withdraw(t, key, first, count);
         }
     }

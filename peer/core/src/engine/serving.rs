@@ -11,6 +11,7 @@ use espalier_media::SignedStatement;
 
 use espalier_protocol::PeerId;
 
+use crate::cdn_speed::micros;
 use crate::command::Command;
 use crate::downstream::Next;
 use crate::frame::{DATA_HEADER_LENGTH, DataHeader, Frame, OutgoingFrame, Ping, StatementPart};
@@ -26,8 +27,25 @@ const RESERVES: (u64, u64) = (8 << 10, 4 << 10);
 const STATEMENT_PART: usize = espalier_media::CHUNK_SIZE;
 /// The maximum number of frames that are sent for one event.
 const MAX_FRAMES: usize = 1_024;
+/// The number of a track's newest objects that show its rate.
+const RATED: usize = 10;
 
 impl RelayEngine {
+    /// Returns the upload for one child of the tracks without stripes, with room for headers and peaks.
+    pub(super) fn copy_bps(&self) -> u64 {
+        let whole = self.tracks.iter().filter(|track| track.stripes.len() == 1);
+        let rates = whole.filter_map(|track| {
+            let newest =
+                self.ring.of_track(track.index?).rev().filter(|it| it.0.is_played()).take(RATED);
+            let (bytes, time) = newest.map(|(_, it)| it.descriptor()).fold((0, 0), |sum, it| {
+                (sum.0 + u64::from(it.length), sum.1 + micros(it.duration))
+            });
+            let halves = if track.is_in_parts() { 4 } else { 3 };
+            (bytes * 8_000_000 * halves / 2).checked_div(time)
+        });
+        rates.sum()
+    }
+
     /// Sends all data that can be sent now.
     pub(super) fn pump(&mut self) {
         self.uplink.forget_waiting();

@@ -309,3 +309,28 @@ fn a_start_that_was_disturbed_is_repeated_once() {
         assert_eq!(line.uplink.spare_bps() == 3 * MBIT, is_repeated);
     }
 }
+
+#[test]
+fn a_stream_without_stripes_is_claimed_until_the_line_proves_slower() {
+    for (is_limited, carries, at_first, later) in
+        [(false, 20, 9, 17..20), (false, 5, 9, 4..5), (true, 20, 3, 3..4)]
+    {
+        let mut line = Line::new(is_limited, 3 * MBIT, carries * MBIT);
+        line.uplink.need(9 * MBIT, line.now);
+        assert_eq!(line.uplink.spare_bps(), at_first * MBIT);
+        line.send(20);
+        line.uplink.need(10 * MBIT, line.now);
+        assert!(later.contains(&(line.uplink.spare_bps() / MBIT)), "{}", line.uplink.spare_bps());
+    }
+}
+
+#[test]
+fn a_peer_that_passes_on_only_sound_keeps_its_rate_or_regains_it() {
+    let mut line = Line::new(false, 3 * MBIT, 10 * MBIT);
+    (line.period_ms, line.segment, line.has_wifi) = (500, 1, true);
+    line.send(60);
+    assert_eq!(line.uplink.rate_bps, 3 * MBIT);
+    line.uplink.set_rate(MBIT, line.now);
+    line.uplink.tend(line.now);
+    assert_eq!(line.uplink.rate_bps, 2 * MBIT);
+}

@@ -11,6 +11,7 @@ use super::people::People;
 use super::scenes::{Ingredient, Scene};
 use super::viewer::Viewer;
 use super::whole;
+use crate::cdn::CdnFault;
 use crate::internet::{FlowId, LineId, LineSpec, Transport};
 use crate::lines::Lines;
 use crate::network::{MS, Network};
@@ -91,6 +92,9 @@ impl Scene {
         };
         let tcp = if number.is_multiple_of(2) { Transport::Cubic } else { Transport::Bbr };
         network.lines = Some(Lines::new(server, self.tcp.unwrap_or(tcp), seed.stream("loss", 0)));
+        if self.has(Ingredient::NoRanges) {
+            network.cdn_fault = CdnFault::IgnoresRanges;
+        }
         network.run_until(BEGIN);
         let track = TrackInfo {
             index: self.track(),

@@ -29,6 +29,8 @@ pub(super) enum Ingredient {
     OwnUpload,
     /// Segments are published in parts of 0.5 s.
     Parts,
+    /// The origin answers a request for a range with the whole object, as MediaMTX does.
+    NoRanges,
 }
 
 /// An audience, its lines and its stream. Rates are in Mbit/s, and times in seconds.
@@ -106,7 +108,7 @@ const COMPANY: [usize; 50] = [
 #[must_use]
 #[rustfmt::skip]
 pub fn scenes() -> Vec<Scene> {
-    use Ingredient::{BusyPage, BusyProcessor, Churn, Jitter, Nats, OpenNats, OwnUpload, Parts, Radio, Refusals, Unequal, VariableRate};
+    use Ingredient::{BusyPage, BusyProcessor, Churn, Jitter, Nats, NoRanges, OpenNats, OwnUpload, Parts, Radio, Refusals, Unequal, VariableRate};
     let hd = Scene {
         name: "hd", seconds: 90, stream_kbit: 6_000, scale: 1, steady: 30, homes: 4, lines: &[(10, 50)], stay: 90, offices: &[], arrival: 12,
         round_trip_ms: (20, 20), loss_ppm: 0, origin_uplink: 10_000, tcp: None, with: &[],
@@ -124,6 +126,8 @@ pub fn scenes() -> Vec<Scene> {
         Scene { name: "hd-slow", lines: &[(5, 25)], ..hd },
         Scene { name: "hd-parts", with: &[Parts], ..hd },
         Scene { name: "hd-far-lossy", seconds: 150, round_trip_ms: (80, 80), loss_ppm: 10_000, tcp: Some(Transport::Bbr), ..hd },
+        Scene { name: "no-ranges", with: &[NoRanges], ..hd },
+        Scene { name: "no-ranges-parts", stream_kbit: 4_500, with: &[NoRanges, Parts], ..hd },
         Scene { name: "low-latency-home", scale: 4, homes: 8, lines: &[(20, 80)], with: &[Parts], ..hd },
         Scene { name: "wired", seconds: 65, steady: 25, homes: 3, arrival: 9, ..hd },
         Scene { name: "wifi", seconds: 65, steady: 25, homes: 3, arrival: 9, with: &[Jitter], ..hd },

@@ -165,6 +165,7 @@ impl Viewer {
                 bytes_from_peers: snapshot.counters.bytes_from_peers,
                 bytes_to_peers: snapshot.counters.bytes_to_peers,
                 upload_bps: snapshot.upload_bps,
+                cdn_ignores_ranges: snapshot.cdn_ignores_ranges,
                 backlogged_ms,
                 backlogged_bytes,
                 ..PeerReport::default()

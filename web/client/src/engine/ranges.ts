@@ -1,7 +1,7 @@
 /** Selects which byte ranges of a signed object to read from the CDN, and checks the CDN lease. */
 import { CHUNK_SIZE } from "../media/limits.js";
 import { behind, compareKeys, type ObjectKey } from "../media/object.js";
-import { chunkLength } from "../media/statement.js";
+import { chunkCount, chunkLength } from "../media/statement.js";
 import { cancelFetch, canFetch, fetchChunks } from "./fetching.js";
 import { send } from "./links.js";
 import { subscribeAnew } from "./reflex.js";
@@ -27,7 +27,8 @@ export function takeFromCdn(
     const beyond = beyondAssignment(e, track, key, first, count);
     if (!canFetch(e, key.track) || !mayTake(e, track, beyond)) return;
     fetchChunks(e, key, first, count);
-    withdraw(e, track, object, first, count);
+    if (e.ignoresRanges) withdraw(e, track, object, 0, chunkCount(object.descriptor));
+    else withdraw(e, track, object, first, count);
   }
 }
 

@@ -38,7 +38,7 @@ import { reflect, tendFeed } from "./reflex.js";
 import { reportSources } from "./reports.js";
 import { Ring } from "./ring.js";
 import { LAN_ROUND_TRIP, scheduleChunks } from "./schedule.js";
-import { pump } from "./serving.js";
+import { copyBps, pump } from "./serving.js";
 import { onFeed, onPlayerWants } from "./statements.js";
 import type { Track } from "./track.js";
 import { Uplink } from "./uplink.js";
@@ -189,6 +189,8 @@ export class RelayEngine {
   private tick(): void {
     this.dirty = false;
     if (this.config.role !== "relay") this.tendOverload();
+    if (Math.floor(this.now / 1_000) > Math.floor(this.lastTick / 1_000))
+      this.uplink.need(copyBps(this), this.now);
     this.lastTick = this.now;
     this.uplink.tend(this.now);
     tendLinks(this);

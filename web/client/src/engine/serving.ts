@@ -5,7 +5,7 @@
  * Invariant: a slow child does not delay the others.
  */
 import { CHUNK_SIZE } from "../media/limits.js";
-import { isInParts } from "../media/object.js";
+import { isInParts, isPlayed } from "../media/object.js";
 import type { SignedStatement } from "../media/statement.js";
 import { DATA_HEADER_LENGTH, encodeFrame, encodePing } from "./frame.js";
 import type { Link } from "./link.js";
@@ -17,6 +17,24 @@ import { inOrder } from "./types.js";
 const RESERVE_OF_DATA = 8 << 10;
 const RESERVE_OF_STATEMENTS = 4 << 10;
 const MAX_FRAMES = 1_024;
+/** The number of a track's newest objects that show its rate. */
+const RATED = 10;
+
+/** Returns the upload for one child of the tracks without stripes, with room for headers and peaks. */
+export function copyBps(e: RelayEngine): number {
+  let bps = 0;
+  for (const { index, stripes } of e.tracks) {
+    if (index === undefined || stripes.length > 1) continue;
+    const newest = e.ring
+      .ofTrack(index)
+      .filter(({ key }) => isPlayed(key))
+      .slice(-RATED);
+    const bytes = newest.reduce((sum, { descriptor }) => sum + descriptor.length, 0);
+    const ms = newest.reduce((sum, { descriptor }) => sum + descriptor.durationMs, 0);
+    if (ms > 0) bps += Math.floor((bytes * 8_000 * (isInParts(index) ? 2 : 1.5)) / ms);
+  }
+  return bps;
+}
 
 export function pump(e: RelayEngine): void {
   e.uplink.forgetWaiting();

@@ -47,6 +47,8 @@ interface Probe {
 export class Uplink {
   pacer = new TokenBucket(0, 0, 0);
   private offer = 0;
+  /** The rate below which this viewer can serve nobody; 0 if the stream has stripes. */
+  private needed = 0;
   private rate = 0;
   private best = new Windowed(REPORTED_OVER, Math.max);
   /** The highest rate at which data has passed the uplink between two pings. */
@@ -57,7 +59,7 @@ export class Uplink {
   private received = 0;
   /** When data from the CDN arrived last. */
   private readAt = -Infinity;
-  /** Whether the rate is still rising to the first one on a narrow line. */
+  /** Whether the rate is still rising to the first one. */
   private isCautious = false;
   /** When to begin a second time; infinite once that was done. */
   private restartAt: number | undefined;
@@ -76,6 +78,8 @@ export class Uplink {
   private pinged: Probe | undefined;
   private pings = 0;
   private pingedAt = -Infinity;
+  /** When the rate was last in use, or was raised for another try. */
+  private usedAt: number | undefined;
   /** Whether data has waited for the pacer since the last answer, and whether it does so now. */
   private hasWaited = false;
   waitsNow = false;
@@ -96,7 +100,19 @@ export class Uplink {
 
   /** The rate to begin with. */
   private get first(): number {
-    return this.isLimited ? this.offer : Math.min(this.offer, FIRST);
+    if (this.isLimited || this.offer === 0) return this.offer;
+    return Math.max(Math.min(this.offer, FIRST), this.needed);
+  }
+
+  /** Sets the rate that one child needs. The uplink claims it until pings show that the line is slower. */
+  need(needed: number, now: number): void {
+    const [before, isUntried] = [this.first, this.needed === 0 || !this.hasQueued];
+    this.needed = needed;
+    if (isUntried && this.first > Math.max(before, this.rate)) this.beginAgain(now);
+    else if (this.isCautious && this.first < before) {
+      this.best = new Windowed(REPORTED_OVER, Math.max);
+      this.setRate(this.rate, now);
+    }
   }
 
   /** Lets a narrow line begin slowly. Too much data in its uplink would delay its download. */
@@ -215,26 +231,32 @@ export class Uplink {
     this.pinged = { number: this.pings, at: now, bytes: this.sent, span: now - this.pingedAt };
     this.sent = 0;
     this.pingedAt = now;
+    this.usedAt ??= now;
     return join(TIMED, this.pings);
   }
 
   /** Begins again after the first deep fall, which a neighbour's own start may have caused. */
   private restart(now: number): void {
-    if (this.isCautious || this.rate >= Math.min(this.first, FIRST) / 3) return;
+    const { first } = this;
+    const useful = first > FIRST && !this.isLimited ? first * 0.75 : Math.min(first, FIRST) / 3;
+    if (this.isCautious || this.rate >= useful) return;
     this.restartAt ??= now + REPORTED_OVER;
     if (now < this.restartAt) return;
+    this.restartAt = Infinity;
+    this.beginAgain(now);
+  }
+
+  private beginAgain(now: number): void {
     [this.isCautious, this.hasQueued, this.wasFull] = [true, false, false];
-    [this.restartAt, this.waits] = [Infinity, this.waits.map(() => 0)];
+    this.waits = this.waits.map(() => 0);
     this.setRate(this.rate, now);
   }
 
-  /** Forgets what was learned about a busy line if nothing was sent for a while. */
+  /** Forgets what was learned about a busy line if little was sent for a while. */
   tend(now: number): void {
     this.restart(now);
-    const { pingedAt } = this;
-    const isOld = pingedAt >= 0 && now >= pingedAt + LINE_MEMORY;
-    if (this.rate >= this.first || !isOld) return;
-    this.pingedAt = now;
+    if (this.rate >= this.first || now < (this.usedAt ?? now) + LINE_MEMORY) return;
+    this.usedAt = now;
     this.setRate(Math.min(Math.max(this.proven, this.rate * 2), this.first), now);
   }
 
@@ -301,6 +323,9 @@ export class Uplink {
   /** Adapts the rate after a ping has waited this long. */
   private learn(probe: Probe, waited: number, now: number): void {
     const passed = Math.floor((probe.bytes * 8_000) / (probe.span + waited));
+    // So little, such as sound alone, never raises the rate. Noise must not lower it either.
+    if (!this.hasWaited && passed < LOWEST && !isLong(waited)) return;
+    if (this.hasWaited && passed >= Math.floor(this.rate / IN_USE)) this.usedAt = now;
     const waits = this.withoutNoise(probe, waited);
     if (waits <= TARGET) this.proven = Math.max(this.proven, passed);
     this.carried.note(Math.min(passed, this.rate), now);

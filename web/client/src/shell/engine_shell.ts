@@ -296,6 +296,7 @@ export class EngineShell {
         downloadBps: BigInt(Math.round(this.fetcher.fastestBps)),
         client: clientKind(navigator.userAgent),
         uploadBps: BigInt(this.engine.spareBps),
+        cdnIgnoresRanges: this.engine.ignoresRanges,
       },
     });
   };

@@ -122,6 +122,7 @@ mod tests {
             download_bps: 13,
             client: core_::ClientKind::Firefox,
             upload_bps: 15,
+            cdn_ignores_ranges: true,
         };
         messages.push(ToOwner::Reports { cell, reports: vec![(PEER, report)] });
         messages.push(ToOwner::Unknown { seq: 4 });
