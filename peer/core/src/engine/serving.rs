@@ -37,9 +37,9 @@ impl RelayEngine {
         let rates = whole.filter_map(|track| {
             let newest =
                 self.ring.of_track(track.index?).rev().filter(|it| it.0.is_played()).take(RATED);
-            let (bytes, time) = newest.map(|(_, it)| it.descriptor()).fold((0, 0), |sum, it| {
-                (sum.0 + u64::from(it.length), sum.1 + micros(it.duration))
-            });
+            let (bytes, time) = newest
+                .map(|(_, it)| it.descriptor())
+                .fold((0, 0), |sum, it| (sum.0 + it.length, sum.1 + micros(it.duration)));
             let halves = if track.is_in_parts() { 4 } else { 3 };
             (bytes * 8_000_000 * halves / 2).checked_div(time)
         });
