@@ -293,6 +293,8 @@ async fn a_gateway_follows_new_owners_and_changes_of_channels() {
 async fn after_a_change_of_owner_the_audience_is_whole_or_called_partial() {
     let (_cluster, voters) = ClusterDir::founded::<3>(LIMITS).await;
     let _audience = audience(&voters).await;
+    // Cells report once a second, and the first transfer may be to the node that is the owner already.
+    until(|| async { channel(&voters[0]).await?.audience.filter(|it| it.peers == 60) }).await;
     let home = channel(&voters[0]).await.unwrap().cells[0].shard.clone();
     for node in [1, 2, 3] {
         let request = v1::TransferShardRequest { name: home.clone(), node: name(node) };
