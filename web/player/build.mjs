@@ -7,7 +7,12 @@ const library = fileURLToPath(import.meta.resolve("hls.js"));
 await page(import.meta.dirname, [
   {
     entryPoints: ["src/main.ts"],
-    alias: { ...SOURCES, "@espalier/hls.js": "../hls/src/index.ts", "hls.js": "./hls.js" },
+    alias: {
+      ...SOURCES,
+      "@espalier/hls.js": "../hls/src/index.ts",
+      "@espalier/hls.js/internal": "../hls/src/internal.ts",
+      "hls.js": "./hls.js",
+    },
     external: ["./hls.js"],
   },
   {

@@ -99,7 +99,11 @@ test("a segment's track is the one with the most similar URLs", async () => {
 });
 
 /** Starts a delivery. `step` lets time pass, and returns the replies other than `wait`. */
-function deliver(list: any[], url: string, { buffer = 6_000, hasLower = false } = {}) {
+function deliver(
+  list: any[],
+  url: string,
+  { buffer = 6_000, hasLower = false, adapts = true } = {},
+) {
   let now = 0;
   const [held, replies] = [new Set<any>(), [] as any[]];
   const viewer = {
@@ -112,7 +116,7 @@ function deliver(list: any[], url: string, { buffer = 6_000, hasLower = false } 
   const rate = new Rate();
   rate.measured(1_000_000, 200_000);
   const source = {
-    ...{ viewer, rate, catalogue: tree(list).catalogue, buffer: () => buffer - now },
+    ...{ viewer, rate, adapts, catalogue: tree(list).catalogue, buffer: () => buffer - now },
     ...{ hasLower: () => hasLower, probes: () => false, samples: () => undefined },
   };
   const delivery = new Delivery(
@@ -213,4 +217,14 @@ test("the question follows the page's language, and the page's own words come fi
     yes: "Jaa",
     no: "No, thanks",
   });
+});
+
+test.each([true, false])("a part is paced only if there are other variants: %s", (adapts) => {
+  const list = [1, 2].map((at) =>
+    object(at, `${CDN}/part${at}.mp4`, { key: { track: PARTS_INDEX, kind: "part" } }),
+  );
+  const { step, held } = deliver(list, `${CDN}/part2.mp4`, { adapts });
+  held.add(list[1].key);
+  const [{ type, ms }] = step(0);
+  expect([type, ms > 0]).toEqual(["bytes", adapts]);
 });

@@ -1,5 +1,5 @@
-// Two pages share MediaMTX's default stream, beside one that watches alone. Then the same with sessions
-// that are bound to each reader's address.
+// One page watches MediaMTX's default stream alone, and then two share it. Then the same with sessions
+// that are bound to each reader's address. Three browsers at once would be too many for two cores.
 import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import { Front } from "../front.mjs";
@@ -7,33 +7,41 @@ import { encoder, mediamtx } from "../media_servers.mjs";
 import { until } from "../processes.mjs";
 import { guest, share, shows, text } from "../watching.mjs";
 
+/** Watches for about 30 s. Returns the origin's bytes for each page and ms, and what the pages show. */
+async function measure(front, tabs) {
+  const began = performance.now();
+  front.toBrowsers = 0;
+  await until("the origin has sent 10 MB", () => front.toBrowsers > 10e6);
+  const rate = front.toBrowsers / tabs.length / (performance.now() - began);
+  const all = async (id) => (await Promise.all(tabs.map((tab) => text(tab, id)))).join(", ");
+  return { rate, shown: `${await all("latency")} behind live, ${await all("stalls")} stalls` };
+}
+
 export default async function sessions(stage, say) {
   const { ingest, source } = await mediamtx(stage);
   (await encoder(stage))(ingest);
   await until("the stream", async () => (await fetch(source)).ok);
   const homes = [await stage.onLine(50), await stage.onLine(50)];
   const policy = `${stage.directory}/sessions.toml`;
-  for (const name of ["defaults", "sessions"]) {
-    const start = () => Front.start(stage, source, name === "sessions");
-    const [front, control] = [await start(), await start()];
+  for (const name of ["sessions", "defaults"]) {
+    const front = await Front.start(stage, source, name === "sessions");
     const advice = await stage.cli("check", front.source, "--page", stage.endpoint);
     await writeFile(policy, /viewer_address_parts = [^`]*/.exec(advice)?.[0] ?? "");
-    await stage.channel(`${name}-alone`, control, "--public", "--policy", policy);
     await stage.channel(name, front, "--public", "--policy", policy);
     const link = `${stage.endpoint}/watch/${name}`;
-    const tabs = [await guest(stage, `${link}-alone`, { consent: "off" })];
+    const control = await guest(stage, link, { ...homes[0], consent: "off" });
+    await shows(control);
+    const alone = await measure(front, [control]);
+    await control.close();
+    const tabs = [];
     for (const home of homes) {
-      await shows(tabs.at(-1));
       tabs.push(await guest(stage, link, home));
+      await shows(tabs.at(-1));
     }
     await share(tabs);
-    front.toBrowsers = control.toBrowsers = 0;
-    await until("30 s are played", () => control.toBrowsers > 10e6);
-    const offload = 100 - (50 * front.toBrowsers) / control.toBrowsers;
-    const all = async (id) => (await Promise.all(tabs.map((tab) => text(tab, id)))).join(", ");
-    say(
-      `${name}: offload ${offload.toFixed(1)} % of 50; alone and sharing: ${await all("latency")} behind live, ${await all("stalls")} stalls`,
-    );
+    const sharing = await measure(front, tabs);
+    const offload = 100 - (100 * sharing.rate) / alone.rate;
+    say(`${name}: offload ${offload.toFixed(1)} % of 50; ${sharing.shown}; alone ${alone.shown}`);
     assert.equal(front.refused, 0);
     assert.ok(offload >= 45);
     for (const tab of tabs) await tab.close();

@@ -2,7 +2,8 @@
 import type { EspalierOptions } from "@espalier/client";
 import { AnyPlayer, type AnyPlayerOptions } from "@espalier/client/any-player";
 import { EspalierPlayer } from "@espalier/hls.js";
-import Hls, { type HlsConfig } from "hls.js";
+import { stayNear } from "@espalier/hls.js/internal";
+import Hls from "hls.js";
 
 export interface Playback {
   readonly player: EspalierPlayer | AnyPlayer;
@@ -27,10 +28,9 @@ export function librariesFor(isDash: boolean): [string, ...string[]] {
 function withHls(
   video: HTMLVideoElement,
   source: string,
-  config: Partial<HlsConfig>,
+  hls: Hls,
   leave: () => unknown,
 ): Omit<Playback, "player"> {
-  const hls = new Hls(config);
   hls.attachMedia(video);
   hls.loadSource(source);
   const stop = async (): Promise<void> => {
@@ -46,7 +46,8 @@ export function withAdapter(
   options: EspalierOptions,
 ): Playback {
   const player = new EspalierPlayer(options);
-  return { player, ...withHls(video, source, player.config(), player.destroy.bind(player)) };
+  const hls = new Hls(player.config());
+  return { player, ...withHls(video, source, hls, player.destroy.bind(player)) };
 }
 
 export function withScript(
@@ -56,11 +57,12 @@ export function withScript(
   options: AnyPlayerOptions,
 ): Playback {
   const player = new AnyPlayer(options);
-  if (name === "hlsjs")
-    return {
-      player,
-      ...withHls(video, source, { maxLiveSyncPlaybackRate: 1.1 }, () => player.remove()),
-    };
+  if (name === "hlsjs") {
+    const hls = new Hls();
+    // MediaMTX recommends half a second behind live, which leaves the tree no time.
+    stayNear(hls, {}, () => player.viewer.hasSession);
+    return { player, ...withHls(video, source, hls, () => player.remove()) };
+  }
   // Video.js would add styles when it is loaded, which the page's policy forbids.
   Object.assign(window, { VIDEOJS_NO_DYNAMIC_STYLE: true });
   const playing = import(new URL(`${name}.js`, import.meta.url).href).then(({ play }: Library) =>

@@ -12,7 +12,8 @@ export interface Listing {
 }
 
 export interface Absence {
-  readonly state: "absent" | "ended" | "cors" | "offline" | "insecure" | "refused" | "invalid";
+  readonly state:
+    "absent" | "ended" | "cors" | "offline" | "insecure" | "refused" | "invalid" | "codec";
 }
 
 export type Probe = Listing | Absence;
@@ -27,6 +28,8 @@ export async function probe(source: string, isMaster = true): Promise<Probe> {
     if (!answer.ok)
       return { state: isMaster && [401, 403].includes(answer.status) ? "refused" : "absent" };
     const text = (await answer.text()).trim();
+    if ("MediaSource" in globalThis && lacksDecoder(text, (it) => MediaSource.isTypeSupported(it)))
+      return { state: "codec" };
     const variant = /^#EXT-X-STREAM-INF.*(?:\s+#.*)*\s+([^#\s].*)/m.exec(text)?.[1];
     // A player resolves the variables in such an address.
     if (variant?.includes("{$")) return { ...UNKNOWN, isDash: false, mark: String(Date.now()) };
@@ -39,6 +42,15 @@ export async function probe(source: string, isMaster = true): Promise<Probe> {
       () => ({ state: isInsecure ? "insecure" : "offline" }),
     );
   }
+}
+
+/** Whether all variants of a master playlist are in HEVC or AV1 of a kind that is not supported. */
+export function lacksDecoder(text: string, supports: (type: string) => boolean): boolean {
+  const isUnsupported = (variant: string): boolean => {
+    const codec = /[:,]CODECS="[^"]*?((?:hvc1|hev1|av01)[^",]*)/.exec(variant)?.[1];
+    return codec !== undefined && !supports(`video/mp4; codecs="${codec}"`);
+  };
+  return text.match(/^#EXT-X-STREAM-INF.*/gm)?.every(isUnsupported) ?? false;
 }
 
 const UNKNOWN = { state: "live", targetMs: 6_000, isLong: true } as const;

@@ -28,6 +28,8 @@ const WORDS: Record<Absence["state"] | "paused" | "loading", string> = {
   offline: "The stream's server cannot be reached. Trying again…",
   refused: "The stream's server refuses access. The link may have expired.",
   invalid: "The stream's address has neither an HLS playlist nor an MPD.",
+  codec:
+    "This browser cannot play the stream's video format. Try another browser, or ask the streamer for H.264.",
   insecure: "This page uses HTTPS, so the stream needs an HTTPS address too.",
   // Many servers leave the header out of their answer that there is no stream yet.
   cors: "Waiting for the stream. If it has begun, its server lacks the header Access-Control-Allow-Origin (CORS).",

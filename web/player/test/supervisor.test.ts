@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { read, type Probe } from "../src/probe.js";
+import { lacksDecoder, read, type Probe } from "../src/probe.js";
 import { Supervisor } from "../src/supervisor.js";
 
 const playlist = (count: number, end = ""): Probe =>
@@ -60,4 +60,15 @@ test.each([
   ["<!doctype html>", { state: "invalid" }],
 ])("%s is known by its content", (text, found) => {
   expect(read(text)).toMatchObject(found);
+});
+
+test.each([
+  [["hvc1.1.6.L93.90,mp4a.40.2"], true],
+  [["mp4a.40.2, hev1.1.6.L93.90"], true],
+  [["hvc1.1.6.L93.90", "avc1.66.30"], false],
+  [["av01.0.08M.08,opus"], false],
+  [[], false],
+])("a browser with AV1 but without HEVC lacks a decoder for %j: %s", (variants, lacks) => {
+  const text = variants.map((it) => `#EXT-X-STREAM-INF:BANDWIDTH=1,CODECS="${it}"\na.m3u8\n`);
+  expect(lacksDecoder(`#EXTM3U\n${text.join("")}`, (type) => type.includes("av01"))).toBe(lacks);
 });

@@ -28,6 +28,8 @@ export interface Source {
   readonly rate: Rate;
   /** Returns how long the player's buffer lasts, in ms. */
   readonly buffer: () => number;
+  /** Whether the stream has several variants, among which the player chooses by the pace of the bytes. */
+  readonly adapts: boolean;
   readonly hasLower: (object: Descriptor) => boolean;
   /** Whether to read an object from the CDN, to find out whether the line carries a better one. */
   readonly probes: (object: Descriptor) => boolean;
@@ -82,8 +84,9 @@ export class Delivery {
       this.isRefuted =
         this.samples !== undefined && !(piece === found && areAll && this.samples.confirm(body));
       if (this.isRefuted) return "cdn";
-      // The pace must not cause a stall.
-      const ms = Math.min(this.networkTime(piece), this.source.buffer() / 2);
+      // The pace must not cause a stall. Parts are read one by one, so it keeps a player from catching up.
+      const isPaced = this.source.adapts || found.key.kind !== "part";
+      const ms = isPaced ? Math.min(this.networkTime(piece), this.source.buffer() / 2) : 0;
       this.reply({ type: "bytes", body, ms, total });
       [this.sent, this.since] = [this.sent + 1, this.now()];
     }

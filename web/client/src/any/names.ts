@@ -7,6 +7,7 @@
  */
 import {
   differences,
+  eachDifference,
   pairText,
   partsOf,
   type Difference,
@@ -51,11 +52,8 @@ export class Names {
     return parts;
   }
 
-  private meaningful(own: string, tree: Parts): Difference[] {
-    return differences(this.partsOf(own), tree).filter(
-      (one) => !this.volatile.has(one.place) && !this.pairs.has(pairText(one)),
-    );
-  }
+  private readonly isMeaningful = (one: Difference): boolean =>
+    !this.volatile.has(one.place) && !this.pairs.has(pairText(one));
 
   /** Whether two URLs differ only in what the operator has declared meaningless. */
   areDeclaredSame(own: string, tree: string): boolean {
@@ -64,7 +62,9 @@ export class Names {
 
   /** Whether two URLs probably name the same resource. */
   areSame(own: string, tree: string): boolean {
-    return own === tree || this.meaningful(own, this.partsOf(tree)).length === 0;
+    for (const one of eachDifference(this.partsOf(own), this.partsOf(tree)))
+      if (this.isMeaningful(one)) return false;
+    return true;
   }
 
   /** Records that two URLs have the same bytes. */
@@ -106,7 +106,7 @@ export class Names {
 
   /** Returns the positions at which a URL does not fit a pattern. */
   misfits(own: string, { parts, varying }: Pattern): string[] {
-    const places = this.meaningful(own, parts).map(({ place }) => place);
-    return places.filter((place) => !varying.has(place));
+    const found = differences(this.partsOf(own), parts).filter(this.isMeaningful);
+    return found.map(({ place }) => place).filter((place) => !varying.has(place));
   }
 }

@@ -162,7 +162,7 @@ async function* paced({ body, ms }: Bytes): Chunks {
   for (let at = 0; at < body.byteLength; at += size) {
     const end = Math.min(at + size, body.byteLength);
     // In a hidden tab, each pause would last a second.
-    if (typeof document === "undefined" || !document.hidden)
+    if (ms > 0 && (typeof document === "undefined" || !document.hidden))
       await pause(began + (ms * end) / body.byteLength - performance.now());
     yield new Uint8Array(body.slice(at, end));
   }

@@ -220,7 +220,8 @@ export class Supply {
       void read.done.then(this.count).then(this.look);
       return read;
     };
-    return { viewer: this.viewer(), catalogue, rate, buffer, hasLower, probes, samples };
+    const adapts = this.master.filter(({ kind }) => kind === "variant").length > 1;
+    return { viewer: this.viewer(), catalogue, rate, buffer, adapts, hasLower, probes, samples };
   }
 
   /** Sends a request to the CDN as the player would, or else as the signer has. */

@@ -39,14 +39,18 @@ export function partsOf(address: string, cuts: readonly RegExp[] = []): Parts {
   return parts;
 }
 
-export function differences(own: Parts, tree: Parts): Difference[] {
-  const found: Difference[] = [];
-  for (const place of new Set([...own.keys(), ...tree.keys()])) {
-    const difference = { place, own: own.get(place) ?? "", tree: tree.get(place) ?? "" };
-    if (difference.own !== difference.tree) found.push(difference);
+export function* eachDifference(own: Parts, tree: Parts): Generator<Difference> {
+  for (const [place, value] of own) {
+    const other = tree.get(place) ?? "";
+    if (value !== other) yield { place, own: value, tree: other };
   }
-  return found;
+  for (const [place, value] of tree)
+    if (value !== "" && !own.has(place)) yield { place, own: "", tree: value };
 }
+
+export const differences = (own: Parts, tree: Parts): Difference[] => [
+  ...eachDifference(own, tree),
+];
 
 /** Compiles the regular expressions of a channel's policy for {@link partsOf}. */
 export function cutsOf(expressions: readonly string[]): RegExp[] {
