@@ -88,6 +88,7 @@ export class Show {
     if (!Hls.isSupported() && this.video.canPlayType("application/vnd.apple.mpegurl") === "") {
       supervisor.notice =
         "Live streams do not play in this browser: it has no Media Source Extensions.";
+      this.panel.know({ notice: supervisor.notice });
       return;
     }
     for (;;) {

@@ -73,7 +73,9 @@ export class Supply {
       this.master = publication.header.tracks;
       this.demand ??= new Demand(this.master);
     } else if (publication.type === "header" && publication.header.type !== "master") {
-      this.use.segmentMs = publication.header.targetMs;
+      // A player of parts may still request whole segments, which grow.
+      const { track, targetMs } = publication.header;
+      if (track < PARTS_INDEX) this.use.segmentMs = targetMs;
     } else if (publication.type === "complete") {
       this.rate.complete(keyText(publication.object));
       if (this.demand?.flows(publication.object.track % PARTS_INDEX)) this.receive();
