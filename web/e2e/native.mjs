@@ -18,6 +18,7 @@ export async function segmentsOf(peer, count) {
       const number = Number(/-(\d+)\.\w+$/.exec(line)[1]);
       if (seen.has(number)) continue;
       const answer = await fetch(new URL(line, media));
+      if (!answer.ok) console.log(`   the native peer answers ${answer.status} for ${line}`);
       seen.set(number, sha256(Buffer.from(await answer.arrayBuffer())));
     }
     return seen.size >= count;

@@ -1,5 +1,6 @@
 // A viewer that plays minutes behind live, in a long window, joins the tree. It must continue at
-// its position, and be able to go back as far as before.
+// its position, and be able to go back as far as before. Once two viewers could share the live segments,
+// which they do not play, they must leave.
 import { mkdtemp } from "node:fs/promises";
 import { join } from "node:path";
 import { PersonalOrigin } from "../personal_origin.mjs";
@@ -31,7 +32,8 @@ export default async function longWindow(stage, say) {
       if (latency < BEHIND_S - 20) throw new Error("it jumped towards live");
       if (seekable < BEHIND_S) throw new Error("the playlist became shorter");
       await flawless(stage, [tab], origin);
-      await honest(stage, say, origin);
+      if (viewer === "all") await honest(stage, say, origin);
+      else await until("it has left", () => tab.evaluate("!window.espalier.statistics()"));
     }
   } finally {
     origin.end();

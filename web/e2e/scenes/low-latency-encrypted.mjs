@@ -1,6 +1,7 @@
 // Viewers near live of a stream whose parts are encrypted, with an IV in the playlist or without.
 import { EncryptedInParts } from "../encrypted_in_parts.mjs";
-import { compareWithPlain, player } from "../players.mjs";
+import { compareWithPlain, fedBy, player, playOn, takesParts } from "../players.mjs";
+import { until } from "../processes.mjs";
 import { PROGRAMS } from "../stage.mjs";
 
 /** How far behind live hls.js alone aims to be, in seconds. */
@@ -26,6 +27,11 @@ export default async function lowLatencyEncrypted(stage, say) {
         await player(stage, { fed: "by the CDN", behind: BEHIND_WITH_SEGMENTS_S }),
         await player(stage, { behind: BEHIND_WITH_SEGMENTS_S }),
       ];
+      // The signer finds out about the parts when it begins to read them, which is for the second viewer.
+      await until("whole segments", async () => !(await takesParts(tabs[1])));
+      await until("one feeds the other", async () => (await fedBy(tabs[0])) ?? fedBy(tabs[1]), 40);
+      if (await fedBy(tabs[0])) tabs.reverse();
+      await playOn(tabs, 3);
       say(`${name}:`);
       await compareWithPlain(stage, say, { tabs, plain, origin, count: 12, further: FURTHER_S });
       await stage.tidy();

@@ -12,12 +12,15 @@ export default async function ownBytes(stage, say) {
   try {
     await origin.start();
     await stage.channel("marked-copies", origin);
+    // The signer reads nothing for a viewer who is alone.
+    const other = await stage.native();
     const source = origin.playlist("marked-copies", "viewer-1");
     const tab = await player(stage, { source, fed: "for the scene to find out" });
     const problem = () => tab.evaluate("window.state.problem");
     await until("it has asked a node", async () => (await problem()) === undefined);
     const isOut = () => tab.evaluate("window.espalier.statistics() === undefined");
     await until("it has left the tree", isOut);
+    await other.end();
     const bytes = () => tab.evaluate("window.state.bytes");
     const [from, played] = [origin.carried.get("marked-copies"), await bytes()];
     await playOn([tab], 6);

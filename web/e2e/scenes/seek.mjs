@@ -9,6 +9,10 @@ const plainly = (tab) =>
   tab.evaluate(() => window.player.totals.fromCdn - window.espalier.statistics().bytesFromCdn);
 
 export default async function seek(stage, say) {
+  // The signer reads only what is shared, so others must have watched the past.
+  const others = [await player(stage, { fed: "by the CDN" }), await player(stage)];
+  await playOn(others, 14);
+  for (const other of others) await other.context().close();
   await player(stage, { fed: "by the CDN" });
   const tab = await player(stage);
   await playOn([tab], 1);
