@@ -151,13 +151,16 @@ class Life(Stage):
         def held() -> tuple:
             return status("Threads"), len(os.listdir("/proc/self/fd")), status("SigCgt"), status("SigIgn")
 
-        before = held()
+        threads, _, *signals = held()
+        # tokio opens a pair of sockets once in a process, which an earlier test may have caused.
+        Viewer(self.source(), endpoints=self.endpoint, channel="news").close()
+        files = held()[1]
         self.start("parent", PROGRAMS / "espalier-peer", "play", "--channel", "news", "--token", self.token, "--listen", "127.0.0.1:0")
         cycles(101)
         memory = allocated()
         cycles(1_000)
-        # The further files are the parent's log, and a pair of sockets that tokio opens once in a process.
-        until("the origin's threads", lambda: held() == (before[0], before[1] + 3, *before[2:]), 10)
+        # The further file is the parent's log.
+        until("the origin's threads", lambda: held() == (threads, files + 1, *signals), 10)
         print(f"allocated bytes before and after: {memory}, {allocated()}")
         self.assertLess(allocated(), memory + 500_000)
 
