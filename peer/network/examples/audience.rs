@@ -28,10 +28,13 @@ struct Arguments {
     /// The number of viewers at home [default: the scene's own]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=8_000))]
     homes: Option<u16>,
+    /// The origin's uplink in Mbit/s [default: the scene's own]
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+    origin: Option<u64>,
 }
 
 fn main() -> std::io::Result<()> {
-    let Arguments { scenes: names, seeds, first, scale, homes } = Arguments::parse();
+    let Arguments { scenes: names, seeds, first, scale, homes, origin } = Arguments::parse();
     let (mut out, seeds) = (std::io::stdout(), u64::from(first)..u64::from(first) + seeds);
     writeln!(
         out,
@@ -42,6 +45,7 @@ fn main() -> std::io::Result<()> {
         if names.is_empty() && !scene.is_large() || names.iter().any(|name| name == scene.name) {
             let scene = scale.map_or(scene, |scale| scene.scaled(scale));
             let scene = homes.map_or(scene, |homes| scene.with_homes(homes.into()));
+            let scene = origin.map_or(scene, |origin| scene.with_origin(origin));
             let [with, control] =
                 [Delivery::Espalier, Delivery::Cdn].map(|it| run(&scene, &seeds, it));
             writeln!(out, "| {} | {} |", scene.name, row(&with, &control).join(" | "))?;

@@ -78,6 +78,12 @@ impl Scene {
         Self { homes, ..self }
     }
 
+    /// Returns the same scene with another uplink of the origin.
+    #[must_use]
+    pub fn with_origin(self, origin_uplink: u64) -> Self {
+        Self { origin_uplink, ..self }
+    }
+
     /// Whether a run takes minutes instead of seconds.
     #[must_use]
     pub fn is_large(&self) -> bool {
