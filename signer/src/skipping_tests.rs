@@ -16,6 +16,8 @@ use crate::watcher::{Command, OriginWatcher};
 
 const ORIGIN: &str = "http://origin.example/live/index.m3u8";
 const WINDOW: usize = 12;
+/// The watcher waits a second before it reads a new segment, and may read it again.
+const SIGNED_WITHIN: Duration = Duration::from_millis(1_500);
 
 /// The next change of the origin.
 #[derive(Debug, Clone)]
@@ -117,15 +119,16 @@ impl Side {
         was_polled
     }
 
-    /// Lets the time pass until `end`, and on until the playlist has been read once.
+    /// Lets the time pass until `end`, and on until the playlist has been read and its new segment signed.
+    /// The two sides poll at different times.
     fn pass(&mut self, text: &str, end: Duration) {
-        let mut was_polled = self.answer(text);
+        let mut polled = self.answer(text).then_some(self.now);
         while let Some(at) = self.watcher.poll_timeout()
-            && (at <= end || !was_polled)
+            && polled.is_none_or(|polled| at <= end.max(polled + SIGNED_WITHIN))
         {
             self.now = self.now.max(at);
             self.watcher.handle_timeout(self.now);
-            was_polled |= self.answer(text);
+            polled = polled.or(self.answer(text).then_some(self.now));
         }
         self.now = self.now.max(end);
     }
