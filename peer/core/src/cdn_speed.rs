@@ -1,7 +1,7 @@
 //! Learns how fast the CDN delivers: how soon it answers, and at which rate media arrive then.
 //!
 //! What peers deliver at the same time counts too. It shares the downlink, and the CDN would get its
-//! share if the peers stopped. A long silence is an outage, and says nothing about the rate.
+//! share if the peers stopped. A long silence of both is an outage, and says nothing about the rate.
 
 use core::time::Duration;
 
@@ -22,6 +22,8 @@ pub(crate) struct CdnSpeed {
     bytes: u64,
     time: Duration,
     measured_at: Duration,
+    /// The highest rate ever, in bit/s.
+    best_bps: u64,
     /// Whether a segment has arrived early since the last measurement.
     has_recovered: bool,
 }
@@ -47,6 +49,15 @@ impl CdnSpeed {
             self.bytes = (self.bytes + length) * micros(MEMORY) / micros(total.max(MEMORY));
             self.time = total.min(MEMORY);
             self.has_recovered = false;
+            let bps = self.bps().filter(|_| self.time > MEMORY / 20);
+            self.best_bps = self.best_bps.max(bps.unwrap_or(0));
+        }
+    }
+
+    /// Records that the peer's own line works during an answer. A pause is then the CDN's, and counts.
+    pub(crate) fn on_sign_of_life(&mut self, now: Duration) {
+        if now >= self.measured_at + SILENT_AFTER / 2 {
+            self.on_bytes(0, now);
         }
     }
 
@@ -65,6 +76,14 @@ impl CdnSpeed {
         self.transfer_time(object, now) > object.duration * 5 / 4
     }
 
+    /// Returns whether the CDN is slower than the stream, or has little to spare and was once twice as
+    /// fast. That is believed so many times as long as usual.
+    pub(crate) fn is_crowded(&self, object: &Descriptor, times: u32, now: Duration) -> bool {
+        let has_slowed = self.bps().is_some_and(|bps| bps * 2 < self.best_bps);
+        let most = if has_slowed { object.duration / 2 } else { object.duration * 5 / 4 };
+        self.is_believed(object, times, now) && self.remembered_time(object, times, now) > most
+    }
+
     /// Returns how long a whole object takes after the head, with a quarter to spare. Before the first
     /// measurement, the CDN counts as twice as fast as the stream.
     pub(crate) fn transfer_time(&self, object: &Descriptor, now: Duration) -> Duration {
@@ -80,10 +99,14 @@ impl CdnSpeed {
     ) -> Duration {
         let measured = (object.length * micros(self.time) * 5).checked_div(self.bytes * 4);
         let time = measured.map_or(object.duration / 2, Duration::from_micros);
-        let is_believed = self.time >= MEMORY / 5
+        if self.is_believed(object, times, now) { time } else { time.min(object.duration) }
+    }
+
+    fn is_believed(&self, object: &Descriptor, times: u32, now: Duration) -> bool {
+        object.key.is_played()
+            && self.time >= MEMORY / 5
             && !self.has_recovered
-            && now < self.measured_at + SLOW_FOR * times;
-        if is_believed && object.key.is_played() { time } else { time.min(object.duration) }
+            && now < self.measured_at + SLOW_FOR * times
     }
 }
 

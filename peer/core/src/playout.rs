@@ -108,6 +108,15 @@ impl Playout {
         }
     }
 
+    /// Moves the playhead behind a segment that the real player has left out.
+    pub(crate) fn skip(&mut self, key: &ObjectKey, now: Duration) {
+        let end = self.segments.iter().find(|it| it.key == *key).map(|it| it.end);
+        if let Some(from) = end.filter(|_| end > self.position(now)) {
+            self.stalled = self.stalls(now).1;
+            self.playhead = Some(Playhead::Running { from, since: now });
+        }
+    }
+
     /// Marks a segment as available. This also applies to a segment that will never arrive and is
     /// skipped.
     pub(crate) fn make_available(&mut self, key: &ObjectKey, now: Duration) {

@@ -208,7 +208,8 @@ impl Ring {
         evicted
     }
 
-    fn evict_one(&mut self, key: &ObjectKey) {
+    /// Drops an object's chunks. It is received again only on request.
+    pub(crate) fn evict_one(&mut self, key: &ObjectKey) {
         self.drop_chunks(key);
         self.wanted.remove(key);
         if let Some(object) = self.objects.get_mut(key) {

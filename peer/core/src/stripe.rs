@@ -142,6 +142,20 @@ impl Stripe {
         self.begun = now;
     }
 
+    /// Returns whether this peer reads the stripe from the CDN for its children.
+    pub(crate) fn feeds_tree(&self) -> bool {
+        self.forwards && self.decision.root
+    }
+
+    /// Lets the assigned parent count as the source although it has had nothing to send yet. The
+    /// orchestrator would otherwise make this peer another root.
+    pub(crate) fn rely_on_parent(&mut self) {
+        let parent = self.assigned.source.and_then(Source::peer);
+        if let Some(subscribed) = parent.and_then(|it| self.subscribed.get_mut(&it)) {
+            subscribed.flowed = true;
+        }
+    }
+
     /// Returns the state that the children should know.
     pub(crate) fn upstream_to_send(&self) -> SentUpstream {
         SentUpstream { repairing: self.decision.repairing, depth: self.depth() }

@@ -14,6 +14,9 @@
 //! | longer, at the last [`PROBES`] pings | falls by 10 % for each [`TARGET`] of the shortest wait, by half at most, unless the newest of them waited least |
 //! | longer than [`PROBE_INTERVAL`], at the last two pings | falls to a quarter |
 //!
+//! Until the uplink has been full once, the second row does not apply, and each punctual ping brings the
+//! whole rise. An audience that arrives quickly needs its uplinks before the server's line is full.
+//!
 //! Wi-Fi delays pings too. Two published methods tell such noise from a standing queue. The table
 //! uses the shortest of several waits, as LEDBAT++ does. And the threshold adapts to the noise, as in
 //! Google Congestion Control (GCC): it rises to three times [`TARGET`] while more than about one ping
@@ -55,7 +58,7 @@ const OVERDUE: u32 = 3;
 const RISE: u64 = 60;
 const FALL: u64 = 100;
 const DEEPEST_FALL: u64 = 500;
-/// The highest rise until two pings in a row have waited, if half of the rate is in use.
+/// The highest rise until the uplink has been full, if half of the rate is in use.
 const FIRST_RISE: u64 = 200;
 /// The same if the answer took less than [`TARGET`], as in a LAN. On a longer path, the transport's
 /// congestion window would hide a queue for too long.
@@ -128,7 +131,7 @@ pub(crate) struct Uplink {
     restart_at: Option<Duration>,
     /// Whether a ping has ever waited.
     has_queued: bool,
-    /// Whether two pings in a row have ever waited.
+    /// Whether [`PROBES`] pings in a row have ever waited, or two for much longer than the noise.
     was_full: bool,
     /// How long data waited at the last pings, the newest first.
     waits: [Duration; PROBES],
@@ -240,7 +243,6 @@ impl Uplink {
     /// noticed later, and up to another tenth is deducted.
     pub(crate) fn spare_bps(&self) -> u64 {
         let best = self.best_bps.best(u64::max).unwrap_or(self.rate_bps);
-
         let is_at_limit = self.is_limited && best == self.offer_bps;
         let for_noise = best * micros(self.noise) / micros(TARGET * 20);
         if self.has_queued && !is_at_limit { best / 8 * 7 - for_noise } else { best }
@@ -478,21 +480,26 @@ impl Uplink {
         let is_shrinking = self.waits[1..].iter().all(|earlier| waits < *earlier);
         let safe = self.carried_bps.best(u64::max).unwrap_or(0) / 8 * 7;
         let changed = |per_mille: u64| self.rate_bps / 1_000 * per_mille;
+        let is_full = queue > TARGET || waits.min(self.waits[1]) > TARGET + self.noise * 2;
+        let is_used = has_waited && passed >= self.rate_bps / IN_USE;
+        let rise = self.rise(now - probe.at, passed);
         let rate_bps = if self.waits[..2].iter().all(is_long) {
             changed(1_000 - DEEPEST_FALL) / 2
         } else if queue > TARGET && !is_shrinking {
             changed(1_000 - part(queue, FALL).min(DEEPEST_FALL))
+        } else if !self.was_full && !is_full {
+            if is_used && waits <= TARGET { changed(1_000 + rise) } else { self.rate_bps }
         } else if waits > TARGET {
             safe.clamp(changed(1_000 - FALL), self.rate_bps)
         } else if self.waits[1] > TARGET {
             self.rate_bps
-        } else if has_waited && passed >= self.rate_bps / IN_USE {
-            safe.max(changed(1_000 + part(TARGET - waits, self.rise(now - probe.at, passed))))
+        } else if is_used {
+            safe.max(changed(1_000 + part(TARGET - waits, rise)))
         } else {
             safe.max(self.rate_bps)
         };
         self.has_queued |= waits > TARGET;
-        if !self.was_full && waits.min(self.waits[1]) > TARGET {
+        if !self.was_full && is_full {
             // The fast rise has gone beyond what the line carries.
             (self.was_full, self.best_bps) = (true, Windowed::new(REPORTED_OVER));
         }

@@ -94,6 +94,16 @@ fn an_origin_that_carries_three_viewers_serves_twenty() {
 }
 
 #[test]
+fn an_audience_recovers_after_it_has_filled_its_servers_line() {
+    let scene = scenes().into_iter().find(|scene| scene.name == "one-server").expect("a scene");
+    // The line carries eight of the forty viewers.
+    let scene = scene.with_homes(40).with_origin(36);
+    let [with, control] = [Delivery::Espalier, Delivery::Cdn].map(|it| scene.run(1, it));
+    assert!(with.stalled * 10 < control.stalled, "{:?}, {:?}", with.stalled, control.stalled);
+    assert!(with.never_started == 0 && with.offload() > 80.0, "{}", with.offload());
+}
+
+#[test]
 fn short_outages_rarely_cost_a_link() {
     let with = run("outages", 2, Delivery::Espalier);
     assert!(with.lost_links * 5 < with.outages, "{} of {}", with.lost_links, with.outages);

@@ -7,7 +7,7 @@
 use core::time::Duration;
 use std::collections::BTreeSet;
 
-use espalier_media::ObjectKey;
+use espalier_media::{ChunkIndex, ObjectKey};
 use espalier_protocol::Source;
 
 use super::RelayEngine;
@@ -15,16 +15,21 @@ use crate::cdn::Fetch;
 use crate::link::Link;
 use crate::liveness::SILENT_AFTER;
 use crate::ring::Object;
+use crate::stripe::Stripe;
 
 /// A parent that answers so many times sooner than the CDN is not behind the queue that delays it.
 const NEARER: u32 = 4;
 /// A parent with a longer round trip is not in this peer's LAN.
 pub(super) const LAN_ROUND_TRIP: Duration = Duration::from_millis(10);
-/// A peer waits so many times as long for a parent in its LAN before it tries the CDN again. The tries
-/// of a whole office would keep its line full.
-const LAN_PATIENCE: u32 = 5;
+/// A peer waits so many times as long before it tries the CDN again, if its parent is in its LAN or it is
+/// [`DEEP`]. The tries of a whole office or audience would keep the line full.
+const LONG_PATIENCE: u32 = 5;
+/// Most viewers of a large tree have at least this depth. They leave a crowded CDN to those above them.
+const DEEP: u32 = 4;
 /// A CDN that is so many times as fast as the stream has room for a new player's second segment.
 const AMPLE: u32 = 3;
+/// The most requests of a peer that reads only for itself, while the CDN has little to spare.
+const FEW_REQUESTS: usize = 2;
 
 impl RelayEngine {
     /// Returns whether the way to the CDN is full, and a stripe has a parent to wait for. One on this
@@ -41,9 +46,13 @@ impl RelayEngine {
                 && link.liveness.shortest_rtt.is_some_and(|it| Some(it * NEARER) < rtt)
         };
         let is_full = if is_near {
-            self.cdn_speed.remembered_time(descriptor, LAN_PATIENCE, self.now) > descriptor.duration
+            self.cdn_speed.remembered_time(descriptor, LONG_PATIENCE, self.now)
+                > descriptor.duration
         } else {
-            self.cdn_speed.is_slower_than(descriptor, self.now)
+            let is_deep = stripe.depth().get() >= Some(DEEP) && !self.tracks[t].is_in_parts();
+            let is_crowded =
+                is_deep && self.cdn_speed.is_crowded(descriptor, LONG_PATIENCE, self.now);
+            (is_crowded || self.cdn_speed.is_slower_than(descriptor, self.now))
                 && !self.links.values().any(waits_here)
         };
         is_full
@@ -97,7 +106,8 @@ impl RelayEngine {
             let starts = self.ring.get(&key).is_some_and(|it| {
                 it.is_asked_for && it.failed_fetches == 0 && self.starts_with(t, it)
             });
-            if starts && self.time_left(t, &key).is_zero() {
+            let feeds = self.tracks[t].stripes.iter().any(Stripe::feeds_tree);
+            if starts && !feeds && self.time_left(t, &key).is_zero() {
                 others.into_iter().for_each(|later| self.stop_reading(later));
             }
             return true;
@@ -113,6 +123,29 @@ impl RelayEngine {
             |key| self.ring.get(key).map_or(self.tracks[t].target(), |it| self.transfer_time(it));
         let together: Duration = others.iter().chain([&key]).map(time).sum();
         self.time_left(t, first) >= together + self.lead(t)
+    }
+
+    /// Returns whether a root reads a stripe of a segment before its turn, to get more of a full line.
+    pub(super) fn reads_ahead(&self, t: usize, number: usize, object: &Object) -> bool {
+        let stripe = &self.tracks[t].stripes[number];
+        stripe.feeds_tree()
+            && stripe.assigned.source == Some(Source::Cdn)
+            && object.player_waits.is_none()
+            && !self.tracks[t].is_in_parts()
+            && self.cdn_speed.is_slower_than(object.descriptor(), self.now)
+    }
+
+    /// Returns whether a request for a chunk has to wait, so that the roots get their part of the line.
+    /// Requests for later segments do not hold it up.
+    pub(super) fn yields_to_roots(&self, t: usize, key: ObjectKey, chunk: ChunkIndex) -> bool {
+        let track = &self.tracks[t];
+        let is_before = |it: &&Fetch| it.object.track == key.track && it.object <= key;
+        let descriptor = self.ring.get(&key).map(Object::descriptor);
+        !track.is_in_parts()
+            && !track.stripes[track.stripe_of(chunk)].feeds_tree()
+            && descriptor
+                .is_some_and(|it| self.cdn_speed.transfer_time(it, self.now) * 2 > it.duration)
+            && self.fetches.values().filter(is_before).count() >= FEW_REQUESTS
     }
 
     /// Returns whether an object from the CDN would be late with half of a narrow line.

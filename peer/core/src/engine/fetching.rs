@@ -126,7 +126,10 @@ impl RelayEngine {
                 fetch.body.start(partial);
                 self.cdn_speed.on_head(waited, is_alone, now);
                 self.on_started(id, partial);
-                self.renew_fetches(waited + SILENT_AFTER);
+                // With a live link, the silence was no outage. Repeated requests would fill the CDN's line further.
+                if !self.has_live_link() {
+                    self.renew_fetches(waited + SILENT_AFTER);
+                }
             }
             FetchUpdate::Body(bytes) => self.on_body(id, &bytes),
             FetchUpdate::End => self.on_end(id),

@@ -260,14 +260,21 @@ impl RelayEngine {
         self.report_link(peer, LinkState::Closed, reason);
     }
 
+    pub(super) fn has_live_link(&self) -> bool {
+        self.links.keys().any(|peer| self.can_ask(*peer))
+    }
+
     /// Records a sign of life. If all links were silent, this peer's own line is back after an outage.
     pub(super) fn hear(&mut self, peer: PeerId) {
         let now = self.now;
-        let was_out = !self.links.keys().any(|other| self.can_ask(*other));
+        let was_out = !self.has_live_link();
         let Some(link) = up(&mut self.links, peer) else { return };
         let was_silent = link.health(now) != Health::Alive;
         link.liveness.on_bytes(now);
         self.dirty |= was_silent;
+        if self.is_reading() {
+            self.cdn_speed.on_sign_of_life(now);
+        }
         if was_silent && was_out {
             self.had_outage = true;
             self.renew_fetches(PING_AGAIN_AFTER);

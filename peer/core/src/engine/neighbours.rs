@@ -103,18 +103,19 @@ impl RelayEngine {
             return;
         };
         let stripes = &self.tracks[t].stripes;
+        // A parent repeats its refusals with each subscription, so only the first one may cause another.
+        let is_news = |number: &usize| {
+            let share = object.share(*number);
+            share.asked.is_some_and(|(asked, _)| asked == peer) && !share.is_refused_by(peer)
+        };
+        let refused: Vec<usize> = (0..stripes.len()).filter(is_news).collect();
         for (number, stripe) in stripes.iter().enumerate() {
             // The object is then requested from another source at once.
             if stripes.len() == 1 || stripe.is_had_from(peer) {
                 object.share_mut(number).refuse(peer);
             }
         }
-        for number in 0..self.tracks[t].stripes.len() {
-            let asked = self.ring.get(&key).and_then(|o| o.share(number).asked);
-            if asked.is_some_and(|(asked, _)| asked == peer) {
-                self.unite(t, number);
-            }
-        }
+        refused.into_iter().for_each(|number| self.unite(t, number));
         self.dirty = true;
     }
 }

@@ -31,6 +31,9 @@ impl RelayEngine {
             runs.truncate(usize::from(!object.is_being_read()));
         }
         for (first, count) in runs {
+            if self.yields_to_roots(t, key, ChunkIndex(first)) {
+                continue;
+            }
             let bytes = self.beyond_assignment(t, key, first, count);
             if !self.can_fetch(key.track) || !self.may_take(t, bytes) {
                 return;

@@ -309,8 +309,9 @@ impl RelayEngine {
         let affected = |link: &Link| {
             let subscriptions = link.downstream.subscriptions().iter();
             let affected = subscriptions.filter(|subscription| {
-                let same = usize::from(subscription.stripe) == number;
-                subscription.track == index && (same || subscription.stripes != count)
+                // A child may still have another number of stripes. If each of them heard of all of this
+                // peer's, the frames would multiply with each level.
+                subscription.track == index && usize::from(subscription.stripe % count) == number
             });
             affected.map(|subscription| subscription.stripe).collect()
         };

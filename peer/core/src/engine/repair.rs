@@ -222,8 +222,7 @@ impl RelayEngine {
         }
     }
 
-    /// Returns whether the origin no longer lists an object, and it is unavailable or the player has
-    /// skipped it.
+    /// Returns whether an object is unavailable and no longer listed, or overdue and skipped by the player.
     pub(super) fn is_hopeless(&self, t: usize, key: ObjectKey, object: &Object) -> bool {
         let track = &self.tracks[t];
         let window = track.header().map_or(0, |header| u64::from(header.window_segments));
@@ -234,14 +233,24 @@ impl RelayEngine {
         let waits = object.player_waits.is_some_and(|at| self.now < at + track.target() * 4);
         let has_failed = object.failed_fetches >= MAX_FAILURES && !object.is_being_read();
         let is_skipped = key.is_played() && track.asked > Some(key) && !object.is_asked_for;
-        (has_failed || is_skipped) && !listed && !waits && self.time_left(t, &key).is_zero()
+        let is_gone = has_failed && !listed && self.time_left(t, &key).is_zero();
+        !waits && (is_gone || is_skipped && self.now > object.arrived + track.hold_back())
     }
 
+    /// Stops receiving an object. One that the player has only skipped can be requested again.
     pub(super) fn give_up(&mut self, t: usize, key: ObjectKey) {
-        self.ring.lose(&key);
+        let publication = if self.ring.get(&key).is_some_and(|it| it.failed_fetches < MAX_FAILURES)
+        {
+            self.ring.evict_one(&key);
+            self.tracks[t].playout.skip(&key, self.now);
+            Publication::Evicted { object: key }
+        } else {
+            self.ring.lose(&key);
+            Publication::Lost { object: key }
+        };
         self.stop_reading(key);
         self.counters.objects_missed += 1;
         self.tracks[t].playout.make_available(&key, self.now);
-        self.publish(Publication::Lost { object: key });
+        self.publish(publication);
     }
 }

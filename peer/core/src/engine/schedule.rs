@@ -12,8 +12,10 @@
 //!    the parents.
 //! 5. More requests do not help if the CDN is slower than the stream, because a line is full. The peer
 //!    then leaves that line to its parent.
+//! 6. Each request gets an equal part of a full line. So a root with children then makes as many as it
+//!    may, and all other peers make two.
 //!
-//! `downlink` has the conditions of the last two.
+//! `downlink` has the conditions of the last three.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -99,6 +101,7 @@ impl RelayEngine {
         let Some(object) = self.ring.get(&key) else { return };
         let (left_to_parent, others): (Vec<usize>, Vec<usize>) =
             (0..self.tracks[t].stripes.len()).partition(|it| self.leaves_to_parent(t, *it, object));
+        left_to_parent.iter().for_each(|it| self.tracks[t].stripes[*it].rely_on_parent());
         let is_read = |number: &usize| object.share_is_read(*number);
         if left_to_parent.iter().any(is_read) && !others.iter().any(is_read) {
             return self.stop_reading(key);
@@ -115,9 +118,13 @@ impl RelayEngine {
                 if object.share(number).asked.is_some() { left.min(1) } else { left };
         }
         let reads = self.now >= object.retry_at && cdn != Counts::default();
+        let ahead = std::array::from_fn(|it| {
+            if cdn[it] > 0 && self.reads_ahead(t, it, object) { cdn[it] } else { 0 }
+        });
         self.ask_each(t, key, &asks);
-        if reads && !self.take_from_parts(t, key, &cdn) && self.take_turn(t, key) {
-            self.take_from_cdn(t, key, &cdn);
+        if reads && !self.take_from_parts(t, key, &cdn) {
+            let counts = if self.take_turn(t, key) { cdn } else { ahead };
+            self.take_from_cdn(t, key, &counts);
         }
     }
 

@@ -2,7 +2,7 @@
  * Learns how fast the CDN delivers. It does the same as `peer/core/src/cdn_speed.rs`, which explains
  * the method. Times are in ms.
  */
-import { isPlayed } from "../media/object.js";
+import { isPlayed, type ObjectKey } from "../media/object.js";
 import type { Descriptor } from "../media/statement.js";
 import { SILENT_AFTER } from "./liveness.js";
 
@@ -15,6 +15,7 @@ export class CdnSpeed {
   private bytes = 0;
   private time = 0;
   private measuredAt = 0;
+  private bestBps = 0;
   /** Whether a segment has arrived early since the last measurement. */
   private hasRecovered = false;
 
@@ -27,6 +28,11 @@ export class CdnSpeed {
     if (isAlone) this.measuredAt = now;
   }
 
+  /** Records that the peer's own line works during an answer. A pause is then the CDN's, and counts. */
+  onSignOfLife(now: number): void {
+    if (now >= this.measuredAt + SILENT_AFTER / 2) this.onBytes(0, now);
+  }
+
   /** Records media that arrived during an answer. */
   onBytes(length: number, now: number): void {
     const pause = now - this.measuredAt;
@@ -36,6 +42,7 @@ export class CdnSpeed {
     this.bytes = Math.floor(((this.bytes + length) * MEMORY) / Math.max(total, MEMORY));
     this.time = Math.min(total, MEMORY);
     this.hasRecovered = false;
+    if (this.time > MEMORY / 20) this.bestBps = Math.max(this.bestBps, this.bps);
   }
 
   /** Records that the newest segment has arrived early. */
@@ -54,8 +61,17 @@ export class CdnSpeed {
    */
   transferTime({ key, length, durationMs }: Descriptor, now: number, times = 1): number {
     const time = this.bytes > 0 ? (length * this.time * 1.25) / this.bytes : durationMs / 2;
-    const isBelieved =
-      this.time >= MEMORY / 5 && !this.hasRecovered && now < this.measuredAt + SLOW_FOR * times;
-    return isBelieved && isPlayed(key) ? time : Math.min(time, durationMs);
+    return this.isBelieved(key, now, times) ? time : Math.min(time, durationMs);
+  }
+
+  /** Whether the CDN is slower than the stream, or has little to spare and was once twice as fast. */
+  isCrowded(object: Descriptor, now: number, times: number): boolean {
+    const most = object.durationMs * (this.bps * 2 < this.bestBps ? 0.5 : 1.25);
+    return this.isBelieved(object.key, now, times) && this.transferTime(object, now, times) > most;
+  }
+
+  private isBelieved(key: ObjectKey, now: number, times: number): boolean {
+    const isRecent = now < this.measuredAt + SLOW_FOR * times;
+    return isPlayed(key) && this.time >= MEMORY / 5 && !this.hasRecovered && isRecent;
   }
 }

@@ -5,6 +5,7 @@
 import { compareKeys, type ByteRange, type ObjectKey } from "../media/object.js";
 import { chunkCount, chunkFault, resourceRange } from "../media/statement.js";
 import { Body } from "./cdn.js";
+import { hasLiveLink } from "./links.js";
 import { SILENT_AFTER } from "./liveness.js";
 import { comesInParts } from "./parts.js";
 import { returnToParents } from "./ranges.js";
@@ -97,7 +98,8 @@ export function onFetch(e: RelayEngine, id: number, update: FetchUpdate): void {
       e.cdnSpeed.onHead(waited, !isReading(e), e.now);
       found.body.start(update.partial);
       onStarted(e, id, update.partial);
-      renewFetches(e, waited + SILENT_AFTER);
+      // With a live link, the silence was no outage. Repeated requests would fill the CDN's line further.
+      if (!hasLiveLink(e)) renewFetches(e, waited + SILENT_AFTER);
       break;
     case "body":
       onBody(e, id, update.bytes);

@@ -1,5 +1,5 @@
 /** Opens, monitors and closes the links to neighbours. */
-import { renewFetches } from "./fetching.js";
+import { isReading, renewFetches } from "./fetching.js";
 import {
   decodePing,
   encodeFrame,
@@ -211,11 +211,15 @@ export function onBye(e: RelayEngine, peer: string, reason: string): void {
   reportLink(e, peer, "closed", reason);
 }
 
+export const hasLiveLink = (e: RelayEngine): boolean =>
+  [...e.links.keys()].some((peer) => canAsk(e, peer));
+
 /** Records a sign of life. If all links were silent, this peer's own line is back after an outage. */
 export function hear(e: RelayEngine, link: Link): void {
+  if (isReading(e)) e.cdnSpeed.onSignOfLife(e.now);
   if (link.health(e.now) !== "alive") {
     e.dirty = true;
-    const wasOut = ![...e.links.keys()].some((peer) => canAsk(e, peer));
+    const wasOut = !hasLiveLink(e);
     e.hadOutage ||= wasOut;
     if (wasOut) renewFetches(e, PING_AGAIN_AFTER);
   }

@@ -76,6 +76,11 @@ export function onUnavailable(e: RelayEngine, peer: string, key: ObjectKey): voi
   const track = e.trackOf(key.track);
   const object = e.ring.get(key);
   if (!track || object?.status !== "wanted") return;
+  // A parent repeats its refusals with each subscription, so only the first one may cause another.
+  const refused = [...track.stripes.keys()].filter((number) => {
+    const { asked, refusedBy } = object.share(number);
+    return asked?.peer === peer && !refusedBy.includes(peer);
+  });
   for (const [number, stripe] of track.stripes.entries()) {
     // Record that this peer lacks the object, so that another peer is asked at once.
     const share = object.share(number);
@@ -83,7 +88,6 @@ export function onUnavailable(e: RelayEngine, peer: string, key: ObjectKey): voi
     if (track.stripes.length === 1 || stripe.isHadFrom(peer))
       share.refusedBy = [peer, ...share.refusedBy].slice(0, 2);
   }
-  for (const number of track.stripes.keys())
-    if (object.share(number).asked?.peer === peer) unite(e, track, number);
+  for (const number of refused) unite(e, track, number);
   e.dirty = true;
 }

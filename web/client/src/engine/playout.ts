@@ -82,6 +82,14 @@ export class Playout {
     this.segments.length = 0;
   }
 
+  /** Moves the playhead behind a segment that the real player has left out. */
+  skip(key: ObjectKey, now: number): void {
+    const from = this.segments.find((one) => sameKey(one.key, key))?.end ?? -Infinity;
+    if (from <= (this.position(now) ?? Infinity)) return;
+    if (this.playhead?.state === "stalled") this.stalledMs += now - this.playhead.since;
+    this.playhead = { state: "running", from, since: now };
+  }
+
   makeAvailable(key: ObjectKey, now: number): void {
     this.advance(now);
     const segment = this.segments.find((known) => sameKey(known.key, key));

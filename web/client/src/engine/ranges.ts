@@ -7,6 +7,7 @@ import { send } from "./links.js";
 import { subscribeAnew } from "./reflex.js";
 import type { RelayEngine } from "./relay_engine.js";
 import type { RingObject } from "./ring_object.js";
+import { yieldsToRoots } from "./schedule.js";
 import type { Track } from "./track.js";
 
 /** The lease does not block requests while the buffer is below this many target durations. */
@@ -24,6 +25,7 @@ export function takeFromCdn(
   // The CDN ignores ranges and sends the whole object each time, so one request is enough.
   if (e.ignoresRanges) runs = runs.slice(0, object.isBeingRead ? 0 : 1);
   for (const [first, count] of runs) {
+    if (yieldsToRoots(e, track, object, first)) continue;
     const beyond = beyondAssignment(e, track, key, first, count);
     if (!canFetch(e, key.track) || !mayTake(e, track, beyond)) return;
     fetchChunks(e, key, first, count);

@@ -216,7 +216,7 @@ function tellChildren(e: RelayEngine, track: Track, number: number): void {
   for (const [peer, link] of inOrder(e.links)) {
     if (!link.isReady) continue;
     for (const s of [...link.downstream.subscriptions])
-      if (s.track === track.index && (s.stripe === number || s.stripes !== track.stripes.length))
+      if (s.track === track.index && s.stripe % track.stripes.length === number)
         sendUpstream(e, peer, track.index, s.stripe, sent);
   }
 }

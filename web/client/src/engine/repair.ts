@@ -178,13 +178,20 @@ export function isHopeless(e: RelayEngine, track: Track, object: RingObject): bo
   const waits = object.playerWaits !== undefined && e.now < object.playerWaits + track.target * 4;
   const hasFailed = object.failedFetches >= MAX_FAILURES && !object.isBeingRead;
   const isSkipped = isPlayed(key) && compareKeys(track.asked ?? key, key) > 0 && !object.isAskedFor;
-  return (hasFailed || isSkipped) && !listed && !waits && timeLeft(e, track, key) === 0;
+  const isGone = hasFailed && !listed && timeLeft(e, track, key) === 0;
+  return !waits && (isGone || (isSkipped && e.now > object.arrived + track.holdBack));
 }
 
-export function giveUp(e: RelayEngine, track: Track, key: ObjectKey): void {
-  e.ring.lose(key);
+/** Stops receiving an object. One that the player has only skipped can be requested again. */
+export function giveUp(e: RelayEngine, track: Track, object: RingObject): void {
+  const { key } = object;
+  const isSkipped = object.failedFetches < MAX_FAILURES;
+  if (isSkipped) {
+    e.ring.evictOne(object);
+    track.playout.skip(key, e.now);
+  } else e.ring.lose(key);
   stopReading(e, key);
   e.counters.objectsMissed += 1;
   track.playout.makeAvailable(key, e.now);
-  e.publish({ type: "lost", object: key });
+  e.publish({ type: isSkipped ? "evicted" : "lost", object: key });
 }

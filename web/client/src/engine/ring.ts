@@ -121,13 +121,18 @@ export class Ring {
         if (!oldest || object.arrived < oldest.arrived) oldest = object;
       }
       if (!oldest || (oldest.arrived >= keepSince && this.bytes <= this.limit * 2)) break;
-      this.dropChunks(oldest);
-      this.wanted.delete(oldest.key);
-      oldest.status = "absent";
-      oldest.playerWaits = undefined;
+      this.evictOne(oldest);
       evicted.push(oldest.key);
     }
     return evicted;
+  }
+
+  /** Drops an object's chunks. It is received again only on request. */
+  evictOne(object: RingObject): void {
+    this.dropChunks(object);
+    this.wanted.delete(object.key);
+    object.status = "absent";
+    object.playerWaits = undefined;
   }
 
   /**

@@ -11,14 +11,16 @@ import { holdParents, stopReading, takeFromCdn } from "./ranges.js";
 import type { RelayEngine } from "./relay_engine.js";
 import { askEach, canAsk, giveUp, helperOf, isHopeless } from "./repair.js";
 import type { RingObject } from "./ring_object.js";
-import type { Track } from "./track.js";
+import type { Stripe, Track } from "./track.js";
 import { peerOf } from "./types.js";
 
 const MAX_OBJECTS = 32;
 const NEARER = 4;
-const LAN_PATIENCE = 5;
+const LONG_PATIENCE = 5;
 export const LAN_ROUND_TRIP = 10;
+const DEEP = 4;
 const AMPLE = 3;
+const FEW_REQUESTS = 2;
 
 /** The peer to ask for a stripe's missing chunks, or how many of the last ones the CDN delivers. */
 type Choice = string | number;
@@ -47,7 +49,7 @@ export function scheduleChunks(e: RelayEngine): void {
     const object = e.ring.get(key);
     if (object?.status !== "wanted") continue;
     if (isHopeless(e, track, object)) {
-      giveUp(e, track, key);
+      giveUp(e, track, object);
       continue;
     }
     transfer += transferTime(e, object);
@@ -92,6 +94,11 @@ function activeReads(e: RelayEngine): ObjectKey[] {
 function scheduleObject(e: RelayEngine, track: Track, object: RingObject, outlook: Outlook): void {
   const all = [...track.stripes.keys()];
   const others = all.filter((number) => !leavesToParent(e, track, number, object));
+  for (const [number, { assigned, subscribed }] of track.stripes.entries()) {
+    // The parent counts as the source, so that the orchestrator does not make this peer another root.
+    const awaited = !others.includes(number) && subscribed.get(peerOf(assigned.source) ?? "");
+    if (awaited) awaited.flowed = true;
+  }
   const isRead = (number: number): boolean => object.shareIsRead(number);
   if (all.some(isRead) && !others.some(isRead)) {
     stopReading(e, object.key);
@@ -109,8 +116,41 @@ function scheduleObject(e: RelayEngine, track: Track, object: RingObject, outloo
   }
   askEach(e, track, object.key, asks);
   const reads = e.now >= object.retryAt && cdn.some(Boolean);
-  if (reads && !takeFromParts(e, track, object, cdn) && takeTurn(e, track, object.key))
-    takeFromCdn(e, track, object, cdn);
+  if (!reads || takeFromParts(e, track, object, cdn)) return;
+  const ahead = cdn.map((count, number) => (readsAhead(e, track, number, object) ? count : 0));
+  takeFromCdn(e, track, object, takeTurn(e, track, object.key) ? cdn : ahead);
+}
+
+const feedsTree = ({ forwards, decision }: Stripe): boolean => forwards && decision.root;
+
+/** Whether a root reads a stripe of a segment before its turn, to get more of a full line. */
+function readsAhead(e: RelayEngine, track: Track, number: number, object: RingObject): boolean {
+  const stripe = track.stripe(number);
+  return (
+    feedsTree(stripe) &&
+    peerOf(stripe.assigned.source) === undefined &&
+    object.playerWaits === undefined &&
+    !track.isInParts &&
+    wholeTime(e, object) > object.descriptor.durationMs * 1.25
+  );
+}
+
+/** Whether a request for a chunk has to wait, so that the roots get their part of the line. */
+export function yieldsToRoots(
+  e: RelayEngine,
+  track: Track,
+  object: RingObject,
+  chunk: number,
+): boolean {
+  const before = [...e.fetches.values()].filter(
+    ({ object: other }) => other.track === object.key.track && compareKeys(other, object.key) <= 0,
+  );
+  return (
+    !track.isInParts &&
+    !feedsTree(track.stripe(object.stripeOf(chunk))) &&
+    wholeTime(e, object) * 2 > object.descriptor.durationMs &&
+    before.length >= FEW_REQUESTS
+  );
 }
 
 function choose(
@@ -195,7 +235,7 @@ function chooseForPast(
 
 /** Whether the way to the CDN is full, and a stripe has a parent to wait for. */
 function leavesToParent(e: RelayEngine, track: Track, number: number, object: RingObject): boolean {
-  const { assigned, decision } = track.stripe(number);
+  const { assigned, decision, depth } = track.stripe(number);
   const parent = peerOf(assigned.source);
   if (parent === undefined) return false;
   const rtt = e.links.get(parent)?.liveness.shortestRtt ?? NaN;
@@ -203,9 +243,12 @@ function leavesToParent(e: RelayEngine, track: Track, number: number, object: Ri
   const waitsHere = ({ downstream, liveness }: Link): boolean =>
     downstream.subscriptions.length > 0 && (liveness.shortestRtt ?? NaN) * NEARER < rtt;
   const { descriptor } = object;
+  const isSlow =
+    wholeTime(e, object) > descriptor.durationMs * 1.25 ||
+    (depth >= DEEP && !track.isInParts && e.cdnSpeed.isCrowded(descriptor, e.now, LONG_PATIENCE));
   const isFull = isNear
-    ? e.cdnSpeed.transferTime(descriptor, e.now, LAN_PATIENCE) > descriptor.durationMs
-    : wholeTime(e, object) > descriptor.durationMs * 1.25 && ![...e.links.values()].some(waitsHere);
+    ? e.cdnSpeed.transferTime(descriptor, e.now, LONG_PATIENCE) > descriptor.durationMs
+    : isSlow && ![...e.links.values()].some(waitsHere);
   return (
     isFull &&
     track.isWanted(object.key) &&
@@ -254,7 +297,8 @@ export function takeTurn(e: RelayEngine, track: Track, key: ObjectKey): boolean 
   const [first] = others;
   if (!first || compareKeys(first, key) > 0) {
     const object = e.ring.get(key);
-    if (isAwaited(object) && object.failedFetches === 0 && timeLeft(e, track, key) === 0)
+    const starts = isAwaited(object) && object.failedFetches === 0;
+    if (starts && !track.stripes.some(feedsTree) && timeLeft(e, track, key) === 0)
       for (const later of others) stopReading(e, later);
     return true;
   }

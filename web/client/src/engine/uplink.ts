@@ -65,7 +65,7 @@ export class Uplink {
   private restartAt: number | undefined;
   /** Whether a ping has ever waited. */
   private hasQueued = false;
-  /** Whether two pings in a row have ever waited. */
+  /** Whether pings have ever shown a queue beyond doubt. */
   private wasFull = false;
   /** How long data waited at the last pings, the newest first. */
   private waits: readonly number[] = Array.from({ length: PROBES }, () => 0);
@@ -343,16 +343,19 @@ export class Uplink {
     const changed = (perMille: number): number => Math.floor(this.rate / 1_000) * perMille;
     let rate = Math.max(safe, this.rate);
     const rise = this.rise(now - probe.at, passed);
+    const isFull = queue > TARGET || Math.min(waits, before[0] ?? 0) > TARGET + this.noise * 2;
+    const isUsed = hasWaited && passed >= Math.floor(this.rate / IN_USE);
     if (this.waits.slice(0, 2).every(isLong)) rate = changed(1_000 - DEEPEST_FALL) / 2;
     else if (queue > TARGET && !isShrinking)
       rate = changed(1_000 - Math.min(part(queue, FALL), DEEPEST_FALL));
+    else if (!this.wasFull && !isFull)
+      rate = isUsed && waits <= TARGET ? changed(1_000 + rise) : this.rate;
     else if (waits > TARGET) rate = Math.min(Math.max(safe, changed(1_000 - FALL)), this.rate);
     else if ((before[0] ?? 0) > TARGET) rate = this.rate;
-    else if (hasWaited && passed >= Math.floor(this.rate / IN_USE))
-      rate = Math.max(safe, changed(1_000 + part(TARGET - waits, rise)));
+    else if (isUsed) rate = Math.max(safe, changed(1_000 + part(TARGET - waits, rise)));
     this.hasQueued ||= waits > TARGET;
     // The fast rise has gone beyond what the line carries.
-    if (!this.wasFull && Math.min(waits, before[0] ?? 0) > TARGET)
+    if (!this.wasFull && isFull)
       [this.wasFull, this.best] = [true, new Windowed(REPORTED_OVER, Math.max)];
     this.setRate(rate, now);
   }

@@ -1,11 +1,12 @@
 //! Conformance cases for the choice between parents and the CDN, and what they must show.
 
 use espalier_media::TrackIndex;
+use espalier_peer_core::Depth;
 use espalier_peer_core::frame::{Frame, Ping, Subscribe};
 use serde_json::{Value, json};
 
 use super::replay::{hex, key_text, play};
-use super::script::{CHILD, LENGTH, PARENT, SECOND, Script, id, segment, statements};
+use super::script::{CHILD, LENGTH, PARENT, SECOND, STANDBY, Script, id, segment, statements};
 
 fn wants(script: &mut Script, sequence: u64, within: Option<u64>) {
     let object = key_text(&segment(sequence));
@@ -88,6 +89,94 @@ pub(super) fn full_line() -> Value {
     let mut script = newcomer("a peer leaves a line that does not carry the stream to its parent");
     trickle(&mut script, (1, 1), 5_000, 2);
     script.idle_with(PARENT, 2_000).whole(PARENT, 1).idle_with(PARENT, 1_000);
+    script.done()
+}
+
+pub(super) fn full_origin(children: &[u64]) -> Value {
+    let name = match children {
+        [] => "a root without children reads one segment after the other from a slow CDN",
+        _ => "a root with children reads all segments at once from a slow CDN",
+    };
+    let mut script = Script::root(name, children);
+    script.said("s3").started(2, false);
+    for n in 0..12 {
+        script.idle(250).body(2, 3, n * 2_000, 2_000);
+    }
+    script.said("s4").said("s5").idle(250);
+    script.done()
+}
+
+pub(super) fn few_requests() -> Value {
+    let mut script = Script::root("a peer without children makes two requests to a slow CDN", &[]);
+    script.said("s3").started(2, false);
+    for n in 0..6 {
+        script.idle(300).body(2, 3, n * 25_000, 25_000);
+    }
+    script.fetch(2, "end").said("s4").said("s5").said("s6").idle(250);
+    script.done()
+}
+
+pub(super) fn skipped() -> Value {
+    let name =
+        "an overdue segment that the player has skipped is dropped, and read again on request";
+    let mut script = Script::root(name, &[]);
+    for sequence in 3..=6 {
+        script.said(&format!("s{sequence}")).idle(1_800);
+    }
+    wants(&mut script, 6, None);
+    wants(script.idle(100), 3, None);
+    script.done()
+}
+
+pub(super) fn repeated_refusal() -> Value {
+    let name = "only the first refusal of an object renews the subscription";
+    let mut script = Script::under_parent(name, json!(id(STANDBY)), &[CHILD]);
+    script.statement(PARENT, "s3").idle_with(PARENT, 750).link(STANDBY).idle_with(PARENT, 500);
+    for _ in 0..3 {
+        script.wait(10).frame(STANDBY, &Frame::Unavailable { object: segment(3) });
+    }
+    script.done()
+}
+
+pub(super) fn crowded(parents_depth: u32) -> Value {
+    let name = match parents_depth {
+        ..3 => "a peer near the root goes on reading from a CDN that has slowed",
+        _ => "a peer deep in the tree leaves a CDN that has slowed to those above it",
+    };
+    let mut script = Script::under_parent(name, Value::Null, &[]);
+    let (track, depth) = (TrackIndex(0), Depth::new(parents_depth));
+    script.frame(
+        PARENT,
+        &Frame::Upstream { track, stripe: 0, repairing: false, expected_ms: 0, depth },
+    );
+    wants(script.statement(PARENT, "s3").idle_with(PARENT, 1_250), 3, Some(0));
+    script.started(1, false).idle(150).body(1, 3, 0, 100_000);
+    for n in 0..4 {
+        script.idle_with(PARENT, 250).body(1, 3, 100_000 + n * 5_000, 5_000);
+    }
+    script.idle(100);
+    script.done()
+}
+
+pub(super) fn paused_answer() -> Value {
+    let name = "a peer leaves the CDN to its parent if an answer pauses while its line works";
+    let mut script = Script::under_parent(name, Value::Null, &[]);
+    wants(script.statement(PARENT, "s3").idle_with(PARENT, 1_250), 3, Some(0));
+    script.started(1, false).idle(50).body(1, 3, 0, 50_000).idle_with(PARENT, 1_500);
+    script.done()
+}
+
+pub(super) fn silent_request(is_linked: bool) -> Value {
+    let name = match is_linked {
+        true => "a silent request goes on while a link is alive",
+        false => "a silent request is repeated when the CDN answers another one",
+    };
+    let mut script = Script::root(name, &[CHILD]);
+    if is_linked {
+        script.link(CHILD);
+    }
+    script.said("s3").fetch(2, "sent").idle_with(CHILD, 1_500);
+    script.said("s4").started(3, false).idle(100);
     script.done()
 }
 
@@ -215,6 +304,17 @@ fn the_cases_show_the_rule() {
             vec![1_270, 1_320, 1_370, 1_420, 1_470],
         ),
         (full_line(), "fetch ", vec![0, 550]),
+        (full_origin(&[CHILD]), " fetch ", vec![10, 50, 3_050, 3_050]),
+        (full_origin(&[]), " fetch ", vec![10, 50]),
+        (few_requests(), " fetch ", vec![10, 50, 1_850, 1_850]),
+        (repeated_refusal(), &subscribes, vec![100, 2_480]),
+        (crowded(2), "fetch ", vec![2_470]),
+        (crowded(3), "fetch ", vec![2_470, 3_170]),
+        (paused_answer(), "fetch ", vec![2_470, 3_520]),
+        (silent_request(true), "cancel_fetch", vec![]),
+        (silent_request(false), "cancel_fetch", vec![1_550]),
+        (skipped(), "evicted", vec![7_250]),
+        (super::stripes::other_count(), &format!("frame {} 09", id(CHILD)), vec![1_220, 1_220]),
         // The player needs the segment at 3,620, and the CDN is taken to need a second for it.
         (deadline(), " fetch ", vec![1_920, 2_270]),
         (outage(), " fetch ", vec![2_220, 4_570]),

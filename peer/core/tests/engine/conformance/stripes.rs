@@ -1,5 +1,6 @@
 //! Conformance cases for a track in several stripes.
 
+use espalier_peer_core::frame::Frame;
 use serde_json::{Value, json};
 
 use super::script::{CHILD, LENGTH, MBIT, PARENT, STANDBY, Script, id, segment};
@@ -118,5 +119,14 @@ pub(super) fn lost() -> Value {
     });
     script.tracks(json!(both), json!([]), 20 * MBIT);
     script.idle_with(STANDBY, 1_500);
+    script.done()
+}
+
+pub(super) fn other_count() -> Value {
+    let name = "each stripe of a child hears of one stripe of a parent that has more of them";
+    let mut script = Script::under_parent(name, Value::Null, &[CHILD]);
+    script.link(CHILD).subscribed(CHILD, Some((3, 0)), 0, 2).subscribed(CHILD, Some((3, 0)), 1, 2);
+    let all = json!([0, 1, 2, 3].map(|number| stripe(number, 4, json!("cdn"))));
+    script.tracks(all, child(0), 20 * MBIT).frame(PARENT, &Frame::Bye { reason: "left".into() });
     script.done()
 }
