@@ -99,6 +99,20 @@ test("the waiting events of a link that has ended are dropped", async () => {
   expect(told[0]).toBe("link_up");
 });
 
+test("without WebCrypto, other tasks run between the statements", async () => {
+  vi.stubGlobal("crypto", {});
+  const { signatures, told } = stage();
+  for (let count = 0; count < 10; count++) signatures.pass(statement(good));
+  const counts = new Set<number>();
+  while (told.length < 10) {
+    counts.add(told.length);
+    await new Promise(setImmediate);
+  }
+  vi.unstubAllGlobals();
+  expect(counts.size).toBeGreaterThan(2);
+  expect(told[9]).toMatch(/^frame (master|track|object)$/);
+});
+
 test("if the code for old browsers is missing, no statement counts as forged", async () => {
   vi.stubGlobal("crypto", {});
   vi.doMock("../src/media/noble.js", () => {

@@ -203,7 +203,7 @@ class Distance {
     const behind = latency - (targetLatency ?? latency);
     // A player that is further behind has gone back, or was paused.
     const isLate = behind > NEAR && !this.isFarBehind(targetduration);
-    this.setFastest(live && isLate && !this.hasOwnSpeed ? this.fastest : 1);
+    this.setFastest(live && isLate && !this.hasOwnSpeed && !this.isStarting ? this.fastest : 1);
   }
 
   private setFastest(rate: number): void {

@@ -95,6 +95,14 @@ test.each([
   expect(hls.targetLatency, "it starts only once").toBe(near);
 });
 
+test("a player of parts keeps its buffer until it has joined", () => {
+  const { hls, loads } = player({}, { starts: true });
+  hls.latency = 3.6;
+  expect(loads(IN_PARTS)).toBe(1);
+  vi.advanceTimersByTime(10_000);
+  expect(loads(IN_PARTS)).toBe(1.5);
+});
+
 test("a player never begins beyond the page's maximum", () => {
   for (const [most, begins] of [
     [4, 3],

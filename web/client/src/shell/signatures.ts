@@ -164,7 +164,21 @@ async function bestCheck(): Promise<Check> {
   } catch {
     // This browser does not support Ed25519.
   }
-  return (await import("../media/noble.js")).verify;
+  const { verify } = await import("../media/noble.js");
+  // A new viewer of parts gets a hundred statements at once. In one task, they would stop its player.
+  return (...words) => nextTask().then(() => verify(...words));
+}
+
+/** Lets the page do its other work. A timer would take a second in a hidden tab. */
+function nextTask(): Promise<void> {
+  const { port1, port2 } = new MessageChannel();
+  port2.postMessage(null);
+  return new Promise((resolve) => {
+    port1.onmessage = (): void => {
+      port1.close();
+      resolve();
+    };
+  });
 }
 
 /** Copies bytes, because WebCrypto does not accept views of memory that may be shared. */
