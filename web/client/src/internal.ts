@@ -3,12 +3,12 @@
  * is not for pages, and may change with each release.
  */
 export * from "./any/question.js";
-export * from "./players/addresses.js";
 export * from "./players/demand.js";
 export * from "./players/figures.js";
 export * from "./players/joined.js";
 export * from "./players/lookup.js";
 export * from "./players/meter.js";
+export * from "./players/names.js";
 export * from "./players/objects.js";
 export * from "./players/rate.js";
 export * from "./players/samples.js";

@@ -2,7 +2,7 @@
 import { expect, test, vi } from "vitest";
 import { Catalogue } from "../src/any/catalogue.js";
 import { Delivery } from "../src/any/delivery.js";
-import { Names } from "../src/any/names.js";
+import { Names } from "../src/players/names.js";
 import { Tracks } from "../src/any/tracks.js";
 import { wordsFor } from "../src/any/words.js";
 import { PARTS_INDEX } from "../src/media/limits.js";

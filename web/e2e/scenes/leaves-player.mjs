@@ -1,5 +1,5 @@
-// A viewer must leave the tree when its player loads another stream, and when it has been paused
-// for a minute and serves no others. It must return as soon as it plays the channel again.
+// A viewer must leave the tree when its player loads another stream, and when it is paused
+// and its buffer is full. It must return as soon as it plays the channel again.
 import { fedBy, flawless, honest, idOf, player, playOn, statistics } from "../players.mjs";
 import { until } from "../processes.mjs";
 
@@ -28,7 +28,11 @@ export default async function leavesPlayer(stage, say) {
   await playOn([tab], 2);
   await flawless(stage, [tab]);
 
-  await tab.evaluate(() => document.querySelector("video").pause());
+  await tab.evaluate(() => {
+    // By default, hls.js would load 60 MB first.
+    window.hls.config.maxMaxBufferLength = 30;
+    document.querySelector("video").pause();
+  });
   await leaves("it is paused");
   await tab.evaluate(() => document.querySelector("video").play());
   await returns();

@@ -2,9 +2,10 @@
  * Decides when a player needs the tree: while hls.js loads the channel, and somebody watches it.
  *
  * A player begins at the CDN. It joins when it has something to play, and leaves when it is
- * destroyed, loads something else, loses its media element, or has been paused for a minute. It
- * joins again as soon as it continues.
+ * destroyed, loads something else or loses its media element. If it is paused, it leaves by the
+ * script's rule, soon after its last segment. It joins again as soon as it continues.
  */
+import { Use } from "@espalier/client/internal";
 import type Hls from "hls.js";
 import type { Events, HlsListeners } from "hls.js";
 import { knows } from "./outsiders.js";
@@ -16,8 +17,6 @@ const LOOK_MS = 1_000;
  * tree may have what the CDN lacks.
  */
 const START_MS = 5_000;
-/** How long a paused viewer stays, in ms. */
-const PAUSED_MS = 60_000;
 /** How long a player may have no media element, in ms. hls.js attaches it again after some errors. */
 const DETACHED_MS = 3_000;
 /** The `readyState` of a media element that can play on. */
@@ -39,12 +38,11 @@ export class Presence {
   /** Since when somebody watches, and when somebody last did, in ms. */
   private since: number | undefined;
   private watched = -Infinity;
+  private readonly use = new Use();
   private timer: ReturnType<typeof setInterval> | undefined;
 
   constructor(
     private readonly hls: Hls,
-    /** Whether this viewer serves others. */
-    private readonly serves: () => boolean,
     /** Called when the {@link absence} has changed. */
     private readonly changed: () => void,
     /** Called when the player may show something else, or on another element. */
@@ -92,9 +90,11 @@ export class Presence {
    * stall if the network or the processor is busy.
    */
   private readonly buffered: HlsListeners[Events.FRAG_BUFFERED] = (_, { frag }) => {
-    const newest = this.hls.levels[frag.level]?.details?.endSN ?? 0;
-    if ((frag.type as string) !== "main" || typeof frag.sn !== "number" || frag.sn < newest) return;
-    if (this.wasFull) return;
+    if ((frag.type as string) !== "main" || typeof frag.sn !== "number") return;
+    const details = this.hls.levels[frag.level]?.details;
+    if (details) this.use.segmentMs = details.targetduration * 1_000;
+    this.use.taken(performance.now());
+    if (this.wasFull || frag.sn < (details?.endSN ?? 0)) return;
     this.wasFull = true;
     this.look();
   };
@@ -124,15 +124,14 @@ export class Presence {
     const { idleness } = this;
     if (idleness === undefined) {
       this.watched = now;
+      this.use.begin(now);
       this.since ??= now;
       if (this.wasFull || now - this.since >= START_MS) this.become(undefined);
       return;
     }
     this.since = undefined;
-    const patience = !this.isOurs ? 0 : this.media ? PAUSED_MS : DETACHED_MS;
-    const isNeeded = this.isOurs && this.media !== undefined && this.serves();
-    if (this.absence === undefined && now - this.watched >= patience && !isNeeded)
-      this.become(idleness);
+    const stays = this.media ? this.use.isNeeded(now, true) : now - this.watched < DETACHED_MS;
+    if (this.absence === undefined && !(this.isOurs && stays)) this.become(idleness);
   };
 
   private become(absence: string | undefined): void {

@@ -103,7 +103,7 @@ export class Recognition {
 
   /** Whether samples have to show that a URL has the bytes of an object. */
   needsSamples(uri: string, object: Descriptor): boolean {
-    return !this.matcher.isDeclaredSame(uri, object);
+    return !this.matcher.names.areDeclaredSame(uri, object.uri);
   }
 
   /** Leaves the tree until it is worth another try. */

@@ -59,7 +59,7 @@ const track = (form: Form, place: Place = {}): Descriptor[] =>
 /** Returns a matcher that has learned from segment 5 under both forms of URLs. */
 function shown(own: Form, tree: Form, cuts: readonly string[] = []): Matcher {
   const matcher = new Matcher();
-  matcher.cut(cuts);
+  matcher.names.cut(cuts);
   expect(matcher.prove(listed(own, 5), digest("0/5"), track(tree))?.key.sequence).toBe(5n);
   return matcher;
 }

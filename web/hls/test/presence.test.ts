@@ -12,7 +12,7 @@ const OURS = "https://cdn.example/live.m3u8";
 /** The part of hls.js that emits events. */
 class Player {
   static readonly Events = Hls.Events;
-  levels = [{ details: { endSN: 7 } }];
+  levels = [{ details: { endSN: 7, targetduration: 2 } }];
   loadingEnabled = true;
   bufferingEnabled = true;
   config = { autoStartLoad: true };
@@ -35,7 +35,6 @@ let media: EventTarget & { paused: boolean; autoplay: boolean; readyState: numbe
 let presence: InstanceType<typeof Presence>;
 /** Why the player did not need the tree, each time that this changed. */
 let log: (string | undefined)[];
-let children: number;
 
 const plays = () => {
   media.paused = false;
@@ -47,12 +46,7 @@ beforeEach(() => {
   player = new Player();
   media = Object.assign(new EventTarget(), { paused: true, autoplay: false, readyState: 4 });
   log = [];
-  children = 0;
-  presence = new Presence(
-    player as any,
-    () => children > 0,
-    () => log.push(presence.absence),
-  );
+  presence = new Presence(player as any, () => log.push(presence.absence));
   player.emit(MANIFEST_LOADING, { url: `${OURS}?token=1` });
   player.emit(MEDIA_ATTACHED, { media });
 });
@@ -105,29 +99,30 @@ test("a player that waits for a click with `autoStartLoad: false` does not join 
   expect(log).toEqual([undefined]);
 });
 
-test("a viewer leaves after a pause of a minute, and returns when it plays", () => {
+test("a viewer leaves after a pause of three segments and 4 s, and returns when it plays", () => {
   joins();
   media.paused = true;
-  vi.advanceTimersByTime(59_000);
+  vi.advanceTimersByTime(9_000);
   plays();
   vi.advanceTimersByTime(120_000);
   expect(log).toEqual([]);
   media.paused = true;
-  vi.advanceTimersByTime(61_000);
+  vi.advanceTimersByTime(11_000);
   expect(log).toEqual(["playback is paused"]);
   plays();
   expect(log.at(-1)).toBeUndefined();
   expect(presence.isOurs).toBe(true);
 });
 
-test("a paused viewer stays while it serves others", () => {
+test("a paused viewer stays while its player fills the buffer", () => {
   joins();
-  children = 2;
   media.paused = true;
-  vi.advanceTimersByTime(300_000);
+  for (let number = 8; number < 50; number++) {
+    vi.advanceTimersByTime(2_000);
+    player.buffers(number);
+  }
   expect(log).toEqual([]);
-  children = 0;
-  vi.advanceTimersByTime(1_000);
+  vi.advanceTimersByTime(11_000);
   expect(log).toEqual(["playback is paused"]);
 });
 
@@ -144,9 +139,8 @@ test("a viewer leaves while its player shows another stream", () => {
   expect(log).toEqual([undefined]);
 });
 
-test("a player without a media element leaves, also if it serves others", () => {
+test("a player without a media element leaves", () => {
   joins();
-  children = 2;
   // hls.js does this to recover from errors.
   player.emit(MEDIA_DETACHING);
   player.emit(MEDIA_ATTACHED, { media });

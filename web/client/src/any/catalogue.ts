@@ -8,7 +8,7 @@ import { PARTS_INDEX } from "../media/limits.js";
 import type { ByteRange, ObjectKey } from "../media/object.js";
 import type { Descriptor } from "../media/statement.js";
 import { areAllParts, hasBytes, type Digest } from "../players/objects.js";
-import type { Names } from "./names.js";
+import type { Names } from "../players/names.js";
 
 /** How many of a track's newest objects are searched. */
 const SEARCHED = 256;

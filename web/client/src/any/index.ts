@@ -4,7 +4,6 @@
  */
 import { Espalier } from "../espalier.js";
 import { agreed, mistakeIn, warnings, type Consent, type EspalierOptions } from "../options.js";
-import { cutsOf } from "../players/addresses.js";
 import { placeOf, totalsOf, type PlayerStatistics, type Totals } from "../players/figures.js";
 import { Meter, type PlayerState } from "../players/meter.js";
 import { Use } from "../players/use.js";
@@ -103,7 +102,7 @@ export class AnyPlayer extends EventTarget {
         options.onPublication?.(publication);
       },
       onAddressParts: (parts) => {
-        supply.names.cut(cutsOf(parts));
+        supply.names.cut(parts);
         options.onAddressParts?.(parts);
       },
       onOrigin: (uri) => {

@@ -12,7 +12,7 @@ import { Use } from "../players/use.js";
 import { Catalogue } from "./catalogue.js";
 import { Delivery, type Source } from "./delivery.js";
 import { OWN, isOfInterest, type Asked, type Reply, type Report } from "./messages.js";
-import { Names } from "./names.js";
+import { Names } from "../players/names.js";
 import { MOST_IN_NAME, Tracks } from "./tracks.js";
 
 /** How often a delivery looks at the player's buffer, in ms. */

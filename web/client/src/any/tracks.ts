@@ -3,7 +3,7 @@
  * does not receive, so their playlists give examples of URLs.
  */
 import type { MasterTrack } from "../media/statement.js";
-import type { Names } from "./names.js";
+import type { Names } from "../players/names.js";
 
 /** How many parts of the file's name may differ. Dates and hours change now and then. */
 export const MOST_IN_NAME = 2;

@@ -18,9 +18,8 @@ export interface Difference {
 
 const SEPARATORS = /([-_.,;:=~!+@])/;
 
-/** Splits a URL into its parts. `cuts` match text without meaning, which is removed first. */
-export function partsOf(address: string, cuts: readonly RegExp[] = []): Parts {
-  const text = cuts.reduce((rest, cut) => rest.replace(cut, ""), address);
+/** Splits a URL into its parts. */
+export function partsOf(text: string): Parts {
   let url: URL;
   try {
     url = new URL(text);
@@ -52,7 +51,7 @@ export const differences = (own: Parts, tree: Parts): Difference[] => [
   ...eachDifference(own, tree),
 ];
 
-/** Compiles the regular expressions of a channel's policy for {@link partsOf}. */
+/** Compiles the regular expressions of a channel's policy. */
 export function cutsOf(expressions: readonly string[]): RegExp[] {
   return expressions.flatMap((expression) => {
     try {

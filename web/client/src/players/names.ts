@@ -1,18 +1,19 @@
 /**
- * Compares the URLs of segments, without any playlist. Pure.
+ * Compares the URLs of segments, without any playlist, for the script and the adapter for hls.js. Pure.
  *
  * If a segment from the CDN has the bytes of an object in the tree, later URLs with the same differences
  * probably name the same bytes too, which samples then have to confirm. If a query parameter has
  * differed in two ways, it may have any value.
  */
 import {
+  cutsOf,
   differences,
   eachDifference,
   pairText,
   partsOf,
   type Difference,
   type Parts,
-} from "../players/addresses.js";
+} from "./addresses.js";
 
 /** The most pairs and parsed URLs to remember. */
 const MAX_KNOWN = 2_048;
@@ -34,30 +35,43 @@ export class Names {
   /** The last URLs of the same bytes. */
   private last: { own: URL; tree: URL } | undefined;
 
-  /** Sets what to remove from URLs before they are compared. */
-  cut(cuts: readonly RegExp[]): void {
-    this.cuts = cuts;
+  constructor(
+    /** Whether each number in a path is a part of its own. Patterns need this, but it breaks up signatures. */
+    private readonly splitsNumbers = true,
+  ) {}
+
+  /** Sets what to remove from URLs before they are compared: regular expressions from the channel's policy. */
+  cut(expressions: readonly string[]): void {
+    this.cuts = cutsOf(expressions);
     this.parsed.clear();
   }
 
-  /** Splits a URL. Each number in its path is a part of its own. */
+  /** Discards what was learned, because the viewer may now have another source. */
+  forget(): void {
+    for (const known of [this.pairs, this.lastPairs, this.volatile]) known.clear();
+  }
+
   private partsOf(url: string): Parts {
     const known = this.parsed.get(url);
     if (known) return known;
     const rest = [CMCD, ...this.cuts].reduce((text, cut) => text.replace(cut, ""), url);
     const apart = (path: string): string => path.replace(/\d+/g, "_$&_");
-    const parts = partsOf(rest.replace(/(?<=\/\/[^/]*)\/[^?]*/, apart));
+    const parts = partsOf(this.splitsNumbers ? rest.replace(/(?<=\/\/[^/]*)\/[^?]*/, apart) : rest);
     if (this.parsed.size >= MAX_KNOWN) this.parsed.clear();
     this.parsed.set(url, parts);
     return parts;
   }
 
-  private readonly isMeaningful = (one: Difference): boolean =>
+  differences(own: string, tree: string): Difference[] {
+    return differences(this.partsOf(own), this.partsOf(tree));
+  }
+
+  readonly isMeaningful = (one: Difference): boolean =>
     !this.volatile.has(one.place) && !this.pairs.has(pairText(one));
 
   /** Whether two URLs differ only in what the operator has declared meaningless. */
   areDeclaredSame(own: string, tree: string): boolean {
-    return own === tree || differences(this.partsOf(own), this.partsOf(tree)).length === 0;
+    return own === tree || this.differences(own, tree).length === 0;
   }
 
   /** Whether two URLs probably name the same resource. */
@@ -67,10 +81,11 @@ export class Names {
     return true;
   }
 
-  /** Records that two URLs have the same bytes. */
-  learn(own: string, tree: string): void {
+  /** Records that two URLs have the same bytes. After a discontinuity, a parameter may change for a reason. */
+  learn(own: string, tree: string, isSameRun = true): void {
+    if (!isSameRun) this.lastPairs.clear();
     if (this.pairs.size >= MAX_KNOWN) this.pairs.clear();
-    for (const one of differences(this.partsOf(own), this.partsOf(tree))) {
+    for (const one of this.differences(own, tree)) {
       const pair = pairText(one);
       const hasChanged = (this.lastPairs.get(one.place) ?? pair) !== pair;
       if (hasChanged && one.place.startsWith("?")) this.volatile.add(one.place);
