@@ -1,5 +1,5 @@
 //! `planner-bench figures`: runs every scenario with the viewers of one cell, and prints the results
-//! beside their targets, as Markdown.
+//! beside their targets, as Markdown. It fails if a target is missed.
 //! It can also write them to the page that shows them, with new pictures.
 
 use std::path::{Path, PathBuf};
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use espalier_orchestrator_core::channel::CellSize;
 use espalier_planner_bench::{
-    Engine, PlannerRun, Report, Rule, Scenario, Subject, draw, overview, rules, targets,
+    Engine, PlannerRun, Report, Rule, Scenario, Subject, draw, missed, overview, rules, targets,
 };
 use espalier_process::{Failure, OrFail as _, say};
 
@@ -71,18 +71,23 @@ pub(crate) fn figures(arguments: &FiguresArguments) -> Result<(), Failure> {
             .try_for_each(|report| keep(report, directory))
             .or_fail("the reports cannot be written")?;
     }
+    let judged = [&planner[..], &relays[..1]].concat();
     match page {
         None => {
-            say(format!("{}\n", targets(&planner)));
+            say(format!("{}\n", targets(&judged)));
             say(format!("{}\n", overview(&planner)));
             say(overview(&relays));
         }
         Some(page) => {
             let compared = compare(arguments, &page.pictures())?;
-            page.write(&sections([&planner, &compared, &relays]))?;
+            page.write(&sections([&judged, &planner, &compared, &relays]))?;
         }
     }
-    all_sound(all())
+    all_sound(all())?;
+    match missed(&judged).join("\n") {
+        rows if rows.is_empty() => Ok(()),
+        rows => Err(Failure::failed(format!("these targets are missed:\n{rows}"))),
+    }
 }
 
 /// Scales a scenario to the audience of one full cell.
@@ -107,7 +112,7 @@ fn compare(arguments: &FiguresArguments, pictures: &Path) -> Result<Vec<Report>,
 }
 
 /// Returns the part of the page that has the figures.
-fn sections([planner, compared, relays]: [&[Report]; 3]) -> String {
+fn sections([judged, planner, compared, relays]: [&[Report]; 4]) -> String {
     let viewers = compared.first().map_or(0, |report| report.peers);
     let picture = |what: &str, file: &str| format!("![{what}](planner/steady-{file}.svg)");
     let pictures = [
@@ -128,7 +133,7 @@ fn sections([planner, compared, relays]: [&[Report]; 3]) -> String {
     [
         format!("| | |\n|---|---|\n{}", pictures.join("\n")),
         "### Targets".to_owned(),
-        targets(planner),
+        targets(judged),
         "### Every scenario".to_owned(),
         overview(planner),
         "### Published rules".to_owned(),

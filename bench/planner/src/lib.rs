@@ -53,4 +53,4 @@ pub use scenario::{
     Arrivals, Channel, Day, Flash, Group, MassEventConfig, MassEventScope, Nat, Network, Parts,
     Scenario, ScenarioError, Track, WrongCapacity,
 };
-pub use table::{overview, rules, targets};
+pub use table::{missed, overview, rules, targets};

@@ -14,6 +14,9 @@ struct Target {
     figure: String,
     /// The scenario that has this target. Without one, the sum over all runs must meet it.
     scenario: Option<String>,
+    /// Whether runs with real relay engines are judged, instead of those with the fluid model.
+    #[serde(default)]
+    real_engines: bool,
     /// The largest allowed value. `least` is the smallest one.
     most: Option<f64>,
     least: Option<f64>,
@@ -50,9 +53,12 @@ impl Target {
 
     fn row(&self, reports: &[Value]) -> Option<String> {
         let scenario = self.scenario.as_deref();
-        let of = reports
-            .iter()
-            .filter(|report| scenario.is_none_or(|scenario| report["scenario"] == *scenario));
+        let of = reports.iter().filter(|report| {
+            scenario.is_none_or(|scenario| {
+                report["scenario"] == *scenario
+                    && (report["engine"] == "relay") == self.real_engines
+            })
+        });
         let values: Vec<_> = of.filter_map(|report| self.of(report)).collect();
         let digits = self.digits;
         let text = if scenario.is_none() {
@@ -66,8 +72,10 @@ impl Target {
         let holds = values.iter().all(|value| self.holds(*value));
         let (figure, scenario) = (&self.figure, scenario.unwrap_or("all"));
         let holds = if holds { "yes" } else { "no" };
-        (!values.is_empty())
-            .then(|| format!("| {figure} | {scenario} | {sign} {limit} | {text} | {holds} |"))
+        let engines = if self.real_engines { ", real engines" } else { "" };
+        (!values.is_empty()).then(|| {
+            format!("| {figure} | {scenario}{engines} | {sign} {limit} | {text} | {holds} |")
+        })
     }
 }
 
@@ -83,6 +91,11 @@ pub fn targets(reports: &[Report]) -> String {
     let rows = targets.target.iter().filter_map(|target| target.row(&reports));
     let lines: Vec<_> = core::iter::once(head).chain(rows).collect();
     lines.join("\n")
+}
+
+/// Returns the rows of the targets that these runs miss.
+pub fn missed(reports: &[Report]) -> Vec<String> {
+    targets(reports).lines().filter(|row| row.ends_with("| no |")).map(str::to_owned).collect()
 }
 
 /// Returns a table with one row for each run. The ratios of results to their bounds are in
@@ -170,6 +183,14 @@ mod tests {
         );
         assert_eq!(row(&targets(&[])), None);
         assert!(!targets(&[report(1, 1.0)]).contains("free-riders"));
+    }
+
+    #[test]
+    fn a_target_that_only_real_engines_miss_is_missed() {
+        let real = Report { engine: "relay", ..report(1, 1.15) };
+        let mut rows = missed(&[report(1, 1.04), real]);
+        rows.retain(|row| row.contains("mean depth"));
+        assert_eq!(rows, ["| mean depth ÷ bound | steady, real engines | ≤ 1.05 | 1.150 | no |"]);
     }
 
     #[test]
