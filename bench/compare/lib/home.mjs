@@ -58,11 +58,20 @@ export class Home extends Namespace {
   }
 
   /** Returns the number of bytes that the home has sent, with all headers. */
-  async sentBytes() {
+  sentBytes() {
+    return this.#counter(0);
+  }
+
+  /** The same for what it has received. */
+  receivedBytes() {
+    return this.#counter(8);
+  }
+
+  async #counter(column) {
     const line = (await readFile("/proc/net/dev", "utf8"))
       .split("\n")
       .find((text) => text.trim().startsWith(`${this.device}:`));
-    return Number(line?.split(":")[1].trim().split(/\s+/)[0]);
+    return Number(line?.split(":")[1].trim().split(/\s+/)[column]);
   }
 
   async close() {

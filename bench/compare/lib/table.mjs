@@ -19,7 +19,8 @@ const COLUMNS = {
   others: ["others' load, % of a core", 0],
 };
 
-function cell(numbers, digits) {
+/** Returns the median of some numbers, and their range. */
+export function cell(numbers, digits) {
   const [least, middle, most] = [quantile(numbers, 0), median(numbers), quantile(numbers, 1)];
   if (middle === undefined) return "–";
   const text = (number) => number.toFixed(digits);

@@ -55,6 +55,7 @@ const TOOLS: &[Tool] = &[
     Tool { program: "ip", from: Debian("iproute2"), needed: Test, why: "network namespaces for slow links" },
     Tool { program: "tc", from: Debian("iproute2"), needed: Test, why: "the rates of slow links" },
     Tool { program: "ss", from: Debian("iproute2"), needed: Test, why: "finding and cutting the connections of a node" },
+    Tool { program: "nft", from: Debian("nftables"), needed: All, why: "the NATs of viewers at home" },
     Tool { program: "strace", from: Debian("strace"), needed: All, why: "a node whose disk is slow" },
     Tool { program: "etcd", from: Debian("etcd-server"), needed: All, why: "the comparison with the nodes' commits" },
     Tool { program: "prometheus", from: Debian("prometheus"), needed: All, why: "the alert rules and the dashboard" },

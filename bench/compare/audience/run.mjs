@@ -1,0 +1,105 @@
+// Lets an audience watch once.
+import { execFile } from "node:child_process";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { cpus, tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+import { Program, until } from "../../../web/e2e/processes.mjs";
+import { HUB } from "../lib/home.mjs";
+import { PROGRAMS } from "../lib/origin.mjs";
+import { Router } from "./router.mjs";
+import { Dice, visitsOf } from "./scenes.mjs";
+import { Stream } from "./stream.mjs";
+
+const PLAYER = fileURLToPath(new URL("player.mjs", import.meta.url));
+
+/** Starts a node with one channel and default settings. Returns the command of a viewer's peer. */
+async function startNode(playlist, endings) {
+  const folder = await mkdtemp(join(tmpdir(), "espalier-audience-"));
+  endings.push(() => rm(folder, { recursive: true, force: true }));
+  const config = join(folder, "node.toml");
+  await writeFile(
+    config,
+    `data_dir = "${folder}/data"\nlisten = "${HUB}:7300"\n[stun]\nlisten = "${HUB}:3478"\n`,
+  );
+  const node = new Program(join(PROGRAMS, "espalier-orchestrator"), ["--config", config]);
+  endings.push(() => node.kill());
+  const endpoint = `http://${HUB}:7300`;
+  const env = {
+    ESPALIER_ENDPOINT: endpoint,
+    ESPALIER_TOKEN: await node.announced("ESPALIER_TOKEN"),
+  };
+  const cli = (...words) => promisify(execFile)(join(PROGRAMS, "espalier"), words, { env });
+  await until("the channel", () => cli("channel", "create", "live", "--origin", playlist));
+  const token = (await cli("token", "issue", "--channel", "live", "--ttl", "1h")).stdout.trim();
+  const words = `play --orchestrator ${endpoint} --channel live --token ${token} --listen 127.0.0.1:0`;
+  return [join(PROGRAMS, "espalier-peer"), ...words.split(" ")];
+}
+
+/** Plays one visit, and returns what its viewer has seen. `at` waits for a second of the run. */
+async function watch({ from, to, hasWifi, vanishes, router, player }, at, scale, dice) {
+  await at(from);
+  player.child.stdin.write("begin\n");
+  // Wi-Fi has another rate each second, and about every two minutes 1 to 3 s of total loss.
+  for (let time = from; hasWifi && time < to; await at(Math.min(time, to))) {
+    const isOut = dice.fraction() < 1 / 120;
+    router.carry(isOut ? 0 : (40 / scale) * Math.exp(0.6 * dice.normal()));
+    time += isOut ? 1 + 2 * dice.fraction() : 1;
+  }
+  await at(to);
+  if (vanishes) router.carry(0);
+  await sleep(100);
+  player.child.stdin.write("end\n");
+  const seen = JSON.parse(await player.announced("SEEN"));
+  if (seen.error) throw new Error(seen.error);
+  return seen;
+}
+
+/** Returns the `viewers`, and the `counts` at the start, at the start of the steady part, and at the end. */
+export async function run(scene, seed, withEspalier) {
+  const [stream, visits, routers] = [new Stream(), visitsOf(scene, seed), new Map()];
+  const endings = [() => stream.end()];
+  try {
+    await stream.start(HUB, 6 / scene.scale, scene.isMixed && new Dice(seed, "sizes"));
+    const peer = withEspalier && (await startNode(stream.playlist, endings));
+    for (const { line } of visits) if (!routers.has(line)) routers.set(line, new Router());
+    endings.push(() => Promise.all([...routers.values()].map((router) => router.close())));
+    await Promise.all([...routers].map(([line, router]) => router.open(line)));
+    const prepare = async (visit) => {
+      visit.router = routers.get(visit.line);
+      const device = await visit.router.addDevice();
+      const source = peer
+        ? [...peer, "--device", visit.isTelephone ? "mobile" : "desktop"]
+        : [stream.playlist];
+      const [program, ...words] = device.command(process.execPath, PLAYER, ...source);
+      visit.player = new Program(program, words, { stdio: "pipe" });
+      endings.push(() => visit.player.kill());
+      await visit.player.announced("PLAYER");
+    };
+    await Promise.all(visits.map(prepare));
+    const began = Date.now();
+    const at = (second) => sleep(Math.max(0, began + second * 1_000 - Date.now()));
+    const office = visits.find(({ line }) => line.isOffice)?.router;
+    const count = async (second) => {
+      await at(second);
+      const idleMs = cpus().reduce((sum, { times }) => sum + times.idle, 0) / cpus().length;
+      return {
+        at: Date.now(),
+        cdn: stream.sentBytes,
+        idleMs,
+        office: await office?.receivedBytes(),
+      };
+    };
+    const [counts, viewers] = await Promise.all([
+      Promise.all([0, scene.steady, scene.seconds].map(count)),
+      Promise.all(
+        visits.map((visit, n) => watch(visit, at, scene.scale, new Dice(seed, "wifi", n))),
+      ),
+    ]);
+    return { scene, visits, counts, viewers };
+  } finally {
+    for (const end of endings.reverse()) await end();
+  }
+}

@@ -1,0 +1,62 @@
+// A live stream without a picture, which needs no encoder, and the CDN that serves it.
+import { Buffer } from "node:buffer";
+import { once } from "node:events";
+import { createServer } from "node:http";
+
+export const SEGMENT_MS = 2_000;
+const LISTED = 10;
+
+/** Returns a segment. Its bytes follow from its number and its length, so that players can check them. */
+export const segment = (number, length) => Buffer.alloc(length, `${number} of ${length} bytes\n`);
+
+export class Stream {
+  #segments = [];
+  #sockets = [];
+  #level = 0;
+
+  /** With `dice`, segments have up to twice the mean size. */
+  async start(host, mbps, dice) {
+    const publish = () => {
+      if (dice) this.#level = 0.7 * this.#level + 0.214 * dice.normal();
+      const length = (mbps * 1_000 * SEGMENT_MS * Math.min(2, Math.exp(this.#level))) / 8;
+      this.#segments.push(segment(this.#segments.length, Math.round(length)));
+    };
+    while (this.#segments.length < LISTED) publish();
+    this.timer = setInterval(publish, SEGMENT_MS);
+    this.server = createServer({ keepAliveTimeout: 60_000 }, (...both) => this.#answer(...both));
+    // The signer reads from the server's own address, and is no viewer.
+    this.server.on("connection", (it) => it.remoteAddress !== host && this.#sockets.push(it));
+    await once(this.server.listen(0, host), "listening");
+    this.playlist = `http://${host}:${this.server.address().port}/live.m3u8`;
+  }
+
+  /** All bytes of the answers to viewers, also of those that they have cancelled. */
+  get sentBytes() {
+    return this.#sockets.reduce((sum, { bytesWritten }) => sum + bytesWritten, 0);
+  }
+
+  #answer({ url, headers }, response) {
+    if (url === "/live.m3u8") return response.end(this.#list());
+    const bytes = this.#segments[parseInt(url.slice(1))];
+    if (!bytes) return response.writeHead(404).end();
+    const [range, first, last] = /^bytes=(\d+)-(\d+)$/.exec(headers.range) ?? [];
+    if (!range) return response.end(bytes);
+    response.statusCode = 206;
+    response.setHeader("content-range", `bytes ${first}-${last}/${bytes.length}`);
+    response.end(bytes.subarray(Number(first), Number(last) + 1));
+  }
+
+  #list() {
+    const [first, seconds] = [this.#segments.length - LISTED, SEGMENT_MS / 1_000];
+    const entries = Array.from(
+      { length: LISTED },
+      (_, n) => `#EXTINF:${seconds},\n${first + n}.ts\n`,
+    );
+    return `#EXTM3U\n#EXT-X-TARGETDURATION:${seconds}\n#EXT-X-MEDIA-SEQUENCE:${first}\n${entries.join("")}`;
+  }
+
+  end() {
+    clearInterval(this.timer);
+    this.server?.close().closeAllConnections();
+  }
+}
