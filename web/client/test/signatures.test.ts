@@ -3,6 +3,7 @@
  * all events stay in order.
  */
 import { readFileSync } from "node:fs";
+import { setImmediate } from "node:timers/promises";
 import { expect, test, vi } from "vitest";
 import { encodeFrame } from "../src/engine/frame.js";
 import type { Event } from "../src/engine/types.js";
@@ -106,7 +107,7 @@ test("without WebCrypto, other tasks run between the statements", async () => {
   const counts = new Set<number>();
   while (told.length < 10) {
     counts.add(told.length);
-    await new Promise(setImmediate);
+    await setImmediate();
   }
   vi.unstubAllGlobals();
   expect(counts.size).toBeGreaterThan(2);
