@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use espalier_e2e::scene::CHANNEL;
-use espalier_e2e::wait::{observe_for, unix_ms};
+use espalier_e2e::wait::unix_ms;
 use espalier_e2e::{Scene, Tree};
 use serde_json::Value;
 
@@ -23,11 +23,10 @@ fn begin(scene: &mut Scene) -> Result<()> {
     scene.wait_for_tree("a tree", FORMING, Tree::has_one_root_each).map(drop)
 }
 
-/// Stops all peers in the middle between two segments, when none is reading one. Returns the total
+/// Stops all peers as soon as they have a new segment, when none is reading one. Returns the total
 /// of the report, and the media bytes in nginx's log.
 fn end(scene: &mut Scene) -> Result<(Value, u64)> {
     scene.play_on(1)?;
-    observe_for(Duration::from_secs(1));
     let mut peers = std::mem::take(&mut scene.peers);
     for peer in &peers {
         peer.process.signal(nix::sys::signal::Signal::SIGTERM);
