@@ -9,6 +9,7 @@ mod console;
 mod demo;
 mod dist;
 mod features;
+mod figures;
 mod output;
 mod pages;
 mod picture;
@@ -40,6 +41,7 @@ Examples:
   cargo xtask test --all
   cargo xtask test --only lint
   cargo xtask bench datapath
+  cargo xtask figures browsers
   cargo xtask soak --minutes 10
   cargo xtask dist
   cargo xtask samples";
@@ -62,6 +64,11 @@ enum Command {
         /// Only list the benchmarks
         #[arg(long)]
         list: bool,
+    },
+    /// Measure the figures of docs/figures.md again, and write them to that page
+    Figures {
+        /// A word from the heading of one section; without it, all sections are measured
+        section: Option<String>,
     },
     /// Run the cluster simulator with new seeds; fails if a run violates an invariant
     Soak(soak::SoakArgs),
@@ -86,6 +93,7 @@ fn main() -> ExitCode {
         Command::Test(args) => runner::run(&args),
         Command::Bench { list: true, .. } => bench::list(),
         Command::Bench { name, list: false } => bench::run(name.as_deref()),
+        Command::Figures { section } => figures::write(section.as_deref()),
         Command::Soak(args) => soak::run(&args),
         Command::Dist(args) => dist::run(&args).map(drop),
         Command::Samples(args) => samples::run(&args),
