@@ -54,8 +54,13 @@ async fn forecast(visits: &[RecordedVisit]) -> Result<v1::Forecast> {
     let policy = Policy::validate(&PolicyDraft { learn_upload: Some(false), ..Default::default() })
         .ok()
         .context("the policy")?;
-    let assumed =
-        Assumptions { policy, upload_bps: None, consent_percent: None, ideal_lines: false };
+    let assumed = Assumptions {
+        policy,
+        upload_bps: None,
+        consent_percent: None,
+        ideal_lines: false,
+        has_second_signer: false,
+    };
     Reports::new(recorder.store(), Selection::of(Some("news")), DAY + HOUR)
         .forecast(DAY..DAY + HOUR, assumed)
         .await?

@@ -211,7 +211,13 @@ mod tests {
             [(None, true, 6_000_000), (Some(8_000_000), false, 6_400_000)]
         {
             let policy = Policy::validate(&PolicyDraft::default()).unwrap();
-            let assumed = Assumptions { policy, upload_bps, consent_percent: None, ideal_lines };
+            let assumed = Assumptions {
+                policy,
+                upload_bps,
+                consent_percent: None,
+                ideal_lines,
+                has_second_signer: false,
+            };
             assert_eq!(assumed.upload_of(&moments[0][0]), expected);
             assert!(assumed.decide(&mut moments.clone()).contains("All are assumed to share"));
         }

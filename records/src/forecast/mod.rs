@@ -47,6 +47,8 @@ pub struct Assumptions {
     pub consent_percent: Option<u32>,
     /// Whether all viewers reach each other over steady lines.
     pub ideal_lines: bool,
+    /// Whether a second node can sign the channel.
+    pub has_second_signer: bool,
 }
 
 impl Assumptions {
@@ -126,9 +128,11 @@ pub(crate) fn forecast(audiences: &Audiences, assumed: &Assumptions) -> Option<v
     let (mut offload, mut most) = (0.0, 0.0);
     for viewers in &moments {
         let (planned, count) = (plan::offload_of(viewers, assumed), viewers.len() as f64);
-        // A signer reads one more copy of what is shared.
+        // Each signer reads one more copy. The second one works if the viewers save two.
+        let is_signed_twice = assumed.has_second_signer && (planned * count).round() >= 2.0;
+        let signers = if is_signed_twice { 2.0 } else { 1.0 };
         offload +=
-            (planned * reached * (1.0 - starts) - 1.0 / count).max(0.0) / moments.len() as f64;
+            (planned * reached * (1.0 - starts) - signers / count).max(0.0) / moments.len() as f64;
         most += viewers.iter().filter(|it| it.consent != "off").count() as f64
             / count
             / moments.len() as f64;

@@ -7,7 +7,11 @@ use espalier_records::{Assumptions, DAY, HOUR, Reports, Selection, Viewer};
 use crate::support::{Folder, NOON, minute, viewer};
 
 /// Returns the offload in percent. Each hour has so many viewers, who agree, and who only send CMCD.
-async fn forecast(hours: &[[u64; 3]], consent_percent: Option<u32>) -> f64 {
+async fn forecast(
+    hours: &[[u64; 3]],
+    consent_percent: Option<u32>,
+    has_second_signer: bool,
+) -> f64 {
     let folder = Folder::new();
     let recorder = folder.recorder(1, 1);
     for (hour, [all, agree, cmcd]) in (0..).zip(hours) {
@@ -28,7 +32,13 @@ async fn forecast(hours: &[[u64; 3]], consent_percent: Option<u32>) -> f64 {
     }
     let policy =
         Policy::validate(&PolicyDraft { learn_upload: Some(false), ..Default::default() }).unwrap();
-    let assumed = Assumptions { policy, upload_bps: None, consent_percent, ideal_lines: true };
+    let assumed = Assumptions {
+        policy,
+        upload_bps: None,
+        consent_percent,
+        ideal_lines: true,
+        has_second_signer,
+    };
     let reports = Reports::new(&folder.store, Selection::of(Some("news")), NOON + DAY);
     let made = reports.forecast(NOON - HOUR..NOON + DAY, assumed).await.unwrap().unwrap();
     assert!(
@@ -51,6 +61,11 @@ async fn only_viewers_who_can_and_will_take_part_count() {
         (&[[50, 0, 50]], None, 0.0),
         (&[[50, 0, 0], [150, 0, 150]], None, 24.0),
     ] {
-        assert_eq!(forecast(hours, consent).await, expected, "{hours:?}");
+        assert_eq!(forecast(hours, consent, false).await, expected, "{hours:?}");
     }
+}
+
+#[tokio::test]
+async fn the_second_signer_of_a_cluster_costs_a_copy() {
+    assert_eq!(forecast(&[[50, 0, 0]], None, true).await, 94.0);
 }

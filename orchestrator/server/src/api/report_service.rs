@@ -154,6 +154,7 @@ impl ReportService for ReportApi {
             upload_bps: Some(upload_bps).filter(|it| *it > 0),
             consent_percent,
             ideal_lines,
+            has_second_signer: channel.has_second_signer(),
         };
         let made =
             records.answer(own, |it| Box::pin(it.forecast(span.clone(), assumed.clone()))).await?;

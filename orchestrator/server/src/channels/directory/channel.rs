@@ -64,6 +64,12 @@ impl Channel {
         accepted.map(Vec::from).collect()
     }
 
+    /// Whether two nodes sign the channel once its audience is large enough.
+    pub(crate) fn has_second_signer(&self) -> bool {
+        let is_external = self.record.borrow().signer_uri.is_some();
+        !is_external && self.ownership.signers().is_some_and(|able| able.len() > 1)
+    }
+
     /// Returns the channel's shard.
     pub(crate) fn shard(&self) -> ShardId {
         self.shard.owner.shard()
