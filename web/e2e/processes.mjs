@@ -79,8 +79,8 @@ export class Program {
   }
 }
 
-/** Ports that the system never assigns by itself, neither to connections nor to servers. */
-const PORTS = { first: 10_000, count: 22_768 };
+/** Ports that the system never assigns by itself. Browsers refuse some below them, such as 10080. */
+const PORTS = { first: 10_240, count: 22_528 };
 /** The next port to try. Processes that choose at the same time start 32 ports apart. */
 let next = process.pid * 32;
 
