@@ -42,10 +42,13 @@ export class PersonalOrigin {
    * `window`: the number of listed segments. `lifetime`: how long a link is valid, in
    * seconds. `ads`: after `every` segments of the programme, `length` segments of an
    * advertisement. `marks`: whether each viewer gets different bytes. `length`: the number of
-   * segments in the whole programme.
+   * segments in the whole programme. `lateMs`: how much later than viewers the signer sees a segment.
    */
-  constructor(directory, { window = 15, lifetime, ads, marks = false, length = 240 } = {}) {
-    Object.assign(this, { directory, window, lifetime, ads, marks, length });
+  constructor(
+    directory,
+    { window = 15, lifetime, ads, marks = false, length = 240, lateMs = 0 } = {},
+  ) {
+    Object.assign(this, { directory, window, lifetime, ads, marks, length, lateMs });
   }
 
   async start() {
@@ -87,7 +90,8 @@ export class PersonalOrigin {
   }
 
   list(channel, viewer) {
-    const newest = Math.floor((Date.now() - this.began) / 1000 / SEGMENT_S);
+    const now = Date.now() - (viewer === "signer" ? this.lateMs : 0);
+    const newest = Math.floor((now - this.began) / 1000 / SEGMENT_S);
     const first = Math.max(0, newest - this.window);
     const isAd = (sequence) => sequence >= 0 && this.fileOf(viewer, sequence).startsWith("ad");
     const breaks = (sequence) => isAd(sequence) !== isAd(sequence - 1);

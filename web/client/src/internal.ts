@@ -10,6 +10,7 @@ export * from "./players/lookup.js";
 export * from "./players/meter.js";
 export * from "./players/names.js";
 export * from "./players/objects.js";
+export * from "./players/patience.js";
 export * from "./players/rate.js";
 export * from "./players/samples.js";
 export * from "./players/use.js";

@@ -28,11 +28,10 @@ export default async function leavesPlayer(stage, say) {
   await playOn([tab], 2);
   await flawless(stage, [tab]);
 
-  await tab.evaluate(() => {
-    // By default, hls.js would load 60 MB first.
-    window.hls.config.maxMaxBufferLength = 30;
-    document.querySelector("video").pause();
-  });
+  await tab.evaluate(() => document.querySelector("video").pause());
+  // hls.js may go on until it has 60 MB or 600 s.
+  const isFull = () => window.hls.mainForwardBufferInfo.len >= window.hls.maxBufferLength;
+  await until("its buffer is full", () => tab.evaluate(isFull), 660);
   await leaves("it is paused");
   await tab.evaluate(() => document.querySelector("video").play());
   await returns();

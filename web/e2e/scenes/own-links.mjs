@@ -1,6 +1,6 @@
 // Links are signed for each viewer, and expire. The tree must carry as much of the programme as if
 // all viewers had the same URLs. Each viewer must get the right bytes, and never use an expired
-// link or that of another viewer.
+// link or that of another viewer. The signer's playlist is late, so most viewers see a segment first.
 import { mkdtemp } from "node:fs/promises";
 import { join } from "node:path";
 import { PersonalOrigin } from "../personal_origin.mjs";
@@ -13,7 +13,7 @@ const VIEWERS = [1, 2, 3, 4].map((number) => (process.env.SAME ? "all" : `viewer
 
 export default async function ownLinks(stage, say) {
   const directory = await mkdtemp(join(stage.directory, "links-"));
-  const origin = new PersonalOrigin(directory, { lifetime: LIFETIME_S });
+  const origin = new PersonalOrigin(directory, { lifetime: LIFETIME_S, lateMs: 1_200 });
   try {
     await origin.start();
     await stage.channel("signed-links", origin);

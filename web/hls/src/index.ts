@@ -153,9 +153,10 @@ export class EspalierPlayer {
   private explainMismatch(): void {
     const { channel } = this.options;
     const sources = [...this.players.values()].map(({ source }) => source);
-    const text =
-      `Espalier leaves the tree, because it has nothing that hls.js reads. hls.js plays ` +
-      `${sources.join(", ")}, and the channel "${channel}" is ${this.origin ?? "unknown"}.`;
+    const text = this.recognition.isTooLate
+      ? "Espalier leaves the tree, because hls.js needs its segments before the tree has them."
+      : `Espalier leaves the tree, because it has nothing that hls.js reads. hls.js plays ` +
+        `${sources.join(", ")}, and the channel "${channel}" is ${this.origin ?? "unknown"}.`;
     if (text !== this.explained) console.warn(text);
     this.explained = text;
   }

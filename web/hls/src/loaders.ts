@@ -3,7 +3,7 @@
  * is read from the CDN by hls.js's own loader.
  */
 import type { Descriptor } from "@espalier/client";
-import { Samples, watchdogMs } from "@espalier/client/internal";
+import { Samples, patienceMs, watchdogMs } from "@espalier/client/internal";
 import type { FragmentLoaderContext, HlsConfig, Loader, LoaderContext } from "hls.js";
 import type { Listed } from "./matcher.js";
 import { PlaylistLoader } from "./playlist_loader.js";
@@ -23,7 +23,7 @@ class FragmentLoader extends TreeLoader {
   private watching: ReturnType<typeof setInterval> | undefined;
 
   protected begin(context: LoaderContext): void {
-    const { library, playlists, rate, recognition, numbers } = this.tree;
+    const { playlists, recognition, numbers } = this.tree;
     const { url, rangeStart = 0, rangeEnd } = context;
     const { frag, part } = context as FragmentLoaderContext;
     const { type, level, programDateTime } = frag;
@@ -32,18 +32,45 @@ class FragmentLoader extends TreeLoader {
     const length = rangeEnd ? rangeEnd - rangeStart : undefined;
     const address = this.listed?.uri ?? url;
     this.isPart = Boolean(part);
-    const descriptor = recognition.object(
-      address,
-      rangeStart,
-      length,
-      { sn: sequence ?? "initSegment", programDateTime },
-      this.listed,
-      this.isPart,
-    );
+    const segment = { sn: sequence ?? ("initSegment" as const), programDateTime };
+    const find = () =>
+      recognition.object(address, rangeStart, length, segment, this.listed, this.isPart);
+    const take = (descriptor: Descriptor | undefined) => {
+      this.take(descriptor, address, (part ?? frag).start);
+    };
+    const found = find();
+    if (found || this.timeForSigner() <= 0) take(found);
+    else this.wait(find, () => performance.now() + this.timeForSigner(), take);
+  }
+
+  /**
+   * Returns how long the fragment can wait to be signed, in ms. A player may see each segment in the
+   * CDN's playlist just before the signer does.
+   */
+  private timeForSigner(): number {
+    const { recognition, rate, isThere } = this.tree;
+    const { listed, bufferMs, hasLower } = this;
+    const before = listed && !this.isPart && isThere() && recognition.before(listed);
+    const waitedMs = performance.now() - this.stats.loading.start;
+    return before ? patienceMs(before, { rate, bufferMs, waitedMs, hasLower }) : 0;
+  }
+
+  private get bufferMs(): number {
+    return (this.tree.hls?.mainForwardBufferInfo?.len ?? 0) * 1_000;
+  }
+
+  /** Whether the player could switch to a lower rendition. */
+  private get hasLower(): boolean {
+    const { hls } = this.tree;
+    return hls?.autoLevelEnabled === true && hls.loadLevel > hls.minAutoLevel;
+  }
+
+  /** Takes the fragment that begins at `start` from the tree if possible, and else from the CDN. */
+  private take(descriptor: Descriptor | undefined, address: string, start: number): void {
+    const { library, playlists, rate, recognition } = this.tree;
     const isNew = descriptor && !playlists.isOutdated(descriptor.key);
     const probes = descriptor && rate.isWorthAProbe(library.better(descriptor.key));
-    const within = this.timeUntil((part ?? frag).start);
-    if (!isNew || probes || !library.want(descriptor.key, within)) {
+    if (!isNew || probes || !library.want(descriptor.key, this.timeUntil(start))) {
       this.readFragment();
       return;
     }
@@ -69,7 +96,7 @@ class FragmentLoader extends TreeLoader {
     const { library, rate } = this.tree;
     const { stats } = this;
     // Since when the present source has had time for the fragment, and what was there before.
-    let since = { at: stats.loading.start, had: library.loaded(key), isCdn: false };
+    let since = { at: performance.now(), had: library.loaded(key), isCdn: false };
     stats.total = length;
     let moved = performance.now();
     const look = () => {
@@ -126,10 +153,8 @@ class FragmentLoader extends TreeLoader {
    * hls.js makes such a check itself, but never abandons a fragment for the lowest rendition.
    */
   private isTooSlow(length: number, pace: number, durationMs: number): boolean {
-    const { hls } = this.tree;
-    if (!hls?.autoLevelEnabled || hls.loadLevel <= hls.minAutoLevel) return false;
-    const left = (hls.mainForwardBufferInfo?.len ?? 0) * 1_000;
-    return left < durationMs * 2.5 && length - this.stats.loaded > (pace * left) / 2;
+    const { bufferMs: left, hasLower, stats } = this;
+    return hasLower && left < durationMs * 2.5 && length - stats.loaded > (pace * left) / 2;
   }
 
   private preferLesser(bps: number): void {

@@ -54,7 +54,17 @@ export class Recognition {
     if (!found || found.isUnread || (length !== undefined && length !== found.length))
       return undefined;
     this.taken(uri);
+    this.use.timed(this.now(), found.length, false);
     return found;
+  }
+
+  /** Returns the tree's newest segment if the viewer's one is probably about to follow it. */
+  before({ kind, playlist, sequence }: Listed): Descriptor | undefined {
+    const track = this.playlists.trackOf(playlist);
+    if (!track || kind !== "segment" || !this.use.hasTaken) return undefined;
+    const newest = this.library.descriptors(track.index).findLast(({ key }) => key.kind === kind);
+    const isNext = sequence - this.matcher.offset(playlist) === Number(newest?.key.sequence) + 1;
+    return isNext && !newest?.isUnread ? newest : undefined;
   }
 
   private taken(uri: string): void {
@@ -101,6 +111,11 @@ export class Recognition {
     if (!this.use.isNeeded(this.now(), true)) this.leave(discontinuity);
   }
 
+  /** Whether the viewer has left because the tree had most segments too late. */
+  get isTooLate(): boolean {
+    return this.use.isTooLate;
+  }
+
   /** Whether samples have to show that a URL has the bytes of an object. */
   needsSamples(uri: string, object: Descriptor): boolean {
     return !this.matcher.names.areDeclaredSame(uri, object.uri);
@@ -138,8 +153,11 @@ export class Recognition {
     // Nothing can be compared with segments that the signer has not read.
     const place = segments.findLast((one) => this.compareTimes(listed, one) >= 0) ?? oldest;
     if (place?.isUnread) return;
-    if (this.matcher.prove(listed, digest, known)) this.taken(listed.uri);
-    else if (waits) this.evidence.push(one);
+    if (this.matcher.prove(listed, digest, known)) {
+      this.taken(listed.uri);
+      this.use.timed(this.now(), digest.length, true);
+      if (this.use.isTooLate) this.leave(listed.discontinuity);
+    } else if (waits) this.evidence.push(one);
     else if (listed.kind === "segment") this.miss(listed);
   }
 

@@ -346,3 +346,34 @@ test("if there is no URL for a fragment, hls.js learns it, and others may read",
   await vi.waitFor(() => expect(outcome.end).toBe("error"));
   expect(asked).toHaveBeenCalledExactlyOnceWith(undefined, null);
 });
+
+test.each([
+  { newest: 4, buffer: 5, signedAfter: 700, cdnAfter: undefined },
+  { newest: 4, buffer: 5, signedAfter: Infinity, cdnAfter: 4_000 },
+  { newest: 4, buffer: 0.5, signedAfter: 700, cdnAfter: 0 },
+  { newest: 3, buffer: 5, signedAfter: 700, cdnAfter: 0 },
+])("only the next segment waits for the signer, if the buffer allows it: %o", (row) => {
+  const before = { ...descriptor, key: { ...key, sequence: BigInt(row.newest) }, uri: "before" };
+  const known = [before];
+  vi.spyOn(tree.library, "descriptors").mockReturnValue(known);
+  vi.spyOn(tree.playlists, "trackOf").mockReturnValue({ index: 1 });
+  const text = "#EXTM3U\n#EXT-X-MEDIA-SEQUENCE:5\n#EXTINF:2,\n5.ts\n";
+  tree.playlists.take(
+    "main/0",
+    { kind: "variant", uri: SEGMENT, attributes: {} },
+    { text, url: SEGMENT },
+  );
+  tree.recognition.object("before", 0, undefined, { sn: row.newest, programDateTime: null });
+  vi.spyOn(tree.recognition, "came").mockReturnValue(undefined);
+  tree.hls = { mainForwardBufferInfo: { len: row.buffer } };
+  const { outcome } = load();
+  let ms = 0;
+  for (; !outcome.end && ms < 10_000; ms += 100) {
+    if (ms === row.signedAfter) {
+      known.push({ ...descriptor, key });
+      arrives(8);
+    }
+    vi.advanceTimersByTime(100);
+  }
+  expect([outcome.end, read.length > 0 ? ms : undefined]).toEqual(["success", row.cdnAfter]);
+});

@@ -63,3 +63,13 @@ test("a viewer stays for a short advertisement, leaves for a long one, and retur
   await reads(sequence);
   expect(helps).toEqual([false, true]);
 });
+
+test("a viewer leaves if the tree has its segments only after it has read them", async () => {
+  const { helps, reads } = viewer([]);
+  const prove = vi.spyOn(Matcher.prototype, "prove").mockReturnValue({} as any);
+  for (let sequence = 0; sequence < 19; sequence++) await reads(sequence);
+  expect(helps).toEqual([]);
+  await reads(19);
+  expect(helps).toEqual([false]);
+  prove.mockRestore();
+});

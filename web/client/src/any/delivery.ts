@@ -5,21 +5,11 @@
 import type { Espalier } from "../espalier.js";
 import { keyText } from "../media/object.js";
 import type { Descriptor } from "../media/statement.js";
-import { watchdogMs } from "../players/objects.js";
+import { RESERVE_MS, networkMs, patienceMs, watchdogMs } from "../players/patience.js";
 import type { Rate } from "../players/rate.js";
 import type { Samples } from "../players/samples.js";
 import type { Catalogue, Requested } from "./catalogue.js";
 import type { Reply } from "./messages.js";
-
-/** How much the player must have left when the CDN is asked, in ms, beside the time for the request. */
-const RESERVE_MS = 500;
-/**
- * How long to wait for an object, in multiples of its duration. Players count the wait as a slow
- * network, so it is short if they could switch to a lower rendition.
- */
-const LONGEST = { alone: 2, withLower: 0.6 };
-/** The shortest limit, in ms. Players request parts before they exist. */
-const LEAST_LIMIT_MS = 1_000;
 
 /** What a delivery needs of the page's viewer. */
 export interface Source {
@@ -69,7 +59,7 @@ export class Delivery {
   }
 
   private step(): "wait" | "end" | "cdn" {
-    const { viewer, catalogue, probes } = this.source;
+    const { viewer, catalogue, probes, rate } = this.source;
     const isNew = !this.found;
     const found = (this.found ??= catalogue.find(this.requested));
     if (!found) return this.waitsFor(catalogue.before(this.requested)) ? "wait" : "cdn";
@@ -86,7 +76,7 @@ export class Delivery {
       if (this.isRefuted) return "cdn";
       // The pace must not cause a stall. Parts are read one by one, so it keeps a player from catching up.
       const isPaced = this.source.adapts || found.key.kind !== "part";
-      const ms = isPaced ? Math.min(this.networkTime(piece), this.source.buffer() / 2) : 0;
+      const ms = isPaced ? Math.min(networkMs(piece, rate), this.source.buffer() / 2) : 0;
       this.reply({ type: "bytes", body, ms, total });
       [this.sent, this.since] = [this.sent + 1, this.now()];
     }
@@ -96,7 +86,7 @@ export class Delivery {
 
   /** Returns whether an object may come. The engine reads from the CDN what would be late. */
   private wants(piece: Descriptor): boolean {
-    const { viewer } = this.source;
+    const { viewer, rate } = this.source;
     const isNew = this.wanted !== keyText(piece.key);
     this.wanted = keyText(piece.key);
     const bytes = viewer.loaded(piece.key);
@@ -105,7 +95,7 @@ export class Delivery {
     const isPart = piece.key.kind === "part";
     const within = isPart
       ? this.source.buffer()
-      : this.timeLeft(piece) + this.networkTime(piece) + RESERVE_MS;
+      : this.timeLeft(piece) + networkMs(piece, rate) + RESERVE_MS;
     const isKnown = isNew ? viewer.want(piece.key, within) : viewer.hasSession;
     // The engine cannot help with samples that do not come.
     const isStuck =
@@ -127,14 +117,8 @@ export class Delivery {
 
   /** Returns how long the tree may still take for an object, in ms. */
   private timeLeft(object: Descriptor): number {
-    const { buffer, hasLower } = this.source;
-    const times = hasLower(object) ? LONGEST.withLower : LONGEST.alone;
-    const limit = Math.max(object.durationMs * times, LEAST_LIMIT_MS);
-    const spare = buffer() - this.networkTime(object) - RESERVE_MS;
-    return Math.min(spare, this.since + limit - this.now());
-  }
-
-  private networkTime({ length, durationMs }: Descriptor): number {
-    return Math.min(this.source.rate.timeFor(length, durationMs, durationMs / 4), durationMs / 2);
+    const { buffer, hasLower, rate } = this.source;
+    const waitedMs = this.now() - this.since;
+    return patienceMs(object, { rate, bufferMs: buffer(), waitedMs, hasLower: hasLower(object) });
   }
 }

@@ -2,12 +2,6 @@
 import { CHUNK_SIZE } from "../media/limits.js";
 import { hashOf, type Descriptor } from "../media/statement.js";
 
-/**
- * The engine decides when the CDN is asked for an object that it knows. A player reads one by itself
- * only if the engine has made no progress with it for this long, in ms.
- */
-export const watchdogMs = (isPart: boolean): number => (isPart ? 1_500 : 6_000);
-
 /** The length of data from the CDN, and the hashes of its chunks one after the other. */
 export interface Digest {
   readonly length: number;
