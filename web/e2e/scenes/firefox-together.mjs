@@ -31,7 +31,12 @@ export default async function firefoxTogether(stage, say) {
   await playOn([root, firefox, chromium], 3);
   await flawless(stage, [root, firefox, chromium]);
   say("Firefox's tab closed: Chromium left it after", await close(firefox, chromium));
-  const last = await below(chromium, { browser });
+  // Either of the two that are left may become the root.
+  const end = await until("they form a chain", async () => {
+    if ((await fedBy(chromium)) === (await idOf(root))) return chromium;
+    return (await fedBy(root)) === (await idOf(chromium)) && root;
+  });
+  const last = await below(end, { browser });
   await playOn([last], 2);
-  say("Chromium's tab closed: Firefox left it after", await close(chromium, last));
+  say("Chromium's tab closed: Firefox left it after", await close(end, last));
 }

@@ -222,11 +222,12 @@ export class EspalierPlayer {
     if (!this.options.request) this.request = requester(hls.config) ?? this.request;
     library.begin(hls.config.lowLatencyMode);
     stayNear(hls, own, () => library.flows);
+    const serves = () => (viewer?.statistics()?.children.length ?? 0) > 0;
     const changed = () => {
       if (presence.isDestroyed) this.players.delete(hls);
       this.decide(presence.absence ?? "");
     };
-    const presence: Presence = new Presence(hls, changed, () => {
+    const presence: Presence = new Presence(hls, serves, changed, () => {
       this.meter?.follow(this.showing?.[1].media);
     });
     this.players.set(hls, presence);

@@ -3,7 +3,8 @@
  *
  * A player begins at the CDN. It joins when it has something to play, and leaves when it is
  * destroyed, loads something else or loses its media element. If it is paused, it leaves by the
- * script's rule, soon after its last segment. It joins again as soon as it continues.
+ * script's rule, soon after its last segment, unless it serves others: browsers pause muted videos in
+ * hidden tabs. It joins again as soon as it continues.
  */
 import { Use } from "@espalier/client/internal";
 import type Hls from "hls.js";
@@ -43,6 +44,8 @@ export class Presence {
 
   constructor(
     private readonly hls: Hls,
+    /** Whether this viewer serves others. */
+    private readonly serves: () => boolean,
     /** Called when the {@link absence} has changed. */
     private readonly changed: () => void,
     /** Called when the player may show something else, or on another element. */
@@ -130,7 +133,9 @@ export class Presence {
       return;
     }
     this.since = undefined;
-    const stays = this.media ? this.use.isNeeded(now, true) : now - this.watched < DETACHED_MS;
+    const stays = this.media
+      ? this.serves() || this.use.isNeeded(now, true)
+      : now - this.watched < DETACHED_MS;
     if (this.absence === undefined && !(this.isOurs && stays)) this.become(idleness);
   };
 

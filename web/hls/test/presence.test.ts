@@ -35,6 +35,7 @@ let media: EventTarget & { paused: boolean; autoplay: boolean; readyState: numbe
 let presence: InstanceType<typeof Presence>;
 /** Why the player did not need the tree, each time that this changed. */
 let log: (string | undefined)[];
+let children: number;
 
 const plays = () => {
   media.paused = false;
@@ -46,7 +47,12 @@ beforeEach(() => {
   player = new Player();
   media = Object.assign(new EventTarget(), { paused: true, autoplay: false, readyState: 4 });
   log = [];
-  presence = new Presence(player as any, () => log.push(presence.absence));
+  children = 0;
+  presence = new Presence(
+    player as any,
+    () => children > 0,
+    () => log.push(presence.absence),
+  );
   player.emit(MANIFEST_LOADING, { url: `${OURS}?token=1` });
   player.emit(MEDIA_ATTACHED, { media });
 });
@@ -114,6 +120,17 @@ test("a viewer leaves after a pause of three segments and 4 s, and returns when 
   expect(presence.isOurs).toBe(true);
 });
 
+test("a paused viewer stays while it serves others", () => {
+  joins();
+  children = 2;
+  media.paused = true;
+  vi.advanceTimersByTime(300_000);
+  expect(log).toEqual([]);
+  children = 0;
+  vi.advanceTimersByTime(1_000);
+  expect(log).toEqual(["playback is paused"]);
+});
+
 test("a paused viewer stays while its player fills the buffer", () => {
   joins();
   media.paused = true;
@@ -139,8 +156,9 @@ test("a viewer leaves while its player shows another stream", () => {
   expect(log).toEqual([undefined]);
 });
 
-test("a player without a media element leaves", () => {
+test("a player without a media element leaves, also if it serves others", () => {
   joins();
+  children = 2;
   // hls.js does this to recover from errors.
   player.emit(MEDIA_DETACHING);
   player.emit(MEDIA_ATTACHED, { media });
