@@ -48,7 +48,16 @@ export const SINGLE = {
     "-hls_flags program_date_time+temp_file -hls_segment_filename seg-%d.ts live.m3u8",
 };
 
-/** The same in fMP4. */
+/** The same with little work for a player, so that two cores carry nine of them. */
+export const LIGHT = {
+  ...SINGLE,
+  words: SINGLE.words
+    .replace("320x180:rate=15", "160x90:rate=5")
+    .replace("-g 30 -keyint_min 30", "-g 10 -keyint_min 10")
+    .replace(video(1400), video(300)),
+};
+
+/** One media playlist, in fMP4. */
 export const FRAGMENTED = {
   ...SINGLE,
   words:

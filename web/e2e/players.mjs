@@ -38,11 +38,12 @@ export async function player(
 
 /** Waits until each viewer has received `count` more segments. */
 export async function playOn(tabs, count) {
-  const before = await Promise.all(tabs.map(async (tab) => (await fragments(tab)).length));
+  const received = (tab) => tab.evaluate(() => window.state.fragments.length);
+  const before = await Promise.all(tabs.map(received));
   for (const [index, tab] of tabs.entries())
     await until(
       `viewer ${index} gets ${count} segments more`,
-      async () => (await fragments(tab)).length >= before[index] + count,
+      async () => (await received(tab)) >= before[index] + count,
     );
 }
 

@@ -56,6 +56,7 @@ const ALONE = [
   "demo",
   "firefox-crowd",
   "flash-crowd",
+  "flash-crowd-light",
   "late-links",
   "node-killed",
   "records",
@@ -87,11 +88,11 @@ async function play(name) {
 }
 
 /** Plays scenes one after the other. Returns those that failed. */
-async function lane(names) {
+async function lane(names, verdict = "ok") {
   const failed = [];
   for (let name = names.shift(); name; name = names.shift())
     try {
-      console.log("ok", await play(name));
+      console.log(verdict, await play(name));
     } catch (error) {
       console.error(error);
       console.log(`   ${name} failed`);
@@ -114,12 +115,14 @@ async function playAll() {
     const lanes = Array.from({ length: LANES }, () => lane(together));
     const failed = (await Promise.all(lanes)).flat();
     failed.push(...(await lane(names.filter(playsAlone))));
+    const twice = [];
     for (const name of failed) {
       await stage.clear();
       stage = new Stage();
       await stage.set();
-      console.log("FLAKY", await play(name));
+      twice.push(...(await lane([name], "FLAKY")));
     }
+    if (twice.length > 0) throw new Error(`these scenes failed twice: ${twice.join(", ")}`);
   } catch (error) {
     console.error(error);
     process.exitCode = 1;

@@ -3,7 +3,7 @@ import { flawless, player, playOn, plays, Tally } from "../players.mjs";
 
 const CROWD = 8;
 
-export default async function flashCrowd(stage, say) {
+export default async function flashCrowd(stage, say, origin = stage.origin) {
   const first = await player(stage, { fed: "by the CDN" });
   const crowd = [];
   for (let count = 0; count < CROWD; count++) crowd.push(await stage.tab("about:blank"));
@@ -14,11 +14,12 @@ export default async function flashCrowd(stage, say) {
   const playing = performance.now();
   const tabs = [first, ...crowd];
   await playOn(tabs, 1);
-  const tally = await Tally.start(stage, tabs);
+  const tally = await Tally.start(stage, tabs, origin);
   await playOn(tabs, 6);
   const offload = await tally.offload();
-  await flawless(stage, tabs);
+  await flawless(stage, tabs, origin);
   const seconds = (to) => ((to - start) / 1000).toFixed(1);
   say(`${CROWD} joined in ${seconds(opened)} s, all play after ${seconds(playing)} s; no stall;`);
   say(`  from then on offload ${offload} %; ${(100 - 100 / tabs.length).toFixed(1)} % is the most`);
+  return offload;
 }
