@@ -51,11 +51,48 @@ async function byFetch([url, abortAt]) {
   }
 }
 
+/** Uses `fetch` in ways that wrappers often break. */
+async function byUnusualFetch([url]) {
+  const { fetch: unbound } = window;
+  const response = await unbound(new URL(url));
+  const copy = response.clone();
+  const body = await response.arrayBuffer();
+  // Players transfer the bytes to their workers.
+  const moved = window.structuredClone(body, { transfer: [body] });
+  const again = await (await fetch(url)).arrayBuffer();
+  const posted = await fetch(new window.Request(url, { method: "POST", body: "text" }));
+  return [moved.byteLength, again.byteLength, copy.url, (await copy.blob()).size, posted.status];
+}
+
+/** Does what pages do in `xhrSetup` of hls.js: sets a header too early, and changes the URL. */
+function byReopenedXhr([url]) {
+  const [xhr, seen] = [new window.XMLHttpRequest(), []];
+  try {
+    xhr.setRequestHeader("Content-Language", "en");
+  } catch (error) {
+    seen.push(error.name);
+  }
+  for (const one of [new URL("other.ts", url), new URL(url)]) xhr.open("GET", one, true);
+  xhr.responseType = "arraybuffer";
+  xhr.send();
+  return new Promise((resolve) => {
+    xhr.onloadend = () => resolve([...seen, xhr.responseURL, xhr.response.byteLength]);
+  });
+}
+
 export default async function anyRequests(stage, say) {
   await stage.native();
   const tab = await anyPlayer(stage, "hlsjs", { consent: "receive", bare: "" });
   await fedByPeers(tab);
-  const cases = [[byXhr], [byXhr, "progress"], [byFetch], [byFetch, "request"], [byFetch, "body"]];
+  const cases = [
+    [byXhr],
+    [byXhr, "progress"],
+    [byFetch],
+    [byFetch, "request"],
+    [byFetch, "body"],
+    [byUnusualFetch],
+    [byReopenedXhr],
+  ];
   const before = await tab.evaluate(() => window.espalier.totals.fromCdn);
   const url = await tab.evaluate(
     () => (window.hls.stopLoad(), window.espalier.viewer.descriptors(0).at(-1).uri),

@@ -142,9 +142,15 @@ export class Exchange {
         this.abort();
       },
     });
-    const response = new Response(body, { status, statusText, headers });
-    return Object.defineProperty(response, "url", { value: this.request.url });
+    return withUrl(new Response(body, { status, statusText, headers }), this.request.url);
   }
+}
+
+/** Gives a response and its copies a URL. Other wrappers of `fetch` may hand a copy to the player. */
+function withUrl(response: Response, url: string): Response {
+  const copy = response.clone.bind(response);
+  response.clone = (): Response => withUrl(copy(), url);
+  return Object.defineProperty(response, "url", { value: url });
 }
 
 function head({ url, headers: asked }: Request, { total }: Bytes): ResponseInit {
