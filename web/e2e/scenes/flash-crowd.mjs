@@ -21,5 +21,5 @@ export default async function flashCrowd(stage, say, origin = stage.origin) {
   const seconds = (to) => ((to - start) / 1000).toFixed(1);
   say(`${CROWD} joined in ${seconds(opened)} s, all play after ${seconds(playing)} s; no stall;`);
   say(`  from then on offload ${offload} %; ${(100 - 100 / tabs.length).toFixed(1)} % is the most`);
-  return offload;
+  return tabs;
 }
