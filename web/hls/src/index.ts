@@ -90,7 +90,11 @@ export class EspalierPlayer {
     this.recognition = new Recognition(this.library, this.playlists, matcher, (helps) => {
       this.helps = helps;
       if (!helps) this.explainMismatch();
-      this.decide("the tree has nothing that this player reads");
+      this.decide(
+        this.recognition.isTooLate
+          ? "the tree has its segments too late"
+          : "the tree has nothing that this player reads",
+      );
     });
     // A rollout that is not a number includes nobody.
     const isMember = Math.random() < (options.rollout === undefined ? 1 : options.rollout);

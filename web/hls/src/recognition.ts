@@ -53,8 +53,7 @@ export class Recognition {
     // The object must be as long as the player's playlist states.
     if (!found || found.isUnread || (length !== undefined && length !== found.length))
       return undefined;
-    this.taken(uri);
-    this.use.timed(this.now(), found.length, false);
+    this.taken(uri, found.length, false, listed?.discontinuity);
     return found;
   }
 
@@ -67,9 +66,11 @@ export class Recognition {
     return isNext && !newest?.isUnread ? newest : undefined;
   }
 
-  private taken(uri: string): void {
+  private taken(uri: string, bytes: number, isLate: boolean, discontinuity = 0): void {
     this.use.taken(this.now());
     this.last = { uri, isMissing: false };
+    this.use.timed(this.now(), bytes, isLate);
+    if (this.use.isTooLate) this.leave(discontinuity);
   }
 
   private match(listed: Listed): Descriptor | undefined {
@@ -153,11 +154,9 @@ export class Recognition {
     // Nothing can be compared with segments that the signer has not read.
     const place = segments.findLast((one) => this.compareTimes(listed, one) >= 0) ?? oldest;
     if (place?.isUnread) return;
-    if (this.matcher.prove(listed, digest, known)) {
-      this.taken(listed.uri);
-      this.use.timed(this.now(), digest.length, true);
-      if (this.use.isTooLate) this.leave(listed.discontinuity);
-    } else if (waits) this.evidence.push(one);
+    if (this.matcher.prove(listed, digest, known))
+      this.taken(listed.uri, digest.length, true, listed.discontinuity);
+    else if (waits) this.evidence.push(one);
     else if (listed.kind === "segment") this.miss(listed);
   }
 

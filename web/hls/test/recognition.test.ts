@@ -73,3 +73,13 @@ test("a viewer leaves if the tree has its segments only after it has read them",
   expect(helps).toEqual([false]);
   prove.mockRestore();
 });
+
+test("it also leaves if only the last of these segments came in time", async () => {
+  const { library, recognition, helps, reads } = viewer([]);
+  const prove = vi.spyOn(Matcher.prototype, "prove").mockReturnValue({} as any);
+  for (let sequence = 0; sequence < 19; sequence++) await reads(sequence);
+  vi.spyOn(library, "object").mockReturnValue({ length: 8 } as any);
+  recognition.object("19.ts", 0, undefined, { sn: 19, programDateTime: null }, undefined);
+  expect(helps).toEqual([false]);
+  prove.mockRestore();
+});
