@@ -27,6 +27,8 @@ pub const RTT_INTERVAL: Duration = Duration::from_secs(5);
 pub const SILENT_AFTER: Duration = Duration::from_secs(1);
 /// A link is dead after this long without a byte.
 pub const DEAD_AFTER: Duration = Duration::from_secs(8);
+/// A neighbour with a longer round trip is not in this peer's LAN.
+const LAN_ROUND_TRIP: Duration = Duration::from_millis(10);
 
 /// The health of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -84,6 +86,11 @@ impl Liveness {
         // The smoothing factor is 1/8, as in RFC 6298.
         self.rtt = Some(self.rtt.map_or(sample, |rtt| rtt - rtt / 8 + sample / 8));
         Some(sent)
+    }
+
+    /// Returns whether the remote peer is so near that it probably shares this peer's line.
+    pub(crate) fn is_in_lan(&self) -> bool {
+        self.shortest_rtt.is_some_and(|rtt| rtt < LAN_ROUND_TRIP)
     }
 
     /// Sets whether the remote peer is a source or a standby, which is pinged earlier than other

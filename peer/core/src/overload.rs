@@ -11,7 +11,7 @@
 use core::time::Duration;
 
 use crate::liveness::{PING_AFTER, PING_AGAIN_AFTER, SILENT_AFTER};
-use crate::timing::SEPARATION;
+use crate::timing::{REPLANNING, SEPARATION};
 
 /// How much of its part in the tree a viewer has given up.
 #[derive(Debug, Default)]
@@ -49,7 +49,10 @@ impl Overload {
         let is_full = self.late_answers.is_some_and(|(first, last)| last >= first + SILENT_AFTER);
         if self.is_busy() || uplink_is_exhausted || is_full {
             self.late_answers = None;
-            (self.childless_until, self.alone_until) = (now + SEPARATION * 2, now + SEPARATION);
+            // A line may carry the links once the children are gone.
+            let is_lasting = !self.takes_children(now);
+            self.alone_until = now + if is_lasting { SEPARATION } else { REPLANNING };
+            self.childless_until = now + SEPARATION * 2;
         }
     }
 
@@ -100,6 +103,18 @@ mod tests {
             overload.on_low_buffer(false, MS);
             assert_eq!(overload.keeps_links(MS), stays, "{answers:?}");
         }
+    }
+
+    #[test]
+    fn a_viewer_with_a_full_line_soon_tries_once_more_without_children() {
+        let mut overload = Overload::default();
+        overload.on_low_buffer(true, MS);
+        let again = MS + REPLANNING;
+        assert!(overload.keeps_links(again) && !overload.takes_children(again));
+        overload.on_low_buffer(true, again);
+        assert!(
+            !overload.keeps_links(again + REPLANNING) && overload.keeps_links(again + SEPARATION)
+        );
     }
 
     #[test]

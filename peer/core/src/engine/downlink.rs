@@ -19,8 +19,6 @@ use crate::stripe::Stripe;
 
 /// A parent that answers so many times sooner than the CDN is not behind the queue that delays it.
 const NEARER: u32 = 4;
-/// A parent with a longer round trip is not in this peer's LAN.
-pub(super) const LAN_ROUND_TRIP: Duration = Duration::from_millis(10);
 /// A peer waits so many times as long before it tries the CDN again, if its parent is in its LAN or it is
 /// [`DEEP`]. The tries of a whole office or audience would keep the line full.
 const LONG_PATIENCE: u32 = 5;
@@ -37,16 +35,17 @@ impl RelayEngine {
     pub(super) fn leaves_to_parent(&self, t: usize, number: usize, object: &Object) -> bool {
         let (stripe, descriptor) = (&self.tracks[t].stripes[number], object.descriptor());
         let Some(parent) = stripe.assigned.source.and_then(Source::peer) else { return false };
-        let rtt = self.links.get(&parent).and_then(|link| link.liveness.shortest_rtt);
-        let is_near =
-            rtt.is_some_and(|rtt| rtt < LAN_ROUND_TRIP && rtt * NEARER < self.cdn_speed.latency);
+        let Some(Link { liveness, .. }) = self.links.get(&parent) else { return false };
+        let rtt = liveness.shortest_rtt;
+        let is_near = liveness.is_in_lan() && rtt < Some(self.cdn_speed.latency / NEARER);
         // A child that is much nearer than the parent shares this peer's line, and one of them must read.
         let waits_here = |link: &Link| {
             !link.downstream.subscriptions().is_empty()
                 && link.liveness.shortest_rtt.is_some_and(|it| Some(it * NEARER) < rtt)
         };
         let is_full = if is_near {
-            self.cdn_speed.remembered_time(descriptor, LONG_PATIENCE, self.now)
+            let room = if self.fills_first_buffer(t, object) { AMPLE } else { 1 };
+            self.cdn_speed.remembered_time(descriptor, LONG_PATIENCE, self.now) * room
                 > descriptor.duration
         } else {
             let is_deep = stripe.depth().get() >= Some(DEEP) && !self.tracks[t].is_in_parts();
@@ -60,6 +59,18 @@ impl RelayEngine {
             && self.can_ask(parent)
             && stripe.decision.subscribe.contains(&Some(parent))
             && !object.share(number).is_refused_by(parent)
+    }
+
+    /// Returns whether a new player waits for a segment that is not about to arrive. Newcomers who all read
+    /// these from the CDN would take a shared line from the viewer that feeds them.
+    fn fills_first_buffer(&self, t: usize, object: &Object) -> bool {
+        let arrives_soon =
+            object.is_being_read() && self.transfer_time(object) * 2 < object.descriptor().duration;
+        !arrives_soon
+            && !self.tracks[t].is_in_parts()
+            && object
+                .player_waits
+                .is_some_and(|since| self.now < since + self.tracks[t].hold_back())
     }
 
     /// Returns whether a new peer reads an object from the CDN at once, so that its player starts with two

@@ -244,9 +244,8 @@ impl RelayEngine {
         self.overload.on_tick(late, since(self.last_tick), self.now);
         let is_low = |it: &Track| it.tree_flowed && it.playout.buffer(self.now) < it.margin() * 2;
         // Alone, a viewer would take a shared line away from its neighbours in the LAN.
-        let mut round_trips = self.links.values().filter_map(|link| link.liveness.shortest_rtt);
         let may_leave =
-            self.overload.is_busy() || round_trips.all(|it| it >= downlink::LAN_ROUND_TRIP);
+            self.overload.is_busy() || !self.links.values().any(|link| link.liveness.is_in_lan());
         if may_leave && !self.links.is_empty() && self.tracks.iter().any(is_low) {
             self.overload.on_low_buffer(self.uplink.is_exhausted(), self.now);
         }

@@ -55,11 +55,11 @@ impl RelayEngine {
             self.send_statements(*peer);
         }
         // Data in a slow uplink would delay the acknowledgements for what the player waits for.
-        if self.uplink.is_slow() && self.tracks.iter().any(|track| track.held_up_to.is_some()) {
-            return;
-        }
+        let pauses =
+            self.uplink.is_slow() && self.tracks.iter().any(|track| track.held_up_to.is_some());
+        let open = self.links.iter().filter(|(_, link)| !pauses || link.liveness.is_in_lan());
         let mut queues: [Vec<PeerId>; 4] = Default::default();
-        for peer in peers.into_iter().filter(|peer| self.serves(*peer)) {
+        for peer in open.map(|(peer, _)| *peer).filter(|peer| self.serves(*peer)) {
             queues[self.rank(peer)].push(peer);
         }
         for queue in &queues {

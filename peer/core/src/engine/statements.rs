@@ -480,6 +480,9 @@ impl RelayEngine {
         let earlier: Vec<_> =
             objects.map(|(it, object)| (*it, object.descriptor().duration)).collect();
         track.start = Some(start.min(key));
+        for stripe in &mut track.stripes {
+            stripe.needs_renewal |= key < start;
+        }
         track.playout.start_earlier(&earlier, self.now);
         earlier.into_iter().map(|(key, _)| key).collect()
     }

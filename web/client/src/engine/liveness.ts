@@ -9,6 +9,7 @@ export const PING_AGAIN_AFTER = 250;
 export const RTT_INTERVAL = 5_000;
 export const SILENT_AFTER = 1_000;
 export const DEAD_AFTER = 8_000;
+const LAN_ROUND_TRIP = 10;
 
 export type Health = "alive" | "silent" | "dead";
 
@@ -23,6 +24,11 @@ export class Liveness {
   shortestRtt: number | undefined;
 
   constructor(private heard: number) {}
+
+  /** Whether the neighbour is so near that it probably shares this peer's line. */
+  get isInLan(): boolean {
+    return (this.shortestRtt ?? Infinity) < LAN_ROUND_TRIP;
+  }
 
   onBytes(now: number): void {
     this.heard = Math.max(this.heard, now);

@@ -3,7 +3,7 @@
  * `peer/core/src/overload.rs`, which explains the method. Times are in ms.
  */
 import { PING_AFTER, PING_AGAIN_AFTER, SILENT_AFTER } from "./liveness.js";
-import { SEPARATION } from "./timing.js";
+import { REPLANNING, SEPARATION } from "./timing.js";
 
 export class Overload {
   /** The sum of the timers' delays, less a third of the time that has passed. */
@@ -38,7 +38,8 @@ export class Overload {
     const [first = 0, last = 0] = this.lateAnswers;
     if (this.isBusy || uplinkIsExhausted || last >= first + SILENT_AFTER) {
       this.lateAnswers = [];
-      [this.childlessUntil, this.aloneUntil] = [now + SEPARATION * 2, now + SEPARATION];
+      this.aloneUntil = now + (now < this.childlessUntil ? SEPARATION : REPLANNING);
+      this.childlessUntil = now + SEPARATION * 2;
     }
   }
 }

@@ -37,7 +37,7 @@ import { onFrame } from "./receive.js";
 import { reflect, tendFeed } from "./reflex.js";
 import { reportSources } from "./reports.js";
 import { Ring } from "./ring.js";
-import { LAN_ROUND_TRIP, scheduleChunks } from "./schedule.js";
+import { scheduleChunks } from "./schedule.js";
 import { copyBps, pump } from "./serving.js";
 import { onFeed, onPlayerWants } from "./statements.js";
 import type { Track } from "./track.js";
@@ -217,10 +217,7 @@ export class RelayEngine {
       one.treeFlowed && one.playout.buffer(now) < one.margin * 2;
     if (this.links.size === 0 || !this.tracks.some(isLow)) return;
     // Alone, a viewer would take a shared line away from its neighbours in the LAN.
-    const roundTrips = [...this.links.values()].map(
-      (link) => link.liveness.shortestRtt ?? Infinity,
-    );
-    if (overload.isBusy || Math.min(...roundTrips) >= LAN_ROUND_TRIP)
+    if (overload.isBusy || ![...this.links.values()].some(({ liveness }) => liveness.isInLan))
       overload.onLowBuffer(this.uplink.isExhausted, now);
   }
 

@@ -17,7 +17,6 @@ import { peerOf } from "./types.js";
 const MAX_OBJECTS = 32;
 const NEARER = 4;
 const LONG_PATIENCE = 5;
-export const LAN_ROUND_TRIP = 10;
 const DEEP = 4;
 const AMPLE = 3;
 const FEW_REQUESTS = 2;
@@ -238,16 +237,18 @@ function leavesToParent(e: RelayEngine, track: Track, number: number, object: Ri
   const { assigned, decision, depth } = track.stripe(number);
   const parent = peerOf(assigned.source);
   if (parent === undefined) return false;
-  const rtt = e.links.get(parent)?.liveness.shortestRtt ?? NaN;
-  const isNear = rtt < LAN_ROUND_TRIP && rtt * NEARER < e.cdnSpeed.latency;
+  const way = e.links.get(parent)?.liveness;
+  const rtt = way?.shortestRtt ?? NaN;
+  const isNear = way?.isInLan === true && rtt * NEARER < e.cdnSpeed.latency;
   const waitsHere = ({ downstream, liveness }: Link): boolean =>
     downstream.subscriptions.length > 0 && (liveness.shortestRtt ?? NaN) * NEARER < rtt;
   const { descriptor } = object;
   const isSlow =
     wholeTime(e, object) > descriptor.durationMs * 1.25 ||
     (depth >= DEEP && !track.isInParts && e.cdnSpeed.isCrowded(descriptor, e.now, LONG_PATIENCE));
+  const room = fillsFirstBuffer(e, track, object) ? AMPLE : 1;
   const isFull = isNear
-    ? e.cdnSpeed.transferTime(descriptor, e.now, LONG_PATIENCE) > descriptor.durationMs
+    ? e.cdnSpeed.transferTime(descriptor, e.now, LONG_PATIENCE) * room > descriptor.durationMs
     : isSlow && ![...e.links.values()].some(waitsHere);
   return (
     isFull &&
@@ -255,6 +256,15 @@ function leavesToParent(e: RelayEngine, track: Track, number: number, object: Ri
     canAsk(e, parent) &&
     decision.subscribe.includes(parent) &&
     !object.share(number).refusedBy.includes(parent)
+  );
+}
+
+/** Whether a new player waits for a segment that is not about to arrive. */
+function fillsFirstBuffer(e: RelayEngine, track: Track, object: RingObject): boolean {
+  const arrivesSoon =
+    object.isBeingRead && transferTime(e, object) * 2 < object.descriptor.durationMs;
+  return (
+    !arrivesSoon && !track.isInParts && e.now < (object.playerWaits ?? -Infinity) + track.holdBack
   );
 }
 

@@ -44,8 +44,10 @@ export function pump(e: RelayEngine): void {
     sendStatements(e, peer);
   }
   // Data in a slow uplink would delay the acknowledgements for what the player waits for.
-  if (e.uplink.isSlow && e.tracks.some((track) => track.heldUpTo)) return;
-  const served = peers.filter((peer) => serves(e, peer));
+  const pauses = e.uplink.isSlow && e.tracks.some((track) => track.heldUpTo);
+  const served = peers.filter(
+    (peer) => serves(e, peer) && (!pauses || e.links.get(peer)?.liveness.isInLan),
+  );
   for (const rank of [0, 1, 2, 3]) {
     const queue = served.filter((peer) => rankOf(e, peer) === rank);
     if (!serveInTurn(e, queue)) return;

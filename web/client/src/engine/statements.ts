@@ -341,6 +341,7 @@ function startWithPlayer(e: RelayEngine, track: Track, key: ObjectKey): RingObje
       ({ key: one }) => isPlayed(one) && compareKeys(one, key) >= 0 && compareKeys(one, start) < 0,
     );
   track.start = key;
+  for (const stripe of track.stripes) stripe.needsRenewal = true;
   for (const { descriptor } of [...earlier].reverse())
     track.playout.startEarlier(descriptor.key, descriptor.durationMs, e.now);
   return earlier;

@@ -58,6 +58,39 @@ pub(super) fn wide_start() -> Value {
     script.done()
 }
 
+pub(super) fn late_player() -> Value {
+    let mut script = Script::new("a subscription is renewed if the player starts before it");
+    script.step(json!({ "type": "welcome" }));
+    script.assign(json!(id(PARENT)), Value::Null, &[]).feed("opened");
+    for statement in ["master", "header", "s1", "s2", "s3"] {
+        script.said(statement);
+    }
+    script.feed("caught_up").idle(250).answer(1, segment(3), LENGTH).link(PARENT);
+    wants(script.idle(100), 1, None);
+    script.idle(100);
+    script.done()
+}
+
+/// Lets a neighbour answer the last ping to it after so many milliseconds.
+fn pong(script: &mut Script, peer: u64, after: u64) {
+    let pings = lines(&script.done(), &format!("ping {} 10", id(peer)));
+    let nonce = pings.last().map(|line| &line[line.len() - 16..]).expect("a ping");
+    let pong = Ping::Pong(u64::from_str_radix(nonce, 16).expect("a nonce"));
+    script
+        .wait(after)
+        .step(json!({ "type": "ping", "peer": id(peer), "hex": hex(&pong.encode()) }));
+}
+
+pub(super) fn shared_line(round_trip: u64) -> Value {
+    let mut script = newcomer(match round_trip {
+        ..10 => "a newcomer leaves a CDN with little room to a parent in its LAN",
+        _ => "a newcomer does not leave a CDN with little room to a distant parent",
+    });
+    pong(script.fetch(1, "sent"), PARENT, round_trip);
+    trickle(script.wait(100 - round_trip), (1, 1), 25_000, 2);
+    script.done()
+}
+
 pub(super) fn new_parent() -> Value {
     let mut script = Script::root("a root waits one segment's time for its new parent", &[]);
     script.assign(json!(id(PARENT)), Value::Null, &[]).idle(1_000).said("s3").link(PARENT);
@@ -296,6 +329,9 @@ fn the_cases_show_the_rule() {
         (narrow_start(), " fetch ", vec![0, 1_500, 3_000, 4_500, 6_250]),
         (narrow_start(), &subscribes, vec![5_850, 7_750]),
         (wide_start(), " fetch ", vec![0, 50]),
+        (late_player(), &subscribes, vec![250, 350]),
+        (shared_line(2), "cancel_fetch", vec![100]),
+        (shared_line(20), "cancel_fetch", vec![]),
         (new_parent(), " fetch ", vec![10, 3_050]),
         (forwarding_child(), &subscribes, vec![100, 1_220]),
         (
