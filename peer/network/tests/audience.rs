@@ -88,6 +88,18 @@ fn an_office_plays_behind_a_line_of_three_streams() {
 }
 
 #[test]
+fn newcomers_leave_a_small_offices_line_to_the_viewer_that_feeds_them() {
+    let (with, _) = compare("small-office", 6);
+    assert!(with.stalled < Duration::from_secs(2), "{:?}", with.stalled);
+}
+
+#[test]
+fn viewers_in_an_office_with_a_wide_line_keep_their_parents() {
+    let (with, _) = compare("wide-office", 2);
+    assert!(with.changes_per_hour() < 20.0, "{}", with.changes_per_hour());
+}
+
+#[test]
 fn an_origin_that_carries_three_viewers_serves_twenty() {
     let (with, control) = compare("narrow-origin", 2);
     assert!(with.stalled * 10 < control.stalled, "{:?}, {:?}", with.stalled, control.stalled);

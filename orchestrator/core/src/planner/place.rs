@@ -120,7 +120,7 @@ impl Forest {
             let distance = self.distance(parent, node);
             near += usize::from(distance < FAR);
             if least + distance < best.0 {
-                let cost = least + distance + self.cost_of_parent(parent);
+                let cost = least + distance + self.cost_of_parent(parent, node);
                 if cost < best.0 && is_legal(parent) {
                     *best = (cost, Some(parent));
                 }
@@ -140,12 +140,15 @@ impl Forest {
     }
 
     /// The cost of a slot apart from its depth and its distance.
-    fn cost_of_parent(&self, parent: NodeRef) -> u64 {
+    fn cost_of_parent(&self, parent: NodeRef, child: NodeRef) -> u64 {
         let (record, peer) = (&self[parent], self.peer_of(parent));
         let is_idle = record.carried() == 0;
         let serves_elsewhere = || self.nodes_of(record.peer).any(|node| self[node].carried() > 0);
+        let nats = (peer.profile.nat, self.peer_of(child).profile.nat);
         let costs = [
             (peer.distrusted, LEVEL * u64::from(DEEPEST)),
+            // Most newcomers turn out to be behind a NAT that cannot reach a symmetric one.
+            (nats == (NatClass::Symmetric, NatClass::Unknown), 5 * LEVEL),
             (self.is_nearly_full(parent), 2 * LEVEL),
             (self.free_slots(parent) == 0, 80),
             // A peer should serve in few trees, so that a viewer loses few stripes with it.
@@ -180,7 +183,7 @@ impl Forest {
             || !self.is_in_office(self[parent].peer) && !self.is_fed_in_office(child)
     }
 
-    fn is_fed_in_office(&self, node: NodeRef) -> bool {
+    pub(super) fn is_fed_in_office(&self, node: NodeRef) -> bool {
         let peer = self[node].peer;
         self[node].parent().is_some_and(|it| self.share_lan(self[it].peer, peer))
             && self.is_in_office(peer)

@@ -184,3 +184,15 @@ fn a_strong_peer_that_nobody_can_reach_does_not_disturb_the_others() {
         assert_eq!([101, 102].map(|id| parent_of(&world, id)), [None, Some(101)]);
     }
 }
+
+#[test]
+fn a_symmetric_nat_gets_only_newcomers_who_are_known_to_reach_it() {
+    let mut world = world(2);
+    for id in [101, 201] {
+        world.join(id, Contributor, 20 * MBIT);
+    }
+    world.join(1, Consumer, 0);
+    world.profile = |_| PeerProfile::default();
+    world.join(2, Consumer, 0);
+    assert_eq!([1, 2].map(|id| parent_of(&world, id)), [Some(201), Some(101)]);
+}

@@ -51,7 +51,7 @@ impl People {
             }
         }
         for (office, viewers) in (0..).zip(scene.offices) {
-            let bps = scene.bps(18) * viewers.div_ceil(50) as u64;
+            let bps = scene.bps(scene.office_line) * viewers.div_ceil(50) as u64;
             visits.extend(spread(*viewers, &mut rng).into_iter().map(|at| Visit {
                 start: Duration::from_secs(scene.arrival).mul_f64(1.0 + at),
                 end,

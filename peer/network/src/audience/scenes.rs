@@ -50,9 +50,10 @@ pub struct Scene {
     pub(super) lines: &'static [(u64, u64)],
     /// The median length of a visit, if viewers come and go.
     pub(super) stay: u64,
-    /// The viewers of each office. Its line carries three streams for every fifty, or part of fifty. They
-    /// come after those at home.
+    /// The viewers of each office. They come after those at home.
     pub(super) offices: &'static [usize],
+    /// The rate of an office's line for every fifty viewers, or part of fifty.
+    pub(super) office_line: u64,
     /// The time within which each of these groups arrives.
     pub(super) arrival: u64,
     /// The shortest and the longest round trip between homes, in milliseconds.
@@ -117,7 +118,7 @@ pub fn scenes() -> Vec<Scene> {
     use Ingredient::{BusyPage, BusyProcessor, Churn, Jitter, Nats, NoRanges, OpenNats, OwnUpload, Parts, Radio, Refusals, Unequal, VariableRate};
     let hd = Scene {
         name: "hd", seconds: 90, stream_kbit: 6_000, scale: 1, steady: 30, homes: 4, lines: &[(10, 50)], stay: 90, offices: &[], arrival: 12,
-        round_trip_ms: (20, 20), loss_ppm: 0, origin_uplink: 10_000, tcp: None, with: &[],
+        round_trip_ms: (20, 20), loss_ppm: 0, origin_uplink: 10_000, office_line: 18, tcp: None, with: &[],
     };
     let many = Scene { seconds: 150, scale: 4, steady: 60, homes: 30, lines: &[(20, 100)], arrival: 30, round_trip_ms: (20, 80), ..hd };
     let office = Scene { name: "office", seconds: 70, scale: 2, steady: 40, homes: 4, offices: &[20], arrival: 10, ..many };
@@ -145,6 +146,8 @@ pub fn scenes() -> Vec<Scene> {
         Scene { name: "house", with: &[OwnUpload], ..hd },
         office,
         Scene { name: "office-wifi", with: &[Jitter], ..office },
+        Scene { name: "small-office", seconds: 32, scale: 4, steady: 22, homes: 2, offices: &[6], arrival: 3, ..office },
+        Scene { name: "wide-office", homes: 0, offices: &[8], office_line: 200, ..office },
         Scene { name: "narrow-origin", seconds: 120, steady: 80, homes: 20, arrival: 60, origin_uplink: 20, ..many },
         Scene { name: "outages", homes: 12, with: &[Radio], ..many },
         Scene { name: "homes", with: &[Nats, Unequal, Churn, Radio, VariableRate], ..many },
