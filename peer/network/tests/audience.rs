@@ -42,6 +42,7 @@ fn on_good_lines_the_cdn_feeds_one_viewer() {
         ("no-ranges", 75.0),
         ("no-ranges-parts", 75.0),
         ("low-latency-home", 87.5),
+        ("family", 50.0),
     ] {
         let (with, _) = compare(name, 1);
         assert!(with.offload() > possible - 2.0, "{name}: {}", with.offload());
@@ -113,6 +114,12 @@ fn an_audience_recovers_after_it_has_filled_its_servers_line() {
     let [with, control] = [Delivery::Espalier, Delivery::Cdn].map(|it| scene.run(1, it));
     assert!(with.stalled * 10 < control.stalled, "{:?}, {:?}", with.stalled, control.stalled);
     assert!(with.never_started == 0 && with.offload() > 80.0, "{}", with.offload());
+}
+
+#[test]
+fn the_others_play_on_and_share_again_when_half_of_the_audience_leaves() {
+    let (with, _) = compare("half-leave", 2);
+    assert!(with.offload() > 70.0, "{}", with.offload());
 }
 
 #[test]

@@ -65,6 +65,11 @@ impl People {
             }));
         }
         visits.sort_by_key(|visit| visit.start);
+        if scene.has(Ingredient::MassDeparture) {
+            for visit in visits.iter_mut().step_by(2) {
+                (visit.end, visit.vanishes) = (Duration::from_secs(scene.steady), rng.chance(333));
+            }
+        }
         Self((1..).map(PeerId).zip(visits).collect())
     }
 }

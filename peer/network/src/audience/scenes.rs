@@ -15,6 +15,8 @@ pub(super) enum Ingredient {
     Unequal,
     /// Viewers come and go. A third of the visits end without notice.
     Churn,
+    /// The first viewer and every second one leave when the steady part begins, a third without notice.
+    MassDeparture,
     /// 70 % have Wi-Fi: another rate each second, and about every two minutes 1 to 3 s of total loss.
     Radio,
     /// Wi-Fi adds to each home's round trips: 3 ms in the median, and 20 ms at the 90th percentile.
@@ -115,7 +117,7 @@ const COMPANY: [usize; 50] = [
 #[must_use]
 #[rustfmt::skip]
 pub fn scenes() -> Vec<Scene> {
-    use Ingredient::{BusyPage, BusyProcessor, Churn, Jitter, Nats, NoRanges, OpenNats, OwnUpload, Parts, Radio, Refusals, Unequal, VariableRate};
+    use Ingredient::{BusyPage, BusyProcessor, Churn, Jitter, MassDeparture, Nats, NoRanges, OpenNats, OwnUpload, Parts, Radio, Refusals, Unequal, VariableRate};
     let hd = Scene {
         name: "hd", seconds: 90, stream_kbit: 6_000, scale: 1, steady: 30, homes: 4, lines: &[(10, 50)], stay: 90, offices: &[], arrival: 12,
         round_trip_ms: (20, 20), loss_ppm: 0, origin_uplink: 10_000, office_line: 18, tcp: None, with: &[],
@@ -148,6 +150,8 @@ pub fn scenes() -> Vec<Scene> {
         Scene { name: "office-wifi", with: &[Jitter], ..office },
         Scene { name: "small-office", seconds: 32, scale: 4, steady: 22, homes: 2, offices: &[6], arrival: 3, ..office },
         Scene { name: "wide-office", homes: 0, offices: &[8], office_line: 200, ..office },
+        Scene { name: "family", seconds: 70, steady: 40, homes: 0, offices: &[2], office_line: 25, ..hd },
+        Scene { name: "half-leave", seconds: 80, steady: 45, homes: 20, with: &[MassDeparture], ..many },
         Scene { name: "narrow-origin", seconds: 120, steady: 80, homes: 20, arrival: 60, origin_uplink: 20, ..many },
         Scene { name: "outages", homes: 12, with: &[Radio], ..many },
         Scene { name: "homes", with: &[Nats, Unequal, Churn, Radio, VariableRate], ..many },
