@@ -15,13 +15,17 @@
 //! Adding a remote candidate does not wake the driver either. Because of these waits, a link would
 //! take 0.4 to 1.6 s to open. [`LinkRuntime::nudge`] therefore ends the driver's current or next
 //! sleep. The driver then assumes that a timer is due, finds none, and starts a new round.
+//!
+//! Backing off: the crate repeats unanswered connectivity checks at a fixed pace, 50 kbit/s for each
+//! connection. A few of them fill a narrow uplink, and then hold up the signals that they wait for. So
+//! until the link is open, the driver sleeps longer each time that only its timer has woken it.
 
 use std::future::Future;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use ::webrtc::runtime::{
@@ -32,6 +36,9 @@ use tokio::sync::Notify;
 use tokio_util::task::TaskTracker;
 
 type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// The shortest sleep in milliseconds after so many in a row that nothing has interrupted.
+const BACKOFF_MS: [u64; 5] = [0, 0, 100, 200, 500];
 
 /// Returns the size of the receive buffer that the kernel grants to a socket that asks for `wanted`
 /// bytes.
@@ -49,6 +56,8 @@ pub(super) struct LinkRuntime {
     socket_buffer: usize,
     tasks: TaskTracker,
     nudged: Arc<Notify>,
+    /// The number of sleeps in a row that nothing has interrupted.
+    timeouts: Arc<AtomicUsize>,
     /// Whether no more nudges will come, so that sleeps need not wait for them.
     settled: AtomicBool,
 }
@@ -59,6 +68,7 @@ impl LinkRuntime {
             socket_buffer,
             tasks,
             nudged: Arc::new(Notify::new()),
+            timeouts: Arc::default(),
             settled: AtomicBool::new(false),
         }
     }
@@ -66,6 +76,11 @@ impl LinkRuntime {
     /// Makes the driver start a new round now, or as soon as it has finished the current one.
     pub(super) fn nudge(&self) {
         self.nudged.notify_one();
+    }
+
+    fn shortest_sleep(&self) -> Duration {
+        let timeouts = self.timeouts.load(Ordering::Relaxed);
+        Duration::from_millis(BACKOFF_MS[timeouts.min(BACKOFF_MS.len() - 1)])
     }
 
     /// Records that the link is open. From now on the driver's own timers and packets are enough.
@@ -110,10 +125,12 @@ impl Runtime for LinkRuntime {
         if self.settled.load(Ordering::Acquire) {
             return TokioRuntime.sleep(duration);
         }
-        let nudged = Arc::clone(&self.nudged);
+        let (nudged, timeouts) = (Arc::clone(&self.nudged), Arc::clone(&self.timeouts));
+        let duration = duration.max(self.shortest_sleep());
+        let before = timeouts.swap(0, Ordering::Relaxed);
         Box::pin(async move {
             tokio::select! {
-                () = tokio::time::sleep(duration) => {}
+                () = tokio::time::sleep(duration) => timeouts.store(before + 1, Ordering::Relaxed),
                 () = nudged.notified() => {}
             }
         })
@@ -133,5 +150,22 @@ impl Runtime for LinkRuntime {
 
     fn name(&self) -> &'static str {
         "espalier"
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn unanswered_checks_become_rarer_until_a_packet_arrives() {
+        let runtime = LinkRuntime::new(0, TaskTracker::new());
+        for expected_ms in [0, 100, 200, 500, 500] {
+            runtime.sleep(Duration::ZERO).await;
+            assert_eq!(runtime.shortest_sleep().as_millis(), expected_ms);
+        }
+        // The driver drops its sleep when a packet arrives.
+        drop(runtime.sleep(Duration::ZERO));
+        assert_eq!(runtime.shortest_sleep(), Duration::ZERO);
     }
 }

@@ -17,7 +17,7 @@ use rtc::peer_connection::transport::RTCDtlsRole;
 use super::super::TransportConfig;
 
 /// How often ICE repeats unanswered connectivity checks and considers nominating a pair. This is the
-/// default of RFC 8445, section 14.2. More checks fill narrow uplinks while a link fails to open.
+/// default of RFC 8445, section 14.2. `runtime` makes the later checks rarer.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How long a connected path may be silent. After 5 s the crate considers it disconnected, and
