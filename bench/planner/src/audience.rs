@@ -42,7 +42,7 @@ impl Default for TreePosition {
     }
 }
 
-/// A viewer or relay with its true properties, which may differ from what it claims. The record
+/// A viewer or relay. The record
 /// fits in one cache line.
 #[derive(Debug, Clone, Copy, Default)]
 #[repr(align(64))]
@@ -56,15 +56,8 @@ pub(crate) struct Viewer {
     /// Distinguishes this viewer from earlier ones in the same slot.
     pub(crate) serial: u32,
     pub(crate) location: Location,
-    pub(crate) children: u16,
     pub(crate) group: u8,
     pub(crate) track: u8,
-    /// For how many more seconds it reports what it sends. This starts again when its children
-    /// change.
-    pub(crate) report_seconds_left: u8,
-    /// For how many seconds it has had more children than it can serve, since a child last reported
-    /// it.
-    pub(crate) over_for: u8,
     pub(crate) relay: bool,
     pub(crate) occupied: bool,
     /// Its position in the first tree. With a single tree, an event therefore reads only one cache
@@ -98,7 +91,6 @@ pub(crate) struct Audience {
     pub(crate) costs_kbps: Vec<u32>,
     track_shares: Vec<f64>,
     most: (u32, u32),
-    error: f64,
     network_model: NetworkModel,
     viewers: Vec<Viewer>,
     /// The positions in the other trees.
@@ -114,13 +106,7 @@ pub(crate) struct Audience {
     /// and of their upload slots.
     pub(crate) by_nat: [(u32, u64); 4],
     pub(crate) viewers_here: u32,
-    /// The peers that currently report what they send. Empty unless the planner learns uplinks.
-    pub(crate) changed: Vec<PeerSlot>,
 }
-
-/// How long a peer reports what it sends after its children have changed. This is longer than the
-/// planner waits before it raises a lowered estimate of an uplink.
-const REPORT_SECONDS: u8 = 75;
 
 impl Audience {
     pub(crate) fn new(scenario: &Scenario, network_model: NetworkModel, rng: &SimRng) -> Self {
@@ -148,7 +134,6 @@ impl Audience {
                 u32::from(channel.stripes) * channel.max_children,
                 u32::from(channel.stripes) * relay_children,
             ),
-            error: scenario.wrong_capacity.map_or(0.0, |wrong| wrong.error),
             groups: scenario.groups.clone(),
             network_model,
             viewers: Vec::new(),
@@ -159,7 +144,6 @@ impl Audience {
             rng: rng.stream("audience", 0),
             by_nat: [(0, 0); 4],
             viewers_here: 0,
-            changed: Vec::new(),
         }
     }
 
@@ -266,12 +250,6 @@ impl Audience {
         // viewers' limit is therefore applied to their uplinks.
         let limit = if self.most.0 < self.most.1 { most * self.costs_kbps[0] } else { u32::MAX };
         let uplink_kbps = truncate(uplink).min(limit);
-        let claimed_kbps = if self.error > 0.0 {
-            let error = 1.0 + self.error * (2.0 * unit(rng) - 1.0);
-            truncate(f64::from(uplink_kbps) * error)
-        } else {
-            uplink_kbps
-        };
         let profile = PeerProfile {
             device: group.device,
             metered: group.metered > 0.0 && unit(rng) < group.metered,
@@ -300,11 +278,8 @@ impl Audience {
             uplink_kbps,
             serial: u32::try_from(self.ids & u64::from(u32::MAX)).unwrap_or(0),
             location,
-            children: 0,
             group: drawn.group,
             track,
-            report_seconds_left: 0,
-            over_for: 0,
             relay: drawn.relay,
             occupied: true,
             first: TreePosition::default(),
@@ -312,7 +287,7 @@ impl Audience {
         let newcomer = Newcomer {
             id: PeerId(mix(self.seed.wrapping_add(self.ids))),
             role,
-            upload_bps: u64::from(claimed_kbps) * 1000,
+            upload_bps: u64::from(uplink_kbps) * 1000,
             profile,
             wanted: wanted.into_iter().collect(),
         };
@@ -336,23 +311,7 @@ impl Audience {
     pub(crate) fn free(&mut self, slot: PeerSlot) {
         let viewer = *self.viewer(slot);
         self.count(&viewer, false);
-        let viewer = self.viewer_mut(slot);
-        (viewer.occupied, viewer.children) = (false, 0);
-    }
-
-    /// Adds or removes a child of this source. The CDN's children are not counted.
-    pub(crate) fn count_child(&mut self, source: u32, more: bool) {
-        if source < CDN {
-            let children = &mut self.viewer_mut(PeerSlot(source)).children;
-            *children = if more { children.saturating_add(1) } else { children.saturating_sub(1) };
-            if self.error > 0.0 {
-                let report_seconds_left =
-                    &mut self.viewer_mut(PeerSlot(source)).report_seconds_left;
-                if core::mem::replace(report_seconds_left, REPORT_SECONDS) == 0 {
-                    self.changed.push(PeerSlot(source));
-                }
-            }
-        }
+        self.viewer_mut(slot).occupied = false;
     }
 
     /// Switches the viewer to another track.

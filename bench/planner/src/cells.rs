@@ -11,7 +11,7 @@ use espalier_orchestrator_core::standalone::{
     EdgeChange, Newcomer, PeerSlot, Planner, SourceSlot, TreeId,
 };
 use espalier_orchestrator_core::state::{CellPhase, CellTable};
-use espalier_orchestrator_core::{Locality, PeerReport, Policy, Share, TrackInfo, TrackName};
+use espalier_orchestrator_core::{Locality, Policy, Share, TrackInfo, TrackName};
 use espalier_peer_network::mix;
 
 use crate::overlay::{Overlay, Trees};
@@ -327,14 +327,6 @@ impl Overlay for Cells {
 
     fn failed(&mut self, child: PeerSlot, parent: PeerSlot, now: Duration) {
         self.about([child, parent], |planner, [child, parent]| planner.failed(child, parent, now));
-    }
-
-    fn late(&mut self, child: PeerSlot, parent: PeerSlot, now: Duration) {
-        self.about([child, parent], |planner, [child, parent]| planner.late(child, parent, now));
-    }
-
-    fn report(&mut self, peer: PeerSlot, report: &PeerReport, now: Duration) {
-        self.about([peer], |planner, [peer]| planner.report(peer, report, now));
     }
 
     fn want(&mut self, peer: PeerSlot, track: TrackName, now: Duration) {

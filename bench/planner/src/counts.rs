@@ -16,9 +16,7 @@ pub(crate) struct Counts {
     /// How often the path to a viewer broke, summed over all viewers.
     pub(crate) interruptions: u64,
     /// How often playback stalled, summed over all viewers.
-    pub(crate) stalls: u64,
-    /// How many seconds parents had more children than they can serve, summed over all parents.
-    pub(crate) overloaded_seconds: u64,
+    pub(crate) stalls: Option<u64>,
     /// Edges whose source fell silent. `break_ms` is how long they carried no data, in total.
     pub(crate) breaks: u64,
     pub(crate) break_ms: u64,

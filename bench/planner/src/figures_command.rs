@@ -57,8 +57,10 @@ pub(crate) fn figures(arguments: &FiguresArguments) -> Result<(), Failure> {
         }
     }
     let mut relays = Vec::new();
-    for engine in [Engine::Relay, Engine::Fluid] {
-        let mut scenario = load("steady")?.with_peers(RELAYS);
+    for (name, engine) in
+        [("region-loss", Engine::Relay), ("steady", Engine::Relay), ("steady", Engine::Fluid)]
+    {
+        let mut scenario = load(name)?.with_peers(RELAYS);
         (scenario.warm_seconds, scenario.seconds) = (60, 120);
         relays.push(with_progress(&PlannerRun {
             engine,
@@ -71,7 +73,7 @@ pub(crate) fn figures(arguments: &FiguresArguments) -> Result<(), Failure> {
             .try_for_each(|report| keep(report, directory))
             .or_fail("the reports cannot be written")?;
     }
-    let judged = [&planner[..], &relays[..1]].concat();
+    let judged = [&planner[..], &relays[..2]].concat();
     match page {
         None => {
             say(format!("{}\n", targets(&judged)));

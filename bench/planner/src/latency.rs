@@ -18,8 +18,8 @@ const SAMPLED: u64 = 20_000;
 const FARTHEST: usize = 128;
 
 /// Returns the latencies of a sample of viewers, sorted, in milliseconds. A viewer's latency is the
-/// time until it has the first chunk of an object and `more` chunks after it.
-pub(crate) fn sample<O: Trees>(run: &Played<'_, O>, more: f64, rng: &mut SimRng) -> Vec<f64> {
+/// time until it has the first chunk of an object.
+pub(crate) fn sample<O: Trees>(run: &Played<'_, O>, rng: &mut SimRng) -> Vec<f64> {
     let slots = u64::from(run.audience.slots());
     let stripes = usize::from(run.scenario.channel.stripes);
     let mut latencies = Vec::new();
@@ -29,32 +29,30 @@ pub(crate) fn sample<O: Trees>(run: &Played<'_, O>, more: f64, rng: &mut SimRng)
         let viewer = run.audience.viewer(slot);
         if viewer.is_present(run.now) {
             let tree = run.trees[usize::from(viewer.track) * stripes];
-            let of_one = one(run, slot, tree, &mut siblings);
-            latencies.extend(of_one.map(|(first, pace)| first + more * pace));
+            latencies.extend(one(run, slot, tree, &mut siblings));
         }
     }
     latencies.sort_by(f64::total_cmp);
     latencies
 }
 
-/// Returns a viewer's latency for the first chunk and the interval between chunks, both in
-/// milliseconds; `None` if it has no path to the CDN.
+/// Returns a viewer's latency in milliseconds; `None` if it has no path to the CDN.
 fn one<O: Trees>(
     run: &Played<'_, O>,
     slot: PeerSlot,
     tree: TreeId,
     siblings: &mut Vec<PeerSlot>,
-) -> Option<(f64, f64)> {
+) -> Option<f64> {
     let (network, audience) = (&run.scenario.network, run.audience);
     let chunk_kbit = f64::from(network.chunk_bytes) * 8.0 / 1000.0;
     let mut at = slot;
-    let (mut sum, mut pace) = (0.0, 0.0_f64);
+    let mut sum = 0.0;
     for _ in 0..FARTHEST {
         sum += network.processing_ms;
         match run.overlay.source(at, tree)? {
             SourceSlot::Cdn => {
                 let access = f64::from(audience.viewer(at).location.access) / 10.0;
-                return Some((sum + network.near_ms + access, pace));
+                return Some(sum + network.near_ms + access);
             }
             SourceSlot::Peer(parent) => {
                 siblings.clear();
@@ -64,7 +62,6 @@ fn one<O: Trees>(
                 let count = |children: usize| u32::try_from(children).map_or(1.0, f64::from);
                 let each = chunk_kbit / uplink * 1000.0;
                 sum += count(turn) * each;
-                pace = pace.max(count(siblings.len()) * each);
                 let (one, other) = (audience.viewer(at).location, audience.viewer(parent).location);
                 sum += audience.network_model().latency_ms(one, other);
                 at = parent;
@@ -80,14 +77,8 @@ fn one<O: Trees>(
 ///
 /// A hop takes the network's latency, the time to verify a chunk, and half of the time in which a
 /// parent sends a chunk to all its children. The number of children cancels out of the latter: it
-/// is the offered fraction of the uplink times the duration of the chunk. `more` is the number of
-/// chunks that follow the first one of an object.
-pub(crate) fn formula(
-    scenario: &Scenario,
-    depths: &Depths,
-    viewers: u32,
-    more: f64,
-) -> Vec<(f64, f64)> {
+/// is the offered fraction of the uplink times the duration of the chunk.
+pub(crate) fn formula(scenario: &Scenario, depths: &Depths, viewers: u32) -> Vec<(f64, f64)> {
     let network = &scenario.network;
     let chunk_bits = f64::from(network.chunk_bytes) * 8.0;
     let fastest_kbps = (scenario.highest_rate_bps() / 1000).max(1);
@@ -97,10 +88,5 @@ pub(crate) fn formula(
     let hop = first + used_share / 2.0 * chunk_ms;
     let all = f64::from(viewers.max(1));
     let levels = (0_u32..).zip(depths.reach.iter().skip(1));
-    levels
-        .map(|(depth, reach)| {
-            let rest = if depth > 0 { more * used_share * chunk_ms } else { 0.0 };
-            (first + f64::from(depth) * hop + rest, reach / all)
-        })
-        .collect()
+    levels.map(|(depth, reach)| (first + f64::from(depth) * hop, reach / all)).collect()
 }

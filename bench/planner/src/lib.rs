@@ -6,7 +6,7 @@
 //!               audience       │ ▲             │ edges
 //!               network        │ └ event queue ┘ first bytes, silence
 //!                              ▼
-//!               samples, delivery, latency  ÷  bounds  ──► report, plots
+//!               samples, latency  ÷  bounds  ──► report, plots
 //! ```
 //!
 //! Invariant: the same scenario and seed produce the same planner calls at the same times, and
@@ -18,12 +18,10 @@
 mod arrivals;
 mod audience;
 mod baselines;
-mod behind_live;
 mod bounds;
 mod cdn_budget;
 mod cells;
 mod counts;
-mod delivery;
 mod distribution;
 mod driver;
 mod event_queue;
@@ -41,7 +39,6 @@ mod stopwatch;
 mod table;
 
 pub use baselines::Rule;
-pub use behind_live::BehindLive;
 pub use distribution::{Distribution, Published};
 pub use losses::MassEvent;
 pub use plots::{PlotError, draw};
@@ -50,7 +47,7 @@ pub use report::{Averages, Latency, Ratios, Replays, Report, Speed};
 pub use run::{Engine, PlannerRun, RunError, Subject};
 pub use samples::{Crowd, Sample};
 pub use scenario::{
-    Arrivals, Channel, Day, Flash, Group, MassEventConfig, MassEventScope, Nat, Network, Parts,
-    Scenario, ScenarioError, Track, WrongCapacity,
+    Arrivals, Channel, Day, Flash, Group, MassEventConfig, MassEventScope, Nat, Network, Scenario,
+    ScenarioError, Track,
 };
 pub use table::{missed, overview, rules, targets};

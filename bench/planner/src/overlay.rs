@@ -3,11 +3,11 @@
 
 use std::time::{Duration, Instant};
 
+use espalier_orchestrator_core::TrackName;
 use espalier_orchestrator_core::standalone::{
     EdgeChange, Newcomer, PeerSlot, Planner, SourceSlot, TreeId,
 };
 use espalier_orchestrator_core::state::ShardState;
-use espalier_orchestrator_core::{PeerReport, TrackName};
 
 /// Read access to the trees.
 pub(crate) trait Trees {
@@ -39,8 +39,6 @@ pub(crate) trait Overlay: Trees {
     fn leave(&mut self, peers: &[PeerSlot], now: Duration);
     fn arrived(&mut self, peer: PeerSlot, tree: TreeId, now: Duration);
     fn failed(&mut self, child: PeerSlot, parent: PeerSlot, now: Duration);
-    fn late(&mut self, _child: PeerSlot, _parent: PeerSlot, _now: Duration) {}
-    fn report(&mut self, _peer: PeerSlot, _report: &PeerReport, _now: Duration) {}
     fn want(&mut self, _peer: PeerSlot, _track: TrackName, _now: Duration) {}
     fn tick(&mut self, now: Duration);
     fn next_timeout(&self) -> Option<Duration>;
@@ -105,14 +103,6 @@ impl Overlay for Planner {
 
     fn failed(&mut self, child: PeerSlot, parent: PeerSlot, now: Duration) {
         Self::failed(self, child, parent, now);
-    }
-
-    fn late(&mut self, child: PeerSlot, parent: PeerSlot, now: Duration) {
-        Self::late(self, child, parent, now);
-    }
-
-    fn report(&mut self, peer: PeerSlot, report: &PeerReport, now: Duration) {
-        Self::report(self, peer, report, now);
     }
 
     fn want(&mut self, peer: PeerSlot, track: TrackName, now: Duration) {

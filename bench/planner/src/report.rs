@@ -4,7 +4,6 @@ use espalier_orchestrator_core::standalone::TreeId;
 use serde::Serialize;
 
 use super::audience::Audience;
-use super::behind_live::{BehindLive, chunks_behind_the_first};
 use super::bounds;
 use super::cdn_budget::CdnBudget;
 use super::counts::Counts;
@@ -59,8 +58,6 @@ pub struct Averages {
     pub break_to_repair_ms: f64,
     /// The longest such time.
     pub longest_break_ms: u32,
-    /// How long parents had more children than they can serve, in seconds per viewer-hour.
-    pub overloaded_seconds_per_viewer_hour: f64,
 }
 
 /// The speed of the planner and of the simulator.
@@ -148,8 +145,8 @@ pub struct Report {
     pub worst_event_us: f64,
     /// Moves away from a working source, per viewer-hour.
     pub planned_moves_per_viewer_hour: f64,
-    /// Stalls of playback, per viewer-hour.
-    pub stalls_per_viewer_hour: f64,
+    /// Stalls of playback, per viewer-hour. Only real engines have a player.
+    pub stalls_per_viewer_hour: Option<f64>,
     /// A hash of the trees at the end. With real relay engines, it includes their measurements.
     pub state_hash: String,
     /// The length of the measurement.
@@ -162,8 +159,6 @@ pub struct Report {
     pub events: u64,
     /// The latency at the end.
     pub latency: Latency,
-    /// How far viewers are behind live at the end, if segments are published in parts.
-    pub behind_live: Option<BehindLive>,
     /// The figures of the flash crowd, if there was one.
     pub crowd: Option<Crowd>,
     /// The CDN's load, if it had a budget.
@@ -206,7 +201,6 @@ impl Report {
         let (counts, stopwatch) = (run.counts, run.stopwatch);
         let crowd = run.samples.crowd.clone();
         let cells = run.overlay.cell_sizes();
-        let (latency, behind_live) = latency_of(run, seed);
         Self {
             scenario: run.scenario.name.clone(),
             policy: policy.to_owned(),
@@ -236,14 +230,13 @@ impl Report {
             leave_p99_us: stopwatch.quantile_us(Kind::Leave, 0.99),
             worst_event_us: stopwatch.worst_us(),
             planned_moves_per_viewer_hour: float(counts.planned) / hours,
-            stalls_per_viewer_hour: float(counts.stalls) / hours,
+            stalls_per_viewer_hour: counts.stalls.map(|stalls| float(stalls) / hours),
             state_hash: format!("{:016x}", run.overlay.state_hash()),
             seconds: run.scenario.seconds,
             averages,
             speed: speed(run),
             events: counts.events,
-            latency,
-            behind_live,
+            latency: latency_of(run, seed),
             crowd,
             cdn_budget: CdnBudget::of(run),
             mass_event: run.mass.cloned(),
@@ -309,7 +302,6 @@ fn averages<O: Trees>(run: &Played<'_, O>) -> Averages {
         repairs_per_viewer_hour: hourly(counts.repairs),
         break_to_repair_ms: float(counts.break_ms) / f64::max(float(counts.breaks), 1.0),
         longest_break_ms: counts.longest_break_ms,
-        overloaded_seconds_per_viewer_hour: hourly(counts.overloaded_seconds),
     }
 }
 
@@ -328,7 +320,7 @@ fn speed<O: Trees>(run: &Played<'_, O>) -> Speed {
     }
 }
 
-fn latency_of<O: Trees>(run: &Played<'_, O>, seed: u64) -> (Latency, Option<BehindLive>) {
+fn latency_of<O: Trees>(run: &Played<'_, O>, seed: u64) -> Latency {
     let mut rng = SimRng::new(seed).stream("latency", 0);
     let trees = run.trees.iter();
     let roots: u32 = trees.map(|tree| run.overlay.root_count(*tree)).sum();
@@ -336,17 +328,11 @@ fn latency_of<O: Trees>(run: &Played<'_, O>, seed: u64) -> (Latency, Option<Behi
     let viewers = run.audience.viewers_here;
     let depths = bounds::depths(viewers, roots, &run.audience.all_capacities());
     let mut latency = Latency {
-        least_cdf: latency::formula(run.scenario, &depths, viewers, 0.0),
+        least_cdf: latency::formula(run.scenario, &depths, viewers),
         ..Latency::default()
     };
-    latency.set(&latency::sample(run, 0.0, &mut rng));
-    let behind_live = run.scenario.channel.parts.as_ref().map(|parts| {
-        let more = chunks_behind_the_first(run.scenario);
-        let sorted = latency::sample(run, more, &mut rng);
-        let least = latency::formula(run.scenario, &depths, viewers, more);
-        BehindLive::new(parts, &sorted, &least)
-    });
-    (latency, behind_live)
+    latency.set(&latency::sample(run, &mut rng));
+    latency
 }
 
 #[expect(clippy::cast_precision_loss, reason = "counts of one run")]

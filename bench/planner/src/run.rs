@@ -191,10 +191,8 @@ impl PlannerRun {
             overhead_permille: Some(overhead_permille),
             max_children: Some(u32::from(channel.stripes) * children),
             stripes: Some(u32::from(channel.stripes)),
-            // In this simulation, peers with real relay engines do not report what they have sent.
-            learn_upload: Some(
-                self.scenario.wrong_capacity.is_some() && self.engine == Engine::Fluid,
-            ),
+            // Peers do not report here. The audiences of `peer/network` test the learning.
+            learn_upload: Some(false),
             ..PolicyDraft::default()
         })
     }

@@ -103,15 +103,15 @@ pub fn missed(reports: &[Report]) -> Vec<String> {
 pub fn overview(reports: &[Report]) -> String {
     let mut text =
         "| scenario, seed | engine | viewers | mean depth | interruptions/vh | roots | offload | \
-        planned moves/vh | stalls/vh | latency p50, p99, ms | overloaded parents, s/vh |\n\
-        |---|---|---|---|---|---|---|---|---|---|---|"
+        planned moves/vh | stalls/vh | latency p50, p99, ms |\n\
+        |---|---|---|---|---|---|---|---|---|---|"
             .to_owned();
     for report in reports {
         let (averages, ratios) = (&report.averages, &report.ratios);
         let by = |ratio: Option<f64>| ratio.map_or(String::new(), |by| format!(" ({by:.3})"));
         let row = write!(
             text,
-            "\n| {}, {} | {} | {:.0} | {:.2}{} | {:.2}{} | {:.0}{} | {:.2} % | {:.2} | {:.5} | {:.0}, {:.0} | {:.2} |",
+            "\n| {}, {} | {} | {:.0} | {:.2}{} | {:.2}{} | {:.0}{} | {:.2} % | {:.2} | {} | {:.0}, {:.0} |",
             report.scenario,
             report.seed,
             report.engine,
@@ -124,10 +124,9 @@ pub fn overview(reports: &[Report]) -> String {
             by(ratios.roots),
             averages.offload * 100.0,
             report.planned_moves_per_viewer_hour,
-            report.stalls_per_viewer_hour,
+            report.stalls_per_viewer_hour.map_or("–".to_owned(), |it| format!("{it:.2}")),
             report.latency.p50_ms,
             report.latency.p99_ms,
-            averages.overloaded_seconds_per_viewer_hour,
         );
         row.expect("invariant: a string takes what is written");
     }
@@ -198,6 +197,6 @@ mod tests {
         let text = overview(&[report(1, 1.04), report(2, 1.05)]);
         assert_eq!(text.lines().count(), 4);
         let columns = |line: &str| line.matches('|').count();
-        assert!(text.lines().all(|line| columns(line) == 12), "{text}");
+        assert!(text.lines().all(|line| columns(line) == 11), "{text}");
     }
 }

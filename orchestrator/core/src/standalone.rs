@@ -14,7 +14,7 @@ mod records;
 
 use core::time::Duration;
 
-use espalier_protocol::{PeerId, PeerProfile, PeerReport, PeerRole, TrackName};
+use espalier_protocol::{PeerId, PeerProfile, PeerRole, TrackName};
 use twox_hash::XxHash3_64;
 
 use crate::cell::events::TrackInfo;
@@ -150,28 +150,6 @@ impl Planner {
         self.forest.settle();
     }
 
-    /// Records that the child reports a link to the parent that works but is too slow for its
-    /// share.
-    pub fn late(&mut self, child: PeerSlot, parent: PeerSlot, now: Duration) {
-        self.forest.pass_time(now);
-        if let (Some(child), Some(parent)) = (self.id(child), self.id(parent)) {
-            self.forest.learn_from_lateness(parent, child);
-            if self.forest.relieve(child, parent) {
-                self.forest.forbid_until(child, parent, self.forest.now + AFTER_FAILURE);
-            }
-        }
-        self.forest.settle();
-    }
-
-    /// Takes a peer's report. The planner learns the peer's upload from it if the policy says so.
-    pub fn report(&mut self, peer: PeerSlot, report: &PeerReport, now: Duration) {
-        self.forest.pass_time(now);
-        if let Some(id) = self.id(peer) {
-            self.forest.learn_from_report(id, report);
-        }
-        self.forest.settle();
-    }
-
     /// Sets the tracks that the peer watches; empty for the default tracks.
     pub fn want(&mut self, peer: PeerSlot, tracks: Vec<TrackName>, now: Duration) {
         self.forest.pass_time(now);
@@ -297,10 +275,6 @@ impl Planner {
 
     fn peer(&self, slot: PeerSlot) -> Option<PeerSlot> {
         self.forest.has(slot).then_some(slot)
-    }
-
-    fn id(&self, slot: PeerSlot) -> Option<PeerId> {
-        self.peer(slot).map(|peer| self.forest[peer].id)
     }
 
     fn node(&self, slot: PeerSlot, tree: TreeId) -> Option<NodeRef> {

@@ -21,7 +21,6 @@ impl<O: Overlay> Driver<O> {
     }
 
     fn record_orphans_of(&mut self, slot: PeerSlot) {
-        let died = self.audience.viewer(slot).leaves_at;
         for tree in 0..self.trees.len() {
             let id = self.trees[tree];
             self.below.clear();
@@ -34,7 +33,6 @@ impl<O: Overlay> Driver<O> {
                 let standby = self.overlay.standby(child, id);
                 let tree = u8::try_from(tree).unwrap_or(0);
                 let lasted = self.outage(child, standby);
-                self.delivery.broke(child, tree, died, lasted);
                 self.counts.broke(lasted);
                 self.orphans.push(Orphan { slot: child, tree, standby });
             }
@@ -104,8 +102,6 @@ impl<O: Overlay> Driver<O> {
         let place = self.audience.place_mut(change.peer, tree);
         (place.source, place.token) = (source, token);
         place.has_data &= source != NO_SOURCE;
-        self.audience.count_child(before, false);
-        self.audience.count_child(source, true);
         if source == NO_SOURCE {
             return;
         }

@@ -19,13 +19,11 @@ mod watch;
 
 use std::time::Duration;
 
-use espalier_orchestrator_core::PeerReport;
 use espalier_orchestrator_core::standalone::{EdgeChange, PeerSlot, SourceSlot, TreeId};
 
 use crate::arrivals::Arriving;
 use crate::audience::{Audience, CDN, NEVER, tick_at};
 use crate::counts::Counts;
-use crate::delivery::Delivery;
 use crate::event_queue::EventQueue;
 use crate::losses::MassEvents;
 use crate::network::NetworkModel;
@@ -44,8 +42,6 @@ enum Event {
     Gone { slot: PeerSlot, serial: u32 },
     /// The first byte from the peer's new source is due.
     Due { slot: PeerSlot, tree: u8, token: u32 },
-    /// Peers report what they have sent.
-    Reports,
     /// A viewer switches its track.
     Retune,
     /// Part of the audience disappears.
@@ -73,13 +69,10 @@ pub(crate) struct Driver<O> {
     counts: Counts,
     samples: Samples,
     losses: MassEvents,
-    delivery: Delivery,
     event_queue: EventQueue<Event>,
     arriving: Arriving,
     changes: Vec<EdgeChange>,
     orphans: Vec<Orphan>,
-    /// The latest report of each slot's peer. Its totals continue when a new peer gets the slot.
-    reports: Vec<PeerReport>,
     below: Vec<PeerSlot>,
     events: Vec<Event>,
     now: u32,
@@ -109,7 +102,6 @@ impl<O: Overlay> Driver<O> {
         let measurement_start = past + scenario.warm_seconds * 1000;
         let arriving = Arriving::new(scenario, &mut audience, past, measurement_start, &rng);
         Self {
-            delivery: Delivery::new(&scenario.network, trees.clone()),
             samples: Samples::new(scenario, measurement_start),
             losses: MassEvents::new(scenario),
             scenario: scenario.clone(),
@@ -122,7 +114,6 @@ impl<O: Overlay> Driver<O> {
             arriving,
             changes: Vec::new(),
             orphans: Vec::new(),
-            reports: Vec::new(),
             below: Vec::new(),
             events: Vec::new(),
             now: 0,
@@ -185,9 +176,6 @@ impl<O: Overlay> Driver<O> {
     }
 
     fn schedule(&mut self) {
-        if self.scenario.wrong_capacity.is_some() {
-            self.event_queue.add(self.arriving.begins(), Event::Reports);
-        }
         if self.scenario.loss.is_some() {
             let at = self.losses.at(self.measurement_start);
             self.event_queue.add(at, Event::MassLoss);
@@ -230,14 +218,12 @@ impl<O: Overlay> Driver<O> {
             self.tick_at = tick_at(self.overlay.next_timeout(), self.now);
         }
         self.events = events;
-        self.settle_breaks();
     }
 
     fn handle_event(&mut self, event: Event) {
         match event {
             Event::Gone { slot, serial } => self.handle_departure(slot, serial),
             Event::Due { slot, tree, token } => self.arrive(slot, tree, token),
-            Event::Reports => self.send_reports(),
             Event::Retune => self.retune_one(),
             Event::MassLoss => self.lose(),
             Event::MassEventNoticed => self.handle_mass_event(),

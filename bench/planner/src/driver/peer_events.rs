@@ -19,7 +19,6 @@ impl<O: Overlay> Driver<O> {
         }
         let slot = self.ask(Kind::Join, |overlay, now| overlay.join(newcomer, now));
         self.audience.insert(slot, viewer);
-        self.delivery.forget(slot);
         self.samples.viewer_joined(self.audience.capacity(&viewer), slot, &viewer);
         if viewer.leaves_at != NEVER {
             let noticed_at = viewer.leaves_at.saturating_add(self.scenario.network.detection_ms);

@@ -213,16 +213,10 @@ impl RelayRun {
         let network = &self.planned.network;
         let viewers = network.nodes.iter().filter(|(id, _)| self.watches(**id));
         let totals = self.figures.totals(viewers, network.now);
-        self.counts.stalls = totals.stalls;
+        self.counts.stalls = Some(totals.stalls);
         let trees = self.tree_ids();
         let (audience, counts) = (&self.audience, &self.counts);
         self.samples.take(&topology, audience, &trees, self.now, counts);
-        if self.scenario.wrong_capacity.is_some() {
-            let living = audience.living(self.now);
-            let over =
-                living.filter(|(_, viewer)| u32::from(viewer.children) > audience.capacity(viewer));
-            self.counts.overloaded_seconds += over.count() as u64;
-        }
         self.observing.add(started.spent());
     }
 

@@ -101,12 +101,6 @@ impl RelayRun {
         let viewer = *self.audience.viewer(slot);
         let offered = self.on_the_wire(u64::from(viewer.uplink_kbps) * 1000);
         let line = u64::from(truncate(self.audience.real_uplink_kbps(slot))) * 1000;
-        // If claims may be wrong, the uplink has exactly the rate that the viewer can really offer
-        // to others.
-        let uplink = match self.scenario.wrong_capacity {
-            Some(_) => offered,
-            None => offered.max(line),
-        };
         let role = match (viewer.relay, viewer.uplink_kbps) {
             (true, _) => PeerRole::Relay,
             (false, 0) => PeerRole::Consumer,
@@ -114,7 +108,7 @@ impl RelayRun {
         };
         let rate = self.scenario.highest_rate_bps();
         let network = &mut self.planned.network;
-        network.add_with(id.0, uplink.max(MIN_UPLINK_BPS), |config| {
+        network.add_with(id.0, offered.max(line).max(MIN_UPLINK_BPS), |config| {
             config.role = role;
             config.ring_bytes = HELD * TARGET.as_secs() * rate / 8;
         });
@@ -193,8 +187,6 @@ impl RelayRun {
         let before = core::mem::replace(&mut place.source, source);
         if before != source {
             self.counts.moved(before, source, planned);
-            self.audience.count_child(before, false);
-            self.audience.count_child(source, true);
         }
         if source == NO_SOURCE {
             self.counts.feed(self.audience.place_mut(slot, tree), false);

@@ -15,10 +15,10 @@ macro_rules! built_in {
 }
 
 /// The built-in scenarios by name.
-const BUILT_IN: [(&str, &str); 21] = built_in![
+const BUILT_IN: [(&str, &str); 19] = built_in![
     "steady" "premiere" "prototype" "flash" "flash-w1" "flash-w4" "flash-warm" "region-loss"
-    "asn-loss" "diurnal" "free-riders" "stripes" "abr" "nat-hostile" "wrong-capacity"
-    "final-whistle" "devices" "sports" "budget" "relays" "low-latency"
+    "asn-loss" "diurnal" "free-riders" "stripes" "abr" "nat-hostile"
+    "final-whistle" "devices" "sports" "budget" "relays"
 ];
 
 /// Why a scenario could not be loaded.

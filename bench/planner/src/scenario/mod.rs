@@ -47,9 +47,6 @@ pub struct Scenario {
     pub arrivals: Arrivals,
     /// A mass event, in which part of the audience disappears at once.
     pub loss: Option<MassEventConfig>,
-    /// If set, peers claim a wrong upload rate, and the planner learns the true one from what they
-    /// report to have sent.
-    pub wrong_capacity: Option<WrongCapacity>,
 }
 
 /// The channel and its policy.
@@ -83,21 +80,6 @@ pub struct Channel {
     /// one.
     #[serde(default)]
     pub switch_percent_per_minute: f64,
-    /// If set, segments are published in parts, and players stay closer to live.
-    pub parts: Option<Parts>,
-}
-
-/// How segments are published in parts.
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Parts {
-    /// The duration of a part.
-    pub duration_ms: u32,
-    /// The time from a part's end at the encoder until the CDN has the part and its descriptor is
-    /// signed.
-    pub signed_after_ms: u32,
-    /// How far players stay behind the end of the playlist.
-    pub hold_back_ms: u32,
 }
 
 /// A track of the channel.
@@ -137,8 +119,6 @@ pub struct Network {
     pub standby_patience_ms: u32,
     /// The time from a request to the CDN until the first byte.
     pub cdn_ms: u32,
-    /// The length of a full player buffer.
-    pub buffer_ms: u32,
     /// The time to receive and verify a chunk before it is passed on, in milliseconds.
     pub processing_ms: f64,
     /// The size of a chunk in bytes.
@@ -283,15 +263,6 @@ pub enum MassEventScope {
     Providers,
     /// Viewers in all regions. They leave together because the programme is over.
     Viewers,
-}
-
-/// Peers claim a wrong upload rate, and the planner learns the true one from what they report to
-/// have sent.
-#[derive(Debug, Clone, Copy, PartialEq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct WrongCapacity {
-    /// The maximum error of a claim in either direction, as a fraction of the true rate.
-    pub error: f64,
 }
 
 fn default_warm_seconds() -> u32 {

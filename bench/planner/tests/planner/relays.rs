@@ -64,11 +64,6 @@ fn real_engines_play_behind_hostile_nats() {
 }
 
 #[test]
-fn real_engines_play_with_wrong_capacities() {
-    is_played_by_real_engines("wrong-capacity");
-}
-
-#[test]
 fn too_many_for_real_engines_are_refused() {
     let refused = run("steady", 1_000_000, 1, Engine::Relay).play(|_| {});
     assert!(matches!(refused, Err(RunError::TooMany { peers: 1_000_000 })));

@@ -124,7 +124,6 @@ fn stripes_make_more_of_the_same_uplinks() {
 fn without_a_planner_the_cdn_feeds_every_viewer() {
     let report = play(small("steady", 500, 60), 1, Subject::Baseline(Rule::Nobody), None);
     assert!((report.averages.roots - report.averages.viewers).abs() < 20.0);
-    assert_eq!(report.stalls_per_viewer_hour, 0.0);
 }
 
 #[test]
