@@ -15,9 +15,6 @@ const AFTER_LOSS: Duration = Duration::from_secs(30);
 const AFTER_FAILURE: Duration = Duration::from_secs(60);
 /// How long a pair is kept apart after one of the two violated the protocol.
 const AFTER_VIOLATION: Duration = Duration::from_secs(600);
-/// How long a peer that a neighbour cannot reach gets no new children, unless it sends a report. The
-/// session of a peer that has vanished ends within this time.
-const EXCLUSION: Duration = Duration::from_secs(25);
 
 impl CellEngine {
     pub(super) fn handle_link_report(&mut self, report: LinkReport) {
@@ -81,7 +78,7 @@ impl CellEngine {
             return;
         }
         self.reported_dead.note(neighbour, self.now);
-        self.forest.exclude_as_parent(lost, Some(self.now + EXCLUSION));
+        self.forest.exclude_as_parent(lost, true);
         self.forbid_for(peer, neighbour, AFTER_LOSS);
     }
 
@@ -91,6 +88,8 @@ impl CellEngine {
         };
         let flows = report.state == SourceState::Flowing;
         self.forest[node].reported = flows.then_some(report.source);
+        let is_silent = report.state == SourceState::Repairing && self.has_switched(node, report);
+        self.forest.set_substitute(node, is_silent.then_some(report.source));
         match report.state {
             SourceState::Repairing => {
                 // A silent parent may resume. A parent without a session will not, so the peer's
@@ -155,6 +154,13 @@ impl CellEngine {
 
     /// Handles a report that a peer receives a stripe from another source than planned.
     fn handle_switch(&mut self, node: NodeRef, report: &SourceReport) {
+        if self.has_switched(node, report) {
+            self.adopt_switch(node, self.forest[node].source, self.place_of(node, report.source));
+        }
+    }
+
+    /// Whether the reported source is the peer's own choice.
+    fn has_switched(&self, node: NodeRef, report: &SourceReport) -> bool {
         let record = &self.forest[node];
         let (from, has_data) = (record.source, record.has_data);
         let place = self.place_of(node, report.source);
@@ -168,15 +174,13 @@ impl CellEngine {
             report.stripe,
             report.generation,
         );
-        if knows && !starts && place != Some(from) {
-            self.adopt_switch(node, from, place);
-        }
+        knows && !starts && place != Some(from)
     }
 
     fn adopt_switch(&mut self, node: NodeRef, from: NodeSource, to: Option<NodeSource>) {
         if let NodeSource::Parent(parent) = from {
             let (one, other) = (self.forest.peer_of(node).id, self.forest.peer_of(parent).id);
-            self.forest.exclude_as_parent(self.forest[parent].peer, Some(self.now + EXCLUSION));
+            self.forest.exclude_as_parent(self.forest[parent].peer, true);
             self.forest.forbid_until(one, other, self.now + AFTER_LOSS);
         }
         self.forest.adopt_switch(node, to);

@@ -151,7 +151,7 @@ pub(super) struct Uploads {
     kept: u32,
     tests: u32,
     /// Whether a peer has reported a measured rate.
-    are_measured: bool,
+    pub(super) are_measured: bool,
 }
 
 impl Uploads {
@@ -251,7 +251,7 @@ impl Forest {
     pub(crate) fn learn_from_report(&mut self, id: PeerId, report: &PeerReport) {
         // The peer has not vanished.
         if let Some(peer) = self.find(id).filter(|peer| self[*peer].excluded_until.is_some()) {
-            self.exclude_as_parent(peer, None);
+            self.exclude_as_parent(peer, false);
         }
         if report.cdn_ignores_ranges {
             self.striping.lacked_ranges_at = Some(self.now);
@@ -318,7 +318,7 @@ impl Forest {
         self.set_offer(peer, offered);
     }
 
-    fn costs(&self, peer: PeerRef) -> Costs {
+    pub(super) fn costs(&self, peer: PeerRef) -> Costs {
         let policy = &self.policy;
         let slot_bps = self.slot_cost(peer);
         Costs {

@@ -72,6 +72,7 @@ reasons! {
     Succession "succession" "it has taken the place of a peer that left, to serve that peer's children",
     Switched "switched" "its source failed, and the peer has switched by itself",
     LinkFailed "link_failed" "the link to its parent failed, or one of the two accused the other",
+    ParentWeak "parent_weak" "it serves many others, and its parent had a much slower uplink",
     NoData "no_data" "no data arrived from the parent that it was given",
     ParentLate "parent_late" "its parent's data were late",
     ParentFull "parent_full" "its parent can serve fewer children than before",

@@ -143,7 +143,7 @@ impl Forest {
             self[tree].pace.next_round =
                 now + INTERVAL + Duration::from_millis(2) * self[tree].size();
             self.earn(tree);
-            self.spare_lines(tree);
+            self.end_outdated_edges(tree);
             self.cut_depth(tree, self.deepest_in_time(tree), |it, node| {
                 it.is_movable(node) && it.has_cdn_room(node, 0)
             });
@@ -199,20 +199,22 @@ impl Forest {
         }
     }
 
-    /// Ends the edges that put a further copy on the line of an office. They are from the time before it
-    /// was one, or in which it had no free slot.
-    fn spare_lines(&mut self, tree: TreeKey) {
+    /// Ends the edges that no move would make now: those that put a further copy on the line of an office,
+    /// and those from a weak parent to a [hub](super::hubs).
+    fn end_outdated_edges(&mut self, tree: TreeKey) {
         let outer_parent = |forest: &Self, node: NodeRef| {
-            let (child, parent) = (forest[node].peer, forest[forest[node].parent()?].peer);
-            (!forest.share_lan(child, parent) && forest.is_movable(node)).then_some(parent)
+            let is_outside = |it: &NodeRef| !forest.share_lan(forest[node].peer, forest[*it].peer);
+            forest[node].parent().filter(|it| is_outside(it) && forest.is_movable(node))
         };
         let mut moves = 0;
         for node in Vec::from_iter(self[tree].members.iter().copied()) {
             let Some(parent) = outer_parent(self, node).filter(|_| moves < MAX_EXAMINED) else {
                 continue;
             };
-            if self.is_in_office(parent) {
+            if self.is_in_office(self[parent].peer) {
                 self.evict(node, Reason::Office);
+            } else if !self.is_strong_enough(parent, node) {
+                self.evict(node, Reason::ParentWeak);
             } else if self.is_in_office(self[node].peer)
                 && let Some(slot) =
                     self.find_slot_in_lan(node, 1..=self.deepest_parent(node), &|_| true)

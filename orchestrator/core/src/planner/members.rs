@@ -13,6 +13,9 @@ use crate::cell::absences::MAX_REMOVED_PER_EVENT;
 
 /// How many tracks one peer may have.
 const MAX_TRACKS: usize = 16;
+/// How long a peer that a neighbour cannot reach gets no new children, unless it sends a report. The
+/// session of a peer that has vanished ends within this time.
+const EXCLUSION: Duration = Duration::from_secs(25);
 
 /// What a peer offers: its role, its upload in wire bit/s, and its profile.
 pub(crate) type Offered = (PeerRole, u64, PeerProfile);
@@ -83,7 +86,7 @@ impl Forest {
             self.set_in_lan(peer, false);
             self.set_lowered(peer, None);
             self.set_help(peer, None);
-            self.exclude_as_parent(peer, None);
+            self.exclude_as_parent(peer, false);
             self.budgets.changing.remove(&peer);
             let id = self.peers.remove(peer.0 as usize).id;
             self.by_id.remove(&id);
@@ -262,8 +265,9 @@ impl Forest {
         self.relist_peer(peer);
     }
 
-    /// Gives the peer no new children until a time.
-    pub(crate) fn exclude_as_parent(&mut self, peer: PeerRef, until: Option<Duration>) {
+    /// Gives the peer no new children for a while, or ends that time.
+    pub(crate) fn exclude_as_parent(&mut self, peer: PeerRef, is_excluded: bool) {
+        let until = is_excluded.then_some(self.now + EXCLUSION);
         let before = core::mem::replace(&mut self[peer].excluded_until, until);
         self.reset_timer(Timer::Exclusion(peer), before, until);
         self.relist_peer(peer);

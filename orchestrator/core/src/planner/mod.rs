@@ -18,6 +18,7 @@ mod capacity;
 mod cdn;
 pub(crate) mod changes;
 mod helpers;
+mod hubs;
 mod improve;
 mod members;
 mod moves;
@@ -55,6 +56,8 @@ const BUDGET_INTERVAL: Duration = Duration::from_millis(250);
 enum Timer {
     /// A join or a move is given up.
     Deadline(NodeRef),
+    /// A node leaves its silent parent.
+    Silence(NodeRef),
     /// A peer may get children again.
     Exclusion(PeerRef),
 }
@@ -102,7 +105,8 @@ impl Forest {
         for _ in 0..MAX_TIMERS {
             match self.timers.first().filter(|(at, _)| *at <= self.now) {
                 Some((_, Timer::Deadline(node))) => self.give_up(*node),
-                Some((_, Timer::Exclusion(peer))) => self.exclude_as_parent(*peer, None),
+                Some((_, Timer::Silence(node))) => self.leave_silent_parent(*node),
+                Some((_, Timer::Exclusion(peer))) => self.exclude_as_parent(*peer, false),
                 None => break,
             }
         }

@@ -44,6 +44,7 @@ impl Forest {
 
     /// Removes a node's source. The same event must give it another one or remove the node.
     pub(super) fn clear_source(&mut self, node: NodeRef) {
+        self.set_substitute(node, None);
         let source = core::mem::take(&mut self[node].source);
         self.relist(node);
         self.changed(node);

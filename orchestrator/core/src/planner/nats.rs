@@ -277,11 +277,11 @@ impl Forest {
             && self[node].children.is_empty()
     }
 
-    /// Frees a slot for a root behind a symmetric NAT, which can reach few parents: a child of such a
-    /// parent moves to one of the others.
+    /// Frees a slot for a root that can have few parents, because it is a hub or behind a symmetric
+    /// NAT: a child of such a parent moves to one of the others.
     pub(super) fn free_reachable_slot(&mut self, root: NodeRef) -> Option<NodeRef> {
         let is_hard = |node: NodeRef| self.group_of(node).class == NatClass::Symmetric;
-        if !is_hard(root) {
+        if !is_hard(root) && self.needed_above(root).is_none() {
             return None;
         }
         let (deepest, members) = (self.deepest_parent(root), self.tree_of(root).members.iter());

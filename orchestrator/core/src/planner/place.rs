@@ -174,6 +174,7 @@ impl Forest {
             && self.may_meet(child, parent)
             && self.spares_offices(parent, child)
             && self.link_carries(parent, child)
+            && self.is_strong_enough(parent, child)
             && self.is_clear_of(parent, child)
     }
 

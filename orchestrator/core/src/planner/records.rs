@@ -132,6 +132,8 @@ pub(crate) struct Node {
     pub(crate) reported: Option<Source>,
     /// When its join or its move is given up.
     pub(crate) deadline: Option<Duration>,
+    /// When it leaves its silent parent, and the source that it uses meanwhile.
+    pub(super) silence: Option<(Duration, Source)>,
     /// It keeps its source until this time, unless that fails.
     pub(super) hold_until: Duration,
     /// It makes no move towards the best tree before this time.

@@ -7,11 +7,13 @@
 use core::cmp::Reverse;
 use core::time::Duration;
 
-use espalier_protocol::PeerId;
+use espalier_protocol::{PeerId, Source};
 
 use super::records::{Flow, FormerSource, NodeRef, NodeSource, PeerRef};
-use super::{Forest, Reason, count};
+use super::{Forest, Reason, Timer, count};
 
+/// How long a parent keeps a child that has reported a second of silence. Wi-Fi is back within three.
+const SILENCE: Duration = Duration::from_millis(2_500);
 /// How long a node that switched to the CDN by itself stays there.
 const HOLD_AFTER_SWITCH: Duration = Duration::from_secs(2);
 /// How long a node that was moved away from a slow parent stays where it is.
@@ -120,7 +122,10 @@ impl Forest {
             }
             return;
         }
-        let slot = if self.peer_of(node).is_reachable() { self.find_slot(node) } else { None };
+        let peer = self.peer_of(node);
+        // A peer that may have vanished would block a slot.
+        let is_there = peer.is_reachable() && peer.excluded_until.is_none();
+        let slot = if is_there { self.find_slot(node) } else { None };
         if is_moving && slot.is_none() {
             return self.go_back(node, reason);
         }
@@ -128,6 +133,25 @@ impl Forest {
             self.set_former(node, Some(FormerSource { source: NodeSource::Cdn, evicted: false }));
         }
         self.connect(node, NodeSource::or_cdn(slot), reason);
+    }
+
+    /// Records the source that a node uses while its parent is silent; `None` if it is not.
+    pub(crate) fn set_substitute(&mut self, node: NodeRef, substitute: Option<Source>) {
+        let before = self[node].silence.map(|(due, _)| due);
+        let due = substitute.map(|_| before.unwrap_or(self.now + SILENCE));
+        self[node].silence = due.zip(substitute);
+        self.reset_timer(Timer::Silence(node), before, due);
+    }
+
+    /// Gives a node another parent, because its own has been silent for longer than an outage.
+    pub(super) fn leave_silent_parent(&mut self, node: NodeRef) {
+        let record = &self[node];
+        let substitute = record.silence.and_then(|(_, it)| self.source_in(record.tree, it));
+        self.set_substitute(node, None);
+        if let Some(parent) = self[node].parent().filter(|_| self.peer_of(node).is_reachable()) {
+            self.exclude_as_parent(self[parent].peer, true);
+            self.adopt_switch(node, substitute.filter(|it| *it != NodeSource::Cdn));
+        }
     }
 
     /// Replaces every edge between two peers whose link does not work.

@@ -106,6 +106,7 @@ impl Forest {
                 && is_replaceable(root)
                 && self.is_movable(root)
                 && self.may_meet(root, node)
+                && self.is_strong_enough(node, root)
                 && self.spares_offices(node, root)
         };
         self.serves(node)

@@ -50,6 +50,8 @@ const FEW_PEERS: usize = 20;
 const SHORT_CHAIN: u32 = 4;
 /// How long the uplinks must have been too slow. New ones are not known at first.
 const SHORTAGE: Duration = Duration::from_secs(10);
+/// How long after a change the number does not fall. Measured uplinks vary while an audience arrives.
+const FEWER_AFTER: Duration = Duration::from_secs(60);
 /// The most peers whose trees one entry of the log replaces. No full cell has as many.
 const MAX_PEERS: usize = 10_000;
 /// The pause between two examinations of the uplinks, for each 256 peers.
@@ -166,6 +168,10 @@ impl Forest {
             (self.carried(tree, most) * 20 > self.carried(tree, least) * 21).then_some(most)
         };
         let mut best = self.watched_trees().filter_map(more).fold(least, u8::max);
+        let is_recent = |at: Duration| now < at + FEWER_AFTER;
+        if self.uploads.are_measured && self.striping.changed_at.is_some_and(is_recent) {
+            best = best.max(current);
+        }
         let are_few = peers <= if current == 1 { FEW_PEERS * 2 } else { FEW_PEERS };
         if are_few && self.striping.lacked_ranges_at.is_some_and(|at| now < at + SLOW_COUNTS) {
             best = 1;

@@ -365,3 +365,15 @@ fn a_small_audience_has_one_stripe_while_its_cdn_ignores_ranges() {
         }
     }
 }
+
+#[test]
+fn measured_uplinks_do_not_take_a_change_back_within_a_minute() {
+    let mut world =
+        viewers(PolicyDraft { learn_upload: Some(true), ..draft(None) }, &[WIDE; 12], 0);
+    for (upload_bps, seconds, expected) in [(NARROW, 15, 2), (WIDE, 30, 2), (WIDE, 30, 1)] {
+        let report = PeerReport { upload_bps, ..PeerReport::default() };
+        (1..=12).for_each(|id| world.event(CellEvent::Report { peer: peer(id), report }));
+        (0..seconds).for_each(|_| world.run(1));
+        assert_eq!(stripes(&world), expected, "at {:?}", world.now);
+    }
+}

@@ -73,6 +73,42 @@ fn a_substitute_for_a_silent_parent_is_adopted_only_if_the_parent_has_no_session
 }
 
 #[test]
+fn a_child_keeps_its_parent_through_an_outage_but_not_through_a_longer_silence() {
+    for is_back in [true, false] {
+        let mut world = contributors(1..=12, 4 * MBIT);
+        let child = world.engine.topology().into_iter().rfind(|row| row.depth == 3).unwrap();
+        world.report_source(child.peer, &track("v0"), Source::Cdn, SourceState::Repairing);
+        world.run(2);
+        assert_eq!(world.row(child.peer.0).source, child.source);
+        if is_back {
+            world.report_source(
+                child.peer,
+                &track("v0"),
+                child.source.unwrap(),
+                SourceState::Flowing,
+            );
+        }
+        world.run(1);
+        let source = world.row(child.peer.0).source;
+        assert_eq!((source == child.source, source == CDN), (is_back, false));
+    }
+}
+
+#[test]
+fn a_child_that_its_neighbours_have_lost_gets_no_slot_until_it_reports() {
+    let mut world = contributors(1..=12, 4 * MBIT);
+    let leaf = world.engine.topology().into_iter().rfind(|row| row.children.is_empty()).unwrap();
+    for neighbour in [leaf.standby, leaf.source].into_iter().flatten().filter_map(Source::peer) {
+        world.report_link(neighbour.0, leaf.peer.0, LinkState::Dead);
+    }
+    world.run(5);
+    assert_eq!(world.row(leaf.peer.0).source, CDN);
+    world.event(CellEvent::Report { peer: leaf.peer, report: PeerReport::default() });
+    world.run(5);
+    assert_ne!(world.row(leaf.peer.0).source, CDN);
+}
+
+#[test]
 fn a_peer_that_switched_to_the_cdn_gets_another_parent() {
     let mut world = contributors(1..=12, 4 * MBIT);
     let root = world.roots();
