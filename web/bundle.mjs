@@ -45,6 +45,8 @@ async function bundled(entry, outfile, plugins) {
     minify: true,
     format: "esm",
     target: "es2022",
+    // Fields without an initial value then need no code.
+    tsconfigRaw: { compilerOptions: { useDefineForClassFields: false } },
     external: ["hls.js"],
     alias: SOURCES,
     plugins,

@@ -1,8 +1,8 @@
 //! The state of one child: the cursors of its subscriptions, and the chunks that it requested
 //! explicitly.
 //!
-//! A subscription moves through the ring in order and waits at the newest chunk. Nothing is queued,
-//! copied or recorded per chunk, so a slow child does not affect the others. Explicitly requested
+//! A subscription moves through the ring in order and waits at the newest chunk. Nothing is queued
+//! or copied, so a slow child does not affect the others. Explicitly requested
 //! chunks go first, because a play-out deadline may be near. A chunk is finished before the next
 //! one begins, so that the child assembles only one chunk at a time.
 //!
@@ -373,10 +373,20 @@ impl Subscription {
                 self.cursor = Some(Cursor { chunk: ChunkIndex(cursor.chunk.0 + 1), ..cursor });
                 continue;
             }
-            object.chunk(cursor.chunk)?;
-            return Some(Next::Chunk(*key, cursor.chunk, self.stripe));
+            return Some(Next::Chunk(*key, self.held_from(cursor, object)?, self.stripe));
         }
         None
+    }
+
+    /// Returns the cursor's chunk if it is held, or else one of the object's last chunks. Those come
+    /// first if this peer reads them from the CDN.
+    fn held_from(&self, cursor: Cursor, object: &Object) -> Option<ChunkIndex> {
+        let is_held = |chunk: &ChunkIndex| object.chunk(*chunk).is_some();
+        let rest = (cursor.chunk.0..object.chunk_count()).step_by(self.stripes.into());
+        let mut last = rest.rev().map(ChunkIndex).take_while(is_held);
+        Some(cursor.chunk)
+            .filter(is_held)
+            .or_else(|| last.find(|it| !self.skips(cursor.object, it.0)))
     }
 
     /// Returns the first chunk of the subscription's stripe at or after `chunk`.
@@ -438,6 +448,8 @@ impl Subscription {
                     if object.kind == ObjectKind::Init {
                         self.init = Some((object, Init::Sent));
                     }
+                } else {
+                    self.cancel(object, index.0, index.0 + 1);
                 }
             }
         }

@@ -25,6 +25,8 @@ pub const PING_AGAIN_AFTER: Duration = Duration::from_millis(250);
 pub const RTT_INTERVAL: Duration = Duration::from_secs(5);
 /// A link is silent after this long without a byte.
 pub const SILENT_AFTER: Duration = Duration::from_secs(1);
+/// Most outages of Wi-Fi end within this time.
+const OUTAGE: Duration = Duration::from_secs(3);
 /// A link is dead after this long without a byte.
 pub const DEAD_AFTER: Duration = Duration::from_secs(8);
 /// A neighbour with a longer round trip is not in this peer's LAN.
@@ -86,6 +88,11 @@ impl Liveness {
         // The smoothing factor is 1/8, as in RFC 6298.
         self.rtt = Some(self.rtt.map_or(sample, |rtt| rtt - rtt / 8 + sample / 8));
         Some(sent)
+    }
+
+    /// Returns whether a silence is still short enough for an outage.
+    pub(crate) fn may_be_out(&self, now: Duration) -> bool {
+        now < self.heard + OUTAGE
     }
 
     /// Returns whether the remote peer is so near that it probably shares this peer's line.

@@ -35,13 +35,11 @@ impl Overload {
         }
     }
 
-    /// Records how long a neighbour took to answer a ping. A silence is an outage, and does not count.
+    /// Records how long a neighbour took to answer a ping. A silence is an outage, and ends the row.
     pub(crate) fn on_answer(&mut self, waited: Duration, now: Duration) {
-        if waited < PING_AGAIN_AFTER {
-            self.late_answers = None;
-        } else if waited < SILENT_AFTER {
-            self.late_answers = Some((self.late_answers.map_or(now, |(first, _)| first), now));
-        }
+        let first = self.late_answers.map_or(now, |(first, _)| first);
+        self.late_answers =
+            (PING_AGAIN_AFTER..SILENT_AFTER).contains(&waited).then_some((first, now));
     }
 
     /// Records that the player is about to stall.
@@ -95,6 +93,7 @@ mod tests {
             ([20, 300, 700, 250], 500, false),
             ([300, 20, 300, 300], 500, true),
             ([3_000; 4], 500, true),
+            ([300, 3_000, 3_000, 300], 500, true),
             ([300; 4], 100, true),
         ] {
             let mut overload = Overload::default();

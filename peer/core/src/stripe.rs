@@ -84,8 +84,8 @@ pub(crate) struct Stripe {
     /// source.
     pub(crate) refused: BTreeMap<PeerId, Duration>,
     pub(crate) decision: Decision,
-    /// Whether this peer has children in this stripe.
-    pub(crate) forwards: bool,
+    /// The number of this peer's children in this stripe.
+    pub(crate) children: usize,
     /// Whether the parents have to send chunks that they were told to omit, or to learn of `forwards`.
     pub(crate) needs_renewal: bool,
     /// When the CDN became the stripe's source; `None` if it is not.
@@ -142,9 +142,13 @@ impl Stripe {
         self.begun = now;
     }
 
+    pub(crate) fn forwards(&self) -> bool {
+        self.children > 0
+    }
+
     /// Returns whether this peer reads the stripe from the CDN for its children.
     pub(crate) fn feeds_tree(&self) -> bool {
-        self.forwards && self.decision.root
+        self.forwards() && self.decision.root
     }
 
     /// Lets the assigned parent count as the source although it has had nothing to send yet. The

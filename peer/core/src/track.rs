@@ -218,6 +218,12 @@ impl Track {
         (self.reserve() / 4).min(SILENT_AFTER)
     }
 
+    /// Returns how long after its descriptor a segment should have reached the children. They begin to
+    /// ask the CDN about then.
+    pub(crate) fn relay_time(&self) -> Duration {
+        self.reserve() * 5 / 8
+    }
+
     /// Returns how long before its deadline an object should be complete. Each forecast can be wrong.
     pub(crate) fn margin(&self) -> Duration {
         HANDOVER + self.reserve() / 8

@@ -248,6 +248,12 @@ impl Uplink {
         if self.has_queued && !is_at_limit { best / 8 * 7 - for_noise } else { best }
     }
 
+    /// Returns how long so many chunks take to send.
+    pub(crate) fn time_for(&self, chunks: usize) -> Duration {
+        let bytes = wire_cost(CHUNK_SIZE as u64) * chunks as u64;
+        Duration::from_millis((bytes * 8_000).checked_div(self.spare_bps()).unwrap_or(0))
+    }
+
     /// Returns whether data has lately waited even at the lowest rate.
     pub(crate) fn is_exhausted(&self) -> bool {
         self.has_queued && self.best_bps.best(u64::max) == Some(LOWEST)

@@ -78,11 +78,10 @@ impl RelayEngine {
         }
         for track in &mut self.tracks {
             for (number, stripe) in (0..).zip(&mut track.stripes) {
-                let forwards =
-                    self.active_children.iter().any(|it| it.0 == track.name && it.1 == number);
+                let (forwarded, all) = (stripe.forwards(), self.active_children.iter());
+                stripe.children = all.filter(|it| it.0 == track.name && it.1 == number).count();
                 stripe.needs_renewal |=
-                    forwards != stripe.forwards && !stripe.subscribed.is_empty();
-                stripe.forwards = forwards;
+                    forwarded != stripe.forwards() && !stripe.subscribed.is_empty();
             }
         }
     }

@@ -49,8 +49,14 @@ impl RelayEngine {
                 > descriptor.duration
         } else {
             let is_deep = stripe.depth().get() >= Some(DEEP) && !self.tracks[t].is_in_parts();
-            let is_crowded =
-                is_deep && self.cdn_speed.is_crowded(descriptor, LONG_PATIENCE, self.now);
+            // A slow second of Wi-Fi looks the same, but does not stop the player.
+            let has_stalled = || {
+                self.tracks[t].playout.stalls(self.now).0 > 0
+                    || object.needed_at.is_some_and(|at| at <= self.now)
+            };
+            let is_crowded = is_deep
+                && has_stalled()
+                && self.cdn_speed.is_crowded(descriptor, LONG_PATIENCE, self.now);
             (is_crowded || self.cdn_speed.is_slower_than(descriptor, self.now))
                 && !self.links.values().any(waits_here)
         };

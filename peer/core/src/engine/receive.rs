@@ -286,9 +286,10 @@ impl RelayEngine {
             return;
         }
         let (from, arrived) = (object.share(number).from, object.arrived);
-        // No parent is to blame for a line that does not carry the stream.
+        // No parent is to blame for a line that does not carry the stream, or for a peak of the stream.
         let descriptor = object.descriptor();
         let in_turn = object.player_waits.is_none()
+            && !self.is_peak(descriptor)
             && self.cdn_speed.transfer_time(descriptor, self.now) <= descriptor.duration;
         let stripe = &mut self.tracks[t].stripes[number];
         for subscribed in stripe.subscribed.values_mut() {

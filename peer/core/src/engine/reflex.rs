@@ -186,7 +186,7 @@ impl RelayEngine {
                 stripe: on_the_wire(number),
                 stripes: self.tracks[t].stripe_count(),
                 cursor,
-                forwards: self.tracks[t].stripes[number].forwards,
+                forwards: self.tracks[t].stripes[number].forwards(),
             }),
         );
         if let Some(cursor) = cursor {

@@ -2,6 +2,7 @@
 
 use core::time::Duration;
 
+use espalier_media::Descriptor;
 use espalier_protocol::{LinkState, Source, SourceReport};
 
 use crate::command::{Command, Provenance};
@@ -14,6 +15,8 @@ use super::reflex::on_the_wire;
 const LATE_OBJECTS: u32 = 3;
 /// The same for parts, which are shorter.
 const LATE_PARTS: u32 = 12;
+/// The number of the newest segments whose mean size is the usual one.
+const USUAL_OVER: usize = 30;
 
 impl RelayEngine {
     pub(super) fn report_sources(&mut self, t: usize) {
@@ -35,6 +38,14 @@ impl RelayEngine {
             self.tracks[t].stripes[number].reported = current;
             self.commands.push_back(Command::ReportSource(report));
         }
+    }
+
+    /// Returns whether a segment is a fifth larger than usual. Uplinks are not planned for such peaks.
+    pub(super) fn is_peak(&self, segment: &Descriptor) -> bool {
+        let newest = self.ring.of_track(segment.key.track).rev().map(|(_, it)| it.descriptor());
+        let usual = newest.filter(|it| it.key.is_played() && !it.is_unread).take(USUAL_OVER);
+        let (bytes, count) = usual.fold((0, 0), |sum, it| (sum.0 + it.length, sum.1 + 1));
+        !segment.key.track.is_parts() && segment.length * count * 5 > bytes * 6
     }
 
     /// Reports a source that is alive but too slow, so that the orchestrator changes the tree

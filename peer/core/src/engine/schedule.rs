@@ -7,7 +7,8 @@
 //! 1. A chunk stays with the parent while that will be in time.
 //! 2. Otherwise the standby is asked, while there is time to spare.
 //! 3. The CDN is asked when it can just deliver all that is missing up to this object. The parent
-//!    keeps the chunks that it will deliver in time, or sooner than the CDN.
+//!    keeps the chunks that it will deliver in time, or sooner than the CDN. A peer with several children
+//!    asks earlier if its uplink would otherwise begin too late for them.
 //! 4. A request to the CDN waits if it would make an earlier one late. On a narrow line, so do
 //!    the parents.
 //! 5. More requests do not help if the CDN is slower than the stream, because a line is full. The peer
@@ -27,6 +28,8 @@ use super::RelayEngine;
 use crate::cdn_speed::micros;
 use crate::frame::MAX_STRIPES;
 use crate::ring::{Object, Status};
+use crate::stripe::Stripe;
+use crate::track::Track;
 
 /// The maximum number of objects of a track that one pass examines.
 const MAX_OBJECTS: usize = 32;
@@ -141,7 +144,8 @@ impl RelayEngine {
         let (stripe, share) = (&track.stripes[number], object.share(number));
         let open = object.unread(number).count();
         let is_alone = !stripe.is_in_flow(&key);
-        if !outlook.is_close && self.awaits_new_parent(t, number, object) {
+        let is_fresh = object.player_waits.is_none() && self.now < object.arrived + track.target();
+        if is_fresh && !outlook.is_close && self.awaits_parent(track, stripe) {
             return Choice::Wait;
         }
         if open == 0 || stripe.decision.root || is_alone && self.starts_with(t, object) {
@@ -149,6 +153,9 @@ impl RelayEngine {
         }
         if let Some(since) = object.player_waits.filter(|_| is_alone && !track.is_wanted(&key)) {
             return self.choose_for_past(t, number, object, since).unwrap_or(Choice::Cdn(open));
+        }
+        if !outlook.is_close && self.delays_children(track, number, object) {
+            return Choice::Cdn(1);
         }
         let late_with = |time: Duration, interval: Duration| {
             let expected = micros(time) / micros(interval).max(1);
@@ -168,8 +175,11 @@ impl RelayEngine {
             return Choice::Cdn(count);
         }
         // Parents serve the children without children last.
-        let turns =
-            if stripe.forwards || !stripe.decision.flowing || track.is_in_parts() { 1 } else { 2 };
+        let turns = if stripe.forwards() || !stripe.decision.flowing || track.is_in_parts() {
+            1
+        } else {
+            2
+        };
         let is_stalled = silence >= track.patience() * turns && !stripe.decision.patient;
         let needs_help = is_stalled
             || late_with(outlook.usable + self.lead(t), stripe.chunk_interval) > 0
@@ -186,15 +196,36 @@ impl RelayEngine {
         }
     }
 
-    /// Returns whether a root leaves a new segment to the parent that it is moving to. The CDN would
-    /// always be faster. Children do not have to wait for a link that may never open.
-    fn awaits_new_parent(&self, t: usize, number: usize, object: &Object) -> bool {
-        let (track, stripe) = (&self.tracks[t], &self.tracks[t].stripes[number]);
-        stripe.previous_root
-            && !(stripe.forwards && stripe.subscribed.is_empty())
-            && !track.is_in_parts()
-            && object.player_waits.is_none()
-            && self.now < object.arrived + track.target()
+    /// Returns whether a peer that the CDN feeds leaves new segments to a parent for a while: the one that it
+    /// is moving to, or a silent one that may be back soon. The CDN would always be faster. Children do not have to
+    /// wait for a link that may never open, and a peer that hears nobody may have an outage itself.
+    fn awaits_parent(&self, track: &Track, stripe: &Stripe) -> bool {
+        let parent = stripe.assigned.source.and_then(|it| self.links.get(&it.peer()?));
+        let is_silent = stripe.decision.interim
+            && stripe.decision.root
+            && parent.is_some_and(|link| link.liveness.may_be_out(self.now));
+        let is_expected = match stripe.forwards() {
+            true => stripe.previous_root && !stripe.subscribed.is_empty(),
+            false => stripe.previous_root || is_silent && self.has_live_link(),
+        };
+        is_expected && !track.is_in_parts()
+    }
+
+    /// Returns whether the uplink is idle, although it would have to send now to pass a segment on in
+    /// time. One chunk from the CDN then saves one for each child.
+    fn delays_children(&self, track: &Track, number: usize, object: &Object) -> bool {
+        let (stripe, key) = (&track.stripes[number], object.descriptor().key);
+        let is_idle = self.uplink.ready_at().is_none() && !object.share_is_read(number);
+        let saves = stripe.children > 1 && !self.ignores_ranges && !track.is_in_parts();
+        if !is_idle || !saves || !stripe.decision.flowing || stripe.decision.interim {
+            return false;
+        }
+        let copies = |(at, it): (usize, &Stripe)| it.children * object.unread(at).count();
+        let sending = self.uplink.time_for(track.stripes.iter().enumerate().map(copies).sum());
+        let mut arriving = self.links.values().filter_map(|link| link.assembly.as_ref());
+        let last = object.unread(number).next_back();
+        self.now + sending > object.arrived + track.relay_time()
+            && !arriving.any(|it| it.object == key && Some(it.chunk.0) == last)
     }
 
     /// Chooses the parent for an object from before the subscription, for which the player has waited

@@ -74,11 +74,11 @@ function adopt(e: RelayEngine, assignment: Assignment): void {
   }
   for (const { name, stripes } of e.tracks)
     for (const [number, stripe] of stripes.entries()) {
-      const forwards = assignment.children.some(
+      const forwarded = stripe.forwards;
+      stripe.children = assignment.children.filter(
         (child) => !child.standby && child.track === name && child.stripe === number,
-      );
-      stripe.needsRenewal ||= forwards !== stripe.forwards && stripe.subscribed.size > 0;
-      stripe.forwards = forwards;
+      ).length;
+      stripe.needsRenewal ||= forwarded !== stripe.forwards && stripe.subscribed.size > 0;
     }
 }
 

@@ -298,9 +298,18 @@ export class Subscription {
         this.cursor = { object: key, chunk: cursor.chunk + 1 };
         continue;
       }
-      if (!object.chunk(cursor.chunk)) return undefined;
-      return { type: "chunk", object: key, chunk: cursor.chunk, stripe: this.stripe };
+      const chunk = object.chunk(cursor.chunk) ? cursor.chunk : this.lastHeld(object);
+      if (chunk === undefined) return undefined;
+      return { type: "chunk", object: key, chunk, stripe: this.stripe };
     }
+    return undefined;
+  }
+
+  /** Returns one of an object's last chunks. Those come first if this peer reads them from the CDN. */
+  private lastHeld(object: RingObject): number | undefined {
+    const last = this.firstOfStripe(object.chunkCount) - this.stripes;
+    for (let chunk = last; object.chunk(chunk); chunk -= this.stripes)
+      if (!this.skips(object.key, chunk)) return chunk;
     return undefined;
   }
 
@@ -350,6 +359,8 @@ export class Subscription {
     } else if (this.cursor?.chunk === chunk && !elsewhere) {
       this.cursor = { object: this.cursor.object, chunk: chunk + 1 };
       if (object.kind === "init") this.init = { key: object, step: "sent" };
+    } else {
+      this.cancel(object, chunk, chunk + 1);
     }
   }
 

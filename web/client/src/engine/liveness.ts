@@ -8,6 +8,7 @@ export const PING_AFTER = 500;
 export const PING_AGAIN_AFTER = 250;
 export const RTT_INTERVAL = 5_000;
 export const SILENT_AFTER = 1_000;
+export const OUTAGE = 3_000;
 export const DEAD_AFTER = 8_000;
 const LAN_ROUND_TRIP = 10;
 
@@ -23,7 +24,7 @@ export class Liveness {
   /** The shortest round trip. It shows the distance, whatever queues there are. */
   shortestRtt: number | undefined;
 
-  constructor(private heard: number) {}
+  constructor(public heard: number) {}
 
   /** Whether the neighbour is so near that it probably shares this peer's line. */
   get isInLan(): boolean {

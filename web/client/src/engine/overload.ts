@@ -27,10 +27,10 @@ export class Overload {
     if (this.isBusy) this.childlessUntil = Math.max(this.childlessUntil, now + SEPARATION);
   }
 
-  /** Records how long a neighbour took to answer a ping. A silence is an outage, and does not count. */
+  /** Records how long a neighbour took to answer a ping. A silence is an outage, and ends the row. */
   onAnswer(waited: number, now: number): void {
-    if (waited < PING_AGAIN_AFTER) this.lateAnswers = [];
-    else if (waited < SILENT_AFTER) this.lateAnswers = [this.lateAnswers[0] ?? now, now];
+    const isLate = waited >= PING_AGAIN_AFTER && waited < SILENT_AFTER;
+    this.lateAnswers = isLate ? [this.lateAnswers[0] ?? now, now] : [];
   }
 
   /** Records that the player is about to stall. */

@@ -11,7 +11,7 @@ import { failLink, hear, onBye, onHello, send } from "./links.js";
 import { onSubscribe, onUnavailable, onUpstream } from "./neighbours.js";
 import type { RelayEngine } from "./relay_engine.js";
 import { asksForItself } from "./repair.js";
-import { judgeSource } from "./reports.js";
+import { isPeak, judgeSource } from "./reports.js";
 import { timeLeft } from "./schedule.js";
 import { onStatement, startAt } from "./statements.js";
 import type { Track } from "./track.js";
@@ -238,10 +238,10 @@ function completeShare(e: RelayEngine, track: Track, number: number, key: Object
   for (const subscribed of track.stripe(number).subscribed.values())
     subscribed.flowed ||=
       subscribed.stated !== undefined && compareKeys(subscribed.stated, key) >= 0;
-  // No parent is to blame for a line that does not carry the stream.
+  // No parent is to blame for a line that does not carry the stream, or for a peak of the stream.
   const isCarried =
     e.cdnSpeed.transferTime(object.descriptor, e.now) <= object.descriptor.durationMs;
-  if (object.playerWaits === undefined && isCarried)
+  if (object.playerWaits === undefined && isCarried && !isPeak(e, object))
     judgeSource(e, track, number, object.share(number).from, object.arrived);
   e.dirty = true;
 }

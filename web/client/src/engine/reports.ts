@@ -1,7 +1,9 @@
 /** Reports the state of sources to the orchestrator. */
+import { isPlayed } from "../media/object.js";
 import type { Provenance } from "./ring_object.js";
 import { reportLink } from "./links.js";
 import type { RelayEngine } from "./relay_engine.js";
+import type { RingObject } from "./ring_object.js";
 import type { Track } from "./track.js";
 import { peerOf, sameSource } from "./types.js";
 import { REPLANNING } from "./timing.js";
@@ -10,6 +12,7 @@ import { REPLANNING } from "./timing.js";
 const LATE_OBJECTS = 3;
 /** The same limit for parts, which are shorter than segments. */
 const LATE_PARTS = 12;
+const USUAL_OVER = 30;
 
 export function reportSources(e: RelayEngine, track: Track): void {
   for (const [number, stripe] of track.stripes.entries()) {
@@ -58,4 +61,15 @@ export function judgeSource(
     stripe.lateReported = e.now;
     reportLink(e, peer, "late", "chunks were late and had to come from other sources");
   }
+}
+
+/** Whether a segment is a fifth larger than usual. Uplinks are not planned for such peaks. */
+export function isPeak(e: RelayEngine, segment: RingObject): boolean {
+  if (segment.key.kind === "part") return false;
+  const usual = e.ring
+    .ofTrack(segment.key.track)
+    .filter(({ key, descriptor }) => isPlayed(key) && !descriptor.isUnread)
+    .slice(-USUAL_OVER);
+  const bytes = usual.reduce((sum, { descriptor }) => sum + descriptor.length, 0);
+  return segment.descriptor.length * usual.length * 5 > bytes * 6;
 }

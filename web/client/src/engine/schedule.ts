@@ -5,7 +5,8 @@
  */
 import { compareKeys, isPlayed, sameKey, type ObjectKey } from "../media/object.js";
 import type { Link } from "./link.js";
-import { SILENT_AFTER } from "./liveness.js";
+import { hasLiveLink } from "./links.js";
+import { OUTAGE, SILENT_AFTER } from "./liveness.js";
 import { takeFromParts } from "./parts.js";
 import { holdParents, stopReading, takeFromCdn } from "./ranges.js";
 import type { RelayEngine } from "./relay_engine.js";
@@ -165,10 +166,12 @@ function choose(
     object.unread(number),
   ];
   const [open, isAlone] = [unread.length, !stripe.isInFlow(object.key)];
-  if (!isClose && awaitsNewParent(e, track, number, object)) return 0;
+  const isFresh = object.playerWaits === undefined && e.now < object.arrived + track.target;
+  if (isFresh && !isClose && awaitsParent(e, track, stripe)) return 0;
   if (open === 0 || stripe.decision.root || (isAlone && startsWith(e, track, object))) return open;
   if (object.playerWaits !== undefined && isAlone && !track.isWanted(object.key))
     return chooseForPast(e, track, number, object, object.playerWaits) ?? open;
+  if (!isClose && delaysChildren(e, track, number, object)) return 1;
   const lateWith = (time: number, interval: number): number =>
     open - Math.max(0, Math.floor(time / Math.max(interval, 0.001)) - (backlogs[number] ?? 0));
   const silence = e.now - Math.max(stripe.progress, object.arrived);
@@ -195,20 +198,32 @@ function choose(
   return hasNoSender ? open : 0;
 }
 
-/** Whether a root leaves a new segment to the parent that it is moving to. */
-function awaitsNewParent(
-  e: RelayEngine,
-  track: Track,
-  number: number,
-  object: RingObject,
-): boolean {
-  const { previousRoot, forwards, subscribed } = track.stripe(number);
+/** Whether a peer that the CDN feeds leaves new segments to a parent for a while. */
+function awaitsParent(e: RelayEngine, track: Track, stripe: Stripe): boolean {
+  const heard = e.links.get(peerOf(stripe.assigned.source) ?? "")?.liveness.heard ?? NaN;
+  const isSilent = stripe.decision.interim && stripe.decision.root && e.now < heard + OUTAGE;
+  const isExpected = stripe.forwards
+    ? stripe.previousRoot && stripe.subscribed.size > 0
+    : stripe.previousRoot || (isSilent && hasLiveLink(e));
+  return isExpected && !track.isInParts;
+}
+
+/** Whether the uplink is idle, although it would have to send now to pass a segment on in time. */
+function delaysChildren(e: RelayEngine, track: Track, number: number, object: RingObject): boolean {
+  const { children, decision } = track.stripe(number);
+  const isIdle = e.uplink.readyAt() === undefined && !object.shareIsRead(number);
+  const saves = children > 1 && !e.ignoresRanges && !track.isInParts;
+  if (!isIdle || !saves || !decision.flowing || decision.interim) return false;
+  const copies = track.stripes.reduce(
+    (sum, it, at) => sum + it.children * object.unread(at).length,
+    0,
+  );
+  const last = object.unread(number).at(-1);
+  const bringsLast = ({ assembly }: Link): boolean =>
+    assembly !== undefined && sameKey(assembly.object, object.key) && assembly.chunk === last;
   return (
-    previousRoot &&
-    !(forwards && subscribed.size === 0) &&
-    !track.isInParts &&
-    object.playerWaits === undefined &&
-    e.now < object.arrived + track.target
+    e.now + e.uplink.timeFor(copies) > object.arrived + (track.reserve * 5) / 8 &&
+    ![...e.links.values()].some(bringsLast)
   );
 }
 
@@ -243,9 +258,13 @@ function leavesToParent(e: RelayEngine, track: Track, number: number, object: Ri
   const waitsHere = ({ downstream, liveness }: Link): boolean =>
     downstream.subscriptions.length > 0 && (liveness.shortestRtt ?? NaN) * NEARER < rtt;
   const { descriptor } = object;
+  const hasStalled = track.playout.stalls(e.now).count > 0 || object.neededAt <= e.now;
   const isSlow =
     wholeTime(e, object) > descriptor.durationMs * 1.25 ||
-    (depth >= DEEP && !track.isInParts && e.cdnSpeed.isCrowded(descriptor, e.now, LONG_PATIENCE));
+    (depth >= DEEP &&
+      hasStalled &&
+      !track.isInParts &&
+      e.cdnSpeed.isCrowded(descriptor, e.now, LONG_PATIENCE));
   const room = fillsFirstBuffer(e, track, object) ? AMPLE : 1;
   const isFull = isNear
     ? e.cdnSpeed.transferTime(descriptor, e.now, LONG_PATIENCE) * room > descriptor.durationMs

@@ -67,8 +67,8 @@ export class Stripe {
   decision: Decision = UNDECIDED;
   /** Whether the parents have to send chunks that they were told to omit. */
   needsRenewal = false;
-  /** Whether this viewer has children in this stripe. */
-  forwards = false;
+  /** The number of this viewer's children in this stripe. */
+  children = 0;
   rootSince: number | undefined;
   cdnFlowed = false;
   progress: number;
@@ -92,6 +92,10 @@ export class Stripe {
     if (active === undefined || active === "cdn") return active === "cdn" ? 1 : 0;
     const above = this.depths.get(active.peer) ?? 0;
     return above > 0 && above < MAX_DEPTH ? above + 1 : 0;
+  }
+
+  get forwards(): boolean {
+    return this.children > 0;
   }
 
   reassign(assigned: Assigned, now: number): void {

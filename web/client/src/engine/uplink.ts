@@ -144,6 +144,11 @@ export class Uplink {
     return this.hasQueued && !isAtLimit ? Math.floor(best / 8) * 7 - forNoise : best;
   }
 
+  /** Returns how long so many chunks take to send. */
+  timeFor(chunks: number): number {
+    return this.spareBps && Math.floor((wireCost(CHUNK_SIZE) * chunks * 8_000) / this.spareBps);
+  }
+
   /** Whether data has lately waited even at the lowest rate. */
   get isExhausted(): boolean {
     return this.hasQueued && this.best.best === LOWEST;
@@ -202,7 +207,7 @@ export class Uplink {
    */
   take(length: number, now: number): void {
     const acknowledgements = Math.min(this.received / ACKNOWLEDGED, length / 3);
-    const bytes = length + Math.floor(length / 12) + Math.floor(acknowledgements);
+    const bytes = wireCost(length) + Math.floor(acknowledgements);
     this.received = 0;
     this.pacer.take(bytes, now);
     this.sent += bytes;
@@ -392,3 +397,5 @@ const halves = (nonce: bigint): [number, number] => [
 
 /** Returns a time on this viewer's clock. It begins again after five days. */
 const clock = (now: number): number => Math.floor(now * TICKS) >>> 0;
+
+const wireCost = (length: number): number => length + Math.floor(length / 12);

@@ -10,7 +10,7 @@ use super::replay::{hex, key_text};
 use super::script::{
     CHILD, CHUNK, LENGTH, PARENT, SECOND, STANDBY, Script, id, segment, statements,
 };
-use super::{bypass, epochs, joins, limits, parts, reads, schedule, stripes, whole};
+use super::{bypass, epochs, joins, late, limits, parts, reads, schedule, stripes, whole};
 
 pub(crate) fn all() -> Value {
     let cases: &[Value] = &[
@@ -71,8 +71,9 @@ pub(crate) fn all() -> Value {
         schedule::silent_request(true),
         schedule::silent_request(false),
         schedule::skipped(),
-        schedule::crowded(2),
-        schedule::crowded(3),
+        schedule::crowded(2, 0),
+        schedule::crowded(3, 0),
+        schedule::crowded(3, 1_500),
         schedule::repeated_refusal(),
         stripes::other_count(),
         schedule::deadline(),
@@ -99,6 +100,7 @@ pub(crate) fn all() -> Value {
         bypass::segments(),
         bypass::parts(),
     ];
+    let cases = [cases, &late::all()].concat();
     json!({
         "about": "What a relay engine does: inputs, and the commands that each brings, as lines. Normative text: WIRE.md. \
                   The byte at a place of an object is (place + 13 x sequence) mod 251.",

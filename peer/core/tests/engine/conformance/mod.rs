@@ -9,6 +9,7 @@ mod bypass;
 mod cases;
 mod epochs;
 mod joins;
+mod late;
 mod limits;
 mod parts;
 mod reads;

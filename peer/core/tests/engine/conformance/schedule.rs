@@ -171,8 +171,11 @@ pub(super) fn repeated_refusal() -> Value {
     script.done()
 }
 
-pub(super) fn crowded(parents_depth: u32) -> Value {
+pub(super) fn crowded(parents_depth: u32, buffered_ms: u64) -> Value {
     let name = match parents_depth {
+        _ if buffered_ms > 0 => {
+            "a peer that has never stalled goes on reading from a CDN that has slowed"
+        }
         ..3 => "a peer near the root goes on reading from a CDN that has slowed",
         _ => "a peer deep in the tree leaves a CDN that has slowed to those above it",
     };
@@ -182,7 +185,7 @@ pub(super) fn crowded(parents_depth: u32) -> Value {
         PARENT,
         &Frame::Upstream { track, stripe: 0, repairing: false, expected_ms: 0, depth },
     );
-    wants(script.statement(PARENT, "s3").idle_with(PARENT, 1_250), 3, Some(0));
+    wants(script.statement(PARENT, "s3").idle_with(PARENT, 1_250), 3, Some(buffered_ms));
     script.started(1, false).idle(150).body(1, 3, 0, 100_000);
     for n in 0..4 {
         script.idle_with(PARENT, 250).body(1, 3, 100_000 + n * 5_000, 5_000);
@@ -322,6 +325,11 @@ fn lines(case: &Value, text: &str) -> Vec<String> {
     all.filter(|line| line.contains(text)).collect()
 }
 
+/// Returns the times of these commands.
+pub(super) fn times(case: &Value, text: &str) -> Vec<u64> {
+    lines(case, text).iter().filter_map(|it| it.split(' ').next()?.parse().ok()).collect()
+}
+
 #[test]
 fn the_cases_show_the_rule() {
     let subscribes = format!("frame {} 04", id(PARENT));
@@ -344,8 +352,9 @@ fn the_cases_show_the_rule() {
         (full_origin(&[]), " fetch ", vec![10, 50]),
         (few_requests(), " fetch ", vec![10, 50, 1_850, 1_850]),
         (repeated_refusal(), &subscribes, vec![100, 2_480]),
-        (crowded(2), "fetch ", vec![2_470]),
-        (crowded(3), "fetch ", vec![2_470, 3_170]),
+        (crowded(2, 0), "fetch ", vec![2_470]),
+        (crowded(3, 0), "fetch ", vec![2_470, 3_170]),
+        (crowded(3, 1_500), "cancel_fetch", vec![]),
         (paused_answer(), "fetch ", vec![2_470, 3_520]),
         (silent_request(true), "cancel_fetch", vec![]),
         (silent_request(false), "cancel_fetch", vec![1_550]),
@@ -360,9 +369,6 @@ fn the_cases_show_the_rule() {
         (busy_processor(), "disconnect", vec![7_220]),
         (late_answers(), "disconnect", vec![6_770]),
     ] {
-        let found = lines(&case, command);
-        let times: Vec<u64> =
-            found.iter().filter_map(|it| it.split(' ').next()?.parse().ok()).collect();
-        assert_eq!(times, expected, "{}: {found:?}", case["name"]);
+        assert_eq!(times(&case, command), expected, "{}", case["name"]);
     }
 }
