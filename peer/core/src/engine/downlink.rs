@@ -49,13 +49,15 @@ impl RelayEngine {
                 > descriptor.duration
         } else {
             let is_deep = stripe.depth().get() >= Some(DEEP) && !self.tracks[t].is_in_parts();
-            // A slow second of Wi-Fi looks the same, but does not stop the player.
-            let has_stalled = || {
+            // A slow second of Wi-Fi looks like a crowded CDN, but seldom has these effects.
+            let is_serious = || {
                 self.tracks[t].playout.stalls(self.now).0 > 0
                     || object.needed_at.is_some_and(|at| at <= self.now)
+                    || self.cdn_speed.remembered_time(descriptor, LONG_PATIENCE, self.now)
+                        > descriptor.duration
             };
             let is_crowded = is_deep
-                && has_stalled()
+                && is_serious()
                 && self.cdn_speed.is_crowded(descriptor, LONG_PATIENCE, self.now);
             (is_crowded || self.cdn_speed.is_slower_than(descriptor, self.now))
                 && !self.links.values().any(waits_here)

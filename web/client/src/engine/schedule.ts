@@ -258,11 +258,14 @@ function leavesToParent(e: RelayEngine, track: Track, number: number, object: Ri
   const waitsHere = ({ downstream, liveness }: Link): boolean =>
     downstream.subscriptions.length > 0 && (liveness.shortestRtt ?? NaN) * NEARER < rtt;
   const { descriptor } = object;
-  const hasStalled = track.playout.stalls(e.now).count > 0 || object.neededAt <= e.now;
+  const isSerious =
+    track.playout.stalls(e.now).count > 0 ||
+    object.neededAt <= e.now ||
+    e.cdnSpeed.transferTime(descriptor, e.now, LONG_PATIENCE) > descriptor.durationMs;
   const isSlow =
     wholeTime(e, object) > descriptor.durationMs * 1.25 ||
     (depth >= DEEP &&
-      hasStalled &&
+      isSerious &&
       !track.isInParts &&
       e.cdnSpeed.isCrowded(descriptor, e.now, LONG_PATIENCE));
   const room = fillsFirstBuffer(e, track, object) ? AMPLE : 1;
