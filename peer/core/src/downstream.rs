@@ -449,7 +449,8 @@ impl Subscription {
                         self.init = Some((object, Init::Sent));
                     }
                 } else {
-                    self.cancel(object, index.0, index.0 + 1);
+                    // The runs of a stripe must touch, or many of them would displace each other.
+                    self.cancel(object, index.0, self.first_of_stripe(index.0 + 1));
                 }
             }
         }
@@ -483,4 +484,23 @@ fn newest(ring: &Ring, track: TrackIndex) -> Option<Cursor> {
     })?;
     // A player cannot start with a part in the middle of a segment.
     Some(Cursor::at(key.beginning()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_chunks_of_a_stripe_that_were_sent_early_are_skipped_later() {
+        let (track, mut child) = (TrackIndex(0), Downstream::default());
+        let object = ObjectKey::segment(track, 0, 1);
+        let cursor = Some(Cursor::at(object));
+        child.subscribe(&Subscribe { track, stripe: 0, stripes: 2, cursor, forwards: false }, 0);
+        let subscription = &mut child.subscriptions[0];
+        for chunk in (4..400).step_by(2).rev() {
+            subscription.sent(Next::Chunk(object, ChunkIndex(chunk), 0));
+        }
+        let left: Vec<u32> = (0..402).filter(|it| !subscription.skips(object, *it)).collect();
+        assert_eq!(left, [0, 2, 400]);
+    }
 }

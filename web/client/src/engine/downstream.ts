@@ -360,7 +360,8 @@ export class Subscription {
       this.cursor = { object: this.cursor.object, chunk: chunk + 1 };
       if (object.kind === "init") this.init = { key: object, step: "sent" };
     } else {
-      this.cancel(object, chunk, chunk + 1);
+      // The runs of a stripe must touch, or many of them would displace each other.
+      this.cancel(object, chunk, this.firstOfStripe(chunk + 1));
     }
   }
 
