@@ -325,7 +325,7 @@ async fn a_removed_viewer_cannot_return_under_another_id() {
     let unknown = node.channels().remove_viewer(remove("00000000000000ff")).await.unwrap_err();
     assert_refused(&unknown, Code::NotFound, "VIEWER_NOT_FOUND");
     let peer = open("news", 1).peer;
-    until(|| async { node.channels().remove_viewer(remove(&peer)).await.ok() }).await;
+    node.channels().remove_viewer(remove(&peer)).await.unwrap();
     assert_refused(&ended(&mut removed).await, Code::PermissionDenied, "VIEWER_REMOVED");
     let again = FakePeer::join(&node, &token, open("news", 3)).await.err().unwrap();
     assert_refused(&again, Code::PermissionDenied, "VIEWER_REMOVED");
@@ -349,6 +349,20 @@ async fn a_removed_viewer_cannot_return_under_another_id() {
         .await
         .unwrap();
     assert!(!stays.outgoing.is_closed());
+    node.node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_removal_waits_for_a_viewer_whose_record_is_not_stored_yet() {
+    let node = TestNode::dev().await;
+    node.create("news", &no_origin()).await;
+    let peer = open("news", 1).peer;
+    let request = v1::RemoveViewerRequest { channel: "channels/news".to_owned(), peer };
+    let mut channels = node.channels();
+    let (removal, mut viewer) =
+        tokio::join!(channels.remove_viewer(request), node.peer(open("news", 1)));
+    removal.unwrap();
+    assert_refused(&ended(&mut viewer).await, Code::PermissionDenied, "VIEWER_REMOVED");
     node.node.shutdown().await;
 }
 

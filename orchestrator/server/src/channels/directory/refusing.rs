@@ -17,6 +17,9 @@ use crate::channels::registry::{ChannelRecord, MAX_REFUSED};
 
 /// How long a removal waits for the viewer's gateway, or for the viewer to connect again.
 const TOKEN_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a removal waits for the record of a viewer, and how often it looks for it.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
+const RECORD_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Directory {
     /// Checks that a guest's channel is public. The cluster is not asked about an unknown name, and the
@@ -45,7 +48,8 @@ impl Directory {
     ) -> Result<Arc<Channel>, ChannelError> {
         let channel = self.find_current(id).await?;
         // The call can be repeated until the token is revoked.
-        if !channel.record.borrow().refusals.awaits(peer) && channel.cells_with(peer).is_empty() {
+        let is_repeated = channel.record.borrow().refusals.awaits(peer);
+        if !is_repeated && !channel.has_viewer(peer).await {
             return Err(ChannelError::NoViewer(peer.to_string()));
         }
         // Gateways of an older release do not say whose token they revoke.
@@ -61,6 +65,17 @@ impl Directory {
 }
 
 impl Channel {
+    /// Whether a cell has a record of this viewer. The topology lists a newcomer before the log has
+    /// stored it, and this node may follow that log with a delay, so it waits for the record.
+    async fn has_viewer(&self, peer: PeerId) -> bool {
+        let stored = async {
+            while self.cells_with(peer).is_empty() {
+                tokio::time::sleep(RECORD_INTERVAL).await;
+            }
+        };
+        tokio::time::timeout(RECORD_TIMEOUT, stored).await.is_ok()
+    }
+
     /// Waits until the token of a removed viewer is revoked.
     pub(crate) async fn token_revoked(&self, peer: PeerId) -> Result<(), ChannelError> {
         let mut record = self.record.subscribe();
