@@ -5,6 +5,7 @@
 //! 512 messages of a channel (32 MB of whole chunks) before SCTP's receive window closes.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use ::webrtc::data_channel::{DataChannel, DataChannelEvent};
 use bytes::Bytes;
@@ -13,6 +14,7 @@ use tokio::sync::{Notify, mpsc, watch};
 use super::super::{
     CloseReason, EventSender, LinkId, MAX_MESSAGE_BYTES, MAX_PING_BYTES, TransportEvent,
 };
+use super::clock::LinkClock;
 
 /// One of a link's two channels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,6 +54,7 @@ pub(super) struct Receiver {
     pub(super) kind: Kind,
     pub(super) channel: Arc<dyn DataChannel>,
     pub(super) events: EventSender,
+    pub(super) clock: Arc<LinkClock>,
     /// Receives the steps towards an open link.
     pub(super) signs: mpsc::Sender<Sign>,
     /// True after the link has emitted `Open`. No message may be passed on before that.
@@ -77,6 +80,7 @@ impl Receiver {
                         return CloseReason::Local;
                     }
                     heard = true;
+                    self.clock.on_message(Instant::now());
                     if let Err(reason) = self.pass_on(message.data.freeze()).await {
                         return reason;
                     }

@@ -151,6 +151,7 @@ impl Connection {
                 channel: Arc::clone(channel),
                 events: self.events.clone(),
                 signs: sign.clone(),
+                clock: Arc::clone(&self.runtime.clock),
                 link_open: opens.clone(),
                 acknowledged: match kind {
                     Kind::Data => Arc::clone(acknowledged),
@@ -164,6 +165,7 @@ impl Connection {
             channel: Arc::clone(data),
             state: Arc::clone(&self.ends.state),
             frames: self.ends.frames,
+            clock: Arc::clone(&self.runtime.clock),
             events: self.events.clone(),
             acknowledged: Arc::clone(acknowledged),
             drained: Arc::clone(drained),

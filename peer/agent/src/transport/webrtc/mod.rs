@@ -14,6 +14,7 @@
 
 mod addresses;
 mod channel;
+mod clock;
 mod connection;
 mod handler;
 mod heap;

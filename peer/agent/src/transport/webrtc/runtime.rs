@@ -26,7 +26,7 @@ use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ::webrtc::runtime::{
     AsyncInterval, AsyncTcpListener, AsyncTcpStream, AsyncUdpSocket, JoinHandle, Runtime,
@@ -34,6 +34,8 @@ use ::webrtc::runtime::{
 };
 use tokio::sync::Notify;
 use tokio_util::task::TaskTracker;
+
+use super::clock::LinkClock;
 
 type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -53,6 +55,7 @@ pub(super) fn granted_receive_buffer(wanted: usize) -> io::Result<usize> {
 /// documentation explains.
 #[derive(Debug)]
 pub(super) struct LinkRuntime {
+    pub(super) clock: Arc<LinkClock>,
     socket_buffer: usize,
     tasks: TaskTracker,
     nudged: Arc<Notify>,
@@ -65,6 +68,7 @@ pub(super) struct LinkRuntime {
 impl LinkRuntime {
     pub(super) fn new(socket_buffer: usize, tasks: TaskTracker) -> Self {
         Self {
+            clock: Arc::default(),
             socket_buffer,
             tasks,
             nudged: Arc::new(Notify::new()),
@@ -119,6 +123,10 @@ impl Runtime for LinkRuntime {
 
     fn resolve_host<'a>(&'a self, host: &'a str) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
         TokioRuntime.resolve_host(host)
+    }
+
+    fn now(&self) -> Instant {
+        self.clock.at(Instant::now())
     }
 
     fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {

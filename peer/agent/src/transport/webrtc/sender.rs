@@ -8,7 +8,7 @@
 //! for nothing.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ::webrtc::data_channel::DataChannel;
 use ::webrtc::error::Result;
@@ -17,6 +17,7 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::sleep;
 
 use super::super::{CloseReason, EventSender, LinkId, TransportEvent};
+use super::clock::LinkClock;
 use super::link::LinkState;
 
 /// A little more than a chunk. If more bytes are outstanding, the other side is behind.
@@ -43,6 +44,7 @@ pub(super) struct Sender {
     pub(super) state: Arc<LinkState>,
     pub(super) frames: mpsc::Receiver<BytesMut>,
     pub(super) events: EventSender,
+    pub(super) clock: Arc<LinkClock>,
     /// Makes the task query the outstanding bytes now.
     pub(super) acknowledged: Arc<Notify>,
     /// Notified when nothing is buffered any more.
@@ -76,6 +78,8 @@ impl Sender {
                     let bytes = message.len();
                     owed |= self.refresh().await?;
                     self.channel.send(message).await?;
+                    let before = self.state.outstanding();
+                    self.clock.on_outstanding(before, before + bytes, Instant::now());
                     self.state.taken(bytes);
                 }
                 permit = self.events.reserve(), if owed => {
@@ -102,6 +106,8 @@ impl Sender {
     /// query.
     async fn refresh(&self) -> Result<bool> {
         let now = self.channel.outstanding_bytes().await?;
-        Ok(self.state.set_outstanding(now) > now)
+        let before = self.state.set_outstanding(now);
+        self.clock.on_outstanding(before, now, Instant::now());
+        Ok(before > now)
     }
 }
