@@ -12,6 +12,7 @@ use super::nats::passes;
 use super::place::FAR;
 use super::records::NodeRef;
 use super::tree::TreeKey;
+use super::upload::MIN_START_BPS;
 use super::{Forest, count};
 
 /// The slots that may be reserved for the lowest parents: so many, and one for so many members.
@@ -70,9 +71,17 @@ impl Forest {
         }
     }
 
+    /// Whether a node's uplink is in use, or carries more than peers claim before they have measured it.
+    /// Otherwise it may be so narrow that the handshakes of a successor would stall its player.
+    fn is_tried(&self, node: NodeRef) -> bool {
+        !self.uploads.are_measured
+            || self[node].carried() > 0
+            || self.expected_upload(self[node].peer) > MIN_START_BPS
+    }
+
     /// Finds successors for the highest nodes of a tree that have none.
     pub(super) fn protect(&mut self, tree: TreeKey) {
-        let mut candidates: Vec<_> = self[tree].open().collect();
+        let mut candidates: Vec<_> = self[tree].open().filter(|it| self.is_tried(*it)).collect();
         candidates.sort_by_cached_key(|node| Reverse(self[*node].merit));
         let members = self[tree].members.iter().copied();
         let mut parents: Vec<_> = members.filter(|node| !self[*node].children.is_empty()).collect();

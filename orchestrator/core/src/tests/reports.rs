@@ -381,3 +381,20 @@ fn a_peer_that_a_child_has_lost_gets_no_other_until_it_reports() {
     world.join(4, PeerRole::Consumer, 0);
     assert_eq!(world.row(4).source, under(1));
 }
+
+#[test]
+fn an_uplink_that_was_never_tried_is_no_standby() {
+    for (upload_bps, standby) in [(3_000_000, Some(Source::Cdn)), (4_000_000, under(2))] {
+        let (learn_upload, target_roots) = (Some(true), Some(2));
+        let mut world =
+            World::new(PolicyDraft { learn_upload, target_roots, ..PolicyDraft::default() });
+        for (id, upload_bps) in [(1, 20_000_000), (2, upload_bps)] {
+            world.join(id, PeerRole::Contributor, 20_000_000);
+            let report = PeerReport { upload_bps, ..PeerReport::default() };
+            world.event(CellEvent::Report { peer: peer(id), report });
+        }
+        world.join(3, PeerRole::Consumer, 0);
+        world.run(2);
+        assert_eq!((world.row(3).source, world.row(3).standby), (under(1), standby));
+    }
+}
