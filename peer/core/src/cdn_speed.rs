@@ -102,7 +102,8 @@ impl CdnSpeed {
         if self.is_believed(object, times, now) { time } else { time.min(object.duration) }
     }
 
-    fn is_believed(&self, object: &Descriptor, times: u32, now: Duration) -> bool {
+    /// Returns whether the measurement is long and recent enough to call the CDN slow.
+    pub(crate) fn is_believed(&self, object: &Descriptor, times: u32, now: Duration) -> bool {
         object.key.is_played()
             && self.time >= MEMORY / 5
             && !self.has_recovered

@@ -22,7 +22,12 @@
 //! Google Congestion Control (GCC): it rises to three times [`TARGET`] while more than about one ping
 //! in eight is late in a way that no queue explains.
 //!
-//! So an upload of the viewer's own, which fills the queue, gets most of the line.
+//! The table needs a second to react, and the rate of Wi-Fi can halve at once. The queue would
+//! overflow, and each link that loses its last packets would stop for a second. So further pings go
+//! between these *probes*, and nothing is sent while [an answer is overdue](Unanswered). For the same
+//! reason, the peer reports [its mean rate](Throughput) if that is far below its best one.
+//!
+//! An upload of the viewer's own, which fills the queue, gets most of the line.
 //!
 //! A ping is also late if the neighbour's computer is busy, or a segment waits in its downlink. A
 //! punctual one, however, proves that the uplink is free. So the neighbours are pinged in turn, and
@@ -34,12 +39,16 @@
 //!
 //! This module does not decide what is sent, or to which child.
 
+mod throughput;
+mod unanswered;
+
 use core::time::Duration;
 
 use espalier_media::CHUNK_SIZE;
 
+use self::throughput::Throughput;
+use self::unanswered::Unanswered;
 use crate::backlog::BEHIND;
-use crate::cdn_speed::micros;
 use crate::liveness::SILENT_AFTER;
 use crate::pacer::TokenBucket;
 use crate::timing::LINE_MEMORY;
@@ -49,7 +58,9 @@ use crate::windowed::Windowed;
 const TARGET: Duration = Duration::from_millis(6);
 /// How many pings must have waited before the rate falls.
 const PROBES: usize = 4;
-/// The time between two pings. It is half as long after one that has waited.
+/// The longest time between two pings while data waits.
+const PING_INTERVAL: Duration = Duration::from_millis(100);
+/// The time between two probes. It is half as long after one that has waited.
 const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 /// After so many of these intervals, a ping is also sent after a pause.
 const OVERDUE: u32 = 3;
@@ -143,6 +154,14 @@ pub(crate) struct Uplink {
     probe: Option<Probe>,
     probes: u32,
     probed_at: Option<Duration>,
+    /// The number of pings, probes included, and when the next one is due.
+    pings: u32,
+    next_ping: Duration,
+    unanswered: Unanswered,
+    /// While an answer is overdue: when to ping another neighbour.
+    paused_until: Option<Duration>,
+    /// What the uplink has carried since it was full for the first time.
+    throughput: Throughput,
     /// When the rate was last in use, or was raised for another try.
     used_at: Option<Duration>,
     /// Whether data has waited for the pacer since the last answer.
@@ -179,6 +198,11 @@ impl Uplink {
             probe: None,
             probes: 0,
             probed_at: None,
+            pings: 0,
+            next_ping: Duration::ZERO,
+            unanswered: Unanswered::default(),
+            paused_until: None,
+            throughput: Throughput::default(),
             used_at: None,
             has_waited: false,
             waits_now: false,
@@ -239,13 +263,13 @@ impl Uplink {
     }
 
     /// Returns the rate that the uplink can spare, in wire bit/s. Once data has waited, it is an eighth
-    /// below the best rate, which is a little more than the line carries. With noise, a queue is
-    /// noticed later, and up to another tenth is deducted.
+    /// below the best rate, which is a little more than the line carries. A line that varies
+    /// counts with its mean. That changes slowly, so it takes at most half of the best rate away.
     pub(crate) fn spare_bps(&self) -> u64 {
         let best = self.best_bps.best(u64::max).unwrap_or(self.rate_bps);
         let is_at_limit = self.is_limited && best == self.offer_bps;
-        let for_noise = best * micros(self.noise) / micros(TARGET * 20);
-        if self.has_queued && !is_at_limit { best / 8 * 7 - for_noise } else { best }
+        let mean = self.throughput.bps().map_or(best, |bps| bps + bps / 20);
+        if self.has_queued && !is_at_limit { mean.max(best / 2).min(best / 8 * 7) } else { best }
     }
 
     /// Returns how long so many chunks take to send.
@@ -281,11 +305,18 @@ impl Uplink {
 
     /// Returns whether a message may be sent now.
     pub(crate) fn is_ready(&mut self, now: Duration) -> bool {
-        let is_ready = self.pacer.is_ready(now);
+        let next_ping = if now < self.next_ping { self.next_ping } else { now + PING_INTERVAL };
+        self.paused_until = self.unanswered.has_overdue(now).then_some(next_ping);
+        let is_ready = self.pacer.is_ready(now) && !self.is_paused();
         self.waits_now = !is_ready;
         self.has_waited |= !is_ready;
         self.is_held |= !is_ready;
         is_ready
+    }
+
+    /// Returns whether a message waits for the answer to a ping.
+    pub(crate) fn is_paused(&self) -> bool {
+        self.paused_until.is_some()
     }
 
     /// Forgets that a message waited, because it may have been cancelled.
@@ -295,7 +326,7 @@ impl Uplink {
 
     /// Returns when a message that waits can be sent.
     pub(crate) fn ready_at(&self) -> Option<Duration> {
-        self.pacer.ready_at().filter(|_| self.waits_now)
+        self.paused_until.or(self.pacer.ready_at()).filter(|_| self.waits_now)
     }
 
     /// Records that media have arrived. Their acknowledgements do not count against a viewer's limit.
@@ -318,11 +349,18 @@ impl Uplink {
         let bytes = wire_cost(length) + acknowledgements.min(length / 3);
         self.pacer.take(bytes, now);
         self.sent += bytes;
+        if self.was_full {
+            self.throughput.note(bytes, self.is_held, now);
+        }
         self.is_held = false;
     }
 
     /// Returns whether a neighbour should be pinged before the next message.
-    pub(crate) fn wants_probe(&self, now: Duration) -> bool {
+    pub(crate) fn wants_ping(&self, now: Duration) -> bool {
+        self.wants_probe(now) || self.is_held && now >= self.next_ping
+    }
+
+    fn wants_probe(&self, now: Duration) -> bool {
         let has_waited = self.waits[0] > TARGET;
         let interval = if has_waited { PROBE_INTERVAL / 2 } else { PROBE_INTERVAL };
         let is_due = |at: Duration| now >= at + interval * if self.is_held { 1 } else { OVERDUE };
@@ -337,14 +375,27 @@ impl Uplink {
     pub(crate) fn turn<T: Copy>(&self, neighbours: &[(T, u64)]) -> Option<T> {
         let most = neighbours.iter().map(|it| it.1).min()?.max(IDLE);
         let idle: Vec<_> = neighbours.iter().filter(|it| it.1 <= most).copied().collect();
-        let is_enough = idle.len() > usize::from(self.waits[0] > TARGET);
+        let is_enough = idle.len() > usize::from(self.waits[0] > TARGET || self.is_paused());
         let among = if is_enough { &idle } else { neighbours };
-        let turn = (self.probes as usize).checked_rem(among.len())?;
+        let further = self.unanswered.count().saturating_sub(usize::from(self.probe.is_some()));
+        let turn = (self.probes as usize).wrapping_add(further).checked_rem(among.len())?;
         among.get(turn).map(|(neighbour, _)| *neighbour)
     }
 
-    /// Returns the nonce of a ping that is sent now.
-    pub(crate) fn probe(&mut self, now: Duration) -> u64 {
+    /// Returns the nonce of a ping that is sent now, on a link with this round trip. Without one,
+    /// or if the uplink has never had a queue, no data waits for the answer.
+    pub(crate) fn ping(&mut self, rtt: Option<Duration>, now: Duration) -> u64 {
+        (self.pings, self.next_ping) = (self.pings.wrapping_add(1), now + PING_INTERVAL);
+        // The numbers of probes rise, and those of the other pings fall.
+        let number = if self.wants_probe(now) { self.probe(now) } else { !self.pings };
+        if let Some(rtt) = rtt.filter(|_| self.has_queued) {
+            self.unanswered.add(number, now + rtt);
+        }
+        timed(number.into())
+    }
+
+    /// Returns the number of a ping that measures the queue.
+    fn probe(&mut self, now: Duration) -> u32 {
         // A ping without an answer counts as late, because a full queue drops packets.
         if let Some(lost) = self.probe {
             self.learn(lost, SILENT_AFTER, now);
@@ -358,7 +409,7 @@ impl Uplink {
         });
         self.probed_at = Some(now);
         self.used_at.get_or_insert(now);
-        timed(self.probes.into())
+        self.probes
     }
 
     /// Forgets what was learned about a busy line if little was sent for a while. The orchestrator
@@ -387,7 +438,7 @@ impl Uplink {
 
     fn begin_again(&mut self, now: Duration) {
         (self.is_cautious, self.has_queued, self.was_full) = (true, false, false);
-        self.waits = Default::default();
+        (self.waits, self.throughput) = Default::default();
         self.set_rate(self.rate_bps, now);
     }
 
@@ -404,6 +455,7 @@ impl Uplink {
     /// Handles the answer to a ping. `shortest` has the shortest ways to the same peer.
     pub(crate) fn on_pong(&mut self, nonce: u64, shortest: &mut Windowed<i32>, now: Duration) {
         let (time, number) = halves(nonce);
+        self.unanswered.on_answer(number);
         let Some(probe) = self.probe.take_if(|probe| probe.number == number) else {
             return;
         };

@@ -7,7 +7,7 @@
 use core::time::Duration;
 use std::collections::BTreeSet;
 
-use espalier_media::{ChunkIndex, ObjectKey};
+use espalier_media::{ChunkIndex, Descriptor, ObjectKey};
 use espalier_protocol::Source;
 
 use super::RelayEngine;
@@ -48,25 +48,30 @@ impl RelayEngine {
             self.cdn_speed.remembered_time(descriptor, LONG_PATIENCE, self.now) * room
                 > descriptor.duration
         } else {
-            let is_deep = stripe.depth().get() >= Some(DEEP) && !self.tracks[t].is_in_parts();
-            // A slow second of Wi-Fi looks like a crowded CDN, but seldom has these effects.
-            let is_serious = || {
-                self.tracks[t].playout.stalls(self.now).0 > 0
-                    || object.needed_at.is_some_and(|at| at <= self.now)
-                    || self.cdn_speed.remembered_time(descriptor, LONG_PATIENCE, self.now)
-                        > descriptor.duration
-            };
-            let is_crowded = is_deep
-                && is_serious()
-                && self.cdn_speed.is_crowded(descriptor, LONG_PATIENCE, self.now);
-            (is_crowded || self.cdn_speed.is_slower_than(descriptor, self.now))
-                && !self.links.values().any(waits_here)
+            self.is_cdn_full(t, stripe, object) && !self.links.values().any(waits_here)
         };
         is_full
             && self.tracks[t].is_wanted(&descriptor.key)
             && self.can_ask(parent)
             && stripe.decision.subscribe.contains(&Some(parent))
             && !object.share(number).is_refused_by(parent)
+    }
+
+    /// Returns whether the CDN is too slow for the stream's usual rate, or is needed by the upper levels.
+    /// A peak says nothing about that, and is when parents are late.
+    fn is_cdn_full(&self, t: usize, stripe: &Stripe, object: &Object) -> bool {
+        let (track, speed, descriptor) = (&self.tracks[t], &self.cdn_speed, object.descriptor());
+        if !speed.is_believed(descriptor, LONG_PATIENCE, self.now) {
+            return false;
+        }
+        let usual = Descriptor { length: self.usual_length(descriptor), ..descriptor.clone() };
+        let is_deep = stripe.depth().get() >= Some(DEEP) && !track.is_in_parts();
+        // A slow second of Wi-Fi looks like a crowded CDN, but seldom has these effects.
+        let is_serious = track.playout.stalls(self.now).0 > 0
+            || object.needed_at.is_some_and(|at| at <= self.now)
+            || speed.remembered_time(&usual, LONG_PATIENCE, self.now) > usual.duration;
+        speed.is_slower_than(&usual, self.now)
+            || is_deep && is_serious && speed.is_crowded(&usual, LONG_PATIENCE, self.now)
     }
 
     /// Returns whether a new player waits for a segment that is not about to arrive. Newcomers who all read

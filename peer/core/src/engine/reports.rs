@@ -5,6 +5,7 @@ use core::time::Duration;
 use espalier_media::Descriptor;
 use espalier_protocol::{LinkState, Source, SourceReport};
 
+use crate::cdn_speed::micros;
 use crate::command::{Command, Provenance};
 use crate::timing::REPLANNING;
 
@@ -42,10 +43,17 @@ impl RelayEngine {
 
     /// Returns whether a segment is a fifth larger than usual. Uplinks are not planned for such peaks.
     pub(super) fn is_peak(&self, segment: &Descriptor) -> bool {
-        let newest = self.ring.of_track(segment.key.track).rev().map(|(_, it)| it.descriptor());
+        segment.length * 5 > self.usual_length(segment) * 6
+    }
+
+    /// Returns the length that a segment would have at the track's usual rate, or that of another object.
+    pub(super) fn usual_length(&self, object: &Descriptor) -> u64 {
+        let newest = self.ring.of_track(object.key.track).rev().map(|(_, it)| it.descriptor());
         let usual = newest.filter(|it| it.key.is_played() && !it.is_unread).take(USUAL_OVER);
-        let (bytes, count) = usual.fold((0, 0), |sum, it| (sum.0 + it.length, sum.1 + 1));
-        !segment.key.track.is_parts() && segment.length * count * 5 > bytes * 6
+        let (bytes, time) =
+            usual.fold((0, 0), |sum, it| (sum.0 + it.length, sum.1 + micros(it.duration)));
+        let length = micros(object.duration).saturating_mul(bytes).checked_div(time);
+        length.filter(|_| !object.key.track.is_parts()).unwrap_or(object.length)
     }
 
     /// Reports a source that is alive but too slow, so that the orchestrator changes the tree

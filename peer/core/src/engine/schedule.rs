@@ -144,8 +144,7 @@ impl RelayEngine {
         let (stripe, share) = (&track.stripes[number], object.share(number));
         let open = object.unread(number).count();
         let is_alone = !stripe.is_in_flow(&key);
-        let is_fresh = object.player_waits.is_none() && self.now < object.arrived + track.target();
-        if is_fresh && !outlook.is_close && self.awaits_parent(track, stripe) {
+        if !outlook.is_close && self.awaits_parent(track, stripe, object) {
             return Choice::Wait;
         }
         if open == 0 || stripe.decision.root || is_alone && self.starts_with(t, object) {
@@ -196,19 +195,20 @@ impl RelayEngine {
         }
     }
 
-    /// Returns whether a peer that the CDN feeds leaves new segments to a parent for a while: the one that it
-    /// is moving to, or a silent one that may be back soon. The CDN would always be faster. Children do not have to
-    /// wait for a link that may never open, and a peer that hears nobody may have an outage itself.
-    fn awaits_parent(&self, track: &Track, stripe: &Stripe) -> bool {
+    /// Returns whether a peer that the CDN feeds leaves a segment to a parent for a while: the one that it is
+    /// moving to, or a silent one that may be back soon. The CDN would always be faster. Children do not
+    /// have to wait for a link that may never open, and a peer that hears nobody may have an outage itself.
+    fn awaits_parent(&self, track: &Track, stripe: &Stripe, object: &Object) -> bool {
+        let is_moving = stripe.previous_root && self.now < object.arrived + track.target();
         let parent = stripe.assigned.source.and_then(|it| self.links.get(&it.peer()?));
         let is_silent = stripe.decision.interim
             && stripe.decision.root
             && parent.is_some_and(|link| link.liveness.may_be_out(self.now));
         let is_expected = match stripe.forwards() {
-            true => stripe.previous_root && !stripe.subscribed.is_empty(),
-            false => stripe.previous_root || is_silent && self.has_live_link(),
+            true => is_moving && !stripe.subscribed.is_empty(),
+            false => is_moving || is_silent && self.has_live_link(),
         };
-        is_expected && !track.is_in_parts()
+        is_expected && object.player_waits.is_none() && !track.is_in_parts()
     }
 
     /// Returns whether the uplink is idle, although it would have to send now to pass a segment on in

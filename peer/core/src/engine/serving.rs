@@ -113,6 +113,9 @@ impl RelayEngine {
                 self.served = peer;
                 turn += usize::from(!self.is_amid_chunk(peer));
             } else {
+                if self.uplink.is_paused() {
+                    self.probe_uplink();
+                }
                 return false;
             }
         }
@@ -197,7 +200,7 @@ impl RelayEngine {
 
     /// Pings a neighbour before the next message is sent, if this is due.
     fn probe_uplink(&mut self) {
-        if !self.uplink.wants_probe(self.now) {
+        if !self.uplink.wants_ping(self.now) {
             return;
         }
         let neighbours: Vec<(PeerId, u64)> = (self.links.iter())
@@ -206,7 +209,9 @@ impl RelayEngine {
             .collect();
         if let Some(peer) = self.uplink.turn(&neighbours) {
             self.uplink.begin(self.cdn_speed.bps().unwrap_or(u64::MAX), self.now);
-            let nonce = self.uplink.probe(self.now);
+            // Only a second neighbour can show that a late answer was the first one's fault.
+            let rtt = self.links[&peer].liveness.rtt().filter(|_| neighbours.len() > 1);
+            let nonce = self.uplink.ping(rtt, self.now);
             let bytes = Ping::Ping(nonce).encode();
             self.commands.push_back(Command::SendPing { peer, bytes });
         }

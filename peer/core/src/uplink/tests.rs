@@ -26,11 +26,17 @@ struct Line {
     download: Duration,
     /// Whether pings are delayed as between two homes with Wi-Fi.
     has_wifi: bool,
+    /// The usual round trip, if the peer has several neighbours.
+    rtt: Option<Duration>,
     /// The bytes to send in each period, and what is left of them.
     segment: u64,
     unsent: u64,
     period_ms: u64,
     pongs: VecDeque<(Duration, u64)>,
+    /// The step in which the way back varies.
+    jitter: Duration,
+    /// How many messages the router had no room for.
+    overflows: u32,
     sent_bits: u64,
     probes: u32,
 }
@@ -51,10 +57,13 @@ impl Line {
             reads: false,
             download: Duration::ZERO,
             has_wifi: false,
+            rtt: None,
             segment: u64::MAX,
             unsent: 0,
             period_ms: 2_000,
             pongs: VecDeque::new(),
+            jitter: 10 * MS,
+            overflows: 0,
             sent_bits: 0,
             probes: 0,
         }
@@ -75,6 +84,7 @@ impl Line {
     /// Puts data into the router's queue, which has room for 200 ms.
     fn pass(&mut self, bits: u64) {
         let room = (self.carries_bps / 5).saturating_sub(self.others);
+        self.overflows += u32::from(self.queue + bits > room);
         self.queue = (self.queue + bits).min(room);
     }
 
@@ -95,18 +105,21 @@ impl Line {
                 self.pass(2_000);
             }
             self.uplink.forget_waiting();
-            while self.unsent > 0 && self.uplink.is_ready(self.now) {
-                if self.uplink.wants_probe(self.now) {
-                    let nonce = self.uplink.probe(self.now);
+            while self.unsent > 0 && (self.uplink.is_ready(self.now) || self.uplink.is_paused()) {
+                if self.uplink.wants_ping(self.now) {
+                    let nonce = self.uplink.ping(self.rtt, self.now);
                     let there = self.now + 10 * MS + self.wait() + self.lateness();
                     // The child's clock is another one, and the way back is never the same.
                     let clock = there + Duration::from_secs(7_000);
-                    let back = there + 10 * MS * (1 + self.probes % 9);
+                    let back = there + 10 * MS + self.jitter * (self.probes % 9);
                     if self.reads && !self.lateness().is_zero() {
                         self.neighbour.read(1, clock);
                     }
                     self.pongs.push_back((back, self.neighbour.answer(nonce, clock)));
                     self.probes += 1;
+                }
+                if self.uplink.is_paused() {
+                    break;
                 }
                 let length = self.uplink.fragment() as u64;
                 self.uplink.take(length, self.now);
@@ -333,4 +346,40 @@ fn a_peer_that_passes_on_only_sound_keeps_its_rate_or_regains_it() {
     line.uplink.set_rate(MBIT, line.now);
     line.uplink.tend(line.now);
     assert_eq!(line.uplink.rate_bps, 2 * MBIT);
+}
+
+/// Sends on a line whose rate changes each second, with a mean of 10 Mbit/s.
+fn varying_line(rtt: Option<Duration>) -> Line {
+    let mut line = Line::new(false, 3 * MBIT, 10 * MBIT);
+    (line.rtt, line.jitter) = (rtt, Duration::ZERO);
+    line.send(12);
+    for mbit in [12, 16, 6, 10, 14, 14, 5, 7, 10, 6].repeat(4) {
+        line.carries_bps = mbit * MBIT;
+        line.send(1);
+    }
+    line
+}
+
+#[test]
+fn a_line_that_slows_down_at_once_hardly_overflows_and_counts_with_its_mean() {
+    let [without_pauses, line] = [None, Some(20 * MS)].map(varying_line);
+    assert!(
+        line.overflows * 4 < without_pauses.overflows,
+        "{} of {}",
+        line.overflows,
+        without_pauses.overflows
+    );
+    let spare = line.uplink.spare_bps();
+    assert!((7 * MBIT..10 * MBIT).contains(&spare), "{spare}");
+}
+
+#[test]
+fn the_rate_falls_while_a_standing_queue_makes_all_answers_overdue() {
+    let mut line = varying_line(Some(20 * MS));
+    line.others = line.carries_bps * 15 / 100;
+    line.send(15);
+    assert!(line.uplink.spare_bps() < MBIT / 2, "{}", line.uplink.spare_bps());
+    line.others = 0;
+    line.send(20);
+    assert!(line.uplink.rate_bps > 5 * MBIT, "{}", line.uplink.rate_bps);
 }

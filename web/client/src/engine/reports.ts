@@ -65,11 +65,18 @@ export function judgeSource(
 
 /** Whether a segment is a fifth larger than usual. Uplinks are not planned for such peaks. */
 export function isPeak(e: RelayEngine, segment: RingObject): boolean {
-  if (segment.key.kind === "part") return false;
+  return segment.descriptor.length * 5 > usualLength(e, segment) * 6;
+}
+
+/** Returns the length that a segment would have at the track's usual rate, or that of another object. */
+export function usualLength(e: RelayEngine, object: RingObject): number {
+  const { key, length, durationMs } = object.descriptor;
+  if (key.kind === "part") return length;
   const usual = e.ring
-    .ofTrack(segment.key.track)
+    .ofTrack(key.track)
     .filter(({ key, descriptor }) => isPlayed(key) && !descriptor.isUnread)
     .slice(-USUAL_OVER);
   const bytes = usual.reduce((sum, { descriptor }) => sum + descriptor.length, 0);
-  return segment.descriptor.length * usual.length * 5 > bytes * 6;
+  const ms = usual.reduce((sum, { descriptor }) => sum + descriptor.durationMs, 0);
+  return ms > 0 ? Math.floor((bytes * durationMs) / ms) : length;
 }

@@ -8,22 +8,22 @@ const SHORTEST = 100;
 const LONGEST = 30_000;
 
 export class Rhythm {
-  private newest: { readonly at: number; readonly duration: number } | undefined;
+  #newest: { readonly at: number; readonly duration: number } | undefined;
   /** The last two pauses between groups of descriptors. */
-  private pauses: readonly [number, number] = [0, 0];
+  #pauses: readonly [number, number] = [0, 0];
 
   /** Records the descriptor of a newer segment. */
   note(duration: number, now: number): void {
-    const pause = this.newest ? now - this.newest.at : -1;
-    if (pause >= (duration * 3) / 4) this.pauses = [pause, this.pauses[0]];
-    this.newest = { at: now, duration };
+    const pause = this.#newest ? now - this.#newest.at : -1;
+    if (pause >= (duration * 3) / 4) this.#pauses = [pause, this.#pauses[0]];
+    this.#newest = { at: now, duration };
   }
 
   /** When the next descriptor is due; undefined before the first one. */
   get due(): number | undefined {
-    if (!this.newest) return undefined;
-    const { at, duration } = this.newest;
-    const usual = Math.min(...this.pauses, LONGEST);
+    if (!this.#newest) return undefined;
+    const { at, duration } = this.#newest;
+    const usual = Math.min(...this.#pauses, LONGEST);
     return at + Math.max(SHORTEST, usual > duration * 1.5 ? usual : duration);
   }
 }

@@ -11,6 +11,7 @@ import { takeFromParts } from "./parts.js";
 import { holdParents, stopReading, takeFromCdn } from "./ranges.js";
 import type { RelayEngine } from "./relay_engine.js";
 import { askEach, canAsk, giveUp, helperOf, isHopeless } from "./repair.js";
+import { usualLength } from "./reports.js";
 import type { RingObject } from "./ring_object.js";
 import type { Stripe, Track } from "./track.js";
 import { peerOf } from "./types.js";
@@ -166,8 +167,7 @@ function choose(
     object.unread(number),
   ];
   const [open, isAlone] = [unread.length, !stripe.isInFlow(object.key)];
-  const isFresh = object.playerWaits === undefined && e.now < object.arrived + track.target;
-  if (isFresh && !isClose && awaitsParent(e, track, stripe)) return 0;
+  if (!isClose && awaitsParent(e, track, stripe, object)) return 0;
   if (open === 0 || stripe.decision.root || (isAlone && startsWith(e, track, object))) return open;
   if (object.playerWaits !== undefined && isAlone && !track.isWanted(object.key))
     return chooseForPast(e, track, number, object, object.playerWaits) ?? open;
@@ -198,14 +198,15 @@ function choose(
   return hasNoSender ? open : 0;
 }
 
-/** Whether a peer that the CDN feeds leaves new segments to a parent for a while. */
-function awaitsParent(e: RelayEngine, track: Track, stripe: Stripe): boolean {
+/** Whether a peer that the CDN feeds leaves a segment to a parent for a while. */
+function awaitsParent(e: RelayEngine, track: Track, stripe: Stripe, object: RingObject): boolean {
+  const isMoving = stripe.previousRoot && e.now < object.arrived + track.target;
   const heard = e.links.get(peerOf(stripe.assigned.source) ?? "")?.liveness.heard ?? NaN;
   const isSilent = stripe.decision.interim && stripe.decision.root && e.now < heard + OUTAGE;
   const isExpected = stripe.forwards
-    ? stripe.previousRoot && stripe.subscribed.size > 0
-    : stripe.previousRoot || (isSilent && hasLiveLink(e));
-  return isExpected && !track.isInParts;
+    ? isMoving && stripe.subscribed.size > 0
+    : isMoving || (isSilent && hasLiveLink(e));
+  return isExpected && object.playerWaits === undefined && !track.isInParts;
 }
 
 /** Whether the uplink is idle, although it would have to send now to pass a segment on in time. */
@@ -258,26 +259,33 @@ function leavesToParent(e: RelayEngine, track: Track, number: number, object: Ri
   const waitsHere = ({ downstream, liveness }: Link): boolean =>
     downstream.subscriptions.length > 0 && (liveness.shortestRtt ?? NaN) * NEARER < rtt;
   const { descriptor } = object;
-  const isSerious =
-    track.playout.stalls(e.now).count > 0 ||
-    object.neededAt <= e.now ||
-    e.cdnSpeed.transferTime(descriptor, e.now, LONG_PATIENCE) > descriptor.durationMs;
-  const isSlow =
-    wholeTime(e, object) > descriptor.durationMs * 1.25 ||
-    (depth >= DEEP &&
-      isSerious &&
-      !track.isInParts &&
-      e.cdnSpeed.isCrowded(descriptor, e.now, LONG_PATIENCE));
   const room = fillsFirstBuffer(e, track, object) ? AMPLE : 1;
   const isFull = isNear
     ? e.cdnSpeed.transferTime(descriptor, e.now, LONG_PATIENCE) * room > descriptor.durationMs
-    : isSlow && ![...e.links.values()].some(waitsHere);
+    : isCdnFull(e, track, depth, object) && ![...e.links.values()].some(waitsHere);
   return (
     isFull &&
     track.isWanted(object.key) &&
     canAsk(e, parent) &&
     decision.subscribe.includes(parent) &&
     !object.share(number).refusedBy.includes(parent)
+  );
+}
+
+/** Whether the CDN is too slow for the stream's usual rate, or is needed by the upper levels. */
+function isCdnFull(e: RelayEngine, track: Track, depth: number, object: RingObject): boolean {
+  if (!e.cdnSpeed.isBelieved(object.key, e.now, LONG_PATIENCE)) return false;
+  const usual = { ...object.descriptor, length: usualLength(e, object) };
+  const isSerious =
+    track.playout.stalls(e.now).count > 0 ||
+    object.neededAt <= e.now ||
+    e.cdnSpeed.transferTime(usual, e.now, LONG_PATIENCE) > usual.durationMs;
+  return (
+    e.cdnSpeed.transferTime(usual, e.now) > usual.durationMs * 1.25 ||
+    (depth >= DEEP &&
+      isSerious &&
+      !track.isInParts &&
+      e.cdnSpeed.isCrowded(usual, e.now, LONG_PATIENCE))
   );
 }
 

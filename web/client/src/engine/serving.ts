@@ -91,6 +91,7 @@ function serveInTurn(e: RelayEngine, children: readonly string[]): boolean {
       e.served = peer;
       if (!isAmidChunk(e, peer)) turn += 1;
     } else {
+      if (e.uplink.pausedUntil) probeUplink(e);
       return false;
     }
   }
@@ -106,14 +107,16 @@ function isAmidChunk(e: RelayEngine, peer: string): boolean {
 
 /** Pings a neighbour before the next message is sent, if this is due. */
 function probeUplink(e: RelayEngine): void {
-  if (!e.uplink.wantsProbe(e.now)) return;
+  if (!e.uplink.wantsPing(e.now)) return;
   const neighbours = inOrder(e.links).filter(
     ([, link]) => link.isReady && link.health(e.now) === "alive",
   );
   const peer = e.uplink.turn(neighbours);
   if (peer === undefined) return;
   e.uplink.begin(e.cdnSpeed.bps, e.now);
-  const nonce = e.uplink.probe(e.now);
+  // Only a second neighbour can show that a late answer was the first one's fault.
+  const rtt = neighbours.length > 1 ? e.links.get(peer)?.liveness.rtt : undefined;
+  const nonce = e.uplink.ping(rtt, e.now);
   e.commands.push({ type: "send_ping", peer, bytes: encodePing({ type: "ping", nonce }) });
 }
 

@@ -2,7 +2,7 @@
  * Learns how fast the uplink may send, and paces what is sent to children.
  *
  * It does the same as `peer/core/src/uplink.rs`, which explains the method. Times are in ms, and
- * rates in bit/s on the wire.
+ * rates in bit/s on the wire. Private members have `#` names, which the bundler can shorten.
  */
 import { CHUNK_SIZE } from "../media/limits.js";
 import { BEHIND } from "./link.js";
@@ -13,6 +13,7 @@ import { LINE_MEMORY } from "./timing.js";
 
 const TARGET = 6;
 const PROBES = 4;
+const PING_INTERVAL = 100;
 const PROBE_INTERVAL = 200;
 const OVERDUE = 3;
 /** The changes of the rate per mille. */
@@ -35,6 +36,8 @@ const AT_ONCE_THROTTLED = 100;
 const IDLE = 2_400;
 const ACKNOWLEDGED = 25;
 const READING = 100;
+const TOLERANCE = 30;
+const MEAN_OVER = 20_000;
 
 interface Probe {
   readonly number: number;
@@ -46,45 +49,54 @@ interface Probe {
 
 export class Uplink {
   pacer = new TokenBucket(0, 0, 0);
-  private offer = 0;
+  #offer = 0;
   /** The rate below which this viewer can serve nobody; 0 if the stream has stripes. */
-  private needed = 0;
-  private rate = 0;
-  private best = new Windowed(REPORTED_OVER, Math.max);
+  #needed = 0;
+  #rate = 0;
+  #best = new Windowed(REPORTED_OVER, Math.max);
   /** The highest rate at which data has passed the uplink between two pings. */
-  private readonly carried = new Windowed(CARRIED_OVER, Math.max);
+  readonly #carried = new Windowed(CARRIED_OVER, Math.max);
   /** The bytes that were sent since the last ping. */
-  private sent = 0;
+  #sent = 0;
   /** The bytes that were received since the last message. */
-  private received = 0;
+  #received = 0;
   /** When data from the CDN arrived last. */
-  private readAt = -Infinity;
+  #readAt = -Infinity;
   /** Whether the rate is still rising to the first one. */
-  private isCautious = false;
+  #isCautious = false;
   /** When to begin a second time; infinite once that was done. */
-  private restartAt: number | undefined;
+  #restartAt: number | undefined;
   /** Whether a ping has ever waited. */
-  private hasQueued = false;
+  #hasQueued = false;
   /** Whether pings have ever shown a queue beyond doubt. */
-  private wasFull = false;
+  #wasFull = false;
   /** How long data waited at the last pings, the newest first. */
-  private waits: readonly number[] = Array.from({ length: PROBES }, () => 0);
+  #waits: readonly number[] = Array.from({ length: PROBES }, () => 0);
   /** The part of each wait that is taken for noise, and the last wait with it. */
-  private noise = 0;
-  private lastWait = 0;
+  #noise = 0;
+  #lastWait = 0;
   /** The highest rate that has ever passed without a queue. */
-  private proven = 0;
-  /** The last ping that was not answered. */
-  private pinged: Probe | undefined;
-  private pings = 0;
-  private pingedAt = -Infinity;
+  #proven = 0;
+  /** The last probe that was not answered. */
+  #probe: Probe | undefined;
+  #probes = 0;
+  #probedAt = -Infinity;
+  /** The number of pings, probes included, and when the next one is due. */
+  #pings = 0;
+  #nextPing = 0;
+  /** The pings after the last one that was answered. */
+  #unanswered: (readonly [number: number, due: number])[] = [];
+  /** While an answer is overdue: when to ping another neighbour. */
+  pausedUntil: number | undefined;
+  /** The bytes that have waited since the uplink was full for the first time, and how long. */
+  #throughput = { bytes: 0, time: 0, at: 0 };
   /** When the rate was last in use, or was raised for another try. */
-  private usedAt: number | undefined;
+  #usedAt: number | undefined;
   /** Whether data has waited for the pacer since the last answer, and whether it does so now. */
-  private hasWaited = false;
+  #hasWaited = false;
   waitsNow = false;
   /** Whether the pacer has held back the next message. */
-  private isHeld = false;
+  #isHeld = false;
 
   constructor(
     private readonly isLimited: boolean,
@@ -93,55 +105,57 @@ export class Uplink {
 
   /** Sets the upload that the peer has offered to the orchestrator. */
   setOffer(offer: number, now: number): void {
-    if (offer === this.offer) return;
-    this.offer = offer;
-    this.setRate(this.first, now);
+    if (offer === this.#offer) return;
+    this.#offer = offer;
+    this.#setRate(this.#first, now);
   }
 
   /** The rate to begin with. */
-  private get first(): number {
-    if (this.isLimited || this.offer === 0) return this.offer;
-    return Math.max(Math.min(this.offer, FIRST), this.needed);
+  get #first(): number {
+    if (this.isLimited || this.#offer === 0) return this.#offer;
+    return Math.max(Math.min(this.#offer, FIRST), this.#needed);
   }
 
   /** Sets the rate that one child needs. The uplink claims it until pings show that the line is slower. */
   need(needed: number, now: number): void {
-    const [before, isUntried] = [this.first, this.needed === 0 || !this.hasQueued];
-    this.needed = needed;
-    if (isUntried && this.first > Math.max(before, this.rate)) this.beginAgain(now);
-    else if (this.isCautious && this.first < before) {
-      this.best = new Windowed(REPORTED_OVER, Math.max);
-      this.setRate(this.rate, now);
+    const [before, isUntried] = [this.#first, this.#needed === 0 || !this.#hasQueued];
+    this.#needed = needed;
+    if (isUntried && this.#first > Math.max(before, this.#rate)) this.#beginAgain(now);
+    else if (this.#isCautious && this.#first < before) {
+      this.#best = new Windowed(REPORTED_OVER, Math.max);
+      this.#setRate(this.#rate, now);
     }
   }
 
   /** Lets a narrow line begin slowly. Too much data in its uplink would delay its download. */
   begin(downloadBps: number, now: number): void {
     const rate = Math.floor(downloadBps / ASYMMETRY);
-    if (this.pingedAt >= 0 || this.isLimited || rate >= this.rate) return;
-    this.isCautious = true;
-    this.setRate(Math.max(rate, FIRST / 4), now);
+    if (this.#probedAt >= 0 || this.isLimited || rate >= this.#rate) return;
+    this.#isCautious = true;
+    this.#setRate(Math.max(rate, FIRST / 4), now);
   }
 
-  private setRate(rate: number, now: number): void {
-    const most = this.isLimited || this.offer === 0 ? this.offer : Infinity;
-    this.rate = Math.min(Math.max(rate, LOWEST), most);
+  #setRate(rate: number, now: number): void {
+    const most = this.isLimited || this.#offer === 0 ? this.#offer : Infinity;
+    this.#rate = Math.min(Math.max(rate, LOWEST), most);
     const atOnce = this.timers.isThrottled ? AT_ONCE_THROTTLED : AT_ONCE;
-    const burst = Math.floor((this.rate * atOnce) / 8_000);
-    if (this.pacer.rateBps === 0) this.pacer = new TokenBucket(this.rate, burst, now);
-    else this.pacer.configure(this.rate, burst, now);
-    this.best.note(this.isCautious ? this.first : this.rate, now);
+    const burst = Math.floor((this.#rate * atOnce) / 8_000);
+    if (this.pacer.rateBps === 0) this.pacer = new TokenBucket(this.#rate, burst, now);
+    else this.pacer.configure(this.#rate, burst, now);
+    this.#best.note(this.#isCautious ? this.#first : this.#rate, now);
   }
 
   /**
    * The rate that the uplink can spare. Once data has waited, it is an eighth below the best rate, which
-   * is a little more than the line carries.
+   * is a little more than the line carries. A line that varies counts with its mean.
    */
   get spareBps(): number {
-    const best = this.best.best ?? this.rate;
-    const isAtLimit = this.isLimited && best === this.offer;
-    const forNoise = Math.floor((best * this.noise) / (TARGET * 20));
-    return this.hasQueued && !isAtLimit ? Math.floor(best / 8) * 7 - forNoise : best;
+    const best = this.#best.best ?? this.#rate;
+    const isAtLimit = this.isLimited && best === this.#offer;
+    const { bytes, time } = this.#throughput;
+    const mean = time < MEAN_OVER / 20 ? best : (bytes * 8_400) / time;
+    const spare = Math.min(Math.floor(Math.max(mean, best / 2)), Math.floor(best / 8) * 7);
+    return this.#hasQueued && !isAtLimit ? spare : best;
   }
 
   /** Returns how long so many chunks take to send. */
@@ -151,32 +165,35 @@ export class Uplink {
 
   /** Whether data has lately waited even at the lowest rate. */
   get isExhausted(): boolean {
-    return this.hasQueued && this.best.best === LOWEST;
+    return this.#hasQueued && this.#best.best === LOWEST;
   }
 
   /** How many bytes a link needs in flight at this rate. They cannot be cancelled any more. */
   get mostInFlight(): number {
-    return Math.max(this.rate / 40, BEHIND * 1.5);
+    return Math.max(this.#rate / 40, BEHIND * 1.5);
   }
 
   /** Whether the uplink may be one of the slowest. */
   get isSlow(): boolean {
-    return this.rate <= FIRST;
+    return this.#rate <= FIRST;
   }
 
   /** The size of the messages into which chunks are divided. */
   get fragment(): number {
-    const fitting = Math.max(this.rate * LONGEST_MESSAGE, 1);
+    const fitting = Math.max(this.#rate * LONGEST_MESSAGE, 1);
     const fragments = Math.ceil((CHUNK_SIZE * 8_000) / fitting);
     return Math.ceil(CHUNK_SIZE / Math.min(Math.max(fragments, 1), MOST_FRAGMENTS));
   }
 
   /** Returns whether a message may be sent now. */
   isReady(now: number): boolean {
-    const isReady = this.pacer.isReady(now);
+    const nextPing = now < this.#nextPing ? this.#nextPing : now + PING_INTERVAL;
+    this.#unanswered = this.#unanswered.filter(([, due]) => now < due + SILENT_AFTER);
+    this.pausedUntil = this.#unanswered.some(([, due]) => now > due) ? nextPing : undefined;
+    const isReady = this.pacer.isReady(now) && !this.pausedUntil;
     this.waitsNow = !isReady;
-    this.hasWaited ||= !isReady;
-    this.isHeld ||= !isReady;
+    this.#hasWaited ||= !isReady;
+    this.#isHeld ||= !isReady;
     return isReady;
   }
 
@@ -187,17 +204,17 @@ export class Uplink {
 
   /** Returns when a message that waits can be sent. */
   readyAt(): number | undefined {
-    return this.waitsNow ? this.pacer.readyAt() : undefined;
+    return this.waitsNow ? (this.pausedUntil ?? this.pacer.readyAt()) : undefined;
   }
 
   /** Records that media have arrived. Their acknowledgements do not count against a viewer's limit. */
   receive(length: number): void {
-    if (!this.isLimited || this.rate < this.offer) this.received += length;
+    if (!this.isLimited || this.#rate < this.#offer) this.#received += length;
   }
 
   /** Records that media have arrived from the CDN. */
   read(length: number, now: number): void {
-    this.readAt = now;
+    this.#readAt = now;
     this.receive(length);
   }
 
@@ -206,63 +223,88 @@ export class Uplink {
    * add a twelfth.
    */
   take(length: number, now: number): void {
-    const acknowledgements = Math.min(this.received / ACKNOWLEDGED, length / 3);
+    const acknowledgements = Math.min(this.#received / ACKNOWLEDGED, length / 3);
     const bytes = wireCost(length) + Math.floor(acknowledgements);
-    this.received = 0;
+    this.#received = 0;
     this.pacer.take(bytes, now);
-    this.sent += bytes;
-    this.isHeld = false;
+    this.#sent += bytes;
+    if (this.#wasFull) this.#note(bytes, now);
+    this.#isHeld = false;
+  }
+
+  /** Counts a message for the mean if it has waited, or leaves together with the one before. */
+  #note(bytes: number, now: number): void {
+    const mean = this.#throughput;
+    const pause = now - mean.at;
+    mean.at = now;
+    if (pause > 0 && !(this.#isHeld && pause < SILENT_AFTER)) return;
+    const total = mean.time + pause;
+    mean.bytes = Math.floor(((mean.bytes + bytes) * MEAN_OVER) / Math.max(total, MEAN_OVER));
+    mean.time = Math.min(total, MEAN_OVER);
   }
 
   /** Returns whether a neighbour should be pinged before the next message. */
-  wantsProbe(now: number): boolean {
-    const isOpen = this.pinged && now < this.pinged.at + SILENT_AFTER;
-    const interval = (this.waits[0] ?? 0) > TARGET ? PROBE_INTERVAL / 2 : PROBE_INTERVAL;
-    return now >= this.pingedAt + interval * (this.isHeld ? 1 : OVERDUE) && !isOpen;
+  wantsPing(now: number): boolean {
+    return this.#wantsProbe(now) || (this.#isHeld && now >= this.#nextPing);
+  }
+
+  #wantsProbe(now: number): boolean {
+    const isOpen = this.#probe && now < this.#probe.at + SILENT_AFTER;
+    const interval = (this.#waits[0] ?? 0) > TARGET ? PROBE_INTERVAL / 2 : PROBE_INTERVAL;
+    return now >= this.#probedAt + interval * (this.#isHeld ? 1 : OVERDUE) && !isOpen;
   }
 
   /** Returns which of the neighbours gets the next ping. Idle links take turns if there are enough. */
   turn(neighbours: readonly (readonly [string, { inFlight: number }])[]): string | undefined {
     const most = Math.max(Math.min(...neighbours.map(([, link]) => link.inFlight)), IDLE);
     const idle = neighbours.filter(([, link]) => link.inFlight <= most);
-    const among = idle.length > Number((this.waits[0] ?? 0) > TARGET) ? idle : neighbours;
-    return among[this.pings % among.length]?.[0];
+    const isLate = (this.#waits[0] ?? 0) > TARGET || this.pausedUntil;
+    const among = idle.length > (isLate ? 1 : 0) ? idle : neighbours;
+    const further = Math.max(0, this.#unanswered.length - (this.#probe ? 1 : 0));
+    return among[(this.#probes + further) % among.length]?.[0];
   }
 
-  /** Returns the nonce of a ping that is sent now. */
-  probe(now: number): bigint {
-    if (this.pinged) this.learn(this.pinged, SILENT_AFTER, now);
-    this.pings = (this.pings + 1) >>> 0;
-    this.pinged = { number: this.pings, at: now, bytes: this.sent, span: now - this.pingedAt };
-    this.sent = 0;
-    this.pingedAt = now;
-    this.usedAt ??= now;
-    return join(TIMED, this.pings);
+  /** Returns the nonce of a ping that is sent now, on a link with this round trip. */
+  ping(rtt: number | undefined, now: number): bigint {
+    let number = ~++this.#pings >>> 0;
+    this.#nextPing = now + PING_INTERVAL;
+    if (this.#wantsProbe(now)) {
+      if (this.#probe) this.#learn(this.#probe, SILENT_AFTER, now);
+      number = ++this.#probes >>> 0;
+      this.#probe = { number, at: now, bytes: this.#sent, span: now - this.#probedAt };
+      this.#sent = 0;
+      this.#probedAt = now;
+      this.#usedAt ??= now;
+    }
+    if (rtt !== undefined && this.#hasQueued)
+      this.#unanswered.push([number, now + rtt + TOLERANCE]);
+    return join(TIMED, number);
   }
 
   /** Begins again after the first deep fall, which a neighbour's own start may have caused. */
-  private restart(now: number): void {
-    const { first } = this;
+  #restart(now: number): void {
+    const first = this.#first;
     const useful = first > FIRST && !this.isLimited ? first * 0.75 : Math.min(first, FIRST) / 3;
-    if (this.isCautious || this.rate >= useful) return;
-    this.restartAt ??= now + REPORTED_OVER;
-    if (now < this.restartAt) return;
-    this.restartAt = Infinity;
-    this.beginAgain(now);
+    if (this.#isCautious || this.#rate >= useful) return;
+    this.#restartAt ??= now + REPORTED_OVER;
+    if (now < this.#restartAt) return;
+    this.#restartAt = Infinity;
+    this.#beginAgain(now);
   }
 
-  private beginAgain(now: number): void {
-    [this.isCautious, this.hasQueued, this.wasFull] = [true, false, false];
-    this.waits = this.waits.map(() => 0);
-    this.setRate(this.rate, now);
+  #beginAgain(now: number): void {
+    [this.#isCautious, this.#hasQueued, this.#wasFull] = [true, false, false];
+    this.#waits = this.#waits.map(() => 0);
+    this.#throughput = { bytes: 0, time: 0, at: 0 };
+    this.#setRate(this.#rate, now);
   }
 
   /** Forgets what was learned about a busy line if little was sent for a while. */
   tend(now: number): void {
-    this.restart(now);
-    if (this.rate >= this.first || now < (this.usedAt ?? now) + LINE_MEMORY) return;
-    this.usedAt = now;
-    this.setRate(Math.min(Math.max(this.proven, this.rate * 2), this.first), now);
+    this.#restart(now);
+    if (this.#rate >= this.#first || now < (this.#usedAt ?? now) + LINE_MEMORY) return;
+    this.#usedAt = now;
+    this.#setRate(Math.min(Math.max(this.#proven, this.#rate * 2), this.#first), now);
   }
 
   /**
@@ -271,98 +313,99 @@ export class Uplink {
    */
   answer(nonce: bigint, now: number): bigint {
     const [first, number] = halves(nonce);
-    const time = clock(now) - (clock(now) % 2) + Number(now < this.readAt + READING);
+    const time = clock(now) - (clock(now) % 2) + Number(now < this.#readAt + READING);
     return first === TIMED ? join(time, number) : nonce;
   }
 
   /** Handles the answer to a ping. `shortest` has the shortest ways to the same peer. */
   onPong(nonce: bigint, shortest: Windowed, now: number): void {
     const [time, number] = halves(nonce);
-    const probe = this.pinged;
+    this.#unanswered.splice(0, this.#unanswered.findIndex(([it]) => it === number) + 1);
+    const probe = this.#probe;
     if (probe?.number !== number) return;
-    this.pinged = undefined;
+    this.#probe = undefined;
     const waits = Math.max(
       noteWay(nonce, probe.at, shortest, now),
       now - probe.at - SILENT_AFTER / 2,
     );
     const reads = time !== TIMED && time % 2 === 1;
     // Neighbours on narrow lines read nearly all the time, and would hide this viewer's own queue.
-    if (!reads || waits <= TARGET + this.noise || (this.isCautious && waits > READING))
-      this.learn(probe, waits, now);
+    if (!reads || waits <= TARGET + this.#noise || (this.#isCautious && waits > READING))
+      this.#learn(probe, waits, now);
   }
 
   /** Learns from a wait how much noise there is, and returns the rest. */
-  private withoutNoise({ bytes, span }: Probe, waited: number): number {
-    const sending = (bytes * 8_000) / Math.max(this.best.best ?? 0, 1);
-    const wasNoise = this.lastWait - waited > Math.max(0, span - sending) + TARGET / 3;
-    this.lastWait = waited;
-    this.noise = wasNoise
-      ? Math.min(this.noise + TARGET / 2, TARGET * 2)
-      : Math.max(0, this.noise - TARGET / 30);
-    return Math.max(0, waited - this.noise);
+  #withoutNoise({ bytes, span }: Probe, waited: number): number {
+    const sending = (bytes * 8_000) / Math.max(this.#best.best ?? 0, 1);
+    const wasNoise = this.#lastWait - waited > Math.max(0, span - sending) + TARGET / 3;
+    this.#lastWait = waited;
+    this.#noise = wasNoise
+      ? Math.min(this.#noise + TARGET / 2, TARGET * 2)
+      : Math.max(0, this.#noise - TARGET / 30);
+    return Math.max(0, waited - this.#noise);
   }
 
   /** Doubles the rate of a narrow line after each punctual ping, until pings are late. */
-  private riseToFirst(now: number): void {
-    const [wait = 0, before = 0] = this.waits;
+  #riseToFirst(now: number): void {
+    const [wait = 0, before = 0] = this.#waits;
     const queue = Math.min(wait, before);
-    let { rate } = this;
+    let rate = this.#rate;
     if (isLong(wait) || queue > TARGET * 3) {
-      [this.hasQueued, this.best] = [true, new Windowed(REPORTED_OVER, Math.max)];
+      [this.#hasQueued, this.#best] = [true, new Windowed(REPORTED_OVER, Math.max)];
       rate = Math.floor(rate / (isLong(wait) || queue > PROBE_INTERVAL ? 8 : 2));
-    } else if (wait <= TARGET * 3 && this.hasWaited) {
-      this.hasWaited = false;
-      rate = Math.min(this.first, rate * 2);
+    } else if (wait <= TARGET * 3 && this.#hasWaited) {
+      this.#hasWaited = false;
+      rate = Math.min(this.#first, rate * 2);
     }
-    this.isCautious = !this.hasQueued && rate < this.first;
-    this.setRate(rate, now);
+    this.#isCautious = !this.#hasQueued && rate < this.#first;
+    this.#setRate(rate, now);
   }
 
   /** Returns the highest rise after a ping with this round trip, before which this rate has passed. */
-  private rise(roundTrip: number, passed: number): number {
-    if (this.wasFull) return RISE;
+  #rise(roundTrip: number, passed: number): number {
+    if (this.#wasFull) return RISE;
     if (roundTrip < TARGET) return NEAR_RISE;
-    return passed >= Math.floor(this.rate / 2) ? FIRST_RISE : RISE;
+    return passed >= Math.floor(this.#rate / 2) ? FIRST_RISE : RISE;
   }
 
   /** Adapts the rate after a ping has waited this long. */
-  private learn(probe: Probe, waited: number, now: number): void {
+  #learn(probe: Probe, waited: number, now: number): void {
     const passed = Math.floor((probe.bytes * 8_000) / (probe.span + waited));
     // So little, such as sound alone, never raises the rate. Noise must not lower it either.
-    if (!this.hasWaited && passed < LOWEST && !isLong(waited)) return;
-    if (this.hasWaited && passed >= Math.floor(this.rate / IN_USE)) this.usedAt = now;
-    const waits = this.withoutNoise(probe, waited);
-    if (waits <= TARGET) this.proven = Math.max(this.proven, passed);
-    this.carried.note(Math.min(passed, this.rate), now);
-    this.waits = [waits, ...this.waits.slice(0, -1)];
-    if (this.isCautious) {
-      this.riseToFirst(now);
+    if (!this.#hasWaited && passed < LOWEST && !isLong(waited)) return;
+    if (this.#hasWaited && passed >= Math.floor(this.#rate / IN_USE)) this.#usedAt = now;
+    const waits = this.#withoutNoise(probe, waited);
+    if (waits <= TARGET) this.#proven = Math.max(this.#proven, passed);
+    this.#carried.note(Math.min(passed, this.#rate), now);
+    this.#waits = [waits, ...this.#waits.slice(0, -1)];
+    if (this.#isCautious) {
+      this.#riseToFirst(now);
       return;
     }
-    const queue = Math.min(...this.waits);
-    const { hasWaited } = this;
-    this.hasWaited = this.waitsNow;
-    const before = this.waits.slice(1);
+    const queue = Math.min(...this.#waits);
+    const hasWaited = this.#hasWaited;
+    this.#hasWaited = this.waitsNow;
+    const before = this.#waits.slice(1);
     const isShrinking = before.every((earlier) => waits < earlier);
-    const safe = Math.floor((this.carried.best ?? 0) / 8) * 7;
-    const changed = (perMille: number): number => Math.floor(this.rate / 1_000) * perMille;
-    let rate = Math.max(safe, this.rate);
-    const rise = this.rise(now - probe.at, passed);
-    const isFull = queue > TARGET || Math.min(waits, before[0] ?? 0) > TARGET + this.noise * 2;
-    const isUsed = hasWaited && passed >= Math.floor(this.rate / IN_USE);
-    if (this.waits.slice(0, 2).every(isLong)) rate = changed(1_000 - DEEPEST_FALL) / 2;
+    const safe = Math.floor((this.#carried.best ?? 0) / 8) * 7;
+    const changed = (perMille: number): number => Math.floor(this.#rate / 1_000) * perMille;
+    let rate = Math.max(safe, this.#rate);
+    const rise = this.#rise(now - probe.at, passed);
+    const isFull = queue > TARGET || Math.min(waits, before[0] ?? 0) > TARGET + this.#noise * 2;
+    const isUsed = hasWaited && passed >= Math.floor(this.#rate / IN_USE);
+    if (this.#waits.slice(0, 2).every(isLong)) rate = changed(1_000 - DEEPEST_FALL) / 2;
     else if (queue > TARGET && !isShrinking)
       rate = changed(1_000 - Math.min(part(queue, FALL), DEEPEST_FALL));
-    else if (!this.wasFull && !isFull)
-      rate = isUsed && waits <= TARGET ? changed(1_000 + rise) : this.rate;
-    else if (waits > TARGET) rate = Math.min(Math.max(safe, changed(1_000 - FALL)), this.rate);
-    else if ((before[0] ?? 0) > TARGET) rate = this.rate;
+    else if (!this.#wasFull && !isFull)
+      rate = isUsed && waits <= TARGET ? changed(1_000 + rise) : this.#rate;
+    else if (waits > TARGET) rate = Math.min(Math.max(safe, changed(1_000 - FALL)), this.#rate);
+    else if ((before[0] ?? 0) > TARGET) rate = this.#rate;
     else if (isUsed) rate = Math.max(safe, changed(1_000 + part(TARGET - waits, rise)));
-    this.hasQueued ||= waits > TARGET;
+    this.#hasQueued ||= waits > TARGET;
     // The fast rise has gone beyond what the line carries.
-    if (!this.wasFull && isFull)
-      [this.wasFull, this.best] = [true, new Windowed(REPORTED_OVER, Math.max)];
-    this.setRate(rate, now);
+    if (!this.#wasFull && isFull)
+      [this.#wasFull, this.#best] = [true, new Windowed(REPORTED_OVER, Math.max)];
+    this.#setRate(rate, now);
   }
 }
 

@@ -2,11 +2,19 @@
 
 use serde_json::{Value, json};
 
-use super::schedule::times;
-use super::script::{CHILD, CHUNK, LENGTH, MBIT, PARENT, SECOND, Script, id};
+use super::schedule::{newcomer_at, pong, times, trickle};
+use super::script::{CHILD, CHUNK, LENGTH, MBIT, PARENT, SECOND, Script, id, segment};
 
 pub(super) fn all() -> Vec<Value> {
-    vec![idle_uplink(&[CHILD]), idle_uplink(&[CHILD, SECOND]), silence(true), silence(false)]
+    vec![
+        idle_uplink(&[CHILD]),
+        idle_uplink(&[CHILD, SECOND]),
+        silence(true),
+        silence(false),
+        overdue(),
+        peak(true),
+        peak(false),
+    ]
 }
 
 fn idle_uplink(children: &[u64]) -> Value {
@@ -36,8 +44,52 @@ fn silence(hears_another: bool) -> Value {
         let child = json!({ "track": "main", "stripe": 0, "peer": id(CHILD), "standby": true });
         script.tracks(json!([track]), json!([child]), 20 * MBIT).link(CHILD);
     }
-    script.statement(PARENT, "s3").idle_with(CHILD, 2_250);
+    script.statement(PARENT, "s3").idle_with(CHILD, 3_250);
     script.done()
+}
+
+fn overdue() -> Value {
+    let name = "nothing is sent from an overdue pong until the next one";
+    let mut script = Script::root(name, &[CHILD, SECOND]);
+    for sequence in 3..=14 {
+        script.said(&format!("s{sequence}")).answer(sequence - 1, segment(sequence), LENGTH);
+    }
+    for child in [CHILD, SECOND] {
+        pong(script.link(child).idle(50), child, 0);
+    }
+    script.subscribed(CHILD, Some((2, 0)), 0, 1);
+    // The first late answer shows that the uplink can have a queue.
+    for wait_ms in [100, 400] {
+        for _ in 0..wait_ms / 50 {
+            script.wait(50).received(&[CHILD]);
+        }
+        [CHILD, SECOND].into_iter().for_each(|child| pong(&mut script, child, 0));
+    }
+    script.done()
+}
+
+fn peak(carries_usual: bool) -> Value {
+    let (name, step) = match carries_usual {
+        true => ("a CDN that is only too slow for a peak is not left to the parent", 21_500),
+        false => ("a CDN that is too slow for the usual rate is left during a peak too", 19_000),
+    };
+    let mut script = newcomer_at(name, "peak");
+    trickle(&mut script, (1, 1), step, 2);
+    script.idle(100).done()
+}
+
+#[test]
+fn the_cdn_is_judged_by_the_streams_usual_rate() {
+    assert_eq!([true, false].map(|it| times(&peak(it), "fetch ")), [vec![0], vec![0, 550]]);
+}
+
+#[test]
+fn an_overdue_pong_stops_data_but_not_pings() {
+    let case = overdue();
+    let mut sent = times(&case, &format!("{} data", id(CHILD)));
+    sent.dedup();
+    assert_eq!(sent, [150, 200, 250, 300, 350, 650]);
+    assert!(times(&case, "ping ").ends_with(&[300, 400, 500, 600]));
 }
 
 #[test]
@@ -50,6 +102,6 @@ fn a_chunk_is_read_early_only_for_several_children_and_is_sent_at_once() {
 }
 
 #[test]
-fn a_silent_parent_has_a_segments_time_unless_the_own_line_may_be_out() {
-    assert_eq!([true, false].map(|it| times(&silence(it), " fetch ")), [[3_220], [2_220]]);
+fn a_silent_parent_has_three_seconds_unless_the_own_line_may_be_out() {
+    assert_eq!([true, false].map(|it| times(&silence(it), " fetch ")), [[4_220], [2_220]]);
 }

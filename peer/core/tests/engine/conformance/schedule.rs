@@ -14,7 +14,7 @@ fn wants(script: &mut Script, sequence: u64, within: Option<u64>) {
 }
 
 /// Lets the CDN send so many bytes of a segment every 250 ms, while the parent stays alive.
-fn trickle(script: &mut Script, (fetch, sequence): (u64, u64), step: u64, steps: u64) {
+pub(super) fn trickle(script: &mut Script, (fetch, sequence): (u64, u64), step: u64, steps: u64) {
     script.started(fetch, false);
     for n in 0..steps {
         script.idle_with(PARENT, 250).body(fetch, sequence, n * step, step);
@@ -26,10 +26,14 @@ fn trickle(script: &mut Script, (fetch, sequence): (u64, u64), step: u64, steps:
 
 /// Creates a new peer whose player starts with the first of three segments.
 fn newcomer(name: &'static str) -> Script {
+    newcomer_at(name, "s1")
+}
+
+pub(super) fn newcomer_at(name: &'static str, first: &str) -> Script {
     let mut script = Script::new(name);
     script.step(json!({ "type": "welcome" }));
     script.assign(json!(id(PARENT)), Value::Null, &[]).feed("opened");
-    for statement in ["master", "header", "s1", "s2", "s3"] {
+    for statement in ["master", "header", first, "s2", "s3"] {
         script.said(statement);
     }
     wants(script.feed("caught_up"), 1, None);
@@ -72,7 +76,7 @@ pub(super) fn late_player() -> Value {
 }
 
 /// Lets a neighbour answer the last ping to it after so many milliseconds.
-fn pong(script: &mut Script, peer: u64, after: u64) {
+pub(super) fn pong(script: &mut Script, peer: u64, after: u64) {
     let pings = lines(&script.done(), &format!("ping {} 10", id(peer)));
     let nonce = pings.last().map(|line| &line[line.len() - 16..]).expect("a ping");
     let pong = Ping::Pong(u64::from_str_radix(nonce, 16).expect("a nonce"));

@@ -88,6 +88,9 @@ pub(super) fn statements() -> Value {
         let statement = sign(descriptor(segment(sequence), None));
         all.insert(format!("s{sequence}"), statement.into());
     }
+    let Statement::Object(usual) = descriptor(segment(1), None) else { unreachable!() };
+    let peak = Descriptor { length: 3 * CHUNK, ..usual };
+    all.insert("peak".into(), sign(Statement::Object(peak)).into());
     let mut forged = sign(descriptor(segment(14), None));
     // The last digits are the key's id. The signature precedes them.
     forged.replace_range(forged.len() - 24..forged.len() - 22, "00");
