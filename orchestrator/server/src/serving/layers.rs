@@ -17,6 +17,7 @@ use governor::clock::{Clock as _, DefaultClock};
 use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
 use http::HeaderMap;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 use tonic::Status;
 
 use crate::access::ClientAddress;
@@ -119,14 +120,27 @@ pub(crate) async fn limit_calls(
         metrics::call_refused("concurrency");
         return status::overloaded().into_http();
     };
-    // At the caller's deadline, tonic would answer CANCELLED.
-    let wanted = deadline(request.headers()).map(|it| it.saturating_sub(BEFORE_DEADLINE));
-    let timeout = wanted.map_or(limiter.timeout, |it| it.min(limiter.timeout));
-    let answer = tokio::time::timeout(timeout, next.run(request));
+    let limit = Instant::now() + limiter.timeout;
+    let end = request.extensions().get().map_or(limit, |Deadline(at)| limit.min(*at));
+    let answer = tokio::time::timeout_at(end, next.run(request));
     answer.await.unwrap_or_else(|_elapsed| {
         metrics::call_refused("timeout");
         status::timed_out().into_http()
     })
+}
+
+/// When a call ends because its caller does not wait any longer.
+#[derive(Clone)]
+struct Deadline(Instant);
+
+/// Adds the caller's deadline to a request. tonic has a timer of its own, and would answer CANCELLED.
+/// A layer of the server runs before that timer starts, while those of a router can run much later.
+pub(crate) fn note_deadline<B>(mut request: Request<B>) -> Request<B> {
+    let wanted = deadline(request.headers()).map(|it| it.saturating_sub(BEFORE_DEADLINE));
+    if let Some(at) = wanted.and_then(|it| Instant::now().checked_add(it)) {
+        request.extensions_mut().insert(Deadline(at));
+    }
+    request
 }
 
 /// Returns the time that the caller waits, as the protocol of gRPC over HTTP/2 defines it.
@@ -152,6 +166,8 @@ mod tests {
     use axum::Router;
     use axum::body::Body;
     use axum::middleware::from_fn_with_state;
+    use espalier_cluster::{Listener, UntrustedConnections};
+    use tokio_util::sync::CancellationToken;
     use tonic::Code;
     use tower::ServiceExt as _;
 
@@ -202,6 +218,27 @@ mod tests {
         drop(held);
         assert_eq!(answer(&limiter, Duration::ZERO).await, Code::Ok);
     }
+
+    #[tokio::test]
+    async fn a_call_that_had_to_wait_in_a_busy_node_ends_with_deadline_exceeded() {
+        let busy = async |request: Request| {
+            tokio::time::sleep(BEFORE_DEADLINE * 10).await;
+            request
+        };
+        let routes = Router::new()
+            .fallback(core::future::pending::<()>)
+            .layer(from_fn_with_state(limiter_with(&Limits::default()), limit_calls))
+            .layer(axum::middleware::map_request(busy));
+        let listener = Listener::bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let uri = format!("http://{}", listener.local_addr().unwrap());
+        let connections = listener.connections(None, UntrustedConnections::unlimited());
+        let _server = crate::serving::serve(routes.into(), connections, &CancellationToken::new());
+        let client = reqwest::Client::builder().http2_prior_knowledge().build().unwrap();
+        let answer = client.post(uri).header("grpc-timeout", "200m").send().await.unwrap();
+        let status = Status::from_header_map(answer.headers()).unwrap();
+        assert_eq!(status.code(), Code::DeadlineExceeded);
+    }
+
     #[tokio::test]
     async fn viewers_behind_a_proxy_have_separate_rate_limits() {
         let limits = Limits { calls_per_second_per_address: 1, ..Limits::default() };

@@ -34,6 +34,7 @@ use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 use tonic_health::pb::health_server::HealthServer;
 use tonic_health::server::HealthService;
+use tower::util::MapRequestLayer;
 
 use crate::access::{Access, authorize_forwarded};
 use crate::api::reflection;
@@ -137,6 +138,7 @@ pub(crate) fn serve(
         // With the default of 20, a client that cancels many calls at once loses its connection.
         .http2_max_pending_accept_reset_streams(Some(MAX_STREAMS_PER_CONNECTION as usize))
         .http2_max_header_list_size(MAX_HEADER_BYTES)
+        .layer(MapRequestLayer::new(layers::note_deadline))
         .add_routes(public)
         .serve_with_incoming_shutdown(taken_in, stopping.clone().cancelled_owned());
     run_server("the public listener", server)
