@@ -79,7 +79,7 @@ impl SessionSender {
         let shared = Arc::new(Shared::default());
         let sender = Self { queue: messages, shared: Arc::clone(&shared) };
         let ended = Box::pin(shared.end.clone().cancelled_owned()).fuse();
-        let outgoing = Outgoing { queue, ended, shared };
+        let outgoing = Outgoing { queue, ended, has_failed: false, shared };
         (sender, outgoing)
     }
 
@@ -168,6 +168,8 @@ pub(crate) struct Outgoing {
     queue: mpsc::Receiver<Box<v1::NodeMessage>>,
     /// Completes once, when the session ends.
     ended: Fuse<Pin<Box<WaitForCancellationFutureOwned>>>,
+    /// Whether the status of [`Closing::Now`] has been sent.
+    has_failed: bool,
     shared: Arc<Shared>,
 }
 
@@ -195,14 +197,15 @@ impl Stream for Outgoing {
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         if self.ended.poll_unpin(context).is_ready() {
             self.queue.close();
-            if let Some(Closing::Now(status)) = self.shared.how.get() {
-                let status = status.as_ref().clone();
-                // An empty queue replaces the one whose messages are dropped.
-                (_, self.queue) = mpsc::channel(1);
-                return Poll::Ready(Some(Err(status)));
-            }
         }
-        self.poll_message(context).map(|message| {
+        let message = self.poll_message(context);
+        // Another thread may have closed the session and dropped its sender just now.
+        if let Some(Closing::Now(status)) = self.shared.how.get() {
+            let status = status.as_ref().clone();
+            let is_new = !core::mem::replace(&mut self.has_failed, true);
+            return Poll::Ready(is_new.then_some(Err(status)));
+        }
+        message.map(|message| {
             let message = message?;
             self.shared.round_trip.sent(&message);
             self.shared.record(|record, now| record.sent(&message, now));
@@ -226,6 +229,15 @@ mod tests {
 
     fn notice() -> v1::node_message::Kind {
         v1::node_message::Kind::Notice(v1::Notice { kind: None })
+    }
+
+    #[tokio::test]
+    async fn a_refusal_is_sent_even_if_the_queue_ends_before_the_signal_is_seen() {
+        let (sender, outgoing) = SessionSender::new(2);
+        sender.shared.how.set(Closing::Now(Box::new(Status::permission_denied("")))).unwrap();
+        drop(sender);
+        let codes: Vec<_> = outgoing.map(|it| it.unwrap_err().code()).collect().await;
+        assert_eq!(codes, [Code::PermissionDenied]);
     }
 
     #[tokio::test]
