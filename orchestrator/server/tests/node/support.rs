@@ -21,6 +21,7 @@ use espalier_proto::v1::peer_message::Kind as FromPeer;
 use espalier_proto::v1::peer_service_client::PeerServiceClient;
 use espalier_proto::v1::signer_service_client::SignerServiceClient;
 use espalier_proto::v1::topology_service_client::TopologyServiceClient;
+use futures::TryStreamExt as _;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
@@ -301,8 +302,13 @@ impl FakePeer {
     }
 
     pub(crate) async fn receive(&mut self) -> Result<Kind, Status> {
-        let message = within(self.incoming.message()).await?;
-        Ok(message.and_then(|message| message.kind).expect("the stream ended in order"))
+        Ok(self.next().await?.expect("the stream ended in order"))
+    }
+
+    /// Returns the next message, but none of the empty ones that keep a silent stream open.
+    async fn next(&mut self) -> Result<Option<Kind>, Status> {
+        let kinds = (&mut self.incoming).try_filter_map(async |message| Ok(message.kind));
+        within(core::pin::pin!(kinds).try_next()).await
     }
 
     /// Reads and acknowledges assignments until one meets the condition.
