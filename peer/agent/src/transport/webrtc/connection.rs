@@ -23,8 +23,9 @@ use super::runtime::LinkRuntime;
 use super::sender::Sender;
 use super::settings;
 
-/// How long a closing link may still transmit what was sent before.
-const DRAIN_LIMIT: Duration = Duration::from_millis(100);
+/// For so many steps, a closing link may still transmit what was sent before. A time limit could
+/// pass while the process does not run.
+const DRAIN_STEPS: u32 = 10;
 
 /// How often a closing link checks whether everything has been transmitted.
 const DRAIN_STEP: Duration = Duration::from_millis(10);
@@ -127,6 +128,10 @@ impl Connection {
         let reason = drive(&mut handshake, side, &mut tasks, &closing).await;
         if reason == CloseReason::Local && state.is_open() {
             drain(&state, &acknowledged, &drained).await;
+        } else if reason == CloseReason::Remote {
+            // The receiving tasks may still have messages. Their signs end with them.
+            let received = async { while handshake.signs.recv().await.is_some() {} };
+            drop(timeout(DRAIN_STEP * DRAIN_STEPS, received).await);
         }
         state.set_open(false);
         tasks.shutdown().await;
@@ -211,15 +216,14 @@ async fn drive(
 
 /// Waits until nothing is buffered, for a limited time.
 async fn drain(state: &LinkState, acknowledged: &Notify, drained: &Notify) {
-    let empty = async {
-        while state.buffered() > 0 {
-            acknowledged.notify_one();
-            drop(timeout(DRAIN_STEP, drained.notified()).await);
+    for _ in 0..DRAIN_STEPS {
+        if state.buffered() == 0 {
+            return;
         }
-    };
-    if timeout(DRAIN_LIMIT, empty).await.is_err() {
-        tracing::debug!(lost = state.buffered(), "a link closed before all bytes were sent");
+        acknowledged.notify_one();
+        drop(timeout(DRAIN_STEP, drained.notified()).await);
     }
+    tracing::debug!(lost = state.buffered(), "a link closed before all bytes were sent");
 }
 
 /// Handles signals, the opening, and pings: everything in a link except its frames.
