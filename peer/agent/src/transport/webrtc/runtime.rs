@@ -16,8 +16,8 @@
 //! take 0.4 to 1.6 s to open. [`LinkRuntime::nudge`] therefore ends the driver's current or next
 //! sleep. The driver then assumes that a timer is due, finds none, and starts a new round.
 //!
-//! Backing off: the crate repeats unanswered connectivity checks at a fixed pace, 50 kbit/s for each
-//! connection. A few of them fill a narrow uplink, and then hold up the signals that they wait for. So
+//! Backing off: the crate repeats unanswered connectivity checks at a fixed pace, 12 kbit/s for each
+//! connection. Many of them fill a narrow uplink, and then hold up the signals that they wait for. So
 //! until the link is open, the driver sleeps longer each time that only its timer has woken it.
 
 use std::future::Future;

@@ -16,9 +16,10 @@ use rtc::peer_connection::transport::RTCDtlsRole;
 
 use super::super::TransportConfig;
 
-/// How often ICE repeats unanswered connectivity checks and considers nominating a pair. This is the
-/// default of RFC 8445, section 14.2. `runtime` makes the later checks rarer.
-const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// How often ICE repeats unanswered connectivity checks and considers nominating a pair. RFC 8445,
+/// section 14.2, allows one check in 50 ms, but the crate checks all pairs at once, and a link
+/// behind NATs has at least four. `runtime` makes the later checks rarer.
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long a connected path may be silent. After 5 s the crate considers it disconnected, and
 /// after 5 s more failed. The engine's own heartbeats are faster. This timeout only frees links
