@@ -84,6 +84,11 @@ impl CdnSpeed {
         self.is_believed(object, times, now) && self.remembered_time(object, times, now) > most
     }
 
+    /// Returns whether the rate has fallen far, but for no longer than that of Wi-Fi often does.
+    pub(crate) fn has_only_dipped(&self) -> bool {
+        self.time < MEMORY * 3 / 4 && self.bps().is_some_and(|bps| bps * 3 < self.best_bps)
+    }
+
     /// Returns how long a whole object takes after the head, with a quarter to spare. Before the first
     /// measurement, the CDN counts as twice as fast as the stream.
     pub(crate) fn transfer_time(&self, object: &Descriptor, now: Duration) -> Duration {

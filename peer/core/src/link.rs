@@ -13,7 +13,7 @@ use crate::backlog::BEHIND;
 use crate::command::LinkSide;
 use crate::downstream::{Downstream, Next};
 use crate::frame::{DataHeader, OutgoingFrame, StatementPart};
-use crate::liveness::{Health, Liveness, PING_AFTER, SILENT_AFTER};
+use crate::liveness::{Health, Liveness, PING_AFTER};
 use crate::pacer::TokenBucket;
 use crate::timing::LINE_MEMORY;
 use crate::windowed::Windowed;
@@ -26,6 +26,9 @@ const CONTROL_RATE: (u64, u64) = (1_000, 10_000);
 /// The same limits for the bytes of chunks that this peer did not request. Some are legitimate
 /// because a Cancel may arrive too late.
 const UNEXPECTED_RATE: (u64, u64) = (1_000_000, 16 << 20);
+/// A link that has been behind for so long gets more connections. A new child takes a second or two to
+/// catch up, and further handshakes would then fill its uplink if that is narrow.
+const SLOW_AFTER: Duration = Duration::from_secs(3);
 
 /// The phase of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -139,7 +142,7 @@ impl Link {
         let (time, passed) = (self.behind.0, now.saturating_sub(self.behind.1).min(PING_AFTER));
         self.behind =
             (if was_behind { time + passed } else { time.saturating_sub(passed / 4) }, now);
-        self.behind.0 > SILENT_AFTER && core::mem::take(&mut self.may_add_connections)
+        self.behind.0 > SLOW_AFTER && core::mem::take(&mut self.may_add_connections)
     }
 
     /// Returns whether the remote peer is subscribed to this stripe of a track with this number of

@@ -25,8 +25,8 @@ pub const PING_AGAIN_AFTER: Duration = Duration::from_millis(250);
 pub const RTT_INTERVAL: Duration = Duration::from_secs(5);
 /// A link is silent after this long without a byte.
 pub const SILENT_AFTER: Duration = Duration::from_secs(1);
-/// Most outages of Wi-Fi end within this time.
-const OUTAGE: Duration = Duration::from_secs(3);
+/// Most outages of Wi-Fi end within this time, or else the orchestrator has replaced a parent.
+const OUTAGE: Duration = Duration::from_secs(4);
 /// A link is dead after this long without a byte.
 pub const DEAD_AFTER: Duration = Duration::from_secs(8);
 /// A neighbour with a longer round trip is not in this peer's LAN.

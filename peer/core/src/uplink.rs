@@ -39,6 +39,7 @@
 //!
 //! This module does not decide what is sent, or to which child.
 
+mod nonce;
 mod throughput;
 mod unanswered;
 
@@ -46,6 +47,8 @@ use core::time::Duration;
 
 use espalier_media::CHUNK_SIZE;
 
+use self::nonce::{TIMED, clock, halves};
+pub(crate) use self::nonce::{note_way, timed};
 use self::throughput::Throughput;
 use self::unanswered::Unanswered;
 use crate::backlog::BEHIND;
@@ -563,41 +566,6 @@ impl Uplink {
         }
         self.set_rate(rate_bps, now);
     }
-}
-
-/// The first half of a nonce that asks for the time of arrival.
-const TIMED: u32 = 0x7469_6d65;
-/// The unit of the clock in answers.
-const TICK: Duration = Duration::from_micros(100);
-
-/// Returns a nonce that asks for the time of arrival, with the second half of this number.
-pub(crate) fn timed(number: u64) -> u64 {
-    u64::from(TIMED) << 32 | u64::from(halves(number).1)
-}
-
-/// Records how long a ping was on its way. Returns by how much that exceeds the shortest way.
-pub(crate) fn note_way(
-    nonce: u64,
-    sent: Duration,
-    shortest: &mut Windowed<i32>,
-    now: Duration,
-) -> Duration {
-    // An earlier release returns the nonce as it is. Then the whole round trip counts.
-    let arrived = Some(halves(nonce).0).filter(|time| *time != TIMED).unwrap_or(clock(now));
-    let way = arrived.wrapping_sub(clock(sent)).cast_signed();
-    shortest.note(way, now, i32::min);
-    TICK * way.abs_diff(shortest.best(i32::min).unwrap_or(way))
-}
-
-fn halves(nonce: u64) -> (u32, u32) {
-    let half = |bits: u64| u32::try_from(bits & u64::from(u32::MAX)).unwrap_or(0);
-    (half(nonce >> 32), half(nonce))
-}
-
-/// Returns a time on this peer's clock. It begins again after five days.
-fn clock(now: Duration) -> u32 {
-    let ticks = now.as_micros() / TICK.as_micros();
-    u32::try_from(ticks & u128::from(u32::MAX)).unwrap_or(0)
 }
 
 /// Returns whether a wait shows a long queue. A lost ping counts as a still longer wait, but may have

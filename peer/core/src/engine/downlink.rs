@@ -61,7 +61,7 @@ impl RelayEngine {
     /// A peak says nothing about that, and is when parents are late.
     fn is_cdn_full(&self, t: usize, stripe: &Stripe, object: &Object) -> bool {
         let (track, speed, descriptor) = (&self.tracks[t], &self.cdn_speed, object.descriptor());
-        if !speed.is_believed(descriptor, LONG_PATIENCE, self.now) {
+        if !speed.is_believed(descriptor, LONG_PATIENCE, self.now) || speed.has_only_dipped() {
             return false;
         }
         let usual = Descriptor { length: self.usual_length(descriptor), ..descriptor.clone() };

@@ -10,6 +10,7 @@ use crate::command::{Command, FetchRequest, Publication};
 use crate::event::FetchUpdate;
 use crate::ids::FetchId;
 use crate::liveness::SILENT_AFTER;
+use crate::stripe::Stripe;
 use crate::track::Unsigned;
 
 use super::RelayEngine;
@@ -106,6 +107,9 @@ impl RelayEngine {
         // Only a root of all stripes can do this. A request for the chunks of a single stripe needs
         // the object's length, which is unknown until the descriptor arrives.
         let reads = track.is_root() && !self.comes_in_parts(&key);
+        // `schedule` decides whether a peer without children waits for its parent.
+        let may_wait = |it: &Stripe| !it.forwards() && (it.previous_root || it.decision.interim);
+        let reads = reads && (track.is_in_parts() || !track.stripes.iter().any(may_wait));
         if !reads || !new || behind || !self.can_fetch(key.track) || !self.take_turn(t, key) {
             return;
         }

@@ -55,6 +55,11 @@ export class CdnSpeed {
     return this.#time > 0 ? (this.#bytes * 8_000) / this.#time : Infinity;
   }
 
+  /** Whether the rate has fallen far, but for no longer than that of Wi-Fi often does. */
+  get hasOnlyDipped(): boolean {
+    return this.#time < MEMORY * 0.75 && this.bps * 3 < this.#bestBps;
+  }
+
   /**
    * Returns how long a whole object takes after the head, with a quarter to spare. A rate below that
    * of the stream is believed so many `times` as long as usual.

@@ -81,7 +81,11 @@ export function onAnnounce(
   // Only a peer that reads all stripes from the CDN does this. The chunks of a single stripe cannot
   // be requested before the object's length is known.
   if (!track.isRoot || known || behind || comesInParts(e, key) || !canFetch(e, key.track)) return;
-  if (!takeTurn(e, track, key)) return;
+  // The schedule decides whether a peer without children waits for its parent.
+  const mayWait = track.stripes.some(
+    (it) => !it.forwards && (it.previousRoot || it.decision.interim),
+  );
+  if ((mayWait && !track.isInParts) || !takeTurn(e, track, key)) return;
   const unsigned = unsignedAt(uri, range);
   track.unsigned.set(key, unsigned);
   fetchUnsigned(e, key, unsigned);

@@ -2,7 +2,7 @@
 import { sameKey, type ObjectKey } from "../media/object.js";
 import { Downstream, type Next } from "./downstream.js";
 import type { StatementPart } from "./frame.js";
-import { Liveness, PING_AFTER, SILENT_AFTER, type Health } from "./liveness.js";
+import { Liveness, PING_AFTER, type Health } from "./liveness.js";
 import { TokenBucket } from "./pacer.js";
 import type { LinkSide } from "./types.js";
 import { Windowed } from "./windowed.js";
@@ -14,6 +14,8 @@ const UNEXPECTED_RATE = [1_000_000, 16 << 20] as const;
 
 /** A link is behind if more bytes wait: a chunk was added before the last one had left. */
 export const BEHIND = 64 * 1024;
+/** A link that has been behind for so many ms gets more connections. */
+const SLOW_AFTER = 3_000;
 
 export type Phase = "opening" | "up" | { readonly until: number };
 
@@ -100,7 +102,7 @@ export class Link {
     const passed = Math.min(now - this.behind.at, PING_AFTER);
     const ms = Math.max(0, this.behind.ms + (this.inFlight > BEHIND ? passed : -passed / 4));
     [this.inFlight, this.behind] = [bytes, { ms, at: now }];
-    const adds = ms > SILENT_AFTER && this.mayAddConnections;
+    const adds = ms > SLOW_AFTER && this.mayAddConnections;
     if (adds) this.mayAddConnections = false;
     return adds;
   }

@@ -4,53 +4,53 @@
 const BYTE = 8_000;
 
 export class TokenBucket {
-  private level: number;
+  #level: number;
 
   constructor(
     private rate: number,
     private burst: number,
     private updated: number,
   ) {
-    this.level = burst * BYTE;
+    this.#level = burst * BYTE;
   }
 
   configure(rate: number, burst: number, now: number): void {
-    this.refill(now);
+    this.#refill(now);
     this.rate = rate;
     this.burst = burst;
-    this.level = Math.min(this.level, burst * BYTE);
+    this.#level = Math.min(this.#level, burst * BYTE);
   }
 
   get rateBps(): number {
     return this.rate;
   }
 
-  private refill(now: number): void {
+  #refill(now: number): void {
     const gained = Math.max(0, now - this.updated) * this.rate;
-    this.level = Math.min(this.level + gained, this.burst * BYTE);
+    this.#level = Math.min(this.#level + gained, this.burst * BYTE);
     this.updated = Math.max(this.updated, now);
   }
 
   isReady(now: number): boolean {
-    this.refill(now);
-    return this.level > 0;
+    this.#refill(now);
+    return this.#level > 0;
   }
 
   take(bytes: number, now: number): void {
-    this.refill(now);
-    this.level -= bytes * BYTE;
+    this.#refill(now);
+    this.#level -= bytes * BYTE;
   }
 
   tryTake(bytes: number, now: number): boolean {
-    this.refill(now);
-    const enough = this.level >= Math.min(bytes, this.burst) * BYTE && this.rate > 0;
-    if (enough) this.level -= bytes * BYTE;
+    this.#refill(now);
+    const enough = this.#level >= Math.min(bytes, this.burst) * BYTE && this.rate > 0;
+    if (enough) this.#level -= bytes * BYTE;
     return enough;
   }
 
   /** Returns when {@link isReady} will be true, or undefined if never. */
   readyAt(): number | undefined {
-    if (this.level > 0) return this.updated;
-    return this.rate === 0 ? undefined : this.updated + (1 - this.level) / this.rate;
+    if (this.#level > 0) return this.updated;
+    return this.rate === 0 ? undefined : this.updated + (1 - this.#level) / this.rate;
   }
 }

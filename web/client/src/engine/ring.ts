@@ -18,8 +18,8 @@ const OBJECTS_OF_A_SEGMENT = 5;
 const LISTED_BEFORE = 2;
 
 export class Ring {
-  private readonly objects = new KeyMap<RingObject>();
-  private readonly wanted = new KeyMap<true>();
+  readonly #objects = new KeyMap<RingObject>();
+  readonly #wanted = new KeyMap<true>();
   bytes = 0;
 
   constructor(private readonly limit: number) {}
@@ -30,33 +30,33 @@ export class Ring {
     stripes: number,
     now: number,
   ): "new" | "known" | "conflict" {
-    const known = this.objects.get(descriptor.key);
+    const known = this.#objects.get(descriptor.key);
     if (known && (known.descriptor.isUnread || descriptor.isUnread)) return "known";
     if (known) return sameBytes(known.signed.payload, signed.payload) ? "known" : "conflict";
-    this.objects.set(descriptor.key, new RingObject(signed, descriptor, stripes, now));
+    this.#objects.set(descriptor.key, new RingObject(signed, descriptor, stripes, now));
     return "new";
   }
 
   restripe(track: number, stripes: number): void {
-    for (const [, object] of this.objects.ofTrack(track)) object.restripe(stripes);
+    for (const [, object] of this.#objects.ofTrack(track)) object.restripe(stripes);
   }
 
   get(key: ObjectKey): RingObject | undefined {
-    return this.objects.get(key);
+    return this.#objects.get(key);
   }
 
   atOrAfter(key: ObjectKey): RingObject | undefined {
-    const found = this.objects.atOrAfter(key)?.[1];
+    const found = this.#objects.atOrAfter(key)?.[1];
     return found?.key.track === key.track ? found : undefined;
   }
 
   after(key: ObjectKey): RingObject | undefined {
-    const found = this.objects.after(key)?.[1];
+    const found = this.#objects.after(key)?.[1];
     return found?.key.track === key.track ? found : undefined;
   }
 
   ofTrack(track: number): RingObject[] {
-    return this.objects.ofTrack(track).map(([, object]) => object);
+    return this.#objects.ofTrack(track).map(([, object]) => object);
   }
 
   /** Returns the first object that is listed for a player that starts at this segment. */
@@ -68,41 +68,41 @@ export class Ring {
   }
 
   wantedOf(track: number): ObjectKey[] {
-    return this.wanted.ofTrack(track).map(([key]) => key);
+    return this.#wanted.ofTrack(track).map(([key]) => key);
   }
 
   get wantsAny(): boolean {
-    return this.wanted.size > 0;
+    return this.#wanted.size > 0;
   }
 
   want(key: ObjectKey): boolean {
-    const object = this.objects.get(key);
+    const object = this.#objects.get(key);
     if (object?.status !== "absent") return false;
     object.status = object.missing === 0 ? "complete" : "wanted";
-    if (object.status === "wanted") this.wanted.set(key, true);
+    if (object.status === "wanted") this.#wanted.set(key, true);
     return true;
   }
 
   lose(key: ObjectKey): void {
-    const object = this.objects.get(key);
+    const object = this.#objects.get(key);
     if (!object) return;
     object.status = "lost";
-    this.wanted.delete(key);
-    this.dropChunks(object);
+    this.#wanted.delete(key);
+    this.#dropChunks(object);
   }
 
   store(key: ObjectKey, index: number, bytes: Uint8Array): boolean {
-    const object = this.objects.get(key);
+    const object = this.#objects.get(key);
     if (object?.status !== "wanted" || !object.put(index, bytes)) return false;
     this.bytes += bytes.length;
     if (object.missing === 0) {
       object.status = "complete";
-      this.wanted.delete(key);
+      this.#wanted.delete(key);
     }
     return true;
   }
 
-  private dropChunks(object: RingObject): void {
+  #dropChunks(object: RingObject): void {
     this.bytes -= object.bytes;
     object.dropChunks();
   }
@@ -116,7 +116,7 @@ export class Ring {
     const evicted: ObjectKey[] = [];
     while (this.bytes > this.limit) {
       let oldest: RingObject | undefined;
-      for (const [, object] of this.objects.entries()) {
+      for (const [, object] of this.#objects.entries()) {
         if (object.key.kind === "init" || !object.holdsAny) continue;
         if (!oldest || object.arrived < oldest.arrived) oldest = object;
       }
@@ -129,8 +129,8 @@ export class Ring {
 
   /** Drops an object's chunks. It is received again only on request. */
   evictOne(object: RingObject): void {
-    this.dropChunks(object);
-    this.wanted.delete(object.key);
+    this.#dropChunks(object);
+    this.#wanted.delete(object.key);
     object.status = "absent";
     object.playerWaits = undefined;
   }
@@ -141,17 +141,17 @@ export class Ring {
    */
   prune(track: number): ObjectKey[] {
     const each = track < PARTS_INDEX ? 1 : OBJECTS_OF_A_SEGMENT;
-    const surplus = this.objects.countOf(track) - MAX_OBJECTS_PER_TRACK * each;
+    const surplus = this.#objects.countOf(track) - MAX_OBJECTS_PER_TRACK * each;
     if (surplus <= 0) return [];
     // This runs in each tick. Usually the first of the newer objects needs the same init section as
     // the others, so the search for it ends at once.
     const isNeeded = (init: ObjectKey) =>
-      this.objects.some(track, surplus, ({ descriptor }) => sameKey(initOf(descriptor), init));
-    return this.objects
+      this.#objects.some(track, surplus, ({ descriptor }) => sameKey(initOf(descriptor), init));
+    return this.#objects
       .ofTrack(track, surplus)
       .map(([key]) => key)
       .filter((key) => key.kind !== "init" || !isNeeded(key))
-      .filter((key) => this.forget(key));
+      .filter((key) => this.#forget(key));
   }
 
   /**
@@ -160,16 +160,16 @@ export class Ring {
    */
   forgetTrack(track: number): ObjectKey[] {
     return this.ofTrack(track).map(({ key }) => {
-      this.forget(key);
+      this.#forget(key);
       return key;
     });
   }
 
-  private forget(key: ObjectKey): boolean {
-    this.wanted.delete(key);
-    const object = this.objects.get(key);
+  #forget(key: ObjectKey): boolean {
+    this.#wanted.delete(key);
+    const object = this.#objects.get(key);
     if (!object) return false;
-    this.objects.delete(key);
+    this.#objects.delete(key);
     this.bytes -= object.bytes;
     return object.holdsAny;
   }

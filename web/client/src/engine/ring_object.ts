@@ -29,10 +29,10 @@ export interface Share {
 }
 
 export class RingObject {
-  private chunks: (Uint8Array | undefined)[];
-  private shares: Share[] = [];
-  private earlier = nowhere();
-  private readings: { id: number; first: number; count: number }[] = [];
+  #chunks: (Uint8Array | undefined)[];
+  #shares: Share[] = [];
+  #earlier = nowhere();
+  #readings: { id: number; first: number; count: number }[] = [];
   missing: number;
   status: Status = "absent";
   publishedUnverified = false;
@@ -53,8 +53,8 @@ export class RingObject {
     stripes: number,
     readonly arrived: number,
   ) {
-    this.chunks = new Array<Uint8Array | undefined>(chunkCount(descriptor)).fill(undefined);
-    this.missing = this.chunks.length;
+    this.#chunks = new Array<Uint8Array | undefined>(chunkCount(descriptor)).fill(undefined);
+    this.missing = this.#chunks.length;
     this.restripe(stripes);
   }
 
@@ -63,8 +63,8 @@ export class RingObject {
   }
 
   restripe(stripes: number): void {
-    this.earlier = this.from();
-    this.shares = Array.from({ length: Math.max(1, stripes) }, () => ({
+    this.#earlier = this.from();
+    this.#shares = Array.from({ length: Math.max(1, stripes) }, () => ({
       missing: 0,
       from: nowhere(),
       lastChunk: 0,
@@ -72,13 +72,13 @@ export class RingObject {
       withdrawn: Infinity,
       refusedBy: [],
     }));
-    this.countMissing();
+    this.#countMissing();
   }
 
-  private countMissing(): void {
+  #countMissing(): void {
     this.missing = 0;
-    for (const share of this.shares) share.missing = 0;
-    for (const [index, chunk] of this.chunks.entries()) {
+    for (const share of this.#shares) share.missing = 0;
+    for (const [index, chunk] of this.#chunks.entries()) {
       if (chunk) continue;
       this.missing += 1;
       this.share(this.stripeOf(index)).missing += 1;
@@ -99,27 +99,27 @@ export class RingObject {
   }
 
   get chunkCount(): number {
-    return this.chunks.length;
+    return this.#chunks.length;
   }
 
   chunk(index: number): Uint8Array | undefined {
-    return this.chunks[index];
+    return this.#chunks[index];
   }
 
   stripeOf(chunk: number): number {
-    return chunk % this.shares.length;
+    return chunk % this.#shares.length;
   }
 
   share(stripe: number): Share {
-    const share = this.shares[stripe];
+    const share = this.#shares[stripe];
     if (!share)
       throw new RangeError("invariant: an object has as many shares as its track stripes");
     return share;
   }
 
   from(): Provenance {
-    const from = { ...this.earlier };
-    for (const share of this.shares) {
+    const from = { ...this.#earlier };
+    for (const share of this.#shares) {
       from.parentBytes += share.from.parentBytes;
       from.standbyBytes += share.from.standbyBytes;
       from.cdnBytes += share.from.cdnBytes;
@@ -128,36 +128,36 @@ export class RingObject {
   }
 
   get holdsAny(): boolean {
-    return this.missing < this.chunks.length;
+    return this.missing < this.#chunks.length;
   }
 
   put(index: number, bytes: Uint8Array): boolean {
-    if (index >= this.chunks.length || this.chunks[index]) return false;
-    this.chunks[index] = bytes;
+    if (index >= this.#chunks.length || this.#chunks[index]) return false;
+    this.#chunks[index] = bytes;
     this.missing -= 1;
     this.share(this.stripeOf(index)).missing -= 1;
     return true;
   }
 
   dropChunks(): void {
-    this.chunks.fill(undefined);
-    this.countMissing();
+    this.#chunks.fill(undefined);
+    this.#countMissing();
   }
 
   /** Returns the missing chunks of a stripe that are not being read from the CDN. */
   unread(stripe: number): number[] {
     const found: number[] = [];
-    for (let index = stripe; index < this.chunks.length; index += this.shares.length)
-      if (!this.chunks[index] && !this.isRead(index)) found.push(index);
+    for (let index = stripe; index < this.#chunks.length; index += this.#shares.length)
+      if (!this.#chunks[index] && !this.#isRead(index)) found.push(index);
     return found;
   }
 
   /** Returns so many of each stripe's last unread chunks. */
   unreadRuns(count: (stripe: number) => number): Run[] {
     const chosen = new Set(
-      this.shares.flatMap((_, stripe) => this.unread(stripe).reverse().slice(0, count(stripe))),
+      this.#shares.flatMap((_, stripe) => this.unread(stripe).reverse().slice(0, count(stripe))),
     );
-    return this.runs((index) => chosen.has(index));
+    return this.#runs((index) => chosen.has(index));
   }
 
   /**
@@ -165,15 +165,15 @@ export class RingObject {
    * from the CDN. The runs may include chunks of other stripes.
    */
   hadRuns(stripe: number): Run[] {
-    const stripes = this.shares.length;
-    return this.runs((index, held) => held || this.isRead(index)).filter(
+    const stripes = this.#shares.length;
+    return this.#runs((index, held) => held || this.#isRead(index)).filter(
       ([first, count]) => (stripe + stripes - this.stripeOf(first)) % stripes < count,
     );
   }
 
-  private runs(belongs: (index: number, held: boolean) => boolean): Run[] {
+  #runs(belongs: (index: number, held: boolean) => boolean): Run[] {
     const runs: [number, number][] = [];
-    for (const [index, chunk] of this.chunks.entries()) {
+    for (const [index, chunk] of this.#chunks.entries()) {
       if (!belongs(index, chunk !== undefined)) continue;
       const last = runs.at(-1);
       if (last && last[0] + last[1] === index) last[1] += 1;
@@ -183,17 +183,17 @@ export class RingObject {
   }
 
   get bytes(): number {
-    return this.chunks.reduce((sum, chunk) => sum + (chunk?.length ?? 0), 0);
+    return this.#chunks.reduce((sum, chunk) => sum + (chunk?.length ?? 0), 0);
   }
 
   beginReading(id: number, first: number, count: number): void {
-    this.readings.push({ id, first, count });
+    this.#readings.push({ id, first, count });
   }
 
   endReading(id: number): boolean {
-    const before = this.readings.length;
-    this.readings = this.readings.filter((reading) => reading.id !== id);
-    return this.readings.length < before;
+    const before = this.#readings.length;
+    this.#readings = this.#readings.filter((reading) => reading.id !== id);
+    return this.#readings.length < before;
   }
 
   /**
@@ -201,7 +201,7 @@ export class RingObject {
    * there are other requests for this object.
    */
   passOver(id: number): void {
-    if (this.readings.length === 1 && this.endReading(id)) this.beginReading(id, 0, 0);
+    if (this.#readings.length === 1 && this.endReading(id)) this.beginReading(id, 0, 0);
   }
 
   /**
@@ -209,29 +209,29 @@ export class RingObject {
    * which are now redundant.
    */
   readsAll(id: number): number[] {
-    const others = this.readings.map((reading) => reading.id).filter((other) => other !== id);
-    this.readings = [{ id, first: 0, count: this.chunks.length }];
+    const others = this.#readings.map((reading) => reading.id).filter((other) => other !== id);
+    this.#readings = [{ id, first: 0, count: this.#chunks.length }];
     return others;
   }
 
   takeReadings(): number[] {
-    const ids = this.readings.map((reading) => reading.id);
-    this.readings = [];
+    const ids = this.#readings.map((reading) => reading.id);
+    this.#readings = [];
     return ids;
   }
 
   get isBeingRead(): boolean {
-    return this.readings.length > 0;
+    return this.#readings.length > 0;
   }
 
   /** Whether any missing chunk of a stripe is being read from the CDN. */
   shareIsRead(stripe: number): boolean {
-    return this.chunks.some(
-      (chunk, index) => !chunk && this.stripeOf(index) === stripe && this.isRead(index),
+    return this.#chunks.some(
+      (chunk, index) => !chunk && this.stripeOf(index) === stripe && this.#isRead(index),
     );
   }
 
-  private isRead(index: number): boolean {
-    return this.readings.some(({ first, count }) => index >= first && index - first < count);
+  #isRead(index: number): boolean {
+    return this.#readings.some(({ first, count }) => index >= first && index - first < count);
   }
 }

@@ -29,7 +29,7 @@ type Choice = string | number;
 interface Outlook {
   /** How long peers may take, in ms. */
   readonly usable: number;
-  /** Whether the CDN could only just deliver everything up to this object. */
+  /** Whether the CDN could only just deliver everything up to this object, if it became a third slower. */
   readonly isUrgent: boolean;
   /** Whether that will be so soon, so that a parent that is too slow must be told by now. */
   readonly isClose: boolean;
@@ -59,7 +59,7 @@ export function scheduleChunks(e: RelayEngine): void {
     if (pressed.has(track)) continue;
     scheduleObject(e, track, object, {
       usable,
-      isUrgent: usable <= transfer,
+      isUrgent: usable <= transfer * 1.5,
       isClose: usable <= (transfer * 3 + track.patience) / 2,
       backlogs,
     });
@@ -205,7 +205,7 @@ function awaitsParent(e: RelayEngine, track: Track, stripe: Stripe, object: Ring
   const isSilent = stripe.decision.interim && stripe.decision.root && e.now < heard + OUTAGE;
   const isExpected = stripe.forwards
     ? isMoving && stripe.subscribed.size > 0
-    : isMoving || (isSilent && hasLiveLink(e));
+    : isMoving || ((isSilent || stripe.previousRoot) && hasLiveLink(e));
   return isExpected && object.playerWaits === undefined && !track.isInParts;
 }
 
@@ -274,7 +274,8 @@ function leavesToParent(e: RelayEngine, track: Track, number: number, object: Ri
 
 /** Whether the CDN is too slow for the stream's usual rate, or is needed by the upper levels. */
 function isCdnFull(e: RelayEngine, track: Track, depth: number, object: RingObject): boolean {
-  if (!e.cdnSpeed.isBelieved(object.key, e.now, LONG_PATIENCE)) return false;
+  if (!e.cdnSpeed.isBelieved(object.key, e.now, LONG_PATIENCE) || e.cdnSpeed.hasOnlyDipped)
+    return false;
   const usual = { ...object.descriptor, length: usualLength(e, object) };
   const isSerious =
     track.playout.stalls(e.now).count > 0 ||

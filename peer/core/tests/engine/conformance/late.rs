@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use super::replay::key_text;
 use super::schedule::{newcomer_at, pong, times, trickle};
 use super::script::{CHILD, CHUNK, LENGTH, MBIT, PARENT, SECOND, Script, id, segment};
 
@@ -12,6 +13,7 @@ pub(super) fn all() -> Vec<Value> {
         silence(true),
         silence(false),
         overdue(),
+        announced(),
         peak(true),
         peak(false),
     ]
@@ -44,8 +46,18 @@ fn silence(hears_another: bool) -> Value {
         let child = json!({ "track": "main", "stripe": 0, "peer": id(CHILD), "standby": true });
         script.tracks(json!([track]), json!([child]), 20 * MBIT).link(CHILD);
     }
-    script.statement(PARENT, "s3").idle_with(CHILD, 3_250);
+    script.statement(PARENT, "s3").idle_with(CHILD, 3_500);
     script.done()
+}
+
+fn announced() -> Value {
+    let mut script = Script::root("an announcement does not end the wait for a new parent", &[]);
+    script.assign(json!(id(PARENT)), Value::Null, &[]).link(PARENT).idle_with(PARENT, 1_000);
+    let object = key_text(&segment(3));
+    script.step(
+        json!({ "type": "feed", "feed": "announce", "object": object, "uri": "http://cdn/3.ts" }),
+    );
+    script.said("s3").idle_with(PARENT, 500).whole(PARENT, 3).done()
 }
 
 fn overdue() -> Value {
@@ -79,6 +91,11 @@ fn peak(carries_usual: bool) -> Value {
 }
 
 #[test]
+fn an_announcement_does_not_end_the_wait_for_a_parent() {
+    assert_eq!(times(&announced(), " fetch "), [10], "only the first segment is read");
+}
+
+#[test]
 fn the_cdn_is_judged_by_the_streams_usual_rate() {
     assert_eq!([true, false].map(|it| times(&peak(it), "fetch ")), [vec![0], vec![0, 550]]);
 }
@@ -102,6 +119,6 @@ fn a_chunk_is_read_early_only_for_several_children_and_is_sent_at_once() {
 }
 
 #[test]
-fn a_silent_parent_has_three_seconds_unless_the_own_line_may_be_out() {
-    assert_eq!([true, false].map(|it| times(&silence(it), " fetch ")), [[4_220], [2_220]]);
+fn a_silent_parent_has_until_the_deadline_unless_the_own_line_may_be_out() {
+    assert_eq!([true, false].map(|it| times(&silence(it), " fetch ")), [[4_420], [2_220]]);
 }

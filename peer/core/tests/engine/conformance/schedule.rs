@@ -96,9 +96,10 @@ pub(super) fn shared_line(round_trip: u64) -> Value {
 }
 
 pub(super) fn new_parent() -> Value {
-    let mut script = Script::root("a root waits one segment's time for its new parent", &[]);
+    let mut script =
+        Script::root("a root without children waits for its new parent while there is time", &[]);
     script.assign(json!(id(PARENT)), Value::Null, &[]).idle(1_000).said("s3").link(PARENT);
-    script.idle_with(PARENT, 2_250);
+    script.idle_with(PARENT, 3_750);
     script.done()
 }
 
@@ -191,10 +192,11 @@ pub(super) fn crowded(parents_depth: u32, buffered_ms: u64) -> Value {
     );
     wants(script.statement(PARENT, "s3").idle_with(PARENT, 1_250), 3, Some(buffered_ms));
     script.started(1, false).idle(150).body(1, 3, 0, 100_000);
-    for n in 0..4 {
-        script.idle_with(PARENT, 250).body(1, 3, 100_000 + n * 5_000, 5_000);
+    for n in 0..5 {
+        script.idle_with(PARENT, 250).body(1, 3, 100_000 + n * 8_000, 8_000);
     }
-    script.idle(100);
+    // Until now, it may have been a dip of Wi-Fi.
+    script.idle(150).body(1, 3, 140_000, 8_000).idle(100);
     script.done()
 }
 
@@ -271,8 +273,8 @@ pub(super) fn slow_link() -> Value {
     let name = "a link that stays behind gets further connections, and no chunk twice";
     let mut script = Script::root(name, &[CHILD]);
     script.link(CHILD).subscribed(CHILD, Some((2, 0)), 0, 1).idle(200);
-    for sent in 1..=8 {
-        let bytes = LENGTH - sent * 10_000;
+    for sent in 1..=17 {
+        let bytes = LENGTH - sent * 4_000;
         script.idle(200).step(json!({ "type": "buffered", "peer": id(CHILD), "bytes": bytes }));
     }
     script.received(&[CHILD]).subscribed(CHILD, Some((2, 1)), 0, 1).idle(200);
@@ -344,7 +346,7 @@ fn the_cases_show_the_rule() {
         (late_player(), &subscribes, vec![250, 350]),
         (shared_line(2), "cancel_fetch", vec![100]),
         (shared_line(20), "cancel_fetch", vec![]),
-        (new_parent(), " fetch ", vec![10, 3_050]),
+        (new_parent(), " fetch ", vec![10, 4_800]),
         (forwarding_child(), &subscribes, vec![100, 1_220]),
         (
             forwarding_child(),
@@ -357,19 +359,19 @@ fn the_cases_show_the_rule() {
         (few_requests(), " fetch ", vec![10, 50, 1_850, 1_850]),
         (repeated_refusal(), &subscribes, vec![100, 2_480]),
         (crowded(2, 0), "fetch ", vec![2_470]),
-        (crowded(3, 0), "fetch ", vec![2_470, 3_170]),
-        (crowded(3, 1_500), "cancel_fetch", vec![]),
+        (crowded(3, 0), "fetch ", vec![2_470, 4_070]),
+        (crowded(3, 2_000), "cancel_fetch", vec![]),
         (paused_answer(), "fetch ", vec![2_470, 3_520]),
         (silent_request(true), "cancel_fetch", vec![]),
         (silent_request(false), "cancel_fetch", vec![1_550]),
         (skipped(), "evicted", vec![7_250]),
         (super::stripes::other_count(), &format!("frame {} 09", id(CHILD)), vec![1_220, 1_220]),
         // The player needs the segment at 3,620, and the CDN is taken to need a second for it.
-        (deadline(), " fetch ", vec![1_920, 2_270]),
+        (deadline(), " fetch ", vec![1_670, 1_820, 2_270]),
         (outage(), " fetch ", vec![2_220, 4_570]),
-        (second_outage(), " fetch ", vec![5_420]),
+        (second_outage(), " fetch ", vec![4_920]),
         (outage(), "disconnect", vec![]),
-        (slow_link(), "add_connections", vec![1_250]),
+        (slow_link(), "add_connections", vec![3_250]),
         (busy_processor(), "disconnect", vec![7_220]),
         (late_answers(), "disconnect", vec![6_770]),
     ] {
