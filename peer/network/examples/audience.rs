@@ -31,10 +31,14 @@ struct Arguments {
     /// The origin's uplink in Mbit/s [default: the scene's own]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     origin: Option<u64>,
+    /// Lets the scene go on for so many more minutes
+    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=120))]
+    longer: u64,
 }
 
 fn main() -> std::io::Result<()> {
-    let Arguments { scenes: names, seeds, first, scale, homes, origin } = Arguments::parse();
+    let Arguments { scenes: names, seeds, first, scale, homes, origin, longer } =
+        Arguments::parse();
     let (mut out, seeds) = (std::io::stdout(), u64::from(first)..u64::from(first) + seeds);
     writeln!(
         out,
@@ -46,6 +50,7 @@ fn main() -> std::io::Result<()> {
             let scene = scale.map_or(scene, |scale| scene.scaled(scale));
             let scene = homes.map_or(scene, |homes| scene.with_homes(homes.into()));
             let scene = origin.map_or(scene, |origin| scene.with_origin(origin));
+            let scene = scene.longer(longer);
             let [with, control] =
                 [Delivery::Espalier, Delivery::Cdn].map(|it| run(&scene, &seeds, it));
             writeln!(out, "| {} | {} |", scene.name, row(&with, &control).join(" | "))?;

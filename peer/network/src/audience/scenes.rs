@@ -69,6 +69,12 @@ pub struct Scene {
 }
 
 impl Scene {
+    /// Returns the scene with a steady part that is so many minutes longer.
+    #[must_use]
+    pub fn longer(self, minutes: u64) -> Self {
+        Self { seconds: self.seconds + minutes * 60, ..self }
+    }
+
     /// Returns the same scene with the stream and all lines divided by another number.
     #[must_use]
     pub fn scaled(self, scale: u64) -> Self {
