@@ -52,7 +52,7 @@ enum Choice {
 struct Outlook {
     /// How long peers may take.
     usable: Duration,
-    /// Whether the CDN could only just deliver everything up to this object, if it became a third slower.
+    /// Whether the CDN could only just deliver everything up to this object.
     is_urgent: bool,
     /// Whether that will be so soon. A parent cannot take back what is on its way, so one that is known
     /// to be too slow must be told by now.
@@ -83,7 +83,7 @@ impl RelayEngine {
             let usable = left.min(self.time_to_low_buffer(t, &key)).saturating_sub(self.lead(t));
             let outlook = Outlook {
                 usable: usable.max(transfer),
-                is_urgent: usable <= transfer * 3 / 2,
+                is_urgent: usable <= transfer,
                 is_close: usable <= (transfer * 3 + self.tracks[t].patience()) / 2,
             };
             if pressed[t].is_none() {

@@ -29,7 +29,7 @@ type Choice = string | number;
 interface Outlook {
   /** How long peers may take, in ms. */
   readonly usable: number;
-  /** Whether the CDN could only just deliver everything up to this object, if it became a third slower. */
+  /** Whether the CDN could only just deliver everything up to this object. */
   readonly isUrgent: boolean;
   /** Whether that will be so soon, so that a parent that is too slow must be told by now. */
   readonly isClose: boolean;
@@ -59,7 +59,7 @@ export function scheduleChunks(e: RelayEngine): void {
     if (pressed.has(track)) continue;
     scheduleObject(e, track, object, {
       usable,
-      isUrgent: usable <= transfer * 1.5,
+      isUrgent: usable <= transfer,
       isClose: usable <= (transfer * 3 + track.patience) / 2,
       backlogs,
     });

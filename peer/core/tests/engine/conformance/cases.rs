@@ -73,7 +73,7 @@ pub(crate) fn all() -> Value {
         schedule::skipped(),
         schedule::crowded(2, 0),
         schedule::crowded(3, 0),
-        schedule::crowded(3, 2_000),
+        schedule::crowded(3, 1_700),
         schedule::repeated_refusal(),
         stripes::other_count(),
         schedule::deadline(),

@@ -196,7 +196,7 @@ pub(super) fn crowded(parents_depth: u32, buffered_ms: u64) -> Value {
         script.idle_with(PARENT, 250).body(1, 3, 100_000 + n * 8_000, 8_000);
     }
     // Until now, it may have been a dip of Wi-Fi.
-    script.idle(150).body(1, 3, 140_000, 8_000).idle(100);
+    script.idle(150).body(1, 3, 140_000, 8_000).idle(50);
     script.done()
 }
 
@@ -360,16 +360,16 @@ fn the_cases_show_the_rule() {
         (repeated_refusal(), &subscribes, vec![100, 2_480]),
         (crowded(2, 0), "fetch ", vec![2_470]),
         (crowded(3, 0), "fetch ", vec![2_470, 4_070]),
-        (crowded(3, 2_000), "cancel_fetch", vec![]),
+        (crowded(3, 1_700), "cancel_fetch", vec![]),
         (paused_answer(), "fetch ", vec![2_470, 3_520]),
         (silent_request(true), "cancel_fetch", vec![]),
         (silent_request(false), "cancel_fetch", vec![1_550]),
         (skipped(), "evicted", vec![7_250]),
         (super::stripes::other_count(), &format!("frame {} 09", id(CHILD)), vec![1_220, 1_220]),
         // The player needs the segment at 3,620, and the CDN is taken to need a second for it.
-        (deadline(), " fetch ", vec![1_670, 1_820, 2_270]),
+        (deadline(), " fetch ", vec![1_920, 2_270]),
         (outage(), " fetch ", vec![2_220, 4_570]),
-        (second_outage(), " fetch ", vec![4_920]),
+        (second_outage(), " fetch ", vec![5_420]),
         (outage(), "disconnect", vec![]),
         (slow_link(), "add_connections", vec![3_250]),
         (busy_processor(), "disconnect", vec![7_220]),
