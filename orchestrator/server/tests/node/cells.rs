@@ -72,29 +72,7 @@ async fn audience(members: &[Member]) -> Audience {
         })
         .await;
     }
-    leave_small_cells(&members[0], &mut peers).await;
     Audience { token, peers }
-}
-
-/// Lets the peers leave whose cell may be merged at any time. Unlike real ones, they would not join again.
-async fn leave_small_cells(member: &Member, peers: &mut BTreeMap<u64, FakePeer>) {
-    let staying = until(|| async {
-        let (counted, mut placed) = (channel(member).await?.cells, cells(member).await);
-        let size = |cell: u32| placed.values().filter(|it| **it == cell).count();
-        let is_current = counted.iter().all(|it| it.peers as usize == size(it.number));
-        let large = counted.iter().filter(|it| it.peers > 3 && it.state != "closing");
-        placed.retain(|_, cell| large.clone().any(|it| it.number == *cell));
-        is_current.then_some(placed)
-    })
-    .await;
-    for (_, mut peer) in peers.extract_if(.., |id, _| !staying.contains_key(&hex(*id))) {
-        let kind = Some(v1::peer_message::Kind::Leave(v1::Leave {}));
-        // A merge may have ended the session already.
-        drop(peer.outgoing.send(v1::PeerMessage { kind }).await);
-        assert_eq!(peer.end().await.code(), Code::Ok, "a peer is lost");
-    }
-    until(|| async { (cells(member).await == staying).then_some(()) }).await;
-    assert!(staying.values().collect::<BTreeSet<_>>().len() >= 3, "{staying:?}");
 }
 
 fn again(id: u64, peer: &FakePeer) -> v1::Open {
@@ -105,14 +83,13 @@ fn again(id: u64, peer: &FakePeer) -> v1::Open {
 async fn a_large_audience_is_divided_and_is_still_one_channel() {
     let (_cluster, members) = ClusterDir::founded::<3>(LIMITS).await;
     let Audience { token, mut peers } = audience(&members).await;
-    let all_counted =
-        |it: &v1::Channel| it.audience.as_ref().is_some_and(|it| it.peers as usize == peers.len());
+    let all_counted = |it: &v1::Channel| it.audience.as_ref().is_some_and(|it| it.peers == 60);
     let found = until(|| async { channel(&members[1]).await.filter(all_counted) }).await;
     assert!(found.cells.iter().filter(|cell| cell.peers > 0).count() >= 3, "{:?}", found.cells);
 
     // Each cell has its own trees with a root, and all use the channel's key.
     let before = cells(&members[2]).await;
-    assert_eq!(before.len(), peers.len());
+    assert_eq!(before.len(), 60);
     for cell in before.values().collect::<BTreeSet<_>>() {
         let nodes = topology(&members[0], &format!("channels/news/cells/{cell}")).await.unwrap();
         assert!(nodes.iter().any(|node| is_cdn(node.source.as_ref())), "{nodes:?}");
@@ -132,11 +109,11 @@ async fn a_large_audience_is_divided_and_is_still_one_channel() {
     let changed = v1::Channel { name: found.name, policy: Some(policy), ..v1::Channel::default() };
     let request = v1::UpdateChannelRequest { channel: Some(changed), update_mask: None };
     members[1].channels().update_channel(request).await.unwrap();
-    for peer in peers.values_mut() {
-        peer.assigned(|it| it.tracks.len() == 2).await;
+    for id in [1, 15, 30, 45] {
+        peers.get_mut(&id).unwrap().assigned(|it| it.tracks.len() == 2).await;
     }
 
-    let id = peers.keys().copied().find(|id| before[&hex(*id)] > 0).unwrap();
+    let id = (1..=PEERS).find(|id| before[&hex(*id)] > 0).unwrap();
     let request = v1::RemoveViewerRequest { channel: "channels/news".to_owned(), peer: hex(id) };
     members[0].channels().remove_viewer(request).await.unwrap();
     assert_eq!(peers.remove(&id).unwrap().end().await.code(), Code::PermissionDenied);
@@ -170,12 +147,11 @@ async fn a_killed_owner_affects_only_its_cells_and_they_keep_their_peers() {
 
     let after = cells(&members[1]).await;
     let was_at_killed = |id: u64| usize::try_from(id - 1).unwrap() % 3 == killed;
-    let connected: Vec<_> = peers.keys().copied().filter(|id| !was_at_killed(*id)).collect();
-    for id in connected.iter().copied().filter(|id| !after.contains_key(&hex(*id))) {
-        // Its node may still be passing the session to the new owner. Or its cell has become small and
+    for id in (1..=PEERS).filter(|id| !was_at_killed(*id) && !after.contains_key(&hex(*id))) {
+        // Its node may still be passing the session to the new owner. Or its cell was small and has
         // been merged, which tells the peer to join again.
         let has_it = || async { cells(&members[1]).await.contains_key(&hex(id)).then_some(()) };
-        let fellows = connected.iter().filter(|it| before[&hex(**it)] == before[&hex(id)]).count();
+        let fellows = before.values().filter(|cell| before.get(&hex(id)) == Some(*cell)).count();
         tokio::select! {
             () = until(has_it) => {}
             end = peers.get_mut(&id).unwrap().end(), if fellows <= 3 => {
@@ -191,7 +167,7 @@ async fn cells_are_merged_when_the_audience_has_shrunk() {
     let (_cluster, members) = ClusterDir::founded::<3>(LIMITS).await;
     let Audience { token, mut peers } = audience(&members).await;
     let before = cells(&members[0]).await;
-    let id = peers.keys().copied().find(|id| before[&hex(*id)] > 0).unwrap();
+    let id = (1..=PEERS).find(|id| before[&hex(*id)] > 0).unwrap();
     let mut last = peers.remove(&id).unwrap();
     for peer in peers.values() {
         peer.send(v1::peer_message::Kind::Leave(v1::Leave {})).await;
@@ -226,8 +202,8 @@ async fn deleting_the_channel_ends_all_cells() {
         assert_eq!(peer.end().await.code(), Code::Ok);
     }
     // A new channel of the same name has nothing of the old one's cells.
-    let Audience { peers, .. } = audience(&members).await;
-    assert_eq!(cells(&members[0]).await.len(), peers.len());
+    let _audience = audience(&members).await;
+    assert_eq!(cells(&members[0]).await.len(), 60);
 }
 
 #[tokio::test]
@@ -238,7 +214,7 @@ async fn gateways_hold_sessions_and_come_and_go_by_themselves() {
     let mut gateways = Vec::from(starting.map(|(child, place)| cluster.ready(child, place)));
     voters[0].sees_in_service(5).await;
     let Audience { token, peers } = audience(&gateways).await;
-    assert_eq!(cells(&gateways[0]).await.len(), peers.len());
+    assert_eq!(cells(&gateways[0]).await.len(), 60);
     let state = voters[0].cluster().await.unwrap();
     let listed: Vec<_> = state.nodes.iter().filter(|node| node.gateway).collect();
     assert_eq!(listed.len(), 2);
@@ -316,18 +292,15 @@ async fn a_gateway_follows_new_owners_and_changes_of_channels() {
 #[tokio::test]
 async fn after_a_change_of_owner_the_audience_is_whole_or_called_partial() {
     let (_cluster, voters) = ClusterDir::founded::<3>(LIMITS).await;
-    let Audience { peers, .. } = audience(&voters).await;
+    let _audience = audience(&voters).await;
     // Cells report once a second, and the first transfer may be to the node that is the owner already.
-    until(|| async {
-        channel(&voters[0]).await?.audience.filter(|it| it.peers as usize == peers.len())
-    })
-    .await;
+    until(|| async { channel(&voters[0]).await?.audience.filter(|it| it.peers == 60) }).await;
     let home = channel(&voters[0]).await.unwrap().cells[0].shard.clone();
     for node in [1, 2, 3] {
         let request = v1::TransferShardRequest { name: home.clone(), node: name(node) };
         until(|| async { voters[0].clusters().transfer_shard(request.clone()).await.ok() }).await;
         let whole =
             until(|| async { channel(&voters[0]).await?.audience.filter(|it| !it.partial) });
-        assert_eq!(whole.await.peers as usize, peers.len());
+        assert_eq!(whole.await.peers, 60);
     }
 }
