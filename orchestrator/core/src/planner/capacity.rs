@@ -308,7 +308,9 @@ impl Forest {
             } else {
                 upload.planned_bps(costs)
             };
-            self.plan_with(peer, planned);
+            let (load, _) = self.load(peer, |node| self.staying(node));
+            let kept = if upload.may_keep(load, self.now) { load } else { 0 };
+            self.plan_with(peer, planned.max(kept));
         }
     }
 

@@ -1,6 +1,6 @@
 //! Learns how much a peer's uplink carries from what it has carried.
 //!
-//! The peer's own claim is only an upper limit: the planner never uses more. Current peers measure
+//! The peer's own claim is only an upper limit: no child is added beyond it. Current peers measure
 //! what their uplink can spare, and each report has this rate. It replaces the claim with which the
 //! session began. `planner::capacity` chooses the budget of a newcomer. From then on the peer's
 //! reports adjust it, at most once a second:
@@ -196,6 +196,18 @@ impl Upload {
         self.planned_bps(costs).max(offered - offered % costs.slot_bps.max(1))
     }
 
+    /// Whether the peer keeps children that cost so much, whatever its budget is. The rates of lines and
+    /// streams vary, so a quarter more than it has measured is tolerated while no child is late.
+    pub(crate) fn may_keep(&self, load_bps: u64, now: Duration) -> bool {
+        self.is_measured
+            && load_bps - load_bps / 5 <= self.claim_bps
+            && self.late_children(now) == 0
+    }
+
+    fn late_children(&self, now: Duration) -> usize {
+        self.late.iter().flatten().filter(|(_, at)| *at + LATE_COUNTS > now).count()
+    }
+
     /// Evaluates the peer's counters.
     pub(crate) fn report(&mut self, report: &PeerReport, costs: Costs, now: Duration) {
         self.measured(report.upload_bps);
@@ -223,14 +235,13 @@ impl Upload {
         let over_ms = u64::try_from(over.as_millis()).unwrap_or(u64::MAX);
         let waited = grown.backlogged_ms.min(over_ms) >= over_ms / 4;
         self.is_full |= waited;
-        let late = self.late.iter().flatten().filter(|(_, at)| *at + LATE_COUNTS > now).count();
         let (bytes, ms) = if waited {
             (grown.backlogged_bytes, grown.backlogged_ms)
         } else {
             (grown.sent_bytes, over_ms)
         };
         let rate = wire_bps(bytes, ms, costs.overhead_permille);
-        if late == 0 {
+        if self.late_children(now) == 0 {
             let several = self.budget_bps >= costs.slot_bps.saturating_mul(2);
             self.proven |= several && rate >= self.budget_bps / 2;
             let more = rate.saturating_mul(2).saturating_add(costs.child_bps);
@@ -250,9 +261,7 @@ impl Upload {
                 self.late[0] = Some((child, now));
             }
         }
-        let counts =
-            |late: &Option<(PeerId, Duration)>| late.is_some_and(|(_, at)| at + LATE_COUNTS > now);
-        if self.late.iter().all(counts) {
+        if self.late_children(now) == self.late.len() {
             self.lower(self.budget_bps - self.budget_bps / 4, costs, now);
         }
     }

@@ -220,3 +220,24 @@ fn a_peak_of_the_stream_costs_a_measured_uplink_little_and_not_for_long() {
     (0..6).for_each(|_| send(&mut world, 1, &mut report, 4 * MBIT));
     assert_eq!(budget(&world, 1), 4 * CHILD);
 }
+
+#[test]
+fn a_slightly_overloaded_uplink_keeps_its_children_until_one_is_late() {
+    for (upload_bps, is_late, expected) in
+        [(6 * MBIT, false, 4), (6 * MBIT, true, 3), (5 * MBIT + MBIT / 2, false, 3)]
+    {
+        let mut world = world();
+        world.join(1, Contributor, 8 * MBIT);
+        let mut report = PeerReport { upload_bps: 8 * MBIT, ..PeerReport::default() };
+        (0..3).for_each(|_| send(&mut world, 1, &mut report, 6 * MBIT));
+        (2..=5).for_each(|id| world.join(id, Contributor, 0));
+        if is_late {
+            world.report_link(2, 1, LinkState::Late);
+        }
+        report.upload_bps = upload_bps;
+        send(&mut world, 1, &mut report, 5 * MBIT);
+        world.join(6, Contributor, 0);
+        assert_eq!(world.row(1).children.len(), expected, "{upload_bps}, late: {is_late}");
+        assert_eq!(world.row(6).source, Some(Source::Cdn), "it gets no further child");
+    }
+}
