@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::window::{Transport, Window};
-use super::{LineId, Nanos};
+use super::{LineId, Nanos, SECOND};
 
 /// The bytes of a ping.
 const PING: u64 = 12;
@@ -164,6 +164,14 @@ impl<T> Flow<T> {
     /// Returns when the packets in flight count as lost; `None` if there are none.
     pub(super) fn deadline(&self) -> Option<Nanos> {
         (!self.in_flight.is_empty()).then(|| self.progress + self.window.timeout())
+    }
+
+    /// Returns whether SCTP waits for its second timeout. A native peer ends that when a message arrives.
+    pub(super) fn waits_again(&self, now: Nanos) -> bool {
+        self.window.transport == Transport::Sctp
+            && self.window.timeouts == 1
+            && !self.in_flight.is_empty()
+            && now >= self.progress + SECOND / 5
     }
 
     pub(super) fn on_timeout(&mut self, now: Nanos) {

@@ -180,6 +180,12 @@ impl<T> Internet<T> {
             flow.latest[1] = flow.latest[1].max(at + back);
             self.steps.push(Reverse((flow.latest[1], id, Step::Ack(packet.number))));
         }
+        // The two flows of a connection are neighbours.
+        let reverse = FlowId(id.0 ^ 1);
+        if let Some(flow) = self.flows[reverse.0].as_mut().filter(|it| it.waits_again(now)) {
+            flow.on_timeout(now);
+            self.transmit(reverse, now);
+        }
     }
 }
 
@@ -205,6 +211,26 @@ mod tests {
         for transport in [Transport::Sctp, Transport::Cubic, Transport::Bbr] {
             let rate = rates(&[transport], 20, 0)[0];
             assert!((9_000..9_600).contains(&rate), "{rate} kbit/s with {transport:?}");
+        }
+    }
+
+    #[test]
+    fn a_message_ends_the_second_timeout_of_a_data_channel() {
+        for (transport, expected_ms) in [(Transport::Sctp, 1_540), (Transport::Cubic, 3_020)] {
+            let (mut internet, at) = (Internet::new(SimRng::new(1)), Duration::from_millis);
+            let spec = LineSpec { up_bps: 1 << 30, down_bps: 1 << 30, delay: at(10), loss_ppm: 0 };
+            let (one, other) = (internet.add_line(spec), internet.add_line(spec));
+            let [there, back] = internet.open(one, other, transport);
+            internet.line(other).limit(0);
+            internet.write(there, 100, true, at(0));
+            internet.run(at(1_500), |_, _| ());
+            internet.line(other).limit(1 << 30);
+            internet.ping(back, false, at(1_500));
+            let mut arrivals = Vec::new();
+            for _ in 0..2 {
+                internet.run(at(5_000), |at, it| arrivals.extend(it.then_some(at.as_millis())));
+            }
+            assert_eq!(arrivals, [expected_ms], "{transport:?}");
         }
     }
 

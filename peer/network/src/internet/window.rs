@@ -36,7 +36,7 @@ pub(super) struct Window {
     shortest_round_trip: Nanos,
     /// The highest delivery rate of the last ten round trips in packets per second, and its time.
     best_rate: (f64, Nanos),
-    timeouts: u32,
+    pub(super) timeouts: u32,
 }
 
 fn seconds(time: Nanos) -> f64 {
