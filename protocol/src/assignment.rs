@@ -16,6 +16,9 @@ pub struct Assignment {
     pub children: Vec<ChildAssignment>,
     /// The CDN budget while sources fail; `None` for the peer's default.
     pub cdn_lease: Option<CdnLease>,
+    /// Whether no other peer of the cell has this one's public address or site. No neighbour then
+    /// shares its line, however short their round trip is.
+    pub is_alone_in_lan: bool,
 }
 
 impl Assignment {

@@ -138,6 +138,7 @@ fn assignment(stripes: u8, children: u64) -> Assignment {
         tracks: (0..stripes).map(taken).collect(),
         children: pairs.map(served).collect(),
         cdn_lease: None,
+        is_alone_in_lan: false,
     }
 }
 

@@ -95,8 +95,8 @@ impl Liveness {
         now < self.heard + OUTAGE
     }
 
-    /// Returns whether the remote peer is so near that it probably shares this peer's line.
-    pub(crate) fn is_in_lan(&self) -> bool {
+    /// Returns whether the remote peer is so near that it may share this peer's line.
+    pub(crate) fn is_near(&self) -> bool {
         self.shortest_rtt.is_some_and(|rtt| rtt < LAN_ROUND_TRIP)
     }
 

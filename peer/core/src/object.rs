@@ -14,6 +14,7 @@ use espalier_protocol::PeerId;
 
 use crate::command::Provenance;
 use crate::ids::FetchId;
+use crate::liveness::SILENT_AFTER;
 
 /// The state of an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,6 +52,16 @@ impl Share {
 
     pub(crate) fn is_withdrawn(&self, chunk: u32) -> bool {
         self.withdrawn.is_some_and(|first| chunk >= first)
+    }
+
+    pub(crate) fn was_asked_of(&self, peer: PeerId) -> bool {
+        self.asked.is_some_and(|(asked, _)| asked == peer)
+    }
+
+    /// Returns the peer that was asked for these chunks a moment ago, unless it has refused.
+    pub(crate) fn awaits(&self, now: Duration) -> Option<PeerId> {
+        let (peer, at) = self.asked?;
+        Some(peer).filter(|_| now < at + SILENT_AFTER && !self.is_refused_by(peer))
     }
 
     /// Records that a peer does not have the object.

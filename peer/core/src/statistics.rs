@@ -14,7 +14,7 @@ pub struct Counters {
     pub bytes_from_cdn: u64,
     /// Bytes received from peers, whether or not they were used.
     pub bytes_from_peers: u64,
-    /// The part of `bytes_from_peers` that came from a standby.
+    /// The part of `bytes_from_peers` that came from a standby, or from the parent of another stripe.
     pub bytes_from_standby: u64,
     /// Bytes passed to the transport for children.
     pub bytes_to_peers: u64,

@@ -151,6 +151,12 @@ impl Stripe {
         self.forwards() && self.decision.root
     }
 
+    /// Returns whether the assigned parent is silent or gone, and no standby has taken over.
+    pub(crate) fn has_lost_parent(&self) -> bool {
+        let has_parent = self.assigned.source.and_then(Source::peer).is_some();
+        has_parent && self.decision.root && !self.previous_root
+    }
+
     /// Lets the assigned parent count as the source although it has had nothing to send yet. The
     /// orchestrator would otherwise make this peer another root.
     pub(crate) fn rely_on_parent(&mut self) {

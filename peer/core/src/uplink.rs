@@ -291,6 +291,11 @@ impl Uplink {
         self.rate_bps <= FIRST
     }
 
+    /// Returns whether the uplink has yet to show that it carries more than acknowledgements.
+    pub(crate) fn is_unproven(&self) -> bool {
+        self.is_slow() && self.proven_bps < FIRST / 3
+    }
+
     /// Returns how many bytes a link needs in flight at this rate. They cannot be cancelled any more.
     pub(crate) fn most_in_flight(&self) -> u64 {
         (self.rate_bps / 8 / 5).max(BEHIND * 3 / 2)
@@ -386,12 +391,12 @@ impl Uplink {
     }
 
     /// Returns the nonce of a ping that is sent now, on a link with this round trip. Without one,
-    /// or if the uplink has never had a queue, no data waits for the answer.
+    /// or if a fast uplink has never had a queue, no data waits for the answer.
     pub(crate) fn ping(&mut self, rtt: Option<Duration>, now: Duration) -> u64 {
         (self.pings, self.next_ping) = (self.pings.wrapping_add(1), now + PING_INTERVAL);
         // The numbers of probes rise, and those of the other pings fall.
         let number = if self.wants_probe(now) { self.probe(now) } else { !self.pings };
-        if let Some(rtt) = rtt.filter(|_| self.has_queued) {
+        if let Some(rtt) = rtt.filter(|_| self.has_queued || self.is_slow()) {
             self.unanswered.add(number, now + rtt);
         }
         timed(number.into())

@@ -63,7 +63,8 @@ pub(crate) struct Facts {
     pub(crate) previous: Option<Candidate>,
     /// Whether the stripe came from the CDN until a peer was assigned as its source.
     pub(crate) previous_root: bool,
-    /// Whether any chunk has arrived from the CDN since it became the source.
+    /// Whether any chunk has arrived from the CDN, or from a helper in its place, since it became the
+    /// source.
     pub(crate) cdn_flowed: bool,
 }
 

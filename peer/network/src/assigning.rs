@@ -89,7 +89,13 @@ impl<W: Ways> Network<W> {
             burst_bytes: 4 << 20,
             lifetime: Duration::from_secs(3_600),
         };
-        let assignment = Assignment { generation, tracks, children, cdn_lease: Some(lease) };
+        let assignment = Assignment {
+            generation,
+            tracks,
+            children,
+            cdn_lease: Some(lease),
+            is_alone_in_lan: false,
+        };
         let upload_bps = self.nodes[&to].upload_bps;
         let event = Event::Assignment { assignment, upload_bps };
         self.tell(to, event);

@@ -29,6 +29,7 @@ pub fn assignment(given: &v1::Assignment) -> Result<Assignment, Vec<Violation>> 
         tracks,
         children,
         cdn_lease: given.cdn_lease.map(lease),
+        is_alone_in_lan: given.alone_in_lan,
     })
 }
 
@@ -111,6 +112,7 @@ pub fn assignment_out(assignment: &Assignment) -> v1::Assignment {
         tracks: tracks.collect(),
         children: children.collect(),
         cdn_lease: lease,
+        alone_in_lan: assignment.is_alone_in_lan,
     }
 }
 
@@ -143,6 +145,7 @@ mod tests {
                 burst_bytes: 9,
                 lifetime: Duration::from_millis(10),
             }),
+            is_alone_in_lan: true,
         }
     }
 

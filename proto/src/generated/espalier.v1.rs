@@ -289,6 +289,10 @@ pub struct Assignment {
     pub children: ::prost::alloc::vec::Vec<ChildAssignment>,
     #[prost(message, optional, tag = "4")]
     pub cdn_lease: ::core::option::Option<CdnLease>,
+    /// Whether no other peer of the cell has this peer's public address or site. No neighbour then shares its line,
+    /// however short their round trip is. Nodes before 0.4.0 never set it.
+    #[prost(bool, tag = "6")]
+    pub alone_in_lan: bool,
 }
 /// The source of one stripe of a track. The stripe consists of the chunks whose index modulo `stripes` is `stripe`. An
 /// assignment contains each stripe of a track exactly once, always with the same value of `stripes`.

@@ -90,6 +90,7 @@ function eventOf(event: any): Event {
             burstBytes: event.cdn_lease.burst_bytes,
             lifetimeMs: event.cdn_lease.lifetime_ms,
           },
+          aloneInLan: event.alone_in_lan,
           uploadBps: event.upload_bps,
         },
       };

@@ -33,6 +33,9 @@ fn digest(assignment: &Assignment) -> u64 {
     if let Some(lease) = &assignment.cdn_lease {
         lease.hash(&mut bytes);
     }
+    if assignment.is_alone_in_lan {
+        bytes.write_u8(1);
+    }
     XxHash3_64::oneshot(&bytes.0)
 }
 
@@ -298,6 +301,7 @@ mod tests {
                 burst_bytes: 1,
                 lifetime: Duration::ZERO,
             }),
+            is_alone_in_lan: false,
         }
     }
 

@@ -160,6 +160,7 @@ pub(crate) fn assignment(forest: &Forest, peer: PeerRef) -> Assignment {
         tracks,
         children,
         cdn_lease: Some(lease(forest, peer)),
+        is_alone_in_lan: forest.is_alone_in_lan(peer),
     }
 }
 

@@ -222,9 +222,16 @@ impl Forest {
             lan if is_member => self.lans.insert((lan, peer)),
             lan => self.lans.remove(&(lan, peer)),
         };
-        // If the only other peer there has no UDP, this decides whether it can serve anybody.
-        let other = self.lan_peers(peer).next();
-        other.into_iter().for_each(|other| self.relist_peer(other));
+        // If there is only one other peer, this decides whether it is alone. Without UDP, it can then
+        // serve nobody.
+        let Some(other) = self.lan_peers(peer).next() else { return };
+        self.touch(other);
+        self.relist_peer(other);
+    }
+
+    /// Whether the peer's address is known, and no other peer has it.
+    pub(crate) fn is_alone_in_lan(&self, peer: PeerRef) -> bool {
+        self[peer].profile.locality.lan != 0 && self.lan_peers(peer).next().is_none()
     }
 
     /// The other peers with the same public address.

@@ -89,3 +89,15 @@ fn an_office_of_hundreds_takes_no_free_slot_outside() {
     (1..=300).for_each(|id| world.join(id, Contributor, OFFER));
     assert_eq!((world.row(1).children.len(), world.roots().len()), (1, 1));
 }
+
+#[test]
+fn a_viewer_is_told_whether_it_is_alone_in_its_lan() {
+    let mut world = world();
+    let are_alone = |world: &World| [1, 21].map(|id| world.assignment(id).is_alone_in_lan);
+    [1, 21].into_iter().for_each(|id| world.join(id, PeerRole::Consumer, 0));
+    assert_eq!(are_alone(&world), [true, true]);
+    world.join(2, PeerRole::Consumer, 0);
+    assert_eq!(are_alone(&world), [false, true]);
+    world.leave(2);
+    assert_eq!(are_alone(&world), [true, true]);
+}

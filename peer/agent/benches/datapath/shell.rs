@@ -335,6 +335,7 @@ fn assignment(place: &Place) -> Assignment {
             })
             .collect(),
         cdn_lease: None,
+        is_alone_in_lan: false,
     }
 }
 

@@ -59,6 +59,7 @@ impl RelayEngine {
 
     fn adopt(&mut self, assignment: Assignment) {
         self.lease.grant(assignment.cdn_lease, self.now);
+        self.is_alone_in_lan = assignment.is_alone_in_lan;
         self.children = assignment.children.iter().map(|child| child.peer).collect();
         self.active_children = assignment
             .children

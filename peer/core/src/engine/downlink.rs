@@ -35,9 +35,9 @@ impl RelayEngine {
     pub(super) fn leaves_to_parent(&self, t: usize, number: usize, object: &Object) -> bool {
         let (stripe, descriptor) = (&self.tracks[t].stripes[number], object.descriptor());
         let Some(parent) = stripe.assigned.source.and_then(Source::peer) else { return false };
-        let Some(Link { liveness, .. }) = self.links.get(&parent) else { return false };
-        let rtt = liveness.shortest_rtt;
-        let is_near = liveness.is_in_lan() && rtt < Some(self.cdn_speed.latency / NEARER);
+        let Some(link) = self.links.get(&parent) else { return false };
+        let rtt = link.liveness.shortest_rtt;
+        let is_near = self.is_in_lan(link) && rtt < Some(self.cdn_speed.latency / NEARER);
         // A child that is much nearer than the parent shares this peer's line, and one of them must read.
         let waits_here = |link: &Link| {
             !link.downstream.subscriptions().is_empty()

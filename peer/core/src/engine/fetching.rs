@@ -391,8 +391,9 @@ impl RelayEngine {
         self.publish(Publication::Unverified { object: key, descriptor, body });
     }
 
-    /// Lets new requests replace those that have been silent for so long, because the line works again
-    /// after an outage. TCP would wait for seconds before it notices that.
+    /// Ends the requests that have been silent for so long, because the line works again after an
+    /// outage. TCP would wait for seconds before it notices that. The parents are back too, so only what
+    /// cannot wait for them is requested again.
     pub(super) fn renew_fetches(&mut self, silence: Duration) {
         // After a suspension, the answers are waiting.
         if self.now > self.next_tick + SILENT_AFTER / 2 {
@@ -410,6 +411,7 @@ impl RelayEngine {
             if let Some(object) = self.ring.get_mut(&key) {
                 object.end_reading(id);
             }
+            self.return_to_parents(key);
             let unsigned = self.tracks.iter_mut().filter_map(|track| track.unsigned.get_mut(&key));
             unsigned.for_each(|it| it.fetch = None);
         }

@@ -260,6 +260,11 @@ impl RelayEngine {
         self.report_link(peer, LinkState::Closed, reason);
     }
 
+    /// Returns whether a neighbour probably shares this peer's line. Homes in one town can be as near.
+    pub(super) fn is_in_lan(&self, link: &Link) -> bool {
+        !self.is_alone_in_lan && link.liveness.is_near()
+    }
+
     pub(super) fn has_live_link(&self) -> bool {
         self.links.keys().any(|peer| self.can_ask(*peer))
     }

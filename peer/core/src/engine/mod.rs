@@ -82,6 +82,8 @@ pub struct RelayEngine {
     /// The children that receive a stripe from this peer, by track and stripe. It omits those for
     /// which this peer is only the standby.
     active_children: BTreeSet<(TrackName, u8, PeerId)>,
+    /// Whether the orchestrator knows of no other peer in this one's LAN.
+    is_alone_in_lan: bool,
 
     feed: Feed,
     master: Option<SignedStatement>,
@@ -141,6 +143,7 @@ impl RelayEngine {
             keys: TrustedKeys::default(),
             children: BTreeSet::new(),
             active_children: BTreeSet::new(),
+            is_alone_in_lan: false,
             feed: Feed::default(),
             master: None,
             verified: VecDeque::new(),
@@ -245,7 +248,7 @@ impl RelayEngine {
         let is_low = |it: &Track| it.tree_flowed && it.playout.buffer(self.now) < it.margin() * 2;
         // Alone, a viewer would take a shared line away from its neighbours in the LAN.
         let may_leave =
-            self.overload.is_busy() || !self.links.values().any(|link| link.liveness.is_in_lan());
+            self.overload.is_busy() || !self.links.values().any(|link| self.is_in_lan(link));
         if may_leave && !self.links.is_empty() && self.tracks.iter().any(is_low) {
             self.overload.on_low_buffer(self.uplink.is_exhausted(), self.now);
         }

@@ -106,12 +106,16 @@ impl RelayEngine {
         // A parent repeats its refusals with each subscription, so only the first one may cause another.
         let is_news = |number: &usize| {
             let share = object.share(*number);
-            share.asked.is_some_and(|(asked, _)| asked == peer) && !share.is_refused_by(peer)
+            share.was_asked_of(peer) && !share.is_refused_by(peer)
         };
         let refused: Vec<usize> = (0..stripes.len()).filter(is_news).collect();
         for (number, stripe) in stripes.iter().enumerate() {
-            // The object is then requested from another source at once.
-            if stripes.len() == 1 || stripe.is_had_from(peer) {
+            // The answer to a request says nothing about the stripes that the peer sends by itself.
+            let is_meant = match refused.is_empty() {
+                true => stripes.len() == 1 || stripe.is_had_from(peer),
+                false => refused.contains(&number),
+            };
+            if is_meant {
                 object.share_mut(number).refuse(peer);
             }
         }

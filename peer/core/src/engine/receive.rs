@@ -20,6 +20,7 @@ const MAX_REPAIR: Duration = Duration::from_secs(4);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Via {
     Parent(PeerId),
+    /// The standby, or the parent of another stripe.
     Standby(PeerId),
     Cdn,
     /// The parts of the segment, which this peer holds anyway.
@@ -106,7 +107,7 @@ impl RelayEngine {
             return;
         };
         let number = self.tracks[t].stripe_of(header.chunk);
-        let via = self.via(t, number, peer);
+        let via = self.via(t, number, key, peer);
         if matches!(via, Via::Standby(_)) {
             self.counters.bytes_from_standby += length;
         }
@@ -159,10 +160,11 @@ impl RelayEngine {
         }
     }
 
-    fn via(&self, t: usize, number: usize, peer: PeerId) -> Via {
+    fn via(&self, t: usize, number: usize, key: ObjectKey, peer: PeerId) -> Via {
         let assigned = &self.tracks[t].stripes[number].assigned;
         let source = assigned.source == Some(Source::Peer(peer));
-        if assigned.standby == Some(Source::Peer(peer)) && !source {
+        let was_asked = self.ring.get(&key).is_some_and(|it| it.share(number).was_asked_of(peer));
+        if (assigned.standby == Some(Source::Peer(peer)) || was_asked) && !source {
             Via::Standby(peer)
         } else {
             Via::Parent(peer)
@@ -237,7 +239,9 @@ impl RelayEngine {
             stripe.on_progress(object.arrived, now);
         }
         let as_root = matches!(via, Via::Cdn | Via::Parts) && stripe.root_since.is_some();
-        if as_root && !stripe.cdn_flowed {
+        // The children must not wait for a repair while another stripe's parent delivers.
+        let is_helped = matches!(via, Via::Standby(_)) && stripe.has_lost_parent();
+        if (as_root || is_helped) && !stripe.cdn_flowed {
             stripe.cdn_flowed = true;
             self.dirty = true;
         }

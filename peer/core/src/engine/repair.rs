@@ -10,10 +10,11 @@ use espalier_protocol::{PeerId, Source};
 use crate::command::Publication;
 use crate::frame::{ChunkRun, Frame, MAX_RANGES};
 use crate::link::Link;
-use crate::liveness::{Health, SILENT_AFTER};
+use crate::liveness::Health;
 use crate::object::Share;
 use crate::ring::{Object, Status};
 use crate::stripe::Stripe;
+use crate::track::Track;
 
 use super::RelayEngine;
 
@@ -51,13 +52,34 @@ fn merge(runs: Vec<ChunkRun>) -> Vec<ChunkRun> {
     merged
 }
 
+/// Returns how many chunks of an object a peer has yet to deliver.
+fn owed_by(peer: PeerId, track: &Track, object: &Object) -> usize {
+    let owes = |(number, stripe): &(usize, &Stripe)| {
+        stripe.subscribed.contains_key(&peer) || object.share(*number).was_asked_of(peer)
+    };
+    let stripes = track.stripes.iter().enumerate().filter(owes);
+    stripes.map(|(number, _)| object.unread(number).count()).sum()
+}
+
 impl RelayEngine {
-    /// Returns the standby if missing chunks can be requested from it now.
-    pub(super) fn helper(&self, stripe: &Stripe, share: &Share) -> Option<PeerId> {
-        let standby = stripe.assigned.standby.and_then(Source::peer)?;
-        let was_asked = |(peer, at)| peer == standby && self.now < at + SILENT_AFTER;
-        let recently = share.asked.is_some_and(was_asked);
-        Some(standby).filter(|peer| !recently && self.may_help(*peer, stripe, share))
+    /// Returns the peer from which the missing chunks of a stripe can be requested now: the standby, or
+    /// else the parent of another stripe. Only one of those is asked, or they would send chunks twice.
+    pub(super) fn helper(&self, track: &Track, number: usize, object: &Object) -> Option<PeerId> {
+        let (stripe, share) = (&track.stripes[number], object.share(number));
+        let may_help = |peer: &PeerId| self.may_help(*peer, stripe, share);
+        let standby = stripe.assigned.standby.and_then(Source::peer).filter(may_help);
+        let helper = standby.or_else(|| match share.asked {
+            _ if track.is_in_parts() => None,
+            Some((peer, at)) => Some(peer).filter(|it| share.last_chunk > at && may_help(it)),
+            None => {
+                let parents = track.stripes.iter().filter_map(|it| it.assigned.source?.peer());
+                let others = parents.filter(|it| !stripe.is_had_from(*it));
+                let owing = others.filter(may_help).map(|it| (owed_by(it, track, object), it));
+                // A parent that still owes chunks has no time to spare, but is better than the CDN.
+                owing.min().filter(|(owed, _)| *owed == 0 || stripe.decision.root).map(|it| it.1)
+            }
+        });
+        helper.filter(|peer| share.awaits(self.now) != Some(*peer))
     }
 
     /// Returns whether a peer can be asked for chunks of a stripe that it does not send by itself.
@@ -86,14 +108,11 @@ impl RelayEngine {
         for peer in peers {
             let mut runs: Vec<ChunkRun> = Vec::new();
             for number in 0..self.tracks[t].stripes.len() {
-                let asked = self
-                    .ring
-                    .get(&object)
-                    .and_then(|found| found.share(number).asked)
-                    .is_some_and(|(known, at)| known == peer && self.now < at + SILENT_AFTER);
+                let awaited =
+                    self.ring.get(&object).and_then(|it| it.share(number).awaits(self.now));
                 if asks.contains(&(peer, number)) {
                     runs.extend(self.ask(t, number, object, peer));
-                } else if asked {
+                } else if awaited == Some(peer) {
                     runs.extend(self.missing_of(object, number));
                 }
             }
@@ -151,16 +170,24 @@ impl RelayEngine {
             Some(_) => now < share.last_chunk + lull,
             None => stripe.decision.flowing && now < stripe.progress + lull,
         };
+        let first = object.unread(number).next();
         match (moving, share.asked) {
+            _ if stripe.decision.root => 0,
             (true, _) if !tight => CHUNKS_UNDER_WAY,
             // The chunks of parts are so short that one which arrives twice costs little.
             (_, None) if share.missing() > 2 && !track.is_in_parts() => 1,
-            (_, None | Some(_)) => 0,
+            (_, None | Some(_)) => u32::from(self.is_arriving(key, first)),
         }
     }
 
-    /// Tells the stripe's sources not to send the chunks that were requested from the standby, so
-    /// that they share the work. If the standby does not have them either, [`unite`](Self::unite)
+    /// Returns whether a part of a chunk has arrived from a peer.
+    pub(super) fn is_arriving(&self, key: ObjectKey, chunk: Option<u32>) -> bool {
+        let mut arriving = self.links.values().filter_map(|link| link.assembly.as_ref());
+        arriving.any(|it| it.object == key && Some(it.chunk.0) == chunk)
+    }
+
+    /// Tells the stripe's sources not to send the chunks that were requested from a helper, so
+    /// that they share the work. If the helper does not have them either, [`unite`](Self::unite)
     /// reverses this.
     fn divide(&mut self, t: usize, number: usize, object: ObjectKey, ranges: &[ChunkRun]) {
         for parent in self.parents(t, number) {
@@ -177,7 +204,7 @@ impl RelayEngine {
     }
 
     /// Subscribes again at the stripe's sources from the first missing chunk on. They then send the
-    /// chunks that they were told to omit and that the standby does not have.
+    /// chunks that they were told to omit and that the helper does not have.
     pub(super) fn unite(&mut self, t: usize, number: usize) {
         let Some(index) = self.tracks[t].index else {
             return;

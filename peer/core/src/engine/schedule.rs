@@ -5,7 +5,7 @@
 //! delivered lately. It works on the earliest deadline first:
 //!
 //! 1. A chunk stays with the parent while that will be in time.
-//! 2. Otherwise the standby is asked, while there is time to spare.
+//! 2. Otherwise the standby or the parent of another stripe is asked, while there is time to spare.
 //! 3. The CDN is asked when it can just deliver all that is missing up to this object. The parent
 //!    keeps the chunks that it will deliver in time, or sooner than the CDN. A peer with several children
 //!    asks earlier if its uplink would otherwise begin too late for them.
@@ -144,6 +144,17 @@ impl RelayEngine {
         let (stripe, share) = (&track.stripes[number], object.share(number));
         let open = object.unread(number).count();
         let is_alone = !stripe.is_in_flow(&key);
+        if !outlook.is_close
+            && open > 0
+            && stripe.has_lost_parent()
+            && object.player_waits.is_none()
+        {
+            if let Some(helper) = self.helper(track, number, object) {
+                return Choice::Ask(helper);
+            } else if share.awaits(self.now).is_some() {
+                return Choice::Wait;
+            }
+        }
         if !outlook.is_close && self.awaits_parent(track, stripe, object) {
             return Choice::Wait;
         }
@@ -188,7 +199,7 @@ impl RelayEngine {
             true => needs_help && !self.is_starting(t),
             false => share.refusers().any(|peer| stripe.subscribed.contains_key(&peer)),
         };
-        match self.helper(stripe, share) {
+        match self.helper(track, number, object) {
             Some(helper) if needs_help => Choice::Ask(helper),
             None if has_no_sender => Choice::Cdn(open),
             Some(_) | None => Choice::Wait,
@@ -222,10 +233,8 @@ impl RelayEngine {
         }
         let copies = |(at, it): (usize, &Stripe)| it.children * object.unread(at).count();
         let sending = self.uplink.time_for(track.stripes.iter().enumerate().map(copies).sum());
-        let mut arriving = self.links.values().filter_map(|link| link.assembly.as_ref());
-        let last = object.unread(number).next_back();
         self.now + sending > object.arrived + track.relay_time()
-            && !arriving.any(|it| it.object == key && Some(it.chunk.0) == last)
+            && !self.is_arriving(key, object.unread(number).next_back())
     }
 
     /// Chooses the parent for an object from before the subscription, for which the player has waited

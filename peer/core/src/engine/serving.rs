@@ -17,6 +17,7 @@ use crate::downstream::Next;
 use crate::frame::{DATA_HEADER_LENGTH, DataHeader, Frame, OutgoingFrame, Ping, StatementPart};
 use crate::link::Sending;
 use crate::liveness::Health;
+use crate::track::Track;
 
 use super::RelayEngine;
 
@@ -54,10 +55,8 @@ impl RelayEngine {
             self.flush_outbox(*peer);
             self.send_statements(*peer);
         }
-        // Data in a slow uplink would delay the acknowledgements for what the player waits for.
-        let pauses =
-            self.uplink.is_slow() && self.tracks.iter().any(|track| track.held_up_to.is_some());
-        let open = self.links.iter().filter(|(_, link)| !pauses || link.liveness.is_in_lan());
+        let pauses = self.tracks.iter().any(|track| self.needs_uplink(track));
+        let open = self.links.iter().filter(|(_, link)| !pauses || self.is_in_lan(link));
         let mut queues: [Vec<PeerId>; 4] = Default::default();
         for peer in open.map(|(peer, _)| *peer).filter(|peer| self.serves(*peer)) {
             queues[self.rank(peer)].push(peer);
@@ -67,6 +66,13 @@ impl RelayEngine {
                 return;
             }
         }
+    }
+
+    /// Returns whether data in a slow uplink would delay the acknowledgements for what the player needs
+    /// soon. An uplink that may be one of the slowest is tried only with enough buffered.
+    fn needs_uplink(&self, track: &Track) -> bool {
+        let is_low = || !track.is_in_parts() && track.playout.buffer(self.now) < track.relay_time();
+        self.uplink.is_slow() && track.held_up_to.is_some() || self.uplink.is_unproven() && is_low()
     }
 
     /// Returns a peer's place in the order of serving. Peers with a higher one get the bandwidth

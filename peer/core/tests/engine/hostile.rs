@@ -61,6 +61,7 @@ fn assignment(index: u64, source: Source, children: &[PeerId]) -> Assignment {
             })
             .collect(),
         cdn_lease: None,
+        is_alone_in_lan: false,
     }
 }
 

@@ -214,7 +214,7 @@ fn descriptors_arrive_while_one_parent_is_left() {
 }
 
 #[test]
-fn without_a_standby_only_the_lost_stripe_comes_from_the_cdn() {
+fn without_a_standby_the_other_parents_deliver_the_lost_stripe() {
     let mut network = network(5, 30 * MBIT, SEGMENT);
     let cdn = |id| (peer(id), Source::Cdn, None);
     let tree = |parent: u64| {
@@ -229,7 +229,24 @@ fn without_a_standby_only_the_lost_stripe_comes_from_the_cdn() {
     network.run_for(TARGET * 8);
     network.assert_gapless(1);
     assert_eq!(stalls(&network, peer(5)), 0);
-    assert_eq!(stripes_read(&network, peer(5), 4, since), BTreeSet::from([2]));
+    assert_eq!(network.requests_since(peer(5), since), 0);
+    let stripes = network.node(peer(5)).engine.snapshot(network.now).tracks;
+    assert!(stripes.iter().all(|it| it.state == SourceState::Flowing), "{stripes:?}");
+}
+
+#[test]
+fn the_lost_stripe_comes_from_the_cdn_if_no_other_parent_is_left() {
+    let mut network = network(2, 30 * MBIT, SEGMENT);
+    let tree = |source| vec![(peer(1), Source::Cdn, None), (peer(2), source, None)];
+    let [root, below] = [Source::Cdn, from(1)].map(tree);
+    network.plant_striped(&[root.clone(), root.clone(), below, root], false);
+    network.run_for(TARGET * 6);
+    let since = network.now;
+    network.kill(peer(1));
+    network.run_for(TARGET * 8);
+    network.assert_gapless(1);
+    assert_eq!(stalls(&network, peer(2)), 0);
+    assert!(stripes_read(&network, peer(2), 4, since).contains(&2));
 }
 
 #[test]

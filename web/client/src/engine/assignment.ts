@@ -59,6 +59,7 @@ export function onAssignment(e: RelayEngine, assignment: Assignment): void {
 function adopt(e: RelayEngine, assignment: Assignment): void {
   e.uplink.setOffer(assignment.uploadBps, e.now);
   e.lease.grant(assignment.cdnLease, e.now);
+  e.isAloneInLan = assignment.aloneInLan ?? false;
   e.children = new Set(assignment.children.map((child) => child.peer));
   e.activeChildren = new Map(
     assignment.children

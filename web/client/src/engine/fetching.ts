@@ -303,6 +303,7 @@ export function renewFetches(e: RelayEngine, silence: number): void {
     e.commands.push({ type: "cancel_fetch", id });
     e.dirty = true;
     e.ring.get(object)?.endReading(id);
+    returnToParents(e, object);
     const unsigned = e.trackOf(object.track)?.unsigned.get(object);
     if (unsigned) unsigned.fetch = undefined;
   }

@@ -211,6 +211,10 @@ export function onBye(e: RelayEngine, peer: string, reason: string): void {
   reportLink(e, peer, "closed", reason);
 }
 
+/** Whether a neighbour probably shares this peer's line. Homes in one town can be as near. */
+export const isInLan = (e: RelayEngine, peer: string): boolean =>
+  !e.isAloneInLan && e.links.get(peer)?.liveness.isNear === true;
+
 export const hasLiveLink = (e: RelayEngine): boolean =>
   [...e.links.keys()].some((peer) => canAsk(e, peer));
 

@@ -26,8 +26,8 @@ export class Liveness {
 
   constructor(public heard: number) {}
 
-  /** Whether the neighbour is so near that it probably shares this peer's line. */
-  get isInLan(): boolean {
+  /** Whether the neighbour is so near that it may share this peer's line. */
+  get isNear(): boolean {
     return (this.shortestRtt ?? Infinity) < LAN_ROUND_TRIP;
   }
 

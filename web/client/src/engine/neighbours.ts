@@ -85,8 +85,12 @@ export function onUnavailable(e: RelayEngine, peer: string, key: ObjectKey): voi
     // Record that this peer lacks the object, so that another peer is asked at once.
     const share = object.share(number);
     if (share.refusedBy.includes(peer)) continue;
-    if (track.stripes.length === 1 || stripe.isHadFrom(peer))
-      share.refusedBy = [peer, ...share.refusedBy].slice(0, 2);
+    // The answer to a request says nothing about the stripes that the peer sends by itself.
+    const isMeant =
+      refused.length === 0
+        ? track.stripes.length === 1 || stripe.isHadFrom(peer)
+        : refused.includes(number);
+    if (isMeant) share.refusedBy = [peer, ...share.refusedBy].slice(0, 2);
   }
   for (const number of refused) unite(e, track, number);
   e.dirty = true;

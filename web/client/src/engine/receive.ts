@@ -12,6 +12,7 @@ import { onSubscribe, onUnavailable, onUpstream } from "./neighbours.js";
 import type { RelayEngine } from "./relay_engine.js";
 import { asksForItself } from "./repair.js";
 import { isPeak, judgeSource } from "./reports.js";
+import type { RingObject } from "./ring_object.js";
 import { timeLeft } from "./schedule.js";
 import { onStatement, startAt } from "./statements.js";
 import type { Track } from "./track.js";
@@ -109,7 +110,7 @@ function onData(e: RelayEngine, peer: string, data: Data): void {
     return;
   }
   const number = track.stripeOf(index);
-  const via = viaPeer(track, number, peer);
+  const via = viaPeer(track, number, e.ring.get(key), peer);
   if (via.how === "standby") e.counters.bytesFromStandby += bytes.length;
   const subscribed = track.stripe(number).subscribed.get(peer);
   if (subscribed && !subscribed.flowed) {
@@ -145,9 +146,10 @@ function startFromData(e: RelayEngine, track: Track, key: ObjectKey): void {
   if (start && e.ring.get(start)) startAt(e, track, start);
 }
 
-function viaPeer(track: Track, number: number, peer: string): Via {
+function viaPeer(track: Track, number: number, object: RingObject | undefined, peer: string): Via {
   const { source, standby } = track.stripe(number).assigned;
-  return { how: peerOf(standby) === peer && peerOf(source) !== peer ? "standby" : "parent", peer };
+  const helps = peerOf(standby) === peer || object?.share(number).asked?.peer === peer;
+  return { how: helps && peerOf(source) !== peer ? "standby" : "parent", peer };
 }
 
 /**
@@ -203,7 +205,10 @@ export function accept(
   const complete = object.missing === 0;
   const stripe = track.stripe(number);
   if (via.peer !== undefined) stripe.onProgress(object.arrived, e.now);
-  if (via.peer === undefined && stripe.rootSince !== undefined && !stripe.cdnFlowed) {
+  // The children must not wait for a repair while another stripe's parent delivers.
+  const isHelped = via.how === "standby" && stripe.hasLostParent;
+  const asRoot = via.peer === undefined && stripe.rootSince !== undefined;
+  if ((asRoot || isHelped) && !stripe.cdnFlowed) {
     stripe.cdnFlowed = true;
     e.dirty = true;
   }

@@ -24,6 +24,7 @@ import { onFetch, tendFetches } from "./fetching.js";
 import type { Link } from "./link.js";
 import {
   onBuffered,
+  isInLan,
   onLinkDown,
   onLinkFailed,
   onLinkUp,
@@ -78,6 +79,8 @@ export class RelayEngine {
    * {@link childName} for the keys.
    */
   activeChildren = new Map<string, string>();
+  /** Whether the orchestrator knows of no other peer in this one's LAN. */
+  isAloneInLan = false;
 
   readonly feed = { wanted: false, open: false, caughtUp: false };
   master: SignedStatement | undefined;
@@ -217,7 +220,7 @@ export class RelayEngine {
       one.treeFlowed && one.playout.buffer(now) < one.margin * 2;
     if (this.links.size === 0 || !this.tracks.some(isLow)) return;
     // Alone, a viewer would take a shared line away from its neighbours in the LAN.
-    if (overload.isBusy || ![...this.links.values()].some(({ liveness }) => liveness.isInLan))
+    if (overload.isBusy || ![...this.links.keys()].some((peer) => isInLan(this, peer)))
       overload.onLowBuffer(this.uplink.isExhausted, now);
   }
 

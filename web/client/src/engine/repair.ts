@@ -2,7 +2,7 @@
  * Requests missing chunks from peers that do not send them by themselves, and gives up objects that
  * nobody delivers. `schedule.ts` decides when.
  */
-import { compareKeys, isPlayed, type ObjectKey } from "../media/object.js";
+import { compareKeys, isPlayed, sameKey, type ObjectKey } from "../media/object.js";
 import { MAX_RANGES, type ChunkRun } from "./frame.js";
 import { send } from "./links.js";
 import { SILENT_AFTER } from "./liveness.js";
@@ -18,13 +18,51 @@ const CHUNKS_UNDER_WAY = 3;
 const UNLISTED_AFTER = 8;
 const MAX_FAILURES = 5;
 
-/** Returns the standby if missing chunks can be requested from it now. */
-export function helperOf(e: RelayEngine, stripe: Stripe, share: Share): string | undefined {
-  const standby = peerOf(stripe.assigned.standby);
-  if (standby === undefined) return undefined;
-  const recently = share.asked?.peer === standby && e.now < share.asked.at + SILENT_AFTER;
-  return !recently && mayHelp(e, standby, stripe, share) ? standby : undefined;
+/** Returns the peer to ask now for a stripe's missing chunks: the standby, or another parent. */
+export function helperOf(
+  e: RelayEngine,
+  track: Track,
+  number: number,
+  object: RingObject,
+): string | undefined {
+  const [stripe, share] = [track.stripe(number), object.share(number)];
+  const isAble = (peer: string | undefined): peer is string =>
+    peer !== undefined && mayHelp(e, peer, stripe, share);
+  const otherParent = (): string | undefined => {
+    if (track.isInParts) return undefined;
+    if (share.asked)
+      return share.lastChunk > share.asked.at ? [share.asked.peer].find(isAble) : undefined;
+    const parents = track.stripes
+      .map(({ assigned }) => peerOf(assigned.source))
+      .filter(isAble)
+      .filter((peer) => !stripe.isHadFrom(peer));
+    const owed = (peer: string): number => owedBy(peer, track, object);
+    // A parent that still owes chunks has no time to spare, but is better than the CDN.
+    const least = stripe.decision.root ? Math.min(...parents.map(owed)) : 0;
+    return parents.sort().find((peer) => owed(peer) === least);
+  };
+  const helper = [peerOf(stripe.assigned.standby)].find(isAble) ?? otherParent();
+  return helper === awaited(e, share) ? undefined : helper;
 }
+
+/** Returns how many chunks of an object a peer has yet to deliver. */
+const owedBy = (peer: string, track: Track, object: RingObject): number =>
+  track.stripes.reduce((sum, { subscribed }, number) => {
+    const owes = subscribed.has(peer) || object.share(number).asked?.peer === peer;
+    return sum + (owes ? object.unread(number).length : 0);
+  }, 0);
+
+/** Returns the peer that was asked for these chunks a moment ago, unless it has refused. */
+export const awaited = (e: RelayEngine, { asked, refusedBy }: Share): string | undefined =>
+  asked && e.now < asked.at + SILENT_AFTER && !refusedBy.includes(asked.peer)
+    ? asked.peer
+    : undefined;
+
+/** Whether a part of a chunk has arrived from a peer. */
+export const isArriving = (e: RelayEngine, key: ObjectKey, chunk: number | undefined): boolean =>
+  [...e.links.values()].some(
+    ({ assembly }) => assembly && sameKey(assembly.object, key) && assembly.chunk === chunk,
+  );
 
 /** Returns whether a peer can be asked for chunks of a stripe that it does not send by itself. */
 function mayHelp(e: RelayEngine, peer: string, stripe: Stripe, share: Share): boolean {
@@ -50,10 +88,9 @@ export function askEach(
   for (const peer of [...asks.keys()].sort()) {
     const runs: ChunkRun[] = [];
     for (const number of track.stripes.keys()) {
-      const asked = e.ring.get(object)?.share(number).asked;
+      const share = e.ring.get(object)?.share(number);
       if (asks.get(peer)?.has(number)) runs.push(...ask(e, track, number, object, peer));
-      else if (asked?.peer === peer && e.now < asked.at + SILENT_AFTER)
-        runs.push(...missingOf(e, object, number));
+      else if (share && awaited(e, share) === peer) runs.push(...missingOf(e, object, number));
     }
     const ranges = merge(runs.sort((a, b) => a.first - b.first)).slice(0, MAX_RANGES);
     if (ranges.length === 0) continue;
@@ -157,6 +194,7 @@ function chunksUnderWay(e: RelayEngine, track: Track, number: number, key: Objec
   const object = e.ring.get(key);
   if (!object) return 0;
   const [stripe, share] = [track.stripe(number), object.share(number)];
+  if (stripe.decision.root) return 0;
   const tight = timeLeft(e, track, key) < track.target;
   // After a request, chunks are on their way from both the parent and the requested peer.
   const lull = track.patience / 2;
@@ -164,7 +202,8 @@ function chunksUnderWay(e: RelayEngine, track: Track, number: number, key: Objec
     ? e.now < share.lastChunk + lull
     : stripe.decision.flowing && e.now < stripe.progress + lull;
   if (moving && !tight) return CHUNKS_UNDER_WAY;
-  return !share.asked && share.missing > 2 && !track.isInParts ? 1 : 0;
+  const isLong = !share.asked && share.missing > 2 && !track.isInParts;
+  return isLong || isArriving(e, key, object.unread(number)[0]) ? 1 : 0;
 }
 
 export function isHopeless(e: RelayEngine, track: Track, object: RingObject): boolean {

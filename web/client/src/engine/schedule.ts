@@ -1,16 +1,16 @@
 /**
- * Decides which source delivers each missing chunk: the parent, the standby or the CDN.
+ * Decides which source delivers each missing chunk: the parent, another peer or the CDN.
  *
  * The rule and its constants are those of `peer/core/src/engine/schedule.rs`, which explains them.
  */
 import { compareKeys, isPlayed, sameKey, type ObjectKey } from "../media/object.js";
 import type { Link } from "./link.js";
-import { hasLiveLink } from "./links.js";
+import { hasLiveLink, isInLan } from "./links.js";
 import { OUTAGE, SILENT_AFTER } from "./liveness.js";
 import { takeFromParts } from "./parts.js";
 import { holdParents, stopReading, takeFromCdn } from "./ranges.js";
 import type { RelayEngine } from "./relay_engine.js";
-import { askEach, canAsk, giveUp, helperOf, isHopeless } from "./repair.js";
+import { askEach, awaited, canAsk, giveUp, helperOf, isArriving, isHopeless } from "./repair.js";
 import { usualLength } from "./reports.js";
 import type { RingObject } from "./ring_object.js";
 import type { Stripe, Track } from "./track.js";
@@ -97,8 +97,8 @@ function scheduleObject(e: RelayEngine, track: Track, object: RingObject, outloo
   const others = all.filter((number) => !leavesToParent(e, track, number, object));
   for (const [number, { assigned, subscribed }] of track.stripes.entries()) {
     // The parent counts as the source, so that the orchestrator does not make this peer another root.
-    const awaited = !others.includes(number) && subscribed.get(peerOf(assigned.source) ?? "");
-    if (awaited) awaited.flowed = true;
+    const atParent = !others.includes(number) && subscribed.get(peerOf(assigned.source) ?? "");
+    if (atParent) atParent.flowed = true;
   }
   const isRead = (number: number): boolean => object.shareIsRead(number);
   if (all.some(isRead) && !others.some(isRead)) {
@@ -167,6 +167,10 @@ function choose(
     object.unread(number),
   ];
   const [open, isAlone] = [unread.length, !stripe.isInFlow(object.key)];
+  if (!isClose && open > 0 && stripe.hasLostParent && object.playerWaits === undefined) {
+    const helper = helperOf(e, track, number, object);
+    if (helper !== undefined || awaited(e, share) !== undefined) return helper ?? 0;
+  }
   if (!isClose && awaitsParent(e, track, stripe, object)) return 0;
   if (open === 0 || stripe.decision.root || (isAlone && startsWith(e, track, object))) return open;
   if (object.playerWaits !== undefined && isAlone && !track.isWanted(object.key))
@@ -189,7 +193,7 @@ function choose(
     (silence >= track.patience * turns && !stripe.decision.patient) ||
     lateWith(usable + lead(e, track), stripe.chunkInterval) > 0 ||
     share.refusedBy.length > 0;
-  const helper = helperOf(e, stripe, share);
+  const helper = helperOf(e, track, number, object);
   if (helper !== undefined) return needsHelp ? helper : 0;
   const hasNoSender =
     stripe.subscribed.size === 0
@@ -219,12 +223,9 @@ function delaysChildren(e: RelayEngine, track: Track, number: number, object: Ri
     (sum, it, at) => sum + it.children * object.unread(at).length,
     0,
   );
-  const last = object.unread(number).at(-1);
-  const bringsLast = ({ assembly }: Link): boolean =>
-    assembly !== undefined && sameKey(assembly.object, object.key) && assembly.chunk === last;
   return (
-    e.now + e.uplink.timeFor(copies) > object.arrived + (track.reserve * 5) / 8 &&
-    ![...e.links.values()].some(bringsLast)
+    e.now + e.uplink.timeFor(copies) > object.arrived + track.relayTime &&
+    !isArriving(e, object.key, object.unread(number).at(-1))
   );
 }
 
@@ -253,9 +254,8 @@ function leavesToParent(e: RelayEngine, track: Track, number: number, object: Ri
   const { assigned, decision, depth } = track.stripe(number);
   const parent = peerOf(assigned.source);
   if (parent === undefined) return false;
-  const way = e.links.get(parent)?.liveness;
-  const rtt = way?.shortestRtt ?? NaN;
-  const isNear = way?.isInLan === true && rtt * NEARER < e.cdnSpeed.latency;
+  const rtt = e.links.get(parent)?.liveness.shortestRtt ?? NaN;
+  const isNear = isInLan(e, parent) && rtt * NEARER < e.cdnSpeed.latency;
   const waitsHere = ({ downstream, liveness }: Link): boolean =>
     downstream.subscriptions.length > 0 && (liveness.shortestRtt ?? NaN) * NEARER < rtt;
   const { descriptor } = object;

@@ -9,8 +9,9 @@ import { isInParts, isPlayed } from "../media/object.js";
 import type { SignedStatement } from "../media/statement.js";
 import { DATA_HEADER_LENGTH, encodeFrame, encodePing } from "./frame.js";
 import type { Link } from "./link.js";
-import { flushOutbox, send } from "./links.js";
+import { flushOutbox, isInLan, send } from "./links.js";
 import type { RelayEngine } from "./relay_engine.js";
+import type { Track } from "./track.js";
 import { inOrder } from "./types.js";
 
 /** The bytes of a link's limit that data and statements must leave free for more urgent frames. */
@@ -43,16 +44,18 @@ export function pump(e: RelayEngine): void {
     flushOutbox(e, peer);
     sendStatements(e, peer);
   }
-  // Data in a slow uplink would delay the acknowledgements for what the player waits for.
-  const pauses = e.uplink.isSlow && e.tracks.some((track) => track.heldUpTo);
-  const served = peers.filter(
-    (peer) => serves(e, peer) && (!pauses || e.links.get(peer)?.liveness.isInLan),
-  );
+  const pauses = e.tracks.some((track) => needsUplink(e, track));
+  const served = peers.filter((peer) => serves(e, peer) && (!pauses || isInLan(e, peer)));
   for (const rank of [0, 1, 2, 3]) {
     const queue = served.filter((peer) => rankOf(e, peer) === rank);
     if (!serveInTurn(e, queue)) return;
   }
 }
+
+/** Whether data in a slow uplink would delay the acknowledgements for what the player needs soon. */
+const needsUplink = ({ uplink, now }: RelayEngine, track: Track): boolean =>
+  (uplink.isSlow && track.heldUpTo !== undefined) ||
+  (uplink.isUnproven && !track.isInParts && track.playout.buffer(now) < track.relayTime);
 
 /**
  * Returns a peer's place in the order of serving. Children that play parts come first, because they

@@ -98,6 +98,11 @@ export class Stripe {
     return this.children > 0;
   }
 
+  /** Whether the assigned parent is silent or gone, and no standby has taken over. */
+  get hasLostParent(): boolean {
+    return peerOf(this.assigned.source) !== undefined && this.decision.root && !this.previousRoot;
+  }
+
   reassign(assigned: Assigned, now: number): void {
     if (!sameSource(this.assigned.source, assigned.source)) {
       const next = peerOf(assigned.source);
@@ -285,6 +290,11 @@ export class Track {
   /** How long a source may deliver nothing before another one is asked, in ms. */
   get patience(): number {
     return Math.min(this.reserve / 4, SILENT_AFTER);
+  }
+
+  /** How long after its descriptor a segment should have reached the children. */
+  get relayTime(): number {
+    return (this.reserve * 5) / 8;
   }
 
   /** How long before its deadline an object should be complete, in ms. */

@@ -88,6 +88,8 @@ export interface Assignment {
   readonly tracks: readonly TrackAssignment[];
   readonly children: readonly ChildAssignment[];
   readonly cdnLease: CdnLease | undefined;
+  /** Whether no other viewer has this one's public address or site. */
+  readonly aloneInLan?: boolean;
   readonly uploadBps: number;
 }
 

@@ -178,6 +178,11 @@ export class Uplink {
     return this.#rate <= FIRST;
   }
 
+  /** Whether the uplink has yet to show that it carries more than acknowledgements. */
+  get isUnproven(): boolean {
+    return this.isSlow && this.#proven < FIRST / 3;
+  }
+
   /** The size of the messages into which chunks are divided. */
   get fragment(): number {
     const fitting = Math.max(this.#rate * LONGEST_MESSAGE, 1);
@@ -276,7 +281,7 @@ export class Uplink {
       this.#probedAt = now;
       this.#usedAt ??= now;
     }
-    if (rtt !== undefined && this.#hasQueued)
+    if (rtt !== undefined && (this.#hasQueued || this.isSlow))
       this.#unanswered.push([number, now + rtt + TOLERANCE]);
     return join(TIMED, number);
   }

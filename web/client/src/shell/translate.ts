@@ -64,6 +64,7 @@ export function assignmentEvent(assignment: v1.Assignment, uploadBps: number): E
         burstBytes: Number(cdnLease.burstBytes),
         lifetimeMs: cdnLease.lifetimeMs,
       },
+      aloneInLan: assignment.aloneInLan,
       uploadBps,
     },
   };

@@ -157,6 +157,7 @@ mod tests {
                 burst_bytes: 2,
                 lifetime: Duration::from_millis(3),
             }),
+            is_alone_in_lan: true,
         };
         let gateway = NodeId(5);
         let locations = vec![PeerLocation { peer, gateway }];

@@ -10,7 +10,7 @@ use super::replay::{hex, key_text};
 use super::script::{
     CHILD, CHUNK, LENGTH, PARENT, SECOND, STANDBY, Script, id, segment, statements,
 };
-use super::{bypass, epochs, joins, late, limits, parts, reads, schedule, stripes, whole};
+use super::{bypass, epochs, helpers, joins, late, limits, parts, reads, schedule, stripes, whole};
 
 pub(crate) fn all() -> Value {
     let cases: &[Value] = &[
@@ -61,6 +61,7 @@ pub(crate) fn all() -> Value {
         schedule::late_player(),
         schedule::shared_line(2),
         schedule::shared_line(20),
+        schedule::own_line(),
         schedule::new_parent(),
         schedule::forwarding_child(),
         schedule::full_line(),
@@ -84,6 +85,7 @@ pub(crate) fn all() -> Value {
         schedule::late_answers(),
         schedule::busy_processor(),
         schedule::narrow_uplink(),
+        schedule::low_buffer(),
         whole::from_parts(),
         whole::init_sections(),
         whole::parts_first(),
@@ -100,7 +102,7 @@ pub(crate) fn all() -> Value {
         bypass::segments(),
         bypass::parts(),
     ];
-    let cases = [cases, &late::all()].concat();
+    let cases = [cases, &late::all(), &helpers::all()].concat();
     json!({
         "about": "What a relay engine does: inputs, and the commands that each brings, as lines. Normative text: WIRE.md. \
                   The byte at a place of an object is (place + 13 x sequence) mod 251.",

@@ -8,6 +8,7 @@
 mod bypass;
 mod cases;
 mod epochs;
+mod helpers;
 mod joins;
 mod late;
 mod limits;

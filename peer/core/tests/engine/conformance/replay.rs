@@ -121,6 +121,7 @@ fn assignment(value: &Value) -> Assignment {
                 lifetime: Duration::from_millis(number(lease, "lifetime_ms")),
             }
         }),
+        is_alone_in_lan: value["alone_in_lan"] == true,
     }
 }
 

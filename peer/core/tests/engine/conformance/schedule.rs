@@ -95,6 +95,13 @@ pub(super) fn shared_line(round_trip: u64) -> Value {
     script.done()
 }
 
+pub(super) fn own_line() -> Value {
+    let mut case = shared_line(2);
+    case["name"] = "a near parent is not in the LAN of a peer that is alone there".into();
+    case["steps"][1]["event"]["alone_in_lan"] = true.into();
+    case
+}
+
 pub(super) fn new_parent() -> Value {
     let mut script =
         Script::root("a root without children waits for its new parent while there is time", &[]);
@@ -234,9 +241,14 @@ pub(super) fn deadline() -> Value {
 }
 
 pub(super) fn outage() -> Value {
-    let name = "after an outage, the link is still there, and requests are made again";
+    let name = "after an outage, the parent is asked again, and then the CDN in time";
     let mut script = Script::under_parent(name, Value::Null, &[]);
-    script.statement(PARENT, "s3").idle(1_100).fetch(1, "sent").idle(2_000).idle_with(PARENT, 250);
+    script
+        .statement(PARENT, "s3")
+        .idle(1_100)
+        .fetch(1, "sent")
+        .idle(2_000)
+        .idle_with(PARENT, 1_250);
     script.done()
 }
 
@@ -305,6 +317,7 @@ pub(super) fn narrow_uplink() -> Value {
     let mut script =
         newcomer("a narrow line begins to send slowly, and a long queue ends the rise");
     trickle(&mut script, (1, 1), 150_000, 1);
+    trickle(&mut script, (2, 2), 150_000, 1);
     script.assign(json!(id(PARENT)), Value::Null, &[CHILD]).link(CHILD);
     script.subscribed(CHILD, Some((1, 0)), 0, 1);
     for (number, late_ms) in (1..).zip([0, 300, 0]) {
@@ -312,6 +325,16 @@ pub(super) fn narrow_uplink() -> Value {
         script.wait(20 + late_ms).step(json!({ "type": "ping", "peer": id(CHILD), "hex": pong }));
         script.idle(250).received(&[CHILD]);
     }
+    let mut case = script.done();
+    case["unlimited"] = true.into();
+    case
+}
+
+pub(super) fn low_buffer() -> Value {
+    let mut script = newcomer("an unproven uplink sends only when enough is buffered");
+    script.wait(50).answer(1, segment(1), LENGTH);
+    script.assign(json!(id(PARENT)), Value::Null, &[CHILD]).link(CHILD);
+    script.subscribed(CHILD, Some((1, 0)), 0, 1).idle(300).answer(2, segment(2), LENGTH);
     let mut case = script.done();
     case["unlimited"] = true.into();
     case
@@ -346,6 +369,7 @@ fn the_cases_show_the_rule() {
         (late_player(), &subscribes, vec![250, 350]),
         (shared_line(2), "cancel_fetch", vec![100]),
         (shared_line(20), "cancel_fetch", vec![]),
+        (own_line(), "cancel_fetch", vec![]),
         (new_parent(), " fetch ", vec![10, 4_800]),
         (forwarding_child(), &subscribes, vec![100, 1_220]),
         (
@@ -368,9 +392,11 @@ fn the_cases_show_the_rule() {
         (super::stripes::other_count(), &format!("frame {} 09", id(CHILD)), vec![1_220, 1_220]),
         // The player needs the segment at 3,620, and the CDN is taken to need a second for it.
         (deadline(), " fetch ", vec![1_920, 2_270]),
-        (outage(), " fetch ", vec![2_220, 4_570]),
+        (outage(), " fetch ", vec![2_220, 5_420]),
+        (outage(), &subscribes, vec![100, 4_570]),
         (second_outage(), " fetch ", vec![5_420]),
         (outage(), "disconnect", vec![]),
+        (low_buffer(), &format!("{} data", id(CHILD)), vec![350]),
         (slow_link(), "add_connections", vec![3_250]),
         (busy_processor(), "disconnect", vec![7_220]),
         (late_answers(), "disconnect", vec![6_770]),

@@ -5,12 +5,12 @@ use serde_json::{Value, json};
 
 use super::script::{CHILD, LENGTH, MBIT, PARENT, STANDBY, Script, id, segment};
 
-fn stripe(number: u64, stripes: u64, source: Value) -> Value {
+pub(super) fn stripe(number: u64, stripes: u64, source: Value) -> Value {
     json!({ "track": "main", "stripe": number, "stripes": stripes,
         "source": source, "standby": null, "make_before_break": true })
 }
 
-fn child(stripe: u64) -> Value {
+pub(super) fn child(stripe: u64) -> Value {
     json!([{ "track": "main", "stripe": stripe, "peer": id(CHILD), "standby": false }])
 }
 

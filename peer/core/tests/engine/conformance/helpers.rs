@@ -1,0 +1,91 @@
+//! Conformance cases in which the parent of one stripe is asked for the chunks of another.
+
+use espalier_peer_core::frame::Frame;
+use serde_json::{Value, json};
+
+use super::schedule::times;
+use super::script::{MBIT, PARENT, SECOND, Script, id, segment};
+use super::stripes::{child, stripe};
+
+pub(super) fn all() -> Vec<Value> {
+    vec![silent(true), silent(false), late(true), late(false), half_arrived()]
+}
+
+/// Creates a peer that has received two segments in two stripes, and has a child in the first one.
+fn under_two_parents(name: &'static str) -> Script {
+    let mut script = Script::new(name);
+    let both = json!([stripe(0, 2, json!(id(PARENT))), stripe(1, 2, json!(id(SECOND)))]);
+    script.step(json!({ "type": "welcome" })).tracks(both, child(0), 20 * MBIT);
+    script.link(PARENT).link(SECOND).statement(PARENT, "master").statement(PARENT, "header");
+    for sequence in 1..=2 {
+        let name = format!("s{sequence}");
+        script.wait(500).statement(PARENT, &name).statement(SECOND, &name);
+        script.data(PARENT, sequence, 0).data(SECOND, sequence, 1).data(PARENT, sequence, 2);
+    }
+    script
+}
+
+/// Lets time pass while both parents are alive.
+fn idle(script: &mut Script, ms: u64) {
+    for _ in 0..ms / 500 {
+        script.idle_with(PARENT, 250).idle_with(SECOND, 250);
+    }
+}
+
+fn silent(has_them: bool) -> Value {
+    let mut script = under_two_parents(match has_them {
+        true => "another stripe's parent delivers the chunks of a silent one",
+        false => "a parent that lacks another stripe's chunks goes on delivering its own",
+    });
+    script.has_figures = true;
+    script.idle_with(SECOND, 1_250).statement(SECOND, "s3").idle(100);
+    match has_them {
+        true => script.data(SECOND, 3, 0).data(SECOND, 3, 2),
+        false => script.frame(SECOND, &Frame::Unavailable { object: segment(3) }),
+    };
+    script.idle(100).data(SECOND, 3, 1).done()
+}
+
+fn late(is_done: bool) -> Value {
+    let mut script = under_two_parents(match is_done {
+        true => "a parent that has delivered its stripe is asked once for that of a late one",
+        false => "a parent that still owes chunks is not asked for those of a late one",
+    });
+    script.statement(PARENT, "s3").statement(SECOND, "s3");
+    if is_done {
+        script.data(SECOND, 3, 1);
+    }
+    idle(&mut script, 2_500);
+    script.done()
+}
+
+fn half_arrived() -> Value {
+    let mut script = under_two_parents("a chunk that is arriving stays with its late parent");
+    script.statement(PARENT, "s3").statement(SECOND, "s3").data(SECOND, 3, 1);
+    script.fragment(PARENT, 3, 0, 0, 20_000, false);
+    idle(&mut script, 1_500);
+    script.done()
+}
+
+fn requests(case: &Value) -> Vec<u64> {
+    times(case, &format!("frame {} 07", id(SECOND)))
+}
+
+#[test]
+fn the_cdn_is_asked_for_a_silent_parents_chunks_only_if_no_other_parent_has_them() {
+    let [has, lacks] = [silent(true), silent(false)];
+    assert_eq!((requests(&has), times(&has, " fetch ")), (vec![2_250], vec![]));
+    // One request for each of the first stripe's two chunks, and none for the second stripe.
+    assert_eq!(times(&lacks, " fetch "), [2_350, 2_350]);
+}
+
+#[test]
+fn only_a_parent_that_has_delivered_is_asked_for_a_late_parents_chunks() {
+    assert_eq!([true, false].map(|it| requests(&late(it))), [vec![2_000], vec![]]);
+}
+
+#[test]
+fn a_chunk_that_is_arriving_is_not_cancelled() {
+    let cancels = |case: &Value| times(case, &format!("frame {} 06", id(PARENT))).len();
+    assert_eq!((cancels(&late(true)), cancels(&half_arrived())), (2, 1));
+}
