@@ -69,10 +69,14 @@ impl RelayEngine {
     }
 
     /// Returns whether data in a slow uplink would delay the acknowledgements for what the player needs
-    /// soon. An uplink that may be one of the slowest is tried only with enough buffered.
+    /// soon. An uplink that may be one of the slowest waits for a full buffer or an idle downlink.
     fn needs_uplink(&self, track: &Track) -> bool {
-        let is_low = || !track.is_in_parts() && track.playout.buffer(self.now) < track.relay_time();
-        self.uplink.is_slow() && track.held_up_to.is_some() || self.uplink.is_unproven() && is_low()
+        let is_short = || {
+            track.index.is_some_and(|it| !it.is_parts() && self.ring.wanted_of(it).next().is_some())
+                && track.playout.buffer(self.now) < track.relay_time()
+        };
+        self.uplink.is_slow() && track.held_up_to.is_some()
+            || self.uplink.is_unproven() && is_short()
     }
 
     /// Returns a peer's place in the order of serving. Peers with a higher one get the bandwidth

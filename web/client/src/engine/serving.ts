@@ -53,9 +53,11 @@ export function pump(e: RelayEngine): void {
 }
 
 /** Whether data in a slow uplink would delay the acknowledgements for what the player needs soon. */
-const needsUplink = ({ uplink, now }: RelayEngine, track: Track): boolean =>
-  (uplink.isSlow && track.heldUpTo !== undefined) ||
-  (uplink.isUnproven && !track.isInParts && track.playout.buffer(now) < track.relayTime);
+function needsUplink({ uplink, ring, now }: RelayEngine, track: Track): boolean {
+  if (uplink.isSlow && track.heldUpTo !== undefined) return true;
+  if (!uplink.isUnproven || track.isInParts || track.index === undefined) return false;
+  return ring.wantedOf(track.index).length > 0 && track.playout.buffer(now) < track.relayTime;
+}
 
 /**
  * Returns a peer's place in the order of serving. Children that play parts come first, because they

@@ -86,6 +86,7 @@ pub(crate) fn all() -> Value {
         schedule::busy_processor(),
         schedule::narrow_uplink(),
         schedule::low_buffer(),
+        schedule::idle_downlink(),
         whole::from_parts(),
         whole::init_sections(),
         whole::parts_first(),

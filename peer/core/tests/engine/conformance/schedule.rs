@@ -340,6 +340,14 @@ pub(super) fn low_buffer() -> Value {
     case
 }
 
+pub(super) fn idle_downlink() -> Value {
+    let mut script = Script::root("an unproven uplink sends if nothing is missing", &[CHILD]);
+    script.idle(3_700).link(CHILD).subscribed(CHILD, Some((2, 0)), 0, 1);
+    let mut case = script.done();
+    case["unlimited"] = true.into();
+    case
+}
+
 /// The start of a ping that measures the uplink.
 const PROBE: &str = "1074696d650000";
 
@@ -397,6 +405,7 @@ fn the_cases_show_the_rule() {
         (second_outage(), " fetch ", vec![5_420]),
         (outage(), "disconnect", vec![]),
         (low_buffer(), &format!("{} data", id(CHILD)), vec![350]),
+        (idle_downlink(), &format!("{} data", id(CHILD)), vec![3_750]),
         (slow_link(), "add_connections", vec![3_250]),
         (busy_processor(), "disconnect", vec![7_220]),
         (late_answers(), "disconnect", vec![6_770]),
