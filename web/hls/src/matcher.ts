@@ -48,14 +48,14 @@ const SAME_DATE_MS = 1_000;
 
 export class Matcher {
   readonly names = new Names(false);
-  private readonly anchors = new Map<string, Anchor>();
+  readonly #anchors = new Map<string, Anchor>();
   /** Whether a segment has had other bytes than the object that it matched. */
   isRefuted = false;
 
   /** Discards everything, because the viewer may now have another source. */
   forget(): void {
     this.names.forget();
-    this.anchors.clear();
+    this.#anchors.clear();
     this.isRefuted = false;
   }
 
@@ -70,25 +70,25 @@ export class Matcher {
     if (!object && this.find(own, track)) this.isRefuted = true;
     // Silence and empty subtitles have the same bytes in many segments, which proves nothing.
     if (!object || same.length > 1 || !isAtSamePlace(own, object)) return undefined;
-    this.learn(own, object);
+    this.#learn(own, object);
     return object;
   }
 
   /** Returns the object of a track that a segment corresponds to, and learns from the match. */
   match<T extends Candidate>(own: Listed, track: readonly T[]): T | undefined {
     const object = this.find(own, track);
-    if (object) this.learn(own, object);
+    if (object) this.#learn(own, object);
     return object;
   }
 
   /** Does the same as {@link match}, but learns nothing. */
   find<T extends Candidate>(own: Listed, track: readonly T[]): T | undefined {
     if (this.isRefuted) return undefined;
-    const anchor = this.anchors.get(own.playlist);
+    const anchor = this.#anchors.get(own.playlist);
     const there = track.filter(
       (object) => object.key.kind === own.kind && isAtSamePlace(own, object),
     );
-    const next = there.find((object) => anchor && this.follows(anchor, own, object));
+    const next = there.find((object) => anchor && this.#follows(anchor, own, object));
     if (next) return next;
     // If URLs are repeated, only segments after a known one can be identified.
     const [object, another] = there.filter((object) => this.names.areSame(own.uri, object.uri));
@@ -97,17 +97,17 @@ export class Matcher {
 
   /** Whether any segment of a playlist was found in the tree. */
   knows(playlist: string): boolean {
-    return this.anchors.has(playlist) && !this.isRefuted;
+    return this.#anchors.has(playlist) && !this.isRefuted;
   }
 
   /** Returns how much higher a playlist's sequence numbers are than the tree's. */
   offset(playlist: string): number {
-    const anchor = this.anchors.get(playlist);
+    const anchor = this.#anchors.get(playlist);
     return anchor ? anchor.own.sequence - Number(anchor.tree.key.sequence) : 0;
   }
 
   /** Whether both are equally far from the known pair, in its run, with no other differences. */
-  private follows(anchor: Anchor, own: Listed, object: Candidate): boolean {
+  #follows(anchor: Anchor, own: Listed, object: Candidate): boolean {
     const { key, discontinuitySequence: run } = object;
     const { key: from, discontinuitySequence: fromRun } = anchor.tree;
     const isSameRun =
@@ -130,8 +130,8 @@ export class Matcher {
     return isItself || isOtherRange || changes.some(({ place }) => !anchor.differs.has(place));
   }
 
-  private learn(own: Listed, tree: Candidate): void {
-    const before = this.anchors.get(own.playlist);
+  #learn(own: Listed, tree: Candidate): void {
+    const before = this.#anchors.get(own.playlist);
     const isSameRun =
       before?.own.discontinuity === own.discontinuity &&
       before.tree.discontinuitySequence === tree.discontinuitySequence;
@@ -139,7 +139,7 @@ export class Matcher {
     if (own.kind === "init") return;
     const places = this.names.differences(own.uri, tree.uri).map(({ place }) => place);
     const differs = new Set([...(isSameRun ? before.differs : []), ...places]);
-    this.anchors.set(own.playlist, { own, tree, differs });
+    this.#anchors.set(own.playlist, { own, tree, differs });
   }
 }
 

@@ -38,25 +38,25 @@ export function numbersByKind(): NumbersByKind {
 /** The numbers of one kind of playlist. */
 export class Numbers {
   /** The runs that these playlists have begun. Undefined before the first playlist. */
-  private runs: readonly Run[] | undefined;
+  #runs: readonly Run[] | undefined;
   /** The newest playlist that the player had. */
-  private last: LevelDetails | undefined;
+  #last: LevelDetails | undefined;
 
   /** `all` are the runs that any kind of playlist has begun. */
   constructor(private readonly all: Run[] = []) {}
 
-  private runOf(sequence: number): Run {
-    return this.runs?.findLast(({ from }) => from <= sequence) ?? FIRST;
+  #runOf(sequence: number): Run {
+    return this.#runs?.findLast(({ from }) => from <= sequence) ?? FIRST;
   }
 
   /** Returns the origin's number of a segment. */
   atOrigin(sequence: number): number {
-    return sequence - this.runOf(sequence).offset;
+    return sequence - this.#runOf(sequence).offset;
   }
 
   /** Returns what the player has of a playlist, with the origin's numbers. */
   listAtOrigin(details: LevelDetails): Had & PlayerList {
-    const { offset } = this.runOf(details.lastPartSn);
+    const { offset } = this.#runOf(details.lastPartSn);
     if (offset === 0) return details;
     const { startSN, lastPartSn, lastPartIndex, fragments } = details;
     const partList = details.partList?.map(({ fragment }) => ({
@@ -79,7 +79,7 @@ export class Numbers {
   forPlayer(text: string, had: LevelDetails | undefined, isAnew: boolean): string {
     // A master playlist has no numbers.
     if (!text.includes("#EXTINF:")) return text;
-    const { offset, discontinuities } = this.next(text, had, isAnew);
+    const { offset, discontinuities } = this.#next(text, had, isAnew);
     if (offset === 0) return text;
     const before = Number(/^#EXT-X-DISCONTINUITY-SEQUENCE:(\d+)/m.exec(text)?.[1] ?? 0);
     return withVectors(text)
@@ -92,15 +92,15 @@ export class Numbers {
   }
 
   /** Returns the run of a new playlist. Other renditions may have begun it already. */
-  private next(text: string, had: LevelDetails | undefined, isAnew: boolean): Run {
-    this.runs ??= [(had ? undefined : this.all.at(-1)) ?? FIRST];
-    const newest = this.runs.at(-1) ?? FIRST;
-    const run = had ? this.runOf(had.lastPartSn) : newest;
+  #next(text: string, had: LevelDetails | undefined, isAnew: boolean): Run {
+    this.#runs ??= [(had ? undefined : this.all.at(-1)) ?? FIRST];
+    const newest = this.#runs.at(-1) ?? FIRST;
+    const run = had ? this.#runOf(had.lastPartSn) : newest;
     // If the player has left a rendition for long, that has been restarted like the others.
     const wasLeft = had !== undefined && had.age >= had.totalduration;
     if (run !== newest) return isAnew || wasLeft ? newest : run;
-    if (had && had.lastPartSn >= (this.last?.lastPartSn ?? 0)) this.last = had;
-    const { last } = this;
+    if (had && had.lastPartSn >= (this.#last?.lastPartSn ?? 0)) this.#last = had;
+    const last = this.#last;
     if (!last || (had && !isAnew)) return run;
     const before = Math.max(run.from, last.lastPartSn);
     const begun = this.all.findLast(
@@ -108,11 +108,11 @@ export class Numbers {
     );
     // A rendition that is new to the player may be the first of its kind to show the restart.
     if (!had && !(begun && isApartFrom(text, this.listAtOrigin(last)))) return run;
-    return this.begin(begun ?? after(last));
+    return this.#begin(begun ?? after(last));
   }
 
-  private begin(run: Run): Run {
-    this.runs = [...(this.runs ?? []), run].slice(-MAX_RUNS);
+  #begin(run: Run): Run {
+    this.#runs = [...(this.#runs ?? []), run].slice(-MAX_RUNS);
     if (!this.all.includes(run)) this.all.push(run);
     if (this.all.length > MAX_RUNS) this.all.shift();
     return run;

@@ -53,16 +53,16 @@ const NEAR = 32;
 const MAX_RELOADS = 4;
 
 export class OwnPlaylists {
-  private readonly readings = new Map<string, Reading>();
+  readonly #readings = new Map<string, Reading>();
   /** The URL that each playlist was first read from, by the playlist's own URL. */
-  private readonly bases = new Map<string, string>();
+  readonly #bases = new Map<string, string>();
   /** The lowest of the tree's epochs that can have what the CDN lists now, by track. */
-  private readonly leastEpochs = new Map<number, number>();
+  readonly #leastEpochs = new Map<number, number>();
   /** The last text of each playlist that may be from an outdated cache. */
-  private readonly doubtful = new Map<string, string>();
+  readonly #doubtful = new Map<string, string>();
   /** The variables of the master playlist. */
-  private variables: Variables = new Map();
-  private readonly reloads = new Map<string, { done: Promise<void>; end: () => void }>();
+  #variables: Variables = new Map();
+  readonly #reloads = new Map<string, { done: Promise<void>; end: () => void }>();
 
   constructor(
     private readonly tracks: Tracks,
@@ -73,7 +73,7 @@ export class OwnPlaylists {
   ) {}
 
   /** Whether the player gets a playlist with its parts. */
-  private parts(rendition: Rendition): boolean {
+  #parts(rendition: Rendition): boolean {
     return this.tracks.takesParts?.(rendition) ?? false;
   }
 
@@ -81,16 +81,16 @@ export class OwnPlaylists {
   take(name: string, rendition: Rendition, { text, url }: Answer, isNews = false): string {
     this.learn(text, url);
     if (!text.includes("#EXTINF")) return text;
-    const answer = { text: withVariables(text, url, this.variables), url };
-    const base = this.baseOf(rendition, answer);
+    const answer = { text: withVariables(text, url, this.#variables), url };
+    const base = this.#baseOf(rendition, answer);
     const list = ownPlaylist(name, answer.text, answer.url, base);
-    if (list) this.keep(name, { list, rendition, answer, isNews });
-    return asTheTree(answer.text, base, this.parts(rendition));
+    if (list) this.#keep(name, { list, rendition, answer, isNews });
+    return asTheTree(answer.text, base, this.#parts(rendition));
   }
 
   /** Records the variables of a master playlist, which other playlists may import. */
   learn(text: string, url: string): void {
-    if (text.includes("#EXT-X-STREAM-INF:")) this.variables = variablesIn(text, url);
+    if (text.includes("#EXT-X-STREAM-INF:")) this.#variables = variablesIn(text, url);
   }
 
   /**
@@ -98,22 +98,19 @@ export class OwnPlaylists {
    * it, so that a redirect to another host does not change their lines. hls.js would
    * treat them as other segments.
    */
-  private baseOf({ uri }: Rendition, { url }: Answer): string {
+  #baseOf({ uri }: Rendition, { url }: Answer): string {
     const address = uri.split("?")[0] ?? uri;
-    const base = this.bases.get(address) ?? url;
-    if (this.bases.size < MAX_BASES) this.bases.set(address, base);
+    const base = this.#bases.get(address) ?? url;
+    if (this.#bases.size < MAX_BASES) this.#bases.set(address, base);
     return base;
   }
 
-  private keep(
-    name: string,
-    news: Pick<Reading, "list" | "rendition" | "answer" | "isNews">,
-  ): void {
-    this.readings.delete(name);
-    this.readings.set(name, { ...news, at: this.now(), hasTreesAddresses: undefined });
-    for (const oldest of this.readings.keys())
-      if (this.readings.size > MAX_READINGS) this.readings.delete(oldest);
-    this.reloads.get(name)?.end();
+  #keep(name: string, news: Pick<Reading, "list" | "rendition" | "answer" | "isNews">): void {
+    this.#readings.delete(name);
+    this.#readings.set(name, { ...news, at: this.now(), hasTreesAddresses: undefined });
+    for (const oldest of this.#readings.keys())
+      if (this.#readings.size > MAX_READINGS) this.#readings.delete(oldest);
+    this.#reloads.get(name)?.end();
   }
 
   /**
@@ -121,23 +118,23 @@ export class OwnPlaylists {
    * as new as the player would expect.
    */
   news(name: string): Answer | undefined {
-    const reading = this.readings.get(name);
+    const reading = this.#readings.get(name);
     if (!reading?.isNews || this.now() - reading.at > reading.list.targetMs / 2) return undefined;
     reading.isNews = false;
     const { answer, rendition } = reading;
     return {
       ...answer,
-      text: asTheTree(answer.text, this.baseOf(rendition, answer), this.parts(rendition)),
+      text: asTheTree(answer.text, this.#baseOf(rendition, answer), this.#parts(rendition)),
     };
   }
 
   /** Puts the segments that the CDN listed earlier before the tree's playlist. */
   withPast(name: string, text: string): string {
-    const reading = this.readings.get(name);
+    const reading = this.#readings.get(name);
     if (!reading || !text.includes("#EXT-X-PART:")) return text;
     const { answer, rendition } = reading;
     // Keep the results: this is called several times for each part, and the past may be long.
-    reading.whole ??= asTheTree(answer.text, this.baseOf(rendition, answer));
+    reading.whole ??= asTheTree(answer.text, this.#baseOf(rendition, answer));
     if (reading.last?.text !== text)
       reading.last = { text, withPast: withPast(text, reading.whole) };
     return reading.last.withPast;
@@ -145,28 +142,28 @@ export class OwnPlaylists {
 
   /** Discards what the CDN has listed in a playlist before the packager was restarted. */
   forget(name: string): void {
-    this.readings.delete(name);
+    this.#readings.delete(name);
   }
 
   /** Returns the newest segment that the CDN has listed in a playlist. */
   newest(name: string): Listed | undefined {
-    return this.readings.get(name)?.list.segments.at(-1);
+    return this.#readings.get(name)?.list.segments.at(-1);
   }
 
   /** The playlists that were read last, one of each kind. */
-  private get last(): Reading[] {
-    const all = [...this.readings.values()];
+  get #last(): Reading[] {
+    const all = [...this.#readings.values()];
     return [...new Map(all.map((reading) => [reading.rendition.kind, reading])).values()];
   }
 
   /** The renditions that were read last, one of each kind. */
   get renditions(): Rendition[] {
-    return this.last.map(({ rendition }) => rendition);
+    return this.#last.map(({ rendition }) => rendition);
   }
 
   /** Returns the track that a playlist belongs to. */
   trackOf(name: string): MasterTrack | undefined {
-    const reading = this.readings.get(name);
+    const reading = this.#readings.get(name);
     return reading && this.tracks.trackOf(reading.rendition);
   }
 
@@ -175,13 +172,13 @@ export class OwnPlaylists {
    * treated like the last one.
    */
   isApart(name: string): boolean {
-    const reading = this.readings.get(name) ?? [...this.readings.values()].pop();
-    return reading !== undefined && this.hasTreesAddresses(reading) === false;
+    const reading = this.#readings.get(name) ?? [...this.#readings.values()].pop();
+    return reading !== undefined && this.#hasTreesAddresses(reading) === false;
   }
 
   /** Whether all renditions that were read last are known to have the tree's URLs. */
   get areShared(): boolean {
-    return this.last.length > 0 && this.last.every((reading) => this.hasTreesAddresses(reading));
+    return this.#last.length > 0 && this.#last.every((reading) => this.#hasTreesAddresses(reading));
   }
 
   /**
@@ -189,10 +186,10 @@ export class OwnPlaylists {
    * was restarted soon lists more, or ends the stream.
    */
   mayBeOutdated(name: string, text: string, perhaps: boolean): boolean {
-    const before = this.doubtful.get(name) ?? text;
+    const before = this.#doubtful.get(name) ?? text;
     const isDoubtful = perhaps && before === text && !text.includes("#EXT-X-ENDLIST");
-    if (isDoubtful) this.doubtful.set(name, text);
-    else this.doubtful.delete(name);
+    if (isDoubtful) this.#doubtful.set(name, text);
+    else this.#doubtful.delete(name);
     return isDoubtful;
   }
 
@@ -201,36 +198,36 @@ export class OwnPlaylists {
    * what the player has of the playlist.
    */
   restarted(name: string, had: PlayerList): void {
-    const reading = this.readings.get(name);
+    const reading = this.#readings.get(name);
     const track = reading && this.tracks.trackOf(reading.rendition)?.index;
-    const epoch = reading && epochOf(this.known(reading), had);
+    const epoch = reading && epochOf(this.#known(reading), had);
     if (track === undefined || epoch === undefined) return;
-    this.leastEpochs.set(track, Math.max(this.leastEpoch(track), epoch + 1));
+    this.#leastEpochs.set(track, Math.max(this.#leastEpoch(track), epoch + 1));
   }
 
   /** Whether a track's epoch is from before the last restart that the CDN has shown. */
   isOutdated({ track, epoch }: Pick<ObjectKey, "track" | "epoch">): boolean {
-    return epoch < this.leastEpoch(track);
+    return epoch < this.#leastEpoch(track);
   }
 
   /** Each track counts its epochs itself. Its parts and its whole segments have the same ones. */
-  private leastEpoch(track: number): number {
-    return this.leastEpochs.get(track % PARTS_INDEX) ?? 0;
+  #leastEpoch(track: number): number {
+    return this.#leastEpochs.get(track % PARTS_INDEX) ?? 0;
   }
 
   /** Returns the tree's objects of a rendition, in whole segments or in parts. */
-  private known({ rendition }: Reading): Descriptor[] {
+  #known({ rendition }: Reading): Descriptor[] {
     const track = this.tracks.trackOf(rendition);
     const indexes = track ? [track.index, track.index + PARTS_INDEX] : [];
     return indexes.flatMap((index) => this.tracks.descriptors(index));
   }
 
-  private hasTreesAddresses(reading: Reading): boolean | undefined {
+  #hasTreesAddresses(reading: Reading): boolean | undefined {
     if (reading.hasTreesAddresses !== undefined) return reading.hasTreesAddresses;
-    const known = this.known(reading);
+    const known = this.#known(reading);
     // After a restart of the packager, other segments have the same numbers.
     const track = this.tracks.trackOf(reading.rendition)?.index ?? 0;
-    const epoch = Math.max(this.leastEpoch(track), ...known.map(({ key }) => key.epoch));
+    const epoch = Math.max(this.#leastEpoch(track), ...known.map(({ key }) => key.epoch));
     const segments = known.filter(({ key }) => key.kind === "segment" && key.epoch === epoch);
     const uris = new Map(segments.map(({ key, uri }) => [Number(key.sequence), uri]));
     const compared = reading.list.segments.slice(-NEAR).flatMap(({ sequence, uri }) => {
@@ -251,7 +248,7 @@ export class OwnPlaylists {
     offset: number,
     sequence: number | undefined,
   ): Listed | undefined {
-    const list = this.readings.get(name)?.list;
+    const list = this.#readings.get(name)?.list;
     const is = (one: Listed) => one.shownUri === uri && (one.byteRange?.offset ?? 0) === offset;
     if (sequence === undefined) return list?.inits.find(is);
     const segment = list?.segments[sequence - (list.segments[0]?.sequence ?? 0)];
@@ -267,19 +264,19 @@ export class OwnPlaylists {
    */
   async addressOf(uri: string, key: ObjectKey): Promise<string> {
     for (let reload = 0; reload <= MAX_RELOADS; reload++) {
-      const name = this.nameOf(key.track);
-      const reading = name === undefined ? undefined : this.readings.get(name);
+      const name = this.#nameOf(key.track);
+      const reading = name === undefined ? undefined : this.#readings.get(name);
       if (name === undefined || !reading) {
         if (!this.isApart("")) return uri;
         break;
       }
-      if (this.hasTreesAddresses(reading) !== false) return uri;
+      if (this.#hasTreesAddresses(reading) !== false) return uri;
       const { list, at } = reading;
       // If the player would have read the playlist again by now, its links may have expired.
       const isOld = !list.hasEnded && this.now() - at > list.targetMs * 2;
       if (!isOld) {
         const known = this.tracks.descriptors(key.track).find((one) => isSame(one.key, key));
-        const found = this.find(list, known ?? { key, uri, byteRange: undefined });
+        const found = this.#find(list, known ?? { key, uri, byteRange: undefined });
         if (found) return found.uri;
         const newest = list.segments.at(-1)?.sequence ?? 0;
         const behind = newest - Number(key.sequence) - this.matcher.offset(name);
@@ -287,16 +284,16 @@ export class OwnPlaylists {
         if (isOther) return uri;
         if (behind >= 0 || list.hasEnded) break;
       }
-      await this.reload(name, reading);
+      await this.#reload(name, reading);
     }
     throw new Error("the viewer's own playlist does not contain the segment");
   }
 
-  private nameOf(track: number): string | undefined {
-    return [...this.readings.keys()].findLast((name) => this.trackOf(name)?.index === track);
+  #nameOf(track: number): string | undefined {
+    return [...this.#readings.keys()].findLast((name) => this.trackOf(name)?.index === track);
   }
 
-  private find(list: OwnPlaylist, object: Candidate): Listed | undefined {
+  #find(list: OwnPlaylist, object: Candidate): Listed | undefined {
     const is = (one: Listed) => this.matcher.find(one, [object]) !== undefined;
     if (object.key.kind === "init") return list.inits.findLast(is);
     const first = list.segments[0]?.sequence ?? 0;
@@ -308,9 +305,9 @@ export class OwnPlaylists {
    * Reads a playlist again, or waits until the player has done so. Before it reads, it waits as
    * long as a player that has found nothing new.
    */
-  private reload(name: string, reading: Reading): Promise<void> {
+  #reload(name: string, reading: Reading): Promise<void> {
     const { at, list, rendition } = reading;
-    const running = this.reloads.get(name);
+    const running = this.#reloads.get(name);
     if (running) return running.done;
     let end: () => void = () => undefined;
     const done = new Promise<void>((resolve) => {
@@ -328,11 +325,11 @@ export class OwnPlaylists {
       );
       end = () => {
         clearTimeout(timer);
-        this.reloads.delete(name);
+        this.#reloads.delete(name);
         resolve();
       };
     });
-    this.reloads.set(name, { done, end });
+    this.#reloads.set(name, { done, end });
     return done;
   }
 }

@@ -52,13 +52,13 @@ export class Link {
   /** Whether the link has one connection, and the neighbour supports more. */
   mayAddConnections = false;
   /** For how much longer the link has been behind than not, as of its last acknowledgement. */
-  private behind = { ms: 0, at: 0 };
+  #behind = { ms: 0, at: 0 };
   outbox: Uint8Array<ArrayBuffer>[] = [];
   statementAllowance = new TokenBucket(0, 0, 0);
   controlAllowance = new TokenBucket(0, 0, 0);
   unexpectedAllowance = new TokenBucket(0, 0, 0);
   assembly: Assembly | undefined;
-  private statement: { total: number; bytes: Uint8Array; filled: number } | undefined;
+  #statement: { total: number; bytes: Uint8Array; filled: number } | undefined;
 
   constructor(
     readonly side: LinkSide,
@@ -79,10 +79,10 @@ export class Link {
     this.downstream = new Downstream();
     this.sending = undefined;
     this.assembly = undefined;
-    this.statement = undefined;
+    this.#statement = undefined;
     this.inFlight = 0;
     this.mayAddConnections = false;
-    this.behind = { ms: 0, at: now };
+    this.#behind = { ms: 0, at: now };
     this.outbox = [];
     this.statementAllowance = bucket(STATEMENT_RATE);
     this.controlAllowance = bucket(CONTROL_RATE);
@@ -99,9 +99,9 @@ export class Link {
 
   /** Records how many bytes still wait. Returns whether to add connections now. */
   onBuffered(bytes: number, now: number): boolean {
-    const passed = Math.min(now - this.behind.at, PING_AFTER);
-    const ms = Math.max(0, this.behind.ms + (this.inFlight > BEHIND ? passed : -passed / 4));
-    [this.inFlight, this.behind] = [bytes, { ms, at: now }];
+    const passed = Math.min(now - this.#behind.at, PING_AFTER);
+    const ms = Math.max(0, this.#behind.ms + (this.inFlight > BEHIND ? passed : -passed / 4));
+    [this.inFlight, this.#behind] = [bytes, { ms, at: now }];
     const adds = ms > SLOW_AFTER && this.mayAddConnections;
     if (adds) this.mayAddConnections = false;
     return adds;
@@ -127,17 +127,17 @@ export class Link {
    */
   assembleStatement(part: StatementPart): Uint8Array | "mixed" | undefined {
     if (part.offset === 0 && part.bytes.length === part.total) {
-      this.statement = undefined;
+      this.#statement = undefined;
       return part.bytes;
     }
     if (part.offset === 0)
-      this.statement = { total: part.total, bytes: new Uint8Array(part.total), filled: 0 };
-    const statement = this.statement;
+      this.#statement = { total: part.total, bytes: new Uint8Array(part.total), filled: 0 };
+    const statement = this.#statement;
     if (statement?.total !== part.total || statement.filled !== part.offset) return "mixed";
     statement.bytes.set(part.bytes, statement.filled);
     statement.filled += part.bytes.length;
     if (statement.filled < statement.total) return undefined;
-    this.statement = undefined;
+    this.#statement = undefined;
     return statement.bytes;
   }
 

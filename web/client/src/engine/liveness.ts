@@ -17,7 +17,7 @@ export type Health = "alive" | "silent" | "dead";
 export class Liveness {
   /** Whether the neighbour is a source, or would be if another source failed. */
   isSource = true;
-  private pinged: { nonce: bigint; at: number } | undefined;
+  #pinged: { nonce: bigint; at: number } | undefined;
   /** When the first ping since the last answer was sent. */
   unansweredSince: number | undefined;
   rtt: number | undefined;
@@ -37,25 +37,25 @@ export class Liveness {
 
   /** Returns when the ping was sent, if it is the newest. The first half of the nonce may be a time. */
   onPong(nonce: bigint, now: number): number | undefined {
-    if (!this.pinged || BigInt.asUintN(32, this.pinged.nonce ^ nonce) !== 0n) return undefined;
-    const sample = Math.max(0, now - this.pinged.at);
+    if (!this.#pinged || BigInt.asUintN(32, this.#pinged.nonce ^ nonce) !== 0n) return undefined;
+    const sample = Math.max(0, now - this.#pinged.at);
     this.shortestRtt = Math.min(this.shortestRtt ?? sample, sample);
     // Smoothed as in RFC 6298: a new sample has a weight of 1/8.
     this.rtt = this.rtt === undefined ? sample : this.rtt - this.rtt / 8 + sample / 8;
-    return this.pinged.at;
+    return this.#pinged.at;
   }
 
-  private nextPing(): number {
-    if (!this.pinged) return 0;
-    const { at } = this.pinged;
+  #nextPing(): number {
+    if (!this.#pinged) return 0;
+    const { at } = this.#pinged;
     const silence = this.isSource ? PING_AFTER : SILENT_AFTER;
     const unheard = at >= this.heard ? at + PING_AGAIN_AFTER : this.heard + silence;
     return Math.min(unheard, at + RTT_INTERVAL);
   }
 
   takePing(nonce: bigint, now: number): Uint8Array<ArrayBuffer> | undefined {
-    if (now < this.nextPing()) return undefined;
-    this.pinged = { nonce, at: now };
+    if (now < this.#nextPing()) return undefined;
+    this.#pinged = { nonce, at: now };
     this.unansweredSince ??= now;
     return encodePing({ type: "ping", nonce });
   }
@@ -68,6 +68,6 @@ export class Liveness {
 
   timeout(now: number): number {
     const change = this.heard + (this.health(now) === "alive" ? SILENT_AFTER : DEAD_AFTER);
-    return Math.min(this.nextPing(), Math.max(change, now));
+    return Math.min(this.#nextPing(), Math.max(change, now));
   }
 }

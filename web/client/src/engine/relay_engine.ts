@@ -64,10 +64,10 @@ const MASK = (1n << 64n) - 1n;
 export class RelayEngine {
   now = 0;
   readonly commands: Command[] = [];
-  private randomState: bigint;
+  #randomState: bigint;
   /** Whether something changed that requires a tick at once. */
   dirty = false;
-  private lastTick = 0;
+  #lastTick = 0;
   nextTick = 0;
 
   incarnation: bigint | undefined;
@@ -112,7 +112,7 @@ export class RelayEngine {
 
   constructor(readonly config: EngineConfig) {
     const random = config.seed ^ 0x9e37_79b9_7f4a_7c15n;
-    this.randomState = random === 0n ? 1n : random;
+    this.#randomState = random === 0n ? 1n : random;
     this.ring = new Ring(config.ringBytes);
     this.lease = new Lease(config.defaultLease);
     this.uplink = new Uplink(config.uploadIsLimited, this.overload);
@@ -136,12 +136,13 @@ export class RelayEngine {
   /** Handles an event. The caller must then execute all {@link commands}. */
   handle(event: Event, now: number): void {
     this.now = Math.max(this.now, now);
-    this.take(event);
-    if (this.dirty || this.now >= Math.min(this.nextTick, this.lastTick + TICK_AGAIN)) this.tick();
+    this.#take(event);
+    if (this.dirty || this.now >= Math.min(this.nextTick, this.#lastTick + TICK_AGAIN))
+      this.#tick();
     pump(this);
   }
 
-  private take(event: Event): void {
+  #take(event: Event): void {
     switch (event.type) {
       case "welcome":
         onWelcome(this, event.incarnation, event.keys);
@@ -189,12 +190,12 @@ export class RelayEngine {
     return Math.min(this.nextTick, this.uplink.readyAt() ?? Infinity);
   }
 
-  private tick(): void {
+  #tick(): void {
     this.dirty = false;
-    if (this.config.role !== "relay") this.tendOverload();
-    if (Math.floor(this.now / 1_000) > Math.floor(this.lastTick / 1_000))
+    if (this.config.role !== "relay") this.#tendOverload();
+    if (Math.floor(this.now / 1_000) > Math.floor(this.#lastTick / 1_000))
       this.uplink.need(copyBps(this), this.now);
-    this.lastTick = this.now;
+    this.#lastTick = this.now;
     this.uplink.tend(this.now);
     tendLinks(this);
     syncLinks(this);
@@ -207,15 +208,15 @@ export class RelayEngine {
     for (const track of this.tracks) reportSources(this, track);
     tendFetches(this);
     tendFeed(this);
-    this.makeRoom();
-    this.schedule();
+    this.#makeRoom();
+    this.#schedule();
   }
 
-  private tendOverload(): void {
+  #tendOverload(): void {
     const { now, overload } = this;
     // Without links, relaying is not the cause. Pages are often busy while they load.
     const late = this.links.size === 0 ? 0 : Math.max(0, now - this.nextTick);
-    overload.onTick(late, now - this.lastTick, now);
+    overload.onTick(late, now - this.#lastTick, now);
     const isLow = (one: Track): boolean =>
       one.treeFlowed && one.playout.buffer(now) < one.margin * 2;
     if (this.links.size === 0 || !this.tracks.some(isLow)) return;
@@ -229,7 +230,7 @@ export class RelayEngine {
     return Math.min(this.uplink.spareBps, this.now < this.overload.childlessUntil ? 1 : Infinity);
   }
 
-  private schedule(): void {
+  #schedule(): void {
     const unsettled = this.tracks.some(
       (track) =>
         track.unsigned.size > 0 || track.stripes.some((stripe) => !stripe.decision.flowing),
@@ -246,7 +247,7 @@ export class RelayEngine {
     this.nextTick = Math.max(at, this.now + 1);
   }
 
-  private makeRoom(): void {
+  #makeRoom(): void {
     const target = Math.max(0, ...this.tracks.map((track) => track.target));
     const evicted = this.ring.evict(Math.max(0, this.now - target * 4));
     for (const { index } of this.tracks)
@@ -279,11 +280,11 @@ export class RelayEngine {
    * They are for jitter and nonces, not for secrets.
    */
   random(): bigint {
-    let x = this.randomState;
+    let x = this.#randomState;
     x ^= x >> 12n;
     x ^= (x << 25n) & MASK;
     x ^= x >> 27n;
-    this.randomState = x;
+    this.#randomState = x;
     return (x * 0x2545_f491_4f6c_dd1dn) & MASK;
   }
 

@@ -13,9 +13,9 @@ import type { StatementLog } from "./statement_log.js";
 
 export class StatementCursor {
   /** The first object whose descriptor the child needs, once a subscription has a start. */
-  private from: ObjectKey | undefined;
+  #from: ObjectKey | undefined;
   /** The earlier descriptors that are still to be sent. */
-  private earlierRange: { readonly next: ObjectKey; readonly last: ObjectKey } | undefined;
+  #earlierRange: { readonly next: ObjectKey; readonly last: ObjectKey } | undefined;
 
   /** Creates a cursor at the end of a track's log. Until {@link start}, the child gets headers. */
   constructor(
@@ -25,32 +25,32 @@ export class StatementCursor {
 
   /** Whether the child gets all descriptors from this object on. */
   covers(object: ObjectKey): boolean {
-    return this.from !== undefined && compareKeys(this.from, object) <= 0;
+    return this.#from !== undefined && compareKeys(this.#from, object) <= 0;
   }
 
   /** Starts with an object's descriptor. That of `init`, an older init section, precedes it. */
   start(from: ObjectKey, init: ObjectKey | undefined, ring: Ring): void {
     const last = ring.ofTrack(this.track).at(-1)?.key;
-    this.from = from;
-    this.earlierRange = last && { next: init ?? from, last };
+    this.#from = from;
+    this.#earlierRange = last && { next: init ?? from, last };
   }
 
   /** Returns the next object that this peer had earlier and whose descriptor the child lacks. */
   earlier(ring: Ring): RingObject | undefined {
-    if (!this.earlierRange) return undefined;
-    const { next, last } = this.earlierRange;
+    if (!this.#earlierRange) return undefined;
+    const { next, last } = this.#earlierRange;
     const object = ring.atOrAfter(next);
     return object && compareKeys(object.key, last) <= 0 ? object : undefined;
   }
 
   sentEarlier({ key }: RingObject, ring: Ring): void {
     const next = ring.after(key)?.key;
-    const from = this.from;
+    const from = this.#from;
     // An init section may precede the start.
-    this.earlierRange = next &&
-      this.earlierRange && {
+    this.#earlierRange = next &&
+      this.#earlierRange && {
         next: from && compareKeys(next, from) < 0 ? from : next,
-        last: this.earlierRange.last,
+        last: this.#earlierRange.last,
       };
   }
 

@@ -7,15 +7,15 @@ import type { SignedStatement } from "../media/statement.js";
 const MAX_ENTRIES = 2_048;
 
 export class StatementLog {
-  private readonly entries: SignedStatement[] = [];
-  private first = 0;
+  readonly #entries: SignedStatement[] = [];
+  #first = 0;
 
   push(statement: SignedStatement): void {
-    if (this.entries.length === MAX_ENTRIES) {
-      this.entries.shift();
-      this.first += 1;
+    if (this.#entries.length === MAX_ENTRIES) {
+      this.#entries.shift();
+      this.#first += 1;
     }
-    this.entries.push(statement);
+    this.#entries.push(statement);
   }
 
   /**
@@ -23,13 +23,13 @@ export class StatementLog {
    * dropped, returns the oldest one.
    */
   at(serial: number): { statement: SignedStatement; next: number } | undefined {
-    const place = Math.max(serial, this.first);
-    const statement = this.entries[place - this.first];
+    const place = Math.max(serial, this.#first);
+    const statement = this.#entries[place - this.#first];
     return statement && { statement, next: place + 1 };
   }
 
   /** The position after the last entry. */
   get end(): number {
-    return this.first + this.entries.length;
+    return this.#first + this.#entries.length;
   }
 }

@@ -302,7 +302,7 @@ export class Track {
     return HANDOVER + this.reserve / 8;
   }
 
-  private get hasEnded(): boolean {
+  get #hasEnded(): boolean {
     const header = this.trackHeader;
     if (header?.endSequence === undefined || !this.newest) return false;
     return this.newest.epoch === header.epoch && this.newest.sequence >= header.endSequence;
@@ -310,7 +310,7 @@ export class Track {
 
   /** When the next statement is due. */
   get due(): number | undefined {
-    return this.hasEnded ? undefined : this.rhythm.due;
+    return this.#hasEnded ? undefined : this.rhythm.due;
   }
 
   isOverdue(now: number): boolean {

@@ -50,46 +50,46 @@ const UP_FACTOR = 0.7;
 const PROBE = { first: 15_000, most: 240_000 };
 
 export class Rate {
-  private readonly windows = new Map<string, Window>();
+  readonly #windows = new Map<string, Window>();
   /** What arrived of the last objects since the last measurement. Parts are too short for one. */
-  private rest: Amount | undefined;
+  #rest: Amount | undefined;
   /** The estimate in bit/s, if there is one. */
   bps: number | undefined;
-  private lastBps: number | undefined;
-  private nextProbe: number;
-  private pause = PROBE.first;
+  #lastBps: number | undefined;
+  #nextProbe: number;
+  #pause = PROBE.first;
 
   constructor(private readonly now: () => number = () => performance.now()) {
-    this.nextProbe = now() + this.pause;
+    this.#nextProbe = now() + this.#pause;
   }
 
   /** Records that a chunk of an object has arrived. The given totals include it. */
   chunk(object: string, { bytesFromCdn, bytesFromPeers }: Arrived): void {
-    const since = this.windows.get(object);
+    const since = this.#windows.get(object);
     const next: Window = { bytesFromCdn, bytesFromPeers, at: this.now(), came: undefined };
     if (!since) {
-      this.windows.set(object, next);
-      for (const oldest of this.windows.keys())
-        if (this.windows.size > MAX_WINDOWS) this.windows.delete(oldest);
+      this.#windows.set(object, next);
+      for (const oldest of this.#windows.keys())
+        if (this.#windows.size > MAX_WINDOWS) this.#windows.delete(oldest);
       return;
     }
     const fromCdn = bytesFromCdn - since.bytesFromCdn;
     const bytes = fromCdn + bytesFromPeers - since.bytesFromPeers;
-    const came = this.withRest({ fromCdn, bytes, ms: next.at - since.at });
+    const came = this.#withRest({ fromCdn, bytes, ms: next.at - since.at });
     since.came = came;
     if (came.ms < LEAST_MS || !isEnough(came.bytes, came.ms)) return;
-    this.windows.set(object, next);
-    this.rest = undefined;
+    this.#windows.set(object, next);
+    this.#rest = undefined;
     const bps = (came.bytes * 8_000) / came.ms;
-    const both = [bps, this.lastBps ?? bps];
-    this.lastBps = bps;
+    const both = [bps, this.#lastBps ?? bps];
+    this.#lastBps = bps;
     const raised = Math.max(this.bps ?? 0, Math.min(...both));
     this.bps = isFromCdn(came) ? Math.min(raised, Math.max(...both)) : raised;
   }
 
   /** Adds what arrived before, unless it had another source. */
-  private withRest(came: Amount): Amount {
-    const { rest } = this;
+  #withRest(came: Amount): Amount {
+    const rest = this.#rest;
     if (!rest || isFromCdn(rest) !== isFromCdn(came)) return came;
     return {
       fromCdn: rest.fromCdn + came.fromCdn,
@@ -100,8 +100,8 @@ export class Rate {
 
   /** Records that an object is complete. */
   complete(object: string): void {
-    this.rest = this.windows.get(object)?.came ?? this.rest;
-    this.windows.delete(object);
+    this.#rest = this.#windows.get(object)?.came ?? this.#rest;
+    this.#windows.delete(object);
   }
 
   /** Records that the CDN has sent this many bytes in this time. */
@@ -126,10 +126,10 @@ export class Rate {
    */
   isWorthAProbe(better: number | undefined): boolean {
     const enough = better === undefined || (this.bps ?? Infinity) * UP_FACTOR > better;
-    if (enough) this.pause = PROBE.first;
-    if (enough || this.now() < this.nextProbe) return false;
-    this.nextProbe = this.now() + this.pause;
-    this.pause = Math.min(this.pause * 2, PROBE.most);
+    if (enough) this.#pause = PROBE.first;
+    if (enough || this.now() < this.#nextProbe) return false;
+    this.#nextProbe = this.now() + this.#pause;
+    this.#pause = Math.min(this.#pause * 2, PROBE.most);
     return true;
   }
 }

@@ -15,23 +15,23 @@ export class Samples {
   lacksRanges = false;
   /** Resolves with the number of bytes that were read. */
   readonly done: Promise<number>;
-  private readonly stop = new AbortController();
-  private readonly ranges: [from: number, to: number][];
-  private bytes: Uint8Array[] | undefined;
+  readonly #stop = new AbortController();
+  readonly #ranges: [from: number, to: number][];
+  #bytes: Uint8Array[] | undefined;
 
   constructor(
     { length, byteRange }: Pick<Descriptor, "length" | "byteRange">,
     request: (init: RequestInit) => Promise<Response>,
   ) {
     // A longer file answers with one byte more.
-    this.ranges = [
+    this.#ranges = [
       [0, Math.min(HEAD, length)],
       [Math.max(0, length - TAIL), byteRange ? length : length + 1],
     ];
     const offset = byteRange?.offset ?? 0;
-    const reads = this.ranges.map(async ([from, to]) => {
+    const reads = this.#ranges.map(async ([from, to]) => {
       const headers = { Range: `bytes=${offset + from}-${offset + to - 1}` };
-      const answer = await request({ headers, signal: this.stop.signal });
+      const answer = await request({ headers, signal: this.#stop.signal });
       this.lacksRanges ||= answer.status === 200;
       if (answer.status !== 206) throw new Error(`status ${answer.status}`);
       return new Uint8Array(await answer.arrayBuffer());
@@ -40,24 +40,24 @@ export class Samples {
       .catch(() => [])
       .then((bytes: Uint8Array[]) => {
         this.cancel();
-        this.bytes = bytes;
+        this.#bytes = bytes;
         return bytes.reduce((sum, one) => sum + one.length, 0);
       });
   }
 
   get haveArrived(): boolean {
-    return this.bytes !== undefined;
+    return this.#bytes !== undefined;
   }
 
   /** Whether the samples have arrived, and are those of this body. */
   confirm(body: ArrayBuffer): boolean {
-    return this.ranges.every(([from, to], index) => {
-      const [own, tree] = [this.bytes?.[index], new Uint8Array(body).subarray(from, to)];
+    return this.#ranges.every(([from, to], index) => {
+      const [own, tree] = [this.#bytes?.[index], new Uint8Array(body).subarray(from, to)];
       return own?.length === tree.length && own.every((byte, at) => byte === tree[at]);
     });
   }
 
   cancel(): void {
-    this.stop.abort();
+    this.#stop.abort();
   }
 }

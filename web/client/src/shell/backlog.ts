@@ -19,32 +19,32 @@ export class Backlog {
   /** The time in ms during which some link was behind, and the bytes that were sent meanwhile. */
   ms = 0;
   bytes = 0;
-  private left = 0;
-  private behind = 0;
-  private last: { readonly at: number; readonly left: number } | undefined;
+  #left = 0;
+  #behind = 0;
+  #last: { readonly at: number; readonly left: number } | undefined;
 
   /** Records how many bytes wait on a link. `added` of them were added since the last reading. */
   read(link: Reading, buffered: number, added: number, now: number): void {
-    this.left += Math.max(0, link.buffered + added - buffered);
-    const wasBehind = this.behind > 0;
+    this.#left += Math.max(0, link.buffered + added - buffered);
+    const wasBehind = this.#behind > 0;
     const behind = buffered > BEHIND;
-    this.behind += Number(behind) - Number(link.behind);
+    this.#behind += Number(behind) - Number(link.behind);
     Object.assign(link, { buffered, behind });
-    this.count(now, wasBehind && this.behind > 0);
+    this.#count(now, wasBehind && this.#behind > 0);
   }
 
   /** Removes a link that has ended. The bytes that still waited on it do not count as sent. */
   remove(link: Reading, now: number): void {
-    this.behind -= Number(link.behind);
+    this.#behind -= Number(link.behind);
     Object.assign(link, unread());
-    this.count(now, false);
+    this.#count(now, false);
   }
 
-  private count(now: number, behind: boolean): void {
-    if (this.last && behind) {
-      this.ms += now - this.last.at;
-      this.bytes += this.left - this.last.left;
+  #count(now: number, behind: boolean): void {
+    if (this.#last && behind) {
+      this.ms += now - this.#last.at;
+      this.bytes += this.#left - this.#last.left;
     }
-    this.last = { at: now, left: this.left };
+    this.#last = { at: now, left: this.#left };
   }
 }

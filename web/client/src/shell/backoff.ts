@@ -1,6 +1,6 @@
 /** The delays between attempts. They double, with jitter so that not all viewers return at once. */
 export class Backoff {
-  private attempts = 0;
+  #attempts = 0;
 
   constructor(
     private readonly first: number,
@@ -9,12 +9,12 @@ export class Backoff {
   ) {}
 
   next(): number {
-    const ceiling = Math.min(this.most, this.first * 2 ** Math.min(this.attempts, 16));
-    this.attempts += 1;
+    const ceiling = Math.min(this.most, this.first * 2 ** Math.min(this.#attempts, 16));
+    this.#attempts += 1;
     return ceiling * (0.5 + this.random() / 2);
   }
 
   reset(): void {
-    this.attempts = 0;
+    this.#attempts = 0;
   }
 }

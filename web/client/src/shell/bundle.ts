@@ -8,9 +8,9 @@ const MAX_EARLY = { frames: 8_192, bytes: 16 << 20 };
 
 export class Bundle {
   sent = 0;
-  private received = 0;
-  private readonly early = new Map<number, Uint8Array>();
-  private earlyBytes = 0;
+  #received = 0;
+  readonly #early = new Map<number, Uint8Array>();
+  #earlyBytes = 0;
 
   /** Returns the next frame with its number before it. */
   numbered(frame: Uint8Array): Uint8Array<ArrayBuffer> {
@@ -26,17 +26,19 @@ export class Bundle {
     const [number, frame] =
       message[0] === NUMBERED && message.length >= PREFIX
         ? [new DataView(message.buffer, message.byteOffset).getUint32(1), message.subarray(PREFIX)]
-        : [this.received, message];
-    const { early } = this;
+        : [this.#received, message];
+    const early = this.#early;
     early.set(number, frame);
-    this.earlyBytes += frame.length;
+    this.#earlyBytes += frame.length;
     const ready: Uint8Array[] = [];
-    for (let next = early.get(this.received); next; next = early.get(this.received)) {
-      early.delete(this.received);
-      this.received = (this.received + 1) >>> 0;
-      this.earlyBytes -= next.length;
+    for (let next = early.get(this.#received); next; next = early.get(this.#received)) {
+      early.delete(this.#received);
+      this.#received = (this.#received + 1) >>> 0;
+      this.#earlyBytes -= next.length;
       ready.push(next);
     }
-    return early.size <= MAX_EARLY.frames && this.earlyBytes <= MAX_EARLY.bytes ? ready : undefined;
+    return early.size <= MAX_EARLY.frames && this.#earlyBytes <= MAX_EARLY.bytes
+      ? ready
+      : undefined;
   }
 }

@@ -6,22 +6,22 @@ const MAX_NOTED = 64;
 
 export class FailedReads {
   /** The objects of the latest requests. */
-  private readonly reading = new Map<number, string>();
-  private readonly failed = new Set<string>();
+  readonly #reading = new Map<number, string>();
+  readonly #failed = new Set<string>();
 
   start(id: number, object: ObjectKey): void {
-    this.reading.set(id, keyText(object));
-    dropOldest(this.reading);
+    this.#reading.set(id, keyText(object));
+    dropOldest(this.#reading);
   }
 
   fail(id: number): void {
-    const object = this.reading.get(id);
-    if (object !== undefined) this.failed.add(object);
-    dropOldest(this.failed);
+    const object = this.#reading.get(id);
+    if (object !== undefined) this.#failed.add(object);
+    dropOldest(this.#failed);
   }
 
   has(object: ObjectKey): boolean {
-    return this.failed.has(keyText(object));
+    return this.#failed.has(keyText(object));
   }
 }
 

@@ -5,21 +5,21 @@ import type { Descriptor } from "../media/statement.js";
 
 export class Media {
   /** The descriptors of tracks, until the next event. After an hour there are thousands. */
-  private readonly known = new Map<number, readonly Descriptor[]>();
+  readonly #known = new Map<number, readonly Descriptor[]>();
 
   constructor(private readonly engine: RelayEngine) {}
 
   /** Must be called before each event of the engine, because it may change the descriptors. */
   refresh(): void {
-    this.known.clear();
+    this.#known.clear();
   }
 
   descriptors(track: number): readonly Descriptor[] {
     // A player that gets a track in parts does not get its whole segments too.
     if (this.engine.partsOf(track)) return [];
     const known =
-      this.known.get(track) ?? this.engine.ring.ofTrack(track).map((object) => object.descriptor);
-    this.known.set(track, known);
+      this.#known.get(track) ?? this.engine.ring.ofTrack(track).map((object) => object.descriptor);
+    this.#known.set(track, known);
     return known;
   }
 

@@ -38,41 +38,41 @@ function waitOf(value: string): number {
 export const serverOf = (uri: string): string => new URL(uri, globalThis.location.href).host;
 
 export class RetryLimiter {
-  private readonly failing = new Map<string, Failing>();
-  private waiting: (() => void)[] = [];
+  readonly #failing = new Map<string, Failing>();
+  #waiting: (() => void)[] = [];
 
   /** Waits until a request to the server is allowed. Rejects if the signal is aborted. */
   async permit(uri: string, signal: AbortSignal, isUrgent = false): Promise<Outcome> {
     for (;;) {
       signal.throwIfAborted();
-      const left = this.left(uri, isUrgent);
-      if (left <= 0) return this.take(uri);
-      await this.change(left, signal);
+      const left = this.#left(uri, isUrgent);
+      if (left <= 0) return this.#take(uri);
+      await this.#change(left, signal);
     }
   }
 
   /** Returns permission for a request if it is allowed at once. */
   now(uri: string): Outcome | undefined {
-    return this.left(uri, false) > 0 ? undefined : this.take(uri);
+    return this.#left(uri, false) > 0 ? undefined : this.#take(uri);
   }
 
   /** Returns how long a request must wait, in ms. */
-  private left(uri: string, isUrgent: boolean): number {
-    const { until = 0, last = 0, asked = 0 } = this.failing.get(serverOf(uri)) ?? {};
+  #left(uri: string, isUrgent: boolean): number {
+    const { until = 0, last = 0, asked = 0 } = this.#failing.get(serverOf(uri)) ?? {};
     const earliest = isUrgent ? Math.min(until, last + URGENT_WAIT) : until;
     return Math.max(earliest, asked) - performance.now();
   }
 
-  private take(uri: string): Outcome {
+  #take(uri: string): Outcome {
     const server = serverOf(uri);
-    const failing = this.failing.get(server);
+    const failing = this.#failing.get(server);
     if (failing) [failing.until, failing.last] = [Infinity, performance.now()];
     return (answered, retryAfter) => {
-      this.end(server, answered, waitOf(retryAfter ?? ""));
+      this.#end(server, answered, waitOf(retryAfter ?? ""));
     };
   }
 
-  private change(after: number, signal: AbortSignal): Promise<void> {
+  #change(after: number, signal: AbortSignal): Promise<void> {
     return new Promise((resolve) => {
       const wake = () => {
         clearTimeout(timer);
@@ -80,16 +80,16 @@ export class RetryLimiter {
         resolve();
       };
       const timer = after < Infinity ? setTimeout(wake, after) : undefined;
-      this.waiting.push(wake);
+      this.#waiting.push(wake);
       signal.addEventListener("abort", wake);
     });
   }
 
-  private end(server: string, answered: boolean | undefined, wait: number): void {
+  #end(server: string, answered: boolean | undefined, wait: number): void {
     const now = performance.now();
-    const known = this.failing.get(server);
+    const known = this.#failing.get(server);
     // An answered request may have been sent before the one that was refused.
-    if (answered && (known?.asked ?? 0) <= now) this.failing.delete(server);
+    if (answered && (known?.asked ?? 0) <= now) this.#failing.delete(server);
     else if (answered === false) {
       const backoff = new Backoff(FIRST_WAIT, LONGEST_WAIT);
       const failing = known ?? { backoff, until: Infinity, last: now, asked: 0 };
@@ -97,8 +97,8 @@ export class RetryLimiter {
       // Requests that ran at the same time also fail at the same time. That counts as one failure.
       if (failing.until <= now || failing.until === Infinity)
         failing.until = now + failing.backoff.next();
-      this.failing.set(server, failing);
+      this.#failing.set(server, failing);
     } else if (known?.until === Infinity) known.until = now;
-    for (const wake of this.waiting.splice(0)) wake();
+    for (const wake of this.#waiting.splice(0)) wake();
   }
 }

@@ -28,11 +28,11 @@ const STATEMENT = 2;
 const FEED = "";
 
 export class Signatures {
-  private readonly waiting = new Map<string, Event[]>();
-  private readonly parts = new Map<string, Parts>();
+  readonly #waiting = new Map<string, Event[]>();
+  readonly #parts = new Map<string, Parts>();
   /** The statement that is being passed to the engine, if its signature is valid. */
-  private good: Signed | undefined;
-  private check: Promise<Check> | undefined;
+  #good: Signed | undefined;
+  #check: Promise<Check> | undefined;
 
   constructor(
     private readonly keys: () => TrustedKeys,
@@ -43,9 +43,9 @@ export class Signatures {
 
   /** The `verify` function for the engine's keys. It accepts only the statement verified here. */
   readonly verify: Verify = (_, signed, signature) =>
-    this.good !== undefined &&
-    sameBytes(this.good.signature, signature) &&
-    sameBytes(signedBytes(this.good.payload), signed);
+    this.#good !== undefined &&
+    sameBytes(this.#good.signature, signature) &&
+    sameBytes(signedBytes(this.#good.payload), signed);
 
   /**
    * Passes an event to the engine: at once, unless it is a statement or follows
@@ -53,39 +53,39 @@ export class Signatures {
    */
   pass(event: Event): void {
     const from = "peer" in event ? event.peer : FEED;
-    const waiting = this.waiting.get(from);
+    const waiting = this.#waiting.get(from);
     if (waiting && event.type !== "ping") waiting.push(event);
-    else if (isStatement(event)) void this.work(from, [event]);
+    else if (isStatement(event)) void this.#work(from, [event]);
     else this.tell(event);
   }
 
   /** Drops the waiting events of a link that has ended or is being opened again. */
   forget(peer: string): void {
-    this.waiting.delete(peer);
-    this.parts.delete(peer);
+    this.#waiting.delete(peer);
+    this.#parts.delete(peer);
   }
 
-  private async work(from: string, events: Event[]): Promise<void> {
-    this.waiting.set(from, events);
-    const isWanted = () => this.waiting.get(from) === events;
+  async #work(from: string, events: Event[]): Promise<void> {
+    this.#waiting.set(from, events);
+    const isWanted = () => this.#waiting.get(from) === events;
     for (let event = events[0]; event && isWanted(); event = events[0]) {
-      const encoded = isStatement(event) ? this.encoded(event, from) : undefined;
-      const check = encoded && (await this.loaded());
+      const encoded = isStatement(event) ? this.#encoded(event, from) : undefined;
+      const check = encoded && (await this.#loaded());
       if (encoded && !check) return;
-      const good = check && (await this.judge(encoded, check));
+      const good = check && (await this.#judge(encoded, check));
       if (!isWanted()) return;
       events.shift();
-      this.good = good;
+      this.#good = good;
       this.tell(event);
-      this.good = undefined;
+      this.#good = undefined;
     }
-    if (isWanted()) this.waiting.delete(from);
+    if (isWanted()) this.#waiting.delete(from);
   }
 
   /**
    * Returns the statement that an event contains or completes. The engine judges malformed ones.
    */
-  private encoded(event: Event, from: string): Uint8Array | undefined {
+  #encoded(event: Event, from: string): Uint8Array | undefined {
     if (event.type === "feed")
       return event.event.type === "statement" ? event.event.encoded : undefined;
     if (event.type !== "frame") return undefined;
@@ -94,13 +94,13 @@ export class Signatures {
       if (frame.type !== "statement") return undefined;
       const { offset, total, bytes } = frame;
       if (bytes.length === total) return bytes;
-      const begun = this.parts.get(from);
+      const begun = this.#parts.get(from);
       const parts = offset === 0 ? { encoded: new Uint8Array(total), filled: 0 } : begun;
       if (parts?.filled !== offset || parts.encoded.length !== total) return undefined;
       parts.encoded.set(bytes, offset);
       parts.filled += bytes.length;
-      if (parts.filled < total) this.parts.set(from, parts);
-      else this.parts.delete(from);
+      if (parts.filled < total) this.#parts.set(from, parts);
+      else this.#parts.delete(from);
       return parts.filled < total ? undefined : parts.encoded;
     } catch {
       return undefined;
@@ -108,9 +108,9 @@ export class Signatures {
   }
 
   /** Returns how to verify signatures, or undefined if that could not be loaded. */
-  private async loaded(): Promise<Check | undefined> {
+  async #loaded(): Promise<Check | undefined> {
     try {
-      return await (this.check ??= bestCheck());
+      return await (this.#check ??= bestCheck());
     } catch (error) {
       const reason = error instanceof Error ? error.message : String(error);
       this.failed(`the code that verifies signatures is missing: ${reason}`);
@@ -119,7 +119,7 @@ export class Signatures {
   }
 
   /** Returns the decoded `Signed` if a trusted key has signed it. */
-  private async judge(encoded: Uint8Array, check: Check): Promise<Signed | undefined> {
+  async #judge(encoded: Uint8Array, check: Check): Promise<Signed | undefined> {
     let signed: Signed;
     try {
       signed = fromBinary(SignedSchema, encoded);
