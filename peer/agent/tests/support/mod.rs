@@ -473,7 +473,7 @@ impl Node {
             tracks,
             children,
             cdn_lease: None,
-            is_alone_in_lan: false,
+            alone_in_lan: false,
         };
         let mut peers = self.book.peers.lock().unwrap();
         let known = peers.entry(peer.to_owned()).or_default();

@@ -243,12 +243,8 @@ pub(super) fn deadline() -> Value {
 pub(super) fn outage() -> Value {
     let name = "after an outage, the parent is asked again, and then the CDN in time";
     let mut script = Script::under_parent(name, Value::Null, &[]);
-    script
-        .statement(PARENT, "s3")
-        .idle(1_100)
-        .fetch(1, "sent")
-        .idle(2_000)
-        .idle_with(PARENT, 1_250);
+    script.statement(PARENT, "s3").idle(1_100).fetch(1, "sent").idle(2_000).idle_with(PARENT, 250);
+    script.statement(PARENT, "s4").idle_with(PARENT, 1_000);
     script.done()
 }
 
