@@ -41,9 +41,6 @@ const SHORT_REST: Duration = Duration::from_secs(5);
 const MAX_WAIT: Duration = Duration::from_secs(45);
 /// A tree as deep as the best one is left alone unless its members are so many levels off together.
 const MIN_DISTANCE: u32 = 16;
-/// Measured uplinks vary, and the best tree with them. So a tree of more than [`FEW`] such viewers may be
-/// so many levels deeper. Viewers of whole segments have the time, and the same holds for hops in a LAN.
-pub(super) const SLACK: u32 = 2;
 /// A tree of parts with this depth counts as the best one. Its viewers have little buffered, and a
 /// level less would use a single uplink to its limit.
 const SHALLOW_PARTS: u32 = 3;
@@ -293,15 +290,6 @@ impl Forest {
 
     fn is_good_enough(&self, tree: TreeKey) -> bool {
         let record = &self[tree];
-        if self.uploads.are_measured && record.size() > FEW && !tree.track.is_parts() {
-            // No rise helps a root that NATs keep from all others.
-            let roots = record.roots().filter(|root| !self[*root].children.is_empty()).count();
-            if record.deepest() <= record.best.depth() + SLACK
-                && count(roots + record.lists.bridges.len()) <= record.best.roots()
-            {
-                return true;
-            }
-        }
         let distance = |node: &NodeRef| match (self[*node].level, self[*node].depth) {
             (1, 2..) if self.peer_of(*node).role == PeerRole::Relay => MIN_DISTANCE,
             (level, depth) => level.abs_diff(depth),

@@ -43,16 +43,6 @@ fn strong_peers_replace_weak_ones_until_the_tree_is_the_shallowest() {
 }
 
 #[test]
-fn a_tree_of_measured_uplinks_may_stay_two_levels_deeper() {
-    let mut world = weak_above_strong(60);
-    let report = PeerReport { upload_bps: 2 * CHILD, ..PeerReport::default() };
-    world.event(CellEvent::Report { peer: peer(1), report });
-    assert!(moves_within(&mut world, 10) > 0);
-    assert!((5..=6).contains(&world.engine.audience(world.now).max_depth));
-    assert_eq!(moves_within(&mut world, 3), 0, "then it is at rest");
-}
-
-#[test]
 fn no_more_moves_are_made_than_the_viewers_have_earned() {
     // 160 viewers earn 16 moves in six minutes. Up to three may be left from before, and a root that
     // is replaced moves without one.
