@@ -101,6 +101,10 @@ impl Forest {
                 || self.peer_of(root).distrusted
                 || strength(root) * 5 < strength(node) * 4
         };
+        // Without a slot for the root, the node would only go back below it.
+        let has_slot = |root: NodeRef| {
+            tree.open().any(|it| self.is_within(it, node) || !self.is_within(it, root))
+        };
         let makes_way = |root: NodeRef| {
             self[root].level > 1
                 && is_replaceable(root)
@@ -108,6 +112,7 @@ impl Forest {
                 && self.may_meet(root, node)
                 && self.is_strong_enough(node, root)
                 && self.spares_offices(node, root)
+                && has_slot(root)
         };
         self.serves(node)
             && self.has_cdn_room(node, 0)
