@@ -3,6 +3,7 @@
 //! Surplus roots move below others as soon as there is a slot. All other moves are made in rounds,
 //! and only as many as the viewers have earned. A round takes the nodes that are too low, the one
 //! that gains most first. Such a node rises to a free slot, or displaces a node that is too high.
+//! A large tree that is far too deep gets [further moves](Forest::free_steps).
 //!
 //! In a small tree, one viewer more or less changes the best tree much. So its moves wait until the
 //! tree is calm, and then it is *careful*: each node goes straight to its final parent, and moves
@@ -24,6 +25,10 @@ const MOVE: i64 = 3_600_000;
 const MAX_SAVED: i64 = 32 * MOVE;
 /// A round makes one step, and one more for so many members.
 const MEMBERS_PER_STEP: u32 = 256;
+/// A tree whose mean depth is so many percent of the best one is too deep. Its rounds begin with a step
+/// for every so many members, which need not be earned.
+const TOO_DEEP_PERCENT: u64 = 115;
+const MEMBERS_PER_FREE_STEP: u32 = 64;
 /// The pause between two rounds. It is longer by 2 ms for each member.
 const INTERVAL: Duration = Duration::from_millis(500);
 /// How long no viewer may have joined or lost its source, in a tree of up to [`FEW`] members.
@@ -300,6 +305,20 @@ impl Forest {
             && record.members.iter().map(distance).sum::<u32>() < MIN_DISTANCE
     }
 
+    /// The steps of a round that need not be earned. Viewers are placed before their uplinks are measured,
+    /// so a tree that grows fast becomes much too deep. Its free slots are then beyond the greatest depth,
+    /// and the CDN feeds many roots.
+    fn free_steps(&self, tree: TreeKey) -> u32 {
+        let record = &self[tree];
+        let levels = |(depth, members): (u32, u32)| u64::from(depth) * u64::from(members);
+        let now: u64 = record.lists.depths.iter().map(|(at, all)| levels((*at, *all))).sum();
+        let best: u64 = (1..).zip(record.best.levels.iter().map(|it| it.members)).map(levels).sum();
+        let hurries = self.uploads.are_measured
+            && self.policy.max_planned_moves_per_viewer_hour() > 0
+            && now * 100 > best * TOO_DEEP_PERCENT;
+        if hurries { record.size() / MEMBERS_PER_FREE_STEP } else { 0 }
+    }
+
     fn make_round(&mut self, tree: TreeKey) {
         if self.is_good_enough(tree) {
             // Most saved moves expire, so that a peer with false reports cannot use them.
@@ -308,19 +327,22 @@ impl Forest {
         }
         let (now, record) = (self.now, &self[tree]);
         let round = self.compare(tree, now < record.pace.careful_until);
-        let mut steps = 1 + record.size() / MEMBERS_PER_STEP;
+        let earned_steps = 1 + record.size() / MEMBERS_PER_STEP;
+        let mut steps = earned_steps + self.free_steps(tree);
         for &node in round.misplaced.iter().take(MAX_EXAMINED + steps as usize) {
             let Some(step) = self.find_step(&round, node) else {
                 self[node].retry_at = now + Duration::from_millis(8) * self[tree].size();
                 continue;
             };
             let moves = count(step.iter().filter(|(node, _)| self[*node].depth > 1).count());
-            if self[tree].pace.credit < i64::from(moves) * MOVE {
-                // The round is repeated until the viewers have earned the moves.
-                self[tree].pace.busy_until = now + REST;
-                return;
+            if steps <= earned_steps {
+                if self[tree].pace.credit < i64::from(moves) * MOVE {
+                    // The round is repeated until the viewers have earned the moves.
+                    self[tree].pace.busy_until = now + REST;
+                    return;
+                }
+                self.spend(tree, moves);
             }
-            self.spend(tree, moves);
             self.make_step(&step);
             steps -= 1;
             if steps == 0 {

@@ -55,6 +55,22 @@ fn no_more_moves_are_made_than_the_viewers_have_earned() {
 }
 
 #[test]
+fn a_tree_that_has_grown_before_its_uplinks_were_measured_becomes_shallow_at_once() {
+    let mean_depth = |per_hour| {
+        let mut world = weak_above_strong(per_hour);
+        let report = PeerReport { upload_bps: 2 * CHILD, ..PeerReport::default() };
+        world.event(CellEvent::Report { peer: peer(1), report });
+        moves_within(&mut world, 2);
+        let moves = moves_within(&mut world, 6);
+        assert!(moves <= 20, "{moves} moves, although viewers have to earn them again");
+        f64::from(world.engine.topology().iter().map(|row| row.depth).sum::<u32>()) / 160.0
+    };
+    // The best tree has one root, and 8, 64 and 87 peers below it: a mean depth of 3.48.
+    assert!(mean_depth(1) <= 3.48 * 1.15, "{}", mean_depth(1));
+    assert!(mean_depth(0) > 6.0, "the policy forbids all moves");
+}
+
+#[test]
 fn a_crowd_waits_below_other_newcomers_and_needs_no_second_move() {
     let mut world = default_world();
     world.follows_assignments = false;
