@@ -248,10 +248,10 @@ impl Downstream {
     }
 
     fn next_wish(&mut self, ring: &Ring, now: Duration) -> Option<Next> {
-        self.wishes.retain(|wish| now.saturating_sub(wish.since) < REQUEST_LIFETIME);
         for position in 0..self.wishes.len() {
             let wish = self.wishes[position];
-            let object = ring.get(&wish.object);
+            // The child has to learn that its request has ended, because its parent omits these chunks.
+            let object = ring.get(&wish.object).filter(|_| now < wish.since + REQUEST_LIFETIME);
             let next = match object.map(Object::status) {
                 Some(Status::Wanted | Status::Complete) => object
                     .and_then(|object| object.chunk(ChunkIndex(wish.next)))

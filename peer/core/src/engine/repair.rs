@@ -156,7 +156,7 @@ impl RelayEngine {
 
     /// Returns how many of a stripe's first missing chunks must not be requested explicitly,
     /// because they would arrive twice. A link accepts chunks up to its limit, and a Cancel arrives
-    /// too late for those.
+    /// too late for those. A parent that is only slow keeps half of them at first.
     fn under_way(&self, t: usize, number: usize, key: ObjectKey) -> u32 {
         let (now, track) = (self.now, &self.tracks[t]);
         let Some(object) = self.ring.get(&key) else {
@@ -171,8 +171,10 @@ impl RelayEngine {
             None => stripe.decision.flowing && now < stripe.progress + lull,
         };
         let first = object.unread(number).next();
+        let half = u32::try_from(object.unread(number).count() / 2).unwrap_or(0);
         match (moving, share.asked) {
             _ if stripe.decision.root => 0,
+            (true, None) if half > 0 && !track.is_in_parts() => half,
             (true, _) if !tight => CHUNKS_UNDER_WAY,
             // The chunks of parts are so short that one which arrives twice costs little.
             (_, None) if share.missing() > 2 && !track.is_in_parts() => 1,

@@ -191,8 +191,17 @@ impl RelayEngine {
             2
         };
         let is_stalled = silence >= track.patience() * turns && !stripe.decision.patient;
+        // A helper is of use only if it is asked before the CDN would be. Soon after a repair, it
+        // probably lacks the same chunks.
+        let is_steady = stripe.decision.flowing && self.now >= stripe.begun + track.reserve();
+        let in_time = match share.asked {
+            None if is_steady && !track.is_in_parts() => {
+                outlook.usable.saturating_sub(track.margin())
+            }
+            None | Some(_) => outlook.usable + self.lead(t),
+        };
         let needs_help = is_stalled
-            || late_with(outlook.usable + self.lead(t), stripe.chunk_interval) > 0
+            || late_with(in_time, stripe.chunk_interval) > 0
             || share.refusers().next().is_some();
         // What nobody is going to send costs the same now as later.
         let has_no_sender = match stripe.subscribed.is_empty() {

@@ -157,11 +157,11 @@ export class Downstream {
   }
 
   #nextWish(ring: Ring, now: number): Next | undefined {
-    this.#wishes = this.#wishes.filter((wish) => now - wish.since < REQUEST_LIFETIME);
     for (const [position, wish] of this.#wishes.entries()) {
       const object = ring.get(wish.object);
       let next: Next | undefined;
-      if (object?.isTaken) {
+      // The child has to learn that its request has ended, because its parent omits these chunks.
+      if (object?.isTaken && now - wish.since < REQUEST_LIFETIME) {
         if (object.chunk(wish.next))
           next = { type: "chunk", object: wish.object, chunk: wish.next, stripe: 0 };
       } else {

@@ -201,6 +201,9 @@ function chunksUnderWay(e: RelayEngine, track: Track, number: number, key: Objec
   const moving = share.asked
     ? e.now < share.lastChunk + lull
     : stripe.decision.flowing && e.now < stripe.progress + lull;
+  // A parent that is only slow keeps half of the chunks at first.
+  const half = object.unread(number).length >> 1;
+  if (moving && !share.asked && !track.isInParts && half > 0) return half;
   if (moving && !tight) return CHUNKS_UNDER_WAY;
   const isLong = !share.asked && share.missing > 2 && !track.isInParts;
   return isLong || isArriving(e, key, object.unread(number)[0]) ? 1 : 0;

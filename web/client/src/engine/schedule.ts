@@ -189,9 +189,13 @@ function choose(
   if (count > 0) return count;
   // Parents serve the children without children last.
   const turns = stripe.forwards || !flowing || track.isInParts ? 1 : 2;
+  // A helper is of use only if it is asked before the CDN would be. Soon after a repair, it
+  // probably lacks the same chunks.
+  const isSteady = flowing && e.now >= stripe.begun + track.reserve;
+  const later = isSteady && !share.asked && !track.isInParts ? -track.margin : lead(e, track);
   const needsHelp =
     (silence >= track.patience * turns && !stripe.decision.patient) ||
-    lateWith(usable + lead(e, track), stripe.chunkInterval) > 0 ||
+    lateWith(usable + later, stripe.chunkInterval) > 0 ||
     share.refusedBy.length > 0;
   const helper = helperOf(e, track, number, object);
   if (helper !== undefined) return needsHelp ? helper : 0;

@@ -1,14 +1,15 @@
 //! Conformance cases in which the parent of one stripe is asked for the chunks of another.
 
-use espalier_peer_core::frame::Frame;
+use espalier_peer_core::frame::{ChunkRun, Frame};
 use serde_json::{Value, json};
 
+use super::replay::key_text;
 use super::schedule::times;
-use super::script::{MBIT, PARENT, SECOND, Script, id, segment};
+use super::script::{CHILD, MBIT, PARENT, SECOND, Script, id, segment};
 use super::stripes::{child, stripe};
 
 pub(super) fn all() -> Vec<Value> {
-    vec![silent(true), silent(false), late(true), late(false), half_arrived()]
+    vec![silent(true), silent(false), late(true), late(false), half_arrived(), slow(), expired()]
 }
 
 /// Creates a peer that has received two segments in two stripes, and has a child in the first one.
@@ -67,6 +68,28 @@ fn half_arrived() -> Value {
     script.done()
 }
 
+fn slow() -> Value {
+    let mut script = under_two_parents("a slow parent keeps half, and another one sends the rest");
+    for sequence in 3..=7 {
+        let name = format!("s{sequence}");
+        script.statement(PARENT, &name).statement(SECOND, &name).data(SECOND, sequence, 1);
+        for chunk in [0, 2] {
+            script.idle_with(SECOND, 750).data(PARENT, sequence, chunk);
+        }
+    }
+    script.statement(PARENT, "s8").statement(SECOND, "s8").data(SECOND, 8, 1);
+    let object = key_text(&segment(8));
+    script.step(json!({ "type": "player_wants", "object": object, "within": 2_400 }));
+    script.idle(100).data(SECOND, 8, 2).idle_with(SECOND, 500).data(PARENT, 8, 0).done()
+}
+
+fn expired() -> Value {
+    let mut script = Script::root("a request that has expired is answered", &[CHILD]);
+    let ranges = vec![ChunkRun::from((0, 3))];
+    script.link(CHILD).said("s3").frame(CHILD, &Frame::Request { object: segment(3), ranges });
+    script.idle_with(CHILD, 2_500).done()
+}
+
 fn requests(case: &Value) -> Vec<u64> {
     times(case, &format!("frame {} 07", id(SECOND)))
 }
@@ -88,4 +111,17 @@ fn only_a_parent_that_has_delivered_is_asked_for_a_late_parents_chunks() {
 fn a_chunk_that_is_arriving_is_not_cancelled() {
     let cancels = |case: &Value| times(case, &format!("frame {} 06", id(PARENT))).len();
     assert_eq!((cancels(&late(true)), cancels(&half_arrived())), (2, 1));
+}
+
+#[test]
+fn a_slow_parent_gets_help_before_the_cdn_is_asked() {
+    let case = slow();
+    assert_eq!((requests(&case), times(&case, " fetch ")), (vec![8_500], vec![]));
+    // The request names one chunk, the third.
+    assert_eq!(times(&case, "120408021001"), [8_500]);
+}
+
+#[test]
+fn a_child_learns_that_its_request_has_expired() {
+    assert_eq!(times(&expired(), &format!("frame {} 08", id(CHILD))), [2_050]);
 }
