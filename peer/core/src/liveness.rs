@@ -23,6 +23,9 @@ pub const PING_AGAIN_AFTER: Duration = Duration::from_millis(250);
 /// The maximum time between pings, however much data arrives. It keeps the round-trip time up to
 /// date.
 pub const RTT_INTERVAL: Duration = Duration::from_secs(5);
+/// A new link is pinged at doubling intervals, from this one on. The first ping is often lost, because the
+/// other peer's channel opens later, and with Wi-Fi it takes several to find the shortest round trip.
+const FIRST_INTERVAL: Duration = Duration::from_millis(100);
 /// A link is silent after this long without a byte.
 pub const SILENT_AFTER: Duration = Duration::from_secs(1);
 /// Most outages of Wi-Fi end within this time, or else the orchestrator has replaced a parent.
@@ -46,6 +49,7 @@ pub(crate) enum Health {
 /// The liveness state of one link.
 #[derive(Debug, Clone)]
 pub(crate) struct Liveness {
+    opened: Duration,
     heard: Duration,
     /// Whether the remote peer is a source or a standby of this peer.
     is_source: bool,
@@ -63,6 +67,7 @@ impl Liveness {
     #[must_use]
     pub(crate) fn new(now: Duration) -> Self {
         Self {
+            opened: now,
             heard: now,
             is_source: true,
             pinged: None,
@@ -119,7 +124,8 @@ impl Liveness {
         // Of a peer that is neither source nor standby, only the death matters.
         let silence = if self.is_source { PING_AFTER } else { SILENT_AFTER };
         let unheard = if at >= self.heard { at + PING_AGAIN_AFTER } else { self.heard + silence };
-        unheard.min(at + RTT_INTERVAL)
+        let interval = at.saturating_sub(self.opened).clamp(FIRST_INTERVAL, RTT_INTERVAL);
+        unheard.min(at + interval)
     }
 
     /// Returns a ping with this nonce if one is due.
@@ -167,6 +173,29 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
+    /// Returns a time after the first seconds of a link.
+    fn later(ms: u32) -> Duration {
+        RTT_INTERVAL + MS * ms
+    }
+
+    /// Returns a link that is pinged and heard of when these have passed.
+    fn settled() -> Liveness {
+        let mut liveness = Liveness::new(Duration::ZERO);
+        liveness.on_bytes(later(0));
+        assert!(liveness.take_ping(1, later(0)).is_some());
+        liveness
+    }
+
+    #[test]
+    fn a_new_link_is_pinged_at_doubling_intervals_although_data_arrives() {
+        let mut liveness = Liveness::new(Duration::ZERO);
+        let is_pinged = |at: &u32| {
+            liveness.on_bytes(MS * *at + MS);
+            liveness.take_ping(1, MS * *at).is_some()
+        };
+        assert_eq!(Vec::from_iter((0..2_000).filter(is_pinged)), [0, 100, 200, 400, 800, 1_600]);
+    }
+
     #[test]
     fn every_byte_resets_the_silence_and_silence_is_detected_in_time() {
         let mut liveness = Liveness::new(Duration::ZERO);
@@ -188,51 +217,47 @@ mod tests {
 
     #[test]
     fn silence_is_pinged_and_again_soon_without_an_answer_and_only_the_newest_counts() {
-        let mut liveness = Liveness::new(Duration::ZERO);
-        assert!(liveness.take_ping(1, Duration::ZERO).is_some());
-        assert!(liveness.take_ping(2, MS * 249).is_none());
-        assert!(liveness.take_ping(2, MS * 250).is_some());
-        liveness.on_pong(1, MS * 260);
+        let mut liveness = settled();
+        assert!(liveness.take_ping(2, later(249)).is_none());
+        assert!(liveness.take_ping(2, later(250)).is_some());
+        liveness.on_pong(1, later(260));
         assert_eq!(liveness.rtt(), None);
-        liveness.on_pong(2, MS * 290);
+        liveness.on_pong(2, later(290));
         assert_eq!(liveness.rtt(), Some(MS * 40));
     }
 
     #[test]
     fn a_peer_that_sends_is_pinged_only_for_the_round_trip_time() {
-        let mut liveness = Liveness::new(Duration::ZERO);
-        assert!(liveness.take_ping(1, Duration::ZERO).is_some());
+        let mut liveness = settled();
         for at in (100..5_000).step_by(100) {
-            liveness.on_bytes(MS * at);
-            assert!(liveness.take_ping(2, MS * at).is_none(), "after {at} ms");
+            liveness.on_bytes(later(at));
+            assert!(liveness.take_ping(2, later(at)).is_none(), "after {at} ms");
         }
-        assert!(liveness.take_ping(2, RTT_INTERVAL).is_some());
-        liveness.on_bytes(MS * 5_100);
-        assert!(liveness.take_ping(3, MS * 5_599).is_none());
-        assert!(liveness.take_ping(3, MS * 5_600).is_some());
+        assert!(liveness.take_ping(2, later(5_000)).is_some());
+        liveness.on_bytes(later(5_100));
+        assert!(liveness.take_ping(3, later(5_599)).is_none());
+        assert!(liveness.take_ping(3, later(5_600)).is_some());
     }
 
     #[test]
     fn a_neighbour_that_nothing_is_taken_from_is_pinged_more_seldom() {
-        let mut liveness = Liveness::new(Duration::ZERO);
+        let mut liveness = settled();
         liveness.set_source(false);
-        assert!(liveness.take_ping(1, Duration::ZERO).is_some());
-        liveness.on_bytes(MS);
-        assert!(liveness.take_ping(2, MS * 1_000).is_none());
+        liveness.on_bytes(later(1));
+        assert!(liveness.take_ping(2, later(1_000)).is_none());
         liveness.set_source(true);
-        assert!(liveness.take_ping(2, MS * 1_000).is_some());
+        assert!(liveness.take_ping(2, later(1_000)).is_some());
     }
 
     #[test]
     fn several_pings_go_out_before_a_link_is_silent_or_dead() {
         for (is_source, until, at_least) in [(true, SILENT_AFTER, 2), (false, DEAD_AFTER, 12)] {
-            let mut liveness = Liveness::new(Duration::ZERO);
+            let mut liveness = settled();
             liveness.set_source(is_source);
-            assert!(liveness.take_ping(7, Duration::ZERO).is_some());
-            let mut now = MS;
+            let mut now = later(1);
             liveness.on_bytes(now);
             let mut pings = 0;
-            while now < until {
+            while now < later(0) + until {
                 pings += u32::from(liveness.take_ping(7, now).is_some());
                 now = liveness.timeout(now).max(now + MS);
             }
@@ -242,10 +267,9 @@ mod tests {
 
     #[test]
     fn the_timeout_is_the_next_ping_or_the_next_change() {
-        let mut liveness = Liveness::new(Duration::ZERO);
-        liveness.take_ping(1, Duration::ZERO);
-        assert_eq!(liveness.timeout(Duration::ZERO), PING_AGAIN_AFTER);
-        liveness.take_ping(2, MS * 900);
-        assert_eq!(liveness.timeout(MS * 900), SILENT_AFTER);
+        let mut liveness = settled();
+        assert_eq!(liveness.timeout(later(0)), later(0) + PING_AGAIN_AFTER);
+        liveness.take_ping(2, later(900));
+        assert_eq!(liveness.timeout(later(900)), later(0) + SILENT_AFTER);
     }
 }

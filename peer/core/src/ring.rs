@@ -41,13 +41,21 @@ pub(crate) enum Inserted {
 pub(crate) struct Ring {
     objects: BTreeMap<ObjectKey, Object>,
     wanted: BTreeSet<ObjectKey>,
+    /// The tracks that have got objects since they were last pruned.
+    grown: BTreeSet<TrackIndex>,
     bytes: u64,
     limit: u64,
 }
 
 impl Ring {
     pub(crate) fn new(limit: u64) -> Self {
-        Self { objects: BTreeMap::new(), wanted: BTreeSet::new(), bytes: 0, limit }
+        Self {
+            objects: BTreeMap::new(),
+            wanted: BTreeSet::new(),
+            grown: BTreeSet::new(),
+            bytes: 0,
+            limit,
+        }
     }
 
     /// Returns the total size of the chunks that are held, in bytes.
@@ -71,6 +79,7 @@ impl Ring {
             return if same { Inserted::Known } else { Inserted::Conflict };
         }
         self.objects.insert(key, Object::new(statement, stripes, now));
+        self.grown.insert(key.track);
         Inserted::New
     }
 
@@ -221,6 +230,9 @@ impl Ring {
     /// Removes the oldest objects of a track if there are too many, except for init sections that
     /// newer objects need. Returns the removed objects that had chunks.
     pub(crate) fn prune(&mut self, track: TrackIndex) -> Vec<ObjectKey> {
+        if !self.grown.remove(&track) {
+            return Vec::new();
+        }
         let range = first_key(track)..=last_key(track);
         let most = match track.is_parts() {
             true => MAX_OBJECTS_PER_TRACK * OBJECTS_OF_A_SEGMENT,

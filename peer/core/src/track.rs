@@ -104,6 +104,8 @@ pub(crate) struct Track {
     pub(crate) unsigned: BTreeMap<ObjectKey, Unsigned>,
     pub(crate) bypass: Bypass,
     pub(crate) playout: Playout,
+    /// When this peer was assigned the track.
+    since: Duration,
     /// The object that the player has asked for last.
     pub(crate) asked: Option<ObjectKey>,
     /// When a new peer has listed enough segments for its player to start before the newest one.
@@ -136,6 +138,7 @@ impl Track {
             unsigned: BTreeMap::new(),
             bypass: Bypass::default(),
             playout: Playout::default(),
+            since: now,
             asked: None,
             offered_at: None,
             held_up_to: None,
@@ -271,6 +274,11 @@ impl Track {
         let mut unsigned = self.unsigned.iter();
         let unplayed = unsigned.find(|(_, u)| u.bypass.is_some() && !u.published);
         unplayed.map(|(key, _)| *key)
+    }
+
+    /// Returns whether the player may still be filling its first buffer.
+    pub(crate) fn is_new(&self, now: Duration) -> bool {
+        now < self.since + self.hold_back() * 2
     }
 
     /// Returns whether a new peer's player may be about to say with which object it starts.

@@ -20,7 +20,7 @@
 //! Wi-Fi delays pings too. Two published methods tell such noise from a standing queue. The table
 //! uses the shortest of several waits, as LEDBAT++ does. And the threshold adapts to the noise, as in
 //! Google Congestion Control (GCC): it rises to three times [`TARGET`] while more than about one ping
-//! in eight is late in a way that no queue explains.
+//! in eight is late in a way that no queue explains, as is any late one between two segments.
 //!
 //! The table needs a second to react, and the rate of Wi-Fi can halve at once. The queue would
 //! overflow, and each link that loses its last packets would stop for a second. So further pings go
@@ -39,6 +39,7 @@
 //!
 //! This module does not decide what is sent, or to which child.
 
+mod noise;
 mod nonce;
 mod throughput;
 mod unanswered;
@@ -47,8 +48,9 @@ use core::time::Duration;
 
 use espalier_media::CHUNK_SIZE;
 
-use self::nonce::{TIMED, clock, halves};
-pub(crate) use self::nonce::{note_way, timed};
+use self::noise::Noise;
+pub(crate) use self::nonce::timed;
+use self::nonce::{TIMED, clock, halves, note_way, says_reading};
 use self::throughput::Throughput;
 use self::unanswered::Unanswered;
 use crate::backlog::BEHIND;
@@ -105,7 +107,7 @@ const IDLE: u64 = 2_400;
 /// For so many received bytes, about one byte of acknowledgements is sent, by TCP as by SCTP.
 const ACKNOWLEDGED: u64 = 25;
 
-/// For this long after data from the CDN, a ping may have waited behind it.
+/// For this long after data from the CDN, or to a child, a ping may have waited behind it.
 const READING: Duration = Duration::from_millis(100);
 
 /// A ping that measures the queue.
@@ -135,7 +137,8 @@ pub(crate) struct Uplink {
     proven_bps: u64,
     /// The bytes that were sent since the last ping.
     sent: u64,
-    /// The bytes that were received since the last message.
+    /// When the last message was sent, and the bytes that were received since then.
+    sent_at: Duration,
     received: u64,
     /// When data from the CDN arrived last.
     read_at: Option<Duration>,
@@ -149,10 +152,7 @@ pub(crate) struct Uplink {
     was_full: bool,
     /// How long data waited at the last pings, the newest first.
     waits: [Duration; PROBES],
-    /// The part of each wait that is taken for noise.
-    noise: Duration,
-    /// How long the last ping has waited, with the noise.
-    last_wait: Duration,
+    noise: Noise,
     /// The last ping that was not answered.
     probe: Option<Probe>,
     probes: u32,
@@ -189,6 +189,7 @@ impl Uplink {
             carried_bps: Windowed::new(CARRIED_OVER),
             proven_bps: 0,
             sent: 0,
+            sent_at: Duration::ZERO,
             received: 0,
             read_at: None,
             has_queued: false,
@@ -196,8 +197,7 @@ impl Uplink {
             is_cautious: false,
             restart_at: None,
             waits: [Duration::ZERO; PROBES],
-            noise: Duration::ZERO,
-            last_wait: Duration::ZERO,
+            noise: Noise::default(),
             probe: None,
             probes: 0,
             probed_at: None,
@@ -357,8 +357,9 @@ impl Uplink {
         let bytes = wire_cost(length) + acknowledgements.min(length / 3);
         self.pacer.take(bytes, now);
         self.sent += bytes;
+        let pause = now.saturating_sub(core::mem::replace(&mut self.sent_at, now));
         if self.was_full {
-            self.throughput.note(bytes, self.is_held, now);
+            self.throughput.note(bytes, self.is_held, pause);
         }
         self.is_held = false;
     }
@@ -460,9 +461,23 @@ impl Uplink {
         u64::from(clock(now) & !1 | u32::from(reads)) << 32 | u64::from(number)
     }
 
+    /// Handles the answer to a ping that was `sent` to check a link.
+    pub(crate) fn on_link_pong(
+        &mut self,
+        nonce: u64,
+        sent: Duration,
+        shortest: &mut Windowed<i32>,
+        now: Duration,
+    ) {
+        let waits = note_way(nonce, sent, shortest, now);
+        if sent > self.sent_at + READING && !says_reading(nonce) {
+            self.noise.note_idle(waits);
+        }
+    }
+
     /// Handles the answer to a ping. `shortest` has the shortest ways to the same peer.
     pub(crate) fn on_pong(&mut self, nonce: u64, shortest: &mut Windowed<i32>, now: Duration) {
-        let (time, number) = halves(nonce);
+        let (_, number) = halves(nonce);
         self.unanswered.on_answer(number);
         let Some(probe) = self.probe.take_if(|probe| probe.number == number) else {
             return;
@@ -470,26 +485,18 @@ impl Uplink {
         // The shortest way of a new link may include a queue, but no path has so long a round trip.
         let waits = note_way(nonce, probe.at, shortest, now)
             .max(now.saturating_sub(probe.at + SILENT_AFTER / 2));
-        let reads = time != TIMED && time % 2 == 1;
         // Neighbours on narrow lines read nearly all the time, and would hide this peer's own queue.
-        if !reads || waits <= TARGET + self.noise || self.is_cautious && waits > READING {
+        let is_telling = waits <= TARGET + self.noise.level || self.is_cautious && waits > READING;
+        if is_telling || !says_reading(nonce) {
             self.learn(probe, waits, now);
         }
     }
 
-    /// Learns from a wait how much noise there is, and returns the rest. A queue shrinks only as fast as
-    /// the line is faster than the sender. A wait that has shrunk faster was noise.
+    /// Returns a wait without its noise. A queue shrinks only as fast as the line is faster than the sender.
     fn without_noise(&mut self, probe: Probe, waits: Duration) -> Duration {
         let line_bps = self.best_bps.best(u64::max).unwrap_or(0).max(1);
         let sending = Duration::from_micros(probe.bytes * 8_000_000 / line_bps);
-        let drained = probe.span.saturating_sub(sending).saturating_add(TARGET / 3);
-        let shrunk = core::mem::replace(&mut self.last_wait, waits).saturating_sub(waits);
-        self.noise = if shrunk > drained {
-            (self.noise + TARGET / 2).min(TARGET * 2)
-        } else {
-            self.noise.saturating_sub(TARGET / 30)
-        };
-        waits.saturating_sub(self.noise)
+        self.noise.filter(waits, probe.span.saturating_sub(sending))
     }
 
     /// Doubles the rate of a narrow line after each punctual ping, until two in a row are late or
@@ -546,7 +553,7 @@ impl Uplink {
         let is_shrinking = self.waits[1..].iter().all(|earlier| waits < *earlier);
         let safe = self.carried_bps.best(u64::max).unwrap_or(0) / 8 * 7;
         let changed = |per_mille: u64| self.rate_bps / 1_000 * per_mille;
-        let is_full = queue > TARGET || waits.min(self.waits[1]) > TARGET + self.noise * 2;
+        let is_full = queue > TARGET || waits.min(self.waits[1]) > TARGET + self.noise.level * 2;
         let is_used = has_waited && passed >= self.rate_bps / IN_USE;
         let rise = self.rise(now - probe.at, passed);
         let rate_bps = if self.waits[..2].iter().all(is_long) {

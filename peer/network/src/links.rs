@@ -28,6 +28,8 @@ pub(crate) struct LinkInUse {
     /// The latency in one direction.
     latency: Duration,
     connections: Vec<Connection>,
+    /// On real lines: the peer that has made the offer, until its first ping has been lost.
+    early: Option<PeerId>,
     /// Of the peer with the lower id, and of the other one.
     backlogs: [LinkBacklog; 2],
     bundles: [Bundle; 2],
@@ -82,12 +84,13 @@ impl<W: Ways> Network<W> {
         let Some(latency) = self.ways.between(a, b) else {
             return;
         };
-        self.pending.remove(&(a, b));
+        let offers = self.pending.remove(&(a, b)).is_some_and(|(side, _)| side == LinkSide::Offer);
         self.pending.remove(&(b, a));
         let link = LinkInUse {
             id: self.queue.next_serial(),
             latency,
             connections: vec![Connection { buffered: [0; 2], flows }],
+            early: flows.map(|_| if offers { a } else { b }),
             backlogs: Default::default(),
             bundles: Default::default(),
         };
@@ -201,7 +204,9 @@ impl<W: Ways> Network<W> {
     /// Delivers a ping, which waits in the uplink's queue like everything else.
     pub(crate) fn ping(&mut self, from: PeerId, to: PeerId, message: Bytes) {
         let free = self.nodes.get(&from).map_or(self.now, |node| node.uplink_free);
-        if let Some(found) = self.links.get(&pair(from, to)) {
+        if let Some(found) = self.links.get_mut(&pair(from, to))
+            && found.early.take_if(|it| *it == from).is_none()
+        {
             let (at, link) = (self.now.max(free) + found.latency, found.id);
             let ping = Action::Ping { link, from, to, message };
             match (&mut self.lines, found.connections[0].flows) {

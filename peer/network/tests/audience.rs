@@ -78,6 +78,7 @@ fn an_office_plays_behind_a_line_of_three_streams() {
             "{:?}",
             with.starts
         );
+        assert!(with.stalled < Duration::from_secs(3 * seeds), "{name}: {:?}", with.stalled);
         assert_eq!(with.later_stalls, 0);
         assert!(
             with.office_percents.iter().all(|it| (80..=120).contains(it)),

@@ -47,9 +47,9 @@ class Reader {
   private discontinuity: number;
   private durationMs = 0;
   private dateMs: number | undefined;
-  private byteRange: ByteRange | undefined;
+  #byteRange: ByteRange | undefined;
   /** The start of the next byte range, if its tag does not state one. */
-  private behind = 0;
+  #behind = 0;
 
   constructor(
     private readonly playlist: string,
@@ -65,7 +65,7 @@ class Reader {
     const [, tag, value = ""] = /^#(EXT[^:]*):?(.*)$/.exec(line) ?? [];
     switch (tag) {
       case undefined:
-        if (line && !line.startsWith("#")) this.segment(line);
+        if (line && !line.startsWith("#")) this.#segment(line);
         break;
       case "EXT-X-TARGETDURATION":
         this.targetMs = parseInt(value) * 1_000 || this.targetMs;
@@ -81,34 +81,34 @@ class Reader {
         this.dateMs = Date.parse(value) || undefined;
         break;
       case "EXT-X-BYTERANGE":
-        this.byteRange = rangeIn(value, this.behind);
+        this.#byteRange = rangeIn(value, this.#behind);
         break;
       case "EXT-X-MAP":
-        this.init(value);
+        this.#init(value);
         break;
       case "EXT-X-ENDLIST":
         this.hasEnded = true;
     }
   }
 
-  private listed(kind: Listed["kind"], uri: string, byteRange: ByteRange | undefined): Listed {
+  #listed(kind: Listed["kind"], uri: string, byteRange: ByteRange | undefined): Listed {
     const { playlist, sequence, discontinuity, durationMs, dateMs } = this;
     const [address, shownUri] = [absolute(uri, this.base), absolute(uri, this.shownBase)];
     const place = { sequence, discontinuity, durationMs, dateMs };
     return { kind, playlist, uri: address, shownUri, byteRange, ...place };
   }
 
-  private init(attributes: string): void {
+  #init(attributes: string): void {
     const [, quoted, bare] = /URI=(?:"([^"]*)"|([^",]*))/.exec(attributes) ?? [];
     const uri = quoted ?? bare;
     const range = /BYTERANGE="?([^",]*)/.exec(attributes)?.[1];
-    if (uri) this.inits.push(this.listed("init", uri, range ? rangeIn(range, 0) : undefined));
+    if (uri) this.inits.push(this.#listed("init", uri, range ? rangeIn(range, 0) : undefined));
   }
 
-  private segment(uri: string): void {
-    this.segments.push(this.listed("segment", uri, this.byteRange));
-    this.behind = this.byteRange ? this.byteRange.offset + this.byteRange.length : 0;
-    this.byteRange = undefined;
+  #segment(uri: string): void {
+    this.segments.push(this.#listed("segment", uri, this.#byteRange));
+    this.#behind = this.#byteRange ? this.#byteRange.offset + this.#byteRange.length : 0;
+    this.#byteRange = undefined;
     this.sequence += 1;
     if (this.dateMs !== undefined) this.dateMs += this.durationMs;
     this.durationMs = 0;

@@ -149,10 +149,10 @@ export class Recognition {
     const epoch = known.at(-1)?.key.epoch;
     const segments = known.filter(({ key }) => key.kind === "segment" && key.epoch === epoch);
     const [oldest, newest] = [segments[0], segments.at(-1)];
-    const isAhead = !newest || this.compareTimes(listed, newest) > 0;
+    const isAhead = !newest || this.#compareTimes(listed, newest) > 0;
     const waits = track && (isAhead || !this.library.isSettled(track.index));
     // Nothing can be compared with segments that the signer has not read.
-    const place = segments.findLast((one) => this.compareTimes(listed, one) >= 0) ?? oldest;
+    const place = segments.findLast((one) => this.#compareTimes(listed, one) >= 0) ?? oldest;
     if (place?.isUnread) return;
     if (this.matcher.prove(listed, digest, known))
       this.taken(listed.uri, digest.length, true, listed.discontinuity);
@@ -161,7 +161,7 @@ export class Recognition {
   }
 
   /** Returns a positive number if the viewer's segment is later than the object. */
-  private compareTimes({ playlist, dateMs, sequence }: Listed, object: Descriptor): number {
+  #compareTimes({ playlist, dateMs, sequence }: Listed, object: Descriptor): number {
     const { key, programDateTimeMs: date } = object;
     return dateMs !== undefined && date !== undefined
       ? dateMs - date

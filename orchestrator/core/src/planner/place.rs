@@ -88,8 +88,7 @@ impl Forest {
             let depth = self[*parent].depth;
             depths.contains(&depth)
                 && (in_office || depth <= tree.best.depth().max(1))
-                && (self.serves(*parent)
-                    || in_office && record.is_new() && self.is_available(*parent))
+                && (self.serves(*parent) || record.is_new() && self.is_available(*parent))
                 && !self.peer_of(*parent).distrusted
                 && accepts(*parent)
                 && self.may_move_below(*parent, node)

@@ -44,7 +44,9 @@ impl RelayEngine {
                 && link.liveness.shortest_rtt.is_some_and(|it| Some(it * NEARER) < rtt)
         };
         let is_full = if is_near {
-            let room = if self.fills_first_buffer(t, object) { AMPLE } else { 1 };
+            // Newcomers who all read from the CDN would take the line from the viewer that feeds them.
+            let is_new = self.tracks[t].is_new(self.now) && !self.tracks[t].is_in_parts();
+            let room = if is_new { AMPLE } else { 1 };
             self.cdn_speed.remembered_time(descriptor, LONG_PATIENCE, self.now) * room
                 > descriptor.duration
         } else {
@@ -72,18 +74,6 @@ impl RelayEngine {
             || speed.remembered_time(&usual, LONG_PATIENCE, self.now) > usual.duration;
         speed.is_slower_than(&usual, self.now)
             || is_deep && is_serious && speed.is_crowded(&usual, LONG_PATIENCE, self.now)
-    }
-
-    /// Returns whether a new player waits for a segment that is not about to arrive. Newcomers who all read
-    /// these from the CDN would take a shared line from the viewer that feeds them.
-    fn fills_first_buffer(&self, t: usize, object: &Object) -> bool {
-        let arrives_soon =
-            object.is_being_read() && self.transfer_time(object) * 2 < object.descriptor().duration;
-        !arrives_soon
-            && !self.tracks[t].is_in_parts()
-            && object
-                .player_waits
-                .is_some_and(|since| self.now < since + self.tracks[t].hold_back())
     }
 
     /// Returns whether a new peer reads an object from the CDN at once, so that its player starts with two

@@ -302,7 +302,7 @@ impl RelayEngine {
                     self.overload.on_answer(now - since, now);
                 }
                 if let Some(sent) = link.liveness.on_pong(nonce, now) {
-                    uplink::note_way(nonce, sent, &mut link.shortest, now);
+                    self.uplink.on_link_pong(nonce, sent, &mut link.shortest, now);
                 }
                 self.uplink.on_pong(nonce, &mut link.shortest, now);
             }

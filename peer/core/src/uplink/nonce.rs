@@ -15,7 +15,7 @@ pub(crate) fn timed(number: u64) -> u64 {
 }
 
 /// Records how long a ping was on its way. Returns by how much that exceeds the shortest way.
-pub(crate) fn note_way(
+pub(super) fn note_way(
     nonce: u64,
     sent: Duration,
     shortest: &mut Windowed<i32>,
@@ -26,6 +26,12 @@ pub(crate) fn note_way(
     let way = arrived.wrapping_sub(clock(sent)).cast_signed();
     shortest.note(way, now, i32::min);
     TICK * way.abs_diff(shortest.best(i32::min).unwrap_or(way))
+}
+
+/// Returns whether an answer says that its sender reads from the CDN.
+pub(super) fn says_reading(nonce: u64) -> bool {
+    let (time, _) = halves(nonce);
+    time != TIMED && time % 2 == 1
 }
 
 pub(super) fn halves(nonce: u64) -> (u32, u32) {

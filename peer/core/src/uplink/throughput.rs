@@ -13,14 +13,12 @@ const MEMORY: Duration = Duration::from_secs(20);
 pub(super) struct Throughput {
     bytes: u64,
     time: Duration,
-    sent_at: Duration,
 }
 
 impl Throughput {
-    /// Records a message. One that `has_waited` counts, with those that leave at the same time. An
-    /// outage does not.
-    pub(super) fn note(&mut self, bytes: u64, has_waited: bool, now: Duration) {
-        let pause = now.saturating_sub(core::mem::replace(&mut self.sent_at, now));
+    /// Records a message after a pause. One that `has_waited` counts, with those that leave at the same
+    /// time. An outage does not.
+    pub(super) fn note(&mut self, bytes: u64, has_waited: bool, pause: Duration) {
         if has_waited && pause < SILENT_AFTER || pause.is_zero() {
             let total = self.time + pause;
             self.bytes =

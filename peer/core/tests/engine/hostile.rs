@@ -415,8 +415,12 @@ fn a_link_whose_hello_was_lost_is_replaced() {
 #[test]
 fn acknowledgements_prove_that_a_child_is_alive_but_not_a_source() {
     let mut peer = Peer::linked();
-    let mut commands = Vec::new();
+    let (mut commands, mut while_new) = (Vec::new(), 0);
     for round in 0..100_u64 {
+        // New links are pinged more often.
+        if round == 40 {
+            while_new = commands.len();
+        }
         peer.now += 100 * MS;
         for other in [PARENT, CHILD] {
             let bytes = 1_000_000 - round * 1_000;
@@ -428,10 +432,10 @@ fn acknowledgements_prove_that_a_child_is_alive_but_not_a_source() {
     assert_eq!(ended(&commands, CHILD), None);
     let pings = |to: PeerId| {
         let is_ping = |c: &&Command| matches!(c, Command::SendPing { peer, .. } if *peer == to);
-        commands.iter().filter(is_ping).count()
+        commands[while_new..].iter().filter(is_ping).count()
     };
     assert!(pings(PARENT) >= 12, "{} pings to a silent source", pings(PARENT));
-    assert!(pings(CHILD) <= 2, "{} pings to a child that lives", pings(CHILD));
+    assert!(pings(CHILD) <= 1, "{} pings to a child that lives", pings(CHILD));
 }
 
 #[test]

@@ -15,7 +15,7 @@ import type { RelayEngine } from "./relay_engine.js";
 import { canAsk } from "./repair.js";
 import { sendStatement } from "./serving.js";
 import { inOrder, type LinkSide, type LinkState } from "./types.js";
-import { noteWay, timed } from "./uplink.js";
+import { timed } from "./uplink.js";
 import { REPLANNING, SEPARATION } from "./timing.js";
 
 const RETRY = { first: 1_000, most: 8_000 };
@@ -241,7 +241,7 @@ export function onPing(e: RelayEngine, peer: string, bytes: Uint8Array): void {
       link.liveness.unansweredSince = undefined;
       if (since !== undefined) e.overload.onAnswer(e.now - since, e.now);
       const sent = link.liveness.onPong(nonce, e.now);
-      if (sent !== undefined) noteWay(nonce, sent, link.shortest, e.now);
+      if (sent !== undefined) e.uplink.onLinkPong(nonce, sent, link.shortest, e.now);
       e.uplink.onPong(nonce, link.shortest, e.now);
     } else if (link.controlAllowance.tryTake(1, e.now))
       e.commands.push({

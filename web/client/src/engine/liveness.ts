@@ -11,6 +11,8 @@ export const SILENT_AFTER = 1_000;
 export const OUTAGE = 4_000;
 export const DEAD_AFTER = 8_000;
 const LAN_ROUND_TRIP = 10;
+/** A new link is pinged at doubling intervals, from this one on. */
+const FIRST_INTERVAL = 100;
 
 export type Health = "alive" | "silent" | "dead";
 
@@ -24,7 +26,11 @@ export class Liveness {
   /** The shortest round trip. It shows the distance, whatever queues there are. */
   shortestRtt: number | undefined;
 
-  constructor(public heard: number) {}
+  readonly #opened: number;
+
+  constructor(public heard: number) {
+    this.#opened = heard;
+  }
 
   /** Whether the neighbour is so near that it may share this peer's line. */
   get isNear(): boolean {
@@ -50,7 +56,8 @@ export class Liveness {
     const { at } = this.#pinged;
     const silence = this.isSource ? PING_AFTER : SILENT_AFTER;
     const unheard = at >= this.heard ? at + PING_AGAIN_AFTER : this.heard + silence;
-    return Math.min(unheard, at + RTT_INTERVAL);
+    const interval = Math.min(Math.max(at - this.#opened, FIRST_INTERVAL), RTT_INTERVAL);
+    return Math.min(unheard, at + interval);
   }
 
   takePing(nonce: bigint, now: number): Uint8Array<ArrayBuffer> | undefined {

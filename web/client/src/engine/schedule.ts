@@ -263,7 +263,8 @@ function leavesToParent(e: RelayEngine, track: Track, number: number, object: Ri
   const waitsHere = ({ downstream, liveness }: Link): boolean =>
     downstream.subscriptions.length > 0 && (liveness.shortestRtt ?? NaN) * NEARER < rtt;
   const { descriptor } = object;
-  const room = fillsFirstBuffer(e, track, object) ? AMPLE : 1;
+  const isNew = e.now < track.since + track.holdBack * 2 && !track.isInParts;
+  const room = isNew ? AMPLE : 1;
   const isFull = isNear
     ? e.cdnSpeed.transferTime(descriptor, e.now, LONG_PATIENCE) * room > descriptor.durationMs
     : isCdnFull(e, track, depth, object) && ![...e.links.values()].some(waitsHere);
@@ -291,15 +292,6 @@ function isCdnFull(e: RelayEngine, track: Track, depth: number, object: RingObje
       isSerious &&
       !track.isInParts &&
       e.cdnSpeed.isCrowded(usual, e.now, LONG_PATIENCE))
-  );
-}
-
-/** Whether a new player waits for a segment that is not about to arrive. */
-function fillsFirstBuffer(e: RelayEngine, track: Track, object: RingObject): boolean {
-  const arrivesSoon =
-    object.isBeingRead && transferTime(e, object) * 2 < object.descriptor.durationMs;
-  return (
-    !arrivesSoon && !track.isInParts && e.now < (object.playerWaits ?? -Infinity) + track.holdBack
   );
 }
 

@@ -220,10 +220,11 @@ export class Track {
   constructor(
     readonly name: string,
     assigned: readonly Assigned[],
-    now: number,
+    /** When this viewer was assigned the track. */
+    readonly since: number,
     private readonly leastHoldBack = 0,
   ) {
-    this.stripes = assigned.map((one) => new Stripe(one, now));
+    this.stripes = assigned.map((one) => new Stripe(one, since));
   }
 
   /** Whether a new peer's player may be about to say with which object it starts. */

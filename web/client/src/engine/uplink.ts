@@ -12,6 +12,7 @@ import { Windowed } from "./windowed.js";
 import { LINE_MEMORY } from "./timing.js";
 
 const TARGET = 6;
+const PRECISION = 2;
 const PROBES = 4;
 const PING_INTERVAL = 100;
 const PROBE_INTERVAL = 200;
@@ -58,7 +59,8 @@ export class Uplink {
   readonly #carried = new Windowed(CARRIED_OVER, Math.max);
   /** The bytes that were sent since the last ping. */
   #sent = 0;
-  /** The bytes that were received since the last message. */
+  /** When the last message was sent, and the bytes that were received since then. */
+  #sentAt = 0;
   #received = 0;
   /** When data from the CDN arrived last. */
   #readAt = -Infinity;
@@ -89,7 +91,7 @@ export class Uplink {
   /** While an answer is overdue: when to ping another neighbour. */
   pausedUntil: number | undefined;
   /** The bytes that have waited since the uplink was full for the first time, and how long. */
-  #throughput = { bytes: 0, time: 0, at: 0 };
+  #throughput = { bytes: 0, time: 0 };
   /** When the rate was last in use, or was raised for another try. */
   #usedAt: number | undefined;
   /** Whether data has waited for the pacer since the last answer, and whether it does so now. */
@@ -233,15 +235,14 @@ export class Uplink {
     this.#received = 0;
     this.pacer.take(bytes, now);
     this.#sent += bytes;
-    if (this.#wasFull) this.#note(bytes, now);
+    if (this.#wasFull) this.#note(bytes, now - this.#sentAt);
+    this.#sentAt = now;
     this.#isHeld = false;
   }
 
   /** Counts a message for the mean if it has waited, or leaves together with the one before. */
-  #note(bytes: number, now: number): void {
+  #note(bytes: number, pause: number): void {
     const mean = this.#throughput;
-    const pause = now - mean.at;
-    mean.at = now;
     if (pause > 0 && !(this.#isHeld && pause < SILENT_AFTER)) return;
     const total = mean.time + pause;
     mean.bytes = Math.floor(((mean.bytes + bytes) * MEAN_OVER) / Math.max(total, MEAN_OVER));
@@ -300,7 +301,7 @@ export class Uplink {
   #beginAgain(now: number): void {
     [this.#isCautious, this.#hasQueued, this.#wasFull] = [true, false, false];
     this.#waits = this.#waits.map(() => 0);
-    this.#throughput = { bytes: 0, time: 0, at: 0 };
+    this.#throughput = { bytes: 0, time: 0 };
     this.#setRate(this.#rate, now);
   }
 
@@ -322,9 +323,19 @@ export class Uplink {
     return first === TIMED ? join(time, number) : nonce;
   }
 
+  /** Handles the answer to a ping that checks a link. If the uplink was idle, all of its wait is noise. */
+  onLinkPong(nonce: bigint, sent: number, shortest: Windowed, now: number): void {
+    const isLate = noteWay(nonce, sent, shortest, now) > this.#noise + PRECISION;
+    if (isLate && sent > this.#sentAt + READING && !saysReading(nonce)) this.#raiseNoise();
+  }
+
+  #raiseNoise(): void {
+    this.#noise = Math.min(this.#noise + TARGET / 2, TARGET * 2);
+  }
+
   /** Handles the answer to a ping. `shortest` has the shortest ways to the same peer. */
   onPong(nonce: bigint, shortest: Windowed, now: number): void {
-    const [time, number] = halves(nonce);
+    const [, number] = halves(nonce);
     this.#unanswered.splice(0, this.#unanswered.findIndex(([it]) => it === number) + 1);
     const probe = this.#probe;
     if (probe?.number !== number) return;
@@ -333,20 +344,21 @@ export class Uplink {
       noteWay(nonce, probe.at, shortest, now),
       now - probe.at - SILENT_AFTER / 2,
     );
-    const reads = time !== TIMED && time % 2 === 1;
     // Neighbours on narrow lines read nearly all the time, and would hide this viewer's own queue.
-    if (!reads || waits <= TARGET + this.#noise || (this.#isCautious && waits > READING))
+    if (
+      !saysReading(nonce) ||
+      waits <= TARGET + this.#noise ||
+      (this.#isCautious && waits > READING)
+    )
       this.#learn(probe, waits, now);
   }
 
   /** Learns from a wait how much noise there is, and returns the rest. */
   #withoutNoise({ bytes, span }: Probe, waited: number): number {
     const sending = (bytes * 8_000) / Math.max(this.#best.best ?? 0, 1);
-    const wasNoise = this.#lastWait - waited > Math.max(0, span - sending) + TARGET / 3;
+    if (this.#lastWait - waited > Math.max(0, span - sending) + PRECISION) this.#raiseNoise();
+    else this.#noise = Math.max(0, this.#noise - TARGET / 30);
     this.#lastWait = waited;
-    this.#noise = wasNoise
-      ? Math.min(this.#noise + TARGET / 2, TARGET * 2)
-      : Math.max(0, this.#noise - TARGET / 30);
     return Math.max(0, waited - this.#noise);
   }
 
@@ -418,13 +430,19 @@ export class Uplink {
 export const timed = (number: bigint): bigint => join(TIMED, halves(number)[1]);
 
 /** Records how long a ping was on its way. Returns by how much that exceeds the shortest way. */
-export function noteWay(nonce: bigint, sent: number, shortest: Windowed, now: number): number {
+function noteWay(nonce: bigint, sent: number, shortest: Windowed, now: number): number {
   const [time] = halves(nonce);
   // An earlier release returns the nonce as it is. Then the whole round trip counts.
   const way = ((time === TIMED ? clock(now) : time) - clock(sent)) | 0;
   shortest.note(way, now);
   return (way - (shortest.best ?? way)) / TICKS;
 }
+
+/** Whether an answer says that its sender reads from the CDN. */
+const saysReading = (nonce: bigint): boolean => {
+  const [time] = halves(nonce);
+  return time !== TIMED && time % 2 === 1;
+};
 
 const isLong = (wait: number): boolean =>
   wait > PROBE_INTERVAL && wait < SILENT_AFTER - PROBE_INTERVAL;

@@ -33,14 +33,14 @@ export class Connection {
     offer: string | undefined,
     private owner: Owner | undefined,
   ) {
-    this.guard(this.negotiate(iceServers, offer));
+    this.guard(this.#negotiate(iceServers, offer));
   }
 
   /** Fails if the browser has no WebRTC or forbids it. */
-  private async negotiate(iceServers: RTCIceServer[], offer: string | undefined): Promise<void> {
+  async #negotiate(iceServers: RTCIceServer[], offer: string | undefined): Promise<void> {
     const rtc = (this.rtc = new RTCPeerConnection({ iceServers }));
     const offers = offer === undefined;
-    this.openChannels(rtc, offers);
+    this.#openChannels(rtc, offers);
     rtc.onconnectionstatechange = (): void => {
       if (rtc.connectionState === "failed")
         this.owner?.ended("lost", "no connection between the peers is possible");
@@ -52,7 +52,7 @@ export class Connection {
     this.owner?.signal(offers ? "offerSdp" : "answerSdp", rtc.localDescription?.sdp ?? "");
   }
 
-  private openChannels(rtc: RTCPeerConnection, offers: boolean): void {
+  #openChannels(rtc: RTCPeerConnection, offers: boolean): void {
     const data = rtc.createDataChannel("data", { negotiated: true, id: 0, ordered: true });
     const ping = rtc.createDataChannel("ping", {
       negotiated: true,

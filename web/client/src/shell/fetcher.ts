@@ -19,7 +19,7 @@ export class Fetcher {
   /** The channel's tracks. */
   tracks: readonly MasterTrack[] = [];
   /** Until when each server is asked after the others. */
-  private readonly avoided = new Map<string, number>();
+  readonly #avoided = new Map<string, number>();
   /** The highest rate of a single request in bit/s, or 0 if no body was long enough. */
   fastestBps = 0;
   private readonly running = new Map<number, AbortController>();
@@ -34,7 +34,7 @@ export class Fetcher {
   start(id: number, uri: string, range: ByteRange | undefined, object: ObjectKey): void {
     const abort = new AbortController();
     this.running.set(id, abort);
-    void this.run(id, uri, range, object, abort.signal);
+    void this.#run(id, uri, range, object, abort.signal);
   }
 
   cancel(id: number): void {
@@ -46,7 +46,7 @@ export class Fetcher {
     for (const id of [...this.running.keys()]) this.cancel(id);
   }
 
-  private async run(
+  async #run(
     id: number,
     uri: string,
     range: ByteRange | undefined,
@@ -58,13 +58,13 @@ export class Fetcher {
     };
     let read = 0;
     try {
-      const [first = uri, ...others] = this.addresses(await this.resolve(uri, object), object);
+      const [first = uri, ...others] = this.#addresses(await this.resolve(uri, object), object);
       const permit = await this.retryLimiter.permit(first, signal, isInParts(object.track));
       tell({ type: "sent" });
       const asked = performance.now();
       const last = range && range.offset + range.length - 1;
       const headers: HeadersInit = range ? { Range: `bytes=${range.offset}-${last ?? ""}` } : {};
-      const { status, body } = await this.ask(first, others, permit, { headers, signal });
+      const { status, body } = await this.#ask(first, others, permit, { headers, signal });
       tell({ type: "started", partial: status === 206 });
       const reader = body.getReader();
       for (;;) {
@@ -86,16 +86,16 @@ export class Fetcher {
   }
 
   /** Returns the URLs of an object in the order in which to try them. */
-  private addresses(uri: string, object: ObjectKey): string[] {
+  #addresses(uri: string, object: ObjectKey): string[] {
     const track = this.tracks.find(({ index }) => index === object.track % PARTS_INDEX);
     const now = performance.now();
-    const until = (one: string): number => Math.max(now, this.avoided.get(serverOf(one)) ?? 0);
+    const until = (one: string): number => Math.max(now, this.#avoided.get(serverOf(one)) ?? 0);
     const all = [uri, ...(track ? elsewhere(uri, track) : [])];
     return all.sort((one, other) => until(one) - until(other));
   }
 
   /** Returns the first good answer. A server that is in its back-off is left out. */
-  private async ask(
+  async #ask(
     address: string,
     others: readonly string[],
     permit: Outcome,
@@ -114,10 +114,10 @@ export class Fetcher {
       init.signal.throwIfAborted();
       failure = error;
     }
-    this.avoided.set(serverOf(address), performance.now() + AVOIDED_FOR);
+    this.#avoided.set(serverOf(address), performance.now() + AVOIDED_FOR);
     for (const [place, next] of others.entries()) {
       const allowed = this.retryLimiter.now(next);
-      if (allowed) return this.ask(next, others.slice(place + 1), allowed, init);
+      if (allowed) return this.#ask(next, others.slice(place + 1), allowed, init);
     }
     throw failure;
   }

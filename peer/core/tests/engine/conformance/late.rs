@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::replay::key_text;
-use super::schedule::{newcomer_at, pong, times, trickle};
+use super::schedule::{newcomer_at, pong, pong_among, times, trickle};
 use super::script::{CHILD, CHUNK, LENGTH, MBIT, PARENT, SECOND, Script, id, segment};
 
 pub(super) fn all() -> Vec<Value> {
@@ -75,7 +75,10 @@ fn overdue() -> Value {
         for _ in 0..wait_ms / 50 {
             script.wait(50).received(&[CHILD]);
         }
-        [CHILD, SECOND].into_iter().for_each(|child| pong(&mut script, child, 0));
+        for child in [CHILD, SECOND] {
+            // The uplink counts its pings. Those that check a link have random numbers.
+            pong_among(&mut script, child, 0, |nonce| ["0000", "ffff"].contains(&&nonce[8..12]));
+        }
     }
     script.done()
 }
@@ -106,7 +109,7 @@ fn an_overdue_pong_stops_data_but_not_pings() {
     let mut sent = times(&case, &format!("{} data", id(CHILD)));
     sent.dedup();
     assert_eq!(sent, [150, 200, 250, 300, 350, 650]);
-    assert!(times(&case, "ping ").ends_with(&[300, 400, 500, 600]));
+    assert!(times(&case, " 1074696d65ffff").ends_with(&[400, 500, 600]));
 }
 
 #[test]

@@ -12,6 +12,7 @@ mod helpers;
 mod joins;
 mod late;
 mod limits;
+mod noise;
 mod parts;
 mod reads;
 mod replay;
@@ -54,5 +55,5 @@ fn the_engine_passes_the_conformance_cases() {
 fn the_conformance_file_is_up_to_date() {
     let text = std::fs::read_to_string(path()).expect("the suite");
     let suite: Value = serde_json::from_str(&text).expect("JSON");
-    assert_eq!(suite, replay::fill(cases::all()));
+    assert!(suite == replay::fill(cases::all()), "run these tests with ESPALIER_CONFORMANCE=write");
 }

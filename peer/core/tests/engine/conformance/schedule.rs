@@ -77,8 +77,13 @@ pub(super) fn late_player() -> Value {
 
 /// Lets a neighbour answer the last ping to it after so many milliseconds.
 pub(super) fn pong(script: &mut Script, peer: u64, after: u64) {
+    pong_among(script, peer, after, |_| true);
+}
+
+/// The same for the last ping with such a nonce.
+pub(super) fn pong_among(script: &mut Script, peer: u64, after: u64, counts: fn(&&str) -> bool) {
     let pings = lines(&script.done(), &format!("ping {} 10", id(peer)));
-    let nonce = pings.last().map(|line| &line[line.len() - 16..]).expect("a ping");
+    let nonce = pings.iter().map(|line| &line[line.len() - 16..]).rfind(counts).expect("a ping");
     let pong = Ping::Pong(u64::from_str_radix(nonce, 16).expect("a nonce"));
     script
         .wait(after)
@@ -92,6 +97,21 @@ pub(super) fn shared_line(round_trip: u64) -> Value {
     });
     pong(script.fetch(1, "sent"), PARENT, round_trip);
     trickle(script.wait(100 - round_trip), (1, 1), 25_000, 2);
+    script.done()
+}
+
+pub(super) fn later_segments() -> Value {
+    let mut script =
+        newcomer("a newcomer leaves later segments to a parent in its LAN too, for 12 s");
+    pong(script.fetch(1, "sent"), PARENT, 2);
+    trickle(script.wait(98), (1, 1), 25_000, 2);
+    for sequence in 1..=3 {
+        script.whole(PARENT, sequence);
+    }
+    for sequence in 4..=8 {
+        script.idle_with(PARENT, 2_250).statement(PARENT, &format!("s{sequence}"));
+    }
+    script.idle_with(PARENT, 500);
     script.done()
 }
 
@@ -374,6 +394,7 @@ fn the_cases_show_the_rule() {
         (shared_line(2), "cancel_fetch", vec![100]),
         (shared_line(20), "cancel_fetch", vec![]),
         (own_line(), "cancel_fetch", vec![]),
+        (later_segments(), " fetch ", vec![0, 12_030]),
         (new_parent(), " fetch ", vec![10, 4_800]),
         (forwarding_child(), &subscribes, vec![100, 1_220]),
         (
