@@ -256,6 +256,7 @@ impl Forest {
         if report.cdn_ignores_ranges {
             self.striping.lacked_ranges_at = Some(self.now);
         }
+        self.note_stall(report);
         self.uploads.are_measured |= report.upload_bps > 0;
         // A report from before the first assignment has no measured rate yet.
         let trusts =

@@ -12,7 +12,7 @@
 use core::cmp::Reverse;
 use core::time::Duration;
 
-use espalier_protocol::PeerRole;
+use espalier_protocol::{PeerReport, PeerRole};
 
 use super::records::{NodeRef, NodeSource};
 use super::steps::Step;
@@ -46,6 +46,13 @@ const SHORT_REST: Duration = Duration::from_secs(5);
 const MAX_WAIT: Duration = Duration::from_secs(45);
 /// A tree as deep as the best one is left alone unless its members are so many levels off together.
 const MIN_DISTANCE: u32 = 16;
+/// Viewers of whole segments have the time for so many levels more than the best tree has. The same holds
+/// for hops in a LAN.
+pub(super) const SLACK: u32 = 2;
+/// For so long after a stall, they have not.
+const STALL_COUNTS: Duration = Duration::from_secs(60);
+/// An outage of Wi-Fi stalls a player for so long at most.
+const OUTAGE_MS: u32 = 3_000;
 /// A tree of parts with this depth counts as the best one. Its viewers have little buffered, and a
 /// level less would use a single uplink to its limit.
 const SHALLOW_PARTS: u32 = 3;
@@ -104,6 +111,16 @@ impl Forest {
     pub(super) fn note_change_in_all_trees(&mut self) {
         let trees: Vec<_> = self.trees.keys().copied().collect();
         trees.into_iter().for_each(|tree| self.note_change(tree));
+    }
+
+    /// Ends the trees' slack if a report says that a player is waiting, and not for a single outage.
+    pub(super) fn note_stall(&mut self, report: &PeerReport) {
+        if report.buffer_ms == 0
+            && report.stall_ms > OUTAGE_MS
+            && core::mem::replace(&mut self.hurry_until, self.now + STALL_COUNTS) <= self.now
+        {
+            self.note_change_in_all_trees();
+        }
     }
 
     /// Postpones the tree's planned moves, because its members are changing.
@@ -293,6 +310,20 @@ impl Forest {
         }
     }
 
+    /// Whether moves would gain nothing that viewers notice. Measured uplinks vary, and the best tree with
+    /// them. Following it would cause most changes of parent.
+    fn is_within_slack(&self, tree: TreeKey) -> bool {
+        let record = &self[tree];
+        // No rise helps a root that NATs keep from all others.
+        let roots = || record.roots().filter(|root| !self[*root].children.is_empty()).count();
+        self.uploads.are_measured
+            && self.now >= self.hurry_until
+            && record.size() > FEW
+            && !tree.track.is_parts()
+            && record.deepest() <= record.best.depth() + SLACK
+            && count(roots() + record.lists.bridges.len()) <= record.best.roots()
+    }
+
     fn is_good_enough(&self, tree: TreeKey) -> bool {
         let record = &self[tree];
         let distance = |node: &NodeRef| match (self[*node].level, self[*node].depth) {
@@ -320,7 +351,7 @@ impl Forest {
     }
 
     fn make_round(&mut self, tree: TreeKey) {
-        if self.is_good_enough(tree) {
+        if self.is_within_slack(tree) || self.is_good_enough(tree) {
             // Most saved moves expire, so that a peer with false reports cannot use them.
             self[tree].pace.credit = self[tree].pace.credit.min(MAX_SAVED / 4);
             return;

@@ -88,6 +88,8 @@ pub(crate) struct Forest {
     roots_so_far: u64,
     /// A full slice of a mass event has been removed, so more slices will follow.
     amid_mass_event: bool,
+    /// Until when the trees get no slack, because a viewer has stalled.
+    hurry_until: Duration,
     changes: Changes,
 }
 

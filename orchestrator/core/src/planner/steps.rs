@@ -3,7 +3,7 @@
 
 use core::cmp::Reverse;
 
-use super::improve::MAX_EXAMINED;
+use super::improve::{MAX_EXAMINED, SLACK};
 use super::place::FAR;
 use super::records::{NodeRef, NodeSource};
 use super::tree::{DEEPEST, TreeKey};
@@ -11,8 +11,6 @@ use super::{Forest, count};
 
 /// A move must lower the mean depth by at least one in so many parts of a level.
 const MIN_GAIN: u64 = 1_000;
-/// A hop in a LAN takes little time, so an office may be so many levels deeper than the best tree.
-const OFFICE_SLACK: u32 = 2;
 
 /// Moves that are made together, each of a node to its new source.
 pub(super) type Step = Vec<(NodeRef, NodeSource)>;
@@ -55,10 +53,8 @@ impl Forest {
             let rises =
                 if is_careful { u32::from(depth != level) } else { depth.saturating_sub(level) };
             let gain = sizes.get(level as usize).map_or(0, |size| size * u64::from(rises));
-            let is_near_enough = || {
-                self.is_fed_in_office(node)
-                    && self[node].depth <= record.best.depth() + OFFICE_SLACK
-            };
+            let is_near_enough =
+                || self.is_fed_in_office(node) && self[node].depth <= record.best.depth() + SLACK;
             if gain >= all && !is_near_enough() && self.now >= self[node].retry_at {
                 misplaced.push((Reverse((gain, self[node].merit)), node));
             }

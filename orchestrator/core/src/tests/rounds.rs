@@ -43,6 +43,24 @@ fn strong_peers_replace_weak_ones_until_the_tree_is_the_shallowest() {
 }
 
 #[test]
+fn a_tree_of_measured_uplinks_may_stay_two_levels_deeper_until_a_viewer_stalls() {
+    let mut world = weak_above_strong(60);
+    let depth = |world: &World| world.engine.audience(world.now).max_depth;
+    let report = PeerReport { upload_bps: 2 * CHILD, stall_ms: 4_000, ..PeerReport::default() };
+    let playing = PeerReport { buffer_ms: 4_000, ..report };
+    world.event(CellEvent::Report { peer: peer(1), report: playing });
+    assert!(moves_within(&mut world, 10) > 0);
+    assert!((5..=6).contains(&depth(&world)));
+    let outage = PeerReport { stall_ms: 2_000, ..report };
+    world.event(CellEvent::Report { peer: peer(1), report: outage });
+    assert_eq!(moves_within(&mut world, 3), 0, "then it is at rest");
+
+    world.event(CellEvent::Report { peer: peer(1), report });
+    assert!(moves_within(&mut world, 1) > 0);
+    assert_eq!(depth(&world), 4);
+}
+
+#[test]
 fn no_more_moves_are_made_than_the_viewers_have_earned() {
     // 160 viewers earn 16 moves in six minutes. Up to three may be left from before, and a root that
     // is replaced moves without one.

@@ -160,10 +160,13 @@ impl Viewer {
             let node = world.network.node(peer);
             let snapshot = node.engine.snapshot(world.network.now);
             let (backlogged_ms, backlogged_bytes) = node.backlog.totals();
+            let millis = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
             let report = PeerReport {
                 bytes_from_cdn: snapshot.counters.bytes_from_cdn,
                 bytes_from_peers: snapshot.counters.bytes_from_peers,
                 bytes_to_peers: snapshot.counters.bytes_to_peers,
+                buffer_ms: millis(snapshot.playout.buffer),
+                stall_ms: millis(snapshot.playout.stalled),
                 upload_bps: snapshot.upload_bps,
                 cdn_ignores_ranges: snapshot.cdn_ignores_ranges,
                 backlogged_ms,
