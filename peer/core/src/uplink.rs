@@ -20,7 +20,7 @@
 //! Wi-Fi delays pings too. Two published methods tell such noise from a standing queue. The table
 //! uses the shortest of several waits, as LEDBAT++ does. And the threshold adapts to the noise, as in
 //! Google Congestion Control (GCC): it rises to three times [`TARGET`] while more than about one ping
-//! in eight is late in a way that no queue explains, as is any late one between two segments.
+//! in eight is late in a way that no queue explains, or while pings of the idle uplink are late too.
 //!
 //! The table needs a second to react, and the rate of Wi-Fi can halve at once. The queue would
 //! overflow, and each link that loses its last packets would stop for a second. So further pings go
