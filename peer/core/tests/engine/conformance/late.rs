@@ -109,7 +109,10 @@ fn an_overdue_pong_stops_data_but_not_pings() {
     let mut sent = times(&case, &format!("{} data", id(CHILD)));
     sent.dedup();
     assert_eq!(sent, [150, 200, 250, 300, 350, 650]);
-    assert!(times(&case, " 1074696d65ffff").ends_with(&[400, 500, 600]));
+    let pings = [" 1074696d650000", " 1074696d65ffff"].map(|nonce| times(&case, nonce));
+    let mut pings = pings.concat();
+    pings.sort_unstable();
+    assert!(pings.ends_with(&[300, 400, 500, 600]), "{pings:?}");
 }
 
 #[test]
