@@ -49,7 +49,9 @@ const MIN_DISTANCE: u32 = 16;
 /// Viewers of whole segments have the time for so many levels more than the best tree has. The same holds
 /// for hops in a LAN.
 pub(super) const SLACK: u32 = 2;
-/// For so long after a stall, they have not.
+/// One branch may be deeper still, if the members are one level too deep on average, and so many together.
+const MAX_EXCESS: u32 = 32;
+/// For so long after a stall, there is no slack.
 const STALL_COUNTS: Duration = Duration::from_secs(60);
 /// An outage of Wi-Fi stalls a player for so long at most.
 const OUTAGE_MS: u32 = 3_000;
@@ -316,12 +318,19 @@ impl Forest {
         let record = &self[tree];
         // No rise helps a root that NATs keep from all others.
         let roots = || record.roots().filter(|root| !self[*root].children.is_empty()).count();
+        // A hub is often a second root. Rises find it a parent only where depth is what it lacks.
+        let spare_roots = u32::from(record.best.depth() + SLACK < self.deepest_in_time(tree));
+        let excess = || {
+            let fed = record.members.iter().map(|node| &self[*node]).filter(|it| it.depth > 1);
+            fed.map(|it| i64::from(it.depth) - i64::from(it.level)).sum::<i64>()
+        };
         self.uploads.are_measured
             && self.now >= self.hurry_until
             && record.size() > FEW
             && !tree.track.is_parts()
-            && record.deepest() <= record.best.depth() + SLACK
-            && count(roots() + record.lists.bridges.len()) <= record.best.roots()
+            && (record.deepest() <= record.best.depth() + SLACK
+                || excess() <= record.size().min(MAX_EXCESS).into())
+            && count(roots() + record.lists.bridges.len()) <= record.best.roots() + spare_roots
     }
 
     fn is_good_enough(&self, tree: TreeKey) -> bool {

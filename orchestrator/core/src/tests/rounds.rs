@@ -61,6 +61,24 @@ fn a_tree_of_measured_uplinks_may_stay_two_levels_deeper_until_a_viewer_stalls()
 }
 
 #[test]
+fn a_small_tree_of_measured_uplinks_keeps_a_deep_branch_with_few_viewers() {
+    let depth_with = |viewers_below: u64| {
+        let mut world = default_world();
+        let uploads = [[8].as_slice(), &[0; 7], &[1; 5], &[8]].concat();
+        for (id, children) in (1..).zip(uploads) {
+            world.join_quietly(id, Contributor, children * CHILD);
+        }
+        (15..15 + viewers_below).for_each(|id| world.join_quietly(id, Consumer, 0));
+        let report = PeerReport { upload_bps: 8 * CHILD, ..PeerReport::default() };
+        world.event(CellEvent::Report { peer: peer(1), report });
+        moves_within(&mut world, 2);
+        world.row(14).depth
+    };
+    assert_eq!(depth_with(0), 7);
+    assert!(depth_with(4) <= 2);
+}
+
+#[test]
 fn no_more_moves_are_made_than_the_viewers_have_earned() {
     // 160 viewers earn 16 moves in six minutes. Up to three may be left from before, and a root that
     // is replaced moves without one.
