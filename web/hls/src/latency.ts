@@ -37,24 +37,24 @@ export function stayNear(hls: Hls, own: Partial<HlsConfig>, isInTree: () => bool
 }
 
 class Distance {
-  private isNear = false;
-  private isStarting = false;
+  #isNear = false;
+  #isStarting = false;
   /** When the player began to play parts, and when the tree began to deliver, in ms. */
-  private began: number | undefined;
-  private joined: number | undefined;
+  #began: number | undefined;
+  #joined: number | undefined;
   /**
    * Whether the page or its viewer has chosen a speed. hls.js would change it if it were allowed to
    * catch up.
    */
-  private hasOwnSpeed = false;
+  #hasOwnSpeed = false;
   /**
    * Whether the player was at its distance from live, and its viewer has neither paused nor gone
    * back since. If it is far behind then, data were missing.
    */
-  private isFollowing = false;
+  #isFollowing = false;
   /** Where the player was when the last playlist arrived, in seconds. */
-  private position = 0;
-  private media: HTMLMediaElement | undefined;
+  #position = 0;
+  #media: HTMLMediaElement | undefined;
 
   constructor(
     private readonly hls: Hls,
@@ -63,60 +63,61 @@ class Distance {
   ) {
     const { LEVEL_LOADED, MEDIA_ATTACHED, MEDIA_DETACHING } = classOf(hls).Events;
     hls.on(MEDIA_ATTACHED, (_, { media }) => {
-      this.media = media;
-      media.addEventListener("ratechange", this.speedChanged);
-      media.addEventListener("pause", this.stopped);
-      media.addEventListener("seeking", this.sought);
+      this.#media = media;
+      media.addEventListener("ratechange", this.#speedChanged);
+      media.addEventListener("pause", this.#stopped);
+      media.addEventListener("seeking", this.#sought);
     });
     hls.on(MEDIA_DETACHING, () => {
-      this.media?.removeEventListener("ratechange", this.speedChanged);
-      this.media?.removeEventListener("pause", this.stopped);
-      this.media?.removeEventListener("seeking", this.sought);
-      this.media = undefined;
+      this.#media?.removeEventListener("ratechange", this.#speedChanged);
+      this.#media?.removeEventListener("pause", this.#stopped);
+      this.#media?.removeEventListener("seeking", this.#sought);
+      this.#media = undefined;
     });
     hls.on(LEVEL_LOADED, (_, { details }) => {
-      this.stay(details);
-      this.skipOutage(details);
-      this.catchUp(details);
+      this.#stay(details);
+      this.#skipOutage(details);
+      this.#catchUp(details);
     });
   }
 
-  private get fastest(): number {
-    return this.isNear ? CATCH_UP_IN_PARTS : CATCH_UP;
+  get #fastest(): number {
+    return this.#isNear ? CATCH_UP_IN_PARTS : CATCH_UP;
   }
 
-  private readonly speedChanged = (): void => {
-    const speed = this.media?.playbackRate ?? 1;
+  readonly #speedChanged = (): void => {
+    const speed = this.#media?.playbackRate ?? 1;
     // hls.js itself chooses only speeds from 1 to this maximum.
-    this.hasOwnSpeed = speed < 1 || speed > this.hls.config.maxLiveSyncPlaybackRate;
-    if (this.hasOwnSpeed) this.setFastest(1);
+    this.#hasOwnSpeed = speed < 1 || speed > this.hls.config.maxLiveSyncPlaybackRate;
+    if (this.#hasOwnSpeed) this.#setFastest(1);
   };
 
-  private readonly stopped = (): void => {
-    this.isFollowing = false;
+  readonly #stopped = (): void => {
+    this.#isFollowing = false;
   };
 
-  private readonly sought = (): void => {
+  readonly #sought = (): void => {
     // hls.js itself skips forward over gaps.
-    if ((this.media?.currentTime ?? 0) < this.position) this.isFollowing = false;
+    if ((this.#media?.currentTime ?? 0) < this.#position) this.#isFollowing = false;
   };
 
   /**
    * Sets the distance from live. If the stream continues without parts, or the page turns low
    * latency off, hls.js's own distance applies again.
    */
-  private stay(details: LevelDetails): void {
+  #stay(details: LevelDetails): void {
     const { live, partList, partHoldBack, holdBack, targetduration } = details;
     const { config } = this.hls;
     const isNear = live && partList !== null && partHoldBack > 0 && config.lowLatencyMode;
-    const isStarting = isNear && this.starts();
-    if (isNear === this.isNear && isStarting === this.isStarting) return;
-    const wasNear = this.isNear;
-    Object.assign(this, { isNear, isStarting });
-    const isAtItsDistance = this.isAtItsDistance(targetduration);
+    const isStarting = isNear && this.#starts();
+    if (isNear === this.#isNear && isStarting === this.#isStarting) return;
+    const wasNear = this.#isNear;
+    this.#isNear = isNear;
+    this.#isStarting = isStarting;
+    const isAtItsDistance = this.#isAtItsDistance(targetduration);
     const { liveSyncDuration, liveSyncDurationCount } = this.own;
     const near = Math.min(
-      this.near(partHoldBack, targetduration),
+      this.#near(partHoldBack, targetduration),
       isStarting ? afterGaps(details) : Infinity,
     );
     // Once this is set, hls.js no longer looks at the distance that the stream states.
@@ -125,12 +126,12 @@ class Distance {
     Reflect.set(this.hls, "targetLatency", isNear ? near : (liveSyncDuration ?? stated));
     // If parts follow whole segments, the player is several seconds too far behind. It skips them,
     // because catching up would take too long.
-    if (isNear && !wasNear && isAtItsDistance) this.skip();
+    if (isNear && !wasNear && isAtItsDistance) this.#skip();
   }
 
   /** Skips forward to the distance from live. */
-  private skip(): void {
-    const { media } = this;
+  #skip(): void {
+    const media = this.#media;
     const { liveSyncPosition: nearer } = this.hls;
     if (nearer !== null && media && media.currentTime < nearer) media.currentTime = nearer;
   }
@@ -140,31 +141,31 @@ class Distance {
    * have data again, or none can come, because its position is no longer listed. hls.js alone stays
    * behind, and so do viewers without a tree. The page's own maximum takes precedence.
    */
-  private skipOutage({ targetduration }: LevelDetails): void {
+  #skipOutage({ targetduration }: LevelDetails): void {
     // The playlist may arrive before the event.
-    this.sought();
+    this.#sought();
     const { liveMaxLatencyDuration, liveMaxLatencyDurationCount } = this.own;
     const hasMaximum = (liveMaxLatencyDuration ?? liveMaxLatencyDurationCount) !== undefined;
-    const { readyState = 0, currentTime = 0, seeking } = this.media ?? {};
+    const { readyState = 0, currentTime = 0, seeking } = this.#media ?? {};
     const begin = this.hls.levels[this.hls.loadLevel]?.details?.fragmentStart ?? 0;
     const hasData = readyState >= HAVE_FUTURE_DATA || currentTime < begin;
-    const skips = this.isNear && this.isFollowing && hasData && !hasMaximum;
-    if (this.isAtItsDistance(targetduration)) {
+    const skips = this.#isNear && this.#isFollowing && hasData && !hasMaximum;
+    if (this.#isAtItsDistance(targetduration)) {
       // Until the new position plays, hls.js may still return the distance of the old one.
-      if (!seeking) this.isFollowing = this.isInTree() && !this.hasOwnSpeed;
-    } else if (skips && this.isFarBehind(targetduration)) this.skip();
-    this.position = currentTime;
+      if (!seeking) this.#isFollowing = this.isInTree() && !this.#hasOwnSpeed;
+    } else if (skips && this.#isFarBehind(targetduration)) this.#skip();
+    this.#position = currentTime;
   }
 
   /** Whether the player is too far behind to catch up by playing faster. */
-  private isFarBehind(targetduration: number): boolean {
+  #isFarBehind(targetduration: number): boolean {
     const { latency, targetLatency } = this.hls;
     const target = targetLatency ?? latency;
     return latency - target >= target + targetduration;
   }
 
   /** Returns how far behind live to play parts, in seconds. */
-  private near(partHoldBack: number, targetduration: number): number {
+  #near(partHoldBack: number, targetduration: number): number {
     const { liveSyncDuration, liveMaxLatencyDuration, ...own } = this.own;
     const { liveSyncDurationCount: count, liveMaxLatencyDurationCount: most = Infinity } = own;
     const counted =
@@ -172,25 +173,25 @@ class Distance {
         ? Math.max(partHoldBack, LEAST_HOLD_BACK / 1_000) + MARGIN
         : count * targetduration;
     const near = liveSyncDuration ?? counted;
-    if (!this.isStarting) return near;
+    if (!this.#isStarting) return near;
     // If the distance exceeded the page's maximum, hls.js would skip forward.
     const room = (liveMaxLatencyDuration ?? most * targetduration) - near - START.further;
     return near + Math.min(START.further, Math.max(0, room));
   }
 
   /** Whether the player and the tree are still starting. */
-  private starts(): boolean {
+  #starts(): boolean {
     const now = performance.now();
-    this.began ??= now;
-    if (this.isInTree()) this.joined ??= now;
-    return now < Math.min(this.began + START.most, (this.joined ?? Infinity) + START.settled);
+    this.#began ??= now;
+    if (this.isInTree()) this.#joined ??= now;
+    return now < Math.min(this.#began + START.most, (this.#joined ?? Infinity) + START.settled);
   }
 
   /** Whether the player plays, and has neither gone back nor fallen far behind. */
-  private isAtItsDistance(targetduration: number): boolean {
+  #isAtItsDistance(targetduration: number): boolean {
     const { latency, targetLatency } = this.hls;
-    const { paused = true, currentTime = 0 } = this.media ?? {};
-    const plays = !paused && currentTime > 0 && currentTime >= this.position;
+    const { paused = true, currentTime = 0 } = this.#media ?? {};
+    const plays = !paused && currentTime > 0 && currentTime >= this.#position;
     return plays && latency < (targetLatency ?? 0) + targetduration;
   }
 
@@ -198,21 +199,21 @@ class Distance {
    * Lets hls.js play faster, but only while the player is a little late. While hls.js may choose a
    * speed, it sets the speed again and again.
    */
-  private catchUp({ live, targetduration }: LevelDetails): void {
+  #catchUp({ live, targetduration }: LevelDetails): void {
     const { latency, targetLatency } = this.hls;
     const behind = latency - (targetLatency ?? latency);
     // A player that is further behind has gone back, or was paused.
-    const isLate = behind > NEAR && !this.isFarBehind(targetduration);
-    this.setFastest(live && isLate && !this.hasOwnSpeed && !this.isStarting ? this.fastest : 1);
+    const isLate = behind > NEAR && !this.#isFarBehind(targetduration);
+    this.#setFastest(live && isLate && !this.#hasOwnSpeed && !this.#isStarting ? this.#fastest : 1);
   }
 
-  private setFastest(rate: number): void {
+  #setFastest(rate: number): void {
     const { config } = this.hls;
     if (this.own.maxLiveSyncPlaybackRate !== undefined || config.maxLiveSyncPlaybackRate === rate)
       return;
     config.maxLiveSyncPlaybackRate = rate;
     // With this maximum, hls.js does not set the speed back to 1.
-    if (rate === 1 && this.media && !this.hasOwnSpeed) this.media.playbackRate = 1;
+    if (rate === 1 && this.#media && !this.#hasOwnSpeed) this.#media.playbackRate = 1;
   }
 }
 

@@ -36,18 +36,18 @@ class FragmentLoader extends TreeLoader {
     const find = () =>
       recognition.object(address, rangeStart, length, segment, this.listed, this.isPart);
     const take = (descriptor: Descriptor | undefined) => {
-      this.take(descriptor, address, (part ?? frag).start);
+      this.#take(descriptor, address, (part ?? frag).start);
     };
     const found = find();
-    if (found || this.timeForSigner() <= 0) take(found);
-    else this.wait(find, () => performance.now() + this.timeForSigner(), take);
+    if (found || this.#timeForSigner() <= 0) take(found);
+    else this.wait(find, () => performance.now() + this.#timeForSigner(), take);
   }
 
   /**
    * Returns how long the fragment can wait to be signed, in ms. A player may see each segment in the
    * CDN's playlist just before the signer does.
    */
-  private timeForSigner(): number {
+  #timeForSigner(): number {
     const { recognition, rate, isThere } = this.tree;
     const { listed, bufferMs, hasLower } = this;
     const before = listed && !this.isPart && isThere() && recognition.before(listed);
@@ -66,12 +66,12 @@ class FragmentLoader extends TreeLoader {
   }
 
   /** Takes the fragment that begins at `start` from the tree if possible, and else from the CDN. */
-  private take(descriptor: Descriptor | undefined, address: string, start: number): void {
+  #take(descriptor: Descriptor | undefined, address: string, start: number): void {
     const { library, playlists, rate, recognition } = this.tree;
     const isNew = descriptor && !playlists.isOutdated(descriptor.key);
     const probes = descriptor && rate.isWorthAProbe(library.better(descriptor.key));
-    if (!isNew || probes || !library.want(descriptor.key, this.timeUntil(start))) {
-      this.readFragment();
+    if (!isNew || probes || !library.want(descriptor.key, this.#timeUntil(start))) {
+      this.#readFragment();
       return;
     }
     if (this.listed && recognition.needsSamples(address, descriptor)) {
@@ -81,18 +81,18 @@ class FragmentLoader extends TreeLoader {
         library.tell();
       });
     }
-    this.follow(descriptor);
+    this.#follow(descriptor);
   }
 
   /** Returns how long it takes until the player reaches a position, in ms. */
-  private timeUntil(start: number): number | undefined {
+  #timeUntil(start: number): number | undefined {
     const media = this.tree.hls?.media;
     if (!media || media.paused || media.buffered.length === 0) return undefined;
     return ((start - media.currentTime) * 1_000) / (media.playbackRate || 1);
   }
 
   /** Waits for an object in the tree, and reports its progress to hls.js. */
-  private follow({ key, length, durationMs }: Descriptor): void {
+  #follow({ key, length, durationMs }: Descriptor): void {
     const { library, rate } = this.tree;
     const { stats } = this;
     // Since when the present source has had time for the fragment, and what was there before.
@@ -118,7 +118,7 @@ class FragmentLoader extends TreeLoader {
       if (waited < Math.max(patience, this.isPart ? watchdogMs(true) : 0)) return undefined;
       // Requests to the CDN take time to begin, so what the line is known to carry counts too.
       const line = since.isCdn ? (rate.bps ?? 0) / 8_000 : 0;
-      if (!this.isTooSlow(length, Math.max(came / waited, line), durationMs)) return undefined;
+      if (!this.#isTooSlow(length, Math.max(came / waited, line), durationMs)) return undefined;
       if (since.isCdn || this.isPart) return (came * 8_000) / waited;
       // Slow peers are no reason for a lower rendition. Only a slow line is.
       since = { at: performance.now(), had: stats.loaded, isCdn: true };
@@ -136,9 +136,9 @@ class FragmentLoader extends TreeLoader {
         this.samples?.cancel();
         if (body && this.samples?.confirm(body) !== false)
           this.succeed(body, rate.timeFor(length, durationMs, moved - since.at));
-        else if (bps === undefined) this.readFragment();
+        else if (bps === undefined) this.#readFragment();
         else {
-          this.preferLesser(bps);
+          this.#preferLesser(bps);
           this.giveUp();
         }
       },
@@ -152,12 +152,12 @@ class FragmentLoader extends TreeLoader {
    *
    * hls.js makes such a check itself, but never abandons a fragment for the lowest rendition.
    */
-  private isTooSlow(length: number, pace: number, durationMs: number): boolean {
+  #isTooSlow(length: number, pace: number, durationMs: number): boolean {
     const { bufferMs: left, hasLower, stats } = this;
     return hasLower && left < durationMs * 2.5 && length - stats.loaded > (pace * left) / 2;
   }
 
-  private preferLesser(bps: number): void {
+  #preferLesser(bps: number): void {
     const { hls } = this.tree;
     const least = hls?.levels[hls.minAutoLevel]?.maxBitrate ?? 0;
     if (hls) hls.bandwidthEstimate = Math.max(bps, least);
@@ -167,7 +167,7 @@ class FragmentLoader extends TreeLoader {
    * Abandons a fragment that hls.js's own loader reads too slowly. It shares the line with the tree,
    * which goes on sending a rendition that the line may not carry.
    */
-  private watchPlainRead(durationMs: number): void {
+  #watchPlainRead(durationMs: number): void {
     const { stats } = this;
     const start = performance.now();
     this.watching = setInterval(() => {
@@ -175,20 +175,20 @@ class FragmentLoader extends TreeLoader {
       const pace = stats.loaded / waited;
       const isJudged = waited >= durationMs && this.tree.isThere();
       // A response need not say how long it is.
-      const length = stats.total || (this.bitrate() * durationMs) / 8_000;
-      if (!isJudged || !this.isTooSlow(length, pace, durationMs)) return;
-      this.preferLesser(pace * 8_000);
+      const length = stats.total || (this.#bitrate() * durationMs) / 8_000;
+      if (!isJudged || !this.#isTooSlow(length, pace, durationMs)) return;
+      this.#preferLesser(pace * 8_000);
       this.abort();
     }, CDN_PATIENCE_MS);
   }
 
   /** Returns the rate of the rendition that the player loads, in bit/s. */
-  private bitrate(): number {
+  #bitrate(): number {
     const { hls } = this.tree;
     return hls?.levels[hls.loadLevel]?.maxBitrate ?? 0;
   }
 
-  private readFragment(): void {
+  #readFragment(): void {
     const { context } = this;
     const uri = this.listed?.uri ?? context?.url ?? "";
     const waiting = (this.waiting = new AbortController());
@@ -200,7 +200,7 @@ class FragmentLoader extends TreeLoader {
         return;
       }
       this.asking = asking;
-      this.readNow();
+      this.#readNow();
     };
     if (typeof asking === "function") {
       read(asking);
@@ -221,9 +221,9 @@ class FragmentLoader extends TreeLoader {
     this.asking = undefined;
   }
 
-  private readNow(): void {
+  #readNow(): void {
     const { frag } = this.context as FragmentLoaderContext;
-    if (!this.isPart && frag.duration > 0) this.watchPlainRead(frag.duration * 1_000);
+    if (!this.isPart && frag.duration > 0) this.#watchPlainRead(frag.duration * 1_000);
     this.readPlainly(({ data }) => {
       const { loaded, loading } = this.stats;
       this.tree.plain(loaded);
