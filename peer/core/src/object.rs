@@ -250,6 +250,8 @@ impl Object {
 
     pub(crate) fn drop_chunks(&mut self) {
         self.chunks.iter_mut().for_each(|chunk| *chunk = None);
+        self.earlier = Provenance::default();
+        self.shares.iter_mut().for_each(|share| share.from = Provenance::default());
         self.count_missing();
     }
 

@@ -286,6 +286,13 @@ impl Track {
         self.asked.is_none() && self.offered_at.is_some_and(|at| now < at + HANDOVER)
     }
 
+    /// Returns whether an object is still in the origin's playlist; `None` if that is not known.
+    pub(crate) fn is_listed(&self, key: &ObjectKey) -> Option<bool> {
+        let window = u64::from(self.header()?.window_segments);
+        let newest = self.newest.filter(|newest| newest.epoch == key.epoch && window > 0)?;
+        Some(key.sequence + window > newest.sequence)
+    }
+
     pub(crate) fn is_wanted(&self, key: &ObjectKey) -> bool {
         self.start.is_some_and(|start| *key >= start)
     }

@@ -22,6 +22,8 @@ pub struct Player {
     pub completed: BTreeMap<u64, Duration>,
     /// When each unverified segment arrived.
     pub unverified: BTreeMap<u64, Duration>,
+    /// The segments that the engine has given up.
+    pub(crate) lost: BTreeSet<u64>,
     /// Where the bytes of each segment came from.
     pub from: BTreeMap<u64, Provenance>,
     /// Whether unverified objects may have other bytes than at the origin.
@@ -34,7 +36,9 @@ pub struct Player {
 impl Player {
     pub(crate) fn take(&mut self, publication: Publication, origin: &Origin, now: Duration) {
         match publication {
-            Publication::Header(_) | Publication::Evicted { .. } | Publication::Lost { .. } => {}
+            Publication::Header(_) => {}
+            Publication::Evicted { object } => drop(self.chunks.remove(&object)),
+            Publication::Lost { object } => self.lost.extend(origin.numbers(&object)),
             Publication::Listed(statement) => match &*statement {
                 Statement::Object(descriptor) => {
                     let init = descriptor.init_key();

@@ -118,6 +118,16 @@ fn an_audience_recovers_after_it_has_filled_its_servers_line() {
 }
 
 #[test]
+fn an_audience_recovers_after_all_of_it_has_fallen_out_of_the_playlist() {
+    let scene = scenes().into_iter().find(|scene| scene.name == "one-server").expect("a scene");
+    // With this seed, the first viewers can upload little.
+    let with = scene.with_homes(40).with_origin(36).run(13, Delivery::Espalier);
+    // With the CDN alone, the viewers stall for 8,200 s.
+    assert!(with.stalled < Duration::from_secs(8_200 / 3), "{:?}", with.stalled);
+    assert!(with.offload() > 80.0, "{}", with.offload());
+}
+
+#[test]
 fn the_others_play_on_and_share_again_when_half_of_the_audience_leaves() {
     let (with, _) = compare("half-leave", 2);
     assert!(with.offload() > 70.0, "{}", with.offload());

@@ -52,11 +52,15 @@ impl RelayEngine {
         } else {
             self.is_cdn_full(t, stripe, object) && !self.links.values().any(waits_here)
         };
+        // A parent that has skipped overdue segments refuses them. Its subtree would fill the line with them.
+        let hold_back = self.tracks[t].hold_back();
+        let age = self.now.saturating_sub(object.arrived);
+        let is_overdue = !is_near && age > hold_back && age < hold_back * LONG_PATIENCE;
         is_full
             && self.tracks[t].is_wanted(&descriptor.key)
             && self.can_ask(parent)
             && stripe.decision.subscribe.contains(&Some(parent))
-            && !object.share(number).is_refused_by(parent)
+            && (is_overdue || !object.share(number).is_refused_by(parent))
     }
 
     /// Returns whether the CDN is too slow for the stream's usual rate, or is needed by the upper levels.

@@ -350,8 +350,10 @@ impl RelayEngine {
                 track.is_overdue(now) || !track.stripes.iter().any(Stripe::delivers_statements);
             decisions().any(|decision| decision.root) || track.bypass.active || unheard && !patient
         };
-        let wanted =
-            self.incarnation.is_some() && (self.tracks.is_empty() || self.tracks.iter().any(needs));
+        // On a slow line, the first of the feed's statements would end the need for the newer ones.
+        let is_catching_up = self.feed.open && !self.feed.caught_up;
+        let wanted = self.incarnation.is_some()
+            && (is_catching_up || self.tracks.is_empty() || self.tracks.iter().any(needs));
         if wanted == self.feed.wanted {
             return;
         }

@@ -20,8 +20,8 @@ use super::RelayEngine;
 
 /// The number of chunks in flight on a link while the remote peer is sending.
 const CHUNKS_UNDER_WAY: u32 = 3;
-/// How long an object counts as listed at the origin if no header defines the window, in target
-/// durations.
+/// How long an object is awaited, in target durations. It counts as listed at the origin for so long if no
+/// header defines the window.
 const UNLISTED_AFTER: u32 = 8;
 /// The number of failed requests after which an object is given up, if its play-out deadline has
 /// passed and the origin no longer lists it.
@@ -251,16 +251,15 @@ impl RelayEngine {
         }
     }
 
-    /// Returns whether an object is unavailable and no longer listed, or overdue and skipped by the player.
+    /// Returns whether an object is no longer listed and nobody delivers it, or overdue and skipped by the player.
     pub(super) fn is_hopeless(&self, t: usize, key: ObjectKey, object: &Object) -> bool {
         let track = &self.tracks[t];
-        let window = track.header().map_or(0, |header| u64::from(header.window_segments));
-        let listed = match track.newest.filter(|newest| newest.epoch == key.epoch) {
-            Some(newest) if window > 0 => key.sequence + window > newest.sequence,
-            Some(_) | None => self.now < object.arrived + track.target() * UNLISTED_AFTER,
-        };
+        let is_old = self.now >= object.arrived + track.target() * UNLISTED_AFTER;
+        let listed = track.is_listed(&key).unwrap_or(!is_old);
         let waits = object.player_waits.is_some_and(|at| self.now < at + track.target() * 4);
-        let has_failed = object.failed_fetches >= MAX_FAILURES && !object.is_being_read();
+        // Some players would wait for ever for a segment that is left to the parent.
+        let has_failed = (object.failed_fetches >= MAX_FAILURES || is_old && key.is_played())
+            && !object.is_being_read();
         let is_skipped = key.is_played() && track.asked > Some(key) && !object.is_asked_for;
         let is_gone = has_failed && !listed && self.time_left(t, &key).is_zero();
         !waits && (is_gone || is_skipped && self.now > object.arrived + track.hold_back())
@@ -268,8 +267,9 @@ impl RelayEngine {
 
     /// Stops receiving an object. One that the player has only skipped can be requested again.
     pub(super) fn give_up(&mut self, t: usize, key: ObjectKey) {
-        let publication = if self.ring.get(&key).is_some_and(|it| it.failed_fetches < MAX_FAILURES)
-        {
+        let is_skipped = self.tracks[t].asked > Some(key)
+            && self.ring.get(&key).is_some_and(|it| it.failed_fetches < MAX_FAILURES);
+        let publication = if is_skipped {
             self.ring.evict_one(&key);
             self.tracks[t].playout.skip(&key, self.now);
             Publication::Evicted { object: key }

@@ -71,9 +71,15 @@ impl RelayEngine {
     /// Returns whether data in a slow uplink would delay the acknowledgements for what the player needs
     /// soon. An uplink that may be one of the slowest waits for a full buffer or an idle downlink.
     fn needs_uplink(&self, track: &Track) -> bool {
+        // Viewers who all wait for each other would otherwise never send anything.
+        let is_receiving = || {
+            self.is_reading()
+                || track.stripes.iter().any(|it| self.now <= it.progress + track.patience())
+        };
         let is_short = || {
             track.index.is_some_and(|it| !it.is_parts() && self.ring.wanted_of(it).next().is_some())
                 && track.playout.buffer(self.now) < track.relay_time()
+                && is_receiving()
         };
         self.uplink.is_slow() && track.held_up_to.is_some()
             || self.uplink.is_unproven() && is_short()

@@ -292,7 +292,11 @@ impl RelayEngine {
             let duration = self.ring.get(&key).map(|object| object.descriptor().duration);
             track.rhythm.note(duration.unwrap_or_default(), now);
         }
-        if self.tracks[t].is_wanted(&key) {
+        // A parent may fill a gap that the feed has left, long after the player has passed it.
+        let track = &self.tracks[t];
+        let is_past =
+            key.is_played() && track.signed > Some(key) && track.is_listed(&key) == Some(false);
+        if track.is_wanted(&key) && !is_past {
             self.admit(t, key);
         } else if self.feed.caught_up {
             // The first object of a new channel arrives after the feed has sent all its current

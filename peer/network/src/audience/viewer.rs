@@ -200,6 +200,8 @@ impl Viewer {
         if let Some(number) = self.screen.loading.filter(has) {
             self.play(number, network, figures);
         }
+        // The player repeats a failed request until the segment has left its playlist.
+        self.screen.loading.take_if(|it| store.lost.contains(it));
         let listed = store.listed.last().map(|key| network.origin.numbers(key).start);
         if let Some(newest) = listed.filter(|_| self.screen.reloads(network.now)) {
             self.screen.on_playlist(newest, network.now);

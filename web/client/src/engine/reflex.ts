@@ -241,7 +241,10 @@ export function tendFeed(e: RelayEngine): void {
       track.isOverdue(e.now) || !track.stripes.some((stripe) => stripe.deliversStatements);
     return decisions.some((decision) => decision.root) || track.bypass || (unheard && !patient);
   };
-  const wanted = e.incarnation !== undefined && (e.tracks.length === 0 || e.tracks.some(needs));
+  // On a slow line, the first of the feed's statements would end the need for the newer ones.
+  const isCatchingUp = e.feed.open && !e.feed.caughtUp;
+  const wanted =
+    e.incarnation !== undefined && (isCatchingUp || e.tracks.length === 0 || e.tracks.some(needs));
   if (wanted === e.feed.wanted) return;
   Object.assign(e.feed, { wanted, open: false, caughtUp: false });
   if (!wanted) e.spare = [];

@@ -211,14 +211,12 @@ function chunksUnderWay(e: RelayEngine, track: Track, number: number, key: Objec
 
 export function isHopeless(e: RelayEngine, track: Track, object: RingObject): boolean {
   const { key } = object;
-  const window = BigInt(track.trackHeader?.windowSegments ?? 0);
-  const { newest } = track;
-  const listed =
-    newest?.epoch === key.epoch && window > 0n
-      ? key.sequence + window > newest.sequence
-      : e.now < object.arrived + track.target * UNLISTED_AFTER;
+  const isOld = e.now >= object.arrived + track.target * UNLISTED_AFTER;
+  const listed = track.isListed(key) ?? !isOld;
   const waits = object.playerWaits !== undefined && e.now < object.playerWaits + track.target * 4;
-  const hasFailed = object.failedFetches >= MAX_FAILURES && !object.isBeingRead;
+  // Some players would wait for ever for a segment that is left to the parent.
+  const hasFailed =
+    (object.failedFetches >= MAX_FAILURES || (isOld && isPlayed(key))) && !object.isBeingRead;
   const isSkipped = isPlayed(key) && compareKeys(track.asked ?? key, key) > 0 && !object.isAskedFor;
   const isGone = hasFailed && !listed && timeLeft(e, track, key) === 0;
   return !waits && (isGone || (isSkipped && e.now > object.arrived + track.holdBack));
@@ -227,7 +225,7 @@ export function isHopeless(e: RelayEngine, track: Track, object: RingObject): bo
 /** Stops receiving an object. One that the player has only skipped can be requested again. */
 export function giveUp(e: RelayEngine, track: Track, object: RingObject): void {
   const { key } = object;
-  const isSkipped = object.failedFetches < MAX_FAILURES;
+  const isSkipped = compareKeys(track.asked ?? key, key) > 0 && object.failedFetches < MAX_FAILURES;
   if (isSkipped) {
     e.ring.evictOne(object);
     track.playout.skip(key, e.now);

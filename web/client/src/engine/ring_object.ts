@@ -19,7 +19,7 @@ export function nowhere(): Provenance {
 /** The state of the chunks of an object that belong to one stripe. */
 export interface Share {
   missing: number;
-  readonly from: Provenance;
+  from: Provenance;
   lastChunk: number;
   asked: { readonly peer: string; readonly at: number } | undefined;
   /** The first chunk that the parent was told to omit, because the CDN was asked for it. */
@@ -141,6 +141,8 @@ export class RingObject {
 
   dropChunks(): void {
     this.#chunks.fill(undefined);
+    this.#earlier = nowhere();
+    for (const share of this.#shares) share.from = nowhere();
     this.#countMissing();
   }
 

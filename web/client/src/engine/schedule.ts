@@ -268,12 +268,15 @@ function leavesToParent(e: RelayEngine, track: Track, number: number, object: Ri
   const isFull = isNear
     ? e.cdnSpeed.transferTime(descriptor, e.now, LONG_PATIENCE) * room > descriptor.durationMs
     : isCdnFull(e, track, depth, object) && ![...e.links.values()].some(waitsHere);
+  // A parent that has skipped overdue segments refuses them. Its subtree would fill the line with them.
+  const age = e.now - object.arrived;
+  const isOverdue = !isNear && age > track.holdBack && age < track.holdBack * LONG_PATIENCE;
   return (
     isFull &&
     track.isWanted(object.key) &&
     canAsk(e, parent) &&
     decision.subscribe.includes(parent) &&
-    !object.share(number).refusedBy.includes(parent)
+    (isOverdue || !object.share(number).refusedBy.includes(parent))
   );
 }
 

@@ -7,6 +7,7 @@
 import { CHUNK_SIZE } from "../media/limits.js";
 import { isInParts, isPlayed } from "../media/object.js";
 import type { SignedStatement } from "../media/statement.js";
+import { isReading } from "./fetching.js";
 import { DATA_HEADER_LENGTH, encodeFrame, encodePing } from "./frame.js";
 import type { Link } from "./link.js";
 import { flushOutbox, isInLan, send } from "./links.js";
@@ -53,10 +54,16 @@ export function pump(e: RelayEngine): void {
 }
 
 /** Whether data in a slow uplink would delay the acknowledgements for what the player needs soon. */
-function needsUplink({ uplink, ring, now }: RelayEngine, track: Track): boolean {
+function needsUplink(e: RelayEngine, track: Track): boolean {
+  const { uplink, ring, now } = e;
   if (uplink.isSlow && track.heldUpTo !== undefined) return true;
   if (!uplink.isUnproven || track.isInParts || track.index === undefined) return false;
-  return ring.wantedOf(track.index).length > 0 && track.playout.buffer(now) < track.relayTime;
+  return (
+    ring.wantedOf(track.index).length > 0 &&
+    track.playout.buffer(now) < track.relayTime &&
+    // Viewers who all wait for each other would otherwise never send anything.
+    (isReading(e) || track.stripes.some(({ progress }) => now <= progress + track.patience))
+  );
 }
 
 /**

@@ -222,7 +222,9 @@ function takeDescriptor(
     endBypass(e, track, key, descriptor.durationMs);
     track.rhythm.note(descriptor.durationMs, e.now);
   }
-  if (track.isWanted(key)) admit(e, track, key);
+  // A parent may fill a gap that the feed has left, long after the player has passed it.
+  const isPast = isPlayed(key) && track.isListed(key) === false;
+  if (track.isWanted(key) && !isPast) admit(e, track, key);
   // On a new channel the feed catches up before any object exists. The first one starts the track.
   else if (e.feed.caughtUp) startAtNewest(e, track);
   if (track.unsigned.get(key)) {

@@ -328,6 +328,13 @@ export class Track {
     return stripe.decision.flowing ? "flowing" : undefined;
   }
 
+  /** Whether an object is still in the origin's playlist; undefined if that is not known. */
+  isListed({ epoch, sequence }: ObjectKey): boolean | undefined {
+    const window = BigInt(this.trackHeader?.windowSegments ?? 0);
+    const { newest } = this;
+    return newest?.epoch === epoch && window > 0n ? sequence + window > newest.sequence : undefined;
+  }
+
   isWanted(key: ObjectKey): boolean {
     return this.start !== undefined && compareKeys(key, this.start) >= 0;
   }

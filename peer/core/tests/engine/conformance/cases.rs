@@ -106,7 +106,7 @@ pub(crate) fn all() -> Value {
         bypass::segments(),
         bypass::parts(),
     ];
-    let cases = [cases, &late::all(), &helpers::all()].concat();
+    let cases = [cases, &late::all(), &helpers::all(), &super::overdue::all()].concat();
     json!({
         "about": "What a relay engine does: inputs, and the commands that each brings, as lines. Normative text: WIRE.md. \
                   The byte at a place of an object is (place + 13 x sequence) mod 251.",

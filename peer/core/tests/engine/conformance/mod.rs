@@ -13,6 +13,7 @@ mod joins;
 mod late;
 mod limits;
 mod noise;
+mod overdue;
 mod parts;
 mod reads;
 mod replay;

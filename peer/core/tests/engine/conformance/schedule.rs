@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::replay::{hex, key_text, play};
 use super::script::{CHILD, LENGTH, PARENT, SECOND, STANDBY, Script, id, segment, statements};
 
-fn wants(script: &mut Script, sequence: u64, within: Option<u64>) {
+pub(super) fn wants(script: &mut Script, sequence: u64, within: Option<u64>) {
     let object = key_text(&segment(sequence));
     script.step(json!({ "type": "player_wants", "object": object, "within": within }));
 }
