@@ -23,8 +23,8 @@ pub const PING_AGAIN_AFTER: Duration = Duration::from_millis(250);
 /// The maximum time between pings, however much data arrives. It keeps the round-trip time up to
 /// date.
 pub const RTT_INTERVAL: Duration = Duration::from_secs(5);
-/// A new link is pinged at doubling intervals, from this one on. The first ping often gets no answer, and
-/// with Wi-Fi it takes several to find the shortest round trip.
+/// A new link is pinged at doubling intervals, from this one on. A native offerer drops its pings until it has heard the other side,
+/// and with Wi-Fi it takes several to find the shortest round trip.
 const FIRST_INTERVAL: Duration = Duration::from_millis(100);
 /// A link is silent after this long without a byte.
 pub const SILENT_AFTER: Duration = Duration::from_secs(1);
