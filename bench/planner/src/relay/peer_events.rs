@@ -171,8 +171,8 @@ impl RelayRun {
                     self.peer_slots.slot(parent).map_or(CDN, |slot| slot.0)
                 }
             });
-            let planned = track.is_some_and(|track| track.make_before_break);
-            self.change(slot, u8::try_from(tree).unwrap_or(0), source, planned);
+            let is_move = track.is_some_and(|track| track.make_before_break);
+            self.change(slot, u8::try_from(tree).unwrap_or(0), source, is_move);
         }
         if !self.live {
             self.newest.insert(peer, assignment);
@@ -182,11 +182,14 @@ impl RelayRun {
         }
     }
 
-    fn change(&mut self, slot: PeerSlot, tree: u8, source: u32, planned: bool) {
+    fn change(&mut self, slot: PeerSlot, tree: u8, source: u32, is_move: bool) {
         let place = self.audience.place_mut(slot, tree);
         let before = core::mem::replace(&mut place.source, source);
         if before != source {
-            self.counts.moved(before, source, planned);
+            // A child whose parent has left also moves, away from the CDN. That is a repair.
+            let has_left = ![CDN, NO_SOURCE].contains(&before)
+                && !self.audience.viewer(PeerSlot(before)).is_present(self.now);
+            self.counts.moved(before, source, is_move && !has_left);
         }
         if source == NO_SOURCE {
             self.counts.feed(self.audience.place_mut(slot, tree), false);

@@ -110,7 +110,7 @@ impl CellEngine {
         self.absences.begin(peer, self.now);
         self.dispatch.stop_sending(peer);
         self.forest.set_session(known, Session::Missing);
-        if self.reported_dead.contains(&peer) {
+        if self.reported_dead.contains(&peer) || self.forest.is_silent_parent(known) {
             self.remove_absent(&[peer], true);
         }
     }

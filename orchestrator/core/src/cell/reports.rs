@@ -92,15 +92,15 @@ impl CellEngine {
         self.forest.set_substitute(node, is_silent.then_some(report.source));
         match report.state {
             SourceState::Repairing => {
-                // A silent parent may resume. A parent without a session will not, so the peer's
-                // own choice is adopted.
-                let lost = self.lost_parent(node);
-                if lost.is_some() {
+                // A silent parent may resume. One without a session will not. A standby that the
+                // peer has chosen is adopted, but the CDN is not: the peer gets a new parent at once.
+                let lost = self.lost_parent(node).filter(|_| is_silent);
+                if lost.is_some() && report.source != Source::Cdn {
                     self.handle_switch(node, report);
                 }
                 self.forest.set_flow(node, Flow::Repairing);
                 // Its link is reported dead only much later, because links outlast short outages.
-                if let Some(parent) = lost.filter(|_| self.lost_parent(node).is_none()) {
+                if let Some(parent) = lost {
                     self.remove_absent(&[parent], true);
                 }
             }

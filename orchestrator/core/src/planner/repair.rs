@@ -143,6 +143,12 @@ impl Forest {
         self.reset_timer(Timer::Silence(node), before, due);
     }
 
+    /// Whether a child of the peer has reported that it is silent.
+    pub(crate) fn is_silent_parent(&self, peer: PeerRef) -> bool {
+        let mut children = self.nodes_of(peer).flat_map(|node| &self[node].children);
+        children.any(|child| self[*child].silence.is_some())
+    }
+
     /// Gives a node another parent, because its own has been silent for longer than an outage.
     pub(super) fn leave_silent_parent(&mut self, node: NodeRef) {
         let record = &self[node];

@@ -57,19 +57,24 @@ fn a_childs_own_switch_to_its_standby_is_adopted() {
 }
 
 #[test]
-fn a_substitute_for_a_silent_parent_is_adopted_only_if_the_parent_has_no_session() {
-    let mut world = contributors(1..=12, 4 * MBIT);
-    world.follows_assignments = false;
-    let rows = world.engine.topology().into_iter();
-    let child = rows.filter(|row| row.depth == 3).last().unwrap();
-    let Some(Source::Peer(parent)) = child.source else { panic!("it has a parent") };
-    let repairs = |world: &mut World| {
-        world.report_source(child.peer, &track("v0"), Source::Cdn, SourceState::Repairing);
-        world.row(child.peer.0).source
-    };
-    assert_eq!(repairs(&mut world), child.source);
-    world.detach(parent.0);
-    assert_eq!(repairs(&mut world), Some(Source::Cdn));
+fn the_child_of_a_silent_parent_without_a_session_gets_a_new_parent_at_once() {
+    for (is_reported_first, has_standby) in [(true, false), (false, false), (false, true)] {
+        let mut world = contributors(1..=12, 4 * MBIT);
+        world.follows_assignments = false;
+        let child = world.engine.topology().into_iter().rfind(|row| row.depth == 3).unwrap();
+        let Some(Source::Peer(parent)) = child.source else { panic!("it has a parent") };
+        let substitute = if has_standby { child.standby.unwrap() } else { Source::Cdn };
+        for reports in [is_reported_first, !is_reported_first] {
+            assert_eq!(world.row(child.peer.0).source, child.source, "one sign is not enough");
+            if reports {
+                world.report_source(child.peer, &track("v0"), substitute, SourceState::Repairing);
+            } else {
+                world.detach(parent.0);
+            }
+        }
+        assert_eq!(world.row(child.peer.0).source, child.standby);
+        assert!(world.engine.topology().iter().all(|row| row.peer != parent));
+    }
 }
 
 #[test]
