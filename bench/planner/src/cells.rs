@@ -66,9 +66,10 @@ impl CellMembers for Members<'_> {
         Some(self.0.get(cell as usize)?.as_ref()?.count)
     }
 
-    fn localities(&self, cell: u32) -> Vec<Locality> {
+    /// A simulated viewer's uplink does not depend on where it is.
+    fn viewers(&self, cell: u32) -> Vec<(Locality, u32)> {
         let slots = self.0[cell as usize].iter().flat_map(|cell| cell.slots.iter().flatten());
-        slots.map(|slot| self.1[slot.0 as usize].newcomer.profile.locality).collect()
+        slots.map(|slot| (self.1[slot.0 as usize].newcomer.profile.locality, 1_000)).collect()
     }
 }
 

@@ -1,14 +1,14 @@
 //! Divides a channel's audience into cells, and merges them again.
 //!
 //! Each area keeps room for as many viewers as it has gained in the last [`HORIZON`]. If it has
-//! less, it gets new cells, and so does each smaller area that many of its viewers are in. Only
-//! newcomers go there, so nobody moves.
+//! less, it gets new cells, and so does each smaller area that many of its viewers are in, unless that
+//! would separate viewers from the uplinks that they need. Only newcomers go there, so nobody moves.
 //!
 //! A cell is merged if it is small, has stopped growing, and the other cells have room for its
 //! viewers. It closes, and its viewers move to other cells within [`CellSize::merge_time`].
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use espalier_protocol::{Locality, PeerId};
 
@@ -20,6 +20,8 @@ const HORIZON: Duration = Duration::from_secs(10);
 const SAMPLED_CELLS: usize = 8;
 /// At most one in this many viewers is in a cell that closes, unless there is only one such cell.
 const ONE_MOVES_IN: u64 = 16;
+/// Viewers who can send so many thousandths of a stream each need no others.
+const AMPLE_PERMILLE: u64 = 1_250;
 
 /// The number of viewers with which a cell is full.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,8 +52,8 @@ impl CellSize {
 pub trait CellMembers {
     /// Returns the number of a cell's viewers; `None` if its owner has not started it.
     fn count(&self, cell: u32) -> Option<u32>;
-    /// Returns where each viewer of a cell is.
-    fn localities(&self, cell: u32) -> Vec<Locality>;
+    /// Returns where each viewer of a cell is, and how many thousandths of its stream it can send.
+    fn viewers(&self, cell: u32) -> Vec<(Locality, u32)>;
 }
 
 /// The engine that decides which cells a channel has. It runs at the owner of cell 0.
@@ -78,6 +80,13 @@ struct AreaLoad {
     room: u64,
     /// Whether it has a cell that does not close.
     is_served: bool,
+}
+
+/// The viewers of one area, and how many thousandths of a stream they can send together.
+#[derive(Debug, Default)]
+struct Part {
+    viewers: u64,
+    supply: u64,
 }
 
 type Loads = BTreeMap<CellArea, AreaLoad>;
@@ -184,34 +193,58 @@ impl Division {
             };
             let count = missing.div_ceil(self.size.0.into()).max(1);
             new.extend((0..count).map(|_| *area));
-            let is_new = |part: &CellArea| !loads.get(part).is_some_and(|it| it.is_served);
-            new.extend(self.large_parts(*area, cells, members).into_iter().filter(is_new));
+            let mut parts = self.parts(*area, cells, members);
+            parts.retain(|part, _| part == area || !loads.get(part).is_some_and(|it| it.is_served));
+            new.extend(self.separable_parts(*area, parts));
         }
         new
     }
 
-    /// Returns the next smaller areas that many viewers in the cells of this one are in.
-    fn large_parts(
+    /// Groups the viewers in an area's newest cells by the next smaller area, if they are in one.
+    fn parts(
         &self,
         area: CellArea,
         cells: &[(CellRecord, u64)],
         members: &impl CellMembers,
-    ) -> BTreeSet<CellArea> {
+    ) -> BTreeMap<CellArea, Part> {
         let used = |(cell, viewers): &&(CellRecord, u64)| {
             cell.area == area && *viewers >= self.size.quarter()
         };
         let newest = cells.iter().rev().filter(used).take(SAMPLED_CELLS);
-        let mut counts: BTreeMap<CellArea, u64> = BTreeMap::new();
-        for locality in newest.flat_map(|(cell, _)| members.localities(cell.number)) {
-            let smaller = CellArea::of(&locality).and_wider().take_while(|part| *part != area);
-            if let Some(part) = smaller.last() {
-                *counts.entry(part).or_default() += 1;
+        let mut parts: BTreeMap<CellArea, Part> = BTreeMap::new();
+        for (locality, permille) in newest.flat_map(|(cell, _)| members.viewers(cell.number)) {
+            // A viewer may have moved to another region since it joined.
+            let is_inside = |part: &CellArea| part.and_wider().nth(1) == Some(area);
+            let smaller = CellArea::of(&locality).and_wider().find(is_inside);
+            let part = parts.entry(smaller.unwrap_or(area)).or_default();
+            part.viewers += 1;
+            part.supply += u64::from(permille);
+        }
+        parts
+    }
+
+    /// Returns the large parts of an area that neither need the uplinks of the others, nor are needed by
+    /// them. A mobile provider's cells would have no parents at all.
+    fn separable_parts(&self, area: CellArea, parts: BTreeMap<CellArea, Part>) -> Vec<CellArea> {
+        let viewers: u64 = parts.values().map(|part| part.viewers).sum();
+        let supply: u64 = parts.values().map(|part| part.supply).sum();
+        // The uplinks of newcomers are not measured yet, so nearly the mean counts as enough too.
+        let needed = (supply / viewers.max(1) * 9 / 10).min(AMPLE_PERMILLE);
+        let tolerated = needed * viewers / 100;
+        let mut spare = supply + tolerated - needed * viewers;
+        let mut separable = Vec::new();
+        for (smaller, part) in parts {
+            let need = needed * part.viewers;
+            if smaller != area
+                && part.viewers >= self.size.quarter()
+                && part.supply + tolerated >= need
+                && let Some(rest) = (spare + need).checked_sub(part.supply)
+            {
+                spare = rest;
+                separable.push(smaller);
             }
         }
-        // A viewer may have moved to another region since it joined.
-        let is_inside = |part: &CellArea| part.and_wider().nth(1) == Some(area);
-        let large = counts.into_iter().filter(|(_, count)| *count >= self.size.quarter());
-        large.map(|(part, _)| part).filter(is_inside).collect()
+        separable
     }
 
     /// Closes the smallest cells whose viewers have room in others.

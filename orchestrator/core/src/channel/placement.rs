@@ -2,7 +2,10 @@
 //!
 //! An office or a site is in one cell, so that its line carries one copy. That is the cell with most
 //! of its viewers, until this closes or is a quarter too full. Relays go where the viewers' own
-//! uplinks do not suffice. Each move changes parents, so what works stays as it is.
+//! uplinks do not suffice, and then [other viewers](contributors) do. Each move changes parents, so what
+//! works stays as it is.
+
+mod contributors;
 
 use core::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,6 +67,13 @@ impl Resident {
         });
         residents.collect()
     }
+
+    /// Returns what [`CellMembers::viewers`](super::CellMembers::viewers) says of it; `None` for a relay.
+    pub fn as_viewer(&self) -> Option<(Locality, u32)> {
+        let permille = self.supply.saturating_mul(1_000).checked_div(self.cost).unwrap_or(0);
+        let permille = u32::try_from(permille).unwrap_or(u32::MAX);
+        (self.role != PeerRole::Relay).then_some((self.locality, permille))
+    }
 }
 
 /// A cell that does not close, with the peers that are in it or on their way there.
@@ -73,6 +83,9 @@ struct Load<'a> {
     /// What its viewers cost, and what they can send.
     cost: u128,
     own_supply: u128,
+    /// How many of them can send anything, and those of these that can move at no cost to others.
+    contributors: usize,
+    idle: Vec<&'a Resident>,
     relays: Vec<&'a Resident>,
     relay_supply: u128,
 }
@@ -101,6 +114,8 @@ struct Placement<'a> {
     size: usize,
     loads: BTreeMap<u32, Load<'a>>,
     places: Places,
+    /// The number of viewers in `places` that move on their own.
+    moving: usize,
 }
 
 /// Returns the places for the peers of all cells in the table.
@@ -114,26 +129,39 @@ pub fn place(table: &CellTable, size: CellSize, mut residents: Vec<Resident>) ->
     residents.dedup_by_key(|it| it.peer);
     let running =
         table.cells.iter().filter(|it| matches!(it.phase, CellPhase::Open | CellPhase::Full));
-    let empty =
-        |area| Load { area, peers: 0, cost: 0, own_supply: 0, relays: Vec::new(), relay_supply: 0 };
+    let empty = |area| Load {
+        area,
+        peers: 0,
+        cost: 0,
+        own_supply: 0,
+        contributors: 0,
+        idle: Vec::new(),
+        relays: Vec::new(),
+        relay_supply: 0,
+    };
     let mut placement = Placement {
         table,
         size: size.0 as usize,
         loads: running.map(|it| (it.number, empty(it.area))).collect(),
         places: Places::default(),
+        moving: 0,
     };
     let mut offices = Vec::new();
     for members in residents.chunk_by(|one, next| party(one) == party(next)) {
         match party(&members[0]) {
-            Some(relay @ Party::Relay(_)) => {
+            Some(relay @ Party::Peer(_)) => {
                 placement.add_relay(placement.home(relay, members), &members[0])
             }
             Some(party) if placement.is_office(party, members) => offices.push((party, members)),
-            Some(_) | None => members.iter().for_each(|it| placement.add_viewer(it.cell, it)),
+            Some(_) if members.len() > 1 => {
+                members.iter().for_each(|it| placement.add_viewer(it.cell, it));
+            }
+            Some(_) | None => members.iter().for_each(|it| placement.add_lone_viewer(it)),
         }
     }
     placement.place_offices(offices);
     placement.place_relays();
+    placement.place_contributors();
     placement.places
 }
 
@@ -164,11 +192,12 @@ impl<'a> Placement<'a> {
             load.peers += 1;
             load.cost += u128::from(viewer.cost);
             load.own_supply += u128::from(viewer.supply);
+            load.contributors += usize::from(viewer.supply > 0);
         }
     }
 
     fn add_relay(&mut self, cell: u32, relay: &'a Resident) {
-        let party = Party::Relay(relay.peer);
+        let party = Party::Peer(relay.peer);
         let has_room =
             self.places.cells.len() < MAX_PLACES || self.places.cells.contains_key(&party);
         if let Some(load) = self.loads.get_mut(&cell).filter(|_| has_room) {

@@ -21,8 +21,8 @@ impl CellMembers for Viewers {
         Some(u32::try_from(self.0.get(&cell)?.len()).unwrap())
     }
 
-    fn localities(&self, cell: u32) -> Vec<Locality> {
-        self.0[&cell].iter().map(|(_, locality)| *locality).collect()
+    fn viewers(&self, cell: u32) -> Vec<(Locality, u32)> {
+        self.0[&cell].iter().map(|(_, locality)| (*locality, 2_000)).collect()
     }
 }
 

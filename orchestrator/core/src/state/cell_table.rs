@@ -82,9 +82,10 @@ impl CellTable {
         self.cells.len() > 1
     }
 
-    /// Returns the cell in which a peer's party has its place, if it has one.
-    pub fn place_of(&self, party: Option<Party>) -> Option<u32> {
-        let cell = self.cell(*self.places.cells.get(&party?)?)?;
+    /// Returns the cell in which a peer's party, or else the peer, has its place, if it has one.
+    pub fn place_of(&self, peer: PeerId, party: Option<Party>) -> Option<u32> {
+        let mut parties = party.into_iter().chain([Party::Peer(peer)]);
+        let cell = self.cell(*parties.find_map(|party| self.places.cells.get(&party))?)?;
         (cell.phase != CellPhase::Closing).then_some(cell.number)
     }
 
@@ -96,7 +97,7 @@ impl CellTable {
         locality: &Locality,
         previous: Option<u32>,
     ) -> u32 {
-        self.place_of(Party::of(peer, role, locality))
+        self.place_of(peer, Party::of(peer, role, locality))
             .unwrap_or_else(|| self.choose(peer, locality, previous))
     }
 

@@ -356,7 +356,7 @@ fn the_bytes_of_format_3_never_change() {
 #[test]
 fn the_bytes_of_format_4_never_change() {
     let mut shard = divided();
-    let parties = [Party::Relay(PeerId(7)), Party::Site(9), Party::Lan(u64::MAX)];
+    let parties = [Party::Peer(PeerId(7)), Party::Site(9), Party::Lan(u64::MAX)];
     let places = Places { cells: parties.into_iter().zip(0..).collect(), supplied: [1].into() };
     let table =
         CellTable { revision: 2, places, ..(*shard.channel(&news()).unwrap().cells).clone() };

@@ -12,8 +12,8 @@ pub const MAX_PLACES: usize = 16_384;
 /// Peers that are in one cell, and move together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Party {
-    /// A relay that is in no named site.
-    Relay(PeerId),
+    /// A relay that is in no named site, or a viewer on its way to a cell that needs its uplink.
+    Peer(PeerId),
     /// The peers of a site.
     Site(u32),
     /// The viewers behind one public address.
@@ -24,7 +24,7 @@ impl Party {
     /// Returns the party of a peer; `None` if it shares no line, as far as is known.
     pub fn of(peer: PeerId, role: PeerRole, locality: &Locality) -> Option<Self> {
         if role == PeerRole::Relay && !locality.is_in_named_site() {
-            return Some(Self::Relay(peer));
+            return Some(Self::Peer(peer));
         }
         match *locality {
             Locality { lan: 0, .. } => None,

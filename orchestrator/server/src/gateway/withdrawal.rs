@@ -72,7 +72,9 @@ impl Admission {
             Some(()) = OptionFuture::from(issuer) => AccessError::IssuerDeleted.into(),
             () = self.sender.closed() => return,
             () = turn_to_move(channel, cell, peer) => return self.leave_cell(guard),
-            Some(()) = channel.cells.placed_elsewhere(party, cell) => return self.leave_cell(guard),
+            Some(()) = channel.cells.placed_elsewhere(peer, party, cell) => {
+                return self.leave_cell(guard);
+            }
             Some(status) = refused => status,
             () = expired(channel.record.subscribe(), claims.expires_at) => {
                 AccessError::Viewer(espalier_token::VerifyError::Expired).into()

@@ -54,7 +54,7 @@ impl CellMembers for Members<'_> {
     }
 
     /// The simulated peers have no location.
-    fn localities(&self, _cell: u32) -> Vec<Locality> {
+    fn viewers(&self, _cell: u32) -> Vec<(Locality, u32)> {
         Vec::new()
     }
 }

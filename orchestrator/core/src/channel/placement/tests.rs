@@ -15,8 +15,8 @@ impl CellMembers for Residents {
         self.0.iter().filter(|it| it.cell == cell).count().try_into().ok()
     }
 
-    fn localities(&self, cell: u32) -> Vec<Locality> {
-        self.0.iter().filter(|it| it.cell == cell).map(|it| it.locality).collect()
+    fn viewers(&self, cell: u32) -> Vec<(Locality, u32)> {
+        self.0.iter().filter(|it| it.cell == cell).filter_map(Resident::as_viewer).collect()
     }
 }
 
@@ -77,7 +77,7 @@ impl World {
         self.table.cells.iter().filter_map(|it| self.residents.count(it.number)).max().unwrap()
     }
 
-    /// The number of viewers for whom the relays of their cells have no room.
+    /// The number of viewers for whom the uplinks in their cells have no room.
     fn unserved(&self) -> u64 {
         let missing = self.table.cells.iter().map(|cell| {
             let here = || self.residents.0.iter().filter(|it| it.cell == cell.number);
@@ -128,6 +128,56 @@ fn relays_that_started_before_the_event_serve_all_cells() {
         assert!(world.unserved() <= 20, "{relays} relays: {}", world.unserved());
         assert!(relays < 30 || world.largest() <= 250, "{}", world.largest());
     }
+}
+
+/// Lets 3,000 viewers join from five providers of one region, whose viewers can send so many copies.
+fn providers(copies: [u64; 5]) -> World {
+    let mut world = World::new();
+    for (lan, (asn, copies)) in
+        (1..=3_000).zip((1..).zip(copies).collect::<Vec<_>>().iter().cycle())
+    {
+        let locality = Locality { region: 1, asn: *asn, ..at(lan, 0) };
+        world.join(PeerRole::Contributor, locality, *copies);
+    }
+    world.settle();
+    world
+}
+
+#[test]
+fn providers_get_cells_of_their_own_only_if_that_leaves_nobody_without_a_parent() {
+    // Two mobile providers, one with uplinks to spare for them, and five that need no others.
+    for (copies, separate) in [([0, 0, 2, 2, 2], 0), ([0, 2, 2, 2, 9], 3), ([2, 2, 3, 5, 9], 5)] {
+        let world = providers(copies);
+        let areas = world.table.cells.iter().map(|cell| cell.area);
+        let own: BTreeSet<_> = areas.filter(|it| matches!(it, CellArea::Provider(..))).collect();
+        assert_eq!((own.len(), world.unserved()), (separate, 0), "{copies:?}");
+        assert!(world.moves <= 30, "{copies:?}: {}", world.moves);
+    }
+}
+
+#[test]
+fn a_cell_of_telephones_gets_viewers_who_can_serve_them() {
+    for (telephones, copies, most_moves) in [(1..=300, 8, 60), (500..=800, 3, 220)] {
+        let mut world = World::new();
+        for lan in 1..=1_000 {
+            let copies = if telephones.contains(&lan) { 0 } else { copies };
+            world.join(PeerRole::Contributor, at(lan, 0), copies);
+        }
+        world.settle();
+        assert_eq!(world.unserved(), 0, "{telephones:?}");
+        assert!(world.moves <= most_moves, "{telephones:?}: {}", world.moves);
+        assert!(world.table.places.is_empty());
+    }
+}
+
+#[test]
+fn hardly_anybody_moves_if_all_cells_lack_uplinks_alike() {
+    let mut world = World::new();
+    for lan in 1..=1_000 {
+        world.join(PeerRole::Contributor, at(lan, 0), if lan % 4 == 0 { 2 } else { 0 });
+    }
+    world.settle();
+    assert!(world.moves <= 10, "{}", world.moves);
 }
 
 #[test]

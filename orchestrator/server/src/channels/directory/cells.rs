@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use espalier_orchestrator_core::gateway::EndReason;
 use espalier_orchestrator_core::state::{CellPhase, CellTable, Party, incarnation_of_cell};
-use espalier_orchestrator_core::{CellId, SessionOpened, ShardId};
+use espalier_orchestrator_core::{CellId, PeerId, SessionOpened, ShardId};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -81,14 +81,16 @@ impl Cells {
         self.get(table.cell_for(opened.peer, opened.role, &opened.profile.locality, previous))
     }
 
-    /// Waits until a party's place is in another cell than this one.
+    /// Waits until a peer's place is in another cell than this one.
     pub(crate) async fn placed_elsewhere(
         &self,
+        peer: PeerId,
         party: Option<Party>,
         cell: &LocalCell,
     ) -> Option<()> {
         let mut places = self.places.subscribe();
-        while self.table.borrow().place_of(party).is_none_or(|place| place == cell.id.number) {
+        while self.table.borrow().place_of(peer, party).is_none_or(|place| place == cell.id.number)
+        {
             places.changed().await.ok()?;
         }
         Some(())

@@ -1,6 +1,6 @@
 //! Reads and changes the list of a channel's cells, and reads the cells' states in all shards.
 
-use espalier_orchestrator_core::channel::CellMembers;
+use espalier_orchestrator_core::channel::{CellMembers, Resident};
 use espalier_orchestrator_core::state::{
     CellState, CellTable, MetaState, ShardOp, ShardState, incarnation_of_cell, shard_of_cell,
 };
@@ -44,10 +44,10 @@ impl CellMembers for CellStates<'_> {
         self.read(cell, |state| u32::try_from(state.peer_count()).unwrap_or(u32::MAX))
     }
 
-    fn localities(&self, cell: u32) -> Vec<Locality> {
+    fn viewers(&self, cell: u32) -> Vec<(Locality, u32)> {
         let state = self.read(cell, CellState::clone);
-        let peers = state.iter().flat_map(CellState::peers);
-        peers.map(|(_, record)| record.offer.profile.locality).collect()
+        let residents = state.iter().flat_map(|state| Resident::all_in(cell, state));
+        residents.filter_map(|resident| resident.as_viewer()).collect()
     }
 }
 
