@@ -9,8 +9,8 @@ use espalier_proto::v1::peer_message;
 use espalier_proto::v1::peer_service_client::PeerServiceClient;
 use espalier_proto::v1::peer_service_server::PeerService;
 use espalier_signer::KEEPALIVE;
-use futures::StreamExt as _;
 use futures::stream::BoxStream;
+use futures::{FutureExt as _, StreamExt as _};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
@@ -21,6 +21,7 @@ use super::forward::{answer, forwarded, is_forwarded};
 use crate::access::{ClientAddress, GuestCall, is_guest};
 use crate::api::status::SessionError;
 use crate::gateway::{Admission, PeerNode, SendOutcome, SendQueues, SessionSender};
+use crate::serving::call_rates::CallLimit;
 
 /// The messages to a peer, and an empty one after each [`KEEPALIVE`] without another.
 type Messages = BoxStream<'static, Result<v1::NodeMessage, Status>>;
@@ -98,12 +99,15 @@ impl PeerService for Opaque<PeerApi> {
         &self,
         request: Request<v1::AttachRequest>,
     ) -> Result<Response<Self::AttachStream>, Status> {
+        let limit = request.extensions().get::<CallLimit>().cloned();
         let (mut admission, attach, outgoing) = self.receive(request)?;
+        let raised = limit.as_ref().map(CallLimit::raise);
         let (queue, messages) = self.queues.open();
         admission.attached = Some(queue);
         let open = v1::PeerMessage { kind: attach.open.map(peer_message::Kind::Open) };
         let incoming = futures::stream::iter([Ok(open)]);
-        tokio::spawn(admission.run(incoming.chain(ReceiverStream::new(messages).map(Ok))));
+        let session = admission.run(incoming.chain(ReceiverStream::new(messages).map(Ok)));
+        tokio::spawn(session.map(|()| drop(raised)));
         Ok(Response::new(outgoing))
     }
 

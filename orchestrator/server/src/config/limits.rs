@@ -19,7 +19,8 @@ pub struct Limits {
     /// RESOURCE_EXHAUSTED.
     pub max_concurrent_calls: usize,
     /// The average number of calls per second that one client address may make. All addresses of an
-    /// IPv6 /64 network count as one. Calls with a valid API token do not count.
+    /// IPv6 /64 network count as one. Calls with a valid API token do not count, and each session
+    /// of a page adds five.
     pub calls_per_second_per_address: u32,
     /// The most open connections from one client address on which no valid token has been presented
     /// yet. All addresses of an IPv6 /64 network count as one.

@@ -4,7 +4,6 @@
 //! A refused call is answered with a status and details, not by closing the connection. A call
 //! counts as concurrent only until its response begins, so open streams do not use up the limit.
 
-use core::num::NonZeroU32;
 use core::time::Duration;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -12,14 +11,13 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
-use espalier_cluster::{ConnectionInfo, network_of};
-use governor::clock::{Clock as _, DefaultClock};
-use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
+use espalier_cluster::ConnectionInfo;
+use governor::DefaultKeyedRateLimiter;
 use http::HeaderMap;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
-use tonic::Status;
 
+use super::call_rates::CallRates;
 use crate::access::ClientAddress;
 use crate::api::status;
 use crate::config::Limits;
@@ -33,8 +31,7 @@ const BEFORE_DEADLINE: Duration = Duration::from_millis(3);
 
 /// The limits on public calls, and the calls that count towards them.
 pub(crate) struct Limiter {
-    rates: DefaultKeyedRateLimiter<IpAddr>,
-    clock: DefaultClock,
+    rates: Arc<CallRates>,
     calls: Semaphore,
     timeout: Duration,
     locator: Arc<Locator>,
@@ -49,11 +46,8 @@ impl Limiter {
         locator: Arc<Locator>,
         has_api_token: impl Fn(&HeaderMap) -> bool + Send + Sync + 'static,
     ) -> Self {
-        let rate = NonZeroU32::new(limits.calls_per_second_per_address).unwrap_or(NonZeroU32::MIN);
-        let burst = rate.saturating_mul(NonZeroU32::new(2).unwrap_or(NonZeroU32::MIN));
         Self {
-            rates: RateLimiter::keyed(Quota::per_second(rate).allow_burst(burst)),
-            clock: DefaultClock::default(),
+            rates: CallRates::new(limits.calls_per_second_per_address),
             calls: Semaphore::new(limits.max_concurrent_calls),
             timeout: limits.call_timeout,
             locator,
@@ -61,9 +55,9 @@ impl Limiter {
         }
     }
 
-    /// Removes the rates of inactive addresses every 30 seconds. Never returns.
+    /// Removes the rates of inactive addresses from time to time. Never returns.
     pub(crate) async fn tidy(self: Arc<Self>) {
-        forget_inactive(&self.rates, Duration::from_secs(30)).await;
+        self.rates.tidy().await;
     }
 
     /// Determines the client's address and adds it to the request's extensions. Returns the address
@@ -81,16 +75,6 @@ impl Limiter {
         request.extensions_mut().insert(ClientAddress(client));
         // If a proxy does not name its clients, they share the limit of the proxy's address.
         client.or(connection)
-    }
-
-    fn check_rate(&self, client: Option<IpAddr>) -> Result<(), Status> {
-        let Some(address) = client else {
-            return Ok(());
-        };
-        self.rates.check_key(&network_of(address)).map_err(|refused| {
-            metrics::call_refused("rate");
-            status::too_many_calls(refused.wait_time_from(self.clock.now()))
-        })
     }
 }
 
@@ -113,8 +97,13 @@ pub(crate) async fn limit_calls(
 ) -> Response {
     let client =
         limiter.identify(&mut request).filter(|_| !(limiter.has_api_token)(request.headers()));
-    if let Err(refused) = limiter.check_rate(client) {
-        return refused.into_http();
+    match client.map(|address| limiter.rates.count(address)) {
+        Some(Ok(limit)) => drop(request.extensions_mut().insert(limit)),
+        Some(Err(wait)) => {
+            metrics::call_refused("rate");
+            return status::too_many_calls(wait).into_http();
+        }
+        None => {}
     }
     let Ok(_permit) = limiter.calls.try_acquire() else {
         metrics::call_refused("concurrency");
@@ -168,7 +157,7 @@ mod tests {
     use axum::middleware::from_fn_with_state;
     use espalier_cluster::{Listener, UntrustedConnections};
     use tokio_util::sync::CancellationToken;
-    use tonic::Code;
+    use tonic::{Code, Status};
     use tower::ServiceExt as _;
 
     fn limiter_with(limits: &Limits) -> Arc<Limiter> {

@@ -1,6 +1,7 @@
 //! The listeners of a node, and the services on each.
 
 pub(crate) mod admin;
+pub(crate) mod call_rates;
 pub(crate) mod deferred_routes;
 pub(crate) mod layers;
 pub(crate) mod pages;

@@ -236,6 +236,23 @@ async fn a_page_can_read_the_error_for_too_many_calls() {
 }
 
 #[tokio::test]
+async fn the_pages_of_an_office_report_although_they_share_an_address() {
+    let limits = Limits { calls_per_second_per_address: 2, ..Limits::default() };
+    let node = TestNode::start(NodeConfig { limits, ..NodeConfig::dev() }).await;
+    node.create("news", &origin().await).await;
+    let page = Page::of(&node, &node.viewer_token("news").await);
+    let mut sessions = Vec::new();
+    for id in 1..=20 {
+        sessions.push(page.attach(open("news", id)).await);
+    }
+    for session in &sessions {
+        page.send(session, vec![report(1)]).await.unwrap();
+    }
+    drop(sessions);
+    node.node.shutdown().await;
+}
+
+#[tokio::test]
 async fn only_pages_of_allowed_origins_get_cors_headers() {
     let listed = WebOrigins::Listed(vec!["https://example.com".to_owned()]);
     let table = [
