@@ -147,7 +147,7 @@ impl Forest {
                 && self.may_help(self[*node].peer)
                 && !wants_parts(&self.peer_of(*node).wanted)
                 && self.is_movable(*node)
-                && self[tree].roots().take(MAX_ROOTS).any(|root| self.may_meet(*node, root))
+                && self[tree].roots().take(MAX_ROOTS).any(|root| self.may_feed(*node, root))
         });
         let helper = able.max_by_key(|node| self.merit(*node, room(node))).map(|it| self[it].peer);
         self[tree].next_helper = Some(self.now + pause(helper, most));
@@ -198,7 +198,7 @@ impl Forest {
             // Each level of the tree of parts adds latency. So peers that have children there come
             // second unless they have much more room.
             let room = room + u32::from(self[node].carried() == 0);
-            let meets = tops.iter().filter(|top| self.may_meet(node, **top)).count();
+            let meets = tops.iter().filter(|top| self.may_feed(node, **top)).count();
             let rating = (meets, self.distance(node, *tops.first()?) < FAR, room);
             let may = meets > 0 && self.may_help(peer) && wants_parts(&self[peer].wanted);
             may.then_some((rating, Reverse(self[peer].joined_at), peer))

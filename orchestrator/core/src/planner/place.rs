@@ -170,8 +170,7 @@ impl Forest {
     /// Whether the child may move to this parent, apart from slots and depths.
     pub(super) fn may_move_below(&self, parent: NodeRef, child: NodeRef) -> bool {
         ![self[child].parent(), self[child].former_parent()].contains(&Some(parent))
-            && self.may_meet(child, parent)
-            && self.spares_offices(parent, child)
+            && self.may_feed(parent, child)
             && self.link_carries(parent, child)
             && self.is_strong_enough(parent, child)
             && self.is_clear_of(parent, child)
@@ -181,6 +180,11 @@ impl Forest {
     pub(super) fn spares_offices(&self, parent: NodeRef, child: NodeRef) -> bool {
         self.share_lan(self[parent].peer, self[child].peer)
             || !self.is_in_office(self[parent].peer) && !self.is_fed_in_office(child)
+    }
+
+    /// Whether the parent's peer could serve the child, if it had a slot.
+    pub(super) fn may_feed(&self, parent: NodeRef, child: NodeRef) -> bool {
+        self.may_meet(child, parent) && self.spares_offices(parent, child)
     }
 
     pub(super) fn is_fed_in_office(&self, node: NodeRef) -> bool {

@@ -105,9 +105,8 @@ impl Forest {
             self[root].level > 1
                 && is_replaceable(root)
                 && self.is_movable(root)
-                && self.may_meet(root, node)
+                && self.may_feed(node, root)
                 && self.is_strong_enough(node, root)
-                && self.spares_offices(node, root)
                 && has_slot(root)
         };
         self.serves(node)

@@ -135,7 +135,6 @@ impl Forest {
                 record.parent().is_some_and(|parent| self.is_within(*it, parent)),
             )
         });
-        let may_serve = |it, child| self.may_meet(child, it) && self.spares_offices(it, child);
-        able.into_iter().find(|it| record.children.iter().all(|child| may_serve(*it, *child)))
+        able.into_iter().find(|it| record.children.iter().all(|child| self.may_feed(*it, *child)))
     }
 }

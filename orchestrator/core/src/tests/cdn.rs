@@ -233,6 +233,22 @@ fn strong_viewers_of_one_rendition_help_another_with_too_few_slots() {
 }
 
 #[test]
+fn no_helper_brings_a_rendition_into_an_office_that_does_not_watch_it() {
+    let mut world = world(&[], 1);
+    world.profile = |id| PeerProfile {
+        locality: Locality { lan: id / 10 + 1, ..Locality::default() },
+        ..PeerProfile::default()
+    };
+    // One office watches v1. Five others watch v0, and nobody in them can serve.
+    (0..10).for_each(|id| world.join_for(id, Contributor, 20 * MBIT, &["v1"]));
+    (10..60).for_each(|id| world.join_for(id, Consumer, 0, &["v0"]));
+    for _ in 0..20 {
+        world.run(3);
+        assert!((0..10).all(|id| watches(&world, id) == ["v1"]));
+    }
+}
+
+#[test]
 fn a_helper_keeps_its_own_rendition_when_a_budget_is_exceeded() {
     let mut world = world_with_a_short_tree(&[(0, 2), (1, 4)]);
     for _ in 0..40 {
