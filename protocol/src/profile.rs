@@ -62,7 +62,8 @@ pub enum NatClass {
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Hash, Serialize, Deserialize,
 )]
 pub struct Locality {
-    /// A keyed hash of the public address. It is the same for all peers behind one NAT.
+    /// A keyed hash of the public address. It is the same for all peers behind one NAT. Its first bits
+    /// tell [whether the address is an IPv6 one](Self::has_ipv6).
     #[serde(with = "postcard::fixint::le")]
     pub lan: u64,
     /// The site whose subnet contains the public address, according to the channel's policy or the
@@ -80,6 +81,20 @@ pub struct Locality {
 impl Locality {
     /// Sites with this number or a higher one are from a company's list of named sites.
     pub const FIRST_NAMED_SITE: u32 = 0xff00_0000;
+
+    /// The first 16 bits of `lan` in an IPv6 network. Older releases store and forward them unchanged.
+    const IPV6_MARK: u64 = 0x6666;
+
+    /// Returns the `lan` of an IPv6 network with this hash.
+    pub fn ipv6_lan(hash: u64) -> u64 {
+        Self::IPV6_MARK << 48 | hash >> 16
+    }
+
+    /// Whether the peer has reached its node over IPv6. One IPv4 address in 65,536 looks like that too,
+    /// which costs its peers some failed links.
+    pub fn has_ipv6(&self) -> bool {
+        self.lan >> 48 == Self::IPV6_MARK
+    }
 
     /// Whether the peer is in a named site. Its `lan` is then the site's number, or 0 if it may have no
     /// neighbours.

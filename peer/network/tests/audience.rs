@@ -155,6 +155,12 @@ fn the_trees_stay_consistent_while_viewers_come_and_go() {
 }
 
 #[test]
+fn viewers_behind_symmetric_nats_are_fed_over_ipv6() {
+    let [without, with] = ["homes", "ipv6"].map(|it| run(it, 1, Delivery::Espalier).offload());
+    assert!(with > without + 3.0, "{with}, {without}");
+}
+
+#[test]
 fn a_viewer_in_an_office_stays_in_the_tree_after_a_very_late_ping() {
     let scene = scenes().into_iter().find(|scene| scene.name == "office-wifi").expect("a scene");
     // With this seed, Wi-Fi makes an uplink look exhausted. Reading alone would fill the office's line.

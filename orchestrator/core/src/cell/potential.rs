@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 
 use espalier_protocol::{DeviceClass, NatClass, PeerRole};
 
-use crate::planner::nats::passes;
+use crate::planner::nats::{passes, uses_ipv6};
 use crate::planner::records::{NodeRef, Peer, PeerRef};
 use crate::planner::tree::Tree;
 use crate::planner::{Forest, count};
@@ -124,19 +124,24 @@ impl Forest {
     /// What the CDN has to send because of NATs: everything for peers without UDP, and for those behind
     /// symmetric NATs what the uplinks that they can reach do not carry. A LAN needs it once.
     fn unreachable_bps(&self) -> u64 {
-        let (mut blocked, mut symmetric, mut open) = (0, 0, 0_u64);
+        let (mut blocked, mut symmetric, mut with_ipv6) = (0, 0, 0_u64);
+        let (mut open, mut over_ipv6) = (0, 0);
         for peer in self.peers() {
             let is_first = self.lan_peers(peer).next().is_none_or(|other| peer < other);
             let cost = if is_first { self.policy.edge_cost(self.rate_of(peer)) } else { 0 };
-            let nat = self[peer].profile.nat;
-            if nat == NatClass::NoUdp {
-                blocked = cost.saturating_add(blocked);
-            } else if nat == NatClass::Symmetric {
-                symmetric = cost.saturating_add(symmetric);
-            } else if passes(nat, NatClass::Symmetric) && self.contributes(peer) {
-                open = open.saturating_add(self.expected_upload(peer));
-            }
+            let upload = if self.contributes(peer) { self.expected_upload(peer) } else { 0 };
+            let (sum, bps): (&mut u64, _) =
+                match (self[peer].profile.nat, uses_ipv6(&self[peer].profile)) {
+                    (NatClass::NoUdp, _) => (&mut blocked, cost),
+                    (NatClass::Symmetric, false) => (&mut symmetric, cost),
+                    (NatClass::Symmetric, true) => (&mut with_ipv6, cost),
+                    (nat, _) if passes(nat, NatClass::Symmetric) => (&mut open, upload),
+                    (_, true) => (&mut over_ipv6, upload),
+                    (_, false) => continue,
+                };
+            *sum = sum.saturating_add(bps);
         }
+        let symmetric = with_ipv6.saturating_sub(over_ipv6).saturating_add(symmetric);
         symmetric.saturating_sub(open).saturating_add(blocked)
     }
 

@@ -14,6 +14,9 @@
 //! and whatever it reports. So a few lying peers cannot close a pair of groups, and one that they
 //! open is closed again after at most fifteen peers have tried it in vain.
 //!
+//! IPv6 has no NATs. Links that work only because both peers have it are observed as one more pair,
+//! [`IPV6`]. They all fail if, for example, the node's STUN service has no IPv6 address.
+//!
 //! Peers without any other parent try a refused pair of groups from time to time
 //! ([`NatPairs::is_due`]). Each failed attempt makes the next one rarer.
 //!
@@ -42,6 +45,10 @@ const PAUSE: Duration = Duration::from_secs(10);
 const MAX_DOUBLED: u32 = 9;
 /// The pause between two attempts in one cell.
 const PAUSE_IN_CELL: Duration = Duration::from_millis(500);
+
+/// The group of all peers with IPv6, whose firewalls let in what answers their own packets. No provider has
+/// this number (RFC 7300).
+const IPV6: NatGroup = NatGroup { class: NatClass::PortRestricted, asn: u32::MAX };
 
 /// The observations of all pairs of groups.
 #[derive(Debug, Clone, Default)]
@@ -75,6 +82,11 @@ pub(crate) fn passes(one: NatClass, other: NatClass) -> bool {
         (Symmetric, Symmetric | PortRestricted) | (PortRestricted, Symmetric) => false,
         (Unknown | Open, _) | (_, Unknown | Open) | (PortRestricted, PortRestricted) => true,
     }
+}
+
+/// Whether a peer can send datagrams over IPv6.
+pub(crate) fn uses_ipv6(profile: &PeerProfile) -> bool {
+    profile.locality.has_ipv6() && profile.nat != NatClass::NoUdp
 }
 
 fn should_connect((one, other): NatGroupPair) -> bool {
@@ -254,9 +266,16 @@ impl Forest {
     pub(crate) fn observe_link(&mut self, one: PeerRef, other: PeerRef, worked: bool) {
         (self[one].links_fail, self[other].links_fail) = (!worked, !worked);
         if self[one].is_reachable() && self[other].is_reachable() && !self.share_lan(one, other) {
-            let [here, there] = [one, other].map(|it| (self[it].id, (&self[it].profile).into()));
+            let needs_ipv6 = self.share_ipv6(one, other)
+                && !passes(self[one].profile.nat, self[other].profile.nat);
+            let group = |it: PeerRef| if needs_ipv6 { IPV6 } else { (&self[it].profile).into() };
+            let [here, there] = [one, other].map(|it| (self[it].id, group(it)));
             self.nats.observe(here, there, worked, self.now);
         }
+    }
+
+    pub(super) fn share_ipv6(&self, one: PeerRef, other: PeerRef) -> bool {
+        uses_ipv6(&self[one].profile) && uses_ipv6(&self[other].profile)
     }
 
     fn group_of(&self, node: NodeRef) -> NatGroup {
@@ -265,8 +284,10 @@ impl Forest {
 
     /// Whether a link between the peers of two nodes can come up, as far as is known.
     pub(crate) fn can_connect(&self, one: NodeRef, other: NodeRef) -> bool {
+        let (here, there) = (self[one].peer, self[other].peer);
         self.nats.pairs(self.group_of(one), self.group_of(other))
-            || self.share_lan(self[one].peer, self[other].peer)
+            || self.share_lan(here, there)
+            || self.share_ipv6(here, there) && self.nats.pairs(IPV6, IPV6)
     }
 
     /// Whether a symmetric NAT has left the node without a parent and without children. A tree cannot

@@ -30,8 +30,10 @@ impl Forest {
         let successor = self[self[node].parent()?].successor?;
         // What has been learned about NATs does not count here, because it changes no assignment.
         let nat = |node: NodeRef| self.peer_of(node).profile.nat;
+        let (here, there) = (self[node].peer, self[successor].peer);
         let connects = passes(nat(node), nat(successor))
-            || self.share_lan(self[node].peer, self[successor].peer);
+            || self.share_lan(here, there)
+            || self.share_ipv6(here, there);
         (connects && self.is_allowed(node, successor)).then_some(successor)
     }
 

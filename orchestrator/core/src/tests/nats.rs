@@ -196,3 +196,44 @@ fn a_symmetric_nat_gets_only_newcomers_who_are_known_to_reach_it() {
     world.join(2, Consumer, 0);
     assert_eq!([1, 2].map(|id| parent_of(&world, id)), [Some(201), Some(101)]);
 }
+
+/// The same as [`by_hundreds`], and even ids have IPv6.
+fn half_with_ipv6(id: u64) -> PeerProfile {
+    let mut profile = by_hundreds(id);
+    profile.locality.lan = if id.is_multiple_of(2) { Locality::ipv6_lan(id << 16) } else { id };
+    profile
+}
+
+#[test]
+fn a_peer_behind_a_symmetric_nat_gets_a_parent_if_both_have_ipv6() {
+    let mut world = world(1);
+    world.profile = half_with_ipv6;
+    (101..=104).for_each(|id| world.join(id, Contributor, 20 * MBIT));
+    world.run(90);
+    world.follows_assignments = false;
+    (201..=204).for_each(|id| world.join(id, Consumer, 0));
+    let has_parent = |world: &World, id| parent_of(world, id).is_some_and(|it| it % 2 == 0);
+    assert!(has_parent(&world, 202) && has_parent(&world, 204));
+    // A peer without IPv6 only tries a parent now and then.
+    fail_all(&mut world, [201, 203].into_iter());
+    let possible = world.engine.possible_offload(world.now).unwrap();
+    assert_eq!(possible.permille, 625, "a root, and two peers that nobody reaches");
+    world.fail_over();
+    (101..=104).for_each(|id| world.attach(id));
+    world.join(206, Consumer, 0);
+    assert!(has_parent(&world, 206), "another owner knows it from the records");
+}
+
+#[test]
+fn ipv6_is_not_counted_on_after_its_links_have_failed() {
+    let mut world = world(14);
+    world.profile = |id| half_with_ipv6(id / 100 * 100 + id % 100 * 2);
+    (101..=114).for_each(|id| world.join(id, Contributor, 2 * MBIT));
+    for id in 201..=214 {
+        world.join(id, Consumer, 0);
+        fail_all(&mut world, id..=id);
+    }
+    world.join(215, Consumer, 0);
+    world.join(115, Consumer, 0);
+    assert_eq!([215, 115].map(|id| parent_of(&world, id).is_some()), [false, true]);
+}

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use crate::state::{CellState, DecidedEdgeChange, Edge, Entry, LogPosition};
 use crate::*;
 
-/// Returns the profile of a peer. One in four has the default profile.
+/// Returns the profile of a peer. One in four has the default profile, and a third of the others IPv6.
 pub(super) fn profile_of(id: u64) -> PeerProfile {
     if id.is_multiple_of(4) {
         return PeerProfile::default();
@@ -17,7 +17,7 @@ pub(super) fn profile_of(id: u64) -> PeerProfile {
         metered: id.is_multiple_of(13),
         nat: nats[usize::try_from(id / 4 % 4).unwrap()],
         locality: Locality {
-            lan: id / 2,
+            lan: if id / 2 % 3 == 2 { Locality::ipv6_lan((id / 2) << 16) } else { id / 2 },
             site: 0,
             asn: 64_496,
             region: u16::try_from(id % 3).unwrap(),
@@ -238,8 +238,10 @@ impl World {
             if moving_from == Some(Source::Cdn) {
                 self.tried.insert((child, parent));
             }
-            let passes =
-                self.engine.pairs_nats(one, other) || self.tried.contains(&(child, parent));
+            let has_ipv6 = |it: PeerProfile| it.locality.has_ipv6() && it.nat != NatClass::NoUdp;
+            let passes = self.engine.pairs_nats(one, other)
+                || has_ipv6(one) && has_ipv6(other)
+                || self.tried.contains(&(child, parent));
             assert!(same_lan || passes, "{child} cannot reach {parent}");
             let [here, there] = [one, other].map(|profile| profile.locality.region);
             let in_other_region = here == 0 || here != there;

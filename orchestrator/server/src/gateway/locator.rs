@@ -135,8 +135,8 @@ impl Locator {
             IpAddr::V6(address) => secret::mac(&self.key, &[LABEL, &address.octets()[..8]]),
         };
         let hash = mac.finalize().into_bytes();
-        let first = hash.first_chunk().copied().unwrap_or_default();
-        u64::from_le_bytes(first).max(1)
+        let hash = u64::from_le_bytes(hash.first_chunk().copied().unwrap_or_default());
+        if client.is_ipv6() { Locality::ipv6_lan(hash) } else { hash.max(1) }
     }
 }
 

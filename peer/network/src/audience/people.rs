@@ -27,6 +27,7 @@ pub(super) struct Visit {
     pub(super) office: Option<u64>,
     pub(super) refuses: bool,
     pub(super) nat: NatClass,
+    pub(super) has_ipv6: bool,
     pub(super) is_telephone: bool,
     pub(super) has_radio: bool,
 }
@@ -60,6 +61,7 @@ impl People {
                 office: Some(office),
                 refuses: false,
                 nat: NatClass::PortRestricted,
+                has_ipv6: false,
                 is_telephone: false,
                 has_radio: false,
             }));
@@ -78,6 +80,7 @@ fn homes(scene: &Scene, seed: &SimRng) -> Vec<Visit> {
     let mut rng = seed.stream("homes", 0);
     let [nat, telephone, radio, start, line] = [(); 5].map(|()| spread(scene.homes, &mut rng));
     let consent = spread(scene.homes, &mut seed.stream("consent", 0));
+    let ipv6 = spread(scene.homes, &mut seed.stream("ipv6", 0));
     let home = |n: usize| {
         let (up, down) = scene.lines[n % scene.lines.len()];
         let (up_bps, down_bps) = if scene.has(Ingredient::Unequal) {
@@ -101,6 +104,7 @@ fn homes(scene: &Scene, seed: &SimRng) -> Vec<Visit> {
                 0.667.. if scene.has(Ingredient::OpenNats) => NatClass::Open,
                 _ => NatClass::PortRestricted,
             },
+            has_ipv6: scene.has(Ingredient::Ipv6) && ipv6[n] < 0.5,
             is_telephone: scene.has(Ingredient::Unequal) && telephone[n] < 0.4
                 || scene.has(Ingredient::OwnUpload) && !is_first,
             has_radio: scene.has(Ingredient::Radio) && radio[n] < 0.7,
@@ -131,7 +135,8 @@ impl Ways for People {
             return Some(MS / 2);
         }
         let has = |nat| both.iter().any(|it| it.nat == nat);
-        let connect = !has(NatClass::NoUdp) && (has(NatClass::Open) || !has(NatClass::Symmetric));
+        let passes = has(NatClass::Open) || !has(NatClass::Symmetric);
+        let connect = !has(NatClass::NoUdp) && (passes || both.iter().all(|it| it.has_ipv6));
         connect.then(|| both[0].line.delay + both[1].line.delay)
     }
 

@@ -9,6 +9,8 @@ pub(super) enum Ingredient {
     Nats,
     /// A third of the viewers have no NAT, or one that lets everybody in.
     OpenNats,
+    /// Half of the viewers have IPv6, whatever their NAT is.
+    Ipv6,
     /// Half of the viewers refuse to take part, and read from the CDN.
     Refusals,
     /// Uplinks have 0.5 to 1,000 Mbit/s with a median of 20, and 40 % of the devices are telephones.
@@ -123,7 +125,7 @@ const COMPANY: [usize; 50] = [
 #[must_use]
 #[rustfmt::skip]
 pub fn scenes() -> Vec<Scene> {
-    use Ingredient::{BusyPage, BusyProcessor, Churn, Jitter, MassDeparture, Nats, NoRanges, OpenNats, OwnUpload, Parts, Radio, Refusals, Unequal, VariableRate};
+    use Ingredient::{BusyPage, BusyProcessor, Churn, Ipv6, Jitter, MassDeparture, Nats, NoRanges, OpenNats, OwnUpload, Parts, Radio, Refusals, Unequal, VariableRate};
     let hd = Scene {
         name: "hd", seconds: 90, stream_kbit: 6_000, scale: 1, steady: 30, homes: 4, lines: &[(10, 50)], stay: 90, offices: &[], arrival: 12,
         round_trip_ms: (20, 20), loss_ppm: 0, origin_uplink: 10_000, office_line: 18, tcp: None, with: &[],
@@ -161,6 +163,7 @@ pub fn scenes() -> Vec<Scene> {
         Scene { name: "narrow-origin", seconds: 120, steady: 80, homes: 20, arrival: 60, origin_uplink: 20, ..many },
         Scene { name: "outages", homes: 12, with: &[Radio], ..many },
         Scene { name: "homes", with: &[Nats, Unequal, Churn, Radio, VariableRate], ..many },
+        Scene { name: "ipv6", with: &[Ipv6, Nats, Unequal, Churn, Radio, VariableRate], ..many },
         thousand,
         Scene { name: "one-server", stream_kbit: 4_500, origin_uplink: 1_000, ..thousand },
         Scene { name: "half-refuse", with: &[Refusals, Nats, OpenNats, Unequal, Churn, Radio, Jitter, VariableRate], ..thousand },

@@ -95,6 +95,7 @@ impl Viewer {
 
     fn profile(&self, nat: NatClass) -> PeerProfile {
         let lan = self.visit.office.map_or(self.id.0, |office| u64::MAX - office);
+        let lan = if self.visit.has_ipv6 { Locality::ipv6_lan(lan << 16) } else { lan };
         let device =
             if self.visit.is_telephone { DeviceClass::Mobile } else { DeviceClass::Desktop };
         PeerProfile {

@@ -52,6 +52,15 @@ fn the_location_comes_from_the_policy_then_the_node_then_the_database() {
 }
 
 #[test]
+fn a_peer_that_comes_over_ipv6_is_known_to_have_it() {
+    let has_ipv6 = |address| locator().locate(ip(address), &[]).has_ipv6();
+    assert_eq!(
+        ["2001:db8::1", "192.0.2.1", "::ffff:192.0.2.1"].map(has_ipv6),
+        [true, false, false]
+    );
+}
+
+#[test]
 fn a_lan_is_a_keyed_hash_of_an_address_or_an_ipv6_network() {
     let locator = locator();
     let lan = |address| locator.locate(ip(address), &[]).lan;
