@@ -9,6 +9,8 @@ use crate::state::{MAX_PLACES, Party};
 
 /// The most viewers that move at a time.
 const MAX_MOVING: usize = 256;
+/// How many idle viewers of each cell are examined for one move.
+const MAX_EXAMINED: usize = 32;
 
 impl<'a> Placement<'a> {
     /// Adds a viewer who shares its line with no other one.
@@ -62,7 +64,8 @@ impl<'a> Placement<'a> {
         let fits = |viewer: &&Resident| self.loads[&to].is_for(viewer);
         let giving = self.loads.iter().filter(|(_, load)| gives(load));
         let offers = giving.filter_map(|(cell, load)| {
-            Some((load.idle.len(), *cell, load.idle.iter().rposition(fits)?))
+            let first = load.idle.len().saturating_sub(MAX_EXAMINED);
+            Some((load.idle.len(), *cell, first + load.idle[first..].iter().rposition(fits)?))
         });
         let (_, cell, at) = offers.max()?;
         let load = self.loads.get_mut(&cell)?;
