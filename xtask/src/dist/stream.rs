@@ -11,7 +11,7 @@ use super::system::{DEADLINE, eventually};
 /// playlist.
 ///
 /// A viewer serves a byte to players only after it has checked it against the stream's signature.
-pub(super) fn read_byte(master: &str) -> Result<()> {
+pub(crate) fn read_byte(master: &str) -> Result<()> {
     eventually("the viewer has a byte", || {
         let mut byte = [0];
         open(&segment(master)?)?.read_exact(&mut byte)?;

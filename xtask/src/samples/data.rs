@@ -14,6 +14,7 @@ use crate::tools;
 const POLICY: &str = "target_roots = 1\nmax_depth = 6\nmax_children = 3\ncdn_lease = \"8mbit\"\n\
                       stripes = 1\nlearn_upload = false\n";
 const PRICES: &str = "currency = \"EUR\"\ncdn = [{ per_gb = 0.08 }]\n";
+const SITES: &str = "Group Id,Subnets,P2P\nOslo,10.1.0.0/16,On\nVPN,10.9.0.0/16,Off\n";
 /// The fields that are stored. Others, such as the audience, are gone after a restart.
 const OF_A_CHANNEL: [&str; 8] =
     ["name", "origin", "signer", "policy", "public_keys", "create_time", "etag", "labels"];
@@ -98,6 +99,13 @@ fn fill(api: &Api<'_>, work: &Path, set: &Path) -> Result<Vec<Running>> {
     if api.programs.format >= 3 {
         questions.extend(fill_platform(api, work, &token)?);
     }
+    if api.programs.format >= 4 {
+        let sites = work.join("sites.csv");
+        write(&sites, SITES)?;
+        api.run(&format!("sites import {}", sites.display()))?;
+        api.run("channel update other-4 --public")?;
+        questions.push("sites list".to_owned());
+    }
     let answer = |words: String| Ok(json!({ "answer": api.json(&words)?, "command": words }));
     let answers: Value = questions.into_iter().map(answer).collect::<Result<_>>()?;
     write(&set.join("answers.json"), format!("{answers:#}\n"))?;
@@ -116,8 +124,7 @@ fn fill_platform(api: &Api<'_>, work: &Path, token: &str) -> Result<Vec<String>>
     api.run("customer create acme --max-channels 7")?;
     api.run("channel update other-3 --label team=sport")?;
     api.run("experiment start other-2 --share 30")?;
-    let viewer = api.viewer(&api.address, token)?;
-    api.tree_of(1)?;
+    let viewer = api.playing_viewer(token)?;
     until("the viewer has reported", || {
         ensure!(
             api.json("channel get live")?["audience"]["bytes_from_cdn"].as_u64() > Some(0),

@@ -11,6 +11,7 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
 use super::{read, write};
+use crate::dist::stream::read_byte;
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -123,9 +124,20 @@ impl Api<'_> {
 
     /// Starts a viewer of the channel `live` that connects to this address.
     pub(super) fn viewer(&self, address: &str, token: &str) -> Result<Running> {
+        self.viewer_at("127.0.0.1:0", address, token)
+    }
+
+    /// Starts a viewer whose player has begun to read. A viewer that is alone fetches nothing before.
+    pub(super) fn playing_viewer(&self, token: &str) -> Result<Running> {
+        let listen = format!("{}:7310", self.programs.host(1));
+        let viewer = self.viewer_at(&listen, &self.address, token)?;
+        read_byte(&format!("http://{listen}/live/master.m3u8")).map(|()| viewer)
+    }
+
+    fn viewer_at(&self, listen: &str, address: &str, token: &str) -> Result<Running> {
         let line = format!(
             "espalier-peer play --orchestrator http://{address} --channel live --token {token} \
-             --listen 127.0.0.1:0 --bind 127.0.0.1 --upload 5mbit"
+             --listen {listen} --bind 127.0.0.1 --upload 5mbit"
         );
         self.programs.start(&line, Path::new("/"))
     }
