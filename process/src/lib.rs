@@ -37,7 +37,7 @@ pub use exit::ExitCode;
 pub use failure::{Failure, OrFail, SELF_SIGNED_ADVICE};
 pub use header::{HeaderError, header_lines};
 pub use logging::{LogArgs, LogFormat, silence_terminal_logs};
-pub use plain::{lines, one_line};
+pub use plain::{has_invisible, lines, one_line};
 pub use retry_after::retry_after;
 pub use run::{run, run_quietly};
 pub use shutdown::{ShutdownSignal, shutdown};

@@ -20,7 +20,16 @@ pub fn lines(text: &str) -> Cow<'_, str> {
 /// characters that change the text direction.
 fn is_control(character: char) -> bool {
     character.is_control()
-        || matches!(character, '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+        || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Returns whether a text has characters that nobody sees: spaces at its ends, control characters,
+/// direction marks, or characters without a width. They slip in when a URL is copied.
+#[must_use]
+pub fn has_invisible(text: &str) -> bool {
+    let has_no_width =
+        |it| matches!(it, '\u{ad}' | '\u{200b}'..='\u{200d}' | '\u{2060}' | '\u{feff}');
+    text.trim() != text || text.chars().any(|it| is_control(it) || has_no_width(it))
 }
 
 fn escaped(text: &str, is_bad: impl Fn(char) -> bool) -> Cow<'_, str> {
@@ -40,6 +49,15 @@ fn escaped(text: &str, is_bad: impl Fn(char) -> bool) -> Cow<'_, str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn invisible_characters_are_found() {
+        for text in [" a", "a\u{a0}", "a\tb", "\u{200e}a", "a\u{202c}b", "\u{feff}a", "a\u{200b}b"]
+        {
+            assert!(has_invisible(text), "{text:?}");
+        }
+        assert!(!has_invisible("http://bücher.example/קול ראשי.m3u8"));
+    }
 
     #[test]
     fn control_characters_are_escaped_in_tables() {

@@ -6,8 +6,12 @@
 use core::marker::PhantomData;
 
 use prost::Message;
-use tonic::codec::{BufferSettings, Codec};
+use prost::bytes::Buf as _;
+use tonic::Status;
+use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder};
 use tonic_prost::{ProstCodec, ProstDecoder, ProstEncoder};
+
+use crate::decoding_cost::is_excessive;
 
 /// The initial size of a buffer, in bytes. Tonic's default is 8 KiB.
 const BUFFER_SIZE: usize = 1_024;
@@ -32,13 +36,35 @@ where
     type Encode = T;
     type Decode = U;
     type Encoder = ProstEncoder<T>;
-    type Decoder = ProstDecoder<U>;
+    type Decoder = BoundedDecoder<U>;
 
     fn encoder(&mut self) -> Self::Encoder {
         ProstCodec::<T, U>::raw_encoder(BufferSettings::new(BUFFER_SIZE, YIELD_THRESHOLD))
     }
 
     fn decoder(&mut self) -> Self::Decoder {
-        ProstCodec::<T, U>::raw_decoder(BufferSettings::new(BUFFER_SIZE, YIELD_THRESHOLD))
+        let buffers = BufferSettings::new(BUFFER_SIZE, YIELD_THRESHOLD);
+        BoundedDecoder(ProstCodec::<T, U>::raw_decoder(buffers))
+    }
+}
+
+/// Refuses a viewer's message that would take far more memory than any valid one.
+#[derive(Debug)]
+pub struct BoundedDecoder<U>(ProstDecoder<U>);
+
+impl<U: Message + Default + 'static> Decoder for BoundedDecoder<U> {
+    type Item = U;
+    type Error = Status;
+
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
+        // Tonic keeps a message in one piece, so its first chunk is all of it.
+        if is_excessive::<U>(buffer.chunk()) {
+            return Err(Status::invalid_argument("the message's lists have too many entries"));
+        }
+        self.0.decode(buffer)
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        self.0.buffer_settings()
     }
 }

@@ -11,6 +11,8 @@
 pub mod codec;
 #[cfg(feature = "grpc")]
 pub mod convert;
+#[cfg(feature = "grpc")]
+mod decoding_cost;
 
 /// Signed statements and the messages between linked peers.
 #[allow(missing_docs, reason = "generated; the .proto file carries the documentation")]

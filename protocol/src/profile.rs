@@ -85,7 +85,8 @@ impl Locality {
     /// The first 16 bits of `lan` in an IPv6 network. Older releases store and forward them unchanged.
     const IPV6_MARK: u64 = 0x6666;
 
-    /// Returns the `lan` of an IPv6 network with this hash.
+    /// Returns the `lan` of an IPv6 /64 with this hash. The hashes within one /56 must differ only in
+    /// their third-lowest byte.
     pub fn ipv6_lan(hash: u64) -> u64 {
         Self::IPV6_MARK << 48 | hash >> 16
     }
@@ -94,6 +95,12 @@ impl Locality {
     /// which costs its peers some failed links.
     pub fn has_ipv6(&self) -> bool {
         self.lan >> 48 == Self::IPV6_MARK
+    }
+
+    /// Returns the id of the peer's network: its IPv4 address or its IPv6 /56, which is what one
+    /// subscriber usually controls. 0 if the address is unknown.
+    pub fn network(&self) -> u64 {
+        if self.has_ipv6() { self.lan & !0xff } else { self.lan }
     }
 
     /// Whether the peer is in a named site. Its `lan` is then the site's number, or 0 if it may have no

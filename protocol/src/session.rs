@@ -15,6 +15,8 @@ pub struct SessionOpened {
     pub attachment: u64,
     /// The peer's role.
     pub role: PeerRole,
+    /// Whether the peer has no token, so that only its network identifies it.
+    pub is_guest: bool,
     /// The upload that the peer offers, in bit/s on the wire.
     pub upload_bps: u64,
     /// The peer's device, network and location.

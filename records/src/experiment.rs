@@ -76,7 +76,7 @@ impl Experiment {
         self.draw(viewer, start).filter(|it| Some(*it) == self.draw(viewer, end))
     }
 
-    fn draw(&self, viewer: u64, time: i64) -> Option<Draw> {
+    pub(crate) fn draw(&self, viewer: u64, time: i64) -> Option<Draw> {
         if time < self.start_ms || self.end_ms.is_some_and(|end| time > end) {
             return None;
         }

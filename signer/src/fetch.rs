@@ -6,6 +6,7 @@
 //! may be secret. Objects are hashed while they arrive, and their bytes are not kept.
 
 mod error;
+mod files;
 mod mpd;
 mod response;
 
@@ -29,6 +30,7 @@ use url::Url;
 
 pub(crate) use self::error::FetchError;
 use self::error::describe;
+pub use self::files::ListedFiles;
 pub(crate) use self::mpd::Signed;
 use self::response::{expect, is_from_cache, object_body, pieces, redirected, with_directives};
 use crate::credentials::{Origin, Shown};
@@ -99,6 +101,8 @@ pub struct OriginClient {
     /// The headers for the origin's previous URI. The stream is read from there until the new URI
     /// answers.
     previous_headers: Option<Arc<Shown>>,
+    /// The headers for the operator's own web server, whichever channel is read.
+    site_headers: Option<Arc<Shown>>,
     cuts_segments: bool,
     throttle: Arc<Throttle>,
     media_bytes: Arc<AtomicU64>,
@@ -132,6 +136,7 @@ impl OriginClient {
             guard,
             headers: None,
             previous_headers: None,
+            site_headers: None,
             cuts_segments: false,
             mpd: None,
             media_bytes: Arc::default(),
@@ -143,6 +148,12 @@ impl OriginClient {
     #[must_use]
     pub fn cutting_segments(self, cuts_segments: bool) -> Self {
         Self { cuts_segments, ..self }
+    }
+
+    /// Returns a client that adds headers to all its requests to one server, for every channel.
+    #[must_use]
+    pub fn showing(self, site: &Origin) -> Self {
+        Self { site_headers: Shown::new(site).map(Arc::new), ..self }
     }
 
     /// Returns a client that adds the bytes of the media that it reads to a counter.
@@ -257,7 +268,8 @@ impl OriginClient {
             checked.map_err(|forbidden| FetchError::Connection(forbidden.to_string()))?;
             let mut request = self.client.get(url.clone()).timeout(timeout);
             let mut headers = self.headers.iter().chain(&self.previous_headers);
-            if let Some(headers) = headers.find_map(|headers| headers.at(&url)) {
+            let of_site = self.site_headers.as_ref().and_then(|headers| headers.at(&url));
+            for headers in headers.find_map(|headers| headers.at(&url)).into_iter().chain(of_site) {
                 request = request.headers(headers);
             }
             if let Some((name, value)) = asking {

@@ -61,7 +61,7 @@ mod window;
 pub use convert::{FeedMessageError, from_message};
 pub use credentials::{BadHeaders, Origin, OriginHeaders, is_same_origin};
 pub use feed::{FeedError, FeedEvent, StatementFeed, Subscription};
-pub use fetch::{ClientError, OriginClient};
+pub use fetch::{ClientError, ListedFiles, OriginClient};
 pub use handle::SignerHandle;
 pub use origins::{Forbidden, OriginPlace, OriginRules};
 pub use remote::{RemoteConfig, RemoteError, RemoteInfo, RemoteSigner};

@@ -42,6 +42,8 @@ pub(crate) struct NodeRecord {
     pub(crate) connection_problem: Option<String>,
     /// Why the node cannot store the records of its viewers. Null if it can.
     pub(crate) records_problem: Option<String>,
+    /// The names of the limits that clients have reached at the node in the last ten minutes.
+    pub(crate) limits_reached: Vec<String>,
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -86,6 +88,7 @@ impl From<v1::ClusterNode> for NodeRecord {
             problem: Some(wire.problem).filter(|problem| !problem.is_empty()),
             clock_error_seconds: wire.clock_error_seconds,
             records_problem: Some(wire.records_problem).filter(|it| !it.is_empty()),
+            limits_reached: wire.limits_reached,
             connection_problem: Some(wire.connection_problem).filter(|it| !it.is_empty()),
         }
     }

@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use super::access::Access;
 use super::channel::ChannelStatus;
+use super::limits;
 use super::observation::{ClusterStatus, Observation};
 use crate::channel::exceeded_text;
 use crate::cluster::NodeRecord;
@@ -165,6 +166,11 @@ fn of_node(node: &NodeRecord, decides: bool) -> Vec<Finding> {
                 .because(node.records_problem.clone()),
         );
     }
+    findings.extend(node.limits_reached.iter().map(|name| {
+        let (why, next) = limits::explain(name);
+        Finding::step(format!("clients have reached the limit `{name}` at node {id}"), next)
+            .because(why)
+    }));
     if node.state == "draining" {
         let next = format!("when it should serve again: `espalier cluster drain {id} --undo`");
         findings.push(Finding::step(format!("node {id} is drained"), next));

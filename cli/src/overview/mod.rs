@@ -9,6 +9,7 @@ mod channel;
 mod findings;
 #[cfg(test)]
 mod fixtures;
+mod limits;
 mod observation;
 mod text;
 

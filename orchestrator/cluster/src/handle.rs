@@ -265,6 +265,11 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
         self.status.send_modify(|own| own.records_problem = problem);
     }
 
+    /// Tells the other nodes which limits clients have reached at this one lately.
+    pub fn publish_limits(&self, reached: Vec<String>) {
+        self.status.send_if_modified(|own| replace(&mut own.limits_reached, reached));
+    }
+
     /// Tells the other nodes how long this one wants the records of viewers to be kept.
     pub fn publish_retention(&self, retention: Duration) {
         self.status.send_modify(|own| own.retention_s = retention.as_secs());

@@ -4,6 +4,7 @@
 //! after a long silence, and each network may only have a limited number of such connections. So
 //! clients that only open connections cannot exhaust the node.
 
+mod network_counts;
 mod untrusted_connections;
 
 use std::io;
@@ -24,8 +25,9 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 use tonic::transport::server::Connected;
 
+pub use self::network_counts::{Counted, NetworkCounts, network_of};
+pub use self::untrusted_connections::UntrustedConnections;
 use self::untrusted_connections::{Permit, TrustState};
-pub use self::untrusted_connections::{UntrustedConnections, network_of};
 use crate::tls::{Certificates, NodeName};
 
 /// The time limit for the TLS handshake, and then for the first bytes.
@@ -101,10 +103,7 @@ impl Accepting {
     }
 
     fn open(&mut self, stream: TcpStream, from: IpAddr) {
-        let Some(permit) = self.untrusted.admit(from) else {
-            tracing::debug!(%from, "too many connections without a token");
-            return;
-        };
+        let Some(permit) = self.untrusted.admit(from) else { return };
         let certificates = self.certificates.clone();
         self.opening.spawn(async move {
             let opened =

@@ -258,6 +258,7 @@ fn opened(number: u64) -> SessionOpened {
         peer: Audience::id(number),
         attachment: 1,
         role: offer.role,
+        is_guest: false,
         upload_bps: offer.upload_bps,
         profile: offer.profile,
         tracks: Vec::new(),

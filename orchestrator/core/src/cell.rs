@@ -135,8 +135,13 @@ impl CellEngine {
             CellEvent::Link(report) => self.handle_link_report(report),
             CellEvent::Source(report) => self.handle_source_report(&report),
             CellEvent::Report { peer, report } => {
-                if self.forest.is_attached(peer) {
-                    self.counters.take(peer, report, self.now);
+                if let Some(known) =
+                    self.forest.find(peer).filter(|_| self.forest.is_attached(peer))
+                {
+                    let (voice, all_bps) = (self.forest.voice(known), self.forest.rate_of_all());
+                    if self.counters.is_possible(peer, &report, all_bps, self.now) {
+                        self.counters.take(peer, voice, report, self.now);
+                    }
                     self.forest.learn_from_report(peer, &report);
                 }
             }
@@ -177,6 +182,9 @@ impl CellEngine {
         self.forest.settle();
         for crossing in self.forest.crossings() {
             self.raise(crossing.into_alarm());
+        }
+        for limit in self.forest.take_guest_limits() {
+            self.raise(Alarm::GuestLimit(limit));
         }
         self.close_entry();
     }

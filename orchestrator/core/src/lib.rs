@@ -33,7 +33,7 @@ pub mod stream;
 pub use cell::CellEngine;
 pub use cell::audience::Audience;
 pub use cell::census::{Census, Counts, PlayerStates, Quartiles, SiteFigures};
-pub use cell::commands::{Alarm, CellCommand};
+pub use cell::commands::{Alarm, CellCommand, GuestLimit};
 pub use cell::events::{CellEvent, TrackInfo};
 pub use cell::history::{History, Sample};
 pub use cell::potential::{LossReason, OffloadLoss, PossibleOffload};

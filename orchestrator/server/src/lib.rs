@@ -16,6 +16,7 @@
 //! | `events` | events: finding those of channels, and delivering them to webhooks |
 //! | `gateway` | the sessions of peers, and their connection to the owners of their channels |
 //! | `owner` | the channels that this node owns: one actor each |
+//! | `privacy` | which files belong to private streams, and the answers to the operator's web server |
 //! | `records` | writing the records of viewers, and reading those of all nodes for reports |
 
 mod access;
@@ -26,6 +27,7 @@ mod events;
 mod gateway;
 mod node;
 mod owner;
+mod privacy;
 mod records;
 mod serving;
 
@@ -39,7 +41,7 @@ pub use channels::signing::SigningError;
 pub use config::{
     ClusterSettings, ConfigMistakes, DEFAULT_ADMIN_PORT, DEFAULT_CLUSTER_PORT, DEFAULT_PORT,
     Limits, LocalityConfig, Mistake, NodeConfig, OnDemandConfig, RecordsConfig, StreamPattern,
-    StunConfig, TlsConfig, WebOrigins,
+    StunConfig, TlsConfig, WebOrigins, WebServerConfig,
 };
 pub use node::store::StoreError;
 pub use node::{Node, StartError};

@@ -106,6 +106,7 @@ impl Audience {
             peer: id,
             attachment: 0,
             role,
+            is_guest: false,
             upload_bps,
             profile: PeerProfile::default(),
             tracks: self.draw_tracks(context, &channel),

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use clap::Parser;
 use clap::builder::PossibleValuesParser;
-use espalier_peer_network::audience::{Delivery, Figures, Scene, scenes};
+use espalier_peer_network::audience::{Delivery, Fault, Figures, Scene, scenes};
 
 /// Prints what simulated audiences see with Espalier, and with the CDN alone (in brackets)
 #[derive(Parser)]
@@ -34,22 +34,30 @@ struct Arguments {
     /// Lets the scene go on for so many more minutes
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=120))]
     longer: u64,
+    /// Makes the viewers guests of a public channel, and adds so many faulty ones, which the figures leave out
+    #[arg(long, value_name = "FAULTY", value_parser = clap::value_parser!(u16).range(..=1_000))]
+    guests: Option<u16>,
+    /// What the faulty guests do [default: each of these in turn]
+    #[arg(long, requires = "guests", value_parser = Fault::ALL.map(|it| it.0))]
+    fault: Option<String>,
 }
 
 fn main() -> std::io::Result<()> {
-    let Arguments { scenes: names, seeds, first, scale, homes, origin, longer } =
+    let Arguments { scenes: names, seeds, first, scale, homes, origin, longer, guests, fault } =
         Arguments::parse();
+    let fault = Fault::ALL.into_iter().find(|it| Some(it.0) == fault.as_deref()).map(|it| it.1);
     let (mut out, seeds) = (std::io::stdout(), u64::from(first)..u64::from(first) + seeds);
     writeln!(
         out,
-        "| scene | stalled, s | stalls | after 20 s | never started | first picture, s | latest, s | offload, % | with starts, % | fed by peers p50 / p90, s | changes of parent an hour | twice, % | ping p95, ms | other |"
+        "| scene | stalled, s | in the steady part, s | stalls | after 20 s | never started | first picture, s | latest, s | offload, % | with starts, % | fed by peers p50 / p90, s | changes of parent an hour | twice, % | ping p95, ms | other |"
     )?;
-    writeln!(out, "{}|", "|---".repeat(14))?;
+    writeln!(out, "{}|", "|---".repeat(15))?;
     for scene in scenes() {
         if names.is_empty() && !scene.is_large() || names.iter().any(|name| name == scene.name) {
             let scene = scale.map_or(scene, |scale| scene.scaled(scale));
             let scene = homes.map_or(scene, |homes| scene.with_homes(homes.into()));
             let scene = origin.map_or(scene, |origin| scene.with_origin(origin));
+            let scene = guests.map_or(scene, |faulty| scene.public(faulty.into(), fault));
             let scene = scene.longer(longer);
             let [with, control] =
                 [Delivery::Espalier, Delivery::Cdn].map(|it| run(&scene, &seeds, it));
@@ -79,7 +87,8 @@ fn row(with: &Figures, control: &Figures) -> Vec<String> {
     let other = if let Some(most) = with.office_percents.iter().max() {
         format!("at most {:.2} copies on an office's line", *most as f64 / 100.0)
     } else if with.own_uploads.is_empty() {
-        format!("{} outages, {} links lost", with.outages, with.lost_links)
+        let Figures { outages, lost_links, quarantined, .. } = with;
+        format!("{outages} outages, {lost_links} links lost, {quarantined} quarantined")
     } else {
         let mean =
             |it: &Figures| it.own_uploads.iter().sum::<u64>() as f64 / it.own_uploads.len() as f64;
@@ -87,6 +96,7 @@ fn row(with: &Figures, control: &Figures) -> Vec<String> {
     };
     vec![
         both(1, |it| it.stalled.as_secs_f64()),
+        both(1, |it| it.steady_stalled.as_secs_f64()),
         both(0, |it| it.stalls as f64),
         both(0, |it| it.later_stalls as f64),
         both(0, |it| it.never_started as f64),

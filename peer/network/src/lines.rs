@@ -30,6 +30,8 @@ struct Device {
     /// The flows to and from the node.
     session: [FlowId; 2],
     connections: Vec<Connection>,
+    /// The bytes that the CDN has sent on connections that are closed.
+    sent_earlier: u64,
 }
 
 /// The lines of a network that is not ideal.
@@ -39,20 +41,19 @@ pub(crate) struct Lines {
     pub(crate) server: LineId,
     tcp: Transport,
     devices: BTreeMap<PeerId, Device>,
-    /// The bytes that the CDN has sent on connections that are closed.
-    sent_earlier: u64,
 }
 
 impl Lines {
     pub(crate) fn new(server: LineSpec, tcp: Transport, rng: SimRng) -> Self {
         let mut internet = Internet::new(rng);
         let server = internet.add_line(server);
-        Self { internet, server, tcp, devices: BTreeMap::new(), sent_earlier: 0 }
+        Self { internet, server, tcp, devices: BTreeMap::new() }
     }
 
     pub(crate) fn attach(&mut self, peer: PeerId, line: LineId) {
         let session = self.internet.open(line, self.server, self.tcp);
-        self.devices.insert(peer, Device { line, session, connections: Vec::new() });
+        self.devices
+            .insert(peer, Device { line, session, connections: Vec::new(), sent_earlier: 0 });
     }
 
     /// Sends short messages back and forth on a connection, the first on `flows[0]`. `then` happens
@@ -120,14 +121,17 @@ impl Lines {
     pub(crate) fn cancel(&mut self, peer: PeerId, which: impl Fn(FetchId) -> bool) {
         let Some(device) = self.devices.get_mut(&peer) else { return };
         for closed in device.connections.extract_if(.., |it| it.request.is_some_and(&which)) {
-            self.sent_earlier += self.internet.progress(closed.flows[1]).0;
+            device.sent_earlier += self.internet.progress(closed.flows[1]).0;
             closed.flows.into_iter().for_each(|flow| self.internet.close(flow));
         }
     }
 
-    /// Returns the bytes that the CDN has sent, without retransmissions.
-    pub(crate) fn cdn_bytes(&self) -> u64 {
-        let open = self.devices.values().flat_map(|device| &device.connections);
-        self.sent_earlier + open.map(|it| self.internet.progress(it.flows[1]).0).sum::<u64>()
+    /// Returns the bytes that the CDN has sent to some peers, without retransmissions.
+    pub(crate) fn cdn_bytes(&self, counts: impl Fn(PeerId) -> bool) -> u64 {
+        let sent = |device: &Device| {
+            let open = device.connections.iter().map(|it| self.internet.progress(it.flows[1]).0);
+            device.sent_earlier + open.sum::<u64>()
+        };
+        self.devices.iter().filter(|(peer, _)| counts(**peer)).map(|(_, it)| sent(it)).sum()
     }
 }

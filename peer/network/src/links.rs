@@ -220,10 +220,17 @@ impl<W: Ways> Network<W> {
 
     /// Sends a message after all earlier messages of the peer, including those to other peers.
     pub(crate) fn send(&mut self, from: PeerId, to: PeerId, frame: &OutgoingFrame) {
-        let now = self.now;
-        let Some(found) = self.links.get_mut(&pair(from, to)) else {
+        let (now, mut message) = (self.now, self.messages.of(frame));
+        let (Some(found), Some(node)) =
+            (self.links.get_mut(&pair(from, to)), self.nodes.get_mut(&from))
+        else {
             return;
         };
+        let is_data = message.first() == Some(&DATA);
+        node.data_frames += u64::from(is_data);
+        if is_data && !node.data_frames.is_multiple_of(node.sends_every) {
+            return;
+        }
         let (link, latency) = (found.id, found.latency);
         let side = usize::from(from > to);
         let waiting = std::array::from_fn(|n| found.connections.get(n).map(|it| it.buffered[side]));
@@ -233,19 +240,12 @@ impl<W: Ways> Network<W> {
         found.connections[connection].buffered[side] += length;
         let buffered = found.buffered(side);
         assert!(buffered <= LINK_LIMIT + 4_096, "the transport would refuse this frame");
-        let Some(node) = self.nodes.get_mut(&from) else {
-            return;
-        };
         node.backlog.read(&mut found.backlogs[side], buffered, length, now);
-        let mut message = self.messages.of(frame);
         self.statements += u64::from(message.first() == Some(&STATEMENT));
-        if message.first() == Some(&DATA) {
-            node.data_frames += 1;
-            if node.corrupts_every > 0 && node.data_frames.is_multiple_of(node.corrupts_every) {
-                let mut changed = message.to_vec();
-                changed.last_mut().into_iter().for_each(|last| *last ^= 1);
-                message = changed.into();
-            }
+        if is_data && node.data_frames.is_multiple_of(node.corrupts_every) {
+            let mut changed = message.to_vec();
+            changed.last_mut().into_iter().for_each(|last| *last ^= 1);
+            message = changed.into();
         }
         if !prefix.is_empty() {
             message = [&prefix, &message[..]].concat().into();

@@ -58,6 +58,8 @@ pub struct Node {
     /// The peer changes a byte in every nth DATA frame that it sends, where n is this number. It
     /// changes none if the number is 0.
     pub corrupts_every: u64,
+    /// The peer sends only every nth DATA frame, and none if this is 0.
+    pub(crate) sends_every: u64,
     /// How often the peer has opened the signer's feed.
     pub feed_opened: u32,
     /// The URIs that the peer has requested from the CDN.
@@ -94,6 +96,7 @@ impl Node {
             alive: true,
             frozen: false,
             corrupts_every: 0,
+            sends_every: 1,
             feed_opened: 0,
             fetched: BTreeSet::new(),
             requests: Vec::new(),

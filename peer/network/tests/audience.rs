@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use espalier_peer_network::audience::{Delivery, Figures, scenes};
+use espalier_peer_network::audience::{Delivery, Figures, Scene, scenes};
 
 fn run(name: &str, seeds: u64, delivery: Delivery) -> Figures {
     let scene = scenes().into_iter().find(|scene| scene.name == name).expect("a scene");
@@ -166,4 +166,27 @@ fn a_viewer_in_an_office_stays_in_the_tree_after_a_very_late_ping() {
     // With this seed, Wi-Fi makes an uplink look exhausted. Reading alone would fill the office's line.
     let with = scene.run(2_021, Delivery::Espalier);
     assert!(with.offload() > 90.0, "{}", with.offload());
+}
+
+#[test]
+fn honest_guests_share_like_viewers_with_tokens() {
+    for name in ["homes", "office"] {
+        let scene = scenes().into_iter().find(|scene| scene.name == name).expect("a scene");
+        let offload = |scene: Scene| {
+            (1..=2).map(|it| scene.run(it, Delivery::Espalier)).sum::<Figures>().offload()
+        };
+        let [tokens, guests] = [scene, scene.public(0, None)].map(offload);
+        // Two seeds differ by more than the mean of many does.
+        assert!(guests > tokens - 3.0, "{name}: {guests}, {tokens}");
+    }
+}
+
+#[test]
+fn faulty_guests_cost_the_others_little() {
+    let scene = scenes().into_iter().find(|scene| scene.name == "two-hundred").expect("a scene");
+    // There is one with each fault.
+    let [without, with] =
+        [0, 8].map(|it| scene.with_homes(50).public(it, None).run(1, Delivery::Espalier));
+    assert!(with.offload() > without.offload() - 5.0, "{}, {}", with.offload(), without.offload());
+    assert_eq!((with.quarantined, with.never_started), (0, 0));
 }

@@ -403,6 +403,9 @@ pub struct Attached {
     /// Replaces the profile in `open`.
     #[prost(message, optional, tag = "4")]
     pub profile: ::core::option::Option<PeerProfile>,
+    /// Whether the peer has no token. An owner before 0.5.0 treats it like any other peer.
+    #[prost(bool, tag = "5")]
+    pub guest: bool,
 }
 /// A peer's profile, as the peer reports it, and its location, as its gateway determined it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1087,6 +1090,9 @@ pub struct NodeStatus {
     /// Why the node cannot store these records; empty if it can.
     #[prost(string, tag = "13")]
     pub records_problem: ::prost::alloc::string::String,
+    /// As in espalier.v1.ClusterNode.
+    #[prost(string, repeated, tag = "14")]
+    pub limits_reached: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The time from a start of a node to its end. A node that does not know of one of its runs has an older copy of its
 /// data.

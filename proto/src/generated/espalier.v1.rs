@@ -5432,6 +5432,10 @@ pub struct ClusterNode {
     /// Why it cannot store the records of its viewers, according to its last status; empty if it can.
     #[prost(string, tag = "15")]
     pub records_problem: ::prost::alloc::string::String,
+    /// The limits that clients have reached at it in the last ten minutes, such as `guests_per_address`. These are the
+    /// labels of the metric `espalier_orchestrator_limits_reached_total`.
+    #[prost(string, repeated, tag = "16")]
+    pub limits_reached: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A Raft group.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

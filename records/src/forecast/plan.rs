@@ -56,6 +56,7 @@ fn session(viewer: &Sampled, track: &TrackInfo, assumed: &Assumptions) -> Sessio
         peer: PeerId(viewer.session),
         attachment: 1,
         role,
+        is_guest: false,
         upload_bps,
         profile: convert::profile(Some(&viewer.profile), locality),
         tracks: vec![track.name.clone()],

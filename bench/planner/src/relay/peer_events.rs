@@ -79,6 +79,7 @@ impl RelayRun {
             peer: newcomer.id,
             attachment: 1,
             role: newcomer.role,
+            is_guest: false,
             upload_bps: self.on_the_wire(newcomer.upload_bps),
             profile: newcomer.profile,
             tracks: newcomer.wanted,

@@ -1,11 +1,14 @@
 //! Limits the number of connections without a token for each network.
 
-use std::collections::HashMap;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
+use super::network_counts::{Counted, NetworkCounts};
 use crate::groups::lock;
+
+/// The untrusted connections that all networks share. The systemd unit allows 262,144 open files.
+const CAPACITY: usize = 200_000;
 
 /// Counts untrusted connections by network. Clones share the counts.
 #[derive(Clone)]
@@ -14,14 +17,15 @@ pub struct UntrustedConnections {
     limit: usize,
     /// Selects addresses without a limit, such as proxies, which connect on behalf of many clients.
     exempt: Arc<dyn Fn(IpAddr) -> bool + Send + Sync>,
-    counts: Counts,
+    refused: fn(IpAddr),
+    counts: NetworkCounts,
 }
 
 impl UntrustedConnections {
     /// Admits up to `limit` connections from each network, and any number from exempt addresses.
     #[must_use]
     pub fn new(limit: usize, exempt: impl Fn(IpAddr) -> bool + Send + Sync + 'static) -> Self {
-        Self { limit, exempt: Arc::new(exempt), counts: Arc::default() }
+        Self { limit, exempt: Arc::new(exempt), refused: drop, counts: NetworkCounts::default() }
     }
 
     /// Admits any number, for a listener that only nodes of the cluster can use.
@@ -30,54 +34,28 @@ impl UntrustedConnections {
         Self::new(usize::MAX, |_| true)
     }
 
+    /// Sets the function that is told of each refusal.
+    #[must_use]
+    pub fn reporting(self, refused: fn(IpAddr)) -> Self {
+        Self { refused, ..self }
+    }
+
     pub(super) fn admit(&self, from: IpAddr) -> Option<Permit> {
         if (self.exempt)(from) {
-            return Some(Permit(None));
+            return Some(Permit { _counted: None });
         }
-        let network = network_of(from);
-        let mut counts = lock(&self.counts);
-        let count = counts.entry(network).or_default();
-        if *count >= self.limit {
-            return None;
+        let counted = self.counts.share(from, self.limit, CAPACITY.max(self.limit * 2));
+        if counted.is_none() {
+            (self.refused)(from);
         }
-        *count += 1;
-        Some(Permit(Some((Arc::clone(&self.counts), network))))
+        counted.map(|it| Permit { _counted: Some(it) })
     }
 }
-
-/// Returns the network that counts as one client: an IPv4 address, or the first 64 bits of an IPv6
-/// address, because a client usually controls all addresses that share them.
-#[must_use]
-pub fn network_of(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V4(address) => address.into(),
-        IpAddr::V6(address) => {
-            let network = u128::from(address) >> 64 << 64;
-            Ipv6Addr::from(network).into()
-        }
-    }
-}
-
-/// The number of untrusted connections of each network.
-type Counts = Arc<Mutex<HashMap<IpAddr, usize>>>;
 
 /// Permits one untrusted connection. Dropping it reduces the count of its network.
 #[derive(Debug)]
-pub(super) struct Permit(Option<(Counts, IpAddr)>);
-
-impl Drop for Permit {
-    fn drop(&mut self) {
-        let Some((counts, network)) = self.0.take() else {
-            return;
-        };
-        let mut counts = lock(&counts);
-        if let Some(count) = counts.get_mut(&network) {
-            *count -= 1;
-            if *count == 0 {
-                counts.remove(&network);
-            }
-        }
-    }
+pub(super) struct Permit {
+    _counted: Option<Counted>,
 }
 
 /// Whether a connection is trusted, and its permit while it is not.
@@ -110,20 +88,6 @@ mod tests {
 
     fn ip(text: &str) -> IpAddr {
         text.parse().unwrap()
-    }
-
-    #[test]
-    fn a_network_is_an_address_or_64_bits() {
-        for (one, other, same) in [
-            ("192.0.2.1", "192.0.2.1", true),
-            ("192.0.2.1", "::ffff:192.0.2.1", true),
-            ("192.0.2.1", "192.0.2.2", false),
-            ("2001:db8:1:2::1", "2001:db8:1:2:ffff::9", true),
-            ("2001:db8:1:2::1", "2001:db8:1:3::1", false),
-        ] {
-            let equal = network_of(ip(one)) == network_of(ip(other));
-            assert_eq!(equal, same, "{one} {other}");
-        }
     }
 
     #[test]

@@ -6,6 +6,10 @@ use super::CellEngine;
 use crate::cell::commands::Alarm;
 use crate::state::Accusation;
 
+/// All guests together count as one accuser. Anybody can have a few addresses, and a corrupt guest
+/// would leave its quarantine by reloading. Its failed links cost its network its children instead.
+const ALL_GUESTS: PeerId = PeerId(0);
+
 impl CellEngine {
     /// Separates the two peers permanently. The accusation counts against the suspect only if the
     /// accuser could have received data from it.
@@ -20,6 +24,9 @@ impl CellEngine {
         if first {
             self.raise(Alarm::PairSeparated { accuser, suspect });
         }
+        let is_guest =
+            self.forest.find(accuser).is_some_and(|it| self.forest[it].guest_of.is_some());
+        let accuser = if is_guest { ALL_GUESTS } else { accuser };
         let effects = self.suspects.accuse(accuser, suspect, self.now);
         let accusation = Accusation { accuser, suspect };
         self.suspect_changes.accusations.push(accusation);
@@ -27,7 +34,7 @@ impl CellEngine {
         for peer in effects.changed {
             self.apply_quarantine(peer);
         }
-        if effects.serial {
+        if effects.serial && !is_guest {
             self.raise(Alarm::SerialAccuser { peer: accuser });
             if let Some(known) = self.forest.find(accuser) {
                 self.forest.set_distrusted(known, true);

@@ -7,12 +7,20 @@ use espalier_protocol::{PeerId, PeerReport};
 use serde::{Deserialize, Serialize};
 
 use super::summary::weighted_mean;
+use crate::planner::voice::{Voice, Witnesses};
 use crate::state::millis;
 
 /// The period over which offload and buffering are computed, in seconds.
 const WINDOW: u64 = 10;
 /// How long objects that differ at the CDN are counted after the last one.
 const MISMATCHES_COUNT: Duration = Duration::from_mins(10);
+
+/// How much a player may load ahead.
+const AHEAD: Duration = Duration::from_secs(30);
+/// A peer can receive twice the rate of all tracks, which counts as at least this, in bit/s.
+const LEAST_BPS: u64 = 10_000_000;
+/// The least time for a stall, or for an object that differs at the CDN, in milliseconds.
+const EVENT_MS: u128 = 200;
 
 /// The totals of an audience.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -78,6 +86,8 @@ impl Audience {
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     reports: BTreeMap<PeerId, (PeerReport, Duration)>,
+    /// The time up to which each peer's counters are explained, if it had read the stream at full rate.
+    explained: BTreeMap<PeerId, Duration>,
     /// Peers that an earlier owner has counted. Their first report only sets the starting point.
     returned: BTreeSet<PeerId>,
     from_cdn: u64,
@@ -86,8 +96,7 @@ pub(crate) struct Counters {
     origin_mismatches: u64,
     /// When the last of them was reported.
     last_mismatch: Duration,
-    /// Up to two of the peers that reported them.
-    mismatched: BTreeSet<PeerId>,
+    mismatched: Witnesses,
     /// One entry per second, the oldest first.
     seconds: VecDeque<Second>,
 }
@@ -104,7 +113,33 @@ struct Second {
 }
 
 impl Counters {
-    pub(crate) fn take(&mut self, peer: PeerId, report: PeerReport, now: Duration) {
+    /// Whether a peer can have done what it reports, if all tracks together have this rate. A report
+    /// that comes too early loses nothing, because a later one has the same totals.
+    pub(crate) fn is_possible(
+        &mut self,
+        peer: PeerId,
+        report: &PeerReport,
+        all_bps: u64,
+        now: Duration,
+    ) -> bool {
+        let first = if self.returned.contains(&peer) { *report } else { PeerReport::default() };
+        let last = self.reports.get(&peer).map_or(first, |(last, _)| *last);
+        let rise = |of: fn(&PeerReport) -> u64| u128::from(grown(of(&last), of(report)));
+        let bytes = rise(|it| it.bytes_from_cdn) + rise(|it| it.bytes_from_peers);
+        let events = rise(|it| it.stalls.into()).max(rise(|it| it.origin_mismatches.into()));
+        let bytes_per_ms = u128::from(all_bps.max(LEAST_BPS) / 4_000);
+        let needed_ms = (bytes / bytes_per_ms).max(events * EVENT_MS);
+        let explained = self.explained.entry(peer).or_insert(now);
+        let needed = Duration::from_millis(needed_ms.try_into().unwrap_or(u64::MAX));
+        let until = explained.saturating_add(needed);
+        let is_possible = until <= now + AHEAD;
+        if is_possible {
+            *explained = until.max(now);
+        }
+        is_possible
+    }
+
+    pub(crate) fn take(&mut self, peer: PeerId, voice: Voice, report: PeerReport, now: Duration) {
         let last = self.reports.insert(peer, (report, now));
         let first = if self.returned.remove(&peer) { report } else { PeerReport::default() };
         // The first report covers an unknown period, so it adds no time.
@@ -120,11 +155,9 @@ impl Counters {
         if mismatches > 0 {
             if now >= self.last_mismatch + MISMATCHES_COUNT {
                 self.origin_mismatches = 0;
-                self.mismatched.clear();
+                self.mismatched = Witnesses::default();
             }
-            if self.mismatched.len() < 2 {
-                self.mismatched.insert(peer);
-            }
+            self.mismatched.note(voice, now);
             self.origin_mismatches = self.origin_mismatches.saturating_add(mismatches);
             self.last_mismatch = now;
         }
@@ -154,6 +187,7 @@ impl Counters {
     /// Removes a peer that left. What it reported stays in the totals.
     pub(crate) fn remove(&mut self, peer: PeerId) {
         self.reports.remove(&peer);
+        self.explained.remove(&peer);
         self.returned.remove(&peer);
     }
 
@@ -162,10 +196,11 @@ impl Counters {
     }
 
     /// Returns how many objects differed at the CDN, until ten minutes after the last one. If there
-    /// are several peers, at least two of them must have reported some: a single one may be behind
+    /// are several peers, at least two voices must have reported some: a single one may be behind
     /// a proxy that changes segments, or report false counts.
     fn mismatches(&self, now: Duration) -> u64 {
-        let is_confirmed = self.mismatched.len() > 1 || self.reports.len() == 1;
+        let is_confirmed =
+            self.mismatched.within(Duration::MAX - now, now) > 1 || self.reports.len() == 1;
         if is_confirmed && now < self.last_mismatch + MISMATCHES_COUNT {
             self.origin_mismatches
         } else {
@@ -220,14 +255,18 @@ mod tests {
         PeerReport { bytes_from_cdn, bytes_from_peers, stalls, ..PeerReport::default() }
     }
 
+    fn take(counters: &mut Counters, peer: u64, report: PeerReport, now: Duration) {
+        counters.take(PeerId(peer), PeerId(peer).into(), report, now);
+    }
+
     #[test]
     fn totals_are_the_sums_of_all_reports_and_survive_a_peers_restart() {
         let mut counters = Counters::default();
         let now = Duration::from_secs(3);
-        counters.take(PeerId(1), report(100, 300, 1), now);
-        counters.take(PeerId(1), report(150, 450, 1), now);
-        counters.take(PeerId(1), report(10, 0, 0), now);
-        counters.take(PeerId(2), report(0, 160, 2), now);
+        take(&mut counters, 1, report(100, 300, 1), now);
+        take(&mut counters, 1, report(150, 450, 1), now);
+        take(&mut counters, 1, report(10, 0, 0), now);
+        take(&mut counters, 2, report(0, 160, 2), now);
         counters.remove(PeerId(2));
         let totals = counters.totals(now);
         assert_eq!((totals.bytes_from_cdn, totals.bytes_from_peers, totals.stalls), (160, 610, 3));
@@ -238,9 +277,9 @@ mod tests {
     fn a_returning_peers_earlier_bytes_are_not_counted_again() {
         let mut counters = Counters::default();
         counters.returns(PeerId(1));
-        counters.take(PeerId(1), report(5000, 9000, 4), Duration::ZERO);
+        take(&mut counters, 1, report(5000, 9000, 4), Duration::ZERO);
         assert_eq!(counters.totals(Duration::ZERO), Audience::default());
-        counters.take(PeerId(1), report(5000, 9100, 5), Duration::ZERO);
+        take(&mut counters, 1, report(5000, 9100, 5), Duration::ZERO);
         let totals = counters.totals(Duration::ZERO);
         assert_eq!((totals.bytes_from_peers, totals.stalls), (100, 1));
     }
@@ -250,10 +289,10 @@ mod tests {
         let mut counters = Counters::default();
         let stalled = |stall_ms| PeerReport { stall_ms, ..PeerReport::default() };
         // Stalls from before a peer's first report do not count.
-        counters.take(PeerId(1), stalled(9_000), Duration::from_secs(1));
-        counters.take(PeerId(2), stalled(0), Duration::from_secs(1));
-        counters.take(PeerId(1), stalled(9_200), Duration::from_secs(2));
-        counters.take(PeerId(2), stalled(0), Duration::from_secs(4));
+        take(&mut counters, 1, stalled(9_000), Duration::from_secs(1));
+        take(&mut counters, 2, stalled(0), Duration::from_secs(1));
+        take(&mut counters, 1, stalled(9_200), Duration::from_secs(2));
+        take(&mut counters, 2, stalled(0), Duration::from_secs(4));
         let at = |seconds| counters.totals(Duration::from_secs(seconds)).buffering_permille;
         assert_eq!(at(4), 50, "200 ms of four seconds");
         assert_eq!(at(12), 0, "only the steady one's three seconds count still");
@@ -266,27 +305,27 @@ mod tests {
             |origin_mismatches| PeerReport { origin_mismatches, ..PeerReport::default() };
         let at = Duration::from_secs;
         let count = |counters: &Counters, seconds| counters.totals(at(seconds)).origin_mismatches;
-        counters.take(PeerId(1), mismatches(0), at(0));
+        take(&mut counters, 1, mismatches(0), at(0));
         assert_eq!(count(&counters, 0), 0);
-        counters.take(PeerId(1), mismatches(2), at(1));
-        counters.take(PeerId(2), mismatches(3), at(500));
+        take(&mut counters, 1, mismatches(2), at(1));
+        take(&mut counters, 2, mismatches(3), at(500));
         counters.remove(PeerId(2));
-        counters.take(PeerId(1), mismatches(2), at(1000));
+        take(&mut counters, 1, mismatches(2), at(1000));
         assert_eq!(count(&counters, 1099), 5);
         assert_eq!(count(&counters, 1100), 0);
-        counters.take(PeerId(1), mismatches(3), at(1200));
+        take(&mut counters, 1, mismatches(3), at(1200));
         assert_eq!(count(&counters, 1200), 1, "the earlier ones are over");
-        counters.take(PeerId(3), mismatches(0), at(1201));
+        take(&mut counters, 3, mismatches(0), at(1201));
         assert_eq!(count(&counters, 1201), 0, "one of two peers proves nothing");
-        counters.take(PeerId(3), mismatches(1), at(1202));
+        take(&mut counters, 3, mismatches(1), at(1202));
         assert_eq!(count(&counters, 1202), 2);
     }
 
     #[test]
     fn offload_covers_the_last_ten_seconds() {
         let mut counters = Counters::default();
-        counters.take(PeerId(1), report(1000, 0, 0), Duration::from_secs(0));
-        counters.take(PeerId(1), report(1000, 1000, 0), Duration::from_secs(9));
+        take(&mut counters, 1, report(1000, 0, 0), Duration::from_secs(0));
+        take(&mut counters, 1, report(1000, 1000, 0), Duration::from_secs(9));
         assert_eq!(counters.totals(Duration::from_secs(9)).offload_permille, 500);
         assert_eq!(counters.totals(Duration::from_secs(10)).offload_permille, 1000);
         assert_eq!(counters.totals(Duration::from_secs(60)).offload_permille, 0);

@@ -58,6 +58,8 @@ pub enum Alarm {
         /// The peer.
         peer: PeerId,
     },
+    /// The guests of a network have reached a limit.
+    GuestLimit(GuestLimit),
     /// A peer without a session is presumed gone.
     PeerPresumedGone {
         /// The peer.
@@ -65,4 +67,13 @@ pub enum Alarm {
         /// True: a neighbour reported it dead. False: its session did not return in time.
         reported: bool,
     },
+}
+
+/// A limit on the guests of one network.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum GuestLimit {
+    /// They have met so many other networks lately that they get no children from further ones.
+    Contacts,
+    /// They are so many that further ones share only with each other.
+    Linked,
 }

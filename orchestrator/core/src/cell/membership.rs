@@ -24,7 +24,8 @@ impl CellEngine {
         }
         opened.upload_bps = self.forest.upload_for_claim(peer, role, claim);
         let missing = self.dispatch.start_sending(peer, opened.generation);
-        match self.forest.find(peer) {
+        let known = self.forest.find(peer);
+        match known {
             Some(known) => self.resume(known, opened, missing),
             None if opened.held.is_empty() => self.join(opened),
             None => {
@@ -33,11 +34,17 @@ impl CellEngine {
             }
         }
         self.forest.start_upload(peer, claim);
+        // A guest that reconnects under a new id takes the place of its old one.
+        let new = self.forest.find(peer).filter(|_| known.is_none());
+        if let Some(absent) = new.and_then(|it| self.forest.absent_guest_beside(it)) {
+            self.remove_absent(&[absent], false);
+        }
     }
 
     fn join(&mut self, opened: SessionOpened) {
         let offered = (opened.role, opened.upload_bps, opened.profile);
         let peer = self.forest.add_peer(opened.peer, offered);
+        self.forest.set_guest(peer, opened.is_guest, &[]);
         self.apply_record(opened.peer);
         self.forest.want(peer, opened.tracks);
     }
@@ -63,7 +70,9 @@ impl CellEngine {
         }
         self.forest.set_session(known, Session::Open);
         let offered = (opened.role, opened.upload_bps, opened.profile);
+        let neighbours: Vec<_> = assignment(&self.forest, known).neighbours().collect();
         self.forest.set_offer(known, offered);
+        self.forest.set_guest(known, opened.is_guest, &neighbours);
         self.forest.want(known, opened.tracks.clone());
         self.adopt_held_sources(&opened);
     }

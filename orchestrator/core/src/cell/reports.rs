@@ -19,9 +19,14 @@ const AFTER_VIOLATION: Duration = Duration::from_secs(600);
 impl CellEngine {
     pub(super) fn handle_link_report(&mut self, report: LinkReport) {
         let LinkReport { peer, neighbour, state } = report;
-        if peer == neighbour || self.forest.find(peer).is_none() {
+        let Some(known) = self.forest.find(peer).filter(|_| peer != neighbour) else {
+            return;
+        };
+        // Each pair that is kept apart is stored, and a guest can name any number of peers.
+        if self.forest[known].guest_of.is_some() && !self.were_linked(peer, neighbour) {
             return;
         }
+        self.note_failed_edges(report);
         if matches!(state, LinkState::Up | LinkState::Failed)
             && self.were_linked(peer, neighbour)
             && let (Some(here), Some(there)) = (self.forest.find(peer), self.forest.find(neighbour))
@@ -41,6 +46,10 @@ impl CellEngine {
                     self.handle_silent_neighbour(peer, neighbour);
                 }
             }
+            // A slow parent is better than none, but this one may be sending nothing at all.
+            LinkState::Late if self.forest.is_unproven(neighbour) => {
+                self.forbid_for(peer, neighbour, AFTER_FAILURE);
+            }
             LinkState::Late => {
                 self.forest.learn_from_lateness(neighbour, peer);
                 if self.forest.relieve(peer, neighbour) {
@@ -48,6 +57,18 @@ impl CellEngine {
                 }
             }
             LinkState::Corrupt => self.handle_accusation(peer, neighbour),
+        }
+    }
+
+    /// Counts a link's failure for the networks of guests. A parent that loses a child has not failed.
+    fn note_failed_edges(&mut self, LinkReport { peer, neighbour, state }: LinkReport) {
+        match state {
+            LinkState::Up | LinkState::Closed => {}
+            LinkState::Dead | LinkState::Late => self.forest.note_failure(peer, neighbour),
+            LinkState::Failed | LinkState::Invalid | LinkState::Corrupt => {
+                self.forest.note_failure(peer, neighbour);
+                self.forest.note_failure(neighbour, peer);
+            }
         }
     }
 

@@ -185,6 +185,7 @@ impl Trial {
                 peer,
                 attachment: 1,
                 role: record.offer.role,
+                is_guest: false,
                 upload_bps: record.offer.upload_bps,
                 profile: record.offer.profile,
                 tracks: record.offer.wanted.clone(),

@@ -145,6 +145,7 @@ mod tests {
                 peer: PeerId(1),
                 attachment: 1,
                 role: offered.0,
+                is_guest: false,
                 upload_bps: offered.1,
                 profile: PeerProfile::default(),
                 tracks: Vec::new(),

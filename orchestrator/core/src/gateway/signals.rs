@@ -341,6 +341,7 @@ mod tests {
             peer: PeerId(peer),
             attachment: 1,
             role: PeerRole::Contributor,
+            is_guest: false,
             upload_bps: 1,
             profile: crate::PeerProfile::default(),
             tracks: Vec::new(),

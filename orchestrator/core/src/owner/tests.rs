@@ -80,6 +80,7 @@ impl World {
             peer: PeerId(1),
             attachment: 1,
             role: PeerRole::Contributor,
+            is_guest: false,
             upload_bps: 8_000_000,
             profile: PeerProfile::default(),
             tracks: Vec::new(),

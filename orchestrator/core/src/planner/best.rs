@@ -187,7 +187,8 @@ impl Forest {
         let lot = u64::from(peer.0) + crate::state::millis::of(self.now);
         let lot = (lot.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 40) as usize;
         let mut others = (lot..lot + 8).map(|at| PeerRef(count(at % self.peers.capacity())));
-        let Some(other) = others.find(|it| self.has(*it) && !self.amid_mass_event) else { return };
+        let counts = !self.amid_mass_event && self.is_representative(peer);
+        let Some(other) = others.find(|it| counts && self.has(*it)) else { return };
         let [left, stayed] = [peer, other].map(|it| band(self.age(it)));
         let bands = &mut self.churn.0;
         bands[left].left += 1;

@@ -82,7 +82,7 @@ impl Forest {
         let children = |it: NodeRef| count(self[it].children.len());
         let peer = self[node].peer;
         let upload = if self[peer].distrusted { 0 } else { self.expected_upload(peer) };
-        children(node) + self.room(node, upload, children)
+        children(node) + self.room(node, upload, children).min(self.guest_slots(node))
     }
 
     /// The number of slots that the node reserves as a successor.
@@ -253,10 +253,11 @@ impl Forest {
         if let Some(peer) = self.find(id).filter(|peer| self[*peer].excluded_until.is_some()) {
             self.exclude_as_parent(peer, false);
         }
-        if report.cdn_ignores_ranges {
-            self.striping.lacked_ranges_at = Some(self.now);
+        self.find(id).into_iter().for_each(|peer| self.confirm_deliveries(peer, report));
+        if let Some(peer) = self.find(id).filter(|it| self.is_credible(*it)) {
+            self.note_ranges(peer, report);
+            self.note_stall(peer, report);
         }
-        self.note_stall(report);
         self.uploads.are_measured |= report.upload_bps > 0;
         // A report from before the first assignment has no measured rate yet.
         let trusts =
@@ -272,8 +273,10 @@ impl Forest {
 
     /// Takes a child's report that its parent sends too little.
     pub(crate) fn learn_from_lateness(&mut self, parent: PeerId, child: PeerId) {
-        let (pairs, now) = (self.node_pairs(child, parent), self.now);
-        if pairs.into_iter().any(|(node, above)| self[node].parent() == Some(above)) {
+        let (mut pairs, now) = (self.node_pairs(child, parent).into_iter(), self.now);
+        let edge = pairs.find(|(node, above)| self[*node].parent() == Some(*above));
+        if let Some(child) = edge.map(|(it, _)| self[it].peer).filter(|it| self.is_credible(*it)) {
+            let child = self.voice(child);
             self.note_slow_link(parent, child);
             self.learn(parent, |upload, costs| upload.late(child, costs, now));
         }
@@ -290,10 +293,11 @@ impl Forest {
             upload.trust_measurement();
         }
         let after = *upload;
-        if after.is_proven() && !before.is_proven() {
+        let counts = self.is_representative(peer);
+        if counts && after.is_proven() && !before.is_proven() {
             self.uploads.note(true);
         }
-        if after.has_failed() && !before.has_failed() {
+        if counts && after.has_failed() && !before.has_failed() {
             self.uploads.note(false);
         }
         self.plan_upload(peer);

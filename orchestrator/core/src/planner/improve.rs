@@ -14,7 +14,7 @@ use core::time::Duration;
 
 use espalier_protocol::{PeerReport, PeerRole};
 
-use super::records::{NodeRef, NodeSource};
+use super::records::{NodeRef, NodeSource, PeerRef};
 use super::steps::Step;
 use super::tree::{DEEPEST, TreeKey};
 use super::{Forest, Reason, count};
@@ -116,9 +116,13 @@ impl Forest {
     }
 
     /// Ends the trees' slack if a report says that a player is waiting, and not for a single outage.
-    pub(super) fn note_stall(&mut self, report: &PeerReport) {
-        if report.buffer_ms == 0
-            && report.stall_ms > OUTAGE_MS
+    /// A guest's report needs a second voice.
+    pub(super) fn note_stall(&mut self, peer: PeerRef, report: &PeerReport) {
+        if report.buffer_ms > 0 || report.stall_ms <= OUTAGE_MS {
+            return;
+        }
+        self.stalled.note(self.voice(peer), self.now);
+        if (self[peer].guest_of.is_none() || self.stalled.within(STALL_COUNTS, self.now) > 1)
             && core::mem::replace(&mut self.hurry_until, self.now + STALL_COUNTS) <= self.now
         {
             self.note_change_in_all_trees();

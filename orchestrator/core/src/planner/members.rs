@@ -28,6 +28,7 @@ impl Forest {
             role,
             upload_bps,
             profile,
+            guest_of: None,
             session: Session::Open,
             joined_at: self.now,
             wanted: Vec::new(),
@@ -57,6 +58,7 @@ impl Forest {
     /// comes from another cell. It keeps each source that is legal, or else its standby.
     pub(crate) fn adopt(&mut self, opened: SessionOpened) {
         let peer = self.add_peer(opened.peer, (opened.role, opened.upload_bps, opened.profile));
+        self.set_guest(peer, opened.is_guest, &[]);
         self[peer].wanted = opened.tracks;
         for tree in self.wanted(peer) {
             let mut held = opened.held.iter().filter(|it| it.stripe == tree.stripe);
@@ -64,7 +66,10 @@ impl Forest {
             let node = self.add_node(peer, tree);
             self.note_data(node);
             let [parent, standby] = [Some(held.source), held.standby].map(|source| {
-                self.source_in(tree, source?)?.parent().filter(|parent| self.fits(*parent, node))
+                let parent = self.source_in(tree, source?)?.parent();
+                parent.filter(|it| {
+                    self.fits_apart_from_guests(*it, node) && self.guests_allow(*it, node)
+                })
             });
             if parent.is_some() || held.source == Source::Cdn {
                 self.adopt_source(node, NodeSource::or_cdn(parent), Reason::Returned);
@@ -82,6 +87,7 @@ impl Forest {
         peers.iter().for_each(|peer| self.set_session(*peer, Session::Missing));
         for &peer in peers {
             self.observe_leaver(peer);
+            self.end_guest(peer);
             self[peer].nodes.clone().into_iter().for_each(|node| self.remove_node(node));
             self.set_in_lan(peer, false);
             self.set_lowered(peer, None);

@@ -17,6 +17,9 @@ mod best;
 mod capacity;
 mod cdn;
 pub(crate) mod changes;
+mod deliveries;
+mod guest_network;
+mod guests;
 mod helpers;
 mod hubs;
 mod improve;
@@ -33,6 +36,7 @@ mod succession;
 mod tracks;
 pub(crate) mod tree;
 pub(crate) mod upload;
+pub(crate) mod voice;
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -80,6 +84,7 @@ pub(crate) struct Forest {
     pub(crate) nats: nats::NatPairs,
     pub(crate) churn: ChurnModel,
     uploads: capacity::Uploads,
+    guests: guests::Guests,
     striping: striping::Striping,
     budgets: cdn::Budgets,
     /// The helpers and bridges.
@@ -90,6 +95,7 @@ pub(crate) struct Forest {
     amid_mass_event: bool,
     /// Until when the trees get no slack, because a viewer has stalled.
     hurry_until: Duration,
+    stalled: voice::Witnesses,
     changes: Changes,
 }
 
@@ -104,6 +110,7 @@ impl Forest {
         for ((one, other), _) in self.pairs.expire(self.now) {
             self.changes.peers.extend([one, other]);
         }
+        self.update_guests();
         for _ in 0..MAX_TIMERS {
             match self.timers.first().filter(|(at, _)| *at <= self.now) {
                 Some((_, Timer::Deadline(node))) => self.give_up(*node),

@@ -11,6 +11,7 @@
 
 use core::time::Duration;
 
+use super::guest_network::Outcome;
 use super::records::{Flow, FormerSource, NodeRef, NodeSource};
 use super::{Forest, Reason, Timer};
 
@@ -32,7 +33,13 @@ impl Forest {
         self.note_change(self[node].tree);
         if let Some(parent) = source.parent() {
             self[parent].children.push(node);
+            self.note_edge(node, Outcome::Pending);
             self.release_captured_successors(node, parent);
+            match self[parent].successor {
+                Some(it) if self.may_stand_by(it, &[node]) => self.introduce(it, &[node]),
+                Some(_) => self.release_successor(parent),
+                None => {}
+            }
             self.edges_changed(parent);
         } else {
             self.roots_so_far += 1;
@@ -45,6 +52,7 @@ impl Forest {
     /// Removes a node's source. The same event must give it another one or remove the node.
     pub(super) fn clear_source(&mut self, node: NodeRef) {
         self.set_substitute(node, None);
+        self.guests.unconfirmed.remove(&node);
         let source = core::mem::take(&mut self[node].source);
         self.relist(node);
         self.changed(node);
@@ -157,6 +165,7 @@ impl Forest {
 
     /// Records that data flows from the node's source, which completes a join or a move.
     pub(crate) fn arrived(&mut self, node: NodeRef) {
+        self.await_delivery(node);
         self.set_former(node, None);
         self.set_deadline(node, None);
         self.note_data(node);
@@ -210,6 +219,7 @@ impl Forest {
         let Some(parent) = self[node].parent().filter(|_| self.peer_of(node).is_reachable()) else {
             return self.set_former(node, None);
         };
+        self.note_edge(node, Outcome::Failed);
         self.forbid_until(self.peer_of(parent).id, self.peer_of(node).id, self.now + SEPARATION);
         if self[node].is_moving() {
             self.go_back(node, Reason::NoData);

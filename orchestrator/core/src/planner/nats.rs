@@ -10,9 +10,10 @@
 //! | at least [`MIN_TO_REFUSE`] are known, and at most one worked | does not link their peers |
 //! | anything else | keeps its last decision; at first, it follows the classes |
 //!
-//! Each peer takes part in at most one of the [`MAX_OUTCOMES`] remembered outcomes, at either end
+//! Each [voice](super::voice) takes part in at most one of the [`MAX_OUTCOMES`] remembered outcomes, at either end
 //! and whatever it reports. So a few lying peers cannot close a pair of groups, and one that they
-//! open is closed again after at most fifteen peers have tried it in vain.
+//! open is closed again after at most fifteen peers have tried it in vain. Failed links of guests never
+//! close a pair whose classes can connect.
 //!
 //! IPv6 has no NATs. Links that work only because both peers have it are observed as one more pair,
 //! [`IPV6`]. They all fail if, for example, the node's STUN service has no IPv6 address.
@@ -23,13 +24,14 @@
 //! Invariant: at most [`MAX`] pairs of groups are kept. Beyond that, the pair that was observed
 //! least recently is forgotten.
 
-use espalier_protocol::{NatClass, PeerId, PeerProfile};
+use espalier_protocol::{NatClass, PeerProfile};
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::improve::MAX_EXAMINED;
 use super::records::{NodeRef, NodeSource, PeerRef};
+use super::voice::Voice;
 use super::{Forest, Reason};
 use crate::state::{NatGroup, NatGroupPair, NatOutcomes, NatRecord};
 
@@ -66,7 +68,7 @@ struct Observed {
     seen: NatOutcomes,
     /// The peers that took part in the outcomes, oldest first. Outcomes from an earlier owner have
     /// no peers here.
-    peers: VecDeque<(PeerId, PeerId)>,
+    peers: VecDeque<(Voice, Voice)>,
     last_touch: u64,
     /// For a refused pair: the earliest time of the next attempt, and the number of attempts since
     /// a link last worked.
@@ -141,12 +143,12 @@ impl NatPairs {
     /// record.
     pub(crate) fn observe(
         &mut self,
-        (one, here): (PeerId, NatGroup),
-        (other, there): (PeerId, NatGroup),
+        (one, here): (impl Into<Voice>, NatGroup),
+        (other, there): (impl Into<Voice>, NatGroup),
         worked: bool,
         now: Duration,
     ) {
-        let groups = ordered(here, there);
+        let (one, other, groups) = (one.into(), other.into(), ordered(here, there));
         if worked && should_connect(groups) && !self.observed.contains_key(&groups) {
             return;
         }
@@ -255,7 +257,7 @@ impl NatPairs {
 }
 
 impl Observed {
-    fn knows(&self, peer: PeerId) -> bool {
+    fn knows(&self, peer: Voice) -> bool {
         let mut peers = self.peers.iter();
         peers.any(|(one, other)| *one == peer || *other == peer)
     }
@@ -269,8 +271,12 @@ impl Forest {
             let needs_ipv6 = self.share_ipv6(one, other)
                 && !passes(self[one].profile.nat, self[other].profile.nat);
             let group = |it: PeerRef| if needs_ipv6 { IPV6 } else { (&self[it].profile).into() };
-            let [here, there] = [one, other].map(|it| (self[it].id, group(it)));
-            self.nats.observe(here, there, worked, self.now);
+            let [here, there] = [one, other].map(|it| (self.voice(it), group(it)));
+            // A dozen guests could otherwise keep a whole audience apart.
+            let has_guest = self[one].guest_of.or(self[other].guest_of).is_some();
+            if worked || !has_guest || !passes(self[one].profile.nat, self[other].profile.nat) {
+                self.nats.observe(here, there, worked, self.now);
+            }
         }
     }
 
@@ -339,6 +345,7 @@ impl Forest {
                 && self.nats.is_due(here, self.group_of(*parent), now)
                 && self.is_allowed(root, *parent)
                 && self.spares_offices(*parent, root)
+                && self.guests_allow(*parent, root)
                 && self.link_carries(*parent, root)
                 && self.is_clear_of(*parent, root)
         })?;

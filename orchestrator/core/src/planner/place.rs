@@ -9,6 +9,7 @@ use core::time::Duration;
 use espalier_protocol::{Locality, NatClass};
 
 use super::best::SURE;
+use super::guest_network::Standing;
 use super::records::{NodeRef, NodeSource, PeerRef};
 use super::tree::{DEEPEST, Slots};
 use super::{Forest, Reason, count};
@@ -144,8 +145,16 @@ impl Forest {
         let is_idle = record.carried() == 0;
         let serves_elsewhere = || self.nodes_of(record.peer).any(|node| self[node].carried() > 0);
         let nats = (peer.profile.nat, self.peer_of(child).profile.nat);
+        let [above, below] = [parent, child].map(|it| self.standing(self[it].peer));
+        let is_unproven = above.is_some_and(|it| !it.is_proven());
         let costs = [
-            (peer.distrusted, LEVEL * u64::from(DEEPEST)),
+            (
+                peer.distrusted || above.is_some_and(Standing::is_doubted),
+                LEVEL * u64::from(DEEPEST),
+            ),
+            // A guest that has had a faulty parent should not try out the next one too.
+            (is_unproven && below.is_some_and(Standing::has_complained), 5 * LEVEL),
+            (!self.have_met(record.peer, self[child].peer), LEVEL / 5),
             // Most newcomers turn out to be behind a NAT that cannot reach a symmetric one.
             (nats == (NatClass::Symmetric, NatClass::Unknown), 5 * LEVEL),
             (self.is_nearly_full(parent), 2 * LEVEL),
@@ -185,7 +194,9 @@ impl Forest {
 
     /// Whether the parent's peer could serve the child, if it had a slot.
     pub(super) fn may_feed(&self, parent: NodeRef, child: NodeRef) -> bool {
-        self.may_meet(child, parent) && self.spares_offices(parent, child)
+        self.may_meet(child, parent)
+            && self.spares_offices(parent, child)
+            && self.guests_allow(parent, child)
     }
 
     pub(super) fn is_fed_in_office(&self, node: NodeRef) -> bool {
@@ -214,6 +225,11 @@ impl Forest {
 
     /// Whether the child can have this parent, which may be its current or its former one.
     pub(super) fn fits(&self, parent: NodeRef, child: NodeRef) -> bool {
+        self.fits_apart_from_guests(parent, child)
+            && self.have_met(self[parent].peer, self[child].peer)
+    }
+
+    pub(super) fn fits_apart_from_guests(&self, parent: NodeRef, child: NodeRef) -> bool {
         self.slots(parent) > 0
             && self[parent].depth <= self.deepest_parent(child)
             && self.may_meet(child, parent)

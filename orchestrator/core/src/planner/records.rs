@@ -6,6 +6,7 @@ use core::time::Duration;
 use espalier_protocol::{PeerId, PeerProfile, PeerRole, Source, TrackIndex, TrackName};
 
 use super::tree::{Listing, Tree, TreeKey};
+use super::voice::Voice;
 use super::{Forest, Reason, count};
 use crate::state::Edge;
 
@@ -74,6 +75,8 @@ pub(crate) struct Peer {
     /// The upload that the planner uses, in wire bit/s.
     pub(crate) upload_bps: u64,
     pub(crate) profile: PeerProfile,
+    /// Its network, if it is a guest.
+    pub(crate) guest_of: Option<Voice>,
     pub(crate) session: Session,
     pub(crate) joined_at: Duration,
     /// The names of the tracks that the peer asked for; empty for the default tracks.

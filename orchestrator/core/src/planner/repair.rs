@@ -9,6 +9,7 @@ use core::time::Duration;
 
 use espalier_protocol::{PeerId, Source};
 
+use super::guest_network::Outcome;
 use super::records::{Flow, FormerSource, NodeRef, NodeSource, PeerRef};
 use super::{Forest, Reason, Timer, count};
 
@@ -104,7 +105,9 @@ impl Forest {
     }
 
     fn may_take(&self, parent: NodeRef, child: NodeRef) -> bool {
-        self.serves(parent) && self.fits(parent, child) && self.may_move_below(parent, child)
+        self.serves(parent)
+            && self.fits_apart_from_guests(parent, child)
+            && self.may_move_below(parent, child)
     }
 
     /// Gives a node that lost its source another one.
@@ -239,12 +242,14 @@ impl Forest {
     pub(super) fn adopt_source(&mut self, node: NodeRef, source: NodeSource, reason: Reason) {
         source.parent().into_iter().for_each(|parent| self.note_data(parent));
         self.set_source(node, source, reason);
+        self.note_edge(node, Outcome::Delivered);
         self.set_deadline(node, None);
     }
 
     /// Adopts the source that a child has switched to by itself, if it is legal. Otherwise it gets
     /// another one.
     pub(crate) fn adopt_switch(&mut self, node: NodeRef, to: Option<NodeSource>) {
+        self.note_edge(node, Outcome::Failed);
         self.disturb(self[node].tree);
         if let (Some(parent), Some(successor)) =
             (self[node].parent(), to.and_then(NodeSource::parent))

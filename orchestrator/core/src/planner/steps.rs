@@ -172,7 +172,8 @@ impl Forest {
                 && may_take(*parent)
                 && self.may_make_move(*other)
                 && step.iter().all(|(mover, _)| mover != other)
-                && count(handed_over(*other).count()) <= self.slots(node)
+                && count(handed_over(*other).count())
+                    <= self.slots(node).min(self.guest_slots(node))
                 && handed_over(*other)
                     .all(|it| self.is_movable(it) && self.may_move_below(node, it))
         });

@@ -23,11 +23,12 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-use espalier_protocol::{PeerId, PeerRole};
+use espalier_protocol::{PeerId, PeerReport, PeerRole};
 
 use super::records::PeerRef;
 use super::tree::Tree;
 use super::upload::Upload;
+use super::voice::{Voice, Witnesses};
 use super::{Forest, count};
 use crate::policy::Policy;
 
@@ -71,11 +72,12 @@ pub(super) struct Striping {
     pub(super) joins_and_leaves: usize,
     changed_at: Option<Duration>,
     /// For each child that has lately reported a late parent: the last such parent, and when.
-    slow: BTreeMap<PeerId, (PeerId, Duration)>,
+    slow: BTreeMap<Voice, (PeerId, Duration)>,
     /// Until when the links count as slow.
     slow_until: Duration,
     /// When a peer last reported that the CDN ignores ranges.
-    pub(super) lacked_ranges_at: Option<Duration>,
+    lacked_ranges_at: Option<Duration>,
+    lacking_ranges: Witnesses,
 }
 
 impl Striping {
@@ -130,8 +132,8 @@ fn better_for(current: u8, mut uplinks: Vec<u64>) -> u8 {
 impl Forest {
     /// Takes a child's report that its parent is late. The links count as slow if half of the
     /// viewers report this, and not all about the same parent. A quarter do so with Wi-Fi alone.
-    pub(super) fn note_slow_link(&mut self, parent: PeerId, child: PeerId) {
-        let (peers, now, striping) = (self.peers.len(), self.now, &mut self.striping);
+    pub(super) fn note_slow_link(&mut self, parent: PeerId, child: Voice) {
+        let (peers, now, striping) = (self.voice_count(), self.now, &mut self.striping);
         if peers > MAX_PEERS || striping.slow_until >= now + SLOW_LINKS - INTERVAL {
             return;
         }
@@ -140,6 +142,18 @@ impl Forest {
         let parents: BTreeSet<PeerId> = striping.slow.values().map(|(it, _)| *it).collect();
         if parents.len() > 1 && striping.slow.len() * 2 >= peers {
             (striping.slow_until, striping.examined_at) = (now + SLOW_LINKS, Duration::ZERO);
+        }
+    }
+
+    /// Takes a report that the CDN ignores ranges. A guest's needs a second voice.
+    pub(super) fn note_ranges(&mut self, peer: PeerRef, report: &PeerReport) {
+        if report.cdn_ignores_ranges {
+            let (voice, now) = (self.voice(peer), self.now);
+            self.striping.lacking_ranges.note(voice, now);
+            let voices = self.striping.lacking_ranges.within(SLOW_COUNTS, now);
+            if self[peer].guest_of.is_none() || voices > 1 || self.voice_count() == 1 {
+                self.striping.lacked_ranges_at = Some(now);
+            }
         }
     }
 
@@ -243,10 +257,12 @@ impl Forest {
     }
 
     /// The uplinks of the viewers in a tree that can serve others, in hundredths of what each of
-    /// them receives. A new viewer that has not reported yet probably has what it claims.
+    /// them receives, once for each voice. A new viewer that has not reported yet probably has what
+    /// it claims.
     fn uplinks(&self, tree: &Tree) -> Vec<u64> {
         let viewers = self.servers(tree).filter(|peer| self[*peer].role == PeerRole::Contributor);
-        let uplinks = viewers.map(|peer| {
+        let mut voices = BTreeSet::new();
+        let uplinks = viewers.filter(|peer| voices.insert(self.voice(*peer))).map(|peer| {
             let is_new = self.now < self[peer].joined_at + CLAIM_LIFETIME;
             let unreported = self.learned_upload(peer).filter(|it| is_new && !it.has_reported());
             let upload = unreported.map_or_else(|| self.expected_upload(peer), Upload::claimed_bps);

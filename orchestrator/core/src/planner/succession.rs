@@ -54,6 +54,7 @@ impl Forest {
     pub(super) fn appoint(&mut self, node: NodeRef, successor: NodeRef) {
         self[node].successor = Some(successor);
         self[successor].protects.push(node);
+        self.introduce(successor, &self[node].children.clone());
         self.successor_changed(node, successor);
     }
 
@@ -137,6 +138,9 @@ impl Forest {
                 record.parent().is_some_and(|parent| self.is_within(*it, parent)),
             )
         });
-        able.into_iter().find(|it| record.children.iter().all(|child| self.may_feed(*it, *child)))
+        able.into_iter().find(|it| {
+            record.children.iter().all(|child| self.may_feed(*it, *child))
+                && self.may_stand_by(*it, &record.children)
+        })
     }
 }

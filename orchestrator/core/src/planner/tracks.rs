@@ -133,6 +133,11 @@ impl Forest {
         self.watched(peer).map(|tree| tree.track.rate_bps).fold(0, u64::saturating_add)
     }
 
+    /// The payload rate of all tracks together.
+    pub(crate) fn rate_of_all(&self) -> u64 {
+        self.tracks().map(|track| track.rate_bps).fold(0, u64::saturating_add)
+    }
+
     /// Replaces the policy and adapts all trees to it.
     pub(crate) fn change_policy(&mut self, mut policy: Policy) {
         if policy.leaves_stripes_to_planner() {

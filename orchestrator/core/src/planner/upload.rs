@@ -24,9 +24,11 @@
 //! If the peer measures, the first pause is only as long as that: a peak of the stream makes children
 //! late too. The planner uses whole slots, so that small changes have no effect.
 
-use espalier_protocol::{PeerId, PeerReport};
-
 use core::time::Duration;
+
+use espalier_protocol::PeerReport;
+
+use super::voice::{Voice, Witnesses};
 
 /// A newcomer's claim is believed up to this rate, in wire bit/s. Hardly any uplink carries less.
 pub(crate) const MIN_START_BPS: u64 = 3_000_000;
@@ -51,8 +53,8 @@ pub(crate) struct Upload {
     budget_bps: u64,
     /// The counters of the last report that was evaluated, and its time.
     last: Option<(Duration, Counted)>,
-    /// The last two different children that were late, and when.
-    late: [Option<(PeerId, Duration)>; 2],
+    /// The children that were late.
+    late: Witnesses,
     lowered_at: Option<Duration>,
     lowered: u32,
     /// Whether the peer has had a budget for several children and used at least half of it without
@@ -91,7 +93,7 @@ impl Upload {
             claim_bps,
             budget_bps: budget_bps.min(claim_bps),
             last: None,
-            late: [None; 2],
+            late: Witnesses::default(),
             lowered_at: None,
             lowered: 0,
             proven: false,
@@ -119,7 +121,7 @@ impl Upload {
     /// Believes what the peer has measured, and forgets that its children were late.
     pub(crate) fn trust_measurement(&mut self) {
         if self.is_measured {
-            (self.late, self.lowered_at, self.lowered) = ([None; 2], None, 0);
+            (self.late, self.lowered_at, self.lowered) = (Witnesses::default(), None, 0);
             self.budget_bps = self.claim_bps;
         }
     }
@@ -205,7 +207,7 @@ impl Upload {
     }
 
     fn late_children(&self, now: Duration) -> usize {
-        self.late.iter().flatten().filter(|(_, at)| *at + LATE_COUNTS > now).count()
+        self.late.within(LATE_COUNTS, now)
     }
 
     /// Evaluates the peer's counters.
@@ -252,16 +254,9 @@ impl Upload {
     }
 
     /// Records that a child reports data from this peer as late.
-    pub(crate) fn late(&mut self, child: PeerId, costs: Costs, now: Duration) {
-        let [one, other] = &mut self.late;
-        match (one.as_mut(), other.as_mut()) {
-            (Some((known, at)), _) | (_, Some((known, at))) if *known == child => *at = now,
-            _ => {
-                self.late.swap(0, 1);
-                self.late[0] = Some((child, now));
-            }
-        }
-        if self.late_children(now) == self.late.len() {
+    pub(crate) fn late(&mut self, child: impl Into<Voice>, costs: Costs, now: Duration) {
+        self.late.note(child.into(), now);
+        if self.late_children(now) > 1 {
             self.lower(self.budget_bps - self.budget_bps / 4, costs, now);
         }
     }
@@ -313,6 +308,7 @@ fn wire_bps(bytes: u64, ms: u64, overhead_permille: u32) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use espalier_protocol::PeerId;
     use proptest::prelude::*;
 
     use super::*;

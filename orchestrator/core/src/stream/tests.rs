@@ -37,6 +37,7 @@ pub(crate) fn opened(peer: u64, attachment: u64) -> SessionOpened {
         peer: PeerId(peer),
         attachment,
         role: PeerRole::Contributor,
+        is_guest: false,
         upload_bps: 1,
         profile: crate::PeerProfile::default(),
         tracks: Vec::new(),

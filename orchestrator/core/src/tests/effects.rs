@@ -14,6 +14,7 @@ fn opened(id: u64, attachment: u64) -> SessionOpened {
         peer: peer(id),
         attachment,
         role: Contributor,
+        is_guest: false,
         upload_bps: 8 * MBIT,
         profile: PeerProfile::default(),
         tracks: Vec::new(),

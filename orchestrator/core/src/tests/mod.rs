@@ -10,6 +10,7 @@ mod cdn;
 mod convergence;
 mod effects;
 mod failover;
+mod guests;
 mod hubs;
 mod latency;
 mod nat_pairs;

@@ -585,6 +585,17 @@ fn all_invariants_hold_while_the_planner_chooses_the_number_of_stripes() {
 }
 
 #[test]
+fn all_invariants_hold_among_guests() {
+    for (seed, behaviour) in
+        [(14, Behaviour::Faulty), (15, Behaviour::Lagging), (16, Behaviour::Stable)]
+    {
+        let mut run = Run::new(PolicyDraft::default(), behaviour, false);
+        run.world.is_guest = |id| !id.is_multiple_of(7);
+        run.play(draw(seed, 4000));
+    }
+}
+
+#[test]
 fn all_invariants_hold_if_peers_only_serve_their_own_region() {
     let draft = PolicyDraft { privacy: Some(Privacy::SameRegion), ..PolicyDraft::default() };
     play(draft, Behaviour::Stable, draw(8, 1000));

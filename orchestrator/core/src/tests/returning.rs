@@ -30,6 +30,7 @@ fn reported_edges_that_are_illegal_are_not_adopted() {
         peer: peer(id),
         attachment: 1,
         role,
+        is_guest: false,
         upload_bps: 4 * MBIT,
         profile: PeerProfile::default(),
         tracks: Vec::new(),

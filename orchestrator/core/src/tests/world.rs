@@ -85,6 +85,8 @@ pub(super) struct World {
     tried: BTreeSet<(PeerId, PeerId)>,
     /// Returns the profile of a peer that joins.
     pub(super) profile: fn(u64) -> PeerProfile,
+    /// Returns whether a peer has no token.
+    pub(super) is_guest: fn(u64) -> bool,
     /// The new NAT class of peers that have moved to another network.
     pub(super) nats: BTreeMap<PeerId, NatClass>,
 }
@@ -143,6 +145,7 @@ impl World {
             quiet: false,
             tried: BTreeSet::new(),
             profile: |_| PeerProfile::default(),
+            is_guest: |_| false,
             nats: BTreeMap::new(),
         }
     }
@@ -456,6 +459,7 @@ impl World {
             peer: peer(id),
             attachment: 1,
             role: actor.role,
+            is_guest: (self.is_guest)(id),
             upload_bps: actor.upload_bps,
             profile: self.profile_now(id),
             tracks: actor.tracks.clone(),

@@ -16,7 +16,11 @@ use http_body::{Frame, SizeHint};
 use tonic::Status;
 
 use super::{Access, Authorization, Scope, required_authorization};
-use crate::api::status::AccessError;
+use crate::api::status::{AccessError, overloaded};
+use crate::node::metrics::limit_reached;
+
+/// The most open calls to the health and reflection services.
+const MAX_OPEN_CALLS: usize = 8_192;
 
 /// The address of the client, determined once per request; `None` if the request came through a
 /// proxy that does not name the client.
@@ -34,6 +38,7 @@ pub(crate) async fn authorize_public(
     let scope = match required_authorization(request.uri().path()) {
         Some(Authorization::Api(scope)) => scope,
         Some(Authorization::ByService) => return next.run(request).await,
+        Some(Authorization::Open) => return count_open_call(&access, request, next).await,
         None => return Status::unimplemented("there is no such method").into_http(),
     };
     let address = request.extensions().get::<ClientAddress>();
@@ -66,6 +71,18 @@ pub(crate) async fn authorize_public(
         AccessError::Unknown
     };
     answer.map(|body| Body::new(WhileValid::new(body, ended)))
+}
+
+/// Limits the calls that a network has open, because watches and reflection need no token and never end.
+async fn count_open_call(access: &Access, request: Request, next: Next) -> Response {
+    let address = ClientAddress::of(request.extensions());
+    let Some(counted) = access.open_calls.share(address.network(), usize::MAX, MAX_OPEN_CALLS)
+    else {
+        limit_reached("open_calls", address.0);
+        return overloaded().into_http();
+    };
+    let never = core::future::pending().inspect(move |_| drop(counted));
+    next.run(request).await.map(|body| Body::new(WhileValid::new(body, never)))
 }
 
 /// The body of an answer. It ends with an error when the caller's token is no longer valid.

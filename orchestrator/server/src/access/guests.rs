@@ -5,19 +5,19 @@
 
 use core::num::NonZeroU32;
 use core::time::Duration;
-use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::{Arc, Mutex};
 
-use espalier_cluster::network_of;
+use espalier_cluster::{Counted, NetworkCounts, network_of};
 use espalier_token::Claims;
 use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
 use hmac::Mac as _;
 use http::HeaderMap;
 
-use super::{ClientAddress, bearer, secret, time};
+use super::call_rates::forget_inactive;
+use super::{CallRates, ClientAddress, bearer, secret, time};
 use crate::api::status::AccessError;
-use crate::lock;
+use crate::config::Limits;
+use crate::node::metrics::limit_reached;
 
 /// What a guest sends as its token.
 const TOKEN: &str = "public";
@@ -30,6 +30,13 @@ const LIFETIME: Duration = Duration::from_secs(365 * 86_400);
 const LEAST_SECONDS: NonZeroU32 = NonZeroU32::new(10).expect("invariant: it is not 0");
 /// The seconds of viewing that each guest of an address may report at once.
 const BURST_SECONDS: NonZeroU32 = NonZeroU32::new(180).expect("invariant: it is not 0");
+/// The time in which each guest of an address may reconnect once, in the long run. Each join is an entry
+/// in the log.
+const JOIN_SECONDS: u32 = 100;
+/// An address gets at most half of the sessions that are left, unless the node has very few.
+const LEAST_SHARED: usize = 64;
+/// All sessions of an address that sends too much wait, so they must not ask often.
+const LEAST_PAUSE: Duration = Duration::from_millis(100);
 
 /// Returns whether a request is a guest's.
 pub(crate) fn is_guest(headers: &HeaderMap) -> bool {
@@ -41,33 +48,36 @@ pub(crate) fn is_guest_id(id: &str) -> bool {
     id.starts_with(ID)
 }
 
-/// A call that lasts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) enum GuestCall {
-    Session,
-    Feed,
-}
-
-type OpenCalls = Arc<Mutex<HashMap<(IpAddr, GuestCall), u32>>>;
-
 /// The guests at this node.
 pub(crate) struct Guests {
     key: [u8; 32],
-    per_address: u32,
-    open: OpenCalls,
+    limits: Limits,
+    sessions: NetworkCounts,
+    joins: CallRates,
+    messages: CallRates,
     /// The seconds of viewing that each address has reported.
-    pub(crate) viewing: DefaultKeyedRateLimiter<IpAddr>,
+    viewing: DefaultKeyedRateLimiter<IpAddr>,
 }
 
-/// Counts as an open call until it is dropped.
-pub(crate) struct CountedGuest(OpenCalls, (IpAddr, GuestCall));
+/// Counts as a guest's session until it is dropped.
+pub(crate) struct CountedGuest {
+    _session: Counted,
+    _messages: Counted,
+}
 
 impl Guests {
     /// All nodes of the cluster must use the same key.
-    pub(crate) fn new(key: [u8; 32], per_address: u32) -> Self {
-        let viewers = NonZeroU32::new(per_address).unwrap_or(NonZeroU32::MIN);
+    pub(crate) fn new(key: [u8; 32], limits: &Limits) -> Self {
+        let viewers = NonZeroU32::new(limits.guests_per_address).unwrap_or(NonZeroU32::MIN);
         let quota = Quota::per_second(viewers).allow_burst(viewers.saturating_mul(BURST_SECONDS));
-        Self { key, per_address, open: Arc::default(), viewing: RateLimiter::keyed(quota) }
+        Self {
+            key,
+            limits: limits.clone(),
+            sessions: NetworkCounts::default(),
+            joins: CallRates::new(viewers.get().div_ceil(JOIN_SECONDS), 0, JOIN_SECONDS * 2),
+            messages: CallRates::new(limits.messages_per_second_per_session * 5, 10, 10),
+            viewing: RateLimiter::keyed(quota),
+        }
     }
 
     /// Returns the claims of a guest. Their id stands for the address, and does not disclose it.
@@ -77,43 +87,53 @@ impl Guests {
         Claims { id: format!("{ID}{hash:.32x}"), ..Claims::new(channel, time(), LIFETIME) }
     }
 
-    /// Counts a call.
+    /// Counts a session.
     ///
     /// # Errors
-    /// If the address has too many of its kind.
-    pub(crate) fn count(
-        &self,
-        address: ClientAddress,
-        call: GuestCall,
-    ) -> Result<CountedGuest, AccessError> {
-        let key = (address.network(), call);
-        let mut open = lock(&self.open);
-        if open.get(&key).is_some_and(|count| *count >= self.per_address) {
-            return Err(AccessError::TooManyGuests { limit: self.per_address });
-        }
-        *open.entry(key).or_default() += 1;
-        Ok(CountedGuest(Arc::clone(&self.open), key))
+    /// If the address has too many, or opens them too fast.
+    pub(crate) fn open_session(&self, address: ClientAddress) -> Result<CountedGuest, AccessError> {
+        let (network, limit) = (address.network(), self.limits.guests_per_address);
+        let refused = |name, error| {
+            limit_reached(name, address.0);
+            error
+        };
+        let capacity = self.limits.max_sessions.max(LEAST_SHARED);
+        let session = self.sessions.share(network, limit as usize, capacity);
+        let session =
+            session.ok_or_else(|| refused("guests_per_address", AccessError::TooManyGuests))?;
+        self.joins
+            .count(network)
+            .map_err(|_wait| refused("guest_joins", AccessError::TooManyJoins))?;
+        Ok(CountedGuest { _session: session, _messages: self.messages.raise(network) })
     }
 
     /// Returns whether a guest at this address has a session.
     pub(crate) fn are_at(&self, address: ClientAddress) -> bool {
-        lock(&self.open).contains_key(&(address.network(), GuestCall::Session))
+        self.sessions.of(address.network()) > 0
+    }
+
+    /// Waits until the sessions of an address may send another message.
+    pub(crate) async fn until_ready(&self, address: ClientAddress) {
+        while let Err(wait) = self.messages.count(address.network()) {
+            limit_reached("guest_messages", address.0);
+            tokio::time::sleep(wait.max(LEAST_PAUSE)).await;
+        }
     }
 
     /// Returns whether the guests of an address can have watched for this time too.
     pub(crate) fn may_report(&self, address: ClientAddress, viewing: Duration) -> bool {
         let seconds = NonZeroU32::new(u32::try_from(viewing.as_secs()).unwrap_or(u32::MAX));
         let seconds = seconds.map_or(LEAST_SECONDS, |it| it.max(LEAST_SECONDS));
-        matches!(self.viewing.check_key_n(&address.network(), seconds), Ok(Ok(())))
-    }
-}
-
-impl Drop for CountedGuest {
-    fn drop(&mut self) {
-        let mut open = lock(&self.0);
-        if let Some(count @ 2..) = open.remove(&self.1) {
-            open.insert(self.1, count - 1);
+        let may = matches!(self.viewing.check_key_n(&address.network(), seconds), Ok(Ok(())));
+        if !may {
+            limit_reached("guest_measurements", address.0);
         }
+        may
+    }
+
+    /// Forgets inactive addresses from time to time. Never returns.
+    pub(crate) async fn tidy(&self) {
+        tokio::join!(self.joins.tidy(), self.messages.tidy(), forget_inactive(&self.viewing));
     }
 }
 

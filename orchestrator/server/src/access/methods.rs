@@ -8,12 +8,13 @@ use super::Scope;
 pub(crate) enum Authorization {
     /// An API token with this scope.
     Api(Scope),
-    /// The method's service checks the caller itself, by a viewer token or the name of a session, or
-    /// serves everybody.
+    /// The method's service checks the caller itself, by a viewer token or the name of a session.
     ByService,
+    /// The method serves everybody.
+    Open,
 }
 
-use Authorization::{Api, ByService};
+use Authorization::{Api, ByService, Open};
 use Scope::{
     AuthRead, AuthWrite, ChannelsRead, ChannelsWrite, ClusterRead, ClusterWrite, TokensIssue,
     ViewersRemove,
@@ -89,7 +90,7 @@ const OPEN_METHODS: [&str; 5] = [
 /// Returns the authorization that a method requires; `None` if there is no such method.
 pub(crate) fn required_authorization(path: &str) -> Option<Authorization> {
     if OPEN_METHODS.contains(&path) {
-        return Some(ByService);
+        return Some(Open);
     }
     let method = path.strip_prefix("/espalier.v1.")?;
     let (_, needed) = METHODS.iter().find(|(known, _)| *known == method)?;

@@ -10,6 +10,7 @@
 //! Invariant: a token's text is never logged and never part of an error.
 
 mod accounts;
+mod call_rates;
 mod caller;
 mod caller_signer;
 mod clock;
@@ -29,7 +30,7 @@ use core::time::Duration;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use espalier_cluster::ClusterHandle;
+use espalier_cluster::{ClusterHandle, NetworkCounts};
 use espalier_orchestrator_core::state::PROGRAMS_FORMAT;
 use espalier_token::{Claims, VerifyError, named_by, verify_late};
 use futures::FutureExt as _;
@@ -40,11 +41,12 @@ use http::header::AUTHORIZATION;
 pub(crate) use self::accounts::{
     Account, Accounts, Customer, Granted, Issuer, Sites, StoredAccounts, Webhook,
 };
+pub(crate) use self::call_rates::{CallRates, forget_inactive};
 pub(crate) use self::caller::Caller;
 pub(crate) use self::caller_signer::CallerSigner;
 pub(crate) use self::clock::{correct_clock, now, now_ms, time, unix_seconds};
 pub(crate) use self::gate::{ClientAddress, authorize_forwarded, authorize_public};
-pub(crate) use self::guests::{CountedGuest, GuestCall, Guests, is_guest, is_guest_id};
+pub(crate) use self::guests::{CountedGuest, Guests, is_guest, is_guest_id};
 pub(crate) use self::methods::{Authorization, required_authorization};
 pub(crate) use self::quotas::{CountedViewer, RequestRates};
 pub(crate) use self::scope::{Grant, Scope, matches};
@@ -62,7 +64,11 @@ pub(crate) const RESUME_GRACE: Duration = Duration::from_secs(24 * 3600);
 pub(crate) struct Access {
     pub(crate) registry: Arc<Registry>,
     pub(crate) rates: RequestRates,
+    /// The key for what only nodes may compute. It is the same in the whole cluster.
+    pub(crate) key: [u8; 32],
     pub(crate) guests: Guests,
+    /// The open calls to the standard services, which serve everybody.
+    pub(crate) open_calls: NetworkCounts,
     pub(crate) keys: SharedKeys,
     pub(crate) signer: Arc<CallerSigner>,
     pub(crate) cluster: ClusterHandle,
@@ -197,9 +203,12 @@ impl Access {
         headers: &HeaderMap,
         resuming: bool,
     ) -> Result<Claims, AccessError> {
-        let token = bearer(headers)?;
+        self.verify(bearer(headers)?, if resuming { RESUME_GRACE } else { Duration::ZERO })
+    }
+
+    /// Verifies a viewer's token that may have expired up to `grace` ago.
+    pub(crate) fn verify(&self, token: &str, grace: Duration) -> Result<Claims, AccessError> {
         let keys = Arc::clone(&self.keys.borrow());
-        let grace = if resuming { RESUME_GRACE } else { Duration::ZERO };
         let claims = match verify_late(&keys.viewers, token, time(), grace) {
             Err(VerifyError::UnknownSigner) => self.verify_by_issuers(token, grace).map(|it| it.0),
             decided => decided,
@@ -237,7 +246,7 @@ impl Access {
     }
 }
 
-fn bearer(headers: &HeaderMap) -> Result<&str, AccessError> {
+pub(crate) fn bearer(headers: &HeaderMap) -> Result<&str, AccessError> {
     let value = headers.get(AUTHORIZATION).ok_or(AccessError::Missing)?;
     let text = value.to_str().map_err(|_| AccessError::Unknown)?;
     let (scheme, token) = text.split_once(' ').ok_or(AccessError::Missing)?;

@@ -72,6 +72,7 @@ impl ClusterView {
                 .then(|| timestamp(SystemTime::UNIX_EPOCH + Duration::from_secs(expires))),
             problem: if reachable { status.problem } else { String::new() },
             records_problem: if reachable { status.records_problem } else { String::new() },
+            limits_reached: if reachable { status.limits_reached } else { Vec::new() },
             clock_error_seconds: self.cluster.clock_error(node),
             connection_problem,
             gateway: is_gateway(record),

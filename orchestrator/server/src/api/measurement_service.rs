@@ -17,13 +17,14 @@ use espalier_records::cmcd::CmcdError;
 use espalier_records::{Note, Viewer};
 use http::header::{AUTHORIZATION, USER_AGENT};
 use http::{Extensions, HeaderMap, StatusCode};
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 
 use super::MAX_REQUEST;
 use crate::access::{Access, ClientAddress, is_guest};
-use crate::api::status::{ChannelError, ReportError};
+use crate::api::status::{ChannelError, ReportError, refusal};
 use crate::channels::directory::{Channel, Directory, User};
 use crate::gateway::Locator;
+use crate::lock;
 use crate::node::metrics;
 use crate::records::{Records, bounds, now};
 
@@ -50,15 +51,15 @@ impl MeasurementApi {
         &self,
         measured: &v1::Measurement,
         viewer: &Viewer,
-        extensions: &Extensions,
+        address: ClientAddress,
     ) -> bool {
         let [before, after] =
             [measured.before, measured.after].map(|it| it.unwrap_or_default().age_ms);
         viewer.bounds.is_some_and(|it| it.admit(measured, false))
-            && self.access.guests.may_report(
-                ClientAddress::of(extensions),
-                Duration::from_millis(after.saturating_sub(before)),
-            )
+            && self
+                .access
+                .guests
+                .may_report(address, Duration::from_millis(after.saturating_sub(before)))
     }
 
     /// Checks the viewer's token. Returns the channel, and a viewer with its place.
@@ -114,20 +115,22 @@ impl MeasurementService for MeasurementApi {
             Viewer { id: peer.0, client: sent.client(), player: sent.player, profile, ..placed };
         let (record, now) = (channel.record.borrow(), now());
         if let Some(records) = &self.records {
+            let guest = is_guest(metadata.as_ref()).then(|| ClientAddress::of(&extensions));
             for measured in &sent.measurements {
-                if is_guest(metadata.as_ref())
-                    && !self.guests_have_time(measured, &viewer, &extensions)
-                {
+                if guest.is_some_and(|it| !self.guests_have_time(measured, &viewer, it)) {
                     records.recorder.note(&viewer, Note::SetAside, 1, now);
-                } else if records.recorder.measured(
-                    &viewer,
-                    measured,
-                    now,
-                    record.experiment.as_ref(),
-                ) {
+                    metrics::measurement_dropped();
                     continue;
                 }
-                metrics::measurement_dropped();
+                let experiment = record.experiment.as_ref().filter(|experiment| {
+                    guest.is_none_or(|it| {
+                        let mut seats = lock(&channel.guest_seats);
+                        seats.admit(experiment, it.network(), peer.0, measured, now)
+                    })
+                });
+                if !records.recorder.measured(&viewer, measured, now, experiment) {
+                    metrics::measurement_dropped();
+                }
             }
         }
         Ok(Response::new(v1::MeasureResponse {
@@ -176,19 +179,6 @@ async fn cmcd(
             (StatusCode::BAD_REQUEST, error.to_string())
         }
     })
-}
-
-/// Translates a status for a plain HTTP route.
-pub(super) fn refusal(status: &Status) -> (StatusCode, String) {
-    let known = [
-        (Code::Unauthenticated, StatusCode::UNAUTHORIZED),
-        (Code::PermissionDenied, StatusCode::FORBIDDEN),
-        (Code::NotFound, StatusCode::NOT_FOUND),
-        (Code::InvalidArgument, StatusCode::BAD_REQUEST),
-        (Code::ResourceExhausted, StatusCode::TOO_MANY_REQUESTS),
-    ];
-    let found = known.into_iter().find(|(code, _)| *code == status.code());
-    (found.map_or(StatusCode::SERVICE_UNAVAILABLE, |(_, http)| http), status.message().to_owned())
 }
 
 /// Guesses the device from a user agent. Televisions also say "Android", so they come first.

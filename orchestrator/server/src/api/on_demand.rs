@@ -2,6 +2,8 @@
 //!
 //! Anybody can ask. So a channel is only created for a stream that exists, and the requests to the origin
 //! that find this out are limited too.
+//!
+//! Invariant: no public channel on demand has a part of a private channel's stream.
 
 use core::num::NonZeroU32;
 use core::time::Duration;
@@ -20,9 +22,12 @@ use tonic::{Request, Status};
 
 use super::{ChannelApi, Opaque};
 use crate::access::{Access, ClientAddress};
+use crate::api::status::AccessError;
 use crate::channels::directory::{Channel, Directory};
 use crate::channels::registry::ChannelRecord;
 use crate::config::OnDemandConfig;
+use crate::node::metrics::limit_reached;
+use crate::privacy::Privacy;
 
 /// How often the origins are asked for a stream: per minute for one address, and per second for all.
 const PROBES: NonZeroU32 = NonZeroU32::new(20).expect("invariant: it is not 0");
@@ -34,6 +39,7 @@ pub(crate) struct OnDemand {
     pub(super) config: OnDemandConfig,
     directory: Arc<Directory>,
     access: Arc<Access>,
+    pub(super) privacy: Arc<Privacy>,
     api: Opaque<ChannelApi>,
     probes: (DefaultKeyedRateLimiter<IpAddr>, DefaultDirectRateLimiter),
     /// Held while a channel is created, so that a stream's first viewers count as one creation.
@@ -45,6 +51,7 @@ impl OnDemand {
         config: OnDemandConfig,
         directory: &Arc<Directory>,
         access: &Arc<Access>,
+        privacy: &Arc<Privacy>,
         api: ChannelApi,
     ) -> Self {
         Self {
@@ -56,6 +63,7 @@ impl OnDemand {
             config,
             directory: Arc::clone(directory),
             access: Arc::clone(access),
+            privacy: Arc::clone(privacy),
             api: Opaque::new(api),
         }
     }
@@ -70,11 +78,8 @@ impl OnDemand {
         let name = name.ok_or_else(|| {
             Status::not_found("no public channel has this stream, and no pattern in the node's [on_demand] fits it")
         })?;
-        if self.probes.0.check_key(&asker.network()).is_err() || self.probes.1.check().is_err() {
-            return Err(Status::resource_exhausted(
-                "too many streams were asked for: try again in a minute",
-            ));
-        }
+        self.count_probe(asker)?;
+        self.expect_public(source).await?;
         let found = Box::pin(self.directory.origins().listing(source, &Default::default())).await;
         found.map_err(|problem| {
             Status::not_found(format!("the node cannot read this stream: {problem}"))
@@ -84,6 +89,7 @@ impl OnDemand {
             return Ok(channel);
         }
         let full = |key| {
+            limit_reached("on_demand_channels", asker.0);
             Status::resource_exhausted(format!("the node has reached `{key}` in [on_demand]"))
         };
         if self.all().len() >= self.config.max_channels {
@@ -93,6 +99,20 @@ impl OnDemand {
         self.api.create_channel(self.request(&id, name, source)).await?;
         let channel = self.directory.find_anywhere(&id).await?;
         channel.ok_or_else(|| Status::unavailable("the channel was deleted meanwhile"))
+    }
+
+    fn count_probe(&self, asker: ClientAddress) -> Result<(), Status> {
+        if self.probes.0.check_key(&asker.network()).is_ok() && self.probes.1.check().is_ok() {
+            return Ok(());
+        }
+        limit_reached("on_demand_lookups", asker.0);
+        Err(Status::resource_exhausted("too many streams were asked for: try again in a minute"))
+    }
+
+    /// Refuses a stream that has anything in common with a private one.
+    pub(super) async fn expect_public(&self, source: &str) -> Result<(), AccessError> {
+        let is_private = self.privacy.touches_private(source).await;
+        if is_private { Err(AccessError::NotPublic) } else { Ok(()) }
     }
 
     fn request(
@@ -119,8 +139,40 @@ impl OnDemand {
         request
     }
 
+    /// Returns the channels on demand, except those that the operator has made private. These must stay,
+    /// or the next guest would get a public one.
     fn all(&self) -> Vec<Arc<Channel>> {
-        self.directory.all().into_iter().filter(|it| it.record.borrow().is_on_demand()).collect()
+        let is_automatic = |it: &ChannelRecord| it.is_on_demand() && it.policy.public();
+        self.directory.all().into_iter().filter(|it| is_automatic(&it.record.borrow())).collect()
+    }
+
+    /// Deletes this node's channels on demand whose streams have become private. Never returns.
+    pub(crate) async fn delete_private(&self) {
+        let mut streams = self.directory.streams.subscribe();
+        loop {
+            let mut is_done = true;
+            for channel in self.all() {
+                let source = channel.record.borrow().origin_uri.clone();
+                if self.privacy.touches_private(&source).await {
+                    // Another node owns it, or will.
+                    is_done = false;
+                    if channel.actor().is_ok() {
+                        self.delete(&channel.id, "deleted the channel of a private stream").await;
+                    }
+                }
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            if is_done {
+                drop(streams.changed().await);
+            }
+        }
+    }
+
+    async fn delete(&self, id: &ChannelId, what: &str) {
+        let event = self.access.this_node().event_in("channel.deleted", what, id);
+        if let Err(error) = self.directory.delete(id, "", event).await {
+            tracing::debug!(channel = %id, %error, "a channel on demand is deleted later");
+        }
     }
 
     /// Deletes the idle channels that this node owns, as long as it has any pattern.
@@ -143,14 +195,7 @@ impl OnDemand {
                 .extract_if(.., |_, since| since.elapsed() >= self.config.idle)
                 .collect::<Vec<_>>()
             {
-                let event = self.access.this_node().event_in(
-                    "channel.deleted",
-                    "deleted the idle channel",
-                    &id,
-                );
-                if let Err(error) = self.directory.delete(&id, "", event).await {
-                    tracing::debug!(channel = %id, %error, "an idle channel is deleted later");
-                }
+                self.delete(&id, "deleted the idle channel").await;
             }
         }
     }

@@ -18,10 +18,10 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::Opaque;
 use super::forward::{answer, forwarded, is_forwarded};
-use crate::access::{ClientAddress, GuestCall, is_guest};
+use crate::access::{ClientAddress, is_guest};
 use crate::api::status::SessionError;
 use crate::gateway::{Admission, PeerNode, SendOutcome, SendQueues, SessionSender};
-use crate::serving::call_rates::CallLimit;
+use crate::serving::layers::CallLimit;
 
 /// The messages to a peer, and an empty one after each [`KEEPALIVE`] without another.
 type Messages = BoxStream<'static, Result<v1::NodeMessage, Status>>;
@@ -56,7 +56,7 @@ impl PeerApi {
         }
         let (access, address) = (&self.node.access, ClientAddress::of(request.extensions()));
         let guest = if is_guest(request.metadata().as_ref()) {
-            Some(access.guests.count(address, GuestCall::Session)?)
+            Some(access.guests.open_session(address)?)
         } else {
             access.claims(request.metadata().as_ref(), true)?;
             request.extensions().get().into_iter().for_each(ConnectionInfo::trust);

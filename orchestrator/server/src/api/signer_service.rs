@@ -4,7 +4,7 @@
 use core::pin::Pin;
 use std::sync::Arc;
 
-use espalier_cluster::ConnectionInfo;
+use espalier_cluster::{ConnectionInfo, Counted, NetworkCounts};
 use espalier_orchestrator_core::ChannelId;
 use espalier_proto::v1;
 use espalier_proto::v1::signer_service_server::SignerService;
@@ -14,12 +14,16 @@ use futures::future::{BoxFuture, OptionFuture};
 use futures::{FutureExt as _, Stream, StreamExt as _};
 use tonic::{Request, Response, Status};
 
-use crate::access::{Access, ClientAddress, CountedGuest, GuestCall, Scope, is_guest};
+use crate::access::{Access, ClientAddress, Scope, is_guest};
 use crate::api::Opaque;
 use crate::api::resource::short;
 use crate::api::status::{AccessError, ChannelError};
 use crate::channels::directory::{Channel, Directory, User};
 use crate::channels::registry::ChannelRecord;
+use crate::node::metrics::limit_reached;
+
+/// The most open feeds. The viewers of one network get at most half of what is left.
+const MAX_FEEDS: usize = 8_192;
 
 /// Ends when the stored issuer of a viewer's token has been deleted, if it has one.
 type IssuerDeleted = Option<BoxFuture<'static, ()>>;
@@ -27,7 +31,6 @@ type IssuerDeleted = Option<BoxFuture<'static, ()>>;
 /// Who reads a channel's statements.
 enum Reader {
     Viewer(Claims, IssuerDeleted),
-    Guest(Claims, CountedGuest),
     /// The holder of the API token with this hash.
     Api([u8; 32]),
     Node,
@@ -36,6 +39,8 @@ enum Reader {
 /// Adds this node's authorization checks to the signer crate's service.
 pub(crate) struct SignerApi {
     inner: StatementService<Arc<Directory>>,
+    /// The feeds of viewers.
+    feeds: NetworkCounts,
     directory: Arc<Directory>,
     /// Checks the callers. `None` on the listener for other nodes, which may read all statements
     /// and pass them on to their own viewers.
@@ -45,7 +50,11 @@ pub(crate) struct SignerApi {
 impl SignerApi {
     pub(crate) fn new(directory: &Arc<Directory>, access: Option<Arc<Access>>) -> Self {
         Self {
-            inner: StatementService::new(Arc::clone(directory), ServiceLimits::default()),
+            inner: StatementService::new(
+                Arc::clone(directory),
+                ServiceLimits { max_streams: MAX_FEEDS },
+            ),
+            feeds: NetworkCounts::default(),
             directory: Arc::clone(directory),
             access,
         }
@@ -73,10 +82,7 @@ impl SignerApi {
                     channel.record.borrow().admit(&claims, None)?;
                 }
                 if is_guest(headers) {
-                    return Ok(Reader::Guest(
-                        claims,
-                        access.guests.count(address, GuestCall::Feed)?,
-                    ));
+                    return Ok(Reader::Viewer(claims, None));
                 }
                 Reader::Viewer(claims, access.issuer_deleted(headers))
             }
@@ -86,6 +92,19 @@ impl SignerApi {
             connection.trust();
         }
         Ok(reader)
+    }
+
+    /// Counts a viewer's feed. An address without a token gets as many as it may have guests.
+    fn count<T>(&self, request: &Request<T>) -> Result<Counted, Status> {
+        let address = ClientAddress::of(request.extensions());
+        let limit = match is_guest(request.metadata().as_ref()) {
+            true => self.directory.limits().guests_per_address as usize,
+            false => MAX_FEEDS,
+        };
+        self.feeds.share(address.network(), limit, MAX_FEEDS).ok_or_else(|| {
+            limit_reached("feeds", address.0);
+            Status::resource_exhausted("this address has too many open feeds: try again later")
+        })
     }
 
     /// Finds a channel. A node that cannot know whether it exists does not call it absent.
@@ -99,9 +118,6 @@ impl SignerApi {
     fn refused(&self, reader: Reader, channel: Arc<Channel>) -> BoxFuture<'static, AccessError> {
         match (reader, &self.access) {
             (Reader::Viewer(claims, issuer), _) => refused(channel, claims, issuer).boxed(),
-            (Reader::Guest(claims, counted), _) => {
-                refused(channel, claims, None).inspect(move |_| drop(counted)).boxed()
-            }
             (Reader::Api(token), Some(access)) => {
                 let access = Arc::clone(access);
                 async move { access.ended(token).await }.boxed()
@@ -141,6 +157,8 @@ impl SignerService for Opaque<SignerApi> {
     ) -> Result<Response<Self::WatchStatementsStream>, Status> {
         let reader = self.admit(&request, &request.get_ref().channel)?;
         let channel = self.find(&request.get_ref().channel).await?;
+        let counted =
+            matches!(reader, Reader::Viewer(..)).then(|| self.count(&request)).transpose()?;
         let of_all = (!request.get_ref().unread).then(|| channel.demand.count(User::OfAll));
         let statements = self.inner.watch_statements(request).await?.into_inner();
         let user = match &self.access {
@@ -149,7 +167,7 @@ impl SignerService for Opaque<SignerApi> {
         };
         // The stream owns the guard, so the node reads the channel's statements while it exists.
         let statements = statements.inspect(move |_statement| {
-            let _users = (&user, &of_all);
+            let _users = (&user, &of_all, &counted);
         });
         let refused = self.refused(reader, channel).map(|error| Err(error.into()));
         Ok(Response::new(Box::pin(futures::stream::select(refused.into_stream(), statements))))

@@ -13,6 +13,7 @@ use std::collections::HashMap;
 use espalier_cluster::MetaError;
 use espalier_orchestrator_core::state::Refusal;
 use espalier_proto::convert::Violation;
+use http::StatusCode;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
@@ -187,9 +188,12 @@ pub(crate) enum AccessError {
     NotPublic,
     /// The guest's address has reached its limit.
     #[error(
-        "this address has {limit} viewers without a token, which is the node's `guests_per_address`"
+        "this address has as many viewers without a token as the node's `guests_per_address` allows"
     )]
-    TooManyGuests { limit: u32 },
+    TooManyGuests,
+    /// The guest's address opens sessions too fast.
+    #[error("viewers at this address connect too often")]
+    TooManyJoins,
     /// The viewer token is for another channel.
     #[error("the viewer token is for another channel")]
     OtherChannel,
@@ -314,7 +318,7 @@ impl From<AccessError> for Status {
     fn from(error: AccessError) -> Self {
         let message = error.to_string();
         let (code, reason) = match error {
-            AccessError::TooManyGuests { .. } => {
+            AccessError::TooManyGuests | AccessError::TooManyJoins => {
                 return later(
                     Code::ResourceExhausted,
                     message,
@@ -434,6 +438,19 @@ pub(crate) fn timed_out() -> Status {
 fn outcome_unknown(after: Duration) -> Status {
     let message = "it is unknown whether the change took place: check, or repeat the request";
     later(Code::Unavailable, message, "OUTCOME_UNKNOWN", after)
+}
+
+/// Translates a status for a plain HTTP route.
+pub(crate) fn refusal(status: &Status) -> (StatusCode, String) {
+    let known = [
+        (Code::Unauthenticated, StatusCode::UNAUTHORIZED),
+        (Code::PermissionDenied, StatusCode::FORBIDDEN),
+        (Code::NotFound, StatusCode::NOT_FOUND),
+        (Code::InvalidArgument, StatusCode::BAD_REQUEST),
+        (Code::ResourceExhausted, StatusCode::TOO_MANY_REQUESTS),
+    ];
+    let found = known.into_iter().find(|(code, _)| *code == status.code());
+    (found.map_or(StatusCode::SERVICE_UNAVAILABLE, |(_, http)| http), status.message().to_owned())
 }
 
 fn info<const N: usize>(reason: &str, metadata: [(&str, String); N]) -> ErrorDetails {

@@ -8,17 +8,18 @@ use axum::Router;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::post;
+use espalier_orchestrator_core::ChannelId;
 use espalier_signer::without_secrets;
-use http::header::{AUTHORIZATION, CONTENT_TYPE};
-use http::{HeaderMap, HeaderValue};
+use http::header::{AUTHORIZATION, CONTENT_TYPE, SET_COOKIE};
+use http::{HeaderMap, HeaderName, HeaderValue};
 use serde::Serialize;
 use tonic::Status;
 
 use super::OnDemand;
-use super::measurement_service::refusal;
-use crate::access::{Access, ClientAddress, is_guest};
-use crate::api::status::AccessError;
+use crate::access::{Access, ClientAddress, bearer, is_guest};
+use crate::api::status::{AccessError, refusal};
 use crate::channels::directory::{Channel, Directory};
+use crate::privacy::{StreamUrl, token_cookie};
 
 /// Implements the route.
 pub(crate) struct StreamLookup {
@@ -26,6 +27,8 @@ pub(crate) struct StreamLookup {
     pub(crate) access: Arc<Access>,
     pub(crate) on_demand: OnDemand,
     pub(crate) stun: StunServers,
+    /// Whether a web server at this host wants to see tokens.
+    pub(crate) sets_cookies: bool,
 }
 
 /// The STUN servers that viewers get, for `espalier check`.
@@ -64,6 +67,9 @@ impl StreamLookup {
         if let Some(source) =
             config.patterns.first().and_then(|it| it.address(name)).filter(|_| unknown)
         {
+            if self.on_demand.privacy.is_private(&source).await {
+                return Err(AccessError::NotPublic.into());
+            }
             let viewer_address_parts = config.viewer_address_parts.clone();
             return Ok(Found { channel: None, source, viewer_address_parts, stun: &self.stun });
         }
@@ -81,13 +87,40 @@ impl StreamLookup {
 
     async fn by_source(&self, source: &str, address: ClientAddress) -> Result<Found<'_>, Status> {
         let source = without_secrets(source);
-        let mut known = self.directory.all();
-        known.retain(|it| it.record.borrow().origin_uri.split('?').next() == Some(&source));
-        if known.is_empty() {
-            known.push(self.on_demand.channel(&source, address).await?);
+        let url =
+            StreamUrl::parse(&source).ok_or_else(|| Status::not_found("the source is no URL"))?;
+        let (privacy, accounts) = (&self.on_demand.privacy, self.access.registry.accounts());
+        let channels = |are_public| {
+            privacy.at(&url, are_public).into_iter().filter_map(|it| it.channel.clone())
+        };
+        let owner = |id: &ChannelId| accounts.customer_of(id.as_str()).map(|it| &it.name);
+        // One customer's private channel does not close another's public one.
+        let private: Vec<_> = channels(false).map(|id| owner(&id)).collect();
+        let public = channels(true).filter(|id| !private.contains(&owner(id)));
+        let mut public = public.filter_map(|id| self.directory.find(id.as_str()).ok());
+        let channel =
+            match public.find(|it| without_secrets(&it.record.borrow().origin_uri) == source) {
+                Some(channel) => channel,
+                None if private.is_empty() => self.on_demand.channel(&source, address).await?,
+                None => return Err(AccessError::NotPublic.into()),
+            };
+        if channel.record.borrow().is_on_demand() {
+            self.on_demand.expect_public(&source).await?;
         }
-        let public = known.iter().find(|it| it.record.borrow().policy.public());
-        Ok(self.found(public.ok_or(AccessError::NotPublic)?))
+        Ok(self.found(&channel))
+    }
+
+    /// Returns the cookie with which a page that has shown a valid token reads the stream.
+    fn cookie(
+        &self,
+        found: &Found<'_>,
+        headers: &HeaderMap,
+    ) -> Option<[(HeaderName, HeaderValue); 1]> {
+        let token = bearer(headers).ok().filter(|_| self.sets_cookies && !is_guest(headers))?;
+        Some([(
+            SET_COOKIE,
+            token_cookie(&self.access.key, &found.channel.as_ref()?.parse().ok()?, token)?,
+        )])
     }
 
     fn found(&self, channel: &Channel) -> Found<'_> {
@@ -105,18 +138,22 @@ async fn answer(State(lookup): State<Arc<StreamLookup>>, request: Request) -> Re
     let (mut head, _) = request.into_parts();
     head.headers.entry(AUTHORIZATION).or_insert(HeaderValue::from_static("Bearer public"));
     let address = ClientAddress::of(&head.extensions);
+    let mut cookie = None;
     let found = match url::form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes())
         .next()
     {
         Some((key, name)) if key == "channel" => {
-            lookup.by_name(&name, &head.headers, address).await
+            let found = lookup.by_name(&name, &head.headers, address).await;
+            found.inspect(|found| cookie = lookup.cookie(found, &head.headers))
         }
         Some((key, source)) if key == "source" => lookup.by_source(&source, address).await,
         Some(_) | None => Err(Status::invalid_argument("ask with ?channel=NAME or ?source=URL")),
     };
     match found {
-        Ok(found) => ([(CONTENT_TYPE, "application/json")], serde_json::json!(found).to_string())
-            .into_response(),
+        Ok(found) => {
+            (cookie, [(CONTENT_TYPE, "application/json")], serde_json::json!(found).to_string())
+                .into_response()
+        }
         Err(status) => refusal(&status).into_response(),
     }
 }

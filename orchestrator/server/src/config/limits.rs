@@ -18,12 +18,12 @@ pub struct Limits {
     /// The most calls that the node processes at the same time. Further calls are refused with
     /// RESOURCE_EXHAUSTED.
     pub max_concurrent_calls: usize,
-    /// The average number of calls per second that one client address may make. All addresses of an
-    /// IPv6 /64 network count as one. Calls with a valid API token do not count, and each session
+    /// The average number of calls per second that one client address may make. Here and below, an
+    /// IPv6 /56 counts as one address. Calls with a valid API token do not count, and each session
     /// of a page adds five.
     pub calls_per_second_per_address: u32,
     /// The most open connections from one client address on which no valid token has been presented
-    /// yet. All addresses of an IPv6 /64 network count as one.
+    /// yet.
     pub strangers_per_address: usize,
     /// The most viewers without a token from one client address.
     pub guests_per_address: u32,
@@ -58,8 +58,8 @@ impl Default for Limits {
             max_sessions: 50_000,
             max_concurrent_calls: 4_096,
             calls_per_second_per_address: 500,
-            strangers_per_address: 256,
-            guests_per_address: 32,
+            strangers_per_address: 4_096,
+            guests_per_address: 1_000,
             messages_per_second_per_session: 100,
             call_timeout: Duration::from_secs(20),
             session_queue: 64,

@@ -14,6 +14,7 @@ mod records;
 mod stun;
 mod toml_file;
 mod web;
+mod web_server;
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -26,6 +27,7 @@ pub use reader::{ConfigMistakes, Mistake};
 pub use records::RecordsConfig;
 pub use stun::StunConfig;
 pub use web::WebOrigins;
+pub use web_server::WebServerConfig;
 
 pub use espalier_cluster::TlsConfig;
 use espalier_records::Prices;
@@ -60,6 +62,8 @@ pub struct NodeConfig {
     pub origins: Option<OriginRules>,
     /// The channels that are created when somebody watches.
     pub on_demand: OnDemandConfig,
+    /// The web server that asks the node who may read a stream; `None` if there is none.
+    pub web_server: Option<WebServerConfig>,
     /// Whether the signer divides segments of fragmented MP4 into parts while the origin still
     /// writes them.
     pub cut_segments: bool,
@@ -94,6 +98,7 @@ impl NodeConfig {
             api_tokens: Vec::new(),
             origins: Some(OriginRules::everywhere()),
             on_demand: OnDemandConfig::default(),
+            web_server: None,
             cut_segments: false,
             stun_uris: Vec::new(),
             stun: None,

@@ -61,6 +61,7 @@ impl FromStr for StreamPattern {
             && url.username().is_empty()
             && url.password().is_none()
             && url[Position::AfterPath..].is_empty()
+            && !espalier_process::has_invisible(text)
             && text.matches(PLACE).count() == 1;
         let (before, after) = url.as_str().split_once(ENCODED).filter(|_| is_plain).ok_or(())?;
         Ok(Self { before: before.to_owned(), after: after.to_owned() })
@@ -76,6 +77,12 @@ impl StreamPattern {
         };
         let is_name = name.len() <= MAX_NAME && name.split('/').all(is_plain);
         is_name.then(|| format!("{}{name}{}", self.before, self.after))
+    }
+
+    /// Returns the streams whose names are folders above this file, the nearest first.
+    pub(crate) fn streams_above<'a>(&'a self, file: &'a str) -> impl Iterator<Item = String> + 'a {
+        let rest = file.strip_prefix(&self.before).unwrap_or_default();
+        rest.rmatch_indices('/').filter_map(|(end, _)| self.address(&rest[..end]))
     }
 
     /// Returns the name in an address without a query.

@@ -11,7 +11,7 @@ use espalier_token::{KeyError, VerifierKey};
 use super::reader::{ConfigMistakes, Mistake, Section};
 use super::{
     DEFAULT_ADMIN_PORT, DEFAULT_PORT, Limits, NodeConfig, TlsConfig, WebOrigins, cluster, locality,
-    on_demand, origins, records, stun, web,
+    on_demand, origins, records, stun, web, web_server,
 };
 use crate::access::{TokenHash, read_token_file};
 
@@ -65,6 +65,7 @@ fn read(root: &mut Section<'_>, base: &Path) -> NodeConfig {
         api_tokens: api_tokens(root, base),
         origins: root.section("origins").map(origins::read),
         on_demand: root.section("on_demand").map(on_demand::read).unwrap_or_default(),
+        web_server: root.section("web_server").and_then(|it| web_server::read(it, base)),
         cut_segments: root.flag("cut_segments"),
         stun_uris: stun_uris(root),
         stun: root.section("stun").map(stun::read),

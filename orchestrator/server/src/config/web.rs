@@ -8,8 +8,7 @@ use super::reader::Section;
 /// cluster's own nodes.
 ///
 /// The list keeps other sites from using the node's bandwidth. It protects no data and does not
-/// need to: a page must set its token in a header, and there are no cookies that a foreign page
-/// could use.
+/// need to: a page must set its token in a header, and no call accepts a cookie.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WebOrigins {
     /// Origins on the browser's own machine, such as `http://localhost:5173`.

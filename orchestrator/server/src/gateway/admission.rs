@@ -21,11 +21,13 @@ use super::send_queues::QueueGuard;
 use super::session::{Incoming, Session};
 use super::session_sender::{Closing, SessionSender};
 use super::shard_gateway::SessionGuard;
+use super::signal_rates::SignalRates;
 use super::site_watch::SiteWatch;
 use crate::access::{Access, ClientAddress, CountedGuest, CountedViewer};
 use crate::api::status::SessionError;
 use crate::channels::directory::{Channel, DemandGuard, Directory, LocalCell, User};
 use crate::config::Limits;
+use crate::node::metrics::limit_reached;
 use crate::owner::cell::HandleError;
 use crate::records::{self, PeerRecord, Records};
 
@@ -52,6 +54,7 @@ pub(crate) struct PeerNode {
     /// The host and the ports of the node's own STUN service; no ports if it has none.
     pub(crate) stun: (String, Vec<u32>),
     pub(crate) locator: Arc<Locator>,
+    pub(crate) signals: Arc<SignalRates>,
     /// `None`: the node keeps no records.
     pub(crate) records: Option<Arc<Records>>,
 }
@@ -130,9 +133,11 @@ impl Admission {
         let limit = node.limits.max_sessions;
         let place = Arc::clone(&self.sessions)
             .try_acquire_owned()
+            .inspect_err(|_| limit_reached("max_sessions", self.address.0))
             .map_err(|_| SessionError::TooMany { limit })?;
         let local_ipv4 = open.profile.unwrap_or_default().local_ipv4;
         let mut opened = check_open(open, &node.limits)?;
+        opened.is_guest = self.guest.is_some();
         let mut track_selection = TrackSelection::new(opened.tracks, parts, &node.access);
         opened.tracks = track_selection.wanted_tracks();
         let channel = node
@@ -169,9 +174,9 @@ impl Admission {
         let session = Session {
             guard: Arc::new(guard),
             profile,
-            here: node.locator.region(),
             sender: self.sender.clone(),
-            messages_per_second: node.limits.messages_per_second_per_session,
+            node: Arc::clone(node),
+            guest: self.guest.as_ref().map(|_| self.address),
             track_selection,
             site,
         };
@@ -412,6 +417,7 @@ fn check_open(open: v1::Open, limits: &Limits) -> Result<SessionOpened, SessionE
         attachment: open.attempt,
         role,
         // A consumer has no children, so its upload capacity must not enter the plan.
+        is_guest: false,
         upload_bps: if role == PeerRole::Consumer { 0 } else { open.upload_bps },
         profile: convert::profile(open.profile.as_ref(), Locality::default()),
         tracks,

@@ -127,16 +127,20 @@ impl Locator {
     }
 
     /// Returns a keyed hash of the address. Without the key it cannot be reversed, even though
-    /// there are few IPv4 addresses. All peers behind one IPv4 address, or in one IPv6 /64 network,
-    /// get the same hash. It is never 0.
+    /// there are few IPv4 addresses. All peers behind one IPv4 address, or in one IPv6 /64, get the
+    /// same hash, and those in one /56 the same [`Locality::network`]. It is never 0.
     fn lan(&self, client: IpAddr) -> u64 {
-        let mac = match client {
-            IpAddr::V4(address) => secret::mac(&self.key, &[LABEL, &address.octets()]),
-            IpAddr::V6(address) => secret::mac(&self.key, &[LABEL, &address.octets()[..8]]),
+        let hash = |bytes: &[u8]| {
+            let hash = secret::mac(&self.key, &[LABEL, bytes]).finalize().into_bytes();
+            u64::from_le_bytes(hash.first_chunk().copied().unwrap_or_default())
         };
-        let hash = mac.finalize().into_bytes();
-        let hash = u64::from_le_bytes(hash.first_chunk().copied().unwrap_or_default());
-        if client.is_ipv6() { Locality::ipv6_lan(hash) } else { hash.max(1) }
+        match client {
+            IpAddr::V4(address) => hash(&address.octets()).max(1),
+            IpAddr::V6(address) => {
+                let octets = address.octets();
+                Locality::ipv6_lan(hash(&octets[..7]) ^ u64::from(octets[7]) << 16)
+            }
+        }
     }
 }
 

@@ -12,10 +12,12 @@ use futures::{Stream, StreamExt as _};
 use governor::{Quota, RateLimiter};
 use tonic::Status;
 
-use super::admission::TrackSelection;
+use super::admission::{PeerNode, TrackSelection};
 use super::session_sender::{Closing, SessionSender};
 use super::shard_gateway::SessionGuard;
+use super::signal_rates::Sender;
 use super::site_watch::SiteWatch;
+use crate::access::ClientAddress;
 use crate::api::status::SessionError;
 use crate::node::metrics;
 use espalier_proto::convert::Faults;
@@ -41,10 +43,10 @@ pub(crate) struct Session {
     pub(crate) guard: Arc<SessionGuard>,
     /// The peer's properties and its location, as this gateway knows them.
     pub(crate) profile: PeerProfile,
-    /// The region of this gateway; 0: not configured.
-    pub(crate) here: u16,
     pub(crate) sender: SessionSender,
-    pub(crate) messages_per_second: u32,
+    pub(crate) node: Arc<PeerNode>,
+    /// The address of a peer without a token.
+    pub(crate) guest: Option<ClientAddress>,
     pub(crate) track_selection: TrackSelection,
     pub(crate) site: SiteWatch,
 }
@@ -68,13 +70,20 @@ impl Session {
     }
 
     async fn read<S: Incoming>(&mut self, incoming: &mut S) -> Result<(), SessionError> {
-        let rate = NonZeroU32::new(self.messages_per_second).unwrap_or(NonZeroU32::MIN);
+        let rate = self.node.limits.messages_per_second_per_session;
+        let rate = NonZeroU32::new(rate).unwrap_or(NonZeroU32::MIN);
         let burst = rate.saturating_mul(NonZeroU32::new(4).unwrap_or(NonZeroU32::MIN));
         let pace = RateLimiter::direct(Quota::per_second(rate).allow_burst(burst));
         loop {
             // If a peer sends too fast, it is read more slowly, and the flow control of its
             // connection slows it down.
-            pace.until_ready().await;
+            if pace.check().is_err() {
+                metrics::limit_reached("messages_per_second_per_session", None);
+                pace.until_ready().await;
+            }
+            if let Some(address) = self.guest {
+                self.node.access.guests.until_ready(address).await;
+            }
             let next = tokio::select! {
                 next = incoming.next() => next,
                 Some(()) = self.site.changed() => None,
@@ -110,7 +119,8 @@ impl Session {
                 self.place_by_round_trip(&generation)?;
             }
             Kind::Signal(signal) => self.signal(signal)?,
-            Kind::Report(report) => {
+            Kind::Report(mut report) => {
+                report.upload_bps = report.upload_bps.min(self.node.limits.max_upload_bps);
                 self.guard.report(convert::report(&report));
                 self.sender.record(|record, now| record.report(&report, now));
             }
@@ -149,7 +159,7 @@ impl Session {
     /// Updates the peer's location if this is the answer to its last assignment.
     fn place_by_round_trip(&mut self, generation: &Generation) -> Result<(), SessionError> {
         let took = self.sender.round_trip().acknowledged(generation);
-        let (here, locality) = (self.here, &mut self.profile.locality);
+        let (here, locality) = (self.node.locator.region(), &mut self.profile.locality);
         if took.is_some_and(|took| locate_by_round_trip(locality, here, took)) {
             self.guard.update(PeerUpdate::Profile(self.profile))?;
         }
@@ -161,7 +171,12 @@ impl Session {
         let to = faults.parse("signal.peer", &signal.peer);
         check_signal(&mut faults, &signal);
         let to = faults.result(to).map_err(SessionError::Invalid)?;
-        self.guard.signal(to, signal);
+        let from =
+            self.guest.map_or(Sender::Peer(self.guard.peer), |it| Sender::Guests(it.network()));
+        match self.node.signals.admit(from, to, &signal) {
+            true => self.guard.signal(to, signal),
+            false => metrics::limit_reached("signals", self.guest.and_then(|it| it.0)),
+        }
         Ok(())
     }
 }

@@ -34,6 +34,7 @@ impl SelfCheck {
         cluster.publish_sessions(u32::try_from(directory.sessions()).unwrap_or(u32::MAX));
         cluster.publish_expiry(self.expiry());
         cluster.publish_problem();
+        cluster.publish_limits(super::metrics::recent_limits());
         let ahead = cluster.clock_error(cluster.identity().node);
         let is_wrong = correct_clock(ahead);
         if is_wrong && !self.is_clock_wrong {

@@ -38,11 +38,12 @@ use crate::events::deliver_all;
 use crate::gateway::Locator;
 use crate::owner::cell::Arbiters;
 use crate::owner::ownership::{Clustered, Ownership};
+use crate::privacy::own_pass;
 use crate::records::{Records, expire_records, watch_experiments};
-use crate::serving::admin::Admin;
+use crate::serving::admin::{self, Admin};
 use crate::serving::deferred_routes::DeferredRoutes;
 use crate::serving::{
-    ListenerRoutes, ServiceContext, public_certificates, routes, serve, serve_admin, serve_nodes,
+    ListenerRoutes, ServiceContext, public_certificates, routes, serve, serve_http, serve_nodes,
     untrusted_connections,
 };
 
@@ -80,7 +81,7 @@ pub(super) async fn start(
             (Arc::new(own) as Arc<dyn Ownership>, None)
         }
     };
-    let directory = directory(&config, registry, arbiters, ownership)?;
+    let directory = directory(&config, &secrets, registry, arbiters, ownership)?;
     directory.run_shards(&stopping).await;
     drop(listening.known.set((Arc::clone(&directory), place.clone())));
     wait_for_owners(&cluster, &directory, own_groups).await?;
@@ -108,6 +109,12 @@ pub(super) async fn start(
     listening.public.serve(served.public);
     let servers = &mut listening.servers;
     servers.extend(nodes.map(|nodes| serve_nodes(served.nodes, nodes, &stopping)));
+    // The web server takes an open port for a node that knows all channels.
+    if let Some((address, routes)) = served.web_server {
+        let listener = TcpListener::bind(address).await;
+        let listener = listener.map_err(|source| StartError::Listen { address, source })?;
+        servers.push(serve_http("the listener for the web server", listener, routes, &stopping));
+    }
     servers.extend(stun.map(|stun| tokio::spawn(stun.serve(stopping.clone()))));
     listening.drain_peers(&directory, &place, &config, &stopping).await;
     unfinished.disarm();
@@ -183,7 +190,12 @@ impl Listening {
                 metrics: metrics::install(),
                 data_dir: data_dir.to_owned(),
             };
-            servers.push(serve_admin(listener, admin, stopping));
+            servers.push(serve_http(
+                "the admin listener",
+                listener,
+                admin::router(admin),
+                stopping,
+            ));
         }
         Ok(Self {
             address,
@@ -241,12 +253,16 @@ async fn open_data(
 
 fn directory(
     config: &NodeConfig,
+    secrets: &NodeSecrets,
     registry: Arc<Registry>,
     arbiters: Arbiters,
     ownership: Arc<dyn Ownership>,
 ) -> Result<Arc<Directory>, StartError> {
     let origins = OriginClient::new(config.origins.clone())?;
-    let origins = origins.cutting_segments(config.cut_segments);
+    let mut origins = origins.cutting_segments(config.cut_segments);
+    if let Some(site) = &config.web_server {
+        origins = origins.showing(&own_pass(&secrets.ticket_key, &site.url));
+    }
     let limits = config.limits.clone();
     let directory = Directory::new(registry, arbiters, ownership, limits, origins);
     Ok(Arc::new(directory))
@@ -299,7 +315,9 @@ fn services(
     let access = Arc::new(Access {
         registry: Arc::clone(registry),
         rates: RequestRates::default(),
-        guests: Guests::new(secrets.ticket_key, config.limits.guests_per_address),
+        key: secrets.ticket_key,
+        guests: Guests::new(secrets.ticket_key, &config.limits),
+        open_calls: Default::default(),
         keys,
         signer: Arc::new(CallerSigner::new(&key.seal)),
         cluster: shared.cluster.clone(),

@@ -10,15 +10,14 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::middleware::Next;
-use axum::response::Response;
-use espalier_cluster::ConnectionInfo;
-use governor::DefaultKeyedRateLimiter;
+use axum::response::{IntoResponse as _, Response};
+use espalier_cluster::{ConnectionInfo, Counted};
 use http::HeaderMap;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
+use tonic::Status;
 
-use super::call_rates::CallRates;
-use crate::access::ClientAddress;
+use crate::access::{CallRates, ClientAddress};
 use crate::api::status;
 use crate::config::Limits;
 use crate::gateway::Locator;
@@ -29,9 +28,25 @@ const FORWARDED: &str = "x-forwarded-for";
 /// How long before a caller's deadline its call ends. It is more than the resolution of timers.
 const BEFORE_DEADLINE: Duration = Duration::from_millis(3);
 
+/// The calls per second that each session adds. A page reports once a second, and signals for its links.
+const CALLS_PER_SESSION: u32 = 5;
+/// A class opens a page at the same moment, and browsers do not ask again for a file that was refused.
+const BURST_SECONDS_OF_PAGES: u32 = 10;
+
+/// The limit that a call was counted against. Requests have it as an extension.
+#[derive(Clone)]
+pub(crate) struct CallLimit(Arc<Limiter>, IpAddr);
+
+impl CallLimit {
+    /// Raises the limit for the calls of one more session, until the result is dropped.
+    pub(crate) fn raise(&self) -> Counted {
+        self.0.rates.raise(self.1)
+    }
+}
+
 /// The limits on public calls, and the calls that count towards them.
 pub(crate) struct Limiter {
-    rates: Arc<CallRates>,
+    rates: CallRates,
     calls: Semaphore,
     timeout: Duration,
     locator: Arc<Locator>,
@@ -47,12 +62,18 @@ impl Limiter {
         has_api_token: impl Fn(&HeaderMap) -> bool + Send + Sync + 'static,
     ) -> Self {
         Self {
-            rates: CallRates::new(limits.calls_per_second_per_address),
+            rates: CallRates::new(limits.calls_per_second_per_address, CALLS_PER_SESSION, 2),
             calls: Semaphore::new(limits.max_concurrent_calls),
             timeout: limits.call_timeout,
             locator,
             has_api_token: Box::new(has_api_token),
         }
+    }
+
+    /// Creates the limits for the files of pages. They are counted apart from the calls.
+    pub(crate) fn for_pages(limits: &Limits, locator: Arc<Locator>) -> Self {
+        let rates = CallRates::new(limits.calls_per_second_per_address, 0, BURST_SECONDS_OF_PAGES);
+        Self { rates, ..Self::new(limits, locator, |_| false) }
     }
 
     /// Removes the rates of inactive addresses from time to time. Never returns.
@@ -78,17 +99,6 @@ impl Limiter {
     }
 }
 
-/// Removes the entries of inactive addresses from a rate limiter, again after each `interval`. Never
-/// returns.
-pub(crate) async fn forget_inactive(rates: &DefaultKeyedRateLimiter<IpAddr>, interval: Duration) {
-    let mut ticks = tokio::time::interval(interval);
-    loop {
-        ticks.tick().await;
-        rates.retain_recent();
-        rates.shrink_to_fit();
-    }
-}
-
 /// Refuses calls that exceed a limit.
 pub(crate) async fn limit_calls(
     State(limiter): State<Arc<Limiter>>,
@@ -97,16 +107,17 @@ pub(crate) async fn limit_calls(
 ) -> Response {
     let client =
         limiter.identify(&mut request).filter(|_| !(limiter.has_api_token)(request.headers()));
-    match client.map(|address| limiter.rates.count(address)) {
-        Some(Ok(limit)) => drop(request.extensions_mut().insert(limit)),
-        Some(Err(wait)) => {
+    if let Some(address) = client {
+        if let Err(wait) = limiter.rates.count(address) {
             metrics::call_refused("rate");
+            metrics::limit_reached("calls_per_second_per_address", client);
             return status::too_many_calls(wait).into_http();
         }
-        None => {}
+        request.extensions_mut().insert(CallLimit(Arc::clone(&limiter), address));
     }
     let Ok(_permit) = limiter.calls.try_acquire() else {
         metrics::call_refused("concurrency");
+        metrics::limit_reached("max_concurrent_calls", client);
         return status::overloaded().into_http();
     };
     let limit = Instant::now() + limiter.timeout;
@@ -116,6 +127,17 @@ pub(crate) async fn limit_calls(
         metrics::call_refused("timeout");
         status::timed_out().into_http()
     })
+}
+
+/// The same for routes that are not gRPC, whose callers expect an HTTP status.
+pub(crate) async fn limit_requests(
+    limiter: State<Arc<Limiter>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let response = limit_calls(limiter, request, next).await;
+    let refused = Status::from_header_map(response.headers());
+    refused.map_or(response, |status| status::refusal(&status).into_response())
 }
 
 /// When a call ends because its caller does not wait any longer.
@@ -157,7 +179,7 @@ mod tests {
     use axum::middleware::from_fn_with_state;
     use espalier_cluster::{Listener, UntrustedConnections};
     use tokio_util::sync::CancellationToken;
-    use tonic::{Code, Status};
+    use tonic::Code;
     use tower::ServiceExt as _;
 
     fn limiter_with(limits: &Limits) -> Arc<Limiter> {

@@ -1,7 +1,6 @@
 //! The listeners of a node, and the services on each.
 
 pub(crate) mod admin;
-pub(crate) mod call_rates;
 pub(crate) mod deferred_routes;
 pub(crate) mod layers;
 pub(crate) mod pages;
@@ -9,6 +8,7 @@ pub(crate) mod web;
 
 use core::time::Duration;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::middleware::from_fn_with_state;
@@ -48,12 +48,13 @@ use crate::channels::coordinator::CellApi;
 use crate::channels::directory::Directory;
 use crate::config::NodeConfig;
 use crate::gateway::StreamService;
-use crate::gateway::{Locator, PeerNode};
+use crate::gateway::{Locator, PeerNode, SignalRates};
 use crate::node::StartError;
+use crate::node::metrics::limit_reached;
 use crate::node::readiness::Readiness;
+use crate::privacy::{Privacy, WebServerCheck};
 use crate::records::{FileService, Records};
-use crate::serving::admin::Admin;
-use crate::serving::layers::Limiter;
+use crate::serving::layers::{Limiter, limit_requests};
 
 /// The interval of HTTP/2 pings on a connection, and how long the client may take to answer one.
 const KEEPALIVE: Duration = Duration::from_secs(10);
@@ -64,9 +65,10 @@ const MAX_HEADER_BYTES: u32 = 32 * 1024;
 /// Wraps a service for tonic. Its requests may be compressed, and have at most this size afterwards.
 macro_rules! service {
     ($server:ident, $service:expr, $max_bytes:expr) => {
-        $server::new($service)
-            .accept_compressed(CompressionEncoding::Gzip)
-            .max_decoding_message_size($max_bytes)
+        service!($server::new($service), $max_bytes)
+    };
+    ($server:expr, $max_bytes:expr) => {
+        $server.accept_compressed(CompressionEncoding::Gzip).max_decoding_message_size($max_bytes)
     };
 }
 
@@ -88,6 +90,7 @@ pub(crate) fn untrusted_connections(config: &NodeConfig) -> UntrustedConnections
         let address = address.to_canonical();
         proxies.iter().any(|subnet| subnet.contains(&address))
     })
+    .reporting(|address| limit_reached("strangers_per_address", Some(address)))
 }
 
 /// Runs a server in a task of its own. `what` names its listener in the log.
@@ -102,14 +105,16 @@ fn run_server<E: std::error::Error + Send>(
     })
 }
 
-pub(crate) fn serve_admin(
+/// Serves plain HTTP. `what` names the listener in the log.
+pub(crate) fn serve_http(
+    what: &'static str,
     listener: TcpListener,
-    admin: Admin,
+    routes: axum::Router,
     stopping: &CancellationToken,
 ) -> JoinHandle<()> {
-    let server = axum::serve(listener, admin::router(admin))
-        .with_graceful_shutdown(stopping.clone().cancelled_owned());
-    run_server("the admin listener", server.into_future())
+    let server =
+        axum::serve(listener, routes).with_graceful_shutdown(stopping.clone().cancelled_owned());
+    run_server(what, server.into_future())
 }
 
 /// The parts of the node that the services use.
@@ -122,6 +127,13 @@ pub(crate) struct ServiceContext<'a> {
     pub(crate) stun: (String, Vec<u32>),
     /// `None`: the node keeps no records.
     pub(crate) records: Option<Arc<Records>>,
+}
+
+impl ServiceContext<'_> {
+    /// Runs a task until the node stops.
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        tokio::spawn(self.stopping.clone().run_until_cancelled_owned(task));
+    }
 }
 
 /// Serves peers and the API on the public listener.
@@ -158,18 +170,21 @@ pub(crate) fn serve_nodes(
     run_server("the listener for other nodes", server)
 }
 
-/// The routes of the two listeners.
+/// The routes of the listeners.
 pub(crate) struct ListenerRoutes {
     /// For all clients.
     pub(crate) public: axum::Router,
     /// For the other nodes, which name the original caller of each call that they forward.
     pub(crate) nodes: axum::Router,
+    /// For the operator's web server, with the address at which it asks.
+    pub(crate) web_server: Option<(SocketAddr, axum::Router)>,
 }
 
 /// Creates the route that finds streams, and starts the tasks that forget idle channels and addresses.
 fn for_guests(
     config: &NodeConfig,
     access: &Arc<Access>,
+    privacy: &Arc<Privacy>,
     shared: &ServiceContext<'_>,
 ) -> axum::Router {
     let (directory, (host, ports)) = (shared.directory, shared.stun.clone());
@@ -177,15 +192,19 @@ fn for_guests(
     let lookup = Arc::new(StreamLookup {
         directory: Arc::clone(directory),
         access: Arc::clone(access),
-        on_demand: OnDemand::new(config.on_demand.clone(), directory, access, api),
+        sets_cookies: config.web_server.is_some(),
+        on_demand: OnDemand::new(config.on_demand.clone(), directory, access, privacy, api),
         stun: StunServers { host, ports, uris: config.stun_uris.clone() },
     });
     let route = Arc::clone(&lookup).route();
-    tokio::spawn(shared.stopping.clone().run_until_cancelled_owned(async move {
-        let addresses =
-            layers::forget_inactive(&lookup.access.guests.viewing, Duration::from_secs(60));
-        tokio::join!(addresses, lookup.on_demand.delete_idle())
-    }));
+    shared.spawn(async move {
+        let on_demand = &lookup.on_demand;
+        tokio::join!(
+            lookup.access.guests.tidy(),
+            on_demand.delete_idle(),
+            on_demand.delete_private()
+        );
+    });
     route
 }
 
@@ -211,19 +230,29 @@ pub(crate) fn routes(
     ));
     let tokens = Arc::clone(access);
     let has_api_token = move |headers: &_| tokens.has_api_token(headers);
+    let for_pages = Arc::new(Limiter::for_pages(&config.limits, Arc::clone(&locator)));
     let limiter = Arc::new(Limiter::new(&config.limits, locator, has_api_token));
-    let tidying = Arc::clone(&limiter).tidy();
-    tokio::spawn(shared.stopping.clone().run_until_cancelled_owned(tidying));
+    shared.spawn(Arc::clone(&for_pages).tidy());
+    shared.spawn(Arc::clone(&limiter).tidy());
     let allowed = web::AllowedOrigins {
         origins: config.web_origins.clone(),
         cluster: shared.cluster.clone(),
     };
-    let plain = measurements.cmcd_route().merge(for_guests(config, access, shared));
+    let privacy = Arc::new(Privacy::new(shared.directory));
+    let plain = measurements.cmcd_route().merge(for_guests(config, access, &privacy, shared));
+    let web_server = config.web_server.clone().map(|site| {
+        let (address, patterns) = (site.listen, config.on_demand.patterns.clone());
+        let check = WebServerCheck::new(site, patterns, privacy, Arc::clone(access));
+        shared.spawn(Arc::clone(&check).remove_old_marks());
+        (address, check.router())
+    });
     let public = web::public(public, plain, Arc::clone(access), limiter, allowed);
     let from_nodes = from_fn_with_state(Arc::clone(access), authorize_forwarded);
     Ok(ListenerRoutes {
-        public: public.merge(pages::router()),
+        public: public
+            .merge(pages::router().route_layer(from_fn_with_state(for_pages, limit_requests))),
         nodes: nodes.into_axum_router().layer(from_nodes),
+        web_server,
     })
 }
 
@@ -242,7 +271,10 @@ fn common_services(
         directory: Arc::clone(directory),
         stopping: shared.stopping.clone(),
     };
+    let signals = Arc::new(SignalRates::new());
+    shared.spawn(Arc::clone(&signals).tidy());
     let peers = PeerApi::new(PeerNode {
+        signals,
         directory: Arc::clone(directory),
         access: Arc::clone(access),
         limits: config.limits.clone(),
@@ -286,22 +318,14 @@ fn public_services(
         stopping: shared.stopping.clone(),
     };
     let health = HealthService::from_health_reporter(shared.readiness.health());
-    let reflection = reflection::public().build_v1();
-    let older_reflection = reflection::public().build_v1alpha();
+    let reflection = reflection::public().build_v1().map_err(StartError::Reflection)?;
+    let older_reflection = reflection::public().build_v1alpha().map_err(StartError::Reflection)?;
     Ok(common
         .add_service(service!(SignerServiceServer, Opaque::new(signer), MAX_REQUEST))
         .add_service(service!(AccessServiceServer, api_tokens, MAX_REQUEST))
         .add_service(service!(EventServiceServer, Opaque::new(events), MAX_REQUEST))
         .add_service(service!(SiteServiceServer, sites, MAX_BATCH))
         .add_service(service!(HealthServer, health, MAX_REQUEST))
-        .add_service(
-            reflection
-                .map_err(StartError::Reflection)?
-                .accept_compressed(CompressionEncoding::Gzip),
-        )
-        .add_service(
-            older_reflection
-                .map_err(StartError::Reflection)?
-                .accept_compressed(CompressionEncoding::Gzip),
-        ))
+        .add_service(service!(reflection, MAX_REQUEST))
+        .add_service(service!(older_reflection, MAX_REQUEST)))
 }

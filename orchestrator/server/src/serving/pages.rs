@@ -5,11 +5,12 @@
 //! The node reads no files to serve them, and they contain nothing secret: they load their data from
 //! the API with the visitor's own token.
 
+use std::collections::btree_map::{BTreeMap, Entry};
 use std::io::{self, Read as _};
-use std::sync::LazyLock;
+use std::sync::{LazyLock, Mutex};
 
 use axum::Router;
-use axum::body::Body;
+use axum::body::{Body, Bytes};
 use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post};
@@ -23,6 +24,8 @@ use http::header::{
 };
 use http::{HeaderMap, HeaderValue, StatusCode};
 use sha2::{Digest as _, Sha384};
+
+use crate::lock;
 
 /// The script for any player, among the player page's files.
 const SCRIPT: &str = "assets/espalier.js";
@@ -178,11 +181,17 @@ fn tag(file: &[u8]) -> String {
     format!("W/\"{digits}\"")
 }
 
-/// Returns the content of a compressed file.
-fn plain(file: &[u8]) -> io::Result<Vec<u8>> {
-    let mut content = Vec::new();
-    GzDecoder::new(file).read_to_end(&mut content)?;
-    Ok(content)
+/// Returns the content of a compressed file. It is kept, because anybody can ask for it.
+fn plain(file: &[u8]) -> io::Result<Bytes> {
+    static KEPT: Mutex<BTreeMap<String, Bytes>> = Mutex::new(BTreeMap::new());
+    match lock(&KEPT).entry(tag(file)) {
+        Entry::Occupied(kept) => Ok(kept.get().clone()),
+        Entry::Vacant(place) => {
+            let mut content = Vec::new();
+            GzDecoder::new(file).read_to_end(&mut content)?;
+            Ok(place.insert(content.into()).clone())
+        }
+    }
 }
 
 #[cfg(test)]
@@ -199,7 +208,7 @@ mod tests {
     fn both_pages_are_embedded_with_their_files() {
         for (pages, prefix) in [(&DASHBOARD, "/"), (&PLAYER, "/player/")] {
             let (_, page) = pages.files.iter().find(|(path, _)| *path == "index.html").unwrap();
-            let page = String::from_utf8(plain(page).unwrap()).unwrap();
+            let page = String::from_utf8(plain(page).unwrap().into()).unwrap();
             let loaded: Vec<&str> = page
                 .split('"')
                 .filter_map(|it| it.strip_prefix(prefix))

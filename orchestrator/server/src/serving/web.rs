@@ -21,7 +21,7 @@ use url::Url;
 
 use crate::access::{Access, authorize_public};
 use crate::config::WebOrigins;
-use crate::serving::layers::{Limiter, limit_calls};
+use crate::serving::layers::{Limiter, limit_calls, limit_requests};
 
 /// How long a browser may cache the answer to a CORS preflight request.
 const PREFLIGHT_MAX_AGE: Duration = Duration::from_secs(2 * 3600);
@@ -79,14 +79,13 @@ pub(crate) fn public(
     allowed: AllowedOrigins,
 ) -> Router {
     let traced = TraceLayer::new_for_grpc().on_failure(DefaultOnFailure::new().level(Level::DEBUG));
-    let limited = from_fn_with_state(limiter, limit_calls);
     services
         .into_axum_router()
         .layer(from_fn_with_state(access, authorize_public))
-        .layer(limited.clone())
+        .layer(from_fn_with_state(Arc::clone(&limiter), limit_calls))
         .layer(traced)
         .layer(GrpcWebLayer::new())
-        .merge(plain.route_layer(limited))
+        .merge(plain.route_layer(from_fn_with_state(limiter, limit_requests)))
         .layer(cors(allowed))
 }
 

@@ -2,6 +2,7 @@
 
 use espalier_orchestrator::NodeConfig;
 use espalier_proto::v1;
+use espalier_proto::v1::cluster_service_client::ClusterServiceClient;
 use tonic::{Code, Status};
 
 use crate::browsers::Page;
@@ -13,14 +14,10 @@ use crate::support::{
 
 const GUEST: &str = "public";
 
-fn change(public: bool) -> v1::UpdateChannelRequest {
+pub(crate) fn change(id: &str, public: bool) -> v1::UpdateChannelRequest {
     let policy = Some(v1::Policy { public: Some(public), ..Default::default() });
     v1::UpdateChannelRequest {
-        channel: Some(v1::Channel {
-            name: "channels/news".to_owned(),
-            policy,
-            ..Default::default()
-        }),
+        channel: Some(v1::Channel { name: format!("channels/{id}"), policy, ..Default::default() }),
         update_mask: Some(prost_types::FieldMask { paths: vec!["policy.public".to_owned()] }),
     }
 }
@@ -30,7 +27,7 @@ async fn with_public_channel(guests_per_address: u32) -> TestNode {
     config.limits.guests_per_address = guests_per_address;
     let node = TestNode::start(config).await;
     node.create("news", &origin().await).await;
-    node.channels().update_channel(change(true)).await.unwrap();
+    node.channels().update_channel(change("news", true)).await.unwrap();
     node
 }
 
@@ -52,7 +49,7 @@ async fn guests_may_only_watch_and_only_while_a_channel_is_public() {
         let feed = node.signer_as(Bearer::new(GUEST)).watch_statements(request).await;
         assert_refused(&feed.unwrap_err(), Code::Unauthenticated, "TOKEN_MISSING");
     }
-    let changed = node.channels_as(Bearer::new(GUEST)).update_channel(change(false)).await;
+    let changed = node.channels_as(Bearer::new(GUEST)).update_channel(change("news", false)).await;
     assert_eq!(changed.unwrap_err().code(), Code::Unauthenticated);
     let relay = v1::Open { role: v1::PeerRole::Relay.into(), ..open("news", 2) };
     let _relay = FakePeer::join(&node, GUEST, relay).await.unwrap();
@@ -60,7 +57,7 @@ async fn guests_may_only_watch_and_only_while_a_channel_is_public() {
 
     let mut guest = FakePeer::join(&node, GUEST, open("news", 1)).await.unwrap();
     guest.assigned(|it| !it.tracks.is_empty()).await;
-    node.channels().update_channel(change(false)).await.unwrap();
+    node.channels().update_channel(change("news", false)).await.unwrap();
     assert_refused(&guest.end().await, Code::Unauthenticated, "TOKEN_MISSING");
     node.node.shutdown().await;
 }
@@ -83,6 +80,40 @@ async fn the_limit_and_a_removal_apply_to_the_guests_of_an_address() {
     })
     .await;
     node.peer(open("news", 4)).await;
+    node.node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_school_gets_in_with_the_default_limits() {
+    let node = with_public_channel(NodeConfig::dev().limits.guests_per_address).await;
+    let mut guests = Vec::new();
+    for id in 1..=300 {
+        guests.push(FakePeer::join(&node, GUEST, open("news", id)).await.unwrap());
+    }
+    until(|| async { (node.nodes("news").await.len() == guests.len()).then_some(()) }).await;
+    node.node.shutdown().await;
+}
+
+#[tokio::test]
+async fn pages_have_a_limit_and_the_status_names_it() {
+    let mut config = NodeConfig::dev();
+    config.limits.calls_per_second_per_address = 1;
+    let node = TestNode::start(config).await;
+    let (client, page) = (reqwest::Client::new(), format!("{}/watch/news", node.node.endpoint()));
+    let mut statuses = Vec::new();
+    for _ in 0..100 {
+        statuses.push(client.get(&page).send().await.unwrap().status().as_u16());
+    }
+    assert!(statuses[..10] == [200; 10] && statuses.contains(&429), "{statuses:?}");
+    let mut cluster =
+        ClusterServiceClient::with_interceptor(node.transport.clone(), Bearer::new(&node.token));
+    while !cluster.get_cluster(v1::GetClusterRequest::default()).await.unwrap().into_inner().nodes
+        [0]
+    .limits_reached
+    .contains(&"calls_per_second_per_address".to_owned())
+    {
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    }
     node.node.shutdown().await;
 }
 
@@ -114,7 +145,7 @@ async fn guests_at_a_gateway_fill_cells_and_go_when_the_channel_becomes_private(
     let gateway = cluster.start(&cluster.gateway(4));
     let request = create_request("news", &origin().await);
     until(|| async { voters[0].channels().create_channel(request.clone()).await.ok() }).await;
-    until(|| async { voters[1].channels().update_channel(change(true)).await.ok() }).await;
+    until(|| async { voters[1].channels().update_channel(change("news", true)).await.ok() }).await;
     let mut guests = Vec::new();
     for id in 1..=28 {
         guests.push(
@@ -124,6 +155,6 @@ async fn guests_at_a_gateway_fill_cells_and_go_when_the_channel_becomes_private(
             .await,
         );
     }
-    until(|| async { voters[2].channels().update_channel(change(false)).await.ok() }).await;
+    until(|| async { voters[2].channels().update_channel(change("news", false)).await.ok() }).await;
     assert_eq!(guests.pop().unwrap().end().await.code(), Code::Unauthenticated);
 }

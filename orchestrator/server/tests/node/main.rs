@@ -34,3 +34,4 @@ mod signer_elsewhere;
 mod sites;
 mod support;
 mod topology;
+mod web_server;

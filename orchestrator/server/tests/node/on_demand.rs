@@ -9,12 +9,15 @@ use espalier_orchestrator::{NodeConfig, OnDemandConfig};
 use espalier_proto::v1;
 use futures::future::join_all;
 
+use crate::guests::change;
 use crate::support::{FakePeer, TestNode, open, serve, until};
 
 /// Returns a node, and an origin that has every stream below `live`.
 async fn start(config: OnDemandConfig) -> (TestNode, String) {
     let playlist = get(async || "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXTINF:2,\n0.ts\n");
-    let origin = format!("http://{}", serve(Router::new().route("/live/{*name}", playlist)).await);
+    let master = get(async || "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nlive/high/index.m3u8\n");
+    let routes = Router::new().route("/live/{*name}", playlist).route("/master.m3u8", master);
+    let origin = format!("http://{}", serve(routes).await);
     let patterns = vec![format!("{origin}/{{name}}/index.m3u8").parse().unwrap()];
     let on_demand = OnDemandConfig { patterns, ..config };
     (TestNode::start(NodeConfig { on_demand, ..NodeConfig::dev() }).await, origin)
@@ -56,6 +59,34 @@ async fn only_streams_that_fit_and_exist_get_a_channel_up_to_the_limits() {
 }
 
 #[tokio::test]
+async fn no_spelling_and_no_rendition_makes_a_private_stream_public() {
+    let (node, origin) = start(OnDemandConfig::default()).await;
+    let named = |name: &str| ask(&node, format!("{origin}/live/{name}/index.m3u8"));
+    let written = format!(
+        "{}/live/%7EBoard//index.m3u8?key=1",
+        origin.replace("http://", "HTTP://user:secret@")
+    );
+    node.create("board", &written).await;
+    node.create("ladder", &format!("{origin}/master.m3u8")).await;
+    assert_eq!(
+        [named("~board").await, named("~BOARD").await, named("high").await],
+        [Err(401), Err(401), Err(401)]
+    );
+    let by_name =
+        reqwest::Client::new().post(format!("{}/stream?channel=live/~board", node.node.endpoint()));
+    assert_eq!(by_name.send().await.unwrap().status(), 401);
+
+    let name = format!("channels/{}", named("early").await.unwrap());
+    node.create("early", &format!("{origin}/live/early/index.m3u8")).await;
+    assert_eq!(named("early").await, Err(401));
+    until(|| async {
+        node.channels().get_channel(v1::GetChannelRequest { name: name.clone() }).await.err()
+    })
+    .await;
+    node.node.shutdown().await;
+}
+
+#[tokio::test]
 async fn a_channel_goes_when_nobody_watches_it() {
     let (node, origin) =
         start(OnDemandConfig { idle: Duration::from_secs(3), ..Default::default() }).await;
@@ -63,6 +94,8 @@ async fn a_channel_goes_when_nobody_watches_it() {
     node.create("own", &format!("{origin}/live/own/index.m3u8")).await;
     let watched = named("watched").await.unwrap();
     let _guest = FakePeer::join(&node, "public", open(&watched, 1)).await.unwrap();
+    let closed = named("closed").await.unwrap();
+    node.channels().update_channel(change(&closed, false)).await.unwrap();
     let name = format!("channels/{}", named("idle").await.unwrap());
     until(|| async {
         node.channels().get_channel(v1::GetChannelRequest { name: name.clone() }).await.err()
@@ -70,6 +103,7 @@ async fn a_channel_goes_when_nobody_watches_it() {
     .await;
     assert!(node.get(&watched).await.policy.unwrap().public());
     assert!(!node.get("own").await.policy.unwrap_or_default().public());
+    assert_eq!(named("closed").await, Err(401));
     assert!(name.ends_with(&named("idle").await.unwrap()));
     node.node.shutdown().await;
 }

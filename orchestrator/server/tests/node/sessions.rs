@@ -279,6 +279,41 @@ async fn a_node_announces_that_it_stops() {
     within(stopping).await.unwrap();
 }
 
+/// Sends large offers to peer 1.
+async fn send_offers(sender: &FakePeer, count: u64) {
+    for attempt in 0..count {
+        let kind = Some(signal::Kind::OfferSdp("x".repeat(60_000)));
+        sender.send(FromPeer::Signal(v1::Signal { peer: hex(1), attempt, kind })).await;
+    }
+}
+
+#[tokio::test]
+async fn repeated_offers_do_not_fill_a_parents_downlink() {
+    let node = TestNode::dev().await;
+    node.create("news", &origin().await).await;
+    node.tracks("news").await;
+    let mut parent = node.peer(open("news", 1)).await;
+    let assignment = parent.assigned(|it| !it.tracks.is_empty()).await;
+    parent.flows(&assignment).await;
+    let mut child = node.peer(open("news", 2)).await;
+    child.assigned(|it| it.tracks.iter().any(|it| source_peer(it.source.as_ref()).is_some())).await;
+    send_offers(&child, 100).await;
+    let kind = Some(signal::Kind::AnswerSdp("last".to_owned()));
+    child.send(FromPeer::Signal(v1::Signal { peer: hex(1), attempt: 100, kind })).await;
+    let mut offers = 0;
+    loop {
+        let v1::node_message::Kind::Signal(signal) = parent.receive().await.unwrap() else {
+            continue;
+        };
+        if signal.attempt == 100 {
+            break;
+        }
+        offers += 1;
+    }
+    assert!((8..20).contains(&offers), "{offers}");
+    node.node.shutdown().await;
+}
+
 #[tokio::test]
 async fn only_the_session_of_a_peer_that_does_not_read_ends() {
     let limits =
@@ -286,22 +321,29 @@ async fn only_the_session_of_a_peer_that_does_not_read_ends() {
     let node = TestNode::start(NodeConfig { limits, ..NodeConfig::dev() }).await;
     node.create("news", &origin().await).await;
     node.tracks("news").await;
-    let mut slow_reader = node.peer(open("news", 1)).await;
+    let relay =
+        v1::Open { role: v1::PeerRole::Relay.into(), upload_bps: 1 << 30, ..open("news", 1) };
+    let mut slow_reader = node.peer(relay).await;
     let assignment = slow_reader.assigned(|it| !it.tracks.is_empty()).await;
     slow_reader.flows(&assignment).await;
-    let mut sender = node.peer(open("news", 2)).await;
-    // Peer 1 is the parent of peer 2, so the two may exchange signals.
+    // Peer 1 is the parent of the others, so they may exchange signals with it.
     let parent =
         |assignment: &v1::Assignment| source_peer(assignment.tracks.first()?.source.as_ref());
-    sender.assigned(|it| parent(it) == Some(hex(1))).await;
-    // Together, these signals are larger than the flow-control windows and the queue.
-    let sdp = "x".repeat(60_000);
-    for attempt in 0..60 {
-        let kind = Some(signal::Kind::OfferSdp(sdp.clone()));
-        let signal = v1::Signal { peer: hex(1), attempt, kind };
-        sender.send(FromPeer::Signal(signal)).await;
+    let mut senders = Vec::new();
+    for id in 2..=11 {
+        let mut sender = node.peer(v1::Open { upload_bps: 0, ..open("news", id) }).await;
+        sender.assigned(|it| parent(it) == Some(hex(1))).await;
+        senders.push(sender);
     }
-    sender.signal_refused().await;
+    // Together, these signals are larger than the flow-control windows and the queue.
+    for sender in &senders {
+        send_offers(sender, 8).await;
+    }
+    drop(
+        futures::future::select_all(senders.iter_mut().map(|it| Box::pin(it.signal_refused())))
+            .await,
+    );
+    let sender = &senders[0];
     assert_refused(&slow_reader.end().await, Code::ResourceExhausted, "LAGGARD");
     let ticket = slow_reader.welcome.ticket.clone();
     // The node has processed all signals. Those that it could not deliver are still waiting, and

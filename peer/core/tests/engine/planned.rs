@@ -68,6 +68,7 @@ impl World {
             peer: plan::PeerId(id),
             attachment: 1,
             role: plan::PeerRole::Contributor,
+            is_guest: false,
             upload_bps,
             profile: plan::PeerProfile::default(),
             tracks,

@@ -15,10 +15,14 @@ pub struct Figures {
     pub later_stalls: u64,
     /// The length of all stalls, and of the visits that never started.
     pub stalled: Duration,
+    /// The time of those stalls that began in the steady part.
+    pub steady_stalled: Duration,
     /// The number of outages of viewers' lines.
     pub outages: u64,
     /// How often a peer gave up its link to a neighbour that was still watching.
     pub lost_links: u64,
+    /// The number of honest viewers that are in quarantine at the end.
+    pub quarantined: u64,
     /// The time from each viewer's arrival to its first bytes from a peer, if it got any.
     pub(super) fed_after: Vec<Duration>,
     /// How often a viewer lost a parent that was still watching.
@@ -96,8 +100,10 @@ impl std::iter::Sum for Figures {
             sum.stalls += run.stalls;
             sum.later_stalls += run.later_stalls;
             sum.stalled += run.stalled;
+            sum.steady_stalled += run.steady_stalled;
             sum.outages += run.outages;
             sum.lost_links += run.lost_links;
+            sum.quarantined += run.quarantined;
             sum.fed_after.extend(run.fed_after);
             sum.changes_of_parent += run.changes_of_parent;
             sum.watched += run.watched;

@@ -6,6 +6,7 @@
 //!
 //! Invariant: a seed gives both runs the same viewers, lines, outages and stream.
 
+mod faulty;
 mod figures;
 mod people;
 mod recorded;
@@ -14,6 +15,7 @@ mod scenes;
 mod screen;
 mod viewer;
 
+pub use faulty::Fault;
 pub use figures::Figures;
 pub use recorded::RecordedVisit;
 pub use run::Delivery;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use espalier_orchestrator_core::NatClass;
 use espalier_peer_core::PeerId;
 
+use super::faulty::Fault;
 use super::scenes::{Ingredient, Scene};
 use super::whole;
 use crate::internet::LineSpec;
@@ -30,6 +31,8 @@ pub(super) struct Visit {
     pub(super) has_ipv6: bool,
     pub(super) is_telephone: bool,
     pub(super) has_radio: bool,
+    /// The number of a faulty guest's network, and its fault.
+    pub(super) faulty: Option<(u64, Fault)>,
 }
 
 /// All visits.
@@ -64,6 +67,7 @@ impl People {
                 has_ipv6: false,
                 is_telephone: false,
                 has_radio: false,
+                faulty: None,
             }));
         }
         visits.sort_by_key(|visit| visit.start);
@@ -72,6 +76,8 @@ impl People {
                 (visit.end, visit.vanishes) = (Duration::from_secs(scene.steady), rng.chance(333));
             }
         }
+        // The honest viewers keep their ids, and so their luck.
+        visits.extend(faulty_guests(scene, seed));
         Self((1..).map(PeerId).zip(visits).collect())
     }
 }
@@ -108,9 +114,33 @@ fn homes(scene: &Scene, seed: &SimRng) -> Vec<Visit> {
             is_telephone: scene.has(Ingredient::Unequal) && telephone[n] < 0.4
                 || scene.has(Ingredient::OwnUpload) && !is_first,
             has_radio: scene.has(Ingredient::Radio) && radio[n] < 0.7,
+            faulty: None,
         }
     };
     (0..scene.homes).map(home).collect()
+}
+
+/// Returns the visits of the faulty guests. They arrive among the others, and stay to the end.
+fn faulty_guests(scene: &Scene, seed: &SimRng) -> Vec<Visit> {
+    let ((count, fault), mut visits) = (scene.faulty, Vec::new());
+    let homes = homes(
+        &Scene { homes: count, lines: &[(100, 100)], with: &[], ..*scene },
+        &seed.stream("faulty", 0),
+    );
+    for ((network, home), (_, in_turn)) in (0..).zip(homes).zip(Fault::ALL.into_iter().cycle()) {
+        let fault = fault.unwrap_or(in_turn);
+        let stay = if fault == Fault::Reloads { Fault::RELOADS_AFTER } else { home.end };
+        let starts = std::iter::successors(Some(home.start), |it| Some(*it + stay));
+        visits.extend(starts.take_while(|it| *it < home.end).map(|start| Visit {
+            start,
+            end: home.end.min(start + stay),
+            vanishes: true,
+            nat: NatClass::Open,
+            faulty: Some((network, fault)),
+            ..home
+        }));
+    }
+    visits
 }
 
 /// Draws one number from each of so many equal intervals between 0 and 1, in random order. A small
@@ -133,6 +163,9 @@ impl Ways for People {
         let both = [self.0[&one], self.0[&other]];
         if both[0].office.is_some() && both[0].office == both[1].office {
             return Some(MS / 2);
+        }
+        if both.iter().any(|it| matches!(it.faulty, Some((_, Fault::Unreachable)))) {
+            return None;
         }
         let has = |nat| both.iter().any(|it| it.nat == nat);
         let passes = has(NatClass::Open) || !has(NatClass::Symmetric);

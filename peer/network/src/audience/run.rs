@@ -70,7 +70,10 @@ impl Scene {
         let after = run.until(self.seconds);
         let one_copy = self.stream_bps() * (self.seconds - self.steady) / 8;
         let offices = received.into_iter().zip(run.office_bytes());
+        let suspects = run.world.engine.suspects().into_iter().filter(|it| it.quarantined);
+        let people = &run.world.network.ways.0;
         Figures {
+            quarantined: suspects.filter(|it| people[&it.peer].faulty.is_none()).count() as u64,
             office_percents: offices
                 .map(|(before, after)| (after - before) * 100 / one_copy)
                 .collect(),
@@ -140,14 +143,19 @@ impl Run {
             self.measure_rate(time);
             self.measure_home(time);
             self.viewers.retain_mut(|viewer| {
-                viewer.step(&self.scene, &mut self.world, &mut self.figures);
+                let mut uncounted = Figures::default();
+                let is_honest = viewer.visit.faulty.is_none();
+                let figures = if is_honest { &mut self.figures } else { &mut uncounted };
+                viewer.step(&self.scene, &mut self.world, figures);
                 if time >= viewer.visit.end {
-                    viewer.leave(&mut self.world, &mut self.figures);
+                    viewer.leave(&self.scene, &mut self.world, figures);
                 }
                 time < viewer.visit.end
             });
         }
-        (self.figures.played_bytes, self.world.network.lines().cdn_bytes())
+        let Network { lines, ways, .. } = &self.world.network;
+        let to_honest = |lines: &Lines| lines.cdn_bytes(|peer| ways.0[&peer].faulty.is_none());
+        (self.figures.played_bytes, lines.as_ref().map_or(0, to_honest))
     }
 
     /// Returns the bytes that each office has received over its line.
@@ -167,7 +175,14 @@ impl Run {
             };
             let delivery = if visit.refuses { Delivery::Cdn } else { self.delivery };
             let rng = self.seed.stream("line", id.0);
-            self.viewers.push(Viewer::arrive(id, line, delivery, rng, &mut self.world));
+            self.viewers.push(Viewer::arrive(
+                id,
+                line,
+                delivery,
+                rng,
+                &self.scene,
+                &mut self.world,
+            ));
         }
     }
 

@@ -1,5 +1,6 @@
 //! The scenes: who watches which stream on which lines.
 
+use super::faulty::Fault;
 use crate::internet::Transport;
 
 /// Something that real audiences have.
@@ -68,6 +69,10 @@ pub struct Scene {
     /// The CDN's congestion control; `None` if it changes with the seed.
     pub(super) tcp: Option<Transport>,
     pub(super) with: &'static [Ingredient],
+    /// Whether the viewers have no tokens.
+    pub(super) are_guests: bool,
+    /// The number of faulty guests, and their fault; `None`: each fault in turn.
+    pub(super) faulty: (usize, Option<Fault>),
 }
 
 impl Scene {
@@ -93,6 +98,13 @@ impl Scene {
     #[must_use]
     pub fn with_origin(self, origin_uplink: u64) -> Self {
         Self { origin_uplink, ..self }
+    }
+
+    /// Returns the same scene on a public channel, with so many faulty guests beside its viewers. They
+    /// all have this fault, or else each of the faults in turn.
+    #[must_use]
+    pub fn public(self, faulty: usize, fault: Option<Fault>) -> Self {
+        Self { are_guests: true, faulty: (faulty, fault), ..self }
     }
 
     /// Whether a run takes minutes instead of seconds.
@@ -128,7 +140,7 @@ pub fn scenes() -> Vec<Scene> {
     use Ingredient::{BusyPage, BusyProcessor, Churn, Ipv6, Jitter, MassDeparture, Nats, NoRanges, OpenNats, OwnUpload, Parts, Radio, Refusals, Unequal, VariableRate};
     let hd = Scene {
         name: "hd", seconds: 90, stream_kbit: 6_000, scale: 1, steady: 30, homes: 4, lines: &[(10, 50)], stay: 90, offices: &[], arrival: 12,
-        round_trip_ms: (20, 20), loss_ppm: 0, origin_uplink: 10_000, office_line: 18, tcp: None, with: &[],
+        round_trip_ms: (20, 20), loss_ppm: 0, origin_uplink: 10_000, office_line: 18, tcp: None, with: &[], are_guests: false, faulty: (0, None),
     };
     let many = Scene { seconds: 150, scale: 4, steady: 60, homes: 30, lines: &[(20, 100)], arrival: 30, round_trip_ms: (20, 80), ..hd };
     let office = Scene { name: "office", seconds: 70, scale: 2, steady: 40, homes: 4, offices: &[20], arrival: 10, ..many };
@@ -165,6 +177,7 @@ pub fn scenes() -> Vec<Scene> {
         Scene { name: "homes", with: &[Nats, Unequal, Churn, Radio, VariableRate], ..many },
         Scene { name: "ipv6", with: &[Ipv6, Nats, Unequal, Churn, Radio, VariableRate], ..many },
         thousand,
+        Scene { name: "two-hundred", seconds: 120, steady: 60, homes: 200, arrival: 30, ..thousand },
         Scene { name: "one-server", stream_kbit: 4_500, origin_uplink: 1_000, ..thousand },
         Scene { name: "half-refuse", with: &[Refusals, Nats, OpenNats, Unequal, Churn, Radio, Jitter, VariableRate], ..thousand },
         Scene { name: "company", seconds: 100, scale: 4, steady: 70, homes: 0, offices: &COMPANY, arrival: 25, ..office },

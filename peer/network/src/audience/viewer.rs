@@ -52,6 +52,7 @@ impl Viewer {
         line: LineId,
         delivery: Delivery,
         rng: SimRng,
+        scene: &Scene,
         world: &mut Planned<People>,
     ) -> Self {
         let network = &mut world.network;
@@ -79,10 +80,14 @@ impl Viewer {
             config.upload_is_limited = false;
             config.ring_bytes = config.ring_bytes.min(memory);
         });
+        if let Some((_, fault)) = visit.faulty {
+            fault.begin(id, world);
+        }
         let opened = SessionOpened {
             peer: id,
             attachment: 1,
             role: PeerRole::Contributor,
+            is_guest: scene.are_guests,
             upload_bps: OFFER,
             profile: viewer.profile(NatClass::Unknown),
             tracks: Vec::new(),
@@ -95,7 +100,8 @@ impl Viewer {
 
     fn profile(&self, nat: NatClass) -> PeerProfile {
         let lan = self.visit.office.map_or(self.id.0, |office| u64::MAX - office);
-        let lan = if self.visit.has_ipv6 { Locality::ipv6_lan(lan << 16) } else { lan };
+        let lan = self.visit.faulty.map_or(lan, |(network, _)| u64::MAX / 2 - network);
+        let lan = if self.visit.has_ipv6 { Locality::ipv6_lan(lan << 24) } else { lan };
         let device =
             if self.visit.is_telephone { DeviceClass::Mobile } else { DeviceClass::Desktop };
         PeerProfile {
@@ -174,7 +180,10 @@ impl Viewer {
                 backlogged_bytes,
                 ..PeerReport::default()
             };
-            world.report(peer, CellEvent::Report { peer, report });
+            match self.visit.faulty {
+                Some((_, fault)) => fault.report(peer, report, world),
+                None => world.report(peer, CellEvent::Report { peer, report }),
+            }
         }
     }
 
@@ -245,7 +254,12 @@ impl Viewer {
     }
 
     /// Ends the visit, and counts what the viewer has seen.
-    pub(super) fn leave(&mut self, world: &mut Planned<People>, figures: &mut Figures) {
+    pub(super) fn leave(
+        &mut self,
+        scene: &Scene,
+        world: &mut Planned<People>,
+        figures: &mut Figures,
+    ) {
         let (peer, now) = (self.id, world.network.now);
         self.screen.count_stall(now);
         let start = self.screen.first_picture.unwrap_or(now) - self.arrived;
@@ -259,6 +273,8 @@ impl Viewer {
             figures.stalls += 1;
             figures.later_stalls += u64::from(*at > self.arrived + 20 * SECOND);
             figures.stalled += *length;
+            figures.steady_stalled +=
+                *length * (*at >= BEGIN + Duration::from_secs(scene.steady)).into();
         }
         world.network.lines().cancel(peer, |_| true);
         let Some(node) = world.network.nodes.get(&peer) else { return };

@@ -78,7 +78,16 @@ impl Cells {
         previous: Option<u32>,
     ) -> Option<Arc<LocalCell>> {
         let table = self.table.borrow();
-        self.get(table.cell_for(opened.peer, opened.role, &opened.profile.locality, previous))
+        let locality = &opened.profile.locality;
+        // A guest that reloads returns to the cell that remembers its network.
+        let network = Some(locality.network()).filter(|it| opened.is_guest && *it != 0);
+        let party = Party::of(opened.peer, opened.role, locality);
+        let lot = network.map_or(opened.peer, PeerId);
+        self.get(
+            table
+                .place_of(opened.peer, party)
+                .unwrap_or_else(|| table.choose(lot, locality, previous)),
+        )
     }
 
     /// Waits until a peer's place is in another cell than this one.

@@ -39,6 +39,8 @@ pub(crate) struct Channel {
     pub(crate) signer: SignerHandle,
     /// The media bytes that the signer has read here, and that are not in the records yet.
     pub(crate) signer_bytes: Arc<std::sync::atomic::AtomicU64>,
+    /// The guests whose measurements at this node count in the experiment.
+    pub(crate) guest_seats: std::sync::Mutex<espalier_records::GuestSeats>,
     /// Counts the users of the signer's statements.
     pub(crate) demand: Demand,
     /// Cancelled when the channel ends.

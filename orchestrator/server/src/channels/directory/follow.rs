@@ -180,6 +180,7 @@ impl Directory {
         let differences = self.registry.differences(shard, &known);
         for id in differences.gone {
             known.remove(&id);
+            self.streams.send_if_modified(|streams| streams.set(&id, None));
             self.end_channel(&id).await;
         }
         for changed in differences.changed {
@@ -213,6 +214,7 @@ impl Directory {
         record: ChannelRecord,
         local: &Arc<LocalShard>,
     ) -> Result<(), LoadError> {
+        self.streams.send_if_modified(|streams| streams.set(&record.id, Some(&record)));
         let running = self.read().get(&record.id).cloned();
         if let Some(channel) = running {
             ownership::set(&channel.origin, record.origin());
@@ -277,6 +279,7 @@ impl Directory {
             origin,
             signer,
             signer_bytes,
+            guest_seats: Default::default(),
             demand,
             ended: CancellationToken::new(),
             is_deleted: AtomicBool::new(false),

@@ -30,7 +30,7 @@ use espalier_orchestrator_core::state::{
 use espalier_orchestrator_core::{CellId, ChannelId, PolicyDraft, ShardId};
 use espalier_signer::{OriginClient, SignerHandle, SignerLookup};
 use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
-use tokio::sync::{Mutex, MutexGuard, RwLockReadGuard};
+use tokio::sync::{Mutex, MutexGuard, RwLockReadGuard, watch};
 
 pub(crate) use self::cells::LocalCell;
 pub(crate) use self::channel::Channel;
@@ -49,6 +49,7 @@ use crate::gateway::{ShardGateway, SignalForwarder};
 use crate::owner::ShardOwner;
 use crate::owner::cell::Arbiters;
 use crate::owner::ownership::Ownership;
+use crate::privacy::Streams;
 
 /// How long a committed channel may take until it runs at every node that is connected to the
 /// cluster.
@@ -81,6 +82,8 @@ pub(crate) struct NewChannel {
 /// The channels of this node.
 pub(crate) struct Directory {
     pub(crate) forwarder: Arc<SignalForwarder>,
+    /// The streams of all channels, also of those that do not run. It notifies when less may be public.
+    pub(crate) streams: watch::Sender<Streams>,
     channels: RwLock<BTreeMap<ChannelId, Arc<Channel>>>,
     /// Shared while one channel is created, changed or deleted, and exclusive for other changes.
     changing: tokio::sync::RwLock<()>,
@@ -122,6 +125,7 @@ impl Directory {
             (shard, Arc::new(local))
         };
         Self {
+            streams: watch::Sender::default(),
             channels: RwLock::default(),
             changing: tokio::sync::RwLock::default(),
             turns: ((0..CHANGED_AT_ONCE).map(|_| Mutex::default()).collect(), RandomState::new()),
@@ -139,6 +143,10 @@ impl Directory {
 
     pub(crate) fn registry(&self) -> &Arc<Registry> {
         &self.registry
+    }
+
+    pub(crate) fn limits(&self) -> &Limits {
+        &self.limits
     }
 
     pub(crate) fn ownership(&self) -> &Arc<dyn Ownership> {

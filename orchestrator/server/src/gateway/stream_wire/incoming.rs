@@ -103,6 +103,7 @@ fn attached_in(
         peer,
         attachment,
         role,
+        is_guest: attached.guest,
         upload_bps: open.upload_bps,
         profile: profile_in(attached.profile.as_ref()).ok_or(unreadable)?,
         tracks,

@@ -58,6 +58,7 @@ mod tests {
             peer: PEER,
             attachment: 77,
             role: core_::PeerRole::Relay,
+            is_guest: true,
             upload_bps: 5,
             profile: profile(),
             tracks: vec!["v0".parse().unwrap()],

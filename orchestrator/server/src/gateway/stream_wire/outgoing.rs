@@ -60,6 +60,7 @@ fn attached_out(attached: &Attached) -> wire::Attached {
         proven: attached.proven,
         sent_to_owner: attached.sent_to_owner,
         profile: Some(profile_out(&session.profile)),
+        guest: session.is_guest,
     }
 }
 

@@ -1,11 +1,14 @@
 //! The metrics that count what happens. `snapshot` has those that describe the current state.
 
+mod limits;
 pub(crate) mod snapshot;
 
 use std::sync::OnceLock;
 
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
+
+pub(crate) use self::limits::{limit_reached, recent_limits};
 
 const SESSIONS: &str = "espalier_orchestrator_sessions";
 const SESSIONS_OPENED: &str = "espalier_orchestrator_sessions_opened_total";
@@ -48,6 +51,7 @@ fn describe() {
     describe_gauge!(RECORDS_FAILING, "1 while the records of viewers cannot be stored");
     describe_counter!(ENGINES, "Channel engines replaced after a panic");
     describe_counter!(REFUSED, "Calls refused before they reached a service, by reason");
+    describe_counter!(limits::REACHED, "How often clients have reached a limit, by its name");
 }
 
 /// Counts one open session until it is dropped.

@@ -10,7 +10,6 @@
 mod answer;
 
 use core::num::NonZeroU32;
-use core::time::Duration;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -21,15 +20,14 @@ use tokio::net::UdpSocket;
 use tokio_util::sync::CancellationToken;
 
 use self::answer::{MAX_BYTES, answer, is_for_other_port};
+use crate::access::forget_inactive;
 use crate::config::StunConfig;
-use crate::serving::layers::forget_inactive;
 
 /// The largest number of answers per second to one IPv4 address or one IPv6 /64 network. A peer
 /// asks each port up to three times, and many peers may share an address.
 const ANSWERS_PER_SECOND: NonZeroU32 = NonZeroU32::new(200).unwrap();
 /// The largest number of addresses in the rate limiter's table.
 const MAX_ADDRESSES: usize = 65_536;
-const CLEANUP_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The node's STUN ports, bound.
 pub(crate) struct StunPorts {
@@ -68,7 +66,7 @@ impl StunPorts {
             () = stopping.cancelled() => {}
             () = serve(one, other, &rates) => {}
             () = serve(other, one, &rates) => {}
-            () = forget_inactive(&rates, CLEANUP_INTERVAL) => {}
+            () = forget_inactive(&rates) => {}
         }
     }
 }
@@ -157,7 +155,10 @@ mod tests {
             let mut response = [0; 64];
             let received = asking.recv_from(&mut response);
             let (length, from) =
-                tokio::time::timeout(Duration::from_secs(10), received).await.unwrap().unwrap();
+                tokio::time::timeout(core::time::Duration::from_secs(10), received)
+                    .await
+                    .unwrap()
+                    .unwrap();
             assert_eq!(from.port(), port);
             assert_eq!(Some(response[..length].to_vec()), answer(&request, own));
         }

@@ -15,7 +15,9 @@ use actix::{
 };
 use espalier_orchestrator_core::owner::{CellOwner, OwnerCommand, OwnerConfig, OwnerEvent};
 use espalier_orchestrator_core::state::ShardOp;
-use espalier_orchestrator_core::{Alarm, CellId, ChangedSource, History, Summary, region_name};
+use espalier_orchestrator_core::{
+    Alarm, CellId, ChangedSource, GuestLimit, History, Summary, region_name,
+};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared};
 use tokio::sync::{oneshot, watch};
@@ -385,6 +387,8 @@ fn log_alarm(cell: &CellId, alarm: &Alarm) {
         Alarm::SerialAccuser { peer } => {
             tracing::warn!(channel, cell, %peer, "a peer accuses many others: its accusations are ignored");
         }
+        Alarm::GuestLimit(GuestLimit::Contacts) => metrics::limit_reached("guest_contacts", None),
+        Alarm::GuestLimit(GuestLimit::Linked) => metrics::limit_reached("linked_guests", None),
         Alarm::PeerPresumedGone { peer, reported } => {
             tracing::info!(channel, cell, %peer, reported, "a peer without a session is removed from the trees");
         }
