@@ -3,6 +3,7 @@
 use std::error::Error;
 use std::time::{Duration, SystemTime};
 
+use espalier_signer::{Origin, OriginClient, OriginHeaders, is_same_origin};
 use reqwest::header::{ACCESS_CONTROL_ALLOW_ORIGIN, DATE, ORIGIN};
 use reqwest::{Client, Method, RequestBuilder, Response};
 use url::{Host, Url};
@@ -18,17 +19,33 @@ pub(super) struct Browser {
     client: Client,
     /// The page's origin.
     pub(super) origin: String,
+    /// The link, and the token in it. A private stream at the link's own server needs that too.
+    token: Option<(Url, String)>,
 }
 
 impl Browser {
-    pub(super) fn new(page: Option<&Url>) -> reqwest::Result<Self> {
+    pub(super) fn new(link: &Url, page: Option<&Url>) -> reqwest::Result<Self> {
         let origin = page
             .map_or("https://any-site.example".to_owned(), |it| it.origin().ascii_serialization());
-        Ok(Self { client: Client::builder().timeout(TIMEOUT).build()?, origin })
+        let mut fragment =
+            url::form_urlencoded::parse(link.fragment().unwrap_or_default().as_bytes());
+        let token =
+            fragment.find(|(key, _)| key == "token").map(|it| (link.clone(), it.1.into_owned()));
+        Ok(Self { client: Client::builder().timeout(TIMEOUT).build()?, origin, token })
     }
 
     pub(super) fn request(&self, method: Method, url: &str) -> RequestBuilder {
-        self.client.request(method, url).header(ORIGIN, &self.origin)
+        let token = self.token.iter().filter(|(link, _)| is_same_origin(link.as_str(), url));
+        let request = self.client.request(method, url).header(ORIGIN, &self.origin);
+        token.fold(request, |request, (_, token)| request.bearer_auth(token))
+    }
+
+    /// Returns a client for playlists that shows the same token.
+    pub(super) fn for_playlists(&self) -> Result<OriginClient, Box<dyn Error>> {
+        let client = OriginClient::new(None)?;
+        let Some((link, token)) = &self.token else { return Ok(client) };
+        let headers = OriginHeaders::new([("authorization", format!("Bearer {token}").as_str())])?;
+        Ok(client.showing(&Origin { uri: link.to_string(), headers }))
     }
 
     /// Whether the page may read an answer. Browsers refuse a header that is there twice.

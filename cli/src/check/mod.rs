@@ -39,7 +39,7 @@ pub(crate) struct CheckArgs {
 pub(crate) async fn run(args: CheckArgs) -> Result<(), Failure> {
     let channel = node::channel_in(&args.url);
     let page = args.page.as_ref().or(channel.map(|_| &args.url));
-    let browser = Browser::new(page).or_fail("cannot create an HTTP client")?;
+    let browser = Browser::new(&args.url, page).or_fail("cannot create an HTTP client")?;
     let mut findings = Vec::new();
     let stream = match channel {
         Some(channel) => node::check(&browser, &args.url, channel, &mut findings).await,

@@ -46,11 +46,7 @@ pub(super) async fn check(
     findings: &mut Vec<Finding>,
 ) -> Result<(Url, bool), Finding> {
     let address = format!("{}/stream", link.origin().ascii_serialization());
-    let mut fragment = url::form_urlencoded::parse(link.fragment().unwrap_or_default().as_bytes());
-    let token =
-        fragment.find(|(key, _)| key == "token").map_or("public".into(), |(_, token)| token);
-    let request =
-        browser.request(Method::POST, &address).query(&[("channel", channel)]).bearer_auth(token);
+    let request = browser.request(Method::POST, &address).query(&[("channel", channel)]);
     let answer = request.send().await.map_err(|error| unanswered(&error))?;
     findings.push(browser.https("the node", link));
     findings.extend(clock("the node", &answer));

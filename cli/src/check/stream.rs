@@ -62,7 +62,7 @@ pub(super) async fn check(
     let entry = get(browser, "the stream's address", url.as_str(), None).await?;
     let settings = settings_of(&entry);
     findings.extend(clock("the stream's server", &entry));
-    let client = OriginClient::new(None).map_err(|error| unusable(error.to_string()))?;
+    let client = browser.for_playlists().map_err(|error| unusable(error.to_string()))?;
     let (client, other) = (client.clone().for_one_stream(), client);
     let (address, variables, first) = rendition(&client, url).await?;
     let later = advanced(&client, (&address, &variables), &first).await?;
@@ -221,7 +221,7 @@ async fn keyframe(browser: &Browser, segment: &Segment) -> Result<Option<Finding
 
 /// Whether an address is MediaMTX's from version 1.18 on, which also shows that without a stream.
 pub(crate) async fn has_mediamtx_sessions(url: &str) -> bool {
-    let Ok(browser) = Browser::new(None) else { return false };
+    let Ok(Ok(browser)) = Url::parse(url).map(|it| Browser::new(&it, None)) else { return false };
     let answer = browser.request(Method::GET, url).send().await;
     answer.is_ok_and(|it| it.url().query_pairs().any(|(key, _)| key == "cookieCheck"))
 }

@@ -1,4 +1,4 @@
-//! The public channel of a set-up, at this machine's node.
+//! The channel of a set-up, at this machine's node.
 
 use std::path::Path;
 use std::time::Duration;
@@ -18,16 +18,17 @@ const ON_DEMAND: &str = "espalier/on-demand";
 const ATTEMPTS: u32 = 120;
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// Creates the channel, or gives the one of an earlier run its new address.
-pub(super) async fn publish(site: &Site) -> Result<(), Failure> {
+/// Creates the channel, or gives the one of an earlier run its new URL. Returns whether it is public;
+/// `None` if channels are created on demand.
+pub(super) async fn publish(site: &Site) -> Result<Option<bool>, Failure> {
     let (mut api, known) = connect().await?;
     if site.pattern().is_some() {
-        return Ok(());
+        return Ok(None);
     }
     let (name, viewer_address_parts) =
         (format!("channels/{}", site.channel), site.viewer_address_parts.clone());
     let known = known.iter().find(|it| it.name == name);
-    let mut paths = vec!["origin_uri".to_owned(), "policy.public".to_owned()];
+    let mut paths = vec!["origin_uri".to_owned()];
     paths.extend(viewer_address_parts.first().map(|_| "policy.viewer_address_parts".to_owned()));
     let channel = Some(v1::Channel {
         name,
@@ -56,7 +57,7 @@ pub(super) async fn publish(site: &Site) -> Result<(), Failure> {
                 .next("choose another name with --channel"));
         }
     };
-    answer.or_refused("the channel was not set up").map(drop)
+    Ok(Some(answer.or_refused("the channel was not set up")?.policy.is_some_and(|it| it.public())))
 }
 
 pub(super) async fn withdraw() -> Result<(), Failure> {

@@ -21,36 +21,57 @@ pub(super) const MEDIAMTX_ENVIRONMENT: &str = "MTX_HLSCDNSECRET=espalier MTX_MOQ
 /// The endings of the files that Caddy passes on from the user's media server. Its other pages stay private.
 const MEDIA: &str = "m3u8|mpd|ts|mp4|m4[sav]|cmf[av]|aac|mp3|vtt|webm|key";
 
-/// `segments` is the folder to which MediaMTX writes.
-pub(super) fn caddy(site: &Site, segments: &str) -> String {
+/// Caddy passes on every `X-Forwarded-For`, with its own client at the end. The node believes the entries
+/// before that only if this client is one of its `proxies`, so they are configured in one place.
+const TO_NODE: &str = "\thandle {
+\t\treverse_proxy h2c://127.0.0.1:7300 {
+\t\t\ttrusted_proxies 0.0.0.0/0 ::/0
+\t\t}
+\t}
+";
+
+/// The folders in which the programs find each other's files.
+#[derive(Clone, Copy)]
+pub(super) struct Folders {
+    /// MediaMTX writes it.
+    pub(super) segments: &'static str,
+    /// The node marks the public files in it.
+    pub(super) marks: &'static str,
+}
+
+pub(super) fn caddy(site: &Site, Folders { segments, marks }: Folders) -> String {
     let tls = site
         .acme
         .as_ref()
         .map(|url| format!("\ttls {{\n\t\tca \"{url}\"\n\t}}\n"))
         .unwrap_or_default();
+    let escaped = |path: &str| path.replace('.', "\\.").replace('[', "\\[").replace(PLACE, ".+");
+    let ask_node = include_str!("ask_node.caddy");
+    let stream = |paths: String, server: String| {
+        format!(include_str!("stream.caddy"), paths = paths, ask_node = ask_node, server = server)
+    };
     let media = match (site.proxied(), &site.origin) {
         (Some(origin), _) => {
             let fixed = origin.path().split(PLACE).next().unwrap_or_default();
             let folder = fixed.rsplit_once('/').map_or("", |it| it.0);
-            let escaped =
-                |path: &str| path.replace('.', "\\.").replace('[', "\\[").replace(PLACE, ".+");
-            format!(
-                include_str!("own_server.caddy"),
-                paths = format_args!(
-                    "^({}|{}/.*\\.({MEDIA}))$",
-                    escaped(origin.path()),
-                    escaped(folder)
+            let server = origin.origin().ascii_serialization();
+            stream(
+                format!("^({}|{}/.*\\.({MEDIA}))$", escaped(origin.path()), escaped(folder)),
+                format!(
+                    "\t\t\treverse_proxy {server} {{\n\t\t\t\theader_up Host {{upstream_hostport}}\n\t\t\t}}\n"
                 ),
-                server = origin.origin().ascii_serialization(),
             )
         }
-        (None, Some(_)) => String::new(),
-        (None, None) => format!(include_str!("mediamtx.caddy"), segments = segments),
+        (None, Some(_)) => return format!("{HEAD}\n{} {{\n{tls}{TO_NODE}}}\n", site.name),
+        (None, None) => {
+            let channel = escaped(&site.channel);
+            let server = format!(include_str!("mediamtx.caddy"), segments = segments);
+            format!(include_str!("whip.caddy"), channel = channel)
+                + &stream(format!("^/live/{channel}/[^/]*$"), server)
+        }
     };
-    format!(
-        "{HEAD}\n{} {{\n{tls}{media}\thandle {{\n\t\treverse_proxy h2c://127.0.0.1:7300\n\t}}\n}}\n",
-        site.name
-    )
+    let marks = format!(include_str!("marks.caddy"), marks = marks);
+    format!("{HEAD}\n{} {{\n{tls}{media}{TO_NODE}}}\n{marks}", site.name)
 }
 
 pub(super) fn mediamtx(site: &Site, segments: &str) -> String {
@@ -83,7 +104,7 @@ paths:
 }
 
 /// Returns the node's configuration: the user's own, with what it lacks.
-pub(super) fn node(site: &Site, mut own: Table) -> Result<String, Failure> {
+pub(super) fn node(site: &Site, mut own: Table, marks: &str) -> Result<String, Failure> {
     let listen = own.get("listen").and_then(Value::as_str);
     let is_elsewhere =
         listen.is_some_and(|it| !["127.0.0.1:7300", "0.0.0.0:7300", "[::]:7300"].contains(&it));
@@ -100,6 +121,14 @@ pub(super) fn node(site: &Site, mut own: Table) -> Result<String, Failure> {
         add(&mut own, ("origins", "allow"), &site.name);
     }
     add(&mut own, ("locality", "proxies"), "127.0.0.1/32");
+    if site.serves_stream() {
+        let (url, whole_folders) = (format!("https://{}", site.name), site.origin.is_none());
+        let section = toml::toml! { url = url listen = "127.0.0.1:7312" whole_folders = whole_folders marks = marks };
+        own.insert("web_server".to_owned(), section.into());
+        if site.is_offline && site.pattern().is_none() {
+            add(&mut own, ("web_server", "public"), &site.source());
+        }
+    }
     if let Some(pattern) = site.pattern() {
         add(&mut own, ("on_demand", "patterns"), &pattern);
         site.viewer_address_parts
@@ -127,6 +156,9 @@ ExecStart=
 ExecStart=\"{program}\" --config {NODE} --log-format json
 # The node reads the stream under this machine's name. Many routers do not send such a request back.
 BindReadOnlyPaths={FOLDER}/hosts:/etc/hosts
+# Caddy reads this folder while the node is down.
+RuntimeDirectory=espalier-public
+RuntimeDirectoryPreserve=yes
 "
     )
 }

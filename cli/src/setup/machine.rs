@@ -18,8 +18,8 @@ const CERTIFICATE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The ports of each service.
 const PORTS: [(&str, &str, &[u16]); 5] = [
-    (CADDY, "TCP", &[80, 443]),
-    (ORCHESTRATOR, "TCP", &[7300]),
+    (CADDY, "TCP", &[80, 443, 7313]),
+    (ORCHESTRATOR, "TCP", &[7300, 7312]),
     (ORCHESTRATOR, "UDP", &[3478, 3479]),
     (MEDIA, "TCP", &[1935, 7310, 7311]),
     (MEDIA, "UDP", &[8189, 8890]),
@@ -70,6 +70,7 @@ pub(super) fn check(site: &Site) -> Result<Option<PathBuf>, Failure> {
 
 fn describe(service: &str, protocol: &str, port: u16) -> String {
     let other = match service {
+        CADDY if port == 7313 => "because Caddy needs the port",
         CADDY => "or move it to another port, and name its stream with --origin",
         MEDIA => "or, if it is your media server, name its stream with --origin",
         _ if protocol == "UDP" => "or choose other ports in [stun] of /etc/espalier/node.toml",

@@ -6,6 +6,7 @@
 
 mod channel;
 mod configuration;
+mod faults;
 mod machine;
 mod plan;
 mod site;
@@ -17,8 +18,8 @@ use espalier_process::{Failure, OrFail as _};
 use url::Url;
 
 use self::plan::Plan;
-use self::site::{Site, host_name, stream_address};
-use crate::args::{channel_id, web_url};
+use self::site::{Site, acme_directory, host_name, stream_address};
+use crate::args::channel_id;
 use crate::output::{print, say};
 
 #[derive(Debug, clap::Args)]
@@ -31,7 +32,8 @@ Examples:
   sudo espalier setup --undo
 
 It needs Caddy, and MediaMTX unless you give --origin. You can repeat it: the key stays, and only services whose
-settings change are restarted. Everybody who has the link can watch.")]
+settings change are restarted. Everybody who has the link can watch, until you run
+`espalier channel update stream --private`. A private channel stays private.")]
 pub(crate) struct SetupArgs {
     /// This machine's name in the DNS
     #[arg(value_parser = host_name, required_unless_present = "undo")]
@@ -49,7 +51,7 @@ pub(crate) struct SetupArgs {
     #[arg(long, conflicts_with = "origin")]
     new_key: bool,
     /// The directory of an ACME server [default: Caddy's, Let's Encrypt first]
-    #[arg(long, value_name = "URL", value_parser = web_url)]
+    #[arg(long, value_name = "URL", value_parser = acme_directory)]
     acme: Option<Url>,
     /// Only write the configurations to this folder, for containers and machines without systemd
     #[arg(long, value_name = "DIR")]
@@ -82,15 +84,25 @@ pub(crate) async fn run(args: SetupArgs) -> Result<(), Failure> {
 async fn install(site: &Site, args: &SetupArgs) -> Result<(), Failure> {
     let mediamtx = machine::check(site)?;
     let plan = Plan::install(site, mediamtx.as_deref())?;
+    mediamtx.as_deref().and_then(faults::of_program).into_iter().for_each(say);
     let channel = match site.pattern() {
         Some(pattern) => format!("make the streams at {pattern} public"),
-        None => format!("make {} the public channel `{}`", site.source(), site.channel),
+        None => format!(
+            "make {} the channel `{}`, which is public if it is new",
+            site.source(),
+            site.channel
+        ),
     };
     if !is_agreed(&format!("{plan}  {channel}"), args)? {
         return Ok(());
     }
     plan.apply()?;
-    channel::publish(site).await?;
+    if channel::publish(site).await? == Some(false) {
+        say(format!(
+            "the channel stays private: `espalier channel update {} --public` opens it",
+            site.channel
+        ));
+    }
     say(format!("waiting for the certificate of {}", site.name));
     machine::await_https(&site.name).await?;
     plan.check_services()?;
@@ -123,6 +135,7 @@ fn write_files(site: &Site, folder: &Path, args: &SetupArgs) -> Result<(), Failu
     ));
     if site.origin.is_none() {
         say(format!("  {} mediamtx mediamtx.yml", configuration::MEDIAMTX_ENVIRONMENT));
+        faults::of_program(Path::new("mediamtx")).into_iter().for_each(say);
     } else if site.pattern().is_none() {
         let (channel, source) = (&site.channel, site.source());
         say(format!(

@@ -9,7 +9,7 @@ use std::{fmt, io};
 use espalier_process::{Failure, OrFail as _};
 use toml::Table;
 
-use super::configuration;
+use super::configuration::{self, Folders};
 use super::machine::{self, CADDY, MEDIA, ORCHESTRATOR, is_active, systemctl};
 use super::site::Site;
 
@@ -23,8 +23,10 @@ const MEDIA_UNIT: &str = "/etc/systemd/system/espalier-media.service";
 const CADDYFILE: &str = "/etc/caddy/Caddyfile";
 /// With a pattern, Caddy also starts if the folder has been removed.
 const IMPORT: &str = "\nimport /etc/espalier/setup/*.caddy\n";
-/// It is in memory.
-const SEGMENTS: &str = "/run/espalier-media";
+/// They are in memory.
+const OF_SERVICES: Folders =
+    Folders { segments: "/run/espalier-media", marks: "/run/espalier-public" };
+const OF_FILES: Folders = Folders { segments: "segments", marks: "public" };
 
 /// The change of one file. `None` stands for no file.
 struct Change {
@@ -76,7 +78,8 @@ impl Plan {
             (
                 ORCHESTRATOR,
                 NODE.into(),
-                site.map(|it| configuration::node(it, own_node()?)).transpose()?,
+                site.map(|it| configuration::node(it, own_node()?, OF_SERVICES.marks))
+                    .transpose()?,
             ),
             (ORCHESTRATOR, NODE_UNIT.into(), site.map(|_| configuration::node_unit(&program))),
             (
@@ -88,10 +91,14 @@ impl Plan {
             (
                 MEDIA,
                 folder.join("mediamtx.yml"),
-                with_media.map(|it| configuration::mediamtx(it, SEGMENTS)),
+                with_media.map(|it| configuration::mediamtx(it, OF_SERVICES.segments)),
             ),
             (MEDIA, MEDIA_UNIT.into(), mediamtx.map(configuration::media_unit)),
-            (CADDY, folder.join("site.caddy"), site.map(|it| configuration::caddy(it, SEGMENTS))),
+            (
+                CADDY,
+                folder.join("site.caddy"),
+                site.map(|it| configuration::caddy(it, OF_SERVICES)),
+            ),
             (CADDY, CADDYFILE.into(), caddyfile),
         ];
         let mut plan = Self {
@@ -110,12 +117,15 @@ impl Plan {
     pub(super) fn files(site: &Site, folder: &Path) -> Result<Self, Failure> {
         let own = toml::toml! { data_dir = "data" listen = "127.0.0.1:7300" };
         let mut plan = Self::default();
-        plan.change(folder.join("node.toml"), Some(configuration::node(site, own)?))?;
-        plan.change(folder.join("Caddyfile"), Some(configuration::caddy(site, "segments")))?;
+        plan.change(
+            folder.join("node.toml"),
+            Some(configuration::node(site, own, OF_FILES.marks)?),
+        )?;
+        plan.change(folder.join("Caddyfile"), Some(configuration::caddy(site, OF_FILES)))?;
         if site.origin.is_none() {
             plan.change(
                 folder.join("mediamtx.yml"),
-                Some(configuration::mediamtx(site, "segments")),
+                Some(configuration::mediamtx(site, OF_FILES.segments)),
             )?;
         }
         let is_foreign = |it: &&Change| {

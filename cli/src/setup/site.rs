@@ -1,6 +1,6 @@
 //! What is to be set up, and its addresses.
 //!
-//! Invariant: the name and the origin have only characters that mean nothing in the configurations, in
+//! Invariant: the name and the URLs have only characters that mean nothing in the configurations, in
 //! HTML and between a shell's single quotes.
 
 use std::path::Path;
@@ -41,11 +41,19 @@ pub(super) fn host_name(text: &str) -> Result<String, String> {
     }
 }
 
+fn is_plain(url: &str) -> bool {
+    url.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_.~/:[]".contains(&it))
+}
+
+pub(super) fn acme_directory(text: &str) -> Result<Url, String> {
+    Some(crate::args::web_url(text)?).filter(|url| is_plain(url.as_str())).ok_or_else(|| {
+        "the URL may have letters, digits and `-_.~/`, but no query or password".to_owned()
+    })
+}
+
 pub(super) fn stream_address(text: &str) -> Result<Url, String> {
     let url = crate::args::web_url(text)?;
-    let plain = url.as_str().replacen(PLACE, "", 1);
-    let is_plain = plain.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_.~/:[]".contains(&it));
-    is_plain.then_some(url).ok_or_else(|| {
+    is_plain(&url.as_str().replacen(PLACE, "", 1)).then_some(url).ok_or_else(|| {
         "the address becomes public: it may have letters, digits, `-_.~/` and {name} once, but no query or password".to_owned()
     })
 }
@@ -79,6 +87,11 @@ impl Site {
     /// Returns the media server that viewers reach through Caddy, because it has no HTTPS.
     pub(super) fn proxied(&self) -> Option<&Url> {
         self.origin.as_ref().filter(|it| it.scheme() == "http")
+    }
+
+    /// Returns whether viewers read the stream from Caddy, which can then keep it private.
+    pub(super) fn serves_stream(&self) -> bool {
+        self.origin.is_none() || self.proxied().is_some()
     }
 
     fn address(&self) -> String {
@@ -164,6 +177,12 @@ mod tests {
             "http://{name}/",
         ] {
             assert!(stream_address(wrong).is_err(), "{wrong}");
+        }
+        assert!(acme_directory("https://acme.example:14000/dir").is_ok());
+        for wrong in
+            ["https://a/?{$HOME}", "https://a/#{$HOME}", "https://{$HOST}/", "https://a/?\\"]
+        {
+            assert!(acme_directory(wrong).is_err(), "{wrong}");
         }
     }
 }

@@ -154,6 +154,7 @@ impl Shared {
     ) -> Result<(Cdn, Option<Arc<Entry>>), StartError> {
         let mut cdn = Cdn::new(&config.peer.to_string(), events)
             .map_err(|error| StartError::Http(format!("{error:#}")))?;
+        cdn.client().show_token(config);
         if let Some(app) = &config.app {
             cdn.client().add_headers(app.headers.subscribe());
         }

@@ -72,6 +72,31 @@ async function onlyTheKeyPublishes(stage, send, { rtmp, srt, whip }, [tab]) {
   await studio.close();
 }
 
+/** Runs while a stream is live. The pages then watch it with a token. */
+async function privateWins(machine, tabs, link) {
+  const init = { credentials: "omit", cache: "no-store" };
+  const status = () =>
+    tabs[0].evaluate(async (it) => (await fetch("/live/stream/index.m3u8", it)).status, init);
+  await machine.run("systemctl stop espalier-orchestrator");
+  assert.equal(await status(), 200, "a public stream outlasts the node");
+  await machine.run(SETUP);
+  await machine.run("espalier channel update stream --private");
+  await machine.run(SETUP);
+  assert.equal(await status(), 401);
+  await machine.run("systemctl stop espalier-orchestrator");
+  assert.equal(await status(), 503);
+  await machine.run(SETUP);
+  const token = (await machine.run("espalier token issue --channel stream --ttl 1h")).trim();
+  for (const tab of tabs) {
+    await tab.goto("about:blank");
+    await tab.goto(`${link}#token=${token}`);
+  }
+  await Promise.all(tabs.map((tab) => shows(tab, 180)));
+  await share(tabs);
+  assert.match(await machine.run(`espalier check '${link}#token=${token}'`), /ok +keyframes/);
+  await machine.run("espalier channel update stream --public");
+}
+
 async function play(stage, say, machine) {
   const [send, files] = [await encoder(stage), await machine.run(FILES)];
   const browsers = [await machine.browser(), await machine.browser()];
@@ -102,6 +127,10 @@ async function play(stage, say, machine) {
   assert.equal(await machine.run(SETUP), printed);
   assert.equal(await machine.run(PROCESSES), processes);
   await onlyTheKeyPublishes(stage, send, site, tabs);
+  const sender = send(site.rtmp);
+  await shows(tabs[0], 180);
+  await privateWins(machine, tabs, site.link);
+  await sender.end();
   await machine.boot();
   await until("MediaMTX listens", () => machine.run("ss -Hlun sport = :8890"));
   await watch("SRT after a reboot", site.srt);

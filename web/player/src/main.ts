@@ -17,17 +17,26 @@ const keptSource = new Kept("sessionStorage", `espalier-source-${channel}`);
 /** A viewer token is a JWT, which has three parts. An API token is not. */
 const isViewerToken = (token: string): boolean => token.split(".").length === 3;
 
-/** Asks the node until it answers. A link with the stream's address plays without it. */
-async function find(token: string | undefined, source: string | undefined): Promise<Stream> {
+/** Asks the node until it answers. */
+async function find(token: string | undefined): Promise<Stream> {
   for (;;)
     try {
       return await lookUp(location.origin, { channel }, token);
     } catch (error) {
-      if (source !== undefined) return { channel, source, viewer_address_parts: [] };
       if (error instanceof Refusal) throw error;
       write("notice", "The server cannot be reached. Trying again…");
       await new Promise((resolve) => setTimeout(resolve, 1_000 + 2_000 * Math.random()));
     }
+}
+
+/** A link must not show a stranger's stream under this site's name. */
+function isAtSameServer(source: string, stream: Stream): boolean {
+  const server = (url: string): string | undefined => {
+    const parts = stream.viewer_address_parts.map((it) => new RegExp(it, "g"));
+    const plain = parts.reduce((rest, part) => rest.replace(part, ""), url);
+    return URL.canParse(plain) ? new URL(plain).host : undefined;
+  };
+  return server(source) !== undefined && server(source) === server(stream.source);
 }
 
 async function watch(token: string | undefined): Promise<void> {
@@ -35,9 +44,11 @@ async function watch(token: string | undefined): Promise<void> {
     token && !isViewerToken(token) && !isEmbedded
       ? new Api(location.origin, token, channel)
       : undefined;
-  // A link without a token must not show any stream under this site's name.
-  const source = token === undefined ? undefined : (fragment.get("source") ?? keptSource.read());
-  const stream = await find(api ? await api.viewerToken() : token, source);
+  const stream = await find(api ? await api.viewerToken() : token);
+  const isVerified = api !== undefined || isViewerToken(token ?? "");
+  const wanted = isVerified ? (fragment.get("source") ?? keptSource.read()) : undefined;
+  const source = wanted !== undefined && isAtSameServer(wanted, stream) ? wanted : undefined;
+  if (source !== wanted) throw new Refusal("the link's source is not at this channel's server");
   if (token !== undefined) keptToken.write(token);
   if (source !== undefined) keptSource.write(source);
   [get("login").hidden, get("app").hidden] = [true, false];

@@ -109,6 +109,7 @@ impl Membership {
         if consent == Consent::Receive {
             (config.role, config.upload_bps) = (PeerRole::Consumer, 0);
         }
+        self.shared.upstream.client.borrow().show_token(&config);
         let transport = WebRtcTransport::new(TransportConfig::default())
             .expect("invariant: the defaults are valid");
         match Agent::start(config, Arc::new(transport)).await {

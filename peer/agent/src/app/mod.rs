@@ -188,10 +188,12 @@ impl AppViewer {
             let session =
                 Arc::new(AppSession { is_measured: player.is_some(), ..AppSession::default() });
             let (profile, token, now) = (config.profile, config.token.clone(), Instant::now());
+            let upstream = Upstream::new(session.headers.clone())?;
+            upstream.client.borrow().show_token(&config);
             let shared = Arc::new(Shared {
                 source: config.source.clone().unwrap_or_default(),
                 addresses: Addresses::new(address),
-                upstream: Upstream::new(session.headers.clone())?,
+                upstream,
                 state: Mutex::new(State {
                     terms: Terms { consent, is_paused: false, profile, token },
                     catalogue: Catalogue::default(),

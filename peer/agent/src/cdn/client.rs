@@ -8,11 +8,12 @@ use std::time::{Duration, SystemTime};
 use espalier_media::dash::Known;
 use espalier_media::{MasterHeader, Statement};
 use futures::FutureExt as _;
-use reqwest::header::{HeaderMap, RETRY_AFTER};
-use reqwest::{RequestBuilder, Response, StatusCode};
+use reqwest::header::{HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
+use reqwest::{RequestBuilder, Response, StatusCode, Url};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::AgentConfig;
 use crate::retry_limiter::{RetryLimiter, RetryPermit, server};
 
 /// How long a CDN that has failed is asked after the others.
@@ -35,6 +36,8 @@ struct Cdns {
     master: Option<MasterHeader>,
     signed: Known,
     headers: Option<watch::Receiver<PlayerHeaders>>,
+    /// The servers of the nodes, and the headers with the viewer's token.
+    token: (Vec<String>, HeaderMap),
     /// When each server has failed last, if others have the same stream.
     failed: HashMap<String, Instant>,
 }
@@ -58,6 +61,23 @@ impl CdnClient {
         self.cdns().headers = Some(headers);
     }
 
+    /// Shows the viewer's token to a stream's server that is a node's too, as after `espalier setup`.
+    pub(crate) fn show_token(&self, config: &AgentConfig) {
+        let nodes = config.orchestrators.iter().filter_map(|it| Url::parse(it).ok());
+        let shown = [
+            ("authorization", format!("Bearer {}", config.token)),
+            ("x-peer-id", config.peer.to_string()),
+        ];
+        let shown =
+            shown.into_iter().filter(|_| config.token != "public").filter_map(|(name, value)| {
+                let mut value = HeaderValue::try_from(value).ok()?;
+                value.set_sensitive(true);
+                Some((HeaderName::from_static(name), value))
+            });
+        self.cdns().token =
+            (nodes.map(|it| it.origin().ascii_serialization()).collect(), shown.collect());
+    }
+
     /// Returns a client that knows the same, and uses other connections.
     pub(crate) fn with_connections(&self, http: reqwest::Client) -> Self {
         Self { http, retry_limiter: Arc::default(), ..self.clone() }
@@ -67,7 +87,8 @@ impl CdnClient {
     pub(crate) fn request(&self, uri: &str) -> RequestBuilder {
         let cdns = self.cdns();
         let headers = cdns.headers.as_ref().and_then(|it| it.borrow().get(server(uri)).cloned());
-        self.http.get(uri).headers(headers.unwrap_or_default())
+        let token = cdns.token.0.iter().any(|it| it == server(uri)).then(|| cdns.token.1.clone());
+        self.http.get(uri).headers(token.unwrap_or_default()).headers(headers.unwrap_or_default())
     }
 
     /// Learns the channel's CDNs, and the numbers of an MPD's segments.
