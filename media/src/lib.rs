@@ -17,6 +17,7 @@
 //! This crate does no IO and reads no clock.
 
 mod backups;
+mod budget;
 mod chunk;
 mod codec;
 mod completeness;

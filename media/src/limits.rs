@@ -52,6 +52,31 @@ pub const MAX_PLAYLIST_LEN: usize = 16 * 1024 * 1024;
 /// The maximum number of segments in a media playlist.
 pub const MAX_SEGMENTS: usize = 65_536;
 
+/// The maximum number of lines of a playlist that are not blank: 16 for each segment.
+pub const MAX_PLAYLIST_LINES: usize = 16 * MAX_SEGMENTS;
+
+/// How many times as long a playlist may become if its URIs are made absolute, or if each segment
+/// repeats its keys. Short names with a long token in their base URI reach about 100.
+pub const MAX_GROWTH: usize = 256;
+
+/// The maximum length of a playlist with its variables replaced, and that of all its absolute URIs,
+/// in bytes: 1 KiB for each segment.
+pub const MAX_EXPANDED_LEN: usize = 1024 * MAX_SEGMENTS;
+
+/// The maximum number of key formats that apply at one time. Each DRM system has one.
+pub const MAX_KEY_FORMATS: usize = 16;
+
+/// The maximum number of definitions of variables in a playlist.
+pub const MAX_VARIABLES: usize = 256;
+
+/// The maximum number of variants and renditions in a master playlist, including those that list a
+/// media playlist again.
+pub const MAX_MASTER_ENTRIES: usize = 8 * MAX_TRACKS;
+
+/// The maximum length of the name of a rendition group, and of a representation's id, codecs and
+/// language, in bytes.
+pub const MAX_LABEL_LEN: usize = 256;
+
 /// The maximum number of elements that are read of an MPD.
 pub const MAX_MPD_ELEMENTS: usize = 1_000_000;
 

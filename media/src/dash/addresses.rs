@@ -6,9 +6,11 @@ use super::xml::Element;
 use crate::limits::MAX_URI_LEN;
 
 /// The most CDNs that are used.
-const MAX_BASES: usize = 4;
+pub(super) const MAX_BASES: usize = 4;
 /// The widest number that a template can ask for.
 const MAX_WIDTH: usize = 32;
+/// The most identifiers in a template. Each can cost a search through a query.
+const MAX_IDENTIFIERS: usize = 32;
 
 /// Returns the base URLs below an element, the preferred one first.
 pub(super) fn bases(above: &[Url], element: &Element<'_>) -> Vec<Url> {
@@ -45,8 +47,12 @@ pub(super) fn joined(one: &str, other: &str) -> String {
     format!("{one}&{other}").trim_matches('&').to_owned()
 }
 
-/// Fills in a template (ISO/IEC 23009-1, 5.3.9.4.4). `None`: a name has no value, or the result is too long.
+/// Fills in a template (ISO/IEC 23009-1, 5.3.9.4.4). `None`: a name has no value, or the template or the
+/// result is too long.
 pub(super) fn fill(template: &str, value: impl Fn(&str) -> Option<String>) -> Option<String> {
+    if template.len() > MAX_URI_LEN || template.matches('$').count() > 2 * MAX_IDENTIFIERS {
+        return None;
+    }
     let mut text = String::new();
     for (index, piece) in template.split('$').enumerate() {
         let (name, format) = piece.split_once('%').unwrap_or((piece, ""));

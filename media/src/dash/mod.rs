@@ -47,6 +47,9 @@ pub enum MpdError {
     /// It exceeds a limit.
     #[error("the MPD has more than {0} {1}: shorten its time shift buffer")]
     Exceeds(usize, &'static str),
+    /// It has too many of these, or they are too long, whatever its time shift buffer is.
+    #[error("the MPD exceeds the limit on {0}")]
+    Limit(&'static str),
     /// It uses this feature.
     #[error("the MPD uses {0}, which is not supported")]
     Unsupported(&'static str),

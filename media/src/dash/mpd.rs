@@ -2,9 +2,10 @@
 
 use url::Url;
 
-use super::representation::{Budget, Level, Representation};
+use super::representation::{Level, Representation, budget};
 use super::xml::{self, Element};
 use super::{Micros, MpdError, NEVER, SECOND, SLACK};
+use crate::budget::Budget;
 use crate::limits::MAX_PLAYLIST_LEN;
 
 #[derive(Debug)]
@@ -49,8 +50,8 @@ impl Mpd {
         let withdrawn = root.date("availabilityEndTime").zip(zero).map(|(end, zero)| end - zero);
         let end = root.duration("mediaPresentationDuration").or(withdrawn).filter(|it| *it > 0);
         let timing = |it: &Element<'_>| it.get("schemeIdUri").zip(it.get("value"));
-        let mut budget = Budget::default();
-        let level = Level::new(url, query).below(&root, &mut budget)?;
+        let budget = budget(body.len());
+        let level = Level::new(url, query).below(&root, &budget)?;
         Ok(Self {
             is_live: root.get("type").is_some_and(|it| it == "dynamic"),
             zero,
@@ -60,7 +61,7 @@ impl Mpd {
             has_end: end.is_some(),
             location: root.all("Location").find_map(|it| url.join(&it.text).ok()),
             timings: root.all("UTCTiming").filter_map(timing).collect(),
-            periods: periods(&root, end.unwrap_or(NEVER), &level, &mut budget)?,
+            periods: periods(&root, end.unwrap_or(NEVER), &level, &budget)?,
         })
     }
 }
@@ -69,7 +70,7 @@ fn periods<'a>(
     root: &'a Element<'a>,
     end: Micros,
     level: &Level<'a>,
-    budget: &mut Budget,
+    budget: &Budget,
 ) -> Result<Vec<Period>, MpdError> {
     let (mut all, mut next) = (Vec::<Period>::new(), Some(0));
     for element in root.all("Period") {
@@ -101,9 +102,10 @@ impl Period {
     /// Whether the media's timestamps and encoding go on from the period before.
     fn continues(&self, before: &Self) -> bool {
         let goes_on = |own: &Representation| {
+            let init = own.init_path();
             before.representations.iter().any(|other| {
                 (own.timeline.zero() - other.timeline.zero()).abs() <= SLACK
-                    && own.init_path() == other.init_path()
+                    && init == other.init_path()
             })
         };
         self.start - before.end < SECOND && self.representations.first().is_some_and(goes_on)

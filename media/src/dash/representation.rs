@@ -10,11 +10,13 @@ use super::tracks::Traits;
 use super::xml::Element;
 use super::{Micros, MpdError};
 use crate::ByteRange;
-use crate::limits::MAX_TRACKS;
+use crate::budget::Budget;
+use crate::limits::{MAX_LABEL_LEN, MAX_TRACKS, MAX_URI_LEN};
 
-/// What all representations of an MPD may need together, in bytes. A short MPD could otherwise have each of
-/// many representations inherit long texts.
-const MAX_MEMORY: usize = 256 << 20;
+/// What all representations of an MPD may inherit together: as a multiple of its length, and in bytes.
+/// A short MPD could otherwise have each of many representations inherit long texts.
+const MAX_GROWTH: usize = 64;
+const MAX_INHERITED: usize = 128 << 20;
 
 /// An address or its template, and the bytes there.
 pub(super) type Resource = (String, Option<ByteRange>);
@@ -31,17 +33,15 @@ pub(super) struct Representation {
     list: Arc<[Resource]>,
 }
 
-/// The bytes that were used so far.
-#[derive(Default)]
-pub(super) struct Budget(usize);
+/// Returns the budget of an MPD of this length.
+pub(super) fn budget(length: usize) -> Budget {
+    Budget::new(MAX_GROWTH * length, MAX_INHERITED)
+}
 
-impl Budget {
-    fn spend(&mut self, bytes: usize) -> Result<(), MpdError> {
-        self.0 += bytes;
-        (self.0 <= MAX_MEMORY)
-            .then_some(())
-            .ok_or(MpdError::Exceeds(MAX_MEMORY, "bytes in its representations"))
-    }
+fn spend(budget: &Budget, bytes: usize) -> Result<(), MpdError> {
+    budget.spend(bytes);
+    let error = MpdError::Limit("the URLs, templates and timelines that representations inherit");
+    if budget.is_exceeded() { Err(error) } else { Ok(()) }
 }
 
 /// What applies below an element.
@@ -71,8 +71,10 @@ impl<'a> Level<'a> {
     pub(super) fn below(
         &self,
         element: &'a Element<'a>,
-        budget: &mut Budget,
+        budget: &Budget,
     ) -> Result<Self, MpdError> {
+        let above: usize = self.bases.iter().map(|it| it.as_str().len()).sum();
+        spend(budget, above.saturating_mul(element.all("BaseURL").count()))?;
         let mut level = Self { bases: addresses::bases(&self.bases, element), ..self.clone() };
         level.query = joined(
             &self.query,
@@ -89,7 +91,7 @@ impl<'a> Level<'a> {
         if let Some(own) = element.all("SegmentTemplate").chain(element.all("SegmentList")).next() {
             level.address_by(own);
         }
-        let tags = level.elements.iter().chain(&level.addressing).map(|it| it.size());
+        let tags = level.elements.iter().take(2).chain(&level.addressing).map(|it| it.size());
         let texts = level
             .bases
             .iter()
@@ -97,7 +99,8 @@ impl<'a> Level<'a> {
             .chain([&*level.query])
             .chain(level.init.iter().map(|it| &*it.0));
         let entries = level.entries.as_ref().map_or(0, |it| it.len() * 8);
-        budget.spend(
+        spend(
+            budget,
             tags.chain(texts.map(str::len)).sum::<usize>() + entries + size_of::<Representation>(),
         )?;
         Ok(level)
@@ -124,7 +127,7 @@ impl<'a> Level<'a> {
         &self,
         period: &'a Element<'a>,
         start: Micros,
-        budget: &mut Budget,
+        budget: &Budget,
     ) -> Result<(Vec<Representation>, Option<MpdError>), MpdError> {
         let (mut all, mut faults) = (Vec::new(), Vec::new());
         for set in period.all("AdaptationSet") {
@@ -134,15 +137,21 @@ impl<'a> Level<'a> {
                 let Some(traits) = level.traits().filter(|_| !level.is_trick_mode) else {
                     continue;
                 };
+                if [&traits.id, &traits.codecs, &traits.language]
+                    .iter()
+                    .any(|it| it.len() > MAX_LABEL_LEN)
+                {
+                    return Err(MpdError::Limit("the length of an id, of codecs or of a language"));
+                }
                 let is_video = traits.is_video;
                 match level.finish(traits, start) {
                     Ok(one) => all.push(one),
                     Err(problem) => faults.push((is_video, problem)),
                 }
+                if all.len() > MAX_TRACKS {
+                    return Err(MpdError::Unsupported("more than 128 representations in a period"));
+                }
             }
-        }
-        if all.len() > MAX_TRACKS {
-            return Err(MpdError::Unsupported("more than 128 representations in a period"));
         }
         all.sort_by_key(|it| (!it.traits.is_video, it.traits.is_alternative));
         faults.retain(|(is_video, _)| all.iter().all(|it| it.traits.is_video != *is_video));
@@ -187,7 +196,9 @@ impl<'a> Level<'a> {
             None if one.template.contains("$SubNumber") => {
                 Err(MpdError::Unsupported("$SubNumber$"))
             }
-            None => Err(MpdError::Syntax("SegmentTemplate@media gives no address".to_owned())),
+            None => Err(MpdError::Syntax(
+                "SegmentTemplate@media gives no address, or one that is too long".to_owned(),
+            )),
         }
     }
 }
@@ -245,7 +256,7 @@ impl Representation {
         if !self.query.is_empty() {
             url.set_query(Some(&joined(url.query().unwrap_or_default(), &self.query)));
         }
-        Some(url.into())
+        (url.as_str().len() <= MAX_URI_LEN).then(|| url.into())
     }
 }
 

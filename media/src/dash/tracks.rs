@@ -5,12 +5,16 @@
 
 use url::form_urlencoded;
 
+use super::addresses::MAX_BASES;
 use super::mpd::{Mpd, Period};
 use super::representation::Representation;
 use super::{Known, Micros, MpdError, SECOND};
 
 /// A period of this length is no advertisement.
 const PROGRAMME: Micros = 600 * SECOND;
+/// The longest master playlist, in bytes. It lists each video track once for each audio codec.
+const MAX_MASTER: usize = 1 << 20;
+const TOO_LONG: MpdError = MpdError::Limit("the length of its tracks' URLs");
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Traits {
@@ -68,6 +72,8 @@ fn values<'a>(uri: &'a str, name: &'a str) -> impl Iterator<Item = String> + 'a 
     form_urlencoded::parse(fragment.as_bytes())
         .filter(move |it| it.0 == name)
         .map(|it| it.1.into_owned())
+        // Any playlist can list such an address, with any number of base URLs.
+        .take(MAX_BASES)
 }
 
 /// Returns the addresses of a track at its other base URLs.
@@ -158,13 +164,17 @@ impl Mpd {
             tracks = programme.representations.iter().map(new).collect();
         }
         self.list(&tracks[0].traits, now, 1)?;
-        Ok(render(
-            &tracks.iter().map(|it| (&it.traits, it.write(address, programme))).collect::<Vec<_>>(),
-        ))
+        let mut length = 0;
+        let written = tracks.iter().map(|it| {
+            let uri = it.write(address, programme);
+            length += uri.len();
+            if length > MAX_MASTER { Err(TOO_LONG) } else { Ok((&it.traits, uri)) }
+        });
+        render(&written.collect::<Result<Vec<_>, _>>()?)
     }
 }
 
-fn render(tracks: &[(&Traits, String)]) -> String {
+fn render(tracks: &[(&Traits, String)]) -> Result<String, MpdError> {
     let has_video = tracks.iter().any(|it| it.0.is_video);
     let (sounds, variants): (Vec<_>, Vec<_>) =
         tracks.iter().partition(|it| has_video && !it.0.is_video);
@@ -203,9 +213,12 @@ fn render(tracks: &[(&Traits, String)]) -> String {
                 ("AUDIO", &sound.map(|_| group(index)).unwrap_or_default()),
             ]);
             text += &format!("\n{uri}\n");
+            if text.len() > MAX_MASTER {
+                return Err(TOO_LONG);
+            }
         }
     }
-    text
+    Ok(text)
 }
 
 /// Writes the attributes that have a value, without what a quoted string cannot contain.

@@ -66,7 +66,10 @@ pub(super) fn parse(text: &str) -> Result<Element<'_>, MpdError> {
             Event::Start(tag) => _ = reader.read_to_end(tag.name()).map_err(syntax)?,
             Event::End(end) => {
                 match (open.pop_if(|it| it.tag.name() == end.name()), open.last_mut()) {
-                    (Some(element), Some(parent)) => parent.children.push(element),
+                    (Some(mut element), Some(parent)) => {
+                        element.children.shrink_to_fit();
+                        parent.children.push(element);
+                    }
                     (Some(root), None) => return Ok(root),
                     (None, _) => {}
                 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::line::{Attributes, Base, Line, LineKind, Tag};
 use super::media::MediaPlaylist;
-use crate::limits::MAX_OBJECT_LEN;
+use crate::limits::{MAX_OBJECT_LEN, MAX_TRACKS};
 use crate::object::ByteRange;
 
 /// What the server of a media playlist offers to those who request the playlist again.
@@ -88,7 +88,9 @@ impl Delivery {
                     *place = hint(tag, &attributes, base);
                 }
             }
-            "-X-RENDITION-REPORT" => self.reports.extend(report(tag, base, playlist)),
+            "-X-RENDITION-REPORT" if self.reports.len() < MAX_TRACKS => {
+                self.reports.extend(report(tag, base, playlist));
+            }
             _ => {}
         }
     }

@@ -4,10 +4,13 @@ use std::borrow::Cow;
 
 use quick_m3u8::config::ParsingOptionsBuilder;
 use quick_m3u8::{HlsLine, Reader};
-use url::Url;
+use url::{Position, Url};
 
 use super::{PlaylistError, variables};
-use crate::limits::{MAX_PLAYLIST_LEN, MAX_URI_LEN};
+use crate::budget::Budget;
+use crate::limits::{
+    MAX_EXPANDED_LEN, MAX_GROWTH, MAX_PLAYLIST_LEN, MAX_PLAYLIST_LINES, MAX_URI_LEN,
+};
 
 /// A line that is not blank.
 pub(super) struct Line<'a> {
@@ -54,7 +57,10 @@ pub(super) fn read(text: &str) -> Result<Vec<Line<'_>>, PlaylistError> {
     if first != Some("#EXTM3U") {
         return Err(PlaylistError::NotAPlaylist);
     }
-    Ok(lines.map(|(number, text)| read_line(number, text)).collect())
+    let read =
+        lines.by_ref().take(MAX_PLAYLIST_LINES).map(|(number, text)| read_line(number, text));
+    let read = read.collect();
+    lines.next().map_or(Ok(read), |_| Err(PlaylistError::Exceeds("the number of lines")))
 }
 
 fn read_line(number: usize, text: &str) -> Line<'_> {
@@ -118,7 +124,7 @@ impl<'a> Tag<'a> {
 
     /// Parses the attribute list.
     pub(super) fn attributes(&self) -> Attributes<'a> {
-        Attributes(attributes(self.value()))
+        Attributes(self.value())
     }
 
     /// Returns the line with an attribute's value replaced.
@@ -130,20 +136,16 @@ impl<'a> Tag<'a> {
 
     /// Returns the line with every URI in its attributes made absolute.
     pub(super) fn with_absolute_uris(&self, base: &Base) -> String {
-        let Attributes(attributes) = self.attributes();
-        let addresses = attributes.iter().rev().filter(|it| it.is_address());
-        let mut text = self.text.to_owned();
-        let list = text.len() - self.value().len();
-        for address in addresses {
-            if let Some(mut absolute) = base.resolve_any(address.value) {
-                if !address.quoted {
-                    absolute = format!("\"{absolute}\"");
-                }
-                let from = list + address.at;
-                text.replace_range(from..from + address.value.len(), &absolute);
+        let list = self.text.len() - self.value().len();
+        let (mut text, mut copied) = (String::new(), 0);
+        for address in attributes(self.value()).filter(Attribute::is_address) {
+            if let Some(absolute) = base.resolve_any(address.value) {
+                let (from, quote) = (list + address.at, if address.quoted { "" } else { "\"" });
+                text.extend([&self.text[copied..from], quote, &absolute, quote]);
+                copied = from + address.value.len();
             }
         }
-        text
+        text + &self.text[copied..]
     }
 }
 
@@ -170,34 +172,27 @@ impl Attribute<'_> {
 
 /// Parses an attribute list. Like players, it ignores stray commas, spaces and words without a
 /// value.
-pub(super) fn attributes(list: &str) -> Vec<Attribute<'_>> {
-    let mut found = Vec::new();
+fn attributes(list: &str) -> impl Iterator<Item = Attribute<'_>> {
     let mut at = 0;
-    while let Some(end) = list[at..].find(['=', ',']) {
-        let name = list[at..at + end].trim();
-        at += end + 1;
-        if list[..at].ends_with(',') {
-            continue;
-        }
-        at += list[at..].len() - list[at..].trim_start().len();
+    std::iter::from_fn(move || {
+        let end = at + list[at..].find('=')?;
+        let name = list[at..end].rsplit(',').next()?.trim();
+        at = list.len() - list[end + 1..].trim_start().len();
         let quoted = list[at..].starts_with('"');
-        at += usize::from(quoted);
-        let rest = &list[at..];
-        let length = rest.find(if quoted { '"' } else { ',' });
-        let value = &rest[..length.unwrap_or(rest.len())];
-        let next = (at + value.len() + usize::from(quoted)).min(list.len());
+        let from = at + usize::from(quoted);
+        let value = list[from..].split(if quoted { '"' } else { ',' }).next()?;
+        at = (from + value.len() + usize::from(quoted)).min(list.len());
         let value = if quoted { value } else { value.trim_end() };
-        found.push(Attribute { name, value, at, quoted });
-        at = next;
-    }
-    found
+        Some(Attribute { name, value, at: from, quoted })
+    })
 }
 
-pub(super) struct Attributes<'a>(Vec<Attribute<'a>>);
+/// An attribute list. It is read again for each question, so that a long one needs no memory.
+pub(super) struct Attributes<'a>(pub(super) &'a str);
 
 impl<'a> Attributes<'a> {
-    pub(super) fn find(&self, name: &str) -> Option<&Attribute<'a>> {
-        self.0.iter().find(|attribute| attribute.name == name)
+    pub(super) fn find(&self, name: &str) -> Option<Attribute<'a>> {
+        attributes(self.0).find(|attribute| attribute.name == name)
     }
 
     /// Returns an attribute's value, without its quotes.
@@ -207,13 +202,13 @@ impl<'a> Attributes<'a> {
 
     /// Returns the tag's line without these attributes.
     pub(super) fn without(&self, tag: &Tag<'_>, names: &[&str]) -> String {
-        let kept = self.0.iter().filter(|it| !names.contains(&it.name));
-        let kept = kept.map(|it| {
-            let quote = if it.quoted { "\"" } else { "" };
-            format!("{}={quote}{}{quote}", it.name, it.value)
-        });
-        let list = kept.collect::<Vec<_>>().join(",");
-        format!("#EXT{}:{list}", tag.name)
+        let mut line = format!("#EXT{}:", tag.name);
+        for (index, it) in attributes(self.0).filter(|it| !names.contains(&it.name)).enumerate() {
+            let (comma, quote) =
+                (if index > 0 { "," } else { "" }, if it.quoted { "\"" } else { "" });
+            line.extend([comma, it.name, "=", quote, it.value, quote]);
+        }
+        line
     }
 
     /// Returns whether the value of an attribute is `YES`.
@@ -230,13 +225,36 @@ impl<'a> Attributes<'a> {
     }
 }
 
-/// The base URI against which relative URIs are resolved.
-pub(super) struct Base(Url);
+/// The base URI against which the relative URIs of one playlist are resolved.
+pub(super) struct Base {
+    url: Url,
+    /// Counts the absolute URIs, and the lines that the parser copies.
+    pub(super) budget: Budget,
+    /// The length of the playlist.
+    pub(super) length: usize,
+}
 
 impl Base {
-    pub(super) fn new(uri: &str) -> Result<Self, PlaylistError> {
-        let url = Url::parse(uri).map_err(|_| PlaylistError::Base)?;
-        if url.cannot_be_a_base() { Err(PlaylistError::Base) } else { Ok(Self(url)) }
+    pub(super) fn new(uri: &str, length: usize) -> Result<Self, PlaylistError> {
+        let url = Url::parse(uri).ok().filter(|url| !url.cannot_be_a_base());
+        let budget = Budget::new(MAX_GROWTH * length, MAX_EXPANDED_LEN);
+        Ok(Self { url: url.ok_or(PlaylistError::Base)?, budget, length })
+    }
+
+    /// Refuses a playlist that has exceeded its budget. From then on no URI is resolved, so callers
+    /// must ask after each line.
+    pub(super) fn check(&self) -> Result<(), PlaylistError> {
+        let what = "the length with absolute URIs and repeated tags";
+        if self.budget.is_exceeded() { Err(PlaylistError::Exceeds(what)) } else { Ok(()) }
+    }
+
+    fn join(&self, uri: &str) -> Option<Url> {
+        self.check().ok()?;
+        let url = self.url.join(uri).ok();
+        // The path is copied even if `../` removes it again.
+        let copied = self.url[..Position::AfterPath].len();
+        self.budget.spend(url.as_ref().map_or(0, |url| url.as_str().len()).max(copied));
+        url
     }
 
     /// Resolves the URI of a resource that will be fetched. Only HTTP and HTTPS are accepted.
@@ -245,7 +263,7 @@ impl Base {
         if variables::refers(uri) {
             return Err(malformed("the variable is not defined"));
         }
-        let url = self.0.join(uri).map_err(|_| malformed("not a URI"))?;
+        let url = self.join(uri).ok_or(malformed("not a URI"))?;
         if !matches!(url.scheme(), "http" | "https") {
             return Err(malformed("neither an HTTP nor an HTTPS URI"));
         }
@@ -261,6 +279,6 @@ impl Base {
         if Url::parse(uri).is_ok() {
             return Some(uri.to_owned());
         }
-        self.0.join(uri).ok().map(String::from)
+        self.join(uri).map(String::from)
     }
 }

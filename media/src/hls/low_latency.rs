@@ -5,7 +5,7 @@
 //! origin lists it. The segment's bytes are those of its parts. Whole segments from the other track
 //! may come before the segments in parts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::render::{SERVER_CONTROL, Writer, server_control};
@@ -193,6 +193,7 @@ impl<'a, F: Fn(&ObjectKey, &str) -> String> Writer<'a, F> {
         let Some(closing) = group.closing else {
             return;
         };
+        let before: BTreeSet<_> = before.iter().collect();
         let own = closing.lines.iter().filter(|line| !before.contains(line));
         for line in own.filter(|line| !line.starts_with("#EXT-X-BYTERANGE:")) {
             self.line(line);

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::copies::Copies;
 use super::line::{Attribute, Base, Line, LineKind, Tag};
 use super::{PlaylistError, Variables};
-use crate::limits::{MAX_MASTER_LEN, MAX_TRACKS};
+use crate::limits::{MAX_LABEL_LEN, MAX_MASTER_ENTRIES, MAX_MASTER_LEN, MAX_TRACKS};
 use crate::statement::TrackKind;
 
 /// The attributes that distinguish a variant from the others.
@@ -90,22 +90,23 @@ impl MasterPlaylist {
 /// Parses the lines of a master playlist.
 pub(super) fn parse(
     lines: &[Line<'_>],
-    base: &str,
+    base: &Base,
     variables: Variables,
 ) -> Result<MasterPlaylist, PlaylistError> {
-    let mut parser = Parser::new(Base::new(base)?);
+    let mut parser = Parser::new(base);
     for line in lines {
         match &line.kind {
             LineKind::Tag(tag) => parser.tag(tag)?,
             LineKind::Comment(text) => parser.text(text),
             LineKind::Uri(uri) => parser.uri(uri, line.number)?,
         }
+        parser.check()?;
     }
     parser.finish(variables)
 }
 
 struct Parser<'a> {
-    base: Base,
+    base: &'a Base,
     tracks: Vec<DeclaredTrack>,
     text: Vec<Piece>,
     length: usize,
@@ -128,7 +129,7 @@ struct Variant<'a> {
 }
 
 impl<'a> Parser<'a> {
-    fn new(base: Base) -> Self {
+    fn new(base: &'a Base) -> Self {
         Self {
             base,
             tracks: Vec::new(),
@@ -142,6 +143,16 @@ impl<'a> Parser<'a> {
         }
     }
 
+    fn check(&self) -> Result<(), PlaylistError> {
+        if self.length > MAX_MASTER_LEN - MAX_TRACKS * 64 {
+            return Err(PlaylistError::Exceeds("the master playlist's length"));
+        }
+        if self.copies.entries() > MAX_MASTER_ENTRIES {
+            return Err(PlaylistError::Exceeds("the number of variants and renditions"));
+        }
+        self.base.check()
+    }
+
     fn tag(&mut self, tag: &Tag<'a>) -> Result<(), PlaylistError> {
         match tag.name {
             "M3U" => {}
@@ -150,7 +161,7 @@ impl<'a> Parser<'a> {
             "INF" | "-X-TARGETDURATION" | "-X-MEDIA-SEQUENCE" | "-X-ENDLIST" => {}
             "-X-STREAM-INF" => self.stream_inf(tag),
             "-X-MEDIA" => self.media(tag)?,
-            _ => self.text(&tag.with_absolute_uris(&self.base)),
+            _ => self.text(&tag.with_absolute_uris(self.base)),
         }
         Ok(())
     }
@@ -185,13 +196,14 @@ impl<'a> Parser<'a> {
         };
         let track = self.track(address)?;
         let declared = &mut self.tracks[track];
-        self.copies.variant(&variant.tag, &declared.uri, track);
+        self.copies.variant(&variant.tag, track);
         declared.kind = TrackKind::Variant;
         declared.bandwidth_bps = declared.bandwidth_bps.max(variant.bandwidth_bps);
         if declared.traits.is_empty() {
             declared.traits = variant.traits;
         }
         for group in variant.plays_with {
+            check_group(&group)?;
             if !declared.plays_with.contains(&group) {
                 declared.plays_with.push(group);
             }
@@ -208,24 +220,25 @@ impl<'a> Parser<'a> {
             Some("VIDEO") => TrackKind::Video,
             Some("SUBTITLES") => TrackKind::Subtitles,
             _ => {
-                self.text(&tag.with_absolute_uris(&self.base));
+                self.text(&tag.with_absolute_uris(self.base));
                 return Ok(());
             }
         };
         // The media of a rendition without a URI are contained in the variants.
         let uri = attributes.find("URI").filter(|uri| !uri.value.is_empty());
-        let address = uri.map(|uri| self.base.resolve(uri.value, tag.number));
+        let address = uri.as_ref().map(|uri| self.base.resolve(uri.value, tag.number));
         let address = address.and_then(|address| self.usable(address));
         let (Some(uri), Some(address)) = (uri, address) else {
             self.text(tag.text);
             return Ok(());
         };
         let group = attributes.get("GROUP-ID").unwrap_or_default();
+        check_group(group)?;
         let known = self.tracks.len();
         let track = self.track(address)?;
         self.renditions.entry(track).or_insert(kind);
         let declared = &mut self.tracks[track];
-        self.copies.rendition(tag, &declared.uri, track);
+        self.copies.rendition(tag, track);
         declared.default_rendition |= attributes.is_yes("DEFAULT");
         if track == known {
             declared.kind = kind;
@@ -238,7 +251,7 @@ impl<'a> Parser<'a> {
         } else if declared.group != group {
             self.same_group.entry(group.to_owned()).or_insert_with(|| declared.group.clone());
         }
-        self.split_at_uri(tag, uri, track);
+        self.split_at_uri(tag, &uri, track);
         Ok(())
     }
 
@@ -280,14 +293,11 @@ impl<'a> Parser<'a> {
     }
 
     fn finish(mut self, variables: Variables) -> Result<MasterPlaylist, PlaylistError> {
-        if self.length > MAX_MASTER_LEN - MAX_TRACKS * 64 {
-            return Err(PlaylistError::Exceeds("the master playlist's length"));
-        }
         if !self.tracks.iter().any(|track| track.kind == TrackKind::Variant) {
             let missing = PlaylistError::Missing("a variant");
             return Err(self.unusable.take().unwrap_or(missing));
         }
-        let originals = std::mem::take(&mut self.copies).originals();
+        let originals = std::mem::take(&mut self.copies).originals(&self.tracks);
         for group in self.tracks.iter_mut().flat_map(|track| &mut track.plays_with) {
             if let Some(original) = originals.groups.get(group) {
                 group.clone_from(original);
@@ -345,4 +355,10 @@ impl<'a> Parser<'a> {
             tracks: order.iter().map(|index| self.tracks[*index].clone()).collect(),
         }
     }
+}
+
+/// Limits the name of a rendition group, because it replaces the names of all its copies.
+fn check_group(name: &str) -> Result<(), PlaylistError> {
+    let error = PlaylistError::Exceeds("the name of a rendition group");
+    if name.len() > MAX_LABEL_LEN { Err(error) } else { Ok(()) }
 }

@@ -103,11 +103,11 @@ pub fn parse_with(
 ) -> Result<Playlist, PlaylistError> {
     let text = line::text(body)?;
     let (text, variables) = variables::replace(text, base, imported)?;
-    let lines = line::read(&text)?;
+    let (lines, mut base) = (line::read(&text)?, line::Base::new(base, body.len())?);
     if line::is_master(&lines) {
-        master::parse(&lines, base, variables).map(Playlist::Master)
+        master::parse(&lines, &base, variables).map(Playlist::Master)
     } else {
-        parser::parse(&lines, base, None).map(Playlist::Media)
+        parser::parse(&lines, &mut base, None).map(Playlist::Media)
     }
 }
 
@@ -153,11 +153,12 @@ pub fn parse_update(
 ) -> Result<Update, PlaylistError> {
     let text = line::text(body)?;
     let (text, _) = variables::replace(text, base, imported)?;
-    let lines = line::read(&text)?;
+    let (lines, mut base) = (line::read(&text)?, line::Base::new(base, body.len())?);
     if line::is_master(&lines) {
         return Err(PlaylistError::WrongKind("master playlist"));
     }
-    let playlist = parser::parse(&lines, base, known)?;
-    let delivery = Delivery::read(&lines, &line::Base::new(base)?, &playlist);
+    let playlist = parser::parse(&lines, &mut base, known)?;
+    let delivery = Delivery::read(&lines, &base, &playlist);
+    base.check()?;
     Ok(Update { playlist, delivery })
 }

@@ -15,19 +15,25 @@ use super::line::{Base, Line, LineKind, Tag, digits, tags};
 use super::media::{DeclaredInit, MediaPlaylist, Segment};
 use super::parts::{Context, Parts};
 use super::{PlaylistError, date};
+use crate::budget::Budget;
 use crate::limits::{
-    MAX_LINE_LEN, MAX_LINES, MAX_OBJECT_LEN, MAX_SEGMENT_MS, MAX_SEGMENTS, MAX_STATEMENT_LEN,
+    MAX_EXPANDED_LEN, MAX_GROWTH, MAX_KEY_FORMATS, MAX_LINE_LEN, MAX_LINES, MAX_OBJECT_LEN,
+    MAX_SEGMENT_MS, MAX_SEGMENTS, MAX_STATEMENT_LEN,
 };
 use crate::object::ByteRange;
+
+/// The most that the descriptors of a playlist may repeat, in bytes. The keys of three DRM systems
+/// take about 3 KiB for each segment.
+const MAX_REPEATED: usize = 4 * MAX_EXPANDED_LEN;
 
 /// Parses the lines of a media playlist. If they are a delta update, `known` is the playlist that
 /// it updates.
 pub(super) fn parse(
     lines: &[Line<'_>],
-    base: &str,
+    base: &mut Base,
     known: Option<MediaPlaylist>,
 ) -> Result<MediaPlaylist, PlaylistError> {
-    let mut parser = Parser::new(Base::new(base)?);
+    let mut parser = Parser::new(base);
     let first = playlist_number(lines, "-X-MEDIA-SEQUENCE");
     (parser.numbered, parser.media_sequence) = (first.is_some(), first.unwrap_or(0));
     let before = playlist_number(lines, "-X-DISCONTINUITY-SEQUENCE");
@@ -46,6 +52,7 @@ pub(super) fn parse(
             LineKind::Comment(text) => parser.keep(text, index < header_end),
             LineKind::Uri(uri) => parser.segment(uri, line.number)?,
         }
+        parser.check()?;
     }
     let playlist = parser.finish()?;
     match delta {
@@ -99,8 +106,11 @@ fn is_playlist_wide(name: &str) -> bool {
 }
 
 /// The state of the parser after the lines that it has read so far.
-struct Parser {
-    base: Base,
+struct Parser<'a> {
+    base: &'a mut Base,
+    /// Counts the keys and the init section once for each object. Objects share them here, but each
+    /// descriptor has a copy.
+    repeated: Budget,
     target_duration: Option<Duration>,
     media_sequence: u64,
     discontinuity_sequence: u64,
@@ -159,9 +169,10 @@ struct Pending {
     gap: bool,
 }
 
-impl Parser {
-    fn new(base: Base) -> Self {
+impl<'a> Parser<'a> {
+    fn new(base: &'a mut Base) -> Self {
         Self {
+            repeated: Budget::new(MAX_GROWTH * base.length, MAX_REPEATED),
             base,
             target_duration: None,
             media_sequence: 0,
@@ -190,11 +201,20 @@ impl Parser {
         }
     }
 
+    fn check(&self) -> Result<(), PlaylistError> {
+        if self.repeated.is_exceeded() {
+            return Err(PlaylistError::Exceeds(
+                "the length with each segment's keys and EXT-X-MAP",
+            ));
+        }
+        self.base.check()
+    }
+
     fn tag(&mut self, tag: &Tag<'_>, in_head: bool) -> Result<(), PlaylistError> {
         match tag.name {
             // The numbers were read before the first line.
             "M3U" | "-X-MEDIA-SEQUENCE" | "-X-DISCONTINUITY-SEQUENCE" => {}
-            "-X-DATERANGE" => self.date_ranges.push(tag.with_absolute_uris(&self.base)),
+            "-X-DATERANGE" => self.date_ranges.push(tag.with_absolute_uris(self.base)),
             "-X-ENDLIST" => self.ended = true,
             "-X-ESPALIER-WINDOW" => self.window_segments = tag.value().parse().unwrap_or(0),
             "-X-SKIP" | "-X-PRELOAD-HINT" | "-X-RENDITION-REPORT" => {}
@@ -231,7 +251,7 @@ impl Parser {
             "-X-PART-INF" => self.parts.info(tag),
             _ => {}
         }
-        self.keep(&tag.with_absolute_uris(&self.base), true);
+        self.keep(&tag.with_absolute_uris(self.base), true);
     }
 
     fn part(&mut self, tag: &Tag<'_>) {
@@ -243,7 +263,8 @@ impl Parser {
             key_lines: &self.key_lines,
             init: self.init.as_ref(),
         };
-        self.parts.part(tag, &self.base, &context);
+        self.repeated.spend(inherited(context.key_lines, context.init));
+        self.parts.part(tag, self.base, &context);
     }
 
     fn segment_tag(&mut self, tag: &Tag<'_>, in_head: bool) {
@@ -270,8 +291,7 @@ impl Parser {
             }
             _ => of_segment = false,
         }
-        let text =
-            if of_segment { tag.text.to_owned() } else { tag.with_absolute_uris(&self.base) };
+        let text = if of_segment { tag.text.to_owned() } else { tag.with_absolute_uris(self.base) };
         self.keep(&text, in_head && !of_segment);
     }
 
@@ -304,12 +324,13 @@ impl Parser {
             self.keys.clear();
         } else {
             let format = attributes.get("KEYFORMAT").unwrap_or("identity").to_owned();
-            self.keys.insert(format, tag.with_absolute_uris(&self.base));
+            self.keys.insert(format, tag.with_absolute_uris(self.base));
         }
-        if self.keys.len() > MAX_LINES {
+        if self.keys.len() > MAX_KEY_FORMATS {
             return Err(PlaylistError::Exceeds("the number of key formats"));
         }
         self.key_lines = self.keys.values().cloned().collect();
+        self.base.budget.spend(length_of(&self.key_lines));
         Ok(())
     }
 
@@ -323,6 +344,7 @@ impl Parser {
                 .map(|(length, offset)| ByteRange { offset: offset.unwrap_or(0), length }),
             key_lines: Arc::clone(&self.key_lines),
         };
+        self.repeated.spend(length_of(&init.key_lines));
         let known = self.init.as_ref().filter(|known| ***known == init);
         Ok(known.cloned().unwrap_or_else(|| Arc::new(init)))
     }
@@ -331,6 +353,8 @@ impl Parser {
         let malformed = |what| PlaylistError::Malformed { line, what };
         let mut pending = std::mem::take(&mut self.pending);
         pending.lines.extend(self.bit_rate.clone());
+        self.base.budget.spend(length_of(self.bit_rate.as_slice()));
+        self.repeated.spend(inherited(&self.key_lines, self.init.as_ref()));
         let duration = pending.duration.unwrap_or_else(|| {
             let error = malformed("a URI without EXTINF");
             self.unusable.get_or_insert(error);
@@ -354,6 +378,7 @@ impl Parser {
                 if !std::mem::replace(&mut pending.gap, true) {
                     pending.lines.push("#EXT-X-GAP".to_owned());
                 }
+                self.check()?;
                 self.base.resolve(".", line)?
             }
         };
@@ -445,6 +470,15 @@ impl Parser {
         }
         Ok(target)
     }
+}
+
+fn length_of(lines: &[String]) -> usize {
+    lines.iter().map(String::len).sum()
+}
+
+/// Returns the length of what a segment or a part inherits from earlier lines.
+fn inherited(key_lines: &[String], init: Option<&Arc<DeclaredInit>>) -> usize {
+    length_of(key_lines) + init.map_or(0, |init| init.uri.len())
 }
 
 /// Removes duplicates from date ranges. If there are too many for a statement, it also removes the

@@ -4,7 +4,7 @@
 //! because the player talks to the peer's server. A date is added if the one that the origin wrote
 //! is no longer in the window.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use super::date;
@@ -184,8 +184,8 @@ impl<'a, F: Fn(&ObjectKey, &str) -> String> Writer<'a, F> {
         }
         // A key line replaces the previous line of the same key format. If there is no new line for
         // a format, METHOD=NONE must end the old one.
-        if self.keys.iter().any(|line| !keys.iter().any(|new| key_format(new) == key_format(line)))
-        {
+        let formats: BTreeSet<_> = keys.iter().map(|line| key_format(line)).collect();
+        if self.keys.iter().any(|line| !formats.contains(key_format(line))) {
             self.line("#EXT-X-KEY:METHOD=NONE");
         }
         keys.iter().for_each(|line| self.line(line));

@@ -24,7 +24,7 @@ pub fn rewrite(
     replace: impl Fn(Resource, &str) -> String,
 ) -> Result<String, PlaylistError> {
     let (text, _) = variables::replace(line::text(body)?, base, imported)?;
-    let (lines, base) = (line::read(&text)?, Base::new(base)?);
+    let (lines, base) = (line::read(&text)?, Base::new(base, body.len())?);
     let listed = if line::is_master(&lines) { Resource::Playlist } else { Resource::Media };
     let replaced = |resource, uri: &str| {
         base.resolve(uri, 0).map_or_else(|_| uri.to_owned(), |uri| replace(resource, &uri))
@@ -35,11 +35,12 @@ pub fn rewrite(
             LineKind::Comment(text) => text.to_owned(),
             LineKind::Uri(uri) => replaced(listed, uri),
             LineKind::Tag(tag) => match (resource_of(tag.name)?, tag.attributes().find("URI")) {
-                (Some(resource), Some(uri)) => tag.with_value(uri, &replaced(resource, uri.value)),
+                (Some(resource), Some(uri)) => tag.with_value(&uri, &replaced(resource, uri.value)),
                 _ => tag.with_absolute_uris(&base),
             },
         };
         rewritten.push('\n');
+        base.check()?;
     }
     Ok(rewritten)
 }

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use url::Url;
 
 use super::PlaylistError;
-use super::line::attributes;
+use super::line::Attributes;
+use crate::limits::{MAX_EXPANDED_LEN, MAX_MASTER_LEN, MAX_VARIABLES};
 
 const DEFINE: &str = "#EXT-X-DEFINE:";
 /// The maximum length of a playlist after replacement, as a multiple of its original length.
@@ -26,15 +27,24 @@ pub(super) fn replace<'a>(
     if !text.contains(DEFINE) && !text.contains("{$") {
         return Ok((text, defined));
     }
-    let most = text.len().saturating_mul(MOST_GROWTH);
+    let most = text.len().saturating_mul(MOST_GROWTH).min(MAX_EXPANDED_LEN);
+    let (mut definitions, mut defined_bytes) = (0, 0);
     let mut replaced = String::with_capacity(text.len());
     for line in text.lines() {
         if let Some(list) = line.trim_start().strip_prefix(DEFINE) {
+            definitions += 1;
+            if definitions > MAX_VARIABLES {
+                return Err(PlaylistError::Exceeds("the number of variables"));
+            }
             // Players may refuse a definition without a value even if nothing refers to it.
             let Some((name, value)) = define(list, uri, imported) else {
                 replaced.push('\n');
                 continue;
             };
+            defined_bytes += name.len() + value.len();
+            if defined_bytes > MAX_MASTER_LEN {
+                return Err(PlaylistError::Exceeds("the length of the variables"));
+            }
             if list.contains("QUERYPARAM=") {
                 // Players read the result from another URL, which does not have the query
                 // parameter.
@@ -44,7 +54,7 @@ pub(super) fn replace<'a>(
             }
             defined.insert(name, value);
         } else if line.contains("{$") && !is_remark(line) {
-            put_in(&mut replaced, line, &defined);
+            put_in(&mut replaced, line, &defined, most);
         } else {
             replaced.push_str(line);
         }
@@ -63,8 +73,7 @@ fn is_remark(line: &str) -> bool {
 
 /// Returns the variable that a tag defines, or `None` if its value is unknown.
 fn define(list: &str, uri: &str, imported: &Variables) -> Option<(String, String)> {
-    let attributes = attributes(list);
-    let get = |name| attributes.iter().find(|it| it.name == name).map(|it| it.value);
+    let get = |name| Attributes(list).get(name);
     if let Some(name) = get("NAME") {
         return Some((name.to_owned(), get("VALUE").unwrap_or_default().to_owned()));
     }
@@ -79,13 +88,15 @@ fn define(list: &str, uri: &str, imported: &Variables) -> Option<(String, String
 }
 
 /// Appends a line with its variables replaced. A reference without a definition stays as it is:
-/// titles may contain such text without meaning a variable.
-fn put_in(into: &mut String, line: &str, defined: &Variables) {
+/// titles may contain such text without meaning a variable. It stops replacing once the result is
+/// longer than `most`.
+fn put_in(into: &mut String, line: &str, defined: &Variables, most: usize) {
     let mut rest = line;
-    while let Some((before, after)) = rest.split_once("{$") {
+    while let Some((before, after)) = rest.split_once("{$")
+        && into.len() <= most
+    {
         into.push_str(before);
-        let variable = after.split_once('}').filter(|(name, _)| is_name(name));
-        match variable.and_then(|(name, behind)| Some((defined.get(name)?, behind))) {
+        match reference(after).and_then(|(name, behind)| Some((defined.get(name)?, behind))) {
             Some((value, behind)) => {
                 into.push_str(value);
                 rest = behind;
@@ -101,11 +112,12 @@ fn put_in(into: &mut String, line: &str, defined: &Variables) {
 
 /// Returns whether a text refers to a variable.
 pub(super) fn refers(text: &str) -> bool {
-    let mut references = text.split("{$").skip(1);
-    references.any(|it| it.split_once('}').is_some_and(|(name, _)| is_name(name)))
+    text.split("{$").skip(1).any(|it| reference(it).is_some())
 }
 
-fn is_name(text: &str) -> bool {
-    let of_name = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
-    !text.is_empty() && text.bytes().all(of_name)
+/// Reads the text after `{$`. Returns the name of the variable, and the text after the reference.
+fn reference(text: &str) -> Option<(&str, &str)> {
+    let of_name = |it: char| it.is_ascii_alphanumeric() || it == '-' || it == '_';
+    let (name, rest) = text.split_at(text.find(|it| !of_name(it)).filter(|end| *end > 0)?);
+    Some((name, rest.strip_prefix('}')?))
 }

@@ -10,6 +10,7 @@
 
 use std::collections::BTreeMap;
 
+use super::DeclaredTrack;
 use crate::hls::line::Tag;
 
 /// The attributes that are equal in all copies of a variant. Players compare them too.
@@ -30,7 +31,6 @@ pub(super) struct Copies {
 
 struct Variant {
     track: usize,
-    uri: String,
     /// The tag without the names of its groups.
     line: String,
     /// The pathways on which the variant is known.
@@ -41,7 +41,6 @@ struct Variant {
 
 struct Rendition {
     track: usize,
-    uri: String,
     line: String,
     group: String,
     traits: String,
@@ -57,12 +56,15 @@ pub(super) struct Originals {
 }
 
 impl Copies {
-    pub(super) fn variant(&mut self, tag: &Tag<'_>, uri: &str, track: usize) {
+    pub(super) fn entries(&self) -> usize {
+        self.variants.len() + self.renditions.len()
+    }
+
+    pub(super) fn variant(&mut self, tag: &Tag<'_>, track: usize) {
         let attributes = tag.attributes();
         let value = |name| attributes.get(name).unwrap_or_default().to_owned();
         self.variants.push(Variant {
             track,
-            uri: uri.to_owned(),
             line: attributes.without(tag, &GROUPS),
             // The default of the specification.
             pathways: vec![attributes.get("PATHWAY-ID").unwrap_or(".").to_owned()],
@@ -71,11 +73,10 @@ impl Copies {
         });
     }
 
-    pub(super) fn rendition(&mut self, tag: &Tag<'_>, uri: &str, track: usize) {
+    pub(super) fn rendition(&mut self, tag: &Tag<'_>, track: usize) {
         let attributes = tag.attributes();
         self.renditions.push(Rendition {
             track,
-            uri: uri.to_owned(),
             line: attributes.without(tag, &["URI"]),
             group: attributes.get("GROUP-ID").unwrap_or_default().to_owned(),
             traits: attributes.traits(RENDITION),
@@ -83,13 +84,15 @@ impl Copies {
     }
 
     /// Finds the original of each copy: the one that is listed first.
-    pub(super) fn originals(self) -> Originals {
+    pub(super) fn originals(self, tracks: &[DeclaredTrack]) -> Originals {
+        let places = Places::of(tracks);
+        let mut groups = Groups::new(&self.renditions, &places);
         let mut originals = Originals::default();
         let mut variants: Vec<Variant> = Vec::new();
         for variant in self.variants {
             let original = variants.iter_mut().find(|known| {
                 let is_new = !known.pathways.contains(&variant.pathways[0]);
-                is_new && known.traits == variant.traits || variant.repeats(known, &self.renditions)
+                is_new && known.traits == variant.traits || variant.repeats(known, &mut groups)
             });
             let Some(original) = original else {
                 variants.push(variant);
@@ -106,7 +109,8 @@ impl Copies {
         let is_original = |it: &Rendition| !originals.groups.contains_key(&it.group);
         let (known, copies): (Vec<_>, Vec<_>) = self.renditions.into_iter().partition(is_original);
         for (at, copy) in known.iter().enumerate() {
-            let same = |it: &&Rendition| it.line == copy.line && is_elsewhere(&it.uri, &copy.uri);
+            let same =
+                |it: &&Rendition| it.line == copy.line && places.is_elsewhere(it.track, copy.track);
             if let Some(original) = known[..at].iter().find(same) {
                 originals.add(copy.track, original.track);
             }
@@ -124,22 +128,46 @@ impl Copies {
 
 impl Variant {
     /// Returns whether this is the other variant at another host, with the same renditions.
-    fn repeats(&self, other: &Self, renditions: &[Rendition]) -> bool {
-        let mut groups = self.groups.iter().zip(&other.groups);
-        self.line == other.line
-            && is_elsewhere(&self.uri, &other.uri)
-            && groups.all(|(one, other)| one == other || are_copies(one, other, renditions))
+    fn repeats(&self, other: &Self, groups: &mut Groups<'_>) -> bool {
+        let mut names = self.groups.iter().zip(&other.groups);
+        groups.places.is_elsewhere(self.track, other.track)
+            && self.line == other.line
+            && names.all(|(one, other)| one == other || groups.are_copies(one, other))
     }
 }
 
-/// Returns whether two groups have the same renditions at different hosts.
-fn are_copies(one: &str, other: &str, renditions: &[Rendition]) -> bool {
-    let members = |group: &str| renditions.iter().filter(|it| it.group == group).collect();
-    let (one, other): (Vec<_>, Vec<_>) = (members(one), members(other));
-    let has_copy = |it: &&Rendition| {
-        other.iter().any(|copy| it.traits == copy.traits && is_elsewhere(&it.uri, &copy.uri))
-    };
-    !one.is_empty() && one.len() == other.len() && one.iter().all(has_copy)
+/// The rendition groups. Many variants name the same ones, so each pair is compared only once.
+struct Groups<'a> {
+    members: BTreeMap<&'a str, Vec<&'a Rendition>>,
+    places: &'a Places,
+    compared: BTreeMap<(&'a str, &'a str), bool>,
+}
+
+impl<'a> Groups<'a> {
+    fn new(renditions: &'a [Rendition], places: &'a Places) -> Self {
+        let mut members = BTreeMap::<_, Vec<_>>::new();
+        for rendition in renditions {
+            members.entry(rendition.group.as_str()).or_default().push(rendition);
+        }
+        Self { members, places, compared: BTreeMap::new() }
+    }
+
+    /// Returns whether two groups have the same renditions at different hosts.
+    fn are_copies(&mut self, one: &str, other: &str) -> bool {
+        let [Some((one, own)), Some((other, others))] =
+            [one, other].map(|name| self.members.get_key_value(name))
+        else {
+            return false;
+        };
+        let has_copy = |it: &&Rendition| {
+            let is_copy = |copy: &&Rendition| {
+                self.places.is_elsewhere(it.track, copy.track) && it.traits == copy.traits
+            };
+            others.iter().any(is_copy)
+        };
+        own.len() == others.len()
+            && *self.compared.entry((one, other)).or_insert_with(|| own.iter().all(has_copy))
+    }
 }
 
 impl Originals {
@@ -152,14 +180,23 @@ impl Originals {
     }
 }
 
-/// Returns whether two addresses have the same file name at different hosts.
-fn is_elsewhere(one: &str, other: &str) -> bool {
-    let parts = |uri: &str| {
-        let path = uri.split(['?', '#']).next().unwrap_or_default().to_owned();
-        let host = path.split('/').nth(2).unwrap_or_default().to_owned();
-        let name = path.rsplit('/').next().unwrap_or_default().to_owned();
-        (host, name)
-    };
-    let ((host, name), (other_host, other_name)) = (parts(one), parts(other));
-    host != other_host && name == other_name
+/// For each track, the first one with the same host and the first one with the same file name.
+struct Places(Vec<[Option<usize>; 2]>);
+
+impl Places {
+    fn of(tracks: &[DeclaredTrack]) -> Self {
+        let paths =
+            tracks.iter().map(|track| track.uri.split(['?', '#']).next().unwrap_or_default());
+        let parts: Vec<_> = paths.map(|it| [it.split('/').nth(2), it.rsplit('/').next()]).collect();
+        let first = |own: &[Option<&str>; 2]| {
+            [0, 1].map(|part| parts.iter().position(|other| other[part] == own[part]))
+        };
+        Self(parts.iter().map(first).collect())
+    }
+
+    /// Returns whether two tracks have the same file name at different hosts.
+    fn is_elsewhere(&self, one: usize, other: usize) -> bool {
+        let ([host, name], [other_host, other_name]) = (self.0[one], self.0[other]);
+        host != other_host && name == other_name
+    }
 }

@@ -4,10 +4,11 @@
 //! Invariant: the result is what the whole playlist would have given. If that is not certain, the
 //! update is refused, and the whole playlist has to be requested.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{Parser, newest};
-use crate::hls::line::{Line, LineKind, attributes};
+use super::{Parser, inherited, length_of, newest};
+use crate::hls::line::{Attributes, Line, LineKind};
 use crate::hls::media::{MediaPlaylist, Segment};
 use crate::hls::{PlaylistError, date};
 
@@ -18,8 +19,8 @@ pub(super) struct Delta {
     /// The index of the line after the tag.
     pub(super) behind: usize,
     skipped: usize,
-    /// The ids of removed date ranges, if the update leaves out date ranges too.
-    removed: Option<Vec<String>>,
+    /// The ids of removed date ranges, separated by tabs, if the update leaves out date ranges too.
+    removed: Option<String>,
     known: MediaPlaylist,
 }
 
@@ -45,7 +46,7 @@ impl Delta {
         Ok(Some(Self {
             behind: index + 1,
             skipped: skipped.ok_or_else(|| tag.malformed("SKIPPED-SEGMENTS is missing"))?,
-            removed: removed.map(|ids| ids.split('\t').map(str::to_owned).collect()),
+            removed: removed.map(str::to_owned),
             known,
         }))
     }
@@ -64,7 +65,7 @@ impl Delta {
             return Err(PlaylistError::Skipped);
         }
         match self.removed {
-            Some(removed) => Ok(with_date_ranges(playlist, self.known.lines, &removed)),
+            Some(removed) => Ok(with_date_ranges(playlist, &self.known.lines, &removed)),
             None => Ok(playlist),
         }
     }
@@ -81,37 +82,32 @@ fn is_same(known: &Segment, listed: &Segment) -> bool {
 }
 
 /// Adds the known date ranges that were neither removed nor changed.
-fn with_date_ranges(
-    mut playlist: MediaPlaylist,
-    known: Vec<String>,
-    removed: &[String],
-) -> MediaPlaylist {
+fn with_date_ranges(mut playlist: MediaPlaylist, known: &[String], removed: &str) -> MediaPlaylist {
     let is_date_range = |line: &String| line.starts_with(DATE_RANGE);
     let begin = playlist.lines.iter().position(is_date_range).unwrap_or(playlist.lines.len());
     let listed = playlist.lines.split_off(begin);
-    let kept = known.into_iter().filter(|line| {
-        let id = id_of(line);
-        is_date_range(line)
-            && !removed.iter().any(|removed| Some(removed.as_str()) == id)
-            && !listed.iter().any(|listed| id_of(listed) == id)
-    });
-    let all = kept.chain(listed.iter().cloned()).collect();
+    let known = known.iter().filter(|line| is_date_range(line));
+    let mut unchanged: BTreeSet<_> = known.clone().map(|line| id_of(line)).collect();
+    for id in removed.split('\t').map(Some).chain(listed.iter().map(|line| id_of(line))) {
+        unchanged.remove(&id);
+    }
+    let kept = known.filter(|line| unchanged.contains(&id_of(line)));
+    let all = kept.chain(&listed).cloned().collect();
     playlist.lines.extend(newest(all));
     playlist
 }
 
 fn id_of(date_range: &str) -> Option<&str> {
-    let list = attributes(date_range.strip_prefix(DATE_RANGE)?);
-    list.iter().find(|it| it.name == "ID").map(|id| id.value)
+    Attributes(date_range.strip_prefix(DATE_RANGE)?).get("ID")
 }
 
-impl Parser {
+impl Parser<'_> {
     /// Continues after the segments that the update leaves out, as if they had been listed here.
     pub(super) fn resume(&mut self, delta: &mut Delta) -> Result<(), PlaylistError> {
         let known = &mut delta.known.segments;
         known.retain(|segment| segment.sequence >= self.media_sequence);
         let begins = known.first().is_some_and(|first| first.sequence == self.media_sequence);
-        if !begins || known.len() < delta.skipped {
+        if !begins || known.len() < delta.skipped || !self.segments.is_empty() {
             return Err(PlaylistError::Skipped);
         }
         let mut skipped: Vec<Segment> = known.drain(..delta.skipped).collect();
@@ -129,7 +125,8 @@ impl Parser {
         // Lines before the tag belong to the first segment of the playlist.
         let head = std::mem::take(&mut self.pending.lines);
         if let Some(first) = skipped.first_mut() {
-            let head = head.into_iter().filter(|line| !first.lines.contains(line));
+            let own: BTreeSet<_> = first.lines.iter().collect();
+            let head = head.into_iter().filter(|line| !own.contains(line));
             first.lines = head.chain(first.lines.clone()).collect();
         }
         for segment in skipped {
@@ -152,6 +149,9 @@ impl Parser {
                 _ => {}
             }
         }
+        // Otherwise each update could add as much again.
+        self.base.budget.carry_over(segment.uri.len() + length_of(&segment.lines));
+        self.repeated.carry_over(inherited(&segment.key_lines, segment.init.as_ref()));
         segment.discontinuity_sequence = self.discontinuity_sequence;
         segment.program_date_time_ms = self.advance_clock(segment.duration);
         self.segments.push(segment);
@@ -161,8 +161,6 @@ impl Parser {
 /// Returns an `EXT-X-KEY` line with its key format.
 fn keyed(line: &str) -> (String, String) {
     let (_, list) = line.split_once(':').unwrap_or_default();
-    let attributes = attributes(list);
-    let format = attributes.iter().find(|it| it.name == "KEYFORMAT");
-    let format = format.map_or("identity", |format| format.value);
+    let format = Attributes(list).get("KEYFORMAT").unwrap_or("identity");
     (format.to_owned(), line.to_owned())
 }
