@@ -4,6 +4,8 @@
 //! whole playlist if it is written before the first segment again after that segment has changed,
 //! and is not written before the second segment.
 
+use std::collections::BTreeSet;
+
 use espalier_media::hls::{MediaPlaylist, Segment};
 
 /// Tags that apply to one segment, or to the media from that segment on.
@@ -35,6 +37,7 @@ impl LastingLines {
         if let Some((sequence, before)) = &self.last
             && *sequence != first.sequence
         {
+            let before: BTreeSet<_> = before.iter().collect();
             let lasting = said.iter().filter(|line| before.contains(line));
             self.lines = lasting.cloned().collect();
         }
@@ -49,8 +52,8 @@ impl LastingLines {
 
 fn said_before(first: &Segment, second: &Segment) -> Vec<String> {
     let of_segment = |line: &str| OF_SEGMENTS.iter().any(|tag| line.starts_with(tag));
-    let lines = first.lines.iter();
-    lines.filter(|line| !of_segment(line) && !second.lines.contains(line)).cloned().collect()
+    let (lines, repeated) = (first.lines.iter(), BTreeSet::from_iter(&second.lines));
+    lines.filter(|line| !of_segment(line) && !repeated.contains(line)).cloned().collect()
 }
 
 #[cfg(test)]

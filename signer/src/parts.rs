@@ -179,8 +179,8 @@ impl Parts {
         self.pipeline.relocate_parts(&playlist.parts);
         // New viewers need the beginning of a segment, so the first part is that of the newest
         // complete segment.
-        let begin = playlist.segments.iter().rev().map(|it| it.sequence);
-        let begin = begin.clone().find(|it| playlist.parts.iter().any(|part| part.sequence == *it));
+        let in_parts = playlist.parts.iter().map(|part| part.sequence);
+        let begin = in_parts.filter(|sequence| Some(*sequence) <= last_whole).max();
         let is_new = |part: &&Part| match self.newest {
             Some(newest) => (part.sequence, part.number) > newest,
             None => Some(part.sequence) >= begin,

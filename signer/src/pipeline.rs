@@ -237,9 +237,10 @@ impl Pipeline {
             let Listed::Segment { segment, init_sequence } = &mut pending.listed else {
                 continue;
             };
-            let Some(now) = listed.iter().find(|it| it.sequence == segment.sequence) else {
+            let Ok(at) = listed.binary_search_by_key(&segment.sequence, |it| it.sequence) else {
                 continue;
             };
+            let now = &listed[at];
             segment.uri.clone_from(&now.uri);
             segment.byte_range = now.byte_range;
             inits.extend(init_sequence.zip(now.init.clone()));
@@ -256,7 +257,8 @@ impl Pipeline {
                 continue;
             };
             let place = (part.sequence, part.number);
-            if let Some(now) = listed.iter().find(|it| (it.sequence, it.number) == place) {
+            if let Ok(at) = listed.binary_search_by_key(&place, |it| (it.sequence, it.number)) {
+                let now = &listed[at];
                 part.uri.clone_from(&now.uri);
                 part.byte_range = now.byte_range;
                 inits.extend(init_sequence.zip(now.init.clone()));

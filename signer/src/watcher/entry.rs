@@ -22,7 +22,8 @@ impl OriginPlaylist {
     fn parse(text: &[u8], uri: &str) -> Result<Self, PlaylistError> {
         Ok(match hls::parse(text, uri)? {
             Playlist::Master(master) => Self::Master(master),
-            Playlist::Media(_) => {
+            Playlist::Media(playlist) => {
+                drop(playlist);
                 let update = hls::parse_update(text, uri, &Variables::new(), None)?;
                 Self::Media(Box::new(update))
             }
