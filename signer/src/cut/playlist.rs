@@ -142,9 +142,11 @@ impl CutPlaylist {
         let mut control = String::from("CAN-BLOCK-RELOAD=YES");
         for line in self.listing.text.lines().map(str::trim) {
             if let Some(own) = line.strip_prefix("#EXT-X-SERVER-CONTROL:") {
-                control = format!("{control},{own}");
+                control.extend([",", own]);
             }
         }
+        // Each addition is written once, however often the origin repeats the line that it follows.
+        let (mut control, mut complete) = (Some(control), Vec::from_iter(&self.complete));
         for line in self.listing.text.lines().map(str::trim) {
             let is_replaced = ["#EXT-X-SERVER-CONTROL:", "#EXT-X-PREFETCH:"];
             if line.is_empty() || is_replaced.iter().any(|tag| line.starts_with(tag)) {
@@ -152,14 +154,16 @@ impl CutPlaylist {
             }
             if !line.starts_with('#')
                 && let Some(segment) = segments.next()
-                && let Some((uri, parts)) =
-                    self.complete.iter().find(|(uri, _)| *uri == segment.uri)
+                && let Some(at) = complete.iter().position(|(uri, _)| *uri == segment.uri)
             {
+                let (uri, parts) = complete.remove(at);
                 write_parts(&mut text, uri, parts);
             }
             text += line;
             text.push('\n');
-            if line.trim_start_matches('\u{feff}') == "#EXTM3U" {
+            if line.trim_start_matches('\u{feff}') == "#EXTM3U"
+                && let Some(control) = control.take()
+            {
                 // No part may be longer than the target, so it is rounded up.
                 let target = (self.longest * 1_000.0 - 1e-6).ceil() / 1_000.0;
                 let _infallible = writeln!(
@@ -282,6 +286,16 @@ mod tests {
             ),
         ] {
             assert!(listing(&text).is_none(), "{what}: {text}");
+        }
+    }
+
+    #[test]
+    fn repeated_lines_do_not_repeat_what_is_added() {
+        let text = plain(&"#EXTM3U\n#EXTINF:2,\n8.m4s\n".repeat(100)) + "#EXT-X-PREFETCH:9.m4s";
+        let mut playlist = CutPlaylist::new(listing(&text).unwrap());
+        playlist.add_complete("http://cdn.example/live/8.m4s".to_owned(), vec![CutPart::default()]);
+        for tag in ["#EXT-X-SERVER-CONTROL:", "#EXT-X-PART:"] {
+            assert_eq!(playlist.text().matches(tag).count(), 1, "{tag}");
         }
     }
 

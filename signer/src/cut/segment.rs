@@ -6,6 +6,9 @@ use espalier_media::fragment::{NoBoxes, Piece, Pieces, Timescale};
 
 /// The maximum duration of a part in seconds. A longer fragment is a part of its own.
 pub(super) const PART: f64 = 0.5;
+/// The maximum number of parts of a segment, enough for a minute. The last one takes the rest. Each
+/// part repeats the segment's URL in the playlist, and a fragment can be as short as 80 bytes.
+const MAX_PARTS: usize = 256;
 
 /// A part of a segment: a byte range of the segment's file.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -106,7 +109,7 @@ impl GrowingSegment {
         self.open.length += fragment.len() as u64;
         self.open.seconds += seconds;
         // Another fragment as long as this one would make the part too long.
-        if self.open.seconds + seconds > PART + 0.001 {
+        if self.open.seconds + seconds > PART + 0.001 && self.parts.len() + 1 < MAX_PARTS {
             self.end_part();
         }
         Ok(())
@@ -154,6 +157,16 @@ mod tests {
             next.push(&fragment(begin, true)).unwrap();
             assert_eq!(next.may_continue(), may_continue, "{begin}");
         }
+    }
+
+    #[test]
+    fn the_last_of_too_many_parts_takes_the_rest() {
+        let mut segment = growing();
+        let bytes = fragment(0, true).repeat(1_000);
+        segment.push(&bytes).unwrap();
+        segment.finish();
+        assert_eq!(segment.parts.len(), MAX_PARTS);
+        assert_eq!(segment.parts.iter().map(|it| it.length).sum::<u64>(), bytes.len() as u64);
     }
 
     #[test]
