@@ -216,7 +216,9 @@ impl Numbering {
         self.segments.extend(new.map(|segment| {
             let seen = recognise(segment);
             SegmentState {
-                discontinuity_sequence: seen.discontinuity_sequence.map(|it| it + before),
+                discontinuity_sequence: seen
+                    .discontinuity_sequence
+                    .map(|it| it.saturating_add(before)),
                 ..seen
             }
         }));

@@ -444,7 +444,7 @@ impl TrackWatcher {
         for segment in new {
             age -= segment.duration;
             let mut segment = segment.clone();
-            segment.discontinuity_sequence += before;
+            segment.discontinuity_sequence = segment.discontinuity_sequence.saturating_add(before);
             self.list(segment, age, target, now);
         }
     }

@@ -205,6 +205,21 @@ impl World {
     }
 }
 
+#[test]
+fn the_highest_discontinuity_number_does_not_overflow() {
+    let mut world = World::new();
+    let head = "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:0\n#EXTINF:2,\n0.ts\n";
+    for rest in [
+        format!("#EXT-X-DISCONTINUITY-SEQUENCE:{}\n", u64::MAX),
+        "#EXT-X-DISCONTINUITY\n#EXTINF:2,\n1.ts\n".to_owned(),
+    ] {
+        world.texts.push(format!("{head}{rest}"));
+        world.step(Step::AnswerPoll(Answer::Truth));
+        world.step(Step::Pass(3_000));
+    }
+    assert!(world.fetched.keys().any(|uri| uri.ends_with("/1.ts")), "{:?}", world.fetched);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 

@@ -49,7 +49,8 @@ impl Parts {
         let (track, sequence) = (whole.track.parts(), part.sequence);
         self.newest = Some((sequence, part.number));
         let mut part = part.clone();
-        part.discontinuity_sequence += whole.discontinuities;
+        part.discontinuity_sequence =
+            part.discontinuity_sequence.saturating_add(whole.discontinuities);
         let (init_sequence, goes_on) =
             self.place(sequence, part.discontinuity_sequence, part.init.as_deref(), whole);
         let known = self.known.entry(sequence).or_default();
@@ -117,7 +118,8 @@ impl Parts {
             return;
         }
         let mut segment = segment.clone();
-        segment.discontinuity_sequence += whole.discontinuities;
+        segment.discontinuity_sequence =
+            segment.discontinuity_sequence.saturating_add(whole.discontinuities);
         let (init_sequence, goes_on) =
             self.place(sequence, segment.discontinuity_sequence, segment.init.as_deref(), whole);
         let known = self.known.entry(sequence).or_default();

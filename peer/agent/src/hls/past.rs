@@ -94,7 +94,7 @@ impl Past {
         let known = self.track(header.track.whole());
         let earlier = known.filter(|it| it.epoch == header.epoch);
         let end = earlier.as_ref().map(|it| it.end);
-        if end.is_some_and(|end| end > first.sequence + AHEAD) {
+        if end.is_some_and(|end| end > first.sequence.saturating_add(AHEAD)) {
             return false;
         }
         let past = Arc::clone(self);
@@ -255,11 +255,12 @@ impl Listed {
             objects.extend(init.map(|init| (init.key, init)));
             for segment in run {
                 let mut descriptor = segment.descriptor(track, epoch, named, nothing.clone());
-                descriptor.discontinuity_sequence += before;
+                descriptor.discontinuity_sequence =
+                    segment.discontinuity_sequence.saturating_add(before);
                 objects.insert(descriptor.key, descriptor);
             }
         }
-        let end = playlist.last_sequence().map_or(0, |last| last + 1);
+        let end = playlist.last_sequence().map_or(0, |last| last.saturating_add(1));
         let first = playlist.segments.first().map_or(end, |it| it.sequence);
         let mut listed = Self { epoch, objects, first, end };
         if let Some(earlier) = &known.earlier {
