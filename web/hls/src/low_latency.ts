@@ -5,6 +5,7 @@ import {
   DATE,
   dated,
   discontinuitiesBefore,
+  firstDiscontinuity,
   firstSequence,
   keysAndMap,
   type InitOf,
@@ -106,7 +107,8 @@ export function lowLatencyPlaylist(
     const before = opening.lines.slice(0, -1);
     lines.push(...keysAndMap(opening, init, inForce), ...before);
     if (index + IN_PARTS + 1 >= segments.length) lines.push(...parts.map(partLine));
-    if (whole) lines.push(...whole.lines.filter((line) => !before.includes(line)), whole.uri);
+    const written = new Set(before);
+    if (whole) lines.push(...whole.lines.filter((line) => !written.has(line)), whole.uri);
   }
   const { endSequence } = header;
   const last = segments.at(-1);
@@ -228,19 +230,19 @@ export function withPast(text: string, before: string): string {
   const begin = isEvent ? from : Math.max(from, newestIn(text).sequence - count);
   const reaches = begin < first && from + count >= first;
   if (!reaches || !text.includes("#EXT-X-PART:")) return text;
-  const past = since(before, begin).split("\n");
+  const older = since(before, begin);
+  const past = older.split("\n");
   let left = first - begin;
   const end = past.findIndex((line) => line && !line.startsWith("#") && --left === 0) + 1;
-  const counted = past.find((line) => line.startsWith("#EXT-X-DISCONTINUITY-SEQUENCE:"));
   const lines = text.split("\n");
   const head = lines.findIndex((line) => line.startsWith("#EXT-X-DISCONTINUITY-SEQUENCE:"));
   return [
     ...lines.slice(0, head).filter((line) => !line.startsWith("#EXT-X-MEDIA-SEQUENCE:")),
     `#EXT-X-MEDIA-SEQUENCE:${begin}`,
-    counted ?? "#EXT-X-DISCONTINUITY-SEQUENCE:0",
+    `#EXT-X-DISCONTINUITY-SEQUENCE:${firstDiscontinuity(older)}`,
     ...past.slice(0, end).filter((line) => !HEAD.test(line)),
     // Keys of the past end here. The tree's own lines name the keys that follow, if there are any.
-    ...(past.some((line) => line.startsWith("#EXT-X-KEY:")) ? ["#EXT-X-KEY:METHOD=NONE"] : []),
+    ...(older.includes("#EXT-X-KEY:") ? ["#EXT-X-KEY:METHOD=NONE"] : []),
     ...lines.slice(head + 1),
   ].join("\n");
 }
@@ -265,7 +267,7 @@ export function since(text: string, sequence: number): string {
     if (line && !line.startsWith("#")) [left, date] = [left - 1, date + duration];
     return false;
   });
-  const before = Number(/^#EXT-X-DISCONTINUITY-SEQUENCE:(\d+)/m.exec(text)?.[1] ?? 0);
+  const before = firstDiscontinuity(text);
   const rest = lines.filter((line) => !line.startsWith("#EXT-X-DISCONTINUITY-SEQUENCE:"));
   return dated(rest, Number.isNaN(date) ? undefined : date)
     .join("\n")

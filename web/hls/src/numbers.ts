@@ -5,7 +5,7 @@
 import type { LevelDetails } from "hls.js";
 import type { PlayerList } from "./epochs.js";
 import { isApartFrom, type Had } from "./low_latency.js";
-import { firstSequence } from "./playlist.js";
+import { firstDiscontinuity, firstSequence } from "./playlist.js";
 import { withVectors } from "./vectors.js";
 
 /** A run of the packager. */
@@ -81,7 +81,7 @@ export class Numbers {
     if (!text.includes("#EXTINF:")) return text;
     const { offset, discontinuities } = this.#next(text, had, isAnew);
     if (offset === 0) return text;
-    const before = Number(/^#EXT-X-DISCONTINUITY-SEQUENCE:(\d+)/m.exec(text)?.[1] ?? 0);
+    const before = firstDiscontinuity(text);
     return withVectors(text)
       .replace(/^#EXT-X-(MEDIA|DISCONTINUITY)-SEQUENCE:.*\n/gm, "")
       .replace(

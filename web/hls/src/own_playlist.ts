@@ -58,11 +58,11 @@ class Reader {
     text: string,
   ) {
     this.sequence = firstSequence(text);
-    this.discontinuity = numberIn(text, "EXT-X-DISCONTINUITY-SEQUENCE");
+    this.discontinuity = firstDiscontinuity(text);
   }
 
   line(line: string): void {
-    const [, tag, value = ""] = /^#(EXT[^:]*):?(.*)$/.exec(line) ?? [];
+    const [, tag, value = ""] = /^#(EXT[^:]*):?(.*)/.exec(line) ?? [];
     switch (tag) {
       case undefined:
         if (line && !line.startsWith("#")) this.#segment(line);
@@ -99,8 +99,7 @@ class Reader {
   }
 
   #init(attributes: string): void {
-    const [, quoted, bare] = /URI=(?:"([^"]*)"|([^",]*))/.exec(attributes) ?? [];
-    const uri = quoted ?? bare;
+    const [, quoted, uri = quoted] = /URI=(?:"([^"]*)"|([^",]*))/.exec(attributes) ?? [];
     const range = /BYTERANGE="?([^",]*)/.exec(attributes)?.[1];
     if (uri) this.inits.push(this.#listed("init", uri, range ? rangeIn(range, 0) : undefined));
   }
@@ -120,8 +119,13 @@ export function firstSequence(text: string): number {
   return numberIn(text, "EXT-X-MEDIA-SEQUENCE");
 }
 
+/** Returns the number of discontinuities before a media playlist. */
+export function firstDiscontinuity(text: string): number {
+  return numberIn(text, "EXT-X-DISCONTINUITY-SEQUENCE");
+}
+
 function numberIn(text: string, tag: string): number {
-  return Number(new RegExp(`^\\s*#${tag}:\\s*(\\d+)`, "m").exec(text)?.[1] ?? 0);
+  return Number(new RegExp(`^[ \\t]*#${tag}:\\s*(\\d+)`, "m").exec(text)?.[1] ?? 0);
 }
 
 /**

@@ -3,7 +3,7 @@ import { initOf, type Descriptor, type MasterHeader, type TrackHeader } from "@e
 import { betweenParts, endsWithoutParts, inParts } from "./low_latency.js";
 import { absolute, rangeIn } from "./own_playlist.js";
 
-export { firstSequence } from "./own_playlist.js";
+export { firstDiscontinuity, firstSequence } from "./own_playlist.js";
 
 /** Returns the init section that a segment or a part needs. */
 export type InitOf = (one: Descriptor) => Descriptor | undefined;
@@ -126,7 +126,7 @@ export function dated(lines: readonly string[], ms: number | undefined): readonl
  * address of another segment, and would number all later segments wrongly.
  */
 function withDurations(text: string): string {
-  return text.replace(/^#EXTINF:(?!\s*(\d+\.?\d*|\.\d+)\s*(,|$)).*$/gm, (line) => {
+  return text.replace(/^#EXTINF:(?!\s*(\d+(\.\d*)?|\.\d+)\s*(,|$)).*$/gm, (line) => {
     const seconds = Math.max(parseFloat(line.slice("#EXTINF:".length)) || 0, 0);
     return `#EXTINF:${seconds},`;
   });

@@ -61,7 +61,8 @@ function attributesOf(playlist: string): Map<string, Map<string, string>> {
   const tags = /^#EXT-X-(?:STREAM-INF|MEDIA):(.*)(?:\r?\n([^#].*))?/gm;
   for (const [, list = "", below = ""] of playlist.matchAll(tags)) {
     const attributes = new Map<string, string>();
-    for (const [, name = "", value = ""] of list.matchAll(/([A-Z0-9-]+)=("[^"]*"|[^,]*)/g))
+    // Without a limit, a long word would be read to its end from each of its letters.
+    for (const [, name = "", value = ""] of list.matchAll(/([A-Z0-9-]{1,64})=("[^"]*"|[^,]*)/g))
       attributes.set(name, value.replace(/"/g, "").trim());
     const name = /^([a-z0-9-]+)\/index\.m3u8/.exec(attributes.get("URI") ?? below)?.[1];
     if (name) found.set(name, attributes);

@@ -3,23 +3,29 @@
 /** The values of variables by name. */
 export type Variables = ReadonlyMap<string, string>;
 
-const NONE: Variables = new Map();
+/** The signer refuses a playlist with more definitions. */
+const MAX_VARIABLES = 256;
+
+/** Returns how many characters may be added to a playlist, so that it grows in proportion to its length. */
+export const roomFor = (text: string): number => Math.min(256 * text.length, 2 ** 26);
 
 /**
  * Returns the variables that a playlist defines: itself, with a parameter of its URL, or by taking
  * them from the master playlist.
  */
-export function variablesIn(text: string, url: string, master: Variables = NONE): Variables {
+export function variablesIn(text: string, url: string, master?: Variables): Variables {
   const values = new Map<string, string>();
-  for (const [line] of text.matchAll(/^#EXT-X-DEFINE:.*$/gm)) {
+  for (const line of text.match(/^#EXT-X-DEFINE:.*$/gm)?.slice(0, MAX_VARIABLES) ?? []) {
     const attribute = (name: string) => new RegExp(`[:,]\\s*${name}="([^"]*)"`).exec(line)?.[1];
-    const define = (name: string | undefined, value: string | undefined) => {
-      if (name !== undefined && value !== undefined) values.set(name, value);
-    };
-    define(attribute("NAME"), attribute("VALUE"));
     const [imported, parameter] = [attribute("IMPORT"), attribute("QUERYPARAM")];
-    define(imported, master.get(imported ?? ""));
-    define(parameter, parameterOf(url, parameter ?? ""));
+    const name = parameter ?? imported ?? attribute("NAME");
+    if (!name) continue;
+    const value = parameter
+      ? parameterOf(url, name)
+      : imported
+        ? master?.get(name)
+        : attribute("VALUE");
+    if (value !== undefined) values.set(name, value);
   }
   return values;
 }
@@ -30,13 +36,21 @@ export function variablesIn(text: string, url: string, master: Variables = NONE)
  */
 function parameterOf(url: string, name: string): string | undefined {
   const query = /^[^?#]*\?([^#]*)/.exec(url)?.[1];
-  const value = new URLSearchParams(query).get(name) ?? undefined;
-  return value?.replace(/"/g, "%22").replace(/[\r\n]/g, "");
+  return new URLSearchParams(query)
+    .get(name)
+    ?.replace(/"/g, "%22")
+    .replace(/[\r\n]/g, "");
 }
 
-/** Replaces the variables of a playlist. Unknown ones stay, and hls.js reports them. */
-export function withVariables(text: string, url: string, master: Variables = NONE): string {
-  if (!text.includes("{$")) return text;
+/**
+ * Replaces the variables of a playlist. Unknown ones stay, and hls.js reports them. So do those
+ * that would make it far too long.
+ */
+export function withVariables(text: string, url: string, master?: Variables): string {
   const values = variablesIn(text, url, master);
-  return text.replace(/\{\$([\w-]+)\}/g, (written, name: string) => values.get(name) ?? written);
+  let room = roomFor(text);
+  return text.replace(/\{\$([\w-]+)\}/g, (written, name: string) => {
+    const value = values.get(name) ?? written;
+    return (room -= value.length) < 0 ? written : value;
+  });
 }

@@ -3,6 +3,7 @@
  * of an encrypted segment is its number at the origin (RFC 8216, section 5.2).
  */
 import { firstSequence } from "./playlist.js";
+import { roomFor } from "./variables.js";
 
 const KEY = "#EXT-X-KEY:";
 
@@ -12,6 +13,7 @@ export function withVectors(text: string): string {
   const skipped = /^#EXT-X-SKIP:.*SKIPPED-SEGMENTS=(\d+)/m.exec(text)?.[1] ?? 0;
   let sequence = BigInt(firstSequence(text)) + BigInt(skipped);
   let key: string | undefined;
+  let room = roomFor(text);
   const vector = () => `,IV=0x${sequence.toString(16).padStart(32, "0")}`;
   const lines = text.split("\n").flatMap((raw) => {
     const line = raw.trimEnd();
@@ -21,7 +23,7 @@ export function withVectors(text: string): string {
     }
     if (!line || line.startsWith("#")) return line;
     sequence++;
-    return key === undefined ? line : [line, key + vector()];
+    return key && (room -= key.length) > 0 ? [line, key + vector()] : line;
   });
   return lines.join("\n");
 }

@@ -3,6 +3,9 @@
  */
 import type { MasterTrack } from "./statement.js";
 
+/** The most CDNs that are used. Each pair of them is compared. */
+const MAX_CDNS = 8;
+
 const apart = (uri: string): [string, string] => {
   const at = uri.indexOf("?");
   return at < 0 ? [uri, ""] : [uri.slice(0, at), uri.slice(at)];
@@ -32,6 +35,6 @@ export function elsewhere(uri: string, track: Pick<MasterTrack, "uri" | "backupU
   const own = bases.find((base) => uri.startsWith(base));
   if (bases.length > 0)
     return bases.flatMap((base) => (own && base !== own ? base + uri.slice(own.length) : []));
-  const all = [track.uri, ...(track.backupUris ?? [])];
+  const all = [track.uri, ...(track.backupUris ?? [])].slice(0, MAX_CDNS);
   return all.flatMap((from) => all.flatMap((to) => (to === from ? [] : moved(uri, from, to))));
 }

@@ -55,8 +55,9 @@ export class Names {
     const known = this.#parsed.get(url);
     if (known) return known;
     const rest = [CMCD, ...this.#cuts].reduce((text, cut) => text.replace(cut, ""), url);
-    const apart = (path: string): string => path.replace(/\d+/g, "_$&_");
-    const parts = partsOf(this.splitsNumbers ? rest.replace(/(?<=\/\/[^/]*)\/[^?]*/, apart) : rest);
+    const apart = (_: string, host: string, path: string): string =>
+      host + path.replace(/\d+/g, "_$&_");
+    const parts = partsOf(this.splitsNumbers ? rest.replace(/(\/\/[^/]*)(\/[^?]*)/, apart) : rest);
     if (this.#parsed.size >= MAX_KNOWN) this.#parsed.clear();
     this.#parsed.set(url, parts);
     return parts;
