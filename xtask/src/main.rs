@@ -10,6 +10,7 @@ mod demo;
 mod dist;
 mod features;
 mod figures;
+mod fuzz;
 mod output;
 mod pages;
 mod picture;
@@ -43,6 +44,7 @@ Examples:
   cargo xtask bench datapath
   cargo xtask figures browsers
   cargo xtask soak --minutes 10
+  cargo xtask fuzz hls --seconds 60
   cargo xtask dist
   cargo xtask samples";
 
@@ -72,6 +74,8 @@ enum Command {
     },
     /// Run the cluster simulator with new seeds; fails if a run violates an invariant
     Soak(soak::SoakArgs),
+    /// Fuzz the parsers; fails if one panics, or needs too much memory or time
+    Fuzz(fuzz::FuzzArgs),
     /// Make release packages in target/dist
     Dist(dist::DistArgs),
     /// Store the samples with which later versions are checked against a release
@@ -95,6 +99,7 @@ fn main() -> ExitCode {
         Command::Bench { name, list: false } => bench::run(name.as_deref()),
         Command::Figures { section } => figures::write(section.as_deref()),
         Command::Soak(args) => soak::run(&args),
+        Command::Fuzz(args) => fuzz::run(&args),
         Command::Dist(args) => dist::run(&args).map(drop),
         Command::Samples(args) => samples::run(&args),
         Command::Installation(args) => dist::installation::run(&args),

@@ -7,7 +7,7 @@ use anyhow::Result;
 
 use crate::cargo::{cargo, programs_directory, workspace};
 use crate::dist::{apps, deployment, installation, quick_start};
-use crate::{features, pages, purity, tools};
+use crate::{features, fuzz, pages, purity, tools};
 
 /// A check with a name.
 pub(crate) struct Step {
@@ -83,6 +83,8 @@ pub(crate) const STEPS: &[Step] = &[
     Step { name: "e2e", always: true, what: "what the README promises, with real processes",
            action: Cargo(&["nextest", "run", "--workspace", "--status-level=pass", "--test-threads=2",
                            "--filterset", "binary(scenarios) & test(/^promises::/)"]) },
+    Step { name: "fuzz", always: false, what: "libFuzzer finds no input for which a parser fails or needs too much",
+           action: Own(fuzz::check) },
     Step { name: "web: more", always: false, what: "all other scenarios in Chromium and Firefox",
            action: Npm("web", &["run", "browser", "--", "--others"]) },
     Step { name: "web: packager", always: false, what: "DASH players share an encrypted stream from Shaka Packager",

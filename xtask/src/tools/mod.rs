@@ -46,6 +46,8 @@ use Origin::{Debian, Module, Toolchain, Wheel};
 /// The oldest version of Node.js that can build the web packages.
 const NODE: (u32, u32) = (20, 19);
 
+const FUZZING: &str = "fuzzing the parsers with libFuzzer";
+
 #[rustfmt::skip]
 const TOOLS: &[Tool] = &[
     Tool { program: "make", from: Debian("make"), needed: Test, why: "building the allocator of a node's memory" },
@@ -90,6 +92,8 @@ const TOOLS: &[Tool] = &[
     Tool { program: "npm", from: Wheel, needed: Test, why: "the dependencies of the packages for browsers" },
     Tool { program: "cargo-nextest", from: Wheel, needed: Test, why: "the test runner" },
     Tool { program: "cargo-deny", from: Wheel, needed: Test, why: "the check of licences, bans and sources" },
+    Tool { program: "cargo-fuzz", from: Wheel, needed: All, why: FUZZING },
+    Tool { program: "g++", from: Debian("g++"), needed: All, why: FUZZING },
     Tool { program: "grpc_reflection", from: Module, needed: Test, why: "the integrator's client in Python" },
     Tool { program: "cargo-fmt", from: Toolchain("rustfmt"), needed: Test, why: "the formatting check" },
     Tool { program: "cargo-clippy", from: Toolchain("clippy"), needed: Test, why: "the lints" },
@@ -102,7 +106,15 @@ const TOOLS: &[Tool] = &[
 /// When a tool is missing and cannot be installed. The error contains the command that installs it,
 /// if there is one.
 pub(crate) fn set_up(purpose: Needed) -> Result<()> {
-    let needed = TOOLS.iter().filter(|tool| tool.needed <= purpose);
+    install(TOOLS.iter().filter(|tool| tool.needed <= purpose))
+}
+
+/// Does the same as [`set_up`] for the tools that `cargo xtask fuzz` needs.
+pub(crate) fn set_up_fuzzing() -> Result<()> {
+    install(TOOLS.iter().filter(|tool| tool.why == FUZZING))
+}
+
+fn install(needed: impl Iterator<Item = &'static Tool>) -> Result<()> {
     let (there, missing): (Vec<&Tool>, Vec<&Tool>) = needed.partition(|tool| tool.is_there());
     if missing.is_empty() {
         say(format!("all {} tools are installed", there.len()));

@@ -144,6 +144,8 @@ fn admits(rates: &Rates, from: IpAddr) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use core::time::Duration;
+
     use super::*;
 
     #[test]
@@ -216,10 +218,7 @@ mod tests {
             let mut response = [0; 64];
             let received = asking.recv_from(&mut response);
             let (length, from) =
-                tokio::time::timeout(core::time::Duration::from_secs(10), received)
-                    .await
-                    .unwrap()
-                    .unwrap();
+                tokio::time::timeout(Duration::from_secs(10), received).await.unwrap().unwrap();
             assert_eq!(from.port(), port);
             assert_eq!(Some(response[..length].to_vec()), answer(&request, own));
         }

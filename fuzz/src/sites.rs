@@ -1,0 +1,13 @@
+//! The input is a file for `espalier sites import`.
+
+#[path = "../../cli/src/sites/file.rs"]
+mod file;
+
+use espalier_proto::convert::check_site_name;
+
+pub(crate) fn run(input: &[u8]) {
+    for entry in file::parse(input).unwrap_or_default() {
+        assert!(check_site_name(&entry.site).is_ok());
+        assert_eq!(file::subnet(&entry.subnet).map(|it| it.to_string()), Ok(entry.subnet));
+    }
+}
