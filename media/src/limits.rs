@@ -66,7 +66,7 @@ pub const MAX_EXPANDED_LEN: usize = 1024 * MAX_SEGMENTS;
 /// The maximum number of key formats that apply at one time. Each DRM system has one.
 pub const MAX_KEY_FORMATS: usize = 16;
 
-/// The maximum number of definitions of variables in a playlist.
+/// The maximum number of variables in a playlist. Each track keeps those of the master playlist.
 pub const MAX_VARIABLES: usize = 256;
 
 /// The maximum number of variants and renditions in a master playlist, including those that list a

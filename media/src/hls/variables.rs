@@ -28,22 +28,18 @@ pub(super) fn replace<'a>(
         return Ok((text, defined));
     }
     let most = text.len().saturating_mul(MOST_GROWTH).min(MAX_EXPANDED_LEN);
-    let (mut definitions, mut defined_bytes) = (0, 0);
+    let (parameters, mut defined_bytes) = (parameters(uri), 0);
     let mut replaced = String::with_capacity(text.len());
     for line in text.lines() {
         if let Some(list) = line.trim_start().strip_prefix(DEFINE) {
-            definitions += 1;
-            if definitions > MAX_VARIABLES {
-                return Err(PlaylistError::Exceeds("the number of variables"));
-            }
             // Players may refuse a definition without a value even if nothing refers to it.
-            let Some((name, value)) = define(list, uri, imported) else {
+            let Some((name, value)) = define(list, &parameters, imported) else {
                 replaced.push('\n');
                 continue;
             };
             defined_bytes += name.len() + value.len();
-            if defined_bytes > MAX_MASTER_LEN {
-                return Err(PlaylistError::Exceeds("the length of the variables"));
+            if defined_bytes > MAX_MASTER_LEN || defined.len() == MAX_VARIABLES {
+                return Err(PlaylistError::Exceeds("the number or the length of the variables"));
             }
             if list.contains("QUERYPARAM=") {
                 // Players read the result from another URL, which does not have the query
@@ -72,7 +68,7 @@ fn is_remark(line: &str) -> bool {
 }
 
 /// Returns the variable that a tag defines, or `None` if its value is unknown.
-fn define(list: &str, uri: &str, imported: &Variables) -> Option<(String, String)> {
+fn define(list: &str, parameters: &Variables, imported: &Variables) -> Option<(String, String)> {
     let get = |name| Attributes(list).get(name);
     if let Some(name) = get("NAME") {
         return Some((name.to_owned(), get("VALUE").unwrap_or_default().to_owned()));
@@ -80,11 +76,19 @@ fn define(list: &str, uri: &str, imported: &Variables) -> Option<(String, String
     if let Some(name) = get("IMPORT") {
         return Some((name.to_owned(), imported.get(name)?.clone()));
     }
-    let (name, url) = (get("QUERYPARAM")?, Url::parse(uri).ok()?);
-    let (_, value) = url.query_pairs().find(|(key, _)| key == name)?;
-    // Players decode the value too. It is inserted into URLs, where these characters mean the same.
-    let value = value.replace('"', "%22").replace(['\r', '\n'], "");
-    Some((name.to_owned(), value))
+    let name = get("QUERYPARAM")?;
+    Some((name.to_owned(), parameters.get(name)?.clone()))
+}
+
+/// Returns the first value of each parameter in a URI's query.
+fn parameters(uri: &str) -> Variables {
+    let mut all = Variables::new();
+    for (name, value) in Url::parse(uri).iter().flat_map(Url::query_pairs) {
+        // Players decode the value too. It is inserted into URLs, where these characters mean the same.
+        let value = value.replace('"', "%22").replace(['\r', '\n'], "");
+        all.entry(name.into_owned()).or_insert(value);
+    }
+    all
 }
 
 /// Appends a line with its variables replaced. A reference without a definition stays as it is:

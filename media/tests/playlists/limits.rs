@@ -31,7 +31,7 @@ fn a_playlist_that_grows_is_refused_with_the_cause() {
     let table = [
         (1, variable(50_000) + &"{$v}".repeat(25_000), "after the variables are replaced"),
         (1, variable(100_000), "the length of the variables"),
-        (1, variable(1).repeat(257), "the number of variables"),
+        (1, (0..257).map(|name| format!("#EXT-X-DEFINE:NAME={name}\n")).collect(), "the number or the length"),
         (1, (0..17).map(|format| key(format, 1)).collect(), "the number of key formats"),
         (1, key(0, 60_000) + &key(1, 1).repeat(5_000), "repeated tags"),
         (1, key(0, 10_000) + &segments, "each segment's keys"),
@@ -78,6 +78,15 @@ fn a_day_with_three_drm_systems_and_a_long_token_is_parsed() {
 fn references_that_are_not_closed_stay() {
     let playlist = media(&format!("{HEAD}#EXT-X-A:{}\n{SEGMENT}", "{$".repeat(8_000_000)));
     assert_eq!(playlist.segments.len(), 1);
+}
+
+/// Reading the URI again for each definition would take as long.
+#[test]
+fn many_definitions_read_a_long_query_once() {
+    let text = [HEAD, &"#EXT-X-DEFINE:QUERYPARAM=\"b\"\n".repeat(500_000), SEGMENT].concat();
+    let base = format!("{BASE}{}", "&a".repeat(30_000));
+    let playlist = hls::parse_media_playlist(text.as_bytes(), &base, &Variables::new());
+    assert_eq!(playlist.map(|it| it.segments.len()), Ok(1));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 /** The values of variables by name. */
 export type Variables = ReadonlyMap<string, string>;
 
-/** The signer refuses a playlist with more definitions. */
+/** The signer refuses a playlist with more variables. */
 const MAX_VARIABLES = 256;
 
 /** Returns how many characters may be added to a playlist, so that it grows in proportion to its length. */
