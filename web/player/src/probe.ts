@@ -30,7 +30,7 @@ export async function probe(source: string, isMaster = true): Promise<Probe> {
     const text = (await answer.text()).trim();
     if ("MediaSource" in globalThis && lacksDecoder(text, (it) => MediaSource.isTypeSupported(it)))
       return { state: "codec" };
-    const variant = /^#EXT-X-STREAM-INF.*(?:\s+#.*)*\s+([^#\s].*)/m.exec(text)?.[1];
+    const variant = firstVariant(text);
     // A player resolves the variables in such an address.
     if (variant?.includes("{$")) return { ...UNKNOWN, isDash: false, mark: String(Date.now()) };
     return variant && isMaster ? await probe(new URL(variant, answer.url).href, false) : read(text);
@@ -42,6 +42,12 @@ export async function probe(source: string, isMaster = true): Promise<Probe> {
       () => ({ state: isInsecure ? "insecure" : "offline" }),
     );
   }
+}
+
+/** Returns the URL of a master playlist's first variant. */
+export function firstVariant(text: string): string | undefined {
+  const start = text.search(/^#EXT-X-STREAM-INF/m);
+  return start < 0 ? undefined : /^[ \t]*([^#\s].*)/m.exec(text.slice(start))?.[1];
 }
 
 /** Whether all variants of a master playlist are in HEVC or AV1 of a kind that is not supported. */

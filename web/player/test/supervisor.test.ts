@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { lacksDecoder, read, type Probe } from "../src/probe.js";
+import { firstVariant, lacksDecoder, read, type Probe } from "../src/probe.js";
 import { Supervisor } from "../src/supervisor.js";
 
 const playlist = (count: number, end = ""): Probe =>
@@ -71,4 +71,10 @@ test.each([
 ])("a browser with AV1 but without HEVC lacks a decoder for %j: %s", (variants, lacks) => {
   const text = variants.map((it) => `#EXT-X-STREAM-INF:BANDWIDTH=1,CODECS="${it}"\na.m3u8\n`);
   expect(lacksDecoder(`#EXTM3U\n${text.join("")}`, (type) => type.includes("av01"))).toBe(lacks);
+});
+
+test("the first variant is found after any number of comments", () => {
+  const start = `#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1${" #".repeat(1_000)}\r\n`;
+  expect(firstVariant(`${start}\n # a\n low.m3u8\r\nhigh.m3u8`)).toBe("low.m3u8");
+  expect([start, "#EXTM3U\n0.ts"].map(firstVariant)).toEqual([undefined, undefined]);
 });
