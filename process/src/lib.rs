@@ -1,5 +1,5 @@
 //! Code that all Espalier programs share: exit codes, logging, shutdown signals, command-line
-//! values and addresses.
+//! values, addresses and counts by network.
 //!
 //! The `main` function of a program is a single call of [`run`]. It parses the arguments, sets up
 //! logging, runs the program on a tokio runtime, and turns a [`Failure`] into a message and an
@@ -22,6 +22,7 @@ mod failure;
 mod header;
 mod help;
 mod logging;
+mod network_counts;
 mod plain;
 mod retry_after;
 mod run;
@@ -37,6 +38,7 @@ pub use exit::ExitCode;
 pub use failure::{Failure, OrFail, SELF_SIGNED_ADVICE};
 pub use header::{HeaderError, header_lines};
 pub use logging::{LogArgs, LogFormat, silence_terminal_logs};
+pub use network_counts::{Counted, NetworkCounts, network_of};
 pub use plain::{has_invisible, lines, one_line};
 pub use retry_after::retry_after;
 pub use run::{run, run_quietly};

@@ -2,9 +2,7 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Arc, Mutex};
-
-use crate::groups::lock;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Returns the network that counts as one client: an IPv4 address, or the first 56 bits of an IPv6
 /// address, which is what providers usually give to one home (RFC 6177).
@@ -59,6 +57,11 @@ impl NetworkCounts {
             Counted(self.clone(), network)
         })
     }
+}
+
+/// No code panics while it holds the lock, so the counts behind a poisoned one are intact.
+fn lock(counts: &Mutex<Counts>) -> MutexGuard<'_, Counts> {
+    counts.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Drop for Counted {

@@ -2,14 +2,15 @@
 //!
 //! This module does not check who may read. The host wraps the service in its own access checks.
 
+use std::net::{IpAddr, Ipv4Addr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use espalier_process::{Counted, NetworkCounts};
 use espalier_proto::v1::signer_service_server::{SignerService, SignerServiceServer};
 use espalier_proto::v1::{FeedMessage, GetSignerRequest, Signer, WatchStatementsRequest};
 use futures::{Stream, stream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::{Request, Response, Status};
 use url::Url;
 
@@ -43,13 +44,13 @@ impl<L: SignerLookup> SignerLookup for Arc<L> {
 /// The limits of a [`StatementService`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ServiceLimits {
-    /// The maximum number of open feeds over all channels.
+    /// The maximum number of open feeds over all channels. One network gets at most half of those left.
     pub max_streams: usize,
 }
 
 impl Default for ServiceLimits {
     fn default() -> Self {
-        Self { max_streams: 4_096 }
+        Self { max_streams: 8_192 }
     }
 }
 
@@ -57,18 +58,39 @@ impl Default for ServiceLimits {
 #[derive(Debug)]
 pub struct StatementService<L> {
     lookup: L,
-    streams: Arc<Semaphore>,
+    limits: ServiceLimits,
+    feeds: NetworkCounts,
 }
 
 impl<L: SignerLookup> StatementService<L> {
     /// Creates the service.
     pub fn new(lookup: L, limits: ServiceLimits) -> Self {
-        Self { lookup, streams: Arc::new(Semaphore::new(limits.max_streams)) }
+        Self { lookup, limits, feeds: NetworkCounts::default() }
     }
 
     /// Wraps the service for a tonic router.
     pub fn into_server(self) -> SignerServiceServer<Self> {
         SignerServiceServer::new(self)
+    }
+
+    /// Opens a feed for a client whose network may have at most `limit` of them.
+    ///
+    /// # Errors
+    /// `NOT_FOUND` for an unknown channel, and `RESOURCE_EXHAUSTED` if there are too many feeds.
+    pub fn open_feed(
+        &self,
+        request: WatchStatementsRequest,
+        client: IpAddr,
+        limit: usize,
+    ) -> Result<<Self as SignerService>::WatchStatementsStream, Status> {
+        let signer = self.find(&request.channel)?;
+        let counted = self.feeds.share(client, limit, self.limits.max_streams);
+        let counted = counted
+            .ok_or_else(|| Status::resource_exhausted("too many open feeds: try again later"))?;
+        let subscription = signer.subscribe(request.parts).with_unread(request.unread);
+        let open = OpenFeed { subscription, _counted: counted };
+        // The stream does not hold the handle, so the signer stops when its host drops it.
+        Ok(Box::pin(stream::try_unfold(Some(open), next_message)))
     }
 
     fn find(&self, channel: &str) -> Result<SignerHandle, Status> {
@@ -97,15 +119,8 @@ impl<L: SignerLookup> SignerService for StatementService<L> {
         &self,
         request: Request<WatchStatementsRequest>,
     ) -> Result<Response<Self::WatchStatementsStream>, Status> {
-        let signer = self.find(&request.get_ref().channel)?;
-        let permit = Arc::clone(&self.streams)
-            .try_acquire_owned()
-            .map_err(|_| Status::resource_exhausted("too many open feeds: try again later"))?;
-        let WatchStatementsRequest { parts, unread, .. } = request.into_inner();
-        let open =
-            OpenFeed { subscription: signer.subscribe(parts).with_unread(unread), _permit: permit };
-        // The stream does not hold the handle, so the signer stops when its host drops it.
-        Ok(Response::new(Box::pin(stream::try_unfold(Some(open), next_message))))
+        let client = request.remote_addr().map_or(Ipv4Addr::UNSPECIFIED.into(), |it| it.ip());
+        self.open_feed(request.into_inner(), client, usize::MAX).map(Response::new)
     }
 }
 
@@ -128,7 +143,7 @@ pub fn without_secrets(uri: &str) -> String {
 struct OpenFeed {
     subscription: Subscription,
     /// Released when the client closes the stream.
-    _permit: OwnedSemaphorePermit,
+    _counted: Counted,
 }
 
 async fn next_message(

@@ -54,9 +54,7 @@ pub use gateways::{are_apart, is_gateway};
 pub use handle::ClusterHandle;
 pub use identity::Identity;
 pub use json_file::FileError;
-pub use listener::{
-    Connection, ConnectionInfo, Counted, Listener, NetworkCounts, UntrustedConnections, network_of,
-};
+pub use listener::{Connection, ConnectionInfo, Listener, UntrustedConnections};
 pub use managed_group::ManagedGroup;
 pub use member::{Member, MemberTasks};
 pub use network::connections::BadAddress;

@@ -4,7 +4,6 @@
 //! after a long silence, and each network may only have a limited number of such connections. So
 //! clients that only open connections cannot exhaust the node.
 
-mod network_counts;
 mod untrusted_connections;
 
 use std::io;
@@ -25,7 +24,6 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 use tonic::transport::server::Connected;
 
-pub use self::network_counts::{Counted, NetworkCounts, network_of};
 pub use self::untrusted_connections::UntrustedConnections;
 use self::untrusted_connections::{Permit, TrustState};
 use crate::tls::{Certificates, NodeName};

@@ -264,7 +264,8 @@ async fn a_reader_that_falls_behind_is_ended() {
 #[tokio::test]
 async fn open_feeds_are_bounded_and_given_back() {
     let (_live, signer) = live_signer().await;
-    let served = serve(&signer, any_port(), ServiceLimits { max_streams: 1 }).await;
+    let served = serve(&signer, any_port(), ServiceLimits { max_streams: 2 }).await;
+    // One network gets half of them.
     let mut client = served.client().await;
     let first = client.watch_statements(watch("news")).await.expect("a feed");
     let refused = client.watch_statements(watch("news")).await.expect_err("one too many");

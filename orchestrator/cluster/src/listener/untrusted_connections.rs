@@ -4,7 +4,8 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use super::network_counts::{Counted, NetworkCounts};
+use espalier_process::{Counted, NetworkCounts};
+
 use crate::groups::lock;
 
 /// The untrusted connections that all networks share. The systemd unit allows 262,144 open files.

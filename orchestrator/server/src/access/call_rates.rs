@@ -7,7 +7,7 @@ use core::num::NonZeroU32;
 use core::time::Duration;
 use std::net::IpAddr;
 
-use espalier_cluster::{Counted, NetworkCounts, network_of};
+use espalier_process::{Counted, NetworkCounts, network_of};
 use governor::clock::{Clock as _, DefaultClock};
 use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
 

@@ -7,7 +7,7 @@ use core::num::NonZeroU32;
 use core::time::Duration;
 use std::net::{IpAddr, Ipv4Addr};
 
-use espalier_cluster::{Counted, NetworkCounts, network_of};
+use espalier_process::{Counted, NetworkCounts, network_of};
 use espalier_token::Claims;
 use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
 use hmac::Mac as _;

@@ -30,8 +30,9 @@ use core::time::Duration;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use espalier_cluster::{ClusterHandle, NetworkCounts};
+use espalier_cluster::ClusterHandle;
 use espalier_orchestrator_core::state::PROGRAMS_FORMAT;
+use espalier_process::NetworkCounts;
 use espalier_token::{Claims, VerifyError, named_by, verify_late};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;

@@ -4,7 +4,7 @@
 use core::pin::Pin;
 use std::sync::Arc;
 
-use espalier_cluster::{ConnectionInfo, Counted, NetworkCounts};
+use espalier_cluster::ConnectionInfo;
 use espalier_orchestrator_core::ChannelId;
 use espalier_proto::v1;
 use espalier_proto::v1::signer_service_server::SignerService;
@@ -12,7 +12,7 @@ use espalier_signer::{ServiceLimits, StatementService};
 use espalier_token::Claims;
 use futures::future::{BoxFuture, OptionFuture};
 use futures::{FutureExt as _, Stream, StreamExt as _};
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 
 use crate::access::{Access, ClientAddress, Scope, is_guest};
 use crate::api::Opaque;
@@ -22,8 +22,7 @@ use crate::channels::directory::{Channel, Directory, User};
 use crate::channels::registry::ChannelRecord;
 use crate::node::metrics::limit_reached;
 
-/// The most open feeds. The viewers of one network get at most half of what is left.
-const MAX_FEEDS: usize = 8_192;
+type Feed = Pin<Box<dyn Stream<Item = Result<v1::FeedMessage, Status>> + Send>>;
 
 /// Ends when the stored issuer of a viewer's token has been deleted, if it has one.
 type IssuerDeleted = Option<BoxFuture<'static, ()>>;
@@ -39,8 +38,6 @@ enum Reader {
 /// Adds this node's authorization checks to the signer crate's service.
 pub(crate) struct SignerApi {
     inner: StatementService<Arc<Directory>>,
-    /// The feeds of viewers.
-    feeds: NetworkCounts,
     directory: Arc<Directory>,
     /// Checks the callers. `None` on the listener for other nodes, which may read all statements
     /// and pass them on to their own viewers.
@@ -50,11 +47,7 @@ pub(crate) struct SignerApi {
 impl SignerApi {
     pub(crate) fn new(directory: &Arc<Directory>, access: Option<Arc<Access>>) -> Self {
         Self {
-            inner: StatementService::new(
-                Arc::clone(directory),
-                ServiceLimits { max_streams: MAX_FEEDS },
-            ),
-            feeds: NetworkCounts::default(),
+            inner: StatementService::new(Arc::clone(directory), ServiceLimits::default()),
             directory: Arc::clone(directory),
             access,
         }
@@ -94,16 +87,17 @@ impl SignerApi {
         Ok(reader)
     }
 
-    /// Counts a viewer's feed. An address without a token gets as many as it may have guests.
-    fn count<T>(&self, request: &Request<T>) -> Result<Counted, Status> {
+    /// Opens a feed. A network without a token gets as many as it may have guests.
+    fn open_feed(&self, request: Request<v1::WatchStatementsRequest>) -> Result<Feed, Status> {
         let address = ClientAddress::of(request.extensions());
         let limit = match is_guest(request.metadata().as_ref()) {
             true => self.directory.limits().guests_per_address as usize,
-            false => MAX_FEEDS,
+            false => usize::MAX,
         };
-        self.feeds.share(address.network(), limit, MAX_FEEDS).ok_or_else(|| {
-            limit_reached("feeds", address.0);
-            Status::resource_exhausted("this address has too many open feeds: try again later")
+        self.inner.open_feed(request.into_inner(), address.network(), limit).inspect_err(|status| {
+            if status.code() == Code::ResourceExhausted {
+                limit_reached("feeds", address.0);
+            }
         })
     }
 
@@ -148,8 +142,7 @@ impl SignerService for Opaque<SignerApi> {
         self.inner.get_signer(request).await
     }
 
-    type WatchStatementsStream =
-        Pin<Box<dyn Stream<Item = Result<v1::FeedMessage, Status>> + Send>>;
+    type WatchStatementsStream = Feed;
 
     async fn watch_statements(
         &self,
@@ -157,17 +150,15 @@ impl SignerService for Opaque<SignerApi> {
     ) -> Result<Response<Self::WatchStatementsStream>, Status> {
         let reader = self.admit(&request, &request.get_ref().channel)?;
         let channel = self.find(&request.get_ref().channel).await?;
-        let counted =
-            matches!(reader, Reader::Viewer(..)).then(|| self.count(&request)).transpose()?;
         let of_all = (!request.get_ref().unread).then(|| channel.demand.count(User::OfAll));
-        let statements = self.inner.watch_statements(request).await?.into_inner();
+        let statements = self.open_feed(request)?;
         let user = match &self.access {
             Some(_) => channel.demand.count(User::Viewer),
             None => channel.demand.count(User::Node),
         };
         // The stream owns the guard, so the node reads the channel's statements while it exists.
         let statements = statements.inspect(move |_statement| {
-            let _users = (&user, &of_all, &counted);
+            let _users = (&user, &of_all);
         });
         let refused = self.refused(reader, channel).map(|error| Err(error.into()));
         Ok(Response::new(Box::pin(futures::stream::select(refused.into_stream(), statements))))

@@ -18,7 +18,7 @@ use std::io::{self, IoSliceMut};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
-use espalier_cluster::network_of;
+use espalier_process::network_of;
 use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
 use tokio::io::Interest;
