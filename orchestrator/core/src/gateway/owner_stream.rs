@@ -2,6 +2,10 @@
 //!
 //! A new stream first sends every session. Then it sends each change with a number, which the owner
 //! acknowledges, and once per second the newest reports.
+//!
+//! The owner acknowledges a change before the log has stored what follows from it. If it loses the
+//! shard in between, the next owner would keep a peer that has left. So a new stream also repeats
+//! the most recent departures.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
@@ -18,6 +22,11 @@ const FIRST_PAUSE: Duration = Duration::from_millis(5);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 /// The most changes that may be sent without an acknowledgement.
 const WINDOW: u64 = 4_096;
+/// How long a departure is repeated on new streams although it was acknowledged. By then, an owner
+/// has either stored it or been replaced.
+const REPEAT_DEPARTURES: Duration = Duration::from_secs(10);
+/// The most departures that are kept for that.
+const MAX_DEPARTURES: usize = 4_096;
 /// The interval at which the reports of one cell are sent.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// The most peers whose reports go into one message.
@@ -45,19 +54,30 @@ pub(super) struct OwnerStream {
 }
 
 /// The open stream.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Stream {
     phase: Phase,
     /// The number of the last change that was sent.
     sent: u64,
     acked: u64,
     /// Changes that no later state repeats, sent but not acknowledged.
-    unacked: VecDeque<(u64, CellId, Change)>,
+    unacked: VecDeque<SentChange>,
+    /// The latest departures that were acknowledged.
+    departures: VecDeque<SentChange>,
 }
 
 #[derive(Debug)]
+struct SentChange {
+    seq: u64,
+    at: Duration,
+    cell: CellId,
+    change: Change,
+}
+
+#[derive(Debug, Default)]
 enum Phase {
     /// Nothing has been sent.
+    #[default]
     Opening,
     /// The sessions up to the cursor have been sent, except for the last one's changes in `rest`.
     Syncing { cursor: Option<(CellId, PeerId)>, rest: VecDeque<(CellId, Change)> },
@@ -83,14 +103,14 @@ impl<H: Clone, S> GatewaySessions<H, S> {
                 open_at: now,
                 pause: FIRST_PAUSE,
             };
-            self.end_stream();
+            self.end_stream(now);
         }
     }
 
     /// Handles the end of the stream, or a failure to open it. The next one opens after a pause.
     /// `jitter` is a random number: it spreads the streams of many gateways.
     pub fn stream_lost(&mut self, now: Duration, jitter: u8) {
-        self.end_stream();
+        self.end_stream(now);
         let owner = &mut self.owner;
         if now > owner.opened_at + LONGEST_PAUSE {
             owner.pause = FIRST_PAUSE;
@@ -126,19 +146,19 @@ impl<H: Clone, S> GatewaySessions<H, S> {
 
     /// Starts a new stream to an owner, over which everything is sent again.
     pub(crate) fn open_stream(&mut self) {
-        self.end_stream();
+        assert!(self.stream.is_none(), "invariant: a gateway has one stream at a time");
         self.openings += 1;
-        self.stream =
-            Some(Stream { phase: Phase::Opening, sent: 0, acked: 0, unacked: VecDeque::new() });
+        self.stream = Some(Stream::default());
     }
 
     /// Ends the stream. Only changes that no later state repeats are kept; the sessions themselves
     /// carry everything else.
-    pub(crate) fn end_stream(&mut self) {
+    pub(crate) fn end_stream(&mut self, now: Duration) {
         let Some(stream) = self.stream.take() else {
             return;
         };
-        let sent = stream.unacked.into_iter().map(|(_, cell, change)| (cell, change));
+        let recent = stream.departures.into_iter().filter(|sent| now < sent.at + REPEAT_DEPARTURES);
+        let sent = recent.chain(stream.unacked).map(|sent| (sent.cell, sent.change));
         let waited = core::mem::take(&mut self.waiting);
         self.waiting =
             sent.chain(waited).filter(|(_, change)| must_be_acknowledged(change)).collect();
@@ -158,11 +178,11 @@ impl<H: Clone, S> GatewaySessions<H, S> {
         if stream.sent - stream.acked >= WINDOW {
             return None;
         }
-        if let Some(synced) = self.poll_sync() {
+        if let Some(synced) = self.poll_sync(now) {
             return Some(synced);
         }
         if let Some((cell, change)) = self.waiting.pop_front() {
-            return Some(self.number(cell, change));
+            return Some(self.number(cell, change, now));
         }
         self.poll_reports(now)
     }
@@ -175,7 +195,7 @@ impl<H: Clone, S> GatewaySessions<H, S> {
     }
 
     /// Returns the next message of the initial synchronisation; `None` after the last one.
-    fn poll_sync(&mut self) -> Option<ToOwner> {
+    fn poll_sync(&mut self, now: Duration) -> Option<ToOwner> {
         let stream = self.stream.as_mut()?;
         let Phase::Syncing { cursor, rest } = &mut stream.phase else {
             return None;
@@ -189,13 +209,13 @@ impl<H: Clone, S> GatewaySessions<H, S> {
         }
         let next = rest.pop_front();
         if let Some((cell, change)) = next {
-            return Some(self.number(cell, change));
+            return Some(self.number(cell, change, now));
         }
         stream.phase = Phase::Live;
         Some(ToOwner::Synced)
     }
 
-    fn number(&mut self, cell: CellId, change: Change) -> ToOwner {
+    fn number(&mut self, cell: CellId, change: Change, now: Duration) -> ToOwner {
         if let Change::Attached(Attached { session, .. }) = &change {
             let (peer, attachment) = (session.peer, session.attachment);
             if let Some(session) = self.session(&cell, peer, attachment) {
@@ -207,7 +227,7 @@ impl<H: Clone, S> GatewaySessions<H, S> {
             stream.sent += 1;
             seq = stream.sent;
             if must_be_acknowledged(&change) {
-                let kept = (seq, cell.clone(), change.clone());
+                let kept = SentChange { seq, at: now, cell: cell.clone(), change: change.clone() };
                 stream.unacked.push_back(kept);
             }
         }
@@ -235,9 +255,10 @@ impl<H: Clone, S> GatewaySessions<H, S> {
             return;
         };
         stream.acked = stream.acked.max(through.min(stream.sent));
-        while stream.unacked.front().is_some_and(|(seq, ..)| *seq <= stream.acked) {
-            stream.unacked.pop_front();
-        }
+        let count = stream.unacked.partition_point(|sent| sent.seq <= stream.acked);
+        let acked = stream.unacked.drain(..count);
+        stream.departures.extend(acked.filter(|sent| matches!(sent.change, Change::Left { .. })));
+        stream.departures.drain(..stream.departures.len().saturating_sub(MAX_DEPARTURES));
     }
 }
 

@@ -293,7 +293,7 @@ fn a_new_stream_sends_every_session_and_the_unacknowledged_changes() {
     assert!(link.leave(&news(), PeerId(2), 1));
     assert_eq!(drain(&mut link, at(0)).len(), 3);
     link.receive(ToGateway::Acked { through: 2 });
-    link.end_stream();
+    link.end_stream(at(0));
     link.open_stream();
     let again = drain(&mut link, at(0));
     let changes: Vec<_> = again
@@ -314,9 +314,26 @@ fn a_new_stream_sends_every_session_and_the_unacknowledged_changes() {
     let left = Change::Left { peer: PeerId(2), attachment };
     assert_eq!(changes, [(1, attached), (2, update(flowing)), (3, update(dead)), (4, left)]);
     link.receive(ToGateway::Acked { through: 4 });
-    link.end_stream();
+    link.end_stream(at(10));
     link.open_stream();
-    assert_eq!(drain(&mut link, at(0)).len(), 4, "Open, one session, its source, Synced");
+    assert_eq!(drain(&mut link, at(10)).len(), 4, "Open, one session, its source, Synced");
+}
+
+#[test]
+fn the_next_owner_learns_of_a_departure_that_the_last_one_may_not_have_stored() {
+    let mut link = gateway(1, 1);
+    link.open_stream();
+    for (peer, second) in [(1, 0), (2, 60)] {
+        join(&mut link, opened(peer, 1), false).unwrap();
+        assert!(link.leave(&news(), PeerId(peer), 1));
+        drain(&mut link, at(second));
+        link.receive(ToGateway::Acked { through: 2 * peer });
+    }
+    link.set_owner(Some(NodeId(2)), at(61));
+    link.poll_stream(at(61));
+    let change = Change::Left { peer: PeerId(2), attachment: 1 };
+    let repeated = ToOwner::Change { seq: 1, cell: news(), change };
+    assert_eq!(drain(&mut link, at(61))[1..], [ToOwner::Synced, repeated]);
 }
 
 #[test]
@@ -590,7 +607,8 @@ impl World {
 
     fn cut(&mut self, gateway: u64) {
         if let Some(wire) = self.wires.remove(&gateway) {
-            self.gateway(gateway).end_stream();
+            let now = self.now;
+            self.gateway(gateway).end_stream(now);
             self.locations.stream_lost(wire.router.key(), self.now);
             self.settle_owner();
         }
