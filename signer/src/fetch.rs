@@ -150,10 +150,10 @@ impl OriginClient {
         Self { cuts_segments, ..self }
     }
 
-    /// Returns a client that adds headers to all its requests to one server, for every channel.
+    /// Returns a client that adds headers to all its requests to one server, or to none.
     #[must_use]
-    pub fn showing(self, site: &Origin) -> Self {
-        Self { site_headers: Shown::new(site).map(Arc::new), ..self }
+    pub fn showing(self, site: Option<&Origin>) -> Self {
+        Self { site_headers: site.and_then(Shown::new).map(Arc::new), ..self }
     }
 
     /// Returns a client that adds the bytes of the media that it reads to a counter.

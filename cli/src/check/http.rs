@@ -45,7 +45,7 @@ impl Browser {
         let client = OriginClient::new(None)?;
         let Some((link, token)) = &self.token else { return Ok(client) };
         let headers = OriginHeaders::new([("authorization", format!("Bearer {token}").as_str())])?;
-        Ok(client.showing(&Origin { uri: link.to_string(), headers }))
+        Ok(client.showing(Some(&Origin { uri: link.to_string(), headers })))
     }
 
     /// Whether the page may read an answer. Browsers refuse a header that is there twice.

@@ -123,7 +123,9 @@ pub(super) fn node(site: &Site, mut own: Table, marks: &str) -> Result<String, F
     add(&mut own, ("locality", "proxies"), "127.0.0.1/32");
     if site.serves_stream() {
         let (url, whole_folders) = (format!("https://{}", site.name), site.origin.is_none());
-        let section = toml::toml! { url = url listen = "127.0.0.1:7312" whole_folders = whole_folders marks = marks };
+        let upstream = site.proxied().map(|it| it.origin().ascii_serialization());
+        let upstream = upstream.unwrap_or_else(|| "http://127.0.0.1:7310".to_owned());
+        let section = toml::toml! { url = url upstream = upstream listen = "127.0.0.1:7312" whole_folders = whole_folders marks = marks };
         own.insert("web_server".to_owned(), section.into());
         if site.is_offline && site.pattern().is_none() {
             add(&mut own, ("web_server", "public"), &site.source());

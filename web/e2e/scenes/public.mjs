@@ -6,6 +6,21 @@ import { guest, says, share, shows } from "../watching.mjs";
 
 const PICTURES = new URL("../../../target/pictures/player/", import.meta.url).pathname;
 
+/** A link cannot show another server's stream under the node's name, with or without a valid token. */
+async function foreignSourceIsNotPlayed(stage) {
+  const foreign = stage.source.replace(/:\d+/, ":8");
+  const [channel] = (await stage.cli("channel", "list")).match(/auto-public\S*/);
+  const token = (await stage.cli("token", "issue", "--channel", channel, "--ttl", "1h")).trim();
+  for (const shown of [token, "x", "public"]) {
+    const tab = await stage.tab(
+      `${stage.endpoint}/embed/${channel}#token=${shown}&source=${foreign}`,
+    );
+    // Nothing listens at the foreign URL, so this is the channel's own stream.
+    await shows(tab);
+    await tab.close();
+  }
+}
+
 export default async function onDemand(first, say) {
   const stage = await first.withNode(`on_demand.patterns = ["${first.origin.playlist("{name}")}"]`);
   const page = await guest(stage, `${stage.endpoint}/watch/public`);
@@ -33,4 +48,6 @@ export default async function onDemand(first, say) {
   });
   say(`${await fedByPeers(own)} % from other viewers with the one line`);
   assert.equal((await stage.cli("channel", "list")).match(/auto-public/g).length, 1);
+  await Promise.all([page, site].map((tab) => tab.close()));
+  await foreignSourceIsNotPlayed(stage);
 }

@@ -67,6 +67,16 @@ async function onlyTheKeyPublishes(stage, send, { rtmp, srt, whip }, [tab]) {
   }
   const studio = await stage.tab(`https://${NAME}/`, {}, tab.context().browser());
   assert.equal(await studio.evaluate(publishByWhip, [whip[0], "obs:wrong"]), 401);
+  const post = async ([url, length]) =>
+    (
+      await fetch(url, {
+        method: "POST",
+        body: "a".repeat(length),
+        headers: { "content-type": "application/sdp" },
+      })
+    ).status;
+  // Caddy 2.6 reports a body that it has cut off as a bad gateway.
+  assert.match(String(await studio.evaluate(post, [whip[0], 200_000])), /413|502/);
   assert.equal(await studio.evaluate(publishByWhip, whip), 201);
   await shows(tab, 120);
   await studio.close();

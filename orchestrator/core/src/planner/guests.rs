@@ -103,6 +103,7 @@ impl Forest {
     /// Sets whether a peer is a guest. Its neighbours stay, also if its address has changed.
     pub(crate) fn set_guest(&mut self, peer: PeerRef, is_guest: bool, neighbours: &[PeerId]) {
         let (here, now) = (self.network_of(peer), self.now);
+        let was_known = self[peer].guest_of.is_some();
         if self[peer].guest_of != is_guest.then_some(here) {
             self.end_guest(peer);
             if is_guest {
@@ -114,6 +115,10 @@ impl Forest {
         }
         for other in Vec::from_iter(neighbours.iter().filter_map(|it| self.find(*it))) {
             self.for_both(peer, other, |network, other, _| network.inherit(other));
+        }
+        // Only a new owner takes edges on trust. Otherwise a guest could confirm its own by reconnecting.
+        if was_known {
+            return;
         }
         for node in self[peer].nodes.clone() {
             for child in self[node].children.clone().into_iter().chain([node]) {

@@ -68,6 +68,10 @@ fn a_guest_earns_children_by_deliveries() {
     (3..=20).for_each(|id| world.flow(peer(id)));
     world.run(10);
     assert_eq!(world.row(2).children, first, "a first chunk proves nothing");
+    world.detach(2);
+    world.attach(2);
+    world.join(21, Consumer, 0);
+    assert_eq!(world.row(2).children, first, "neither does a new session");
     watch(&mut world, 120);
     assert!(world.row(2).children.len() >= 8, "{:?}", world.row(2));
 }

@@ -31,7 +31,7 @@ use crate::privacy::Privacy;
 
 /// How often the origins are asked for a stream: per minute for one address, and per second for all.
 const PROBES: NonZeroU32 = NonZeroU32::new(20).expect("invariant: it is not 0");
-/// The longest pause between two searches for idle channels.
+/// The longest pause between two searches for channels to delete.
 const TIDY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The channels on demand at this node.
@@ -163,9 +163,14 @@ impl OnDemand {
             }
             tokio::time::sleep(Duration::from_secs(1)).await;
             if is_done {
-                drop(streams.changed().await);
+                // A private stream that was off the air may list other renditions by then.
+                drop(tokio::time::timeout(self.tidy_interval(), streams.changed()).await);
             }
         }
+    }
+
+    fn tidy_interval(&self) -> Duration {
+        TIDY_INTERVAL.min(self.config.idle / 4)
     }
 
     async fn delete(&self, id: &ChannelId, what: &str) {
@@ -179,7 +184,7 @@ impl OnDemand {
     pub(crate) async fn delete_idle(&self) {
         let mut idle_since = BTreeMap::new();
         while !self.config.patterns.is_empty() {
-            tokio::time::sleep(TIDY_INTERVAL.min(self.config.idle / 4)).await;
+            tokio::time::sleep(self.tidy_interval()).await;
             self.probes.0.retain_recent();
             let is_idle = |it: &Arc<Channel>| {
                 it.actor().is_ok_and(|it| it.watch().borrow().audience.peers == 0)

@@ -12,6 +12,8 @@ use super::reader::Section;
 pub struct WebServerConfig {
     /// Its scheme and host, as viewers use them.
     pub url: Url,
+    /// The media server behind it, which has the same paths.
+    pub upstream: Option<Url>,
     /// Where the node answers it.
     pub listen: SocketAddr,
     /// Whether each stream has a folder of its own, with nothing else in it.
@@ -27,11 +29,14 @@ pub(super) fn read(mut section: Section<'_>, base: &Path) -> Option<WebServerCon
     let url = url.and_then(|it| section.parse("url", &it, "a URL such as https://tv.example.org"));
     let listen =
         listen.and_then(|it| section.parse("listen", &it, "an address such as 127.0.0.1:7312"));
+    let upstream = section.text("upstream");
+    let upstream = upstream
+        .and_then(|it| section.parse("upstream", &it, "a URL such as http://127.0.0.1:8080"));
     let whole_folders = section.flag("whole_folders");
     let public = section.texts("public").into_iter();
     let public = public.filter_map(|(key, it)| section.parse::<Url>(&key, &it, "a URL"));
     let public = public.map(String::from).collect();
     let marks = section.text("marks").map(|it| base.join(it));
     section.finish();
-    Some(WebServerConfig { url: url?, listen: listen?, whole_folders, public, marks })
+    Some(WebServerConfig { url: url?, upstream, listen: listen?, whole_folders, public, marks })
 }

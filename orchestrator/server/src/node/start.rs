@@ -38,7 +38,7 @@ use crate::events::deliver_all;
 use crate::gateway::Locator;
 use crate::owner::cell::Arbiters;
 use crate::owner::ownership::{Clustered, Ownership};
-use crate::privacy::own_pass;
+use crate::privacy::{Streams, own_pass};
 use crate::records::{Records, expire_records, watch_experiments};
 use crate::serving::admin::{self, Admin};
 use crate::serving::deferred_routes::DeferredRoutes;
@@ -261,10 +261,11 @@ fn directory(
     let origins = OriginClient::new(config.origins.clone())?;
     let mut origins = origins.cutting_segments(config.cut_segments);
     if let Some(site) = &config.web_server {
-        origins = origins.showing(&own_pass(&secrets.ticket_key, &site.url));
+        origins = origins.showing(Some(&own_pass(&secrets.ticket_key, &site.url)));
     }
     let limits = config.limits.clone();
-    let directory = Directory::new(registry, arbiters, ownership, limits, origins);
+    let streams = Streams::new(config.web_server.clone());
+    let directory = Directory::new(registry, arbiters, ownership, limits, origins, streams);
     Ok(Arc::new(directory))
 }
 

@@ -2,7 +2,7 @@
 //!
 //! A stream consists of its playlist, and of everything that this lists. Nobody can read the playlists of
 //! all channels for each request, but a stream's files lie close together. So only the channels whose URLs
-//! sort next to the one in question are considered.
+//! sort next to the one in question are considered, and those after which it is named.
 //!
 //! Invariant: what belongs to a private and to a public stream is private.
 
@@ -46,9 +46,7 @@ impl Privacy {
 
     /// Returns the public or the private streams that have exactly this URL.
     pub(crate) fn at(&self, url: &StreamUrl, are_public: bool) -> Vec<Arc<Stream>> {
-        let streams = self.directory.streams.borrow();
-        let [_before, from] = streams.around(url, are_public);
-        from.take_while(|it| it.url == *url).cloned().collect()
+        self.directory.streams.borrow().at(url, are_public)
     }
 
     /// Returns whether a URL is a private stream's playlist, or is listed by one. It is not read.
@@ -79,7 +77,9 @@ impl Privacy {
     ) -> Vec<Arc<Stream>> {
         let streams = self.directory.streams.borrow();
         let sides = streams.around(url, are_public).into_iter();
-        sides.flat_map(|side| side.filter(|it| is_wanted(it)).take(NEIGHBOURS)).cloned().collect()
+        let sorted = sides.flat_map(|side| side.filter(|it| is_wanted(it)).take(NEIGHBOURS));
+        let named = url.namesakes().flat_map(|it| streams.at(&it, are_public));
+        sorted.cloned().chain(named.filter(|it| is_wanted(it)).take(NEIGHBOURS)).collect()
     }
 
     async fn files(&self, streams: &[Arc<Stream>], max_age: Duration) -> Vec<Arc<Files>> {

@@ -3,6 +3,9 @@
 use percent_encoding::percent_decode_str;
 use url::Url;
 
+/// So many words of a file's name can be its stream's name.
+const MAX_WORDS: usize = 16;
+
 /// The host, port and path of a URL. Servers differ in which spellings lead to the same file, so this
 /// ignores all that any of them does: the scheme, the query, escapes, capitals and repeated slashes.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -13,7 +16,11 @@ impl StreamUrl {
         let url = Url::parse(text).ok()?;
         let port = url.port().filter(|it| ![80, 443].contains(it));
         let port = port.map(|it| format!(":{it}")).unwrap_or_default();
-        let mut parts = vec![format!("{}{port}", url.host_str()?.trim_end_matches('.'))];
+        let host = match url.host_str()?.trim_end_matches('.') {
+            "localhost" | "[::1]" => "127.0.0.1",
+            host => host,
+        };
+        let mut parts = vec![format!("{host}{port}")];
         for part in percent_decode_str(url.path()).decode_utf8_lossy().split(['/', '\\']) {
             match part {
                 "" | "." => {}
@@ -30,6 +37,12 @@ impl StreamUrl {
 
     pub(crate) fn host(&self) -> &str {
         self.0.split('/').next().unwrap_or_default()
+    }
+
+    /// Returns the playlists after which this file may be named, as `cam1_720.m3u8` is after `cam1.m3u8`.
+    pub(super) fn namesakes(&self) -> impl Iterator<Item = Self> {
+        let ends = self.0.rmatch_indices(['_', '-', '.', '/']).take(MAX_WORDS);
+        ends.flat_map(|(end, _)| ["m3u8", "mpd"].map(|it| Self(format!("{}.{it}", &self.0[..end]))))
     }
 
     pub(crate) fn folder(&self) -> &str {

@@ -1,6 +1,7 @@
 //! Channels that are created when a page asks for their stream.
 
 use std::num::NonZeroU32;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::Router;
@@ -12,11 +13,17 @@ use futures::future::join_all;
 use crate::guests::change;
 use crate::support::{FakePeer, TestNode, open, serve, until};
 
+const MASTER: &str = "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nlive/high/index.m3u8\n";
+
 /// Returns a node, and an origin that has every stream below `live`.
 async fn start(config: OnDemandConfig) -> (TestNode, String) {
+    start_with(config, Router::new()).await
+}
+
+async fn start_with(config: OnDemandConfig, routes: Router) -> (TestNode, String) {
     let playlist = get(async || "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXTINF:2,\n0.ts\n");
-    let master = get(async || "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nlive/high/index.m3u8\n");
-    let routes = Router::new().route("/live/{*name}", playlist).route("/master.m3u8", master);
+    let routes =
+        routes.route("/live/{*name}", playlist).route("/master.m3u8", get(async || MASTER));
     let origin = format!("http://{}", serve(routes).await);
     let patterns = vec![format!("{origin}/{{name}}/index.m3u8").parse().unwrap()];
     let on_demand = OnDemandConfig { patterns, ..config };
@@ -83,6 +90,22 @@ async fn no_spelling_and_no_rendition_makes_a_private_stream_public() {
         node.channels().get_channel(v1::GetChannelRequest { name: name.clone() }).await.err()
     })
     .await;
+    node.node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_channel_goes_when_a_private_stream_begins_and_lists_its_playlist() {
+    let master = Arc::new(Mutex::new(""));
+    let served = Arc::clone(&master);
+    let routes = Router::new().route("/late.m3u8", get(async move || *served.lock().unwrap()));
+    let config = OnDemandConfig { idle: Duration::from_secs(8), ..Default::default() };
+    let (node, origin) = start_with(config, routes).await;
+    node.create("late", &format!("{origin}/late.m3u8")).await;
+    let public = ask(&node, format!("{origin}/live/high/index.m3u8")).await.unwrap();
+    let _guest = FakePeer::join(&node, "public", open(&public, 1)).await.unwrap();
+    *master.lock().unwrap() = MASTER;
+    let request = v1::GetChannelRequest { name: format!("channels/{public}") };
+    until(|| async { node.channels().get_channel(request.clone()).await.err() }).await;
     node.node.shutdown().await;
 }
 

@@ -12,8 +12,9 @@ use espalier_orchestrator::{NodeConfig, WebServerConfig};
 use espalier_proto::v1;
 use http::HeaderMap;
 
+use crate::customers::customer;
 use crate::guests::change;
-use crate::support::{FakePeer, TestNode, hex, nowhere, open, serve, until};
+use crate::support::{FakePeer, TestNode, create_request, hex, nowhere, open, serve, until};
 
 struct Site {
     node: TestNode,
@@ -33,6 +34,7 @@ impl Site {
             *noted.lock().unwrap() = headers;
             match file.strip_suffix(".m3u8").unwrap_or_default() {
                 "ladder" => "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nhigh.m3u8\n".to_owned(),
+                "cam1" => "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\ncam1_hd.m3u8\n".to_owned(),
                 name => format!(
                     "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-KEY:METHOD=AES-128,URI=\"{name}-1.key\"\n#EXTINF:2,\n{name}-7.ts\n"
                 ),
@@ -48,6 +50,7 @@ impl Site {
         config.on_demand.patterns.extend(pattern.map(|it| format!("{url}{it}").parse().unwrap()));
         config.web_server = Some(WebServerConfig {
             url: url.parse().unwrap(),
+            upstream: Some("http://127.0.0.1:1".parse().unwrap()),
             listen,
             whole_folders,
             public: Vec::new(),
@@ -133,6 +136,41 @@ async fn a_private_stream_wins_over_a_pattern_and_a_public_channel() {
     site.expect(401, &["/hls/LADDER.m3u8", "/hls/%6cadder.m3u8"], &[]).await;
     site.expect(204, &["/hls/news.m3u8", "/hls/news-8.ts"], &[]).await;
     site.expect(404, &["/hls/recordings/news.mp4"], &[]).await;
+    site.node.node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_rendition_stays_private_among_many_streams_with_similar_names() {
+    let site = Site::start(false, Some("/hls/{name}.m3u8")).await;
+    for number in [1].into_iter().chain(10..20) {
+        site.channel(&format!("cam{number}"), &format!("/hls/cam{number}.m3u8"), false).await;
+    }
+    site.expect(401, &["/hls/cam1_hd.m3u8", "/hls/cam1_hd-8.ts"], &[]).await;
+    site.expect(204, &["/hls/cam1_backstage.m3u8"], &[]).await;
+    site.node.node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_private_channel_may_name_the_media_server_behind_the_web_server() {
+    let site = Site::start(false, Some("/hls/{name}.m3u8")).await;
+    site.node.create("board", "http://localhost:1/hls/ladder.m3u8").await;
+    let files = ["/hls/ladder.m3u8", "/hls/high-9.ts"];
+    site.expect(401, &files, &[]).await;
+    let bearer = format!("Bearer {}", site.node.viewer_token("board").await);
+    site.expect(200, &files, &[("authorization", &bearer)]).await;
+    site.node.node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_customers_channel_is_fetched_without_the_nodes_pass() {
+    let site = Site::start(false, None).await;
+    let sport = v1::Customer { name: "sport".to_owned(), ..Default::default() };
+    let mut channels = site.node.channels_as(customer(&site.node, sport).await);
+    let request = create_request("sport-1", &format!("{}/hls/board.m3u8", site.url));
+    channels.create_channel(request).await.unwrap();
+    let seen =
+        until(|| async { Some(site.seen.lock().unwrap().clone()).filter(|it| !it.is_empty()) });
+    assert!(!seen.await.contains_key("x-espalier-pass"));
     site.node.node.shutdown().await;
 }
 

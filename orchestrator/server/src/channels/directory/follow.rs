@@ -255,7 +255,11 @@ impl Directory {
         let external_signer = signing::external_signer(&record, &self.origins)?;
         let origin = watch::Sender::new(record.origin());
         let signer_bytes = Arc::default();
-        let (client, read) = (self.origins.counting(&signer_bytes), origin.subscribe());
+        let (mut client, read) = (self.origins.counting(&signer_bytes), origin.subscribe());
+        if self.registry.accounts().customer_of(id.as_str()).is_some() {
+            // The node's pass would open the operator's private streams to a customer.
+            client = client.showing(None);
+        }
         let signer = signing::start(&record, Box::new(kept), client, (read, sources))?;
         let demand = Demand::default();
         if is_new(&record) && !record.is_on_demand() && self.probes.check().is_ok() {

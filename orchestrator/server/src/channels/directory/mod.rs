@@ -107,6 +107,7 @@ impl Directory {
         ownership: Arc<dyn Ownership>,
         limits: Limits,
         origins: OriginClient,
+        streams: Streams,
     ) -> Self {
         let arbiters = Arc::new(arbiters);
         // A random number for each run of the process, so that an owner does not confuse its
@@ -125,7 +126,7 @@ impl Directory {
             (shard, Arc::new(local))
         };
         Self {
-            streams: watch::Sender::default(),
+            streams: watch::Sender::new(streams),
             channels: RwLock::default(),
             changing: tokio::sync::RwLock::default(),
             turns: ((0..CHANGED_AT_ONCE).map(|_| Mutex::default()).collect(), RandomState::new()),
