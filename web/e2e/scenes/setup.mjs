@@ -7,6 +7,7 @@ import { until } from "../processes.mjs";
 import { guest, says, share, shows, text } from "../watching.mjs";
 
 const SETUP = `espalier setup ${NAME} --acme ${ACME}`;
+const ADMIN = "ESPALIER_TOKEN=$(cat /var/lib/espalier/admin.token) espalier";
 const FILES = "find /etc/espalier /etc/caddy /etc/systemd -type f | sort | xargs sha256sum";
 const PROCESSES = "systemctl show -p MainPID caddy espalier-media espalier-orchestrator";
 
@@ -90,13 +91,13 @@ async function privateWins(machine, tabs, link) {
   await machine.run("systemctl stop espalier-orchestrator");
   assert.equal(await status(), 200, "a public stream outlasts the node");
   await machine.run(SETUP);
-  await machine.run("espalier channel update stream --private");
+  await machine.run(`${ADMIN} channel update stream --private`);
   await machine.run(SETUP);
   assert.equal(await status(), 401);
   await machine.run("systemctl stop espalier-orchestrator");
   assert.equal(await status(), 503);
   await machine.run(SETUP);
-  const token = (await machine.run("espalier token issue --channel stream --ttl 1h")).trim();
+  const token = (await machine.run(`${ADMIN} token issue --channel stream --ttl 1h`)).trim();
   for (const tab of tabs) {
     await tab.goto("about:blank");
     await tab.goto(`${link}#token=${token}`);
@@ -104,7 +105,7 @@ async function privateWins(machine, tabs, link) {
   await Promise.all(tabs.map((tab) => shows(tab, 180)));
   await share(tabs);
   assert.match(await machine.run(`espalier check '${link}#token=${token}'`), /ok +keyframes/);
-  await machine.run("espalier channel update stream --public");
+  await machine.run(`${ADMIN} channel update stream --public`);
 }
 
 async function play(stage, say, machine) {
