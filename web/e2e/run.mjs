@@ -88,11 +88,11 @@ async function play(name) {
 }
 
 /** Plays scenes one after the other. Returns those that failed. */
-async function lane(names, verdict = "ok") {
+async function lane(names) {
   const failed = [];
   for (let name = names.shift(); name; name = names.shift())
     try {
-      console.log(verdict, await play(name));
+      console.log("ok", await play(name));
     } catch (error) {
       console.error(error);
       console.log(`   ${name} failed`);
@@ -101,10 +101,6 @@ async function lane(names, verdict = "ok") {
   return failed;
 }
 
-/**
- * Plays all scenes. The machine may be busy, so a scene that fails is played once more on a new
- * stage, and reported as flaky.
- */
 async function playAll() {
   stage = new Stage();
   for (const signal of ["SIGINT", "SIGTERM"])
@@ -115,14 +111,7 @@ async function playAll() {
     const lanes = Array.from({ length: LANES }, () => lane(together));
     const failed = (await Promise.all(lanes)).flat();
     failed.push(...(await lane(names.filter(playsAlone))));
-    const twice = [];
-    for (const name of failed) {
-      await stage.clear();
-      stage = new Stage();
-      await stage.set();
-      twice.push(...(await lane([name], "FLAKY")));
-    }
-    if (twice.length > 0) throw new Error(`these scenes failed twice: ${twice.join(", ")}`);
+    if (failed.length > 0) throw new Error(`these scenes failed: ${failed.join(", ")}`);
   } catch (error) {
     console.error(error);
     process.exitCode = 1;
