@@ -1,6 +1,6 @@
 # One node and a channel with a looped sample stream, to try Espalier with Docker or Podman. It needs no internet.
 # For a stream from OBS and a public link: ESPALIER_NAME=tv.example.org docker compose up setup obs
-# `cargo xtask dist` makes the image. README.md in this directory has the commands.
+# `cargo xtask dist` makes the image. docs/guides/install.md has the commands.
 name: espalier
 
 x-image: &image

@@ -91,7 +91,7 @@ fn manual() -> String {
         "# Settings of a policy\n\n\
          <!-- Generated from protocol/src/policy.rs by protocol/tests/policy_documents.rs. -->\n\n\
          A policy sets how a channel's trees are planned. A policy file is in TOML and has these keys, all of them\n\
-         optional. `espalier channel create --help` shows a complete example, and [docs/commands.md](commands.md#policies) how\n\
+         optional. `espalier channel create --help` shows a complete example, and [docs/guides/channels.md](../guides/channels.md#policies) how\n\
          to try a policy before you apply it. The dashboard's form and the API's message `Policy` have the same settings.\n\n\
          | key | values | default | meaning |\n|---|---|---|---|\n{rows}"
     )
@@ -143,7 +143,7 @@ fn all_documents_have_the_current_settings() -> Result<(), Box<dyn Error>> {
     let proto = fs::read_to_string(workspace(API))?;
     for (file, text) in [
         ("web/dashboard/src/policy-settings.ts", form()),
-        ("docs/policy.md", manual()),
+        ("docs/reference/policy.md", manual()),
         (API, api(&proto).ok_or("a field of Policy has no setting")?),
     ] {
         let path = workspace(file);

@@ -1,4 +1,4 @@
-//! The tables and their columns. `docs/records.md` repeats the descriptions, which a test checks.
+//! The tables and their columns. `docs/reference/records.md` repeats the descriptions, which a test checks.
 //!
 //! Users' queries depend on the columns: add new ones, and never change the meaning of one.
 

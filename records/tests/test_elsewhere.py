@@ -16,7 +16,7 @@ import duckdb
 
 ROOT = Path(__file__).resolve().parents[2]
 PROGRAMS = Path(os.environ["ESPALIER_BIN_DIR"])
-TABLES, QUERIES, CLICKHOUSE = re.findall(r"```sql\n(.*?)```", (ROOT / "docs/records.md").read_text(), re.S)
+TABLES, QUERIES, CLICKHOUSE = re.findall(r"```sql\n(.*?)```", (ROOT / "docs/reference/records.md").read_text(), re.S)
 ROWS = 200 * 130
 
 

@@ -1,4 +1,4 @@
-//! Writes the tables of `docs/figures.md`.
+//! Writes the tables of `docs/benchmarks.md`.
 //!
 //! A section of that page has an indented command and a table. The command prints a Markdown table, whose
 //! rows replace those on the page. The page's own head row chooses the columns.
@@ -14,7 +14,7 @@ use crate::console::say;
 use crate::pages;
 use crate::tools::{self, Needed};
 
-const PAGE: &str = "docs/figures.md";
+const PAGE: &str = "docs/benchmarks.md";
 const HEADING: &str = "\n## ";
 
 /// Measures the sections whose heading has this word, or all of them.
@@ -128,7 +128,7 @@ mod tests {
 
     #[test]
     fn each_table_of_the_page_has_a_command() {
-        for section in include_str!("../../docs/figures.md").split(HEADING) {
+        for section in include_str!("../../docs/benchmarks.md").split(HEADING) {
             assert_eq!(command_of(section).is_some(), last_table(section).len() > 2, "{section}");
         }
     }

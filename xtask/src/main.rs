@@ -67,7 +67,7 @@ enum Command {
         #[arg(long)]
         list: bool,
     },
-    /// Measure the figures of docs/figures.md again, and write them to that page
+    /// Measure the figures of docs/benchmarks.md again, and write them to that page
     Figures {
         /// A word from the heading of one section; without it, all sections are measured
         section: Option<String>,

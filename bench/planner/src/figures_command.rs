@@ -218,6 +218,6 @@ mod tests {
 
     #[test]
     fn the_page_of_the_figures_has_marks() {
-        assert!(split(include_str!("../../../docs/planner-simulator.md")).is_some());
+        assert!(split(include_str!("../../../docs/internals/simulators.md")).is_some());
     }
 }

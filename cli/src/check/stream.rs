@@ -125,8 +125,7 @@ async fn get(
 }
 
 fn unusable(problem: String) -> Finding {
-    let change =
-        "give the address of a live playlist or MPD; docs/streams.md lists the forms that work";
+    let change = "give the address of a live playlist or MPD; docs/reference/streams.md lists the forms that work";
     Finding::problem("stream", format!("it cannot be used: {problem}"), change)
 }
 

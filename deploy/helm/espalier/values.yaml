@@ -1,7 +1,7 @@
 # The number of nodes: 1, or 3 to survive the loss of one. It cannot be changed after the installation.
 nodes: 1
 
-# The id of the node in each of three pods. A pod that has lost its volume needs a new one: see deploy/README.md.
+# The id of the node in each of three pods. A pod that has lost its volume needs a new one: see docs/guides/install.md.
 nodeIds: [1, 2, 3]
 
 image:
@@ -64,7 +64,7 @@ service:
   annotations: {}
 
 storage:
-  # The records of viewers are kept here too, unless [records] in extraConfig names a bucket: docs/records.md.
+  # The records of viewers are kept here too, unless [records] in extraConfig names a bucket: docs/reference/records.md.
   size: 2Gi
   # Default: the storage class of the Kubernetes cluster.
   className: ""

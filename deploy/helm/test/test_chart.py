@@ -71,7 +71,7 @@ class Chart(unittest.TestCase):
         return text
 
     def cluster_secret(self, pods: list[str], host=str) -> dict[str, bytes]:
-        """Makes the Secret for three nodes as deploy/README.md does."""
+        """Makes the Secret for three nodes as docs/guides/install.md does."""
         secrets = self.directory / "secrets"
         nodes = [host(f"--node={number}={pod}.espalier-nodes.media.svc") for number, pod in enumerate(pods, 1)]
         for command in (["init"], ["certs", *nodes, host("--gateways=*.espalier-gateways-nodes.media.svc")]):

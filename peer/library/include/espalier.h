@@ -78,7 +78,7 @@ extern "C" {
 #endif // __cplusplus
 
 // Starts a viewer with two threads of its own, and writes its handle to `viewer`. Does not wait for the network.
-// `options` has names and values in turn. "source", "endpoints" and "channel" are required; docs/apps.md lists all.
+// `options` has names and values in turn. "source", "endpoints" and "channel" are required; docs/guides/apps.md lists all.
 // Returns 0, ESPALIER_ERROR_ARGUMENT or ESPALIER_ERROR_SYSTEM.
 //
 // # Safety

@@ -31,7 +31,7 @@ data class Statistics(
 )
 
 /**
- * Serves the stream at `source` to a player at [url]. docs/apps.md lists the further options.
+ * Serves the stream at `source` to a player at [url]. docs/guides/apps.md lists the further options.
  *
  * Any thread may call it. Wrong arguments throw [IllegalArgumentException], and calls after [close] [IllegalStateException].
  */

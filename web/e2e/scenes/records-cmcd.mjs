@@ -1,4 +1,4 @@
-// hls.js, dash.js and Shaka Player without our client, with the settings in docs/records.md. Each must be
+// hls.js, dash.js and Shaka Player without our client, with the settings in docs/reference/records.md. Each must be
 // one viewer, and the estimate of its bytes must be close to what it has loaded in the same time.
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
@@ -6,7 +6,7 @@ import { anyPlayer, mpdOf, ownOrigin } from "../any_player.mjs";
 import { dash } from "../origin.mjs";
 import { until } from "../processes.mjs";
 
-const manual = await readFile(new URL("../../../docs/records.md", import.meta.url), "utf8");
+const manual = await readFile(new URL("../../../docs/reference/records.md", import.meta.url), "utf8");
 const [lines] = /const target = .*?const cmcd = .*?;/s.exec(manual);
 const documented = new Function("url", "isDashJs", `${lines} return cmcd;`);
 

@@ -76,7 +76,7 @@ pub(crate) fn install_databases() -> Result<()> {
     )
 }
 
-/// Runs the queries of `docs/records.md`, and a node whose records are in S3. The first call installs
+/// Runs the queries of `docs/reference/records.md`, and a node whose records are in S3. The first call installs
 /// the databases, and rclone as the S3 server.
 ///
 /// # Errors

@@ -12,12 +12,11 @@ use crate::cargo::workspace;
 
 /// The files and directories, as in the workspace, so that their links to each other work. Debian's
 /// scripts and the chart are left out: both are in packages of their own.
-const MANUAL: [&str; 15] = [
+const MANUAL: [&str; 14] = [
     "ARCHITECTURE.md",
     "CONTRIBUTING.md",
     "README.md",
     "cli/picture/demo.svg",
-    "deploy/README.md",
     "deploy/cluster",
     "deploy/compose.yaml",
     "deploy/espalier-orchestrator.service",

@@ -307,7 +307,7 @@ mod tests {
             ("web/client/package.json", format!("{package}{VERSION}\"")),
             ("web/hls/package.json", format!("{package}{VERSION}\"")),
             ("web/client/src/shell/session.ts", format!("\"espalier-client/{VERSION}\"")),
-            ("docs/adapter.md", format!("#npm/client-{VERSION}\"")),
+            ("docs/guides/hls-js.md", format!("#npm/client-{VERSION}\"")),
         ] {
             let text = fs::read_to_string(workspace().join(file)).unwrap();
             assert!(text.contains(&line), "{file}: {line}");

@@ -1,6 +1,6 @@
 //! `cargo xtask samples`: stores what a release offers, so that the tests can hold later versions to it.
 //!
-//! `docs/compatibility.md` lists the samples. They come from the release's programs and from its
+//! `docs/reference/compatibility.md` lists the samples. They come from the release's programs and from its
 //! commit, so an earlier release can be sampled too.
 //!
 //! Invariant: no sample is ever replaced, because users have what the release made.

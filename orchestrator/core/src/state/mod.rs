@@ -21,7 +21,7 @@
 //! of sources, or short exclusions of peers. A new owner learns these again.
 //!
 //! The limits and rules that `apply` uses are part of the format: a changed limit is a new format.
-//! See `format.rs` for the formats that exist, and `docs/compatibility.md` for how to add one.
+//! See `format.rs` for the formats that exist, and `docs/reference/compatibility.md` for how to add one.
 
 mod cell;
 mod cell_table;

@@ -1,5 +1,5 @@
 //! The harm that one malicious peer can do to the others: how often their sources change because of
-//! it. The bounds are those of `docs/planner.md`.
+//! it. The bounds are those of `docs/internals/planner.md`.
 //!
 //! Each adversary acts for ten minutes against an audience whose trees have settled. A change
 //! counts as *broken* if the old source was removed before the new one delivered data, and

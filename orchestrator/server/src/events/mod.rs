@@ -11,7 +11,7 @@ pub(crate) use self::observer::{Condition, Observer};
 pub(crate) use self::webhooks::{Delivery, deliver_all};
 use crate::access::{Grant, Scope, matches, now_ms};
 
-/// All types of events. `docs/events.md` describes them.
+/// All types of events. `docs/guides/api.md` describes them.
 pub(crate) const TYPES: [&str; 30] = [
     "api_token.created",
     "api_token.revoked",
@@ -157,7 +157,7 @@ mod tests {
 
     #[test]
     fn the_documentation_describes_every_type() {
-        let documentation = std::fs::read_to_string("../../docs/events.md").unwrap();
+        let documentation = std::fs::read_to_string("../../docs/guides/api.md").unwrap();
         for kind in TYPES {
             assert!(documentation.contains(&format!("`{kind}`")), "{kind}");
         }

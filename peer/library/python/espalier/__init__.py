@@ -94,7 +94,7 @@ def _ms(seconds: float | None) -> int:
 
 
 class Viewer:
-    """Serves the stream at `source` to a player at `url`. docs/apps.md lists the further options."""
+    """Serves the stream at `source` to a player at `url`. docs/guides/apps.md lists the further options."""
 
     def __init__(self, source: str, *, endpoints: str | Iterable[str], channel: str, consent: Consent = Consent.OFF, **options: object) -> None:
         nodes = endpoints if isinstance(endpoints, str) else ",".join(endpoints)

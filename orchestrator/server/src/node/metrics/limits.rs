@@ -18,7 +18,7 @@ const RECENT: Duration = Duration::from_secs(600);
 /// the whole process.
 static LAST: Mutex<BTreeMap<&str, (Instant, Instant)>> = Mutex::new(BTreeMap::new());
 
-/// Notes that a client has reached a limit. `docs/security.md` lists their names.
+/// Notes that a client has reached a limit. `docs/reference/security.md` lists their names.
 pub(crate) fn limit_reached(limit: &'static str, client: Option<IpAddr>) {
     counter!(REACHED, "limit" => limit).increment(1);
     let (now, mut last) = (Instant::now(), lock(&LAST));
