@@ -50,6 +50,17 @@ impl BitRate {
     pub const fn bits_per_second(self) -> u64 {
         self.0
     }
+
+    /// Rounds the rate to three significant digits, for showing a measurement to people.
+    ///
+    /// `Display` is exact, so it would show a measured rate as `4051776bit`. A rounded rate below
+    /// 100 Tbit/s takes at most nine characters.
+    #[must_use]
+    pub fn rounded(self) -> Self {
+        let dropped_digits = self.0.checked_ilog10().unwrap_or(0).saturating_sub(2);
+        let step = 10_u64.pow(dropped_digits);
+        Self(self.0.saturating_add(step / 2) / step * step)
+    }
 }
 
 impl FromStr for BitRate {
@@ -146,6 +157,23 @@ mod tests {
         ];
         for (bits, text) in table {
             assert_eq!(BitRate::from_bits_per_second(bits).to_string(), text);
+        }
+    }
+
+    #[test]
+    fn rounding_keeps_three_significant_digits() {
+        let table = [
+            (0, "0bit"),
+            (999, "999bit"),
+            (999_500, "1mbit"),
+            (4_051_776, "4050kbit"),
+            (20_000_000, "20mbit"),
+            (99_949_999, "99900kbit"),
+            (123_456_789, "123mbit"),
+            (u64::MAX, "18400000000gbit"),
+        ];
+        for (bits, text) in table {
+            assert_eq!(BitRate::from_bits_per_second(bits).rounded().to_string(), text);
         }
     }
 

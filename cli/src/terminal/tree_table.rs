@@ -98,7 +98,7 @@ fn upload(node: &PeerNode) -> String {
     match node.role {
         PeerRole::Consumer => "consumer".to_owned(),
         PeerRole::Unspecified | PeerRole::Contributor | PeerRole::Relay => {
-            BitRate::from_bits_per_second(node.upload_bps).to_string()
+            BitRate::from_bits_per_second(node.upload_bps).rounded().to_string()
         }
     }
 }
@@ -171,6 +171,14 @@ mod tests {
         {
             assert!(lines[2].contains(word), "{word}: {lines:?}");
         }
+    }
+
+    #[test]
+    fn a_measured_upload_fits_its_column() {
+        let mut topology = topology(&[("a", "cdn")]);
+        topology.nodes[0].upload_bps = 4_051_776;
+        let lines = screen(&topology, 2, &mut 0);
+        assert!(lines[1].ends_with(" 4050kbit"), "{lines:?}");
     }
 
     #[test]

@@ -48,12 +48,11 @@ fn describe(node: &PeerNode) -> String {
     if node.state != NodeState::Active {
         words.push(state_name(node.state).to_owned());
     }
+    let upload = BitRate::from_bits_per_second(node.upload_bps).rounded();
     words.push(match node.role {
         PeerRole::Consumer => "consumer".to_owned(),
-        PeerRole::Relay => format!("relay, up {}", BitRate::from_bits_per_second(node.upload_bps)),
-        PeerRole::Unspecified | PeerRole::Contributor => {
-            format!("up {}", BitRate::from_bits_per_second(node.upload_bps))
-        }
+        PeerRole::Relay => format!("relay, up {upload}"),
+        PeerRole::Unspecified | PeerRole::Contributor => format!("up {upload}"),
     });
     if let Some(standby) = &node.standby {
         words.push(format!("standby {standby}"));
@@ -118,6 +117,13 @@ mod tests {
              without a place: 1 peer\n\
              dd  joining, up 20mbit, no session"
         );
+    }
+
+    #[test]
+    fn a_measured_upload_is_rounded() {
+        let mut topology = topology(&[("aa", "cdn")]);
+        topology.nodes[0].upload_bps = 4_051_776;
+        assert_eq!(describe(&topology.nodes[0]), "up 4050kbit, standby cdn");
     }
 
     #[test]
