@@ -53,23 +53,23 @@ Exit codes: 0 done, 1 failed, 64 bad usage, 69 the orchestrator cannot be reache
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Show what runs, what is missing and what to do next
+    /// Show what is running, what is missing and what to do next
     Status(StatusArgs),
     /// Prepare this machine to take a stream from OBS, and print a link for its audience
     Setup(SetupArgs),
-    /// Try a stream or a player page as a viewer would, and name the settings to change
+    /// Test a stream or a player page as a viewer would, and suggest fixes
     Check(CheckArgs),
     /// Create, list, inspect and delete channels
     #[command(subcommand)]
     Channel(ChannelCommand),
     /// Show who watched a channel, how well it played, and what the trees saved
     Report(ReportArgs),
-    /// Show what the trees would save with the audience that a channel has
+    /// Estimate what peer-to-peer delivery would save with a channel's recorded audience
     Forecast(ForecastArgs),
     /// Compare viewers in the trees with viewers who play from the CDN alone
     #[command(subcommand)]
     Experiment(ExperimentCommand),
-    /// Show or set the prices with which reports count money
+    /// Show or set the prices that reports use to calculate costs
     Prices(PricesArgs),
     /// Issue tokens for viewers, and revoke them
     #[command(subcommand)]
@@ -88,7 +88,7 @@ pub(crate) enum Command {
     Sites(SitesCommand),
     /// Print what has happened in channels, and who changed what
     Events(EventsArgs),
-    /// Have events posted to your own servers
+    /// Manage webhooks, which post events to your own servers
     #[command(subcommand)]
     Webhook(WebhookCommand),
     /// Create and manage a cluster of nodes
@@ -111,7 +111,7 @@ pub(crate) enum ChannelCommand {
     Import(ImportArgs),
     /// List the channels
     List(ChannelListArgs),
-    /// Show a channel, its origin, its audience and its suspects
+    /// Show a channel, its origin, its audience, and peers suspected of sending corrupt data
     #[command(after_help = "\
 Examples:
   espalier channel get news
@@ -180,7 +180,7 @@ pub(crate) struct CreateArgs {
     /// Let everybody watch without a token
     #[arg(long)]
     pub(crate) public: bool,
-    /// The address of the channel's own `espalier-signer`; without it, the orchestrator signs
+    /// The URL of the channel's own `espalier-signer`; without it, the orchestrator signs
     #[arg(long, value_name = "URL", value_parser = web_url)]
     pub(crate) signer: Option<Url>,
     /// A label of your own, by which `espalier channel list` can filter
@@ -247,7 +247,7 @@ pub(crate) struct ChannelListArgs {
     /// Only channels with this label; `KEY=` matches any value
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = label)]
     pub(crate) labels: Vec<(String, String)>,
-    /// Only channels with such a name; `*` stands for any characters
+    /// Only channels whose name matches this pattern; `*` stands for any characters
     #[arg(long = "match", value_name = "PATTERN")]
     pub(crate) pattern: Option<String>,
 }
@@ -281,9 +281,9 @@ Examples:
   espalier channel update news --origin https://other-cdn.example/news/master.m3u8
   espalier channel update news --origin-header @headers.txt
 
-If the stream moves to another address, playback continues without a gap. Headers are kept while the origin's host stays
+If the stream moves to another URL, playback continues without a gap. Headers are kept while the origin's host stays
 the same. Settings that a policy file does not contain get their defaults, except for rollout_percent, which keeps its
-value. `espalier channel plan` shows the effects of a policy in advance. The peers change their places one by one.")]
+value. `espalier channel plan` shows the effects of a policy in advance. Peers move to their new parents one by one.")]
 pub(crate) struct UpdateArgs {
     #[command(flatten)]
     pub(crate) channel: ChannelArgs,
@@ -300,7 +300,7 @@ pub(crate) struct UpdateArgs {
     /// Require tokens, and end the sessions of viewers that have none
     #[arg(long, conflicts_with = "public")]
     pub(crate) private: bool,
-    /// The new address of the same stream
+    /// The new URL of the same stream
     #[arg(long, value_name = "URL", value_parser = web_url)]
     pub(crate) origin: Option<Url>,
     #[command(flatten)]
@@ -323,7 +323,7 @@ pub(crate) struct UpdateArgs {
 Examples:
   espalier channel remove-viewer news 00c0ffee00c0ffee
 
-`espalier channel tree` shows the peers. A removed viewer may still be able to read the stream from the CDN directly. Only the
+`espalier channel tree` shows the peers. A removed viewer may still be able to fetch the stream from the CDN directly. Only the
 CDN can refuse that.")]
 pub(crate) struct RemoveViewerArgs {
     #[command(flatten)]
@@ -449,8 +449,8 @@ pub(crate) struct DemoArgs {
     /// How long to run; without it, until q or Ctrl-C (60s if headless)
     #[arg(long, value_parser = positive_duration)]
     pub(crate) duration: Option<Duration>,
-    /// Run without the terminal view, as always if stdout is not a terminal. The progress is
-    /// printed to stderr, and the exit code is 1 if the tree never formed
+    /// Run without the terminal view (the default if stdout is not a terminal). Progress is printed
+    /// to stderr, and the exit code is 1 if the tree never formed
     #[arg(long)]
     pub(crate) headless: bool,
     /// Write the measurements to this file, as JSON
@@ -555,7 +555,7 @@ pub(crate) fn web_url(text: &str) -> Result<Url, String> {
     }
     let url = Url::parse(text).ok();
     let url = url.filter(|url| matches!(url.scheme(), "http" | "https") && url.has_host());
-    url.ok_or_else(|| "an http:// or https:// address is needed".to_owned())
+    url.ok_or_else(|| "an http:// or https:// URL is needed".to_owned())
 }
 
 fn token_lifetime(text: &str) -> Result<Duration, String> {

@@ -36,7 +36,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct ConnectionArgs {
-    /// The address of a node, or several separated by commas
+    /// The URL of a node, or several separated by commas
     #[arg(
         long,
         env = "ESPALIER_ENDPOINT",
@@ -54,7 +54,7 @@ pub(crate) struct ConnectionArgs {
         help_heading = "Connection"
     )]
     pub(crate) token: Option<String>,
-    /// Trust this certificate authority (PEM) instead of the public ones, for https addresses
+    /// Trust this certificate authority (PEM) instead of the public ones, for https URLs
     #[arg(long, env = "ESPALIER_CA", value_name = "FILE", help_heading = "Connection")]
     pub(crate) ca: Option<PathBuf>,
 }
@@ -206,8 +206,9 @@ fn tls_advice(why: &str) -> Option<&'static str> {
 /// a node that runs as a service.
 fn advice(endpoint: &str, installed: bool) -> String {
     if !is_local(endpoint) {
-        return "check that the node is running (`systemctl status espalier-orchestrator` on its machine) and that no firewall \
-                blocks its port. --endpoint and ESPALIER_ENDPOINT take the addresses of several nodes, separated by commas"
+        return "check that the node is running (`systemctl status espalier-orchestrator` on its \
+             machine) and that no firewall blocks its port. --endpoint and ESPALIER_ENDPOINT take \
+             the URLs of several nodes, separated by commas"
             .to_owned();
     }
     // A node for trials has no TLS.
@@ -249,15 +250,14 @@ fn start_command(endpoint: &str) -> String {
 
 fn endpoint(text: &str, ca: Option<&Path>) -> Result<Endpoint, Failure> {
     let bad = |why: String| {
-        Failure::usage(format!("`{text}` is not the address of an orchestrator")).because(why).next(
-            "write an address such as http://127.0.0.1:7300 or https://orchestrator.example:7300",
-        )
+        Failure::usage(format!("`{text}` is not the URL of an orchestrator"))
+            .because(why)
+            .next("write a URL such as http://127.0.0.1:7300 or https://orchestrator.example:7300")
     };
     // An address without a scheme is a relative URL, or its host is taken for a scheme.
     let url = url::Url::parse(text).ok();
     let url = url.filter(|url| matches!(url.scheme(), "http" | "https") && url.has_host());
-    let url =
-        url.ok_or_else(|| bad("an address needs http:// or https:// and a host".to_owned()))?;
+    let url = url.ok_or_else(|| bad("a URL needs http:// or https:// and a host".to_owned()))?;
     let endpoint = Endpoint::from_shared(text.to_owned())
         .map_err(|error| bad(error.to_string()))?
         .connect_timeout(CONNECT_TIMEOUT)

@@ -48,13 +48,13 @@ pub(crate) struct CustomerArgs {
     connection: ConnectionArgs,
     /// The customer's name: lower-case letters, digits and '-', starting with a letter
     name: String,
-    /// The most channels (100 for a new customer)
+    /// The maximum number of channels (100 for a new customer)
     #[arg(long, value_name = "NUMBER")]
     max_channels: Option<u32>,
-    /// The most viewers in the trees of all its channels (10000 for a new customer)
+    /// The maximum number of viewers in the trees of all its channels (10000 for a new customer)
     #[arg(long, value_name = "NUMBER")]
     max_viewers: Option<u32>,
-    /// The most API calls per second at each node (500 for a new customer)
+    /// The maximum number of API calls per second at each node (500 for a new customer)
     #[arg(long, value_name = "NUMBER")]
     max_requests: Option<u32>,
     #[arg(long, value_enum, default_value_t)]

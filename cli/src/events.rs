@@ -33,7 +33,7 @@ pub(crate) struct EventsArgs {
     /// The types of events, separated by commas; `*` stands for any characters (default: all)
     #[arg(long, value_delimiter = ',')]
     types: Vec<String>,
-    /// Wait for new events, and continue where it was if a node fails
+    /// Wait for new events, and resume from the same position if a node fails
     #[arg(long, short)]
     follow: bool,
     #[arg(long, value_enum, default_value_t)]

@@ -168,7 +168,8 @@ fn advice(status: &Status) -> Option<&'static str> {
         ),
         // A server that expects TLS often just closes the connection.
         _ if is_unreachable(status) && status.source().is_some() => Some(
-            "check that the node is running, and whether its address begins with https://, and try again",
+            "check that the node is running, and whether its URL begins with https://, and try \
+             again",
         ),
         _ if is_unreachable(status) => {
             Some("check that the service named above is running and can be reached, and try again")

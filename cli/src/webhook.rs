@@ -12,25 +12,25 @@ use crate::output;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum WebhookCommand {
-    /// Post events to a URL from now on, and print only the secret of their signatures
+    /// Post events to a URL from now on, and print only the signing secret
     #[command(after_help = "\
 Examples:
   espalier webhook create backend --url https://app.example/espalier
   espalier webhook create pager --url https://app.example/pager --types channel.live,channel.down
 
-The webhook gets the events that your API token may see. If --types names channel.live or channel.down, the nodes read
-the playlists of all your channels, also while nobody watches. The secret is shown only once.")]
+The webhook gets the events that your API token may see. If --types names channel.live or channel.down, the nodes poll
+the playlists of all your channels, even while nobody watches. The secret is shown only once.")]
     Create {
         #[command(flatten)]
         webhook: AccountArgs,
-        /// The address that receives the events
+        /// The URL that receives the events
         #[arg(long, value_parser = web_url)]
         url: Url,
         /// The types of events, separated by commas; `*` stands for any characters (default: all)
         #[arg(long, value_delimiter = ',')]
         types: Vec<String>,
     },
-    /// List the webhooks, how far each has got, and why it fails
+    /// List the webhooks, their delivery positions and their last errors
     #[command(after_help = "Examples:\n  espalier webhook list")]
     List(ListArgs),
     /// Delete a webhook

@@ -6,8 +6,9 @@ use std::fmt;
 use crate::{ExitCode, lines};
 
 /// What to do about rustls's error `CaUsedAsEndEntity`.
-pub const SELF_SIGNED_ADVICE: &str = "the node's certificate is marked as that of an authority, as `openssl req -x509` does \
-    by default: create it again with `-addext basicConstraints=critical,CA:FALSE`, and name it with --ca or ESPALIER_CA";
+pub const SELF_SIGNED_ADVICE: &str = "the node's certificate is marked as a CA certificate, as `openssl req -x509` does by \
+     default: create it again with `-addext basicConstraints=critical,CA:FALSE`, and name it with \
+     --ca or ESPALIER_CA";
 
 /// A failure of the program: what happened, why, what to do next, and the exit code.
 ///

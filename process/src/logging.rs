@@ -19,21 +19,21 @@ const OURS: &str = "info";
 /// How log lines look.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
 pub enum LogFormat {
-    /// Lines for people.
+    /// Human-readable text.
     #[default]
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
 /// The logging arguments that every program has: `#[command(flatten)]` them.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct LogArgs {
-    /// How log lines on stderr look
+    /// The format of the log on stderr
     #[arg(long, value_enum, default_value_t, global = true, help_heading = "Logging")]
     pub log_format: LogFormat,
 
-    /// What is logged: off, error, warn, info, debug or trace for Espalier's own parts [default:
+    /// The log level: off, error, warn, info, debug or trace for Espalier's own code [default:
     /// info], or a whole filter such as `warn,espalier_peer=debug`
     #[arg(
         long,

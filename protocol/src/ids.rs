@@ -285,7 +285,7 @@ pub enum IdError {
     #[error("a cell is named by its number")]
     Cell,
     /// The text is not a track's name.
-    #[error("a track's name is 1 to 128 bytes without blanks, slashes or control characters")]
+    #[error("a track's name is 1 to 128 bytes without spaces, slashes or control characters")]
     Track,
 }
 

@@ -43,14 +43,14 @@ macro_rules! policy_settings {
                     "target_roots = 1          # number of peers that the CDN feeds if the audience's upload allows it";
                 /// Maximum number of roots.
                 ///
-                /// The number of whole streams that the planner may have the CDN feed. There is no
-                /// limit by default.
+                /// The maximum number of whole streams that the planner assigns to the CDN. There
+                /// is no limit by default.
                 ///
-                /// A whole stream is the best rendition with its default tracks. A peer that reads
-                /// less from the CDN counts accordingly less. The limit applies to plans and never
-                /// to a viewer's fallback: if it is exceeded, the CDN still serves new viewers, and
-                /// the budget is reported as exceeded. After ten seconds, viewers above it get the
-                /// lowest rendition.
+                /// A whole stream is the best rendition with its default tracks. A peer that
+                /// downloads only part of that from the CDN counts as a fraction. The limit applies
+                /// to plans and never to a viewer's fallback: if it is exceeded, the CDN still
+                /// serves new viewers, and the budget is reported as exceeded. After ten seconds,
+                /// viewers above it get the lowest rendition.
                 max_planned_roots: Number [] [1, 1_000_000] "max_planned_roots"
                     "max_planned_roots = 20    # maximum number of whole streams that the planner lets the CDN feed";
                 /// Maximum depth.
@@ -66,17 +66,17 @@ macro_rules! policy_settings {
                     "overhead_permille = 1100  # bytes sent per 1000 bytes of the stream";
                 /// Maximum number of children.
                 ///
-                /// The maximum number of children of a peer, whatever its upload. The default of
-                /// relays is 256. It counts whole copies of the stream, or single stripes if `stripes`
-                /// is set too.
+                /// The maximum number of children of a peer, whatever its upload. The default for
+                /// relays is 256. It counts whole copies of the stream, or single stripes if
+                /// `stripes` is set too.
                 max_children: Number [16] [1, 4096] "max_children"
                     "max_children = 16";
                 /// CDN fallback rate, bit/s.
                 ///
-                /// The rate at which one peer may read from the CDN while its sources fail. The
-                /// default is four times the rate of its tracks.
+                /// The rate at which one peer may download from the CDN while its sources are
+                /// failing. The default is four times the rate of its tracks.
                 cdn_lease_bps: Rate [] [64_000, 10_000_000_000] "cdn_lease"
-                    "cdn_lease = \"8mbit\"       # maximum rate at which a peer reads from the CDN while its sources fail";
+                    "cdn_lease = \"8mbit\"       # maximum rate at which a peer downloads from the CDN while its sources fail";
                 /// Stripes per track.
                 ///
                 /// The number of stripes that each track is divided into. By default, the planner
@@ -101,11 +101,11 @@ macro_rules! policy_settings {
                 /// Relays always may.
                 allow_battery: Switch [false] [] "allow_battery"
                     "allow_battery = false     # whether peers on battery may serve others";
-                /// Telephones and tablets may have children.
+                /// Phones and tablets may have children.
                 ///
                 /// Relays always may.
                 allow_mobile: Switch [false] [] "allow_mobile"
-                    "allow_mobile = false      # whether telephones and tablets may serve others";
+                    "allow_mobile = false      # whether phones and tablets may serve others";
                 /// Planned moves per viewer and hour.
                 ///
                 /// The maximum number of planned moves per viewer and hour in the steady state.
@@ -119,8 +119,8 @@ macro_rules! policy_settings {
                     "learn_upload = true       # whether the planner learns each viewer's upload from what the viewer sends";
                 /// Maximum number of roots by region.
                 ///
-                /// The number of whole streams that the planner may have the CDN feed in a region.
-                /// Other regions have no limit of their own.
+                /// The maximum number of whole streams that the planner assigns to the CDN in a
+                /// region. Other regions have no limit of their own.
                 ///
                 /// Streams are counted as for `max_planned_roots`.
                 cdn_budget_by_region: Budgets [] [0, 1024] "cdn_budget_by_region"
@@ -152,14 +152,13 @@ macro_rules! policy_settings {
                 /// expired.
                 end_sessions_with_token: Switch [false] [] "end_sessions_with_token"
                     "end_sessions_with_token = false  # whether a viewer's session ends when its token expires";
-                /// Parts of addresses that differ between viewers.
+                /// Parts of URLs that differ between viewers.
                 ///
-                /// For services that give each viewer different addresses: regular expressions for
-                /// the parts that differ both between viewers and between segments.
+                /// For services that give each viewer different URLs: regular expressions for the
+                /// parts that differ both between viewers and between segments.
                 ///
                 /// Players ignore these parts when they look for a segment in the trees. Parts that
-                /// stay the same for a viewer, such as a token in all its addresses, need no
-                /// expression.
+                /// stay the same for a viewer, such as a token in all its URLs, need no expression.
                 viewer_address_parts: Expressions [] [0, 8] "viewer_address_parts"
                     "viewer_address_parts = [\"/t/[^/]+\"]  # regular expressions for the parts of a segment's URL that differ between viewers";
                 /// Latency target, ms.
@@ -174,10 +173,10 @@ macro_rules! policy_settings {
                     "latency_target_ms = 500   # time within which parts of segments should begin to arrive at low-latency viewers";
                 /// Viewers need no token.
                 ///
-                /// Everybody may watch and share the channel, and learns the address of its origin.
+                /// Anyone can watch and share the channel, and can see its origin URL.
                 ///
-                /// Such viewers send the word `public` as their token. They are limited by their
-                /// network address, and are never relays.
+                /// Such viewers send the word `public` as their token. They are limited by IP
+                /// address, and are never relays.
                 public: Switch [false] [] "public"
                     "public = false            # whether viewers need no token";
             }

@@ -242,7 +242,7 @@ impl Recorder {
                     batch.rows() as u64,
                     now,
                 );
-                tracing::warn!(%name, "records were dropped, because the store fails for too long");
+                tracing::warn!(%name, "records were dropped, because the store has been failing for too long");
             }
             Err(error) => tracing::error!(%name, %error, "records cannot be encoded"),
         }

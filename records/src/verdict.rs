@@ -3,7 +3,7 @@
 
 use espalier_proto::v1::Comparison;
 
-/// By which share the first picture may be later, and the bitrate lower, before that counts as worse.
+/// By which share the first frame may be later, and the bitrate lower, before that counts as worse.
 /// A large audience shows even a difference of a millisecond beyond doubt.
 const LATER: f64 = 0.1;
 const LOWER: f64 = 0.05;
@@ -26,11 +26,11 @@ pub(crate) fn harms(all: &[Comparison]) -> Vec<String> {
     let later = find(all, "first_frame_ms").filter(|(it, low, _)| *low > it.cdn * LATER);
     let lower = find(all, "bitrate_bps").filter(|(it, _, high)| *high < -it.cdn * LOWER);
     let each = [
-        more("failed_start_share", "more viewers get no picture"),
+        more("failed_start_share", "more viewers get no video"),
         more("stall_share", "more viewers stall"),
         more("stalled_time_share", "more of the time is stalled"),
         later.map(|(it, ..)| {
-            format!("the first picture comes {:.1} s later in the tree", (it.tree - it.cdn) / 1e3)
+            format!("the first frame comes {:.1} s later in the tree", (it.tree - it.cdn) / 1e3)
         }),
         lower.map(|(it, ..)| {
             format!(
@@ -57,7 +57,7 @@ fn without_harm(all: &[Comparison]) -> Vec<String> {
     let others = [
         ("failed_start_share", "failed starts"),
         ("stalled_time_share", "stalled time"),
-        ("first_frame_ms", "first picture"),
+        ("first_frame_ms", "first frame"),
         ("bitrate_bps", "rendition"),
     ];
     let list = |(is_known, words): (bool, &str)| {
@@ -123,7 +123,7 @@ mod tests {
             ),
             (
                 &[("stall_share", -0.0029, 0.001), ("first_frame_ms", 20.0, 30.0), saves],
-                "No difference in stalls larger than 0.3 points; no clear harm in first picture; too little is known of failed starts, stalled time or rendition; 71 % less CDN traffic.",
+                "No difference in stalls larger than 0.3 points; no clear harm in first frame; too little is known of failed starts, stalled time or rendition; 71 % less CDN traffic.",
             ),
             (
                 &[("stall_share", 0.01, 0.02), ("cdn_bytes_per_hour", -150.0, 8.0)],
@@ -131,11 +131,11 @@ mod tests {
             ),
             (
                 &[fewer],
-                "Fewer viewers stall in the tree, by 1.0 to 2.0 points; too little is known of failed starts, stalled time, first picture or rendition; no clear difference in CDN traffic yet.",
+                "Fewer viewers stall in the tree, by 1.0 to 2.0 points; too little is known of failed starts, stalled time, first frame or rendition; no clear difference in CDN traffic yet.",
             ),
             (
                 &[fewer, ("failed_start_share", 0.5, 0.75), saves],
-                "More viewers get no picture in the tree, by 50.0 to 75.0 points; 71 % less CDN traffic.",
+                "More viewers get no video in the tree, by 50.0 to 75.0 points; 71 % less CDN traffic.",
             ),
             (
                 &[fewer, ("stalled_time_share", 0.01, 0.02)],
@@ -143,7 +143,7 @@ mod tests {
             ),
             (
                 &[fewer, ("first_frame_ms", 400.0, 600.0)],
-                "The first picture comes 0.5 s later in the tree; no clear difference in CDN traffic yet.",
+                "The first frame comes 0.5 s later in the tree; no clear difference in CDN traffic yet.",
             ),
             (
                 &[fewer, ("bitrate_bps", -600.0, -400.0)],

@@ -31,7 +31,7 @@ struct Args {
     origin_headers: Vec<String>,
 
     /// Cut segments into parts while they are being written, for low latency, if the origin allows
-    /// reading them that early
+    /// downloading them that early
     #[arg(long)]
     cut_segments: bool,
 
@@ -40,7 +40,7 @@ struct Args {
     #[arg(long, value_name = "FILE")]
     key: PathBuf,
 
-    /// The address at which to serve the statements over gRPC
+    /// The address at which to serve the signed statements over gRPC
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:7400")]
     listen: SocketAddr,
 

@@ -78,10 +78,10 @@ impl Claims {
     /// Reads the claims of a token. Unknown claims are ignored.
     pub(crate) fn read(claims: &Map<String, Value>) -> Result<Self, VerifyError> {
         let channel = claims.get("channel").ok_or(missing("channel"))?;
-        let channel = channel.as_str().ok_or(wrong("channel", "is not a text"))?;
+        let channel = channel.as_str().ok_or(wrong("channel", "is not a string"))?;
         let id = match claims.get("jti") {
             None => "",
-            Some(id) => id.as_str().ok_or(wrong("jti", "is not a text"))?,
+            Some(id) => id.as_str().ok_or(wrong("jti", "is not a string"))?,
         };
         let created = match claims.get("channel_created") {
             None => None,

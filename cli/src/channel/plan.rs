@@ -69,7 +69,7 @@ pub(super) fn text(name: &str, plan: &PlanRecord) -> String {
         ),
     };
     if !plan.settled {
-        out += "\nthe trees would not come to rest within four hours";
+        out += "\nthe trees would not settle within four hours";
     }
     out
 }
@@ -110,7 +110,7 @@ mod tests {
         let still = PlanRecord { moves: 0, settled: false, ..plan() };
         let text = text("news", &still);
         assert!(text.contains("nobody would move"), "{text}");
-        assert!(text.ends_with("not come to rest within four hours"), "{text}");
+        assert!(text.ends_with("not settle within four hours"), "{text}");
     }
 
     #[test]

@@ -13,7 +13,7 @@ pub(super) async fn places(
     channel: String,
     peer: &str,
 ) -> Result<Topology, Failure> {
-    let what = format!("the places of {peer} cannot be shown");
+    let what = format!("the sources of {peer} cannot be shown");
     let request = v1::WatchTopologyRequest { channel, peer: peer.to_owned(), changes: false };
     let mut states = connection.topologies().watch_topology(request).await.or_refused(&what)?;
     let first = states.message().await.map(tonic::Response::new).or_refused(&what)?;

@@ -117,11 +117,12 @@ pub(super) fn clock(what: &str, answer: &Response) -> Option<Finding> {
     let cached =
         if date < SystemTime::now() { Duration::from_secs(age.into()) } else { Duration::ZERO };
     Some(match apart <= SAME_TIME + cached {
-        true => Finding::ok("clock", format!("{what} has this machine's time")),
+        true => Finding::ok("clock", format!("{what} agrees with this machine's clock")),
         false => Finding::advice(
             "clock",
             format!(
-                "{what} and this machine are {} s apart, which misleads DASH players and tokens",
+                "{what} and this machine are {} s apart, which can break DASH playback and token \
+                 expiry",
                 apart.as_secs()
             ),
             "run `timedatectl set-ntp true` on both",

@@ -23,10 +23,10 @@ Examples:
   espalier check https://tv.example.org/watch/stream      # the node, its STUN service and the stream
   espalier check https://cdn.example/news/master.m3u8 --page https://www.example.org
 
-Run it while the stream is on the air, and from another network than the server's, so that it meets the firewall.
+Run it while the stream is live, and from outside the server's network, so that it also tests the firewall.
 It exits with 1 if viewers cannot play or share the stream.")]
 pub(crate) struct CheckArgs {
-    /// The address of a playlist or an MPD, or a link to a node's player page
+    /// The URL of a playlist or an MPD, or a link to a node's player page
     #[arg(value_parser = web_url)]
     url: Url,
     /// The page that shows the stream [default: the player page, or any site]

@@ -23,7 +23,7 @@ pub(super) fn check(first: &MediaPlaylist, later: &MediaPlaylist) -> Vec<Finding
     }
     if later.last_sequence() == first.last_sequence() {
         let change = "start the stream in OBS; if it runs, let caches keep playlists for a second at most (`Cache-Control`)";
-        return vec![Finding::problem("stream", "no new segment comes", change)];
+        return vec![Finding::problem("stream", "no new segment appears", change)];
     }
     let live = Finding::ok(
         "stream",
@@ -47,7 +47,11 @@ fn durations(playlist: &MediaPlaylist) -> Option<Finding> {
             INTERVAL,
         )
     } else if most > least * 3 / 2 {
-        Finding::advice("segments", format!("{seen}, because keyframes come unevenly"), INTERVAL)
+        Finding::advice(
+            "segments",
+            format!("{seen}, because the keyframe interval varies"),
+            INTERVAL,
+        )
     } else {
         Finding::ok("segments", seen)
     })
@@ -90,7 +94,7 @@ pub(super) fn keyframe(init: &[u8], segment: &[u8]) -> Option<Finding> {
         true => Finding::ok("keyframes", "the newest segment begins with one"),
         false => Finding::advice(
             "keyframes",
-            "the newest segment does not begin with one, so new viewers wait for a picture",
+            "the newest segment does not begin with one, so new viewers wait for the first frame",
             INTERVAL,
         ),
     })

@@ -59,7 +59,7 @@ pub(super) async fn check(
     has_parts: bool,
     findings: &mut Vec<Finding>,
 ) -> Result<(), Finding> {
-    let entry = get(browser, "the stream's address", url.as_str(), None).await?;
+    let entry = get(browser, "the stream's URL", url.as_str(), None).await?;
     let settings = settings_of(&entry);
     findings.extend(clock("the stream's server", &entry));
     let client = browser.for_playlists().map_err(|error| unusable(error.to_string()))?;
@@ -77,11 +77,8 @@ pub(super) async fn check(
     let listing = get(browser, "the media playlist", &address, None).await?;
     let range = ByteRange { offset: newest.byte_range.map_or(0, |it| it.offset) + 1, length: 8 };
     let sample = get(browser, "the newest segment", &newest.uri, Some(range)).await?;
-    let answers = [
-        ("the stream's address", &entry),
-        ("the media playlist", &listing),
-        ("the segments", &sample),
-    ];
+    let answers =
+        [("the stream's URL", &entry), ("the media playlist", &listing), ("the segments", &sample)];
     let plain = answers.iter().map(|(_, it)| it.url()).find(|it| it.scheme() == "http");
     findings.push(browser.https("the stream", plain.unwrap_or(url)));
     findings.push(match answers.iter().find(|(_, answer)| !browser.may_read(answer)) {
@@ -96,7 +93,8 @@ pub(super) async fn check(
         true => Finding::ok("ranges", "the server sends ranges of segments"),
         false => Finding::advice(
             "ranges",
-            "the server ignores `Range`, so a viewer that lacks one chunk reads the whole segment",
+            "the server ignores `Range`, so a viewer that lacks one chunk downloads the whole \
+             segment",
             settings.ranges,
         ),
     });
@@ -117,15 +115,17 @@ async fn get(
     let change = match answer.status().as_u16() {
         200..=299 => return Ok(answer),
         401 | 403 => {
-            "viewers need an address that works without a login or cookies: allow reading, or use signed links"
+            "viewers need a URL that works without a login or cookies: allow anonymous access, or \
+             use signed links"
         }
-        _ => "start the stream in OBS, and compare its stream key with the name in this address",
+        _ => "start the stream in OBS, and compare its stream key with the name in this URL",
     };
     Err(Finding::problem("stream", format!("{what} answers {}", answer.status()), change))
 }
 
 fn unusable(problem: String) -> Finding {
-    let change = "give the address of a live playlist or MPD; docs/reference/streams.md lists the forms that work";
+    let change = "give the URL of a live playlist or MPD; docs/reference/streams.md lists the \
+                  forms that work";
     Finding::problem("stream", format!("it cannot be used: {problem}"), change)
 }
 
@@ -179,9 +179,9 @@ fn sessions(own: &Segment, other: &MediaPlaylist, has_parts: bool, settings: &Se
     let place = |it: &Segment| it.program_date_time_ms.ok_or(it.sequence);
     let other = other.segments.iter().find(|it| place(it) == place(own) && it.uri != own.uri);
     let Some(other) = other else {
-        return Finding::ok("sessions", "all viewers get the same addresses");
+        return Finding::ok("sessions", "all viewers get the same URLs");
     };
-    let seen = "each viewer gets addresses of its own, which may work for nobody else";
+    let seen = "each viewer gets its own URLs, which may not work for other viewers";
     if has_parts {
         return Finding::ok("sessions", format!("{seen}; the policy has viewer_address_parts"));
     }
@@ -195,7 +195,8 @@ fn sessions(own: &Segment, other: &MediaPlaylist, has_parts: bool, settings: &Se
     let parts: Vec<String> = keys.map(|key| format!("[?&]{key}=[^&]*")).collect();
     let parts = if parts.is_empty() { vec!["THE PART THAT DIFFERS".to_owned()] } else { parts };
     let change = format!(
-        "{}; or, if all get the same programme, in the channel's policy: `viewer_address_parts = {parts:?}`",
+        "{}; or, if all get the same content, in the channel's policy: `viewer_address_parts = \
+         {parts:?}`",
         settings.sessions
     );
     Finding::advice("sessions", seen, change)

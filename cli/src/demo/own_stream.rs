@@ -41,9 +41,10 @@ pub(super) async fn wait_until_live(connection: &Connection) -> Result<Duration,
             _ => (began.elapsed() > READY).then_some("the origin does not answer"),
         };
         if let Some(problem) = problem {
-            return Err(Failure::failed("your stream cannot be played")
-                .because(problem)
-                .next("give the address of a live HLS playlist or MPD that this machine can read without a login"));
+            return Err(Failure::failed("your stream cannot be played").because(problem).next(
+                "give the URL of a live HLS playlist or MPD that this machine can read \
+                     without a login",
+            ));
         }
         sleep(Duration::from_millis(250)).await;
     }

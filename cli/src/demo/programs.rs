@@ -40,18 +40,13 @@ fn find<const N: usize>(directory: &Path, names: [&str; N]) -> Result<[PathBuf; 
     if missing.is_empty() {
         return Ok(found.map(Option::unwrap_or_default));
     }
-    Err(
-        Failure::failed(format!("the demo needs {}", missing.join(" and ")))
-            .because(format!(
-                "looked in {} and in PATH",
-                directory.display()
-            ))
-            .next(format!(
-                "install all programs from one release's package or tarball, or these with \
-                 `cargo install --locked --git ADDRESS {}`; in a clone, `cargo xtask demo` builds them",
-                missing.join(" ")
-            )),
-    )
+    Err(Failure::failed(format!("the demo needs {}", missing.join(" and ")))
+        .because(format!("looked in {} and in PATH", directory.display()))
+        .next(format!(
+            "install all programs from one release's package or tarball, or these with `cargo \
+                 install --locked --git URL {}`; in a clone, `cargo xtask demo` builds them",
+            missing.join(" ")
+        )))
 }
 
 /// Finds an installed program in `PATH`.
@@ -92,6 +87,6 @@ mod tests {
         std::fs::write(directory.path().join("plain-file"), "").unwrap();
         let text = find(directory.path(), ["absent", "sh", "plain-file"]).unwrap_err().to_string();
         assert!(text.contains("needs absent and plain-file"), "{text}");
-        assert!(text.contains("--git ADDRESS absent plain-file`"), "{text}");
+        assert!(text.contains("--git URL absent plain-file`"), "{text}");
     }
 }

@@ -40,7 +40,7 @@ pub(crate) fn draw(frame: &mut Frame<'_>, picture: &Picture, scroll: &mut u16) {
         );
         frame.render_widget(Paragraph::new(lines).block(framed(&title)), nodes);
     }
-    let block = framed(" the tree, as the orchestrator has it ");
+    let block = framed(" the tree, as the orchestrator sees it ");
     let inside = block.inner(tree);
     frame.render_widget(block, tree);
     tree_table::draw(frame, inside, &picture.topology, scroll);
@@ -195,9 +195,9 @@ fn footer(picture: &Picture) -> Vec<Line<'static>> {
             Span::from(format!("ffplay {url}")).bold(),
             Span::from("   (or VLC, or hls.js)").dark_gray(),
         ]),
-        None => Line::from(" a player's address follows when the tree has formed").dark_gray(),
+        None => Line::from(" a player URL appears when the tree has formed").dark_gray(),
     };
-    let mut keys = vec![Span::from(" q ends everything, arrows scroll").dark_gray()];
+    let mut keys = vec![Span::from(" q quits, arrows scroll").dark_gray()];
     if picture.leadership.processes.len() > 1 {
         keys.push(Span::from(", r starts ended nodes; ").dark_gray());
         keys.push(Span::from(invitation(&picture.leadership)).bold());

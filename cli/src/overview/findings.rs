@@ -105,7 +105,7 @@ fn of_access(access: &Access) -> Vec<Finding> {
 
 fn of_cluster(cluster: &ClusterStatus) -> Vec<Finding> {
     let undecided = cluster.problem.as_ref().map(|problem| {
-        Finding::problem("the cluster cannot decide anything", WITHOUT_MAJORITY)
+        Finding::problem("the cluster cannot commit changes", WITHOUT_MAJORITY)
             .because(Some(problem.clone()))
     });
     let nodes = cluster.nodes.iter();
@@ -260,9 +260,11 @@ fn of_channel(channel: &ChannelStatus) -> Vec<Finding> {
 fn of_mismatches(channel: &ChannelStatus) -> Option<Finding> {
     let (name, count) = (&channel.name, channel.origin_mismatches);
     let finding = Finding::problem(
-        format!("{name}: the CDN delivers other bytes than the signer read"),
+        format!("{name}: the CDN delivers segments that differ from the signed ones"),
         format!(
-            "make the CDN return the same bytes to every client, at each address that {} lists: purge its cache, and turn off what changes segments for single viewers, such as ad insertion",
+            "make the CDN return the same bytes to every client, at each URL that {} lists: purge \
+             its cache, and turn off what changes segments for single viewers, such as ad \
+             insertion",
             channel.origin
         ),
     );
@@ -486,7 +488,7 @@ mod tests {
         let mut other = channel("news", 30);
         other.audience.get_or_insert_default().origin_mismatches = 7;
         let words: &[&str] = &[
-            "news: the CDN delivers other bytes",
+            "news: the CDN delivers segments that differ",
             "segments were replaced",
             "reported so far: 7",
             "http://cdn/master.m3u8",

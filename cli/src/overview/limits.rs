@@ -8,7 +8,7 @@ const OF_NODE: &str = "add a node, or raise";
 const LIMITS: [(&str, &str, &str, &str); 16] = [
     ("guests_per_address", "further guests at one IP address play from the origin", OF_ADDRESS, "limits.guests_per_address"),
     ("guest_joins", "guests at one IP address reconnect very often", OF_ADDRESS, "limits.guests_per_address"),
-    ("guest_measurements", "one IP address reports more viewing than its guests can have had", OF_ADDRESS, "limits.guests_per_address"),
+    ("guest_measurements", "one IP address reports more watch time than is possible for its guests", OF_ADDRESS, "limits.guests_per_address"),
     ("guest_messages", "the messages of guests at one IP address are delayed", OF_ADDRESS, "limits.messages_per_second_per_session"),
     ("strangers_per_address", "further connections from one IP address are closed", OF_ADDRESS, "limits.strangers_per_address"),
     ("calls_per_second_per_address", "calls or pages for one IP address are refused", OF_ADDRESS, "limits.calls_per_second_per_address"),

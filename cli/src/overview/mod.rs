@@ -41,10 +41,10 @@ Examples:
   espalier status --endpoint https://node-1.example.org:7300
   espalier status --format json | jq -r '.findings[] | select(.severity == \"problem\") | .what'
 
-It needs an API token that may do channels:read and cluster:read, and changes nothing.
+It needs an API token with channels:read and cluster:read, and changes nothing.
 
-Exit codes: 0 nothing needs attention, 1 something does, 64 bad usage, 69 no node answers. Next steps, such as the first
-channel or a viewer, are no reason for 1. The nodes read the playlists of all channels for this command.")]
+Exit codes: 0 nothing needs attention, 1 something does, 64 bad usage, 69 no node answers. Suggestions, such as creating a first
+channel, do not cause exit code 1. The nodes fetch the playlists of all channels for this command.")]
 pub(crate) struct StatusArgs {
     #[command(flatten)]
     connection: ConnectionArgs,

@@ -14,9 +14,10 @@ use crate::output;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ExperimentCommand {
-    /// Draw the viewers in browsers and apps into two groups. One plays from the CDN alone
+    /// Split the viewers in browsers and apps at random into two groups. One plays from the CDN
+    /// alone
     Start(StartArgs),
-    /// Show what is known so far; the intervals hold however often you look
+    /// Show the results so far; the confidence intervals stay valid however often you check
     #[command(
         after_help = "Examples:\n  espalier experiment report news\n  espalier experiment report news --format html > result.html"
     )]
@@ -31,17 +32,17 @@ pub(crate) enum ExperimentCommand {
 Examples:
   espalier experiment start news --share 50
   espalier experiment start news --share 10 --stop-if-worse
-  espalier experiment start news --periods 30m    # if the groups share lines, as in an office")]
+  espalier experiment start news --periods 30m    # if the groups share a connection, as in an office")]
 pub(crate) struct StartArgs {
     #[command(flatten)]
     channel: ChannelArgs,
-    /// The percentage that is drawn for the trees
+    /// The percentage of viewers or periods that is assigned to the trees
     #[arg(long, value_name = "PERCENT", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=99))]
     share: u32,
-    /// Draw periods of this length for all viewers, instead of each viewer (5m to 7d)
+    /// Assign whole periods of this length to a group, instead of individual viewers (5m to 7d)
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     periods: Option<Duration>,
-    /// Turn the trees off for new viewers if starts, stalls or the rendition are worse in them, beyond doubt
+    /// Turn the trees off for new viewers if startup, stalls or bitrate are significantly worse
     #[arg(long)]
     stop_if_worse: bool,
 }
@@ -86,7 +87,8 @@ async fn start(args: StartArgs) -> Result<(), Failure> {
         .or_refused(format!("no experiment was started in {name}"))?;
     let units = if args.periods.is_some() { "periods" } else { "viewers in browsers" };
     output::say(format!(
-        "{} % of the {units} are drawn for the trees. See the result with `espalier experiment report {name}`.",
+        "{} % of the {units} are randomly assigned to the trees. See the result with `espalier \
+         experiment report {name}`.",
         args.share
     ));
     let policy = get(&args.channel).await.ok().and_then(|it| it.policy);

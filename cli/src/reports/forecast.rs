@@ -20,19 +20,22 @@ Examples:
   espalier forecast news --from 7d
   espalier forecast news --upload 10mbit --consent 60
 
-The planner arranges the viewers of eight typical moments, with the channel's policy.")]
+The forecast runs the planner, with the channel's policy, on eight typical snapshots of the audience.")]
 pub(crate) struct ForecastArgs {
     #[command(flatten)]
     record: RecordArgs,
     #[command(flatten)]
     span: SpanArgs,
-    /// The upload of viewers who never were in a tree (default: a fifth of their download rate)
+    /// The upload rate to assume for viewers who were never in a tree (default: a fifth of their
+    /// download rate)
     #[arg(long, value_name = "RATE")]
     upload: Option<BitRate>,
-    /// How many viewers in browsers agree to share (default: as recorded, or all if the pages do not ask yet)
+    /// The percentage of viewers in browsers who agree to share (default: as recorded, or all if
+    /// the pages do not ask yet)
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(0..=100))]
     consent: Option<u32>,
-    /// Assume that all viewers reach each other over steady lines, instead of the NATs and the Wi-Fi of homes
+    /// Assume that all viewers reach each other over stable connections, instead of home networks
+    /// with NATs and Wi-Fi
     #[arg(long)]
     ideal_lines: bool,
 }

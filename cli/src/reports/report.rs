@@ -45,7 +45,7 @@ pub(crate) struct ReportArgs {
 /// How a report is shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
 pub(super) enum ReportFormat {
-    /// Sentences and tables
+    /// A summary and tables
     #[default]
     Text,
     /// One object with all figures

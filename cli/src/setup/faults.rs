@@ -5,10 +5,10 @@ use std::process::Command;
 
 /// The version that has fixed each fault.
 const FIXED_IN: [([u32; 3], &str); 4] = [
-    ([1, 17, 1], "paths can leave their folder"),
+    ([1, 17, 1], "a path can escape its directory"),
     ([1, 18, 0], "a long request uses up the memory"),
     ([1, 18, 1], "it redirects to other sites"),
-    ([1, 19, 3], "the time of a refusal tells how much of a password's hash is right"),
+    ([1, 19, 3], "response times reveal how much of a password's hash is right"),
 ];
 
 /// Returns a warning about a program's version, if it runs and has known faults.

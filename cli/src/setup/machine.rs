@@ -46,8 +46,13 @@ pub(super) fn check(site: &Site) -> Result<Option<PathBuf>, Failure> {
     }
     let mediamtx = find("mediamtx").filter(|_| needs_media);
     if needs_media && mediamtx.is_none() {
-        obstacles.push("MediaMTX is missing: download it from https://github.com/bluenviron/mediamtx/releases, and run \
-            `sudo tar -C /usr/local/bin -xf mediamtx_*.tar.gz mediamtx`; or give the address of your own media server with --origin".to_owned());
+        obstacles.push(
+            "MediaMTX is missing: download it from \
+             https://github.com/bluenviron/mediamtx/releases, and run `sudo tar -C /usr/local/bin \
+             -xf mediamtx_*.tar.gz mediamtx`; or give the URL of your own media server with \
+             --origin"
+                .to_owned(),
+        );
     }
     let has_stun = Path::new(plan::NODE).exists() || plan::own_node()?.contains_key("stun");
     for (service, protocol, ports) in PORTS.into_iter().filter(|it| it.0 != MEDIA || needs_media) {

@@ -25,7 +25,7 @@ use crate::output::{print, say};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  sudo espalier setup tv.example.org              # prints the address and key for OBS, and the link to share
+  sudo espalier setup tv.example.org              # prints the URL and key for OBS, and the link to share
   sudo espalier setup tv.example.org --dry-run    # only shows what would change
   sudo espalier setup tv.example.org --origin http://127.0.0.1:8080/hls/stream.m3u8       # a media server of your own
   sudo espalier setup tv.example.org --origin 'http://127.0.0.1:8888/{name}/index.m3u8'   # all of its streams
@@ -35,10 +35,10 @@ It needs Caddy, and MediaMTX unless you give --origin. You can repeat it: the ke
 settings change are restarted. Everybody who has the link can watch, until you run
 `espalier channel update stream --private`. A private channel stays private.")]
 pub(crate) struct SetupArgs {
-    /// This machine's name in the DNS
+    /// This machine's DNS name
     #[arg(value_parser = host_name, required_unless_present = "undo")]
     name: Option<String>,
-    /// The last word of the link
+    /// The channel's name, which is the last part of the link
     #[arg(long, value_parser = channel_id, default_value = "stream")]
     channel: String,
     /// The playlist or MPD at your own media server; with {name}, channels are created on demand
@@ -47,22 +47,22 @@ pub(crate) struct SetupArgs {
     /// Stay about 2 s behind live instead of 7. Viewers then share less
     #[arg(long, conflicts_with = "origin")]
     low_latency: bool,
-    /// Replace the key for OBS
+    /// Replace the stream key for OBS
     #[arg(long, conflicts_with = "origin")]
     new_key: bool,
-    /// The directory of an ACME server [default: Caddy's, Let's Encrypt first]
+    /// The directory URL of an ACME server [default: Caddy's, Let's Encrypt first]
     #[arg(long, value_name = "URL", value_parser = acme_directory)]
     acme: Option<Url>,
     /// Only write the configurations to this folder, for containers and machines without systemd
     #[arg(long, value_name = "DIR")]
     files: Option<PathBuf>,
-    /// Remove what this command has set up, also its channel and the key
+    /// Remove what this command has set up, including its channel and the stream key
     #[arg(long, conflicts_with_all = ["origin", "files"])]
     undo: bool,
-    /// Show the changes, and make none
+    /// Show the changes without making them
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask before the changes
+    /// Do not ask for confirmation
     #[arg(long, short)]
     yes: bool,
 }

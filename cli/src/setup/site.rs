@@ -35,9 +35,7 @@ pub(super) fn host_name(text: &str) -> Result<String, String> {
         |it: &str| !it.is_empty() && it.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'-');
     match Host::parse(bare) {
         Ok(Host::Domain(name)) if name.contains('.') && name.split('.').all(is_label) => Ok(name),
-        Ok(_) | Err(_) => {
-            Err("a certificate needs a name in the DNS, such as tv.example.org".to_owned())
-        }
+        Ok(_) | Err(_) => Err("a certificate needs a DNS name, such as tv.example.org".to_owned()),
     }
 }
 
@@ -54,7 +52,9 @@ pub(super) fn acme_directory(text: &str) -> Result<Url, String> {
 pub(super) fn stream_address(text: &str) -> Result<Url, String> {
     let url = crate::args::web_url(text)?;
     is_plain(&url.as_str().replacen(PLACE, "", 1)).then_some(url).ok_or_else(|| {
-        "the address becomes public: it may have letters, digits, `-_.~/` and {name} once, but no query or password".to_owned()
+        "the URL becomes public: it may have letters, digits, `-_.~/` and {name} once, but no \
+         query or password"
+            .to_owned()
     })
 }
 

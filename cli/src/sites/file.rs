@@ -129,7 +129,7 @@ fn add(
         let subnet = subnet(text).and_then(|it| {
             text.contains('/')
                 .then_some(it)
-                .ok_or_else(|| format!("`{text}` lacks its length, such as /24"))
+                .ok_or_else(|| format!("`{text}` lacks its prefix length, such as /24"))
         })?;
         let entry =
             SiteSubnet { subnet: subnet.to_string(), site: site.clone(), mode: mode.into() };
@@ -183,7 +183,7 @@ mod tests {
     fn a_wrong_row_is_named_by_its_line() {
         for (row, problem) in [
             ("Oslo,10.3.0.0/33,On", "`10.3.0.0/33` is not a subnet such as 10.1.0.0/16"),
-            ("Oslo,10.3.0.0 255.255.0.0,On", "`10.3.0.0` lacks its length, such as /24"),
+            ("Oslo,10.3.0.0 255.255.0.0,On", "`10.3.0.0` lacks its prefix length, such as /24"),
             ("Oslo,10.3.0.0/16,Yes", "P2P is `Yes`, but must be On, Leech or Off"),
             (
                 "Oslo,10.3.0.0/16,10.4.0.0/16,On",

@@ -38,7 +38,8 @@ Examples:
     Import {
         /// The file
         file: PathBuf,
-        /// The company's public addresses. Viewers that come from them are placed by their local address
+        /// The company's public addresses. Viewers that come from them are assigned to a site by
+        /// their local address
         #[arg(long, value_name = "SUBNETS", value_delimiter = ',', value_parser = file::subnet)]
         exit: Vec<IpNet>,
         /// Show what the file contains, and change nothing

@@ -197,7 +197,7 @@ impl<'a> Level<'a> {
                 Err(MpdError::Unsupported("$SubNumber$"))
             }
             None => Err(MpdError::Syntax(
-                "SegmentTemplate@media gives no address, or one that is too long".to_owned(),
+                "SegmentTemplate@media gives no URL, or one that is too long".to_owned(),
             )),
         }
     }

@@ -96,7 +96,7 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
                 match (record.addresses.cluster.iter().any(|it| it == address), is_gateway(record))
                 {
                     (true, true) => ops.push(MetaOp::RemoveNode { node: *node }),
-                    (true, false) => return Err(unfit("a node with a vote has this address")),
+                    (true, false) => return Err(unfit("a voting node has this address")),
                     (false, _) => {}
                 }
             }

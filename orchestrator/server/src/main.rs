@@ -40,7 +40,7 @@ struct Args {
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 
-    /// Run a single node for trials, with temporary data and without TLS
+    /// Run a single node for testing, with temporary data and without TLS
     #[arg(long)]
     dev: bool,
 

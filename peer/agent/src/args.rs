@@ -54,7 +54,7 @@ pub(crate) struct PlayArgs {
     /// The address that serves players, /stats and /metrics; port 0 takes any free port
     #[arg(long, value_name = "ADDR")]
     listen: SocketAddr,
-    /// The maximum upload rate to other viewers [default: what the line can spare]
+    /// The maximum upload rate to other viewers [default: the uplink's spare bandwidth]
     #[arg(long, value_name = "RATE")]
     upload: Option<BitRate>,
     /// Watch without serving other viewers
@@ -95,7 +95,7 @@ struct CommonArgs {
     #[arg(long, value_name = "NAME")]
     track: Vec<String>,
     /// This viewer's own URL of the stream, if the CDN gives each viewer a different one (signed
-    /// URLs, sessions); the peer uses it to read from the CDN
+    /// URLs, sessions); the peer uses it to download from the CDN
     #[arg(long, value_name = "URL", env = "ESPALIER_SOURCE", hide_env_values = true)]
     source: Option<String>,
     /// A local address for links to other viewers; may be repeated [default: all usable addresses]
@@ -104,7 +104,7 @@ struct CommonArgs {
     /// A STUN server, as stun:host:port; may be repeated
     #[arg(long, value_name = "URI")]
     stun: Vec<String>,
-    /// The type of this device; telephones and tablets serve others only if the channel allows it
+    /// The type of this device; phones and tablets serve others only if the channel allows it
     #[arg(long, value_enum)]
     device: Option<DeviceArg>,
     /// The connection is metered: serve others only if the channel allows it
@@ -122,9 +122,9 @@ struct CommonArgs {
 enum DeviceArg {
     /// A desktop or a laptop
     Desktop,
-    /// A television set or a set-top box
+    /// A TV or a set-top box
     Tv,
-    /// A telephone or a tablet
+    /// A phone or a tablet
     Mobile,
     /// A server (the default for a relay)
     Server,

@@ -109,7 +109,7 @@ pub unsafe extern "C" fn espalier_url(
     with(viewer, |running| {
         let url = running.viewer.url();
         if url.len() >= size as usize {
-            return Err(Failure::argument(format!("the address needs {} bytes", url.len() + 1)));
+            return Err(Failure::argument(format!("the URL needs {} bytes", url.len() + 1)));
         }
         // SAFETY: the caller names the buffer's size.
         Ok(unsafe { memory::Buffer::new(buffer, size) }?.write(&url))

@@ -52,7 +52,7 @@ impl Buffer {
     /// The pointer is null, or `size` bytes can be written there while the result exists.
     pub(crate) unsafe fn new(start: *mut c_char, size: u32) -> Result<Self, Failure> {
         if start.is_null() || size == 0 {
-            return Err(Failure::argument("`buffer` is null or has no room"));
+            return Err(Failure::argument("`buffer` is null or has size 0"));
         }
         Ok(Self { start: start.cast(), longest: size as usize - 1 })
     }

@@ -83,7 +83,7 @@ impl Options {
 fn source(value: &str) -> Result<String, String> {
     let url = url::Url::parse(value).ok().filter(|it| matches!(it.scheme(), "http" | "https"));
     let url =
-        String::from(url.ok_or("must be the http:// or https:// address of a playlist or an MPD")?);
+        String::from(url.ok_or("must be the http:// or https:// URL of a playlist or an MPD")?);
     if url.len() > MAX_SOURCE { Err(format!("is longer than {MAX_SOURCE} bytes")) } else { Ok(url) }
 }
 

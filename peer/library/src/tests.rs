@@ -25,7 +25,7 @@ fn a_wrong_option_is_named() {
         (&["consent", "yes"][..], "option `consent`: \"yes\" is none of off, receive, share"),
         (&["endpoint", "a"], "option `endpoint`: unknown; the options are source, endpoints,"),
         (&["endpoints", "tv.example"], "\"tv.example\" is not of the form http://host:port"),
-        (&["source", "a.m3u8"], "must be the http:// or https:// address"),
+        (&["source", "a.m3u8"], "must be the http:// or https:// URL"),
         (&["source", &long], "is longer than 2800 bytes"),
         (&["token"], "the value of `token` is null"),
     ] {

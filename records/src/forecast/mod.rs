@@ -99,7 +99,7 @@ impl Assumptions {
                 format!("{:.1} Mbit/s", it as f64 / 1e6)
             });
         let lines = match self.ideal_lines {
-            true => "all viewers reach each other over steady lines",
+            true => "all viewers reach each other over stable connections",
             false => {
                 "14 % are symmetric, 4 % block UDP and a third are open, and 70 % of the viewers have Wi-Fi"
             }

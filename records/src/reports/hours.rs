@@ -18,7 +18,7 @@ use crate::sums::Piece;
 use crate::times::{HOUR, MINUTE, floor};
 use crate::totals::Summing;
 
-const ROUNDED: &str = "Only totals by hour are left of this time, so the span is rounded to hours.";
+const ROUNDED: &str = "Only hourly totals remain for this period, so it is rounded to hours.";
 
 impl Reports<'_> {
     pub(super) async fn add_up(

@@ -117,9 +117,8 @@ impl<'a> Reports<'a> {
             ..ledger.report(has)
         };
         if report.money.is_none() && !money.is_empty() {
-            self.warnings.insert(
-                "The prices have several currencies, so the money has no total.".to_owned(),
-            );
+            self.warnings
+                .insert("The prices have several currencies, so costs have no total.".to_owned());
         }
         if self.selection.channel.is_none() {
             let customer = |(channel, owner): &Payer| {
@@ -134,8 +133,7 @@ impl<'a> Reports<'a> {
             if report.money.is_some()
                 && both[0].groups.iter().any(|it| it.money.is_none() && it.watched_ms > 0)
             {
-                self.warnings
-                    .insert("The money lacks the channels that have no prices.".to_owned());
+                self.warnings.insert("Costs exclude the channels that have no prices.".to_owned());
             }
             report.breakdowns.splice(..0, both);
         } else if has("experiment") {

@@ -51,7 +51,7 @@ pub(super) fn redirected(response: &Response) -> Result<Option<Url>, FetchError>
     };
     let to = String::from_utf8_lossy(to.as_bytes());
     let next = response.url().join(&to).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
-    let nowhere = || FetchError::Connection("the redirect has no valid address".to_owned());
+    let nowhere = || FetchError::Connection("the redirect has no valid URL".to_owned());
     next.map(Some).ok_or_else(nowhere)
 }
 

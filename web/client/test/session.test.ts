@@ -112,7 +112,7 @@ test("the reason names the node, and what to check if it was never reached", asy
   vi.stubGlobal("fetch", () => Promise.resolve(page));
   const other = open({ state: says });
   await vi.waitUntil(() => problems.length > 1);
-  expect(problems[1]).toBe("the node answers with 200: is https://one.example a node's address?");
+  expect(problems[1]).toBe("the node answers with 200: is https://one.example a node's URL?");
   other.close();
 });
 

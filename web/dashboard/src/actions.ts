@@ -23,7 +23,7 @@ const NEIGHBOURS: [value: string, label: string][] = [
 export function createChannel(api: Api, made: (name: string) => void): void {
   ask({
     title: "New channel",
-    explanation: "From any live HLS stream. Its segments are signed from now on, and viewers with a token can join.",
+    explanation: "Use any live HLS or DASH stream. Its segments are signed from now on, and viewers with a token can join.",
     fields: [
       { name: "id", label: "Name", hint: "news: a–z, 0–9 and -", required: true },
       { name: "origin", label: "Playlist", hint: "https://cdn.example/news/master.m3u8", required: true },

@@ -170,8 +170,8 @@ export class AudienceView {
     const asn = (value: string) => (value === "0" ? "unknown" : value === "other" ? value : `AS${value}`);
     this.counts.replaceChildren(
       ...(census.sites.length > 0 ? [sites(census.sites)] : []),
-      bars("Connection speed", "the fastest read from the CDN", census.downloads, speed, audience.peers),
-      bars("Upload", "what the planner counts on", census.uploads, speed, audience.peers),
+      bars("Connection speed", "the fastest download from the CDN", census.downloads, speed, audience.peers),
+      bars("Upload", "as assumed by the planner", census.uploads, speed, audience.peers),
       bars("NAT", "what each peer’s NAT allows", census.nats, words, audience.peers),
       bars("Roles", "what peers offer to do", census.roles, words, audience.peers),
       bars("Browsers", "and native peers", census.clients, words, audience.peers),

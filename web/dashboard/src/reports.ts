@@ -48,7 +48,7 @@ function filler(target: HTMLElement, signal: AbortSignal, load: (signal: AbortSi
     current.abort();
     current = new AbortController();
     const ending = AbortSignal.any([signal, current.signal]);
-    target.replaceChildren(element("p", "Reading the records…"));
+    target.replaceChildren(element("p", "Loading the records…"));
     void load(ending)
       .catch((error: unknown) => [problem(ConnectError.from(error).rawMessage)])
       .then((made) => ending.aborted || target.replaceChildren(...made));

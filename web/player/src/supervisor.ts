@@ -21,16 +21,16 @@ const LEAD_MS = 2_800;
 const ENDED_MS = 120_000;
 
 const WORDS: Record<Absence["state"] | "paused" | "loading", string> = {
-  absent: "The stream has not begun yet. It will start here by itself.",
-  paused: "The stream is paused. It will continue here by itself.",
-  ended: "The stream has ended. If it begins again, it will start here by itself.",
+  absent: "The stream has not begun yet. It will start here automatically.",
+  paused: "The stream is paused. It will continue here automatically.",
+  ended: "The stream has ended. If it begins again, it will start here automatically.",
   loading: "Loading the stream…",
   offline: "The stream's server cannot be reached. Trying again…",
   refused: "The stream's server refuses access. The link may have expired.",
-  invalid: "The stream's address has neither an HLS playlist nor an MPD.",
+  invalid: "The stream's URL returns neither an HLS playlist nor an MPD.",
   codec:
     "This browser cannot play the stream's video format. Try another browser, or ask the streamer for H.264.",
-  insecure: "This page uses HTTPS, so the stream needs an HTTPS address too.",
+  insecure: "This page uses HTTPS, so the stream needs an HTTPS URL too.",
   // Many servers leave the header out of their answer that there is no stream yet.
   cors: "Waiting for the stream. If it has begun, its server lacks the header Access-Control-Allow-Origin (CORS).",
 };

@@ -219,7 +219,9 @@ impl RaftNetworkV2<Types> for Line {
         let mut client = client(connections.bulk);
         let sending = tokio::time::timeout(option.hard_ttl(), client.snapshot(parts));
         let answer = match futures::future::select(pin!(sending), pin!(cancel)).await {
-            Either::Left((answer, _)) => answer.map_err(|_| lost("no end in time".to_owned()))?,
+            Either::Left((answer, _)) => {
+                answer.map_err(|_| lost("not finished in time".to_owned()))?
+            }
             Either::Right((closed, _)) => return Err(StreamingError::Closed(closed)),
         };
         // If the file could not be read, the stream ended early and the receiver refused it. Report

@@ -133,8 +133,9 @@ impl Loaded {
         let first = chain.first().and_then(|it| parse_x509_certificate(it).ok());
         if first.is_some_and(|(_, certificate)| certificate.is_ca()) {
             tracing::warn!(
-                "a certificate of this node is marked as that of an authority, so peers and `espalier` refuse it: \
-                 create it with `openssl req -x509 -addext basicConstraints=critical,CA:FALSE`"
+                "a certificate of this node is marked as a CA certificate, so peers and \
+                 `espalier` refuse it: create it with `openssl req -x509 -addext \
+                 basicConstraints=critical,CA:FALSE`"
             );
         }
         let key = PrivateKeyDer::from_pem_slice(&pems.key)

@@ -85,7 +85,7 @@ pub struct ForwardedSignal<S> {
 
 /// The owner does not accept messages at the moment, and too many changes wait for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("too much waits for the cell's owner")]
+#[error("too many messages are queued for the cell's owner")]
 pub struct StreamFull;
 
 /// The reason why a gateway rejects a session without asking the owner.

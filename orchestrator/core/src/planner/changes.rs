@@ -82,10 +82,10 @@ reasons! {
     FewerRoots "fewer_roots" "the CDN fed more peers than necessary",
     MoreRoots "more_roots" "the CDN fed fewer peers than the policy's target_roots",
     Region "region" "its new parent is in its own region",
-    Office "office" "its previous edge was a further copy on the line of an office",
+    Office "office" "its previous source sent an extra copy over an office's internet connection",
     MadeWay "made_way" "a peer whose NAT reaches few others needed its slot",
     Shallower "shallower" "the tree becomes shallower, or stronger peers are higher in it",
-    Stripes "stripes" "the track has another number of stripes",
+    Stripes "stripes" "the track's number of stripes has changed",
 }
 
 impl Forest {

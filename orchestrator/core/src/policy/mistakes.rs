@@ -105,7 +105,10 @@ impl Mistakes {
                 self.add(KEY, format!("names {} twice", rule.subnet.trunc()));
             }
             if rule.site == 0 {
-                self.add(KEY, format!("gives {} the site 0, which is none", rule.subnet));
+                self.add(
+                    KEY,
+                    format!("gives {} the site 0, but site numbers start at 1", rule.subnet),
+                );
             }
         }
     }

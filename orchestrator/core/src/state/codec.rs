@@ -39,7 +39,7 @@ pub enum DecodeError {
         what: &'static str,
     },
     /// There are more bytes than [`MAX_ENTRY_BYTES`].
-    #[error("{what} has {bytes} bytes, more than any may have")]
+    #[error("{what} has {bytes} bytes, which exceeds the limit")]
     TooLong {
         /// The expected kind of data.
         what: &'static str,
@@ -50,7 +50,7 @@ pub enum DecodeError {
 
 /// The error for an entry that is longer than [`MAX_ENTRY_BYTES`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("an entry would have {bytes} bytes, more than any may have")]
+#[error("an entry would have {bytes} bytes, which exceeds the limit")]
 pub struct EntryTooLong {
     /// The number of bytes.
     pub bytes: usize,

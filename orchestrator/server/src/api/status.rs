@@ -54,7 +54,8 @@ pub(crate) enum ChannelError {
     NoCell(u32),
     /// The trees of the whole channel are too large for one answer.
     #[error(
-        "the channel has {viewers} viewers, and an answer at most {limit}: ask for one of its cells"
+        "the channel has {viewers} viewers, but a response can hold at most {limit}: ask for one \
+         of its cells"
     )]
     TooLarge {
         /// The channel's viewers.

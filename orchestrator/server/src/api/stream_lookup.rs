@@ -87,8 +87,8 @@ impl StreamLookup {
 
     async fn by_source(&self, source: &str, address: ClientAddress) -> Result<Found<'_>, Status> {
         let source = without_secrets(source);
-        let url =
-            StreamUrl::parse(&source).ok_or_else(|| Status::not_found("the source is no URL"))?;
+        let url = StreamUrl::parse(&source)
+            .ok_or_else(|| Status::not_found("the source is not a URL"))?;
         let (privacy, accounts) = (&self.on_demand.privacy, self.access.registry.accounts());
         let channels = |are_public| {
             privacy.at(&url, are_public).into_iter().filter_map(|it| it.channel.clone())

@@ -107,7 +107,7 @@ pub(crate) async fn pin(
             channel,
             signer = info.origin_uri,
             origin_uri,
-            "the external signer reports another origin address than the channel's"
+            "the external signer reports another origin URL than the channel's"
         );
     }
     Ok(info.keys.into_iter().map(|key| PublicKeyRecord(key.to_bytes())).collect())

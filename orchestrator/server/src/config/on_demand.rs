@@ -94,7 +94,7 @@ impl StreamPattern {
 
 pub(super) fn read(mut section: Section<'_>) -> OnDemandConfig {
     let usual = OnDemandConfig::default();
-    let expected = "an address with {name} once in its path, and without a query or a password";
+    let expected = "a URL with {name} once in its path, and without a query or a password";
     let texts = section.texts("patterns");
     if texts.is_empty() {
         section.mistake("patterns", "is missing");
@@ -102,7 +102,7 @@ pub(super) fn read(mut section: Section<'_>) -> OnDemandConfig {
     let idle = section.text("idle").and_then(|text| {
         let idle = parse_duration(&text).ok().filter(|it| it.as_secs() > 0);
         if idle.is_none() {
-            section.mistake("idle", format!("`{text}` is not a time such as 1h"));
+            section.mistake("idle", format!("`{text}` is not a duration such as 1h"));
         }
         idle
     });

@@ -31,7 +31,7 @@ pub(super) fn read(mut section: Section<'_>, base: &Path) -> RecordsConfig {
         if retention.is_none() {
             section.mistake(
                 "retention",
-                format!("`{text}` is not a time of at least an hour, such as 30d"),
+                format!("`{text}` is not a duration of at least an hour, such as 30d"),
             );
         }
         retention

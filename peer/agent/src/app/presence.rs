@@ -28,7 +28,7 @@ pub(super) struct Presence {
 /// Why the tree is of no use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Unused {
-    #[error("the player reads no live segments")]
+    #[error("the player requests no live segments")]
     Idle,
     #[error(
         "the tree does not deliver the player's segments; check that `source` is the channel's stream"

@@ -74,7 +74,7 @@ export class ChannelFinder {
       this.found(answer.channel);
       return;
     }
-    problem ??= "`channel` is missing, and the stream's address ends neither in .m3u8 nor in .mpd";
+    problem ??= "`channel` is missing, and the stream's URL ends neither in .m3u8 nor in .mpd";
     if (problem !== this.problem) console.warn(`Espalier takes no part: ${problem}.`);
     this.problem = problem;
   }

@@ -89,7 +89,7 @@ export async function* stream<I extends DescMessage, O extends DescMessage>(
   const isOther = isPage || response.status === 404 || response.status === 405;
   if (!response.ok || !response.body || isOther)
     throw new CallError(
-      `the node answers with ${response.status}${isOther ? `: is ${endpoint} a node's address?` : ""}`,
+      `the node answers with ${response.status}${isOther ? `: is ${endpoint} a node's URL?` : ""}`,
     );
   let end: Headers | undefined = response.headers.has("grpc-status") ? response.headers : undefined;
   // The body is read to its end, because the browser closes the connection of an incomplete one.

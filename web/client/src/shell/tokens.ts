@@ -41,7 +41,7 @@ function checked(token: unknown): string {
   const text = token.trim();
   if (text === "") throw new Error("the token is empty: does the page that issues tokens exist?");
   if (/^(\/|https?:)/.test(text))
-    throw new Error("`token` is an address: pass a function that reads it");
+    throw new Error("`token` is a URL: pass a function that fetches it");
   if (/[^\x21-\x7e]/.test(text)) throw new Error(`"${text.slice(0, 40)}" is not a token`);
   return text;
 }

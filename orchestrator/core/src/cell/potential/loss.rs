@@ -105,29 +105,35 @@ impl core::fmt::Display for LossReason {
             Self::Remainder => {
                 "the rest of the uplink is too small for another stripe of the stream"
             }
-            Self::UntestedUplink => "the uplink has not shown yet that it carries more",
+            Self::UntestedUplink => "the uplink has not been measured at a higher rate yet",
             Self::New => "the peer has just joined",
             Self::NoSession => "the peer has no session at the moment",
             Self::OnlyReceives => "the peer only receives",
             Self::Metered => "the policy does not let peers on metered connections serve others",
             Self::OnBattery => "the policy does not let peers on battery serve others",
-            Self::Mobile => "the policy does not let telephones and tablets serve others",
+            Self::Mobile => "the policy does not let phones and tablets serve others",
             Self::Accused => "others accuse the peer of sending corrupt data",
-            Self::Nat => "the peer's NAT does not let it connect to those that have room",
-            Self::Privacy => "the policy's privacy keeps the peer from those that have room",
+            Self::Nat => {
+                "the peer's NAT does not let it connect to peers with spare upload capacity"
+            }
+            Self::Privacy => {
+                "the policy's privacy setting excludes the peers with spare upload capacity"
+            }
             Self::MaxChildren => "the policy's max_children is lower than what the uplink carries",
             Self::MaxDepth => "the tree would be deeper than the policy's max_depth",
             Self::LatencyTarget => "the peer would be too deep for the policy's latency_target_ms",
-            Self::OtherRendition => "only viewers of other renditions have room",
+            Self::OtherRendition => "only viewers of other renditions have spare upload capacity",
             Self::LinksFail => {
                 "links fail: a router or firewall does not let the peer connect to others"
             }
             Self::Sites => {
-                "each site takes its own copy, and so does each peer in a subnet that is off"
+                "each site downloads its own copy, as does each peer in a subnet with sharing off"
             }
-            Self::Moving => "the peer has not moved yet from the CDN to another one that has room",
+            Self::Moving => {
+                "the peer has not moved yet from the CDN to a peer with spare upload capacity"
+            }
             Self::MissingData => {
-                "peers read from the CDN what others had not sent yet, or to begin playback"
+                "peers used the CDN to start playback, or because data from other peers was late"
             }
         })
     }

@@ -15,7 +15,8 @@ pub(crate) enum ReportError {
     Off,
     /// A forecast has nothing to plan.
     #[error(
-        "no viewer was recorded in this time: let your pages measure first, or choose another time"
+        "no viewer was recorded in this period: let your pages measure first, or choose another \
+         period"
     )]
     NoAudience,
     /// A file cannot be fetched or evaluated.

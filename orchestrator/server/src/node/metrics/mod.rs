@@ -47,7 +47,7 @@ fn describe() {
     describe_counter!(LAGGARDS, "Sessions dropped because the peer did not read");
     describe_counter!(EVENTS_DROPPED, "Events dropped because each caused a panic in two engines");
     describe_counter!(BYSTANDERS, "Pages that played without the tree, by reason");
-    describe_counter!(MEASUREMENTS_DROPPED, "Measurements that were set aside");
+    describe_counter!(MEASUREMENTS_DROPPED, "Measurements discarded as implausible or late");
     describe_gauge!(RECORDS_FAILING, "1 while the records of viewers cannot be stored");
     describe_counter!(ENGINES, "Channel engines replaced after a panic");
     describe_counter!(REFUSED, "Calls refused before they reached a service, by reason");

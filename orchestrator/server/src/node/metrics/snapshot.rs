@@ -75,10 +75,7 @@ impl Snapshot {
         if let Ok(used) = getrusage(UsageWho::RUSAGE_SELF) {
             let micros = (used.user_time() + used.system_time()).num_microseconds();
             let time = core::time::Duration::from_micros(micros.unsigned_abs());
-            self.set(
-                ("process_cpu_seconds_total", "Processor time of the node"),
-                time.as_secs_f64(),
-            );
+            self.set(("process_cpu_seconds_total", "CPU time of the node"), time.as_secs_f64());
         }
         let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
@@ -170,7 +167,7 @@ impl Snapshot {
             }
         }
         self.set(
-            ("dead_origins", "Origins that are read, and are frozen, unreachable or invalid"),
+            ("dead_origins", "Polled origins that are frozen, unreachable or invalid"),
             dead.len(),
         );
         for channel in dead.iter().take(MAX_CHANNELS) {
