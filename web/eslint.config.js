@@ -28,7 +28,7 @@ export default tseslint.config(
     rules: { "no-unused-vars": "off", "@typescript-eslint/no-unused-vars": "error" },
   },
   {
-    files: ["**/*.mjs", "**/test/**", "*.js"],
+    files: ["**/*.mjs", "**/test/**", "*.js", "{page,systems}/**/*.js"],
     languageOptions: {
       globals: {
         process: "readonly",
@@ -39,6 +39,9 @@ export default tseslint.config(
         Buffer: "readonly",
         setTimeout: "readonly",
         clearTimeout: "readonly",
+        setInterval: "readonly",
+        clearInterval: "readonly",
+        crypto: "readonly",
         window: "readonly",
         document: "readonly",
         performance: "readonly",

@@ -6,7 +6,6 @@ import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { enter } from "../../web/e2e/namespaces.mjs";
 import { HUB, makeHub } from "./lib/home.mjs";
-import { holding } from "./lib/locks.mjs";
 import { WrongOption, checkPrograms, optionsFrom } from "./lib/options.mjs";
 import { Origin } from "./lib/origin.mjs";
 import { play } from "./lib/run.mjs";
@@ -40,7 +39,7 @@ class Streams {
   }
 }
 
-async function compare(directory, { scenes, systems: names, runs, rate, wishes, locks, results }) {
+async function compare(directory, { scenes, systems: names, runs, rate, wishes, results }) {
   const systems = await Promise.all(names.map((name) => System.load(name)));
   checkPrograms({ scenes, systems: names });
   await makeHub();
@@ -52,16 +51,13 @@ async function compare(directory, { scenes, systems: names, runs, rate, wishes, 
     for (let run = 1; run <= runs; run++)
       for (const scene of scenes) {
         const origin = await streams.get(streamOf(scene, rate));
-        // Hold the locks until every system has had its turn.
-        await holding(locks, async () => {
-          for (const system of systems) {
-            const record = await play({ system, scene, run, wishes, origin, directory });
-            const name = `${scene}-${system.name.replace(":", "-")}-${record.began}.json`;
-            await writeFile(join(results, name), JSON.stringify(record));
-            records.push(record);
-            console.log(table([record]).split("\n").at(-1));
-          }
-        });
+        for (const system of systems) {
+          const record = await play({ system, scene, run, wishes, origin, directory });
+          const name = `${scene}-${system.name.replace(":", "-")}-${record.began}.json`;
+          await writeFile(join(results, name), JSON.stringify(record));
+          records.push(record);
+          console.log(table([record]).split("\n").at(-1));
+        }
       }
   } finally {
     await streams.end();

@@ -1,9 +1,8 @@
 // Serves a live stream in parts that is interrupted by advertisements without parts. The segments
 // of these come from another host, and are listed as soon as their time begins.
 import { readFile } from "node:fs/promises";
-import { createServer } from "node:http";
 import { join } from "node:path";
-import { HUB } from "./network.mjs";
+import { serve } from "./http.mjs";
 import { OriginInParts } from "./origin_in_parts.mjs";
 import { encode } from "./personal_origin.mjs";
 
@@ -22,23 +21,14 @@ export class AdsInParts extends OriginInParts {
     this.directory = directory;
   }
 
-  async start(programs) {
+  async start() {
     await encode(this.directory, "ad", ADS.length, "smptebars", "m4s");
-    this.host = createServer((request, response) => {
-      this.sendAd(request, response).catch(() => response.writeHead(404).end());
-    });
-    await new Promise((resolve) => this.host.listen(0, HUB, resolve));
-    await super.start(programs);
-  }
-
-  get ads() {
-    return `http://${HUB}:${this.host.address().port}`;
+    this.host = await serve(this.sendAd.bind(this));
+    this.ads = this.host.uri;
+    await super.start();
   }
 
   async sendAd(request, response) {
-    response.setHeader("Access-Control-Allow-Origin", "*");
-    response.setHeader("Access-Control-Allow-Headers", "*");
-    if (request.method === "OPTIONS") return response.writeHead(204).end();
     const body = await this.file(new URL(request.url, this.ads).href);
     if (request.headers["x-peer-id"] !== "signer")
       this.carried.set("ads", (this.carried.get("ads") ?? 0) + body.length);
@@ -92,7 +82,6 @@ export class AdsInParts extends OriginInParts {
 
   async end() {
     await super.end();
-    this.host?.closeAllConnections();
-    this.host?.close();
+    this.host?.end();
   }
 }

@@ -1,19 +1,13 @@
 // Opens unchanged players with the script for any player, and checks what they get.
-import { mkdir } from "node:fs/promises";
-import { join } from "node:path";
 import { Origin } from "./origin.mjs";
 import { playOn, plays } from "./players.mjs";
 import { until } from "./processes.mjs";
 
 /** Starts an origin of the scene's own. It ends with the scene. `beside` gets its directory first. */
 export async function ownOrigin(stage, stream, beside) {
-  const directory = join(stage.directory, `${stage.watched}-${stage.peers.length}`);
-  await mkdir(directory);
+  const directory = await stage.folder();
   beside?.(directory);
-  const origin = new Origin(directory, stream);
-  stage.peers.push({ name: "origin", log: "", end: () => origin.end() });
-  await origin.start();
-  return origin;
+  return stage.serve(new Origin(directory, stream));
 }
 
 /** ffmpeg suggests to stay one segment behind live. Players stall then, also without the tree. */
@@ -74,7 +68,7 @@ export async function copiesFromCdn(stage, origin, tabs, most) {
   const [before, { played }] = [carried(), await counts(tabs[0])];
   await playOn(tabs, 12);
   const copies = (carried() - before) / ((await counts(tabs[0])).played - played);
-  if (copies > most) throw new Error(`the CDN has sent ${copies.toFixed(2)} copies`);
+  if (!(copies <= most)) throw new Error(`the CDN has sent ${copies.toFixed(2)} copies`);
   return copies.toFixed(2);
 }
 

@@ -1,11 +1,9 @@
 // A live MPD with real media as a broadcaster sends it: keyframes at changes of scene, an advertisement from
 // another host with ids of its own, and a clock that is 45 s behind.
-import { once } from "node:events";
 import { mkdtemp, readFile } from "node:fs/promises";
-import { createServer } from "node:http";
 import { basename } from "node:path";
 import { run } from "./namespaces.mjs";
-import { HUB } from "./network.mjs";
+import { begin, serve } from "./http.mjs";
 
 const BEHIND_MS = 45_000;
 /** The source, the start and the end of each period in seconds. The stream is 20 s old when it begins. */
@@ -54,12 +52,9 @@ export class BroadcastOrigin {
     };
     this.hosts = {};
     for (const name of ["tv", "ad"]) {
-      const server = createServer((request, response) =>
-        this.#answer(request, response).catch(() => response.writeHead(404).end()),
-      );
-      await once(server.listen(0, HUB), "listening");
-      stage.lines.push({ close: () => server.close().closeAllConnections() });
-      this.hosts[name] = `http://${HUB}:${server.address().port}`;
+      const server = await serve(this.#answer.bind(this));
+      stage.servers.push(server);
+      this.hosts[name] = server.uri;
     }
   }
 
@@ -101,24 +96,16 @@ export class BroadcastOrigin {
       : "";
   }
 
-  async #answer({ url, headers, method }, response) {
-    response.setHeader("access-control-allow-origin", "*");
-    response.setHeader("access-control-allow-headers", "*");
+  async #answer({ url, headers }, response) {
     const [, channel, name] = url.split(/[/?]/);
     const date = (ms) => new Date(ms - BEHIND_MS).toISOString();
-    if (method === "OPTIONS" || channel === "time") return response.end(date(Date.now()));
+    if (channel === "time") return response.end(date(Date.now()));
     if (name === "live.mpd")
       return response.end(`<MPD xmlns="urn:mpeg:dash:schema:mpd:2011" profiles="urn:mpeg:dash:profile:isoff-live:2011" type="dynamic"
         availabilityStartTime="${date(this.zero)}" publishTime="${date(Date.now())}" minimumUpdatePeriod="PT2S" minBufferTime="PT2S"
         timeShiftBufferDepth="PT30S" suggestedPresentationDelay="PT9S">${PERIODS.map((it) => this.#period(channel, it)).join("")}
         <UTCTiming schemeIdUri="urn:mpeg:dash:utc:http-iso:2014" value="${this.hosts.tv}/time"/></MPD>`);
-    const whole = await this.file(name);
-    const [range, first = 0, last] = /(\d+)-(\d*)/.exec(headers.range) ?? [];
-    const body = whole.subarray(+first, last ? +last + 1 : undefined);
-    if (range)
-      response.writeHead(206, {
-        "content-range": `bytes ${first}-${+first + body.length - 1}/${whole.length}`,
-      });
+    const body = begin(response, name, await this.file(name));
     if (headers["x-peer-id"] !== "signer" && name.endsWith(".m4s"))
       this.requests.push({ channel, name, bytes: body.length, at: this.seconds });
     return response.end(body);

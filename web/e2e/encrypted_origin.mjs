@@ -28,7 +28,6 @@ export class EncryptedOrigin extends Origin {
     const name = pathname.split("/").slice(3).join("/");
     if (!pathname.startsWith("/live/")) return super.answer(request, response);
     if (name === this.stream.playlist) {
-      response.setHeader("Access-Control-Allow-Origin", "*");
       response.writeHead(200, { "Content-Type": "application/vnd.apple.mpegurl" });
       return response.end(await this.#list());
     }

@@ -1,25 +1,12 @@
 // Serves a live stream through a simulated CDN that counts requests, and the
 // workspace's pages and bundles.
-import { createReadStream } from "node:fs";
-import { readFile, stat } from "node:fs/promises";
-import { createServer } from "node:http";
+import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { HUB } from "./network.mjs";
+import { begin, serve } from "./http.mjs";
 import { Program, until } from "./processes.mjs";
 
 const WEB = new URL("..", import.meta.url).pathname;
-const TYPES = {
-  js: "text/javascript",
-  mjs: "text/javascript",
-  html: "text/html",
-  m3u8: "application/vnd.apple.mpegurl",
-  mpd: "application/dash+xml",
-  ts: "video/mp2t",
-  m4s: "video/mp4",
-  mp4: "video/mp4",
-  vtt: "text/vtt",
-};
 
 /** A service worker serves only the pages in its own folder and below. */
 const AT_ROOT = {
@@ -121,14 +108,8 @@ export class Origin {
   }
 
   async start() {
-    this.server = createServer((request, response) => {
-      this.answer(request, response).catch(() => {
-        if (!response.headersSent) response.writeHead(404);
-        response.end();
-      });
-    });
-    await new Promise((resolve) => this.server.listen(0, HUB, resolve));
-    this.uri = `http://${HUB}:${this.server.address().port}`;
+    this.server = await serve(this.answer.bind(this), { allowed: "range, x-session" });
+    this.uri = this.server.uri;
     // ffmpeg needs a space between the streams of `-var_stream_map`, which is written as `_` above.
     const words = `-nostdin -loglevel error ${this.stream.words}`.split(/ +/);
     this.encoder = new Program(
@@ -151,9 +132,6 @@ export class Origin {
   /** Answers a request. `/live/` is the CDN, and everything else is a file of the workspace. */
   async answer(request, response) {
     const { pathname } = new URL(request.url, this.uri);
-    response.setHeader("Access-Control-Allow-Origin", "*");
-    response.setHeader("Access-Control-Allow-Headers", "range, x-session");
-    if (request.method === "OPTIONS") return response.writeHead(204).end();
     const [, live, channel, file] = /^\/(live)\/([^/]+)\/(.+)$/.exec(pathname) ?? [];
     if (this.closed.has(channel)) return response.writeHead(404).end();
     const isMedia = live && !/\.(m3u8|mpd)$/.test(pathname);
@@ -172,19 +150,12 @@ export class Origin {
     }
     if (live && !isMedia && this.stream.rewrite)
       return response.end(this.stream.rewrite(await readFile(path, "utf8")));
-    const { size } = await stat(path);
+    const body = begin(response, path, await readFile(path));
     if (isMedia && request.headers["x-peer-id"] === "signer") await sleep(this.signerDelay);
-    const range = /^bytes=(\d+)-(\d+)$/.exec(request.headers.range ?? "");
-    const [start, end] = range ? [+range[1], Math.min(+range[2], size - 1)] : [0, size - 1];
     if (isMedia && request.headers["x-peer-id"] !== "signer")
-      this.carried.set(channel, (this.carried.get(channel) ?? 0) + end - start + 1);
-    if (isMedia) this.sent.set(channel, (this.sent.get(channel) ?? 0) + end - start + 1);
-    response.writeHead(range ? 206 : 200, {
-      "Content-Type": TYPES[path.split(".").pop()] ?? "application/octet-stream",
-      "Content-Length": end - start + 1,
-      ...(range && { "Content-Range": `bytes ${start}-${end}/${size}` }),
-    });
-    createReadStream(path, { start, end }).pipe(response);
+      this.carried.set(channel, (this.carried.get(channel) ?? 0) + body.length);
+    if (isMedia) this.sent.set(channel, (this.sent.get(channel) ?? 0) + body.length);
+    response.end(body);
   }
 
   /** Returns the original bytes of a segment, by any of its URLs. */
@@ -195,7 +166,6 @@ export class Origin {
 
   async end() {
     await this.encoder?.end();
-    this.server?.closeAllConnections();
-    this.server?.close();
+    this.server?.end();
   }
 }

@@ -1,9 +1,8 @@
 // Serves a live stream with segments in parts through a simulated CDN, which caches
 // them and counts requests.
-import { createServer } from "node:http";
 import { join } from "node:path";
-import { HUB } from "./network.mjs";
-import { Program, freePorts, until } from "./processes.mjs";
+import { serve } from "./http.mjs";
+import { PROGRAMS, Program, freePorts, until } from "./processes.mjs";
 
 const PICTURE =
   "-nostdin -loglevel error -y -re -f lavfi -i testsrc2=size=320x180:rate=16 -re -f lavfi -i sine=sample_rate=48000";
@@ -26,27 +25,21 @@ export class OriginInParts {
     this.streams = rates.map((kbps) => `${video(kbps)} ${SOUND}`);
   }
 
-  /** Starts the encoder and the packager. `programs` is the directory of the `espalier` program. */
-  async encode(programs) {
+  /** Starts the encoder and the packager. */
+  async encode() {
     const ports = await freePorts(this.streams.length);
     this.upstreams = ports.map((port) => `http://127.0.0.1:${port}/`);
     // Each reader ends with the encoder.
-    const origin = `exec "${join(programs, "espalier")}" origin --listen 127.0.0.1`;
+    const origin = `exec "${join(PROGRAMS, "espalier")}" origin --listen 127.0.0.1`;
     const outputs = this.streams.map((words, at) => `${words} ${FILE} >(${origin}:${ports[at]})`);
     this.encoder = new Program("bash", ["-c", `exec ffmpeg ${PICTURE} ${outputs.join(" ")}`]);
   }
 
   /** Starts the stream. */
-  async start(programs) {
-    await this.encode(programs);
-    this.server = createServer((request, response) => {
-      this.answer(request, response).catch((error) => {
-        // `fetch` throws a TypeError if the packager does not run.
-        response.writeHead(error instanceof TypeError ? 503 : 404).end();
-      });
-    });
-    await new Promise((resolve) => this.server.listen(0, HUB, resolve));
-    this.uri = `http://${HUB}:${this.server.address().port}`;
+  async start() {
+    await this.encode();
+    this.server = await serve(this.answer.bind(this));
+    this.uri = this.server.uri;
     await until("four segments", async () => {
       if (!this.encoder.running) throw new Error(this.encoder.log);
       const lists = await Promise.all(
@@ -70,9 +63,6 @@ export class OriginInParts {
   }
 
   async answer(request, response) {
-    response.setHeader("Access-Control-Allow-Origin", "*");
-    response.setHeader("Access-Control-Allow-Headers", "*");
-    if (request.method === "OPTIONS") return response.writeHead(204).end();
     const [, channel, file] = /^\/([^/]+)\/(.+)$/.exec(request.url) ?? [];
     const isPlaylist = file.includes(".m3u8");
     const body = await (isPlaylist ? this.read(file) : this.keep(file));
@@ -111,7 +101,6 @@ export class OriginInParts {
 
   async end() {
     await this.encoder?.end();
-    this.server?.closeAllConnections();
-    this.server?.close();
+    this.server?.end();
   }
 }

@@ -3,9 +3,8 @@
 // in advance, so that its window can be long from the start.
 import { createHash } from "node:crypto";
 import { readFile } from "node:fs/promises";
-import { createServer } from "node:http";
 import { join } from "node:path";
-import { HUB } from "./network.mjs";
+import { begin, serve } from "./http.mjs";
 import { Program } from "./processes.mjs";
 
 const SEGMENT_S = 2;
@@ -57,14 +56,8 @@ export class PersonalOrigin {
     if (this.ads)
       for (const [index, picture] of pictures.entries())
         await encode(this.directory, `ad${index}`, this.ads.length, picture);
-    this.server = createServer((request, response) => {
-      this.answer(request, response).catch(() => {
-        if (!response.headersSent) response.writeHead(404);
-        response.end();
-      });
-    });
-    await new Promise((resolve) => this.server.listen(0, HUB, resolve));
-    this.uri = `http://${HUB}:${this.server.address().port}`;
+    this.server = await serve(this.answer.bind(this), { allowed: "range" });
+    this.uri = this.server.uri;
     this.began = Date.now() - this.window * SEGMENT_S * 1000;
   }
 
@@ -115,9 +108,6 @@ export class PersonalOrigin {
 
   async answer(request, response) {
     const { pathname, searchParams } = new URL(request.url, this.uri);
-    response.setHeader("Access-Control-Allow-Origin", "*");
-    response.setHeader("Access-Control-Allow-Headers", "range");
-    if (request.method === "OPTIONS") return response.writeHead(204).end();
     const [, , channel, viewer, file] = pathname.split("/");
     if (file === "live.m3u8") {
       response.writeHead(200, { "Content-Type": "application/vnd.apple.mpegurl" });
@@ -130,23 +120,14 @@ export class PersonalOrigin {
       this.refused.set(viewer, (this.refused.get(viewer) ?? 0) + 1);
       return response.writeHead(403).end();
     }
-    const body = await this.bytes(viewer, file);
-    const range = /^bytes=(\d+)-(\d+)$/.exec(request.headers.range ?? "");
-    const [start, end] = range
-      ? [+range[1], Math.min(+range[2], body.length - 1)]
-      : [0, body.length - 1];
+    const body = begin(response, file, await this.bytes(viewer, file));
     // Browsers send an `Origin` header, and the signer does not.
     if (request.headers.origin) {
       for (const count of file.startsWith("ad") ? [this.carried] : [this.carried, this.programme])
-        count.set(channel, (count.get(channel) ?? 0) + end - start + 1);
+        count.set(channel, (count.get(channel) ?? 0) + body.length);
       this.sent.set(viewer, [...(this.sent.get(viewer) ?? []), file]);
     }
-    response.writeHead(range ? 206 : 200, {
-      "Content-Type": "video/mp2t",
-      "Content-Length": end - start + 1,
-      ...(range && { "Content-Range": `bytes ${start}-${end}/${body.length}` }),
-    });
-    response.end(body.subarray(start, end + 1));
+    response.end(body);
   }
 
   /** Gives each viewer different bytes in the segments that are not listed yet. */
@@ -170,7 +151,6 @@ export class PersonalOrigin {
   }
 
   end() {
-    this.server?.closeAllConnections();
-    this.server?.close();
+    this.server?.end();
   }
 }

@@ -59,8 +59,7 @@ export async function flawless(stage, tabs, origin = stage.origin) {
 /**
  * Compares viewers with hls.js alone while each receives `count` more segments. They must show new
  * pictures, and all but the first must get at least `least` percent of the stream from other viewers.
- * If hls.js alone does not stall meanwhile, they must not stall either, and must be at most `further`
- * seconds further behind live. Otherwise the machine is too slow to play the stream without a stall.
+ * They must stall no longer than hls.js alone, and be at most `further` seconds further behind live.
  */
 export async function compareWithPlain(stage, say, options) {
   const { tabs, plain, origin, count, further, least = 50 } = options;
@@ -69,22 +68,31 @@ export async function compareWithPlain(stage, say, options) {
   await playOn(all, count);
   const after = await Promise.all(all.map(figures));
   for (const tab of all) await stage.compare(await fragments(tab), origin);
-  const viewers = after.map(({ pictures, bytes, fromPeers, behind, stalls }, index) => {
+  const viewers = after.map(({ pictures, bytes, fromPeers, behind, stalls, stalledMs }, index) => {
     const from = before[index];
     const share = Math.round((100 * (fromPeers - from.fromPeers)) / (bytes - from.bytes));
     const who = index === 0 ? "hls.js alone" : `viewer ${index}`;
     const stalled = `${stalls - from.stalls} stalls, ${from.stalls} before`;
     say(`${who}: ${behind.toFixed(1)} s behind live, ${stalled}, ${share} % from others`);
-    return { who, share, behind, stalls: stalls - from.stalls, pictures: pictures - from.pictures };
+    return {
+      who,
+      share,
+      behind,
+      stalls: stalls - from.stalls,
+      stalledMs: Math.round(stalledMs - from.stalledMs),
+      pictures: pictures - from.pictures,
+    };
   });
   const [alone, ...others] = viewers;
   for (const { who, pictures } of others)
     if (pictures === 0) throw new Error(`${who} shows no new pictures`);
   for (const { who, share } of others.slice(1))
-    if (share < least) throw new Error(`${who} got only ${share} % from others`);
-  if (alone.stalls > 0) return say("hls.js alone stalls too, so stalls are not compared");
-  for (const { who, stalls, behind } of others) {
-    if (stalls > 0) throw new Error(`${who} stalls, and hls.js alone does not`);
+    if (!(share >= least)) throw new Error(`${who} got only ${share} % from others`);
+  for (const { who, stalls, stalledMs, behind } of others) {
+    if (stalls > 0 && alone.stalls === 0)
+      throw new Error(`${who} stalls, and hls.js alone does not`);
+    if (stalledMs > alone.stalledMs)
+      throw new Error(`${who} stalls for ${stalledMs} ms, and hls.js alone for ${alone.stalledMs}`);
     if (behind > alone.behind + further) throw new Error(`${who} is too far behind live`);
   }
 }
@@ -93,6 +101,7 @@ const figures = (tab) =>
   tab.evaluate(() => ({
     pictures: window.played(),
     stalls: window.state.stalls,
+    stalledMs: window.stalledMs(),
     bytes: window.state.bytes,
     fromPeers: window.player.totals.fromPeers,
     behind: window.hls.latency,
@@ -125,6 +134,7 @@ export class Tally {
   async offload() {
     const carried = this.carried() - this.from;
     for (const tab of [...this.#before.keys()]) await this.leaves(tab);
+    if (this.#played === 0) throw new Error("nothing was played");
     return (100 * (1 - carried / this.#played)).toFixed(1);
   }
 }
@@ -141,7 +151,7 @@ export async function honest(stage, say, origin = stage.origin, names = [stage.w
     const [all, carried] = [cdn + peers, names.reduce(count, 0)];
     const [said, counted] = [cdn, carried].map((bytes) => (100 * (1 - bytes / all)).toFixed(1));
     const words = `offload ${said} % by the API, ${counted} % by the origin`;
-    if (Math.abs(said - counted) > 2) throw new Error(words);
+    if (!(Math.abs(said - counted) <= 2)) throw new Error(words);
     return words;
   };
   // Viewers report every few seconds.

@@ -2,6 +2,9 @@
 import { spawn } from "node:child_process";
 import { createServer } from "node:net";
 
+export const PROGRAMS =
+  process.env.ESPALIER_BIN_DIR ?? new URL("../../target/debug", import.meta.url).pathname;
+
 /** The deadline for everything that a test waits for, in seconds. The machine may be busy. */
 export const DEADLINE = 120;
 

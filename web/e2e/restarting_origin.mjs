@@ -8,11 +8,11 @@ export class RestartingOrigin extends OriginInParts {
   #prefix = "";
 
   /** Restarts the packager. It names its files as before, or anew if `renames` is true. */
-  async restart(programs, renames) {
+  async restart(renames) {
     await this.encoder.end();
     this.#runs.push(new Map());
     if (renames) this.#prefix = `run-${this.#runs.length}-`;
-    await this.encode(programs);
+    await this.encode();
   }
 
   async read(file) {

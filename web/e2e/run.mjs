@@ -56,7 +56,6 @@ const ALONE = [
   "demo",
   "firefox-crowd",
   "flash-crowd",
-  "flash-crowd-light",
   "late-links",
   "node-killed",
   "records",

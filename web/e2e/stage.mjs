@@ -1,19 +1,16 @@
 // What scenes need: a live stream, a CDN that counts requests, a node, native peers, browsers.
 import { createHash } from "node:crypto";
-import { execFile } from "node:child_process";
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
-import { promisify } from "node:util";
 import { chromium } from "playwright-core";
 import { Firefox } from "./firefox.mjs";
 import { HideableTab } from "./hideable.mjs";
 import { HUB, Line } from "./network.mjs";
+import { Orchestrator, stun } from "./orchestrator.mjs";
 import { Origin } from "./origin.mjs";
-import { DEADLINE, Program, freePorts, until } from "./processes.mjs";
+import { DEADLINE, PROGRAMS, Program } from "./processes.mjs";
 
-const ROOT = new URL("../..", import.meta.url).pathname;
-export const PROGRAMS = process.env.ESPALIER_BIN_DIR ?? join(ROOT, "target/debug");
 /**
  * Flags by which Playwright makes hidden tabs run like visible ones. They are removed here, so that
  * tabs behave as they do for users.
@@ -26,7 +23,6 @@ const NOT_FOR_US = [
 
 const CHROMIUM = process.env.CHROMIUM ?? "/usr/bin/chromium";
 
-const run = promisify(execFile);
 export const sha256 = (bytes) => createHash("sha256").update(bytes).digest("hex");
 
 export class Stage {
@@ -34,22 +30,18 @@ export class Stage {
   tabs = [];
   browsers = [];
   lines = [];
-  shared = { node: undefined };
-
-  get node() {
-    return this.shared.node;
-  }
+  servers = [];
 
   /** Returns this stage for one scene. What the scene adds is removed when it ends. */
-  forScene(more = {}) {
-    const own = { peers: [], tabs: [], browsers: [], lines: [] };
-    return Object.assign(Object.create(this), own, more);
+  forScene() {
+    const own = { peers: [], tabs: [], browsers: [], lines: [], servers: [] };
+    return Object.assign(Object.create(this), own);
   }
 
   async set() {
     this.directory = await mkdtemp(join(tmpdir(), "espalier-web-"));
     this.origin = new Origin(this.directory);
-    await Promise.all([this.origin.start(), this.firstNode()]);
+    await Promise.all([this.origin.start(), this.startNode()]);
     this.browser = await this.launch();
     this.browsers = [];
   }
@@ -104,62 +96,39 @@ export class Stage {
     return { line, browser: await this.launch({ line }) };
   }
 
-  async firstNode(name = "node", tls = "", settings = "") {
-    const [port, admin] = await freePorts(2);
-    this.endpoint = `${tls ? "https" : "http"}://${HUB}:${port}`;
-    this.admin = `http://127.0.0.1:${admin}`;
-    this.config = join(this.directory, `${name}.toml`);
-    const lines = [
-      `data_dir = "${join(this.directory, name)}"`,
-      `listen = "${HUB}:${port}"`,
-      `admin_listen = "127.0.0.1:${admin}"`,
-      `web.origins = ["*"]`,
-      settings,
-      tls,
-    ];
-    await writeFile(this.config, lines.join("\n"));
-    await this.startNode();
-    this.apiToken = await this.node.announced("ESPALIER_TOKEN");
+  /** Starts this stage's node, with the options of `Orchestrator.create`. */
+  async startNode(options) {
+    this.node = await Orchestrator.create(this.directory, HUB, options);
+    this.endpoint = this.node.endpoint;
   }
 
-  /** Starts the node, for the first time or again with its data. */
-  async startNode() {
-    this.shared.node = new Program(join(PROGRAMS, "espalier-orchestrator"), [
-      "--config",
-      this.config,
-    ]);
-    await this.node.announced("ESPALIER_ENDPOINT");
+  /** Returns this stage with another node, which has further settings and ends with the scene. */
+  async withNode(settings, authority) {
+    const stage = Object.create(this);
+    await stage.startNode({ settings, authority });
+    this.peers.push(stage.node.program);
+    return stage;
   }
 
-  /**
-   * Returns this stage with another node, which uses TLS with a certificate from its
-   * cluster's own authority.
-   */
+  /** The same with TLS, and a certificate from the cluster's own authority. */
   async secured() {
     const secrets = join(this.directory, "secrets");
     await this.cli("cluster", "init", "--dir", secrets);
     await this.cli("cluster", "certs", "--dir", secrets, "--node", `1=${HUB}`);
     const tls = `tls = { certificate = "${secrets}/node-1.pem", key = "${secrets}/node-1.key" }`;
-    // A table must be at the end of the TOML file.
-    const [first, second] = await freePorts(2);
-    const stun = `[stun]\nlisten = "${HUB}:${first}"\nsecond_port = ${second}`;
-    const stage = this.forScene({
-      authority: join(secrets, "ca.pem"),
-      shared: {},
-      tabs: this.tabs,
-    });
-    await stage.firstNode("secured", `${tls}\n${stun}`);
-    this.peers.push(stage.node);
-    return stage;
+    return this.withNode(`${tls}\n${await stun(HUB)}`, join(secrets, "ca.pem"));
   }
 
-  /** Returns this stage with another node, which has further settings. */
-  async withNode(settings) {
-    const { tabs, peers } = this;
-    const stage = this.forScene({ shared: {}, tabs, peers });
-    await stage.firstNode(`node-${this.watched}`, "", settings);
-    peers.push(stage.node);
-    return stage;
+  /** Starts an origin that ends with the scene, and returns it. */
+  async serve(origin) {
+    this.servers.push(origin);
+    await origin.start();
+    return origin;
+  }
+
+  /** Returns a new directory. */
+  folder() {
+    return mkdtemp(join(this.directory, "scene-"));
   }
 
   /** Starts a program that ends with the scene. */
@@ -168,10 +137,8 @@ export class Stage {
     return this.peers.at(-1);
   }
 
-  async cli(...args) {
-    const env = { ...process.env, ESPALIER_ENDPOINT: this.endpoint, ESPALIER_TOKEN: this.apiToken };
-    if (this.authority) env.ESPALIER_CA = this.authority;
-    return (await run(join(PROGRAMS, "espalier"), args, { env })).stdout;
+  cli(...args) {
+    return this.node.cli(...args);
   }
 
   /**
@@ -181,11 +148,7 @@ export class Stage {
   async channel(id, origin = this.origin, ...words) {
     this.watched = id;
     this.source = origin.playlist(id);
-    await until(`the channel ${id}`, async () => {
-      await this.cli("channel", "create", id, "--origin", this.source, ...words);
-      return true;
-    });
-    this.token = (await this.cli("token", "issue", "--channel", id, "--ttl", "1h")).trim();
+    this.token = await this.node.channel(id, this.source, ...words);
   }
 
   /** Returns the URL of a viewer's page. */
@@ -252,6 +215,7 @@ export class Stage {
 
   /** Fails unless each segment has the hash of the origin's file. */
   async compare(segments, origin = this.origin) {
+    if (segments.length === 0) throw new Error("there are no segments to compare");
     for (const { uri, hash } of segments)
       if (sha256(await origin.file(uri)) !== hash)
         throw new Error(`the bytes of ${uri} differ from the origin's`);
@@ -270,6 +234,7 @@ export class Stage {
     await Promise.all(this.peers.splice(0).map((peer) => peer.end()));
     for (const browser of this.browsers.splice(0)) await browser.close().catch(() => undefined);
     for (const line of this.lines.splice(0)) await line.close();
+    for (const server of this.servers.splice(0)) await server.end();
   }
 
   /** Prints what may explain a failure. */
@@ -288,7 +253,7 @@ export class Stage {
       console.log(`--- tab ${index}:`, await Promise.race([state, late]));
       console.log(tab.log.slice(-30).join("\n"));
     }
-    for (const program of [...this.peers, this.node, this.origin?.encoder])
+    for (const program of [...this.peers, this.node.program, this.origin?.encoder])
       if (program) console.log(`--- ${program.name}:\n${program.log.slice(-3000)}`);
     console.log(await this.cli("channel", "tree", this.watched).catch(String));
   }
@@ -296,7 +261,7 @@ export class Stage {
   async clear() {
     await this.tidy();
     await this.browser?.close().catch(() => undefined);
-    await this.node?.end();
+    await this.node?.program.end();
     await this.origin?.end();
     if (this.directory) await rm(this.directory, { recursive: true, force: true });
   }

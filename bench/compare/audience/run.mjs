@@ -1,12 +1,11 @@
 // Lets an audience watch once.
-import { execFile } from "node:child_process";
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { mkdtemp, rm } from "node:fs/promises";
 import { cpus, tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import { promisify } from "node:util";
-import { Program, until } from "../../../web/e2e/processes.mjs";
+import { Orchestrator, stun } from "../../../web/e2e/orchestrator.mjs";
+import { Program } from "../../../web/e2e/processes.mjs";
 import { HUB } from "../lib/home.mjs";
 import { PROGRAMS } from "../lib/origin.mjs";
 import { Router } from "./router.mjs";
@@ -19,22 +18,13 @@ const PLAYER = fileURLToPath(new URL("player.mjs", import.meta.url));
 async function startNode(playlist, endings) {
   const folder = await mkdtemp(join(tmpdir(), "espalier-audience-"));
   endings.push(() => rm(folder, { recursive: true, force: true }));
-  const config = join(folder, "node.toml");
-  await writeFile(
-    config,
-    `data_dir = "${folder}/data"\nlisten = "${HUB}:7300"\n[stun]\nlisten = "${HUB}:3478"\n`,
-  );
-  const node = new Program(join(PROGRAMS, "espalier-orchestrator"), ["--config", config]);
-  endings.push(() => node.kill());
-  const endpoint = `http://${HUB}:7300`;
-  const env = {
-    ESPALIER_ENDPOINT: endpoint,
-    ESPALIER_TOKEN: await node.announced("ESPALIER_TOKEN"),
-  };
-  const cli = (...words) => promisify(execFile)(join(PROGRAMS, "espalier"), words, { env });
-  await until("the channel", () => cli("channel", "create", "live", "--origin", playlist));
-  const token = (await cli("token", "issue", "--channel", "live", "--ttl", "1h")).stdout.trim();
-  const words = `play --orchestrator ${endpoint} --channel live --token ${token} --listen 127.0.0.1:0`;
+  const node = await Orchestrator.create(folder, HUB, {
+    settings: await stun(HUB),
+    programs: PROGRAMS,
+  });
+  endings.push(() => node.program.kill());
+  const token = await node.channel("live", playlist);
+  const words = `play --orchestrator ${node.endpoint} --channel live --token ${token} --listen 127.0.0.1:0`;
   return [join(PROGRAMS, "espalier-peer"), ...words.split(" ")];
 }
 

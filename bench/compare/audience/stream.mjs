@@ -1,7 +1,6 @@
 // A live stream without a picture, which needs no encoder, and the CDN that serves it.
 import { Buffer } from "node:buffer";
-import { once } from "node:events";
-import { createServer } from "node:http";
+import { begin, serve } from "../../../web/e2e/http.mjs";
 
 export const SEGMENT_MS = 2_000;
 const LISTED = 10;
@@ -23,11 +22,10 @@ export class Stream {
     };
     while (this.#segments.length < LISTED) publish();
     this.timer = setInterval(publish, SEGMENT_MS);
-    this.server = createServer({ keepAliveTimeout: 60_000 }, (...both) => this.#answer(...both));
+    this.server = await serve(this.#answer.bind(this), { host, keepAliveTimeout: 60_000 });
     // The signer reads from the server's own address, and is no viewer.
     this.server.on("connection", (it) => it.remoteAddress !== host && this.#sockets.push(it));
-    await once(this.server.listen(0, host), "listening");
-    this.playlist = `http://${host}:${this.server.address().port}/live.m3u8`;
+    this.playlist = `${this.server.uri}/live.m3u8`;
   }
 
   /** All bytes of the answers to viewers, also of those that they have cancelled. */
@@ -35,15 +33,11 @@ export class Stream {
     return this.#sockets.reduce((sum, { bytesWritten }) => sum + bytesWritten, 0);
   }
 
-  #answer({ url, headers }, response) {
+  #answer({ url }, response) {
     if (url === "/live.m3u8") return response.end(this.#list());
     const bytes = this.#segments[parseInt(url.slice(1))];
     if (!bytes) return response.writeHead(404).end();
-    const [range, first, last] = /^bytes=(\d+)-(\d+)$/.exec(headers.range) ?? [];
-    if (!range) return response.end(bytes);
-    response.statusCode = 206;
-    response.setHeader("content-range", `bytes ${first}-${last}/${bytes.length}`);
-    response.end(bytes.subarray(Number(first), Number(last) + 1));
+    response.end(begin(response, url, bytes));
   }
 
   #list() {
@@ -57,6 +51,6 @@ export class Stream {
 
   end() {
     clearInterval(this.timer);
-    this.server?.close().closeAllConnections();
+    this.server?.end();
   }
 }

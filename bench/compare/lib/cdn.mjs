@@ -5,24 +5,10 @@
 //
 // `GET /counts` returns the counts, and `DELETE /counts` resets them.
 import { readFile } from "node:fs/promises";
-import { createServer } from "node:http";
-import { extname, join, normalize } from "node:path";
+import { join, normalize } from "node:path";
 import { parseArgs } from "node:util";
+import { begin, serve } from "../../../web/e2e/http.mjs";
 
-const TYPES = {
-  ".m3u8": "application/vnd.apple.mpegurl",
-  ".ts": "video/mp2t",
-  ".html": "text/html",
-  ".js": "text/javascript",
-  ".m4s": "video/mp4",
-  ".mp4": "video/mp4",
-};
-const HEADERS = {
-  "Access-Control-Allow-Origin": "*",
-  "Access-Control-Allow-Headers": "*",
-  "Cache-Control": "no-store",
-  "Accept-Ranges": "bytes",
-};
 /**
  * Bytes per write. Bodies are sent in pieces, so that an interrupted transfer is
  * counted only as far as it went.
@@ -55,13 +41,6 @@ function countsOf(request) {
   return counts[client];
 }
 
-function rangeOf(request, length) {
-  const asked = /^bytes=(\d+)-(\d*)$/.exec(request.headers.range ?? "");
-  if (!asked) return undefined;
-  const last = asked[2] === "" ? length - 1 : Math.min(Number(asked[2]), length - 1);
-  return [Number(asked[1]), last];
-}
-
 async function send(response, bytes, count) {
   for (let at = 0; at < bytes.length && !response.destroyed; at += PIECE) {
     const piece = bytes.subarray(at, at + PIECE);
@@ -81,7 +60,7 @@ async function send(response, bytes, count) {
 /** Fetches a file from the origin, which may hold the request until the file exists. */
 async function fromUpstream(path) {
   const answer = await fetch(options.upstream + path);
-  if (!answer.ok) throw Object.assign(new Error(`status ${answer.status}`), { code: "ENOENT" });
+  if (!answer.ok) throw new Error(`status ${answer.status}`);
   return new Uint8Array(await answer.arrayBuffer());
 }
 
@@ -97,26 +76,18 @@ function shared(path) {
 }
 
 async function answer(request, response) {
-  if (request.method === "OPTIONS") return response.writeHead(204, HEADERS).end();
+  response.setHeader("Cache-Control", "no-store").setHeader("Accept-Ranges", "bytes");
   const { pathname, search } = new URL(request.url, "http://cdn");
   const path = normalize(pathname);
   if (path === "/counts") {
     if (request.method === "DELETE") counts = {};
-    return response.writeHead(200, HEADERS).end(JSON.stringify(counts));
+    return response.end(JSON.stringify(counts));
   }
   const live = path.startsWith("/live/");
   const local = live ? join(options.live ?? "", path.slice(5)) : join(options.pages, path);
   const file =
     live && options.upstream ? await shared(path.slice(5) + search) : await readFile(local);
-  const range = rangeOf(request, file.length);
-  if (range && range[0] > range[1]) return response.writeHead(416, HEADERS).end();
-  const body = range ? file.subarray(range[0], range[1] + 1) : file;
-  response.writeHead(range ? 206 : 200, {
-    ...HEADERS,
-    "Content-Type": TYPES[extname(path)] ?? "application/octet-stream",
-    "Content-Length": body.length,
-    ...(range && { "Content-Range": `bytes ${range.join("-")}/${file.length}` }),
-  });
+  const body = begin(response, path, file);
   if (!live) return response.end(body);
   const client = countsOf(request);
   const kind = path.endsWith(".m3u8") ? "playlist" : "media";
@@ -124,12 +95,5 @@ async function answer(request, response) {
   await send(response, body, (bytes) => (client[`${kind}Bytes`] += bytes));
 }
 
-const server = createServer((request, response) => {
-  request.socket.setNoDelay(true);
-  answer(request, response).catch((error) => {
-    if (!response.headersSent) response.writeHead(error.code === "ENOENT" ? 404 : 500, HEADERS);
-    response.end();
-  });
-});
-server.keepAliveTimeout = 60_000;
-server.listen(0, options.host, () => console.log(`CDN_PORT=${server.address().port}`));
+const server = await serve(answer, { host: options.host, keepAliveTimeout: 60_000 });
+console.log(`CDN_PORT=${server.address().port}`);

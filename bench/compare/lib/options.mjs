@@ -18,7 +18,7 @@ const USAGE = `Plays scenes with each system in turn and prints the figures. REA
   --scene NAME               ${Object.keys(scenes).join(", ")}; may be repeated
   --system NAME[:VARIANT]    plain, p2p-media-loader, espalier, espalier-script, bare-channel
   --rate MBIT                the stream's rate, instead of the scene's own
-  --runs N  --seconds N  --viewers N  --natives N  --apart SECONDS  --lock FILE  --results FOLDER`;
+  --runs N  --seconds N  --viewers N  --natives N  --apart SECONDS  --results FOLDER`;
 
 /** The options that are numbers, with the least and the greatest value. */
 const NUMBERS = {
@@ -44,7 +44,6 @@ function parse(words) {
         scene: { ...text, multiple: true, default: Object.keys(scenes) },
         system: { ...text, multiple: true, default: ["plain", "p2p-media-loader", "espalier"] },
         results: { ...text, default: results },
-        lock: { ...text, multiple: true, default: [] },
       },
     }).values;
   } catch (error) {
@@ -80,7 +79,7 @@ export function checkPrograms({ scenes: names, systems }) {
 
 /** Returns the options. `wishes` are those that a scene gets. */
 export function optionsFrom(words) {
-  const { help, scene, system, results, lock, ...texts } = parse(words);
+  const { help, scene, system, results, ...texts } = parse(words);
   if (help) {
     console.log(USAGE);
     process.exit();
@@ -95,5 +94,5 @@ export function optionsFrom(words) {
   const fixed = scene.filter((name) => scenes[name].rates);
   if (rate !== undefined && fixed.length > 0)
     throw new WrongOption(`--rate is not for ${fixed.join(", ")}, which has several renditions`);
-  return { scenes: scene, systems: system, results, locks: lock, runs, rate, wishes };
+  return { scenes: scene, systems: system, results, runs, rate, wishes };
 }

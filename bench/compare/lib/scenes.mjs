@@ -28,7 +28,6 @@ const hd = (stage, wishes) => steady(stage, { viewers: 4, apart: 3, ...wishes })
 
 /** The scene `hd` with a round trip in ms between viewers, and a loss in percent. */
 const far = (ms, percent) => ({
-  about: `the same as \`hd\`, with ${ms} ms and ${percent} % loss between viewers`,
   rate: 6,
   lines: [{ ...line(10, 50), far: { ms, lost: percent / 100 } }],
   play: hd,
@@ -63,24 +62,19 @@ export function streamOf(scene, rate) {
 
 export const scenes = {
   steady: {
-    about: "8 viewers on loopback, one after the other; then all stay",
     play: steady,
   },
   home: {
-    about: "the same, each at home: 3 Mbit/s up, 20 Mbit/s down",
     lines: [HOME],
     play: steady,
   },
   "low-latency": {
-    about:
-      "4 viewers in browsers and 4 native ones on loopback, segments in parts of 0.5 s, 2 s behind live",
     parts: true,
     behind: 2,
     natives: 4,
     play: (stage, wishes) => steady(stage, { viewers: 4, ...wishes }),
   },
   "low-latency-home": {
-    about: "the same at home: 5 Mbit/s up, 20 Mbit/s down",
     parts: true,
     behind: 2,
     natives: 4,
@@ -88,7 +82,6 @@ export const scenes = {
     play: (stage, wishes) => steady(stage, { viewers: 4, ...wishes }),
   },
   "low-latency-slow": {
-    about: "the same at home: 3 Mbit/s up, 20 Mbit/s down, 3 s behind live",
     parts: true,
     behind: 3,
     natives: 4,
@@ -96,19 +89,16 @@ export const scenes = {
     play: (stage, wishes) => steady(stage, { viewers: 4, ...wishes }),
   },
   hd: {
-    about: "4 viewers at home, 6 Mbit/s; each has 10 Mbit/s up and 50 down",
     rate: 6,
     lines: [line(10, 50)],
     play: hd,
   },
   "hd-slow": {
-    about: "the same with 5 Mbit/s up and 25 down",
     rate: 6,
     lines: [line(5, 25)],
     play: hd,
   },
   "hd-parts": {
-    about: "the same as `hd`, in parts of 0.5 s and 2 s behind live",
     rate: 6,
     parts: true,
     behind: 2,
@@ -117,25 +107,21 @@ export const scenes = {
   },
   wired: far(20, 0),
   wifi: {
-    about: "the same as `wired`, with the varying delay of Wi-Fi",
     rate: 6,
     lines: [{ ...line(10, 50), far: { ms: 20, lost: 0, wifi: true } }],
     play: hd,
   },
   "busy-page": {
-    about: "the same as `hd`, beside scripts that block the page for 150 ms in every 750",
     rate: 6,
     lines: [{ ...line(10, 50), longTasks: true }],
     play: hd,
   },
   tight: {
-    about: "the same as `hd`, but every second home has 1 Mbit/s up and 9 down",
     rate: 6,
     lines: [line(10, 50), line(1, 9)],
     play: hd,
   },
   office: {
-    about: "6 viewers behind one line that carries three streams",
     lines: [{ ...line(5, 5), isShared: true }],
     async play(stage, wishes) {
       await stage.viewers.openHome();
@@ -147,8 +133,6 @@ export const scenes = {
   "hd-far": far(80, 0.1),
   "hd-far-lossy": far(80, 1),
   ladder: {
-    about:
-      "4 viewers in browsers and 4 native ones at home, with 2, 2, 10 and 40 Mbit/s up; 1.2, 3 and 6 Mbit/s",
     rates: [1.2, 3, 6],
     // A native viewer has no player, and watches what hls.js chooses on its line.
     lines: [
@@ -161,8 +145,6 @@ export const scenes = {
     play: hd,
   },
   house: {
-    about:
-      "a viewer with 10 Mbit/s up serves native ones, which serve nobody; then a ping and an upload from its home",
     rate: 6,
     lines: [line(10, 50)],
     natives: 3,
@@ -170,7 +152,6 @@ export const scenes = {
     play: house,
   },
   churn: {
-    about: "8 viewers on loopback; every 10 s one closes its tab and another comes",
     async play(stage, { seconds = 70, viewers = 8, apart = 0.5 }) {
       await arrive(stage, viewers, apart);
       await stage.wait(10);
@@ -184,7 +165,6 @@ export const scenes = {
     },
   },
   flash: {
-    about: "12 viewers on loopback within 2 s",
     async play(stage, { seconds = 40, viewers = 12 }) {
       await arrive(stage, viewers, 2 / viewers);
       await stage.wait(12);
@@ -193,8 +173,6 @@ export const scenes = {
     },
   },
   "control-kill": {
-    about:
-      "6 viewers on loopback; tracker or orchestrator killed for 20 s, two come meanwhile, two afterwards",
     async play(stage, { seconds = 60, viewers = 6, apart = 0.5 }) {
       await arrive(stage, viewers, apart);
       await stage.wait(15);

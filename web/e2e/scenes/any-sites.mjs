@@ -35,7 +35,7 @@ export default async function anySites(stage, say) {
 
   const native = await anyPlayer(stage, "native");
   await says(native, "the browser plays the stream itself");
-  const metrics = await (await fetch(`${stage.admin}/metrics`)).text();
+  const metrics = await (await fetch(`${stage.node.admin}/metrics`)).text();
   for (const reason of ["native_player", "no_worker", "other_stream"])
     if (!metrics.includes(`bystanders_total{reason="${reason}"}`))
       throw new Error(`${reason} was not counted`);

@@ -3,7 +3,6 @@
 import { player, playOn, takesParts } from "../players.mjs";
 import { GrowingOrigin } from "../growing_origin.mjs";
 import { until } from "../processes.mjs";
-import { PROGRAMS } from "../stage.mjs";
 
 /**
  * The CDN lists a segment of 2 s only when it is complete, so a player may have to wait for the next
@@ -38,41 +37,31 @@ const picture = () => ({
 });
 
 export default async function cutSegments(stage, say) {
-  const origin = new GrowingOrigin();
-  try {
-    await origin.start(PROGRAMS);
-    const cutting = stage.forScene({ shared: {}, tabs: stage.tabs });
-    await cutting.firstNode("cutting", "", "cut_segments = true");
-    stage.peers.push(cutting.node);
-    await cutting.channel("cut", origin);
-    const tabs = [];
-    for (let count = 0; count < 3; count++) tabs.push(await player(cutting, { fed: "by anyone" }));
-    const behind = () => Promise.all(tabs.map((tab) => tab.evaluate("window.hls.latency")));
-    for (const tab of tabs) await until("it takes parts", () => takesParts(tab));
-    await until("they are near live", async () => (await behind()).every((s) => s < 3));
-    say(`in the tree: ${(await behind()).map((s) => s.toFixed(1)).join(", ")} s behind live`);
-    for (const tab of tabs) {
-      await tab.evaluate(watchPicture);
-      await tab.evaluate(() => (window.state.errors = []));
-      await tab.evaluate(() => window.player.setConsent("off"));
-    }
-    await playOn(tabs, SEGMENTS);
-    say(`from the CDN: ${(await behind()).map((s) => s.toFixed(1)).join(", ")} s behind live`);
-    for (const [index, tab] of tabs.entries()) {
-      const { position } = await tab.evaluate(picture);
-      await until(
-        "the picture moves",
-        async () => (await tab.evaluate(picture)).position > position,
-      );
-      const { stands, errors } = await tab.evaluate(picture);
-      const sum = (name) => Math.round(stands.reduce((sum, stand) => sum + stand[name], 0));
-      const what = `viewer ${index} stood still ${stands.length} times, for ${sum("ms")} ms,`;
-      say(`${what} ${sum("late")} ms of it although more was listed`);
-      const fatal = errors.filter((error) => error.includes("fatal"));
-      if (sum("late") > MOST_MS || stands.length > MOST_TIMES || fatal.length > 0)
-        throw new Error(`viewer ${index} did not play on: ${errors}`);
-    }
-  } finally {
-    await origin.end();
+  const origin = await stage.serve(new GrowingOrigin());
+  const cutting = await stage.withNode("cut_segments = true");
+  await cutting.channel("cut", origin);
+  const tabs = [];
+  for (let count = 0; count < 3; count++) tabs.push(await player(cutting, { fed: "by anyone" }));
+  const behind = () => Promise.all(tabs.map((tab) => tab.evaluate("window.hls.latency")));
+  for (const tab of tabs) await until("it takes parts", () => takesParts(tab));
+  await until("they are near live", async () => (await behind()).every((s) => s < 3));
+  say(`in the tree: ${(await behind()).map((s) => s.toFixed(1)).join(", ")} s behind live`);
+  for (const tab of tabs) {
+    await tab.evaluate(watchPicture);
+    await tab.evaluate(() => (window.state.errors = []));
+    await tab.evaluate(() => window.player.setConsent("off"));
+  }
+  await playOn(tabs, SEGMENTS);
+  say(`from the CDN: ${(await behind()).map((s) => s.toFixed(1)).join(", ")} s behind live`);
+  for (const [index, tab] of tabs.entries()) {
+    const { position } = await tab.evaluate(picture);
+    await until("the picture moves", async () => (await tab.evaluate(picture)).position > position);
+    const { stands, errors } = await tab.evaluate(picture);
+    const sum = (name) => Math.round(stands.reduce((sum, stand) => sum + stand[name], 0));
+    const what = `viewer ${index} stood still ${stands.length} times, for ${sum("ms")} ms,`;
+    say(`${what} ${sum("late")} ms of it although more was listed`);
+    const fatal = errors.filter((error) => error.includes("fatal"));
+    if (sum("late") > MOST_MS || stands.length > MOST_TIMES || fatal.length > 0)
+      throw new Error(`viewer ${index} did not play on: ${errors}`);
   }
 }

@@ -1,8 +1,7 @@
 // `espalier demo --low-latency` and the player page that it names. The page must show the current
 // time, the time at which the picture was encoded, and how far behind live it plays.
 import { join } from "node:path";
-import { Program, until } from "../processes.mjs";
-import { PROGRAMS } from "../stage.mjs";
+import { PROGRAMS, Program, until } from "../processes.mjs";
 
 /** How far behind live the page may be, in seconds. Whole segments would take six. */
 const BEHIND_S = 4;

@@ -1,7 +1,6 @@
 // The example page of the guide, with its own server and a strict content security policy. It must
 // play from the CDN alone until the viewer agrees to share.
-import { Program, until } from "../processes.mjs";
-import { PROGRAMS } from "../stage.mjs";
+import { PROGRAMS, Program, until } from "../processes.mjs";
 
 const SERVER = new URL("../../hls/example/serve.mjs", import.meta.url).pathname;
 
@@ -12,7 +11,7 @@ export default async function example(stage, say) {
       ...process.env,
       PORT: "0",
       ESPALIER_ENDPOINT: stage.endpoint,
-      ESPALIER_TOKEN: stage.apiToken,
+      ESPALIER_TOKEN: stage.node.token,
       ESPALIER_BIN_DIR: PROGRAMS,
     },
   });

@@ -4,7 +4,7 @@ import { until } from "../processes.mjs";
 export default async function firefoxDashboard(stage, say) {
   await stage.native();
   const browser = await stage.firefox({ secure: false });
-  const tab = await stage.tab(`${stage.endpoint}/#token=${stage.apiToken}`, {}, browser);
+  const tab = await stage.tab(`${stage.endpoint}/#token=${stage.node.token}`, {}, browser);
   await until("the scene's channel can be chosen", () =>
     tab.evaluate((channel) => {
       const choice = document.querySelector("#channel");

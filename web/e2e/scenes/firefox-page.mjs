@@ -5,7 +5,7 @@ import { until } from "../processes.mjs";
 
 export default async function firefoxPage(stage, say) {
   const native = await stage.native();
-  const uri = `${stage.endpoint}/watch/${stage.watched}#token=${stage.apiToken}`;
+  const uri = `${stage.endpoint}/watch/${stage.watched}#token=${stage.node.token}`;
   const text = (tab, id) => tab.evaluate((id) => document.getElementById(id).textContent, id);
   const frames = (tab) =>
     tab.evaluate(() => document.querySelector("#video").getVideoPlaybackQuality().totalVideoFrames);

@@ -4,7 +4,6 @@ import { anyPlayer, fedByPeers } from "../any_player.mjs";
 import { GrowingOrigin } from "../growing_origin.mjs";
 import { OriginInParts } from "../origin_in_parts.mjs";
 import { flawless } from "../players.mjs";
-import { PROGRAMS } from "../stage.mjs";
 
 /** The most seconds behind live. */
 const BEHIND = 3;
@@ -33,29 +32,25 @@ class WithMpd extends GrowingOrigin {
 }
 
 export default async function lowLatencyAny(stage, say) {
-  const cutting = stage.forScene({ shared: {}, tabs: stage.tabs, peers: stage.peers });
-  await cutting.firstNode("cuts-for-any", "", "cut_segments = true");
-  stage.peers.push(cutting.node);
+  const cutting = await stage.withNode("cut_segments = true");
   const mute = new WithMpd();
   mute.streams = mute.streams.map((words) => words.replace(/ -map 1:a.*/, ""));
   for (const [player, origin] of [
     ["hlsjs", new OriginInParts()],
     ["dashjs", mute],
-  ])
-    try {
-      await origin.start(PROGRAMS);
-      await cutting.channel(player, origin);
-      const source = origin === mute ? `${origin.uri}/${player}/live.mpd` : cutting.source;
-      const tabs = [];
-      for (const consent of ["share", "receive"])
-        tabs.push(await anyPlayer(cutting, player, { source, consent }));
-      const share = await fedByPeers(tabs[1]);
-      const behind = await tabs[1].evaluate(() => window.behind());
-      say(`${player}: ${share} % from the other viewer, ${behind.toFixed(1)} s behind live`);
-      if (!(behind <= BEHIND)) throw new Error(`${player} is too far behind live`);
-      await flawless(stage, tabs, origin);
-      await Promise.all(tabs.map((tab) => tab.context().close()));
-    } finally {
-      await origin.end();
-    }
+  ]) {
+    await stage.serve(origin);
+    await cutting.channel(player, origin);
+    const source = origin === mute ? `${origin.uri}/${player}/live.mpd` : cutting.source;
+    const tabs = [];
+    for (const consent of ["share", "receive"])
+      tabs.push(await anyPlayer(cutting, player, { source, consent }));
+    const share = await fedByPeers(tabs[1]);
+    const behind = await tabs[1].evaluate(() => window.behind());
+    say(`${player}: ${share} % from the other viewer, ${behind.toFixed(1)} s behind live`);
+    if (!(behind <= BEHIND)) throw new Error(`${player} is too far behind live`);
+    await flawless(stage, tabs, origin);
+    await Promise.all(tabs.map((tab) => tab.context().close()));
+    await origin.end();
+  }
 }

@@ -3,7 +3,6 @@
 import { flawless, player, playOn, statistics } from "../players.mjs";
 import { OriginInParts } from "../origin_in_parts.mjs";
 import { until } from "../processes.mjs";
-import { PROGRAMS } from "../stage.mjs";
 
 /** The renditions in kbit/s, the lower one first, as hls.js sorts them. */
 const RATES = [300, 700];
@@ -25,54 +24,49 @@ const takesParts = (tab, level) =>
   });
 
 export default async function lowLatencyChanges(stage, say) {
-  const origin = new OriginInParts(RATES);
-  try {
-    await origin.start(PROGRAMS);
-    await stage.channel("changes-in-parts", origin);
-    const tabs = [];
-    for (const [index] of MOMENTS.entries())
-      tabs.push(await player(stage, { fed: index === 0 ? "by the CDN" : "by a peer" }));
-    const change = async (level) => {
-      for (const tab of tabs) {
-        await tab.evaluate((level) => (window.hls.loadLevel = level), level);
-        await takesParts(tab, level);
-      }
-      await playOn(tabs, 8);
-    };
-    for (const level of [1, 0, 1]) await change(level);
-    await flawless(stage, tabs, origin);
-    say("three changes of rendition, no stall");
+  const origin = await stage.serve(new OriginInParts(RATES));
+  await stage.channel("changes-in-parts", origin);
+  const tabs = [];
+  for (const [index] of MOMENTS.entries())
+    tabs.push(await player(stage, { fed: index === 0 ? "by the CDN" : "by a peer" }));
+  const change = async (level) => {
+    for (const tab of tabs) {
+      await tab.evaluate((level) => (window.hls.loadLevel = level), level);
+      await takesParts(tab, level);
+    }
+    await playOn(tabs, 8);
+  };
+  for (const level of [1, 0, 1]) await change(level);
+  await flawless(stage, tabs, origin);
+  say("three changes of rendition, no stall");
 
-    const leave = async (tab, part) => {
-      await until(`part ${part}`, async () => (await newest(tab)).endsWith(`.${part}.m4s`));
-      await tab.evaluate(() => window.player.setConsent("off"));
-      await playOn([tab], 8);
-      if (await statistics(tab)) throw new Error("it is still in the tree");
-      await tab.evaluate(() => window.player.setConsent("share"));
-      await takesParts(tab, 1);
-      await playOn([tab], 8);
-    };
-    await Promise.all(
-      tabs.map(async (tab, index) => {
-        for (const part of MOMENTS[index]) await leave(tab, part);
-      }),
-    );
-    await flawless(stage, tabs, origin);
-    const latencies = await Promise.all(tabs.map((tab) => tab.evaluate("window.hls.latency")));
-    const behind = latencies.map((seconds) => `${seconds.toFixed(1)} s`).join(", ");
-    say(`each left the tree twice and returned, no stall; ${behind} behind live`);
+  const leave = async (tab, part) => {
+    await until(`part ${part}`, async () => (await newest(tab)).endsWith(`.${part}.m4s`));
+    await tab.evaluate(() => window.player.setConsent("off"));
+    await playOn([tab], 8);
+    if (await statistics(tab)) throw new Error("it is still in the tree");
+    await tab.evaluate(() => window.player.setConsent("share"));
+    await takesParts(tab, 1);
+    await playOn([tab], 8);
+  };
+  await Promise.all(
+    tabs.map(async (tab, index) => {
+      for (const part of MOMENTS[index]) await leave(tab, part);
+    }),
+  );
+  await flawless(stage, tabs, origin);
+  const latencies = await Promise.all(tabs.map((tab) => tab.evaluate("window.hls.latency")));
+  const behind = latencies.map((seconds) => `${seconds.toFixed(1)} s`).join(", ");
+  say(`each left the tree twice and returned, no stall; ${behind} behind live`);
 
-    const other = await player(stage, { fed: "by anyone", whole: "" });
-    await until("it takes whole segments", async () => {
-      const { sources } = (await statistics(other)) ?? { sources: [] };
-      return sources.length > 0 && sources.every(({ track }) => !track.endsWith("-parts"));
-    });
-    await playOn([other], 4);
-    const { fragments } = await other.evaluate(() => window.state);
-    const parts = fragments.filter(({ uri }) => /\d+\.\d\.m4s$/.test(uri));
-    if (parts.length > 0) throw new Error(`it asked for parts: ${parts[0].uri}`);
-    await flawless(stage, [other], origin);
-  } finally {
-    await origin.end();
-  }
+  const other = await player(stage, { fed: "by anyone", whole: "" });
+  await until("it takes whole segments", async () => {
+    const { sources } = (await statistics(other)) ?? { sources: [] };
+    return sources.length > 0 && sources.every(({ track }) => !track.endsWith("-parts"));
+  });
+  await playOn([other], 4);
+  const { fragments } = await other.evaluate(() => window.state);
+  const parts = fragments.filter(({ uri }) => /\d+\.\d\.m4s$/.test(uri));
+  if (parts.length > 0) throw new Error(`it asked for parts: ${parts[0].uri}`);
+  await flawless(stage, [other], origin);
 }

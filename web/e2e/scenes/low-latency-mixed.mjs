@@ -4,7 +4,6 @@
 import { Tally, flawless, player, playOn } from "../players.mjs";
 import { OriginInParts } from "../origin_in_parts.mjs";
 import { until } from "../processes.mjs";
-import { PROGRAMS } from "../stage.mjs";
 
 const SEGMENTS = 10;
 
@@ -28,23 +27,18 @@ async function takeOneCopy(stage, say, tabs, origin) {
 }
 
 export default async function lowLatencyMixed(stage, say) {
-  const origin = new OriginInParts();
-  try {
-    await origin.start(PROGRAMS);
-    await stage.channel("mixed-in-parts", origin);
-    const native = await stage.native();
-    const others = [];
-    for (let count = 0; count < 2; count++)
-      others.push(await player(stage, { fed: "by anyone", whole: "" }));
-    await isBridge(stage, native.id);
-    await takeOneCopy(stage, say, others, origin);
+  const origin = await stage.serve(new OriginInParts());
+  await stage.channel("mixed-in-parts", origin);
+  const native = await stage.native();
+  const others = [];
+  for (let count = 0; count < 2; count++)
+    others.push(await player(stage, { fed: "by anyone", whole: "" }));
+  await isBridge(stage, native.id);
+  await takeOneCopy(stage, say, others, origin);
 
-    const near = await player(stage, { fed: "by a peer" });
-    await native.end();
-    await isBridge(stage, await near.evaluate(() => window.espalier.peer));
-    await takeOneCopy(stage, say, [near, ...others], origin);
-    await flawless(stage, [near, ...others], origin);
-  } finally {
-    await origin.end();
-  }
+  const near = await player(stage, { fed: "by a peer" });
+  await native.end();
+  await isBridge(stage, await near.evaluate(() => window.espalier.peer));
+  await takeOneCopy(stage, say, [near, ...others], origin);
+  await flawless(stage, [near, ...others], origin);
 }

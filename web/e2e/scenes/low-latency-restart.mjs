@@ -4,7 +4,7 @@
 import { player, playOn, takesParts } from "../players.mjs";
 import { until } from "../processes.mjs";
 import { RestartingOrigin } from "../restarting_origin.mjs";
-import { PROGRAMS, sha256 } from "../stage.mjs";
+import { sha256 } from "../stage.mjs";
 
 /** How far behind live a viewer may be afterwards, in seconds. */
 const BEHIND_S = 5;
@@ -23,39 +23,34 @@ const plays = async (tab, before) => {
 };
 
 export default async function lowLatencyRestart(stage, say) {
-  const origin = new RestartingOrigin();
-  try {
-    await origin.start(PROGRAMS);
-    await stage.channel("restarted", origin);
-    const tabs = [await player(stage, { fed: "by the CDN" }), await player(stage)];
-    for (const tab of tabs) await until("it takes parts", () => takesParts(tab));
-    const other = await player(stage, { fed: "by anyone", whole: "" });
-    for (const renames of [false, true]) {
-      await playOn(tabs, 4);
-      const before = await Promise.all(tabs.map(state));
-      const others = await state(other);
-      const start = performance.now();
-      await origin.restart(PROGRAMS, renames);
-      for (const [index, tab] of tabs.entries())
-        await until(`viewer ${index} plays the new run`, async () => {
-          const { latency } = await state(tab);
-          const isNear = latency > 0 && latency < BEHIND_S;
-          return isNear && (await plays(tab, before[index])) && (await takesParts(tab));
-        });
-      const seconds = ((performance.now() - start) / 1000).toFixed(0);
-      const { stalls } = await state(tabs[1]);
-      await playOn(tabs, 12);
-      await until("the page without low latency plays it", () => plays(other, others));
-      const after = await Promise.all(tabs.map(state));
-      if (after[1].stalls > stalls) throw new Error("it stalled again");
-      const behind = after.map(({ latency }) => `${latency.toFixed(1)} s`).join(", ");
-      say(`${renames ? "new" : "old"} names: played on after ${seconds} s, ${behind} behind live`);
-    }
-    for (const tab of [...tabs, other])
-      for (const { uri, hash } of await tab.evaluate(() => window.state.fragments))
-        if (!(await origin.versions(uri)).some((bytes) => sha256(bytes) === hash))
-          throw new Error(`the bytes of ${uri} differ from the origin's`);
-  } finally {
-    await origin.end();
+  const origin = await stage.serve(new RestartingOrigin());
+  await stage.channel("restarted", origin);
+  const tabs = [await player(stage, { fed: "by the CDN" }), await player(stage)];
+  for (const tab of tabs) await until("it takes parts", () => takesParts(tab));
+  const other = await player(stage, { fed: "by anyone", whole: "" });
+  for (const renames of [false, true]) {
+    await playOn(tabs, 4);
+    const before = await Promise.all(tabs.map(state));
+    const others = await state(other);
+    const start = performance.now();
+    await origin.restart(renames);
+    for (const [index, tab] of tabs.entries())
+      await until(`viewer ${index} plays the new run`, async () => {
+        const { latency } = await state(tab);
+        const isNear = latency > 0 && latency < BEHIND_S;
+        return isNear && (await plays(tab, before[index])) && (await takesParts(tab));
+      });
+    const seconds = ((performance.now() - start) / 1000).toFixed(0);
+    const { stalls } = await state(tabs[1]);
+    await playOn(tabs, 12);
+    await until("the page without low latency plays it", () => plays(other, others));
+    const after = await Promise.all(tabs.map(state));
+    if (after[1].stalls > stalls) throw new Error("it stalled again");
+    const behind = after.map(({ latency }) => `${latency.toFixed(1)} s`).join(", ");
+    say(`${renames ? "new" : "old"} names: played on after ${seconds} s, ${behind} behind live`);
   }
+  for (const tab of [...tabs, other])
+    for (const { uri, hash } of await tab.evaluate(() => window.state.fragments))
+      if (!(await origin.versions(uri)).some((bytes) => sha256(bytes) === hash))
+        throw new Error(`the bytes of ${uri} differ from the origin's`);
 }

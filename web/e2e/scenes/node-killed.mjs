@@ -11,12 +11,12 @@ export default async function nodeKilled(stage, say) {
   ];
   await playOn(tabs, 2);
   const killed = performance.now();
-  await stage.node.kill();
+  await stage.node.program.kill();
   const newcomer = await stage.viewer("player");
   await playOn([...tabs, newcomer], 10);
   const away = performance.now() - killed;
   const start = performance.now();
-  await stage.startNode();
+  await stage.node.start();
   const serves = performance.now();
   // If it is the first to reach the node, it becomes the root.
   await until("the newcomer has a parent or a child", async () => {

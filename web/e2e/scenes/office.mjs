@@ -3,22 +3,15 @@
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { HUB, Line } from "../network.mjs";
+import { stun } from "../orchestrator.mjs";
 import { fedBy, flawless, player, playOn, statistics } from "../players.mjs";
-import { freePorts, until } from "../processes.mjs";
+import { until } from "../processes.mjs";
 
 const SITES =
   "Group Id;Subnets;P2P\r\n<Oslo>;10.81.0.0/16, 10.82.0.0/16;On\r\nVPN;10.83.0.0/16;Off\r\n";
 
 export default async function office(outside, say) {
-  const { tabs, peers, browsers, lines } = outside;
-  const stage = outside.forScene({ shared: {}, tabs, browsers });
-  const [first, second] = await freePorts(2);
-  await stage.firstNode(
-    "company",
-    "",
-    `[stun]\nlisten = "${HUB}:${first}"\nsecond_port = ${second}`,
-  );
-  peers.push(stage.node);
+  const stage = await outside.withNode(await stun(HUB));
   await stage.channel("town-hall");
   const file = join(stage.directory, "sites.csv");
   await writeFile(file, SITES);

@@ -17,7 +17,7 @@ export default async function page(stage, say) {
   const native = await stage.native({ upload: "20mbit" });
   const uri = `${stage.endpoint}/watch/page`;
   const size = { viewport: { width: 1280, height: 860 } };
-  const first = await stage.tab(`${uri}#token=${stage.apiToken}`, size);
+  const first = await stage.tab(`${uri}#token=${stage.node.token}`, size);
   const picture = (name, tab = first) => tab.screenshot({ path: `${pictures}${name}.png` });
   const text = (tab, id) => tab.locator(`#${id}`).textContent();
   const playing = (tab) =>
@@ -55,7 +55,7 @@ export default async function page(stage, say) {
     delete window.MediaSource;
     delete window.ManagedMediaSource;
   });
-  await bare.goto(`${uri}#token=${stage.apiToken}`);
+  await bare.goto(`${uri}#token=${stage.node.token}`);
   await until("it says what it can do", async () => {
     return (await text(bare, "state")).includes("this browser");
   });

@@ -6,7 +6,10 @@ import { anyPlayer, mpdOf, ownOrigin } from "../any_player.mjs";
 import { dash } from "../origin.mjs";
 import { until } from "../processes.mjs";
 
-const manual = await readFile(new URL("../../../docs/reference/records.md", import.meta.url), "utf8");
+const manual = await readFile(
+  new URL("../../../docs/reference/records.md", import.meta.url),
+  "utf8",
+);
 const [lines] = /const target = .*?const cmcd = .*?;/s.exec(manual);
 const documented = new Function("url", "isDashJs", `${lines} return cmcd;`);
 
@@ -35,7 +38,5 @@ async function sends(stage, say, name, origin) {
 export default async function cmcd(stage, say) {
   const origin = await ownOrigin(stage, dash());
   const names = ["hlsjs", "dashjs", "shaka"];
-  await Promise.all(
-    names.map((name) => sends(stage.forScene({ tabs: stage.tabs }), say, name, origin)),
-  );
+  await Promise.all(names.map((name) => sends(Object.create(stage), say, name, origin)));
 }

@@ -43,13 +43,7 @@ export default async function players(stage, say) {
       };
       await Promise.all(
         Object.entries(kinds).map(([kind, open]) =>
-          watch(
-            stage.forScene({ tabs: stage.tabs }),
-            say,
-            `${name}-${kind}-${consent}`,
-            open,
-            origin,
-          ),
+          watch(Object.create(stage), say, `${name}-${kind}-${consent}`, open, origin),
         ),
       );
     }

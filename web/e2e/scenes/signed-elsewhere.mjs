@@ -2,8 +2,7 @@
 // node, and not call the signer.
 import { join } from "node:path";
 import { fedBy, flawless, idOf, player, playOn, statistics } from "../players.mjs";
-import { Program, until } from "../processes.mjs";
-import { PROGRAMS } from "../stage.mjs";
+import { PROGRAMS, Program, until } from "../processes.mjs";
 
 export default async function signedElsewhere(stage, say) {
   const id = "with-a-signer";

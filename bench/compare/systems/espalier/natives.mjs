@@ -4,17 +4,11 @@ import { Program } from "../../../../web/e2e/processes.mjs";
 import { Home } from "../../lib/home.mjs";
 import { PROGRAMS } from "../../lib/origin.mjs";
 
-/** The upload limit of a native viewer on loopback in Mbit/s, if the variant sets limits. */
-const ON_LOOPBACK = 5;
-
 export class Natives {
   all = [];
 
-  /**
-   * Starts `count` viewers that have the `lines` in turn, or are on loopback without them. If they
-   * are `limited`, they know how much their line can upload.
-   */
-  async start({ count, lines, limited }, endpoint, channel, token) {
+  /** Starts `count` viewers that have the `lines` in turn, or are on loopback without them. */
+  async start({ count, lines }, endpoint, channel, token) {
     const env = { ...process.env, ESPALIER_TOKEN: token };
     for (let number = 0; number < count; number++) {
       const line = lines?.[number % lines.length];
@@ -24,7 +18,6 @@ export class Natives {
       await native.home?.open(line);
       const address = native.home?.address ?? "127.0.0.1";
       const args = ["--orchestrator", endpoint, "--channel", channel, "--listen", `${address}:0`];
-      if (limited) args.push("--upload", `${line?.up ?? ON_LOOPBACK}mbit`);
       if (line?.serves === false) args.push("--consumer");
       if (line?.watches) args.push("--track", `v${line.watches}`);
       const command = [join(PROGRAMS, "espalier-peer"), "play", ...args];

@@ -3,13 +3,12 @@ import { EspalierPlayer } from "@espalier/hls.js";
 
 const text = (source) => (typeof source === "object" ? source.peer : (source ?? "nobody"));
 
-export function createPlayer({ endpoint, channel, token, uploadBps, hls: config, note }) {
+export function createPlayer({ endpoint, channel, token, hls: config, note }) {
   const player = new EspalierPlayer({
     endpoints: [endpoint],
     channel,
     token,
     consent: "share",
-    ...(uploadBps !== undefined && { uploadBps }),
     onSession: (problem) => note(problem ?? "has a session"),
     onSource: ({ source, state }) => note(`fed by ${text(source)}: ${state}`),
     onLink: ({ peer, state }) => note(`link to ${peer}: ${state}`),
