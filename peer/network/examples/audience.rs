@@ -2,12 +2,13 @@
 
 use std::io::Write as _;
 use std::ops::Range;
+use std::time::Duration;
 
 use clap::Parser;
 use clap::builder::PossibleValuesParser;
 use espalier_peer_network::audience::{Delivery, Fault, Figures, Scene, scenes};
 
-/// Prints what simulated audiences see with Espalier, and with the CDN alone (in brackets)
+/// Prints what simulated audiences see with Espalier, and with the CDN alone (the control)
 #[derive(Parser)]
 #[command(
     after_help = "Examples:\n  audience --seeds 10 office tight\n  audience --first 7 --seeds 1 --scale 1 homes"
@@ -22,7 +23,7 @@ struct Arguments {
     /// The first seed
     #[arg(long, default_value_t = 1)]
     first: u32,
-    /// Divides the stream and all lines [default: the scene's own]
+    /// Divides the stream and all connection rates [default: the scene's own]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=20))]
     scale: Option<u64>,
     /// The number of viewers at home [default: the scene's own]
@@ -47,11 +48,7 @@ fn main() -> std::io::Result<()> {
         Arguments::parse();
     let fault = Fault::ALL.into_iter().find(|it| Some(it.0) == fault.as_deref()).map(|it| it.1);
     let (mut out, seeds) = (std::io::stdout(), u64::from(first)..u64::from(first) + seeds);
-    writeln!(
-        out,
-        "| scene | stalled, s | in the steady part, s | stalls | after 20 s | never started | first picture, s | latest, s | offload, % | with starts, % | fed by peers p50 / p90, s | changes of parent an hour | twice, % | ping p95, ms | other |"
-    )?;
-    writeln!(out, "{}|", "|---".repeat(15))?;
+    let mut has_head = false;
     for scene in scenes() {
         if names.is_empty() && !scene.is_large() || names.iter().any(|name| name == scene.name) {
             let scene = scale.map_or(scene, |scale| scene.scaled(scale));
@@ -61,7 +58,12 @@ fn main() -> std::io::Result<()> {
             let scene = scene.longer(longer);
             let [with, control] =
                 [Delivery::Espalier, Delivery::Cdn].map(|it| run(&scene, &seeds, it));
-            writeln!(out, "| {} | {} |", scene.name, row(&with, &control).join(" | "))?;
+            let (titles, cells): (Vec<_>, Vec<_>) = row(&with, &control).unzip();
+            if !std::mem::replace(&mut has_head, true) {
+                writeln!(out, "| scene | {} |", titles.join(" | "))?;
+                writeln!(out, "{}|", "|---".repeat(titles.len() + 1))?;
+            }
+            writeln!(out, "| {} | {} |", scene.name, cells.join(" | "))?;
         }
     }
     Ok(())
@@ -80,34 +82,43 @@ fn run(scene: &Scene, seeds: &Range<u64>, delivery: Delivery) -> Figures {
     })
 }
 
-fn row(with: &Figures, control: &Figures) -> Vec<String> {
-    let both = |digits, of: fn(&Figures) -> f64| {
-        format!("{:.digits$} ({:.digits$})", of(with), of(control))
+/// A column's title, its decimal places, and its value.
+type Column = (&'static str, usize, fn(&Figures) -> f64);
+
+/// These columns are followed by the same figure for the control.
+const COMPARED: [Column; 9] = [
+    ("stalled, s", 1, |it| it.stalled.as_secs_f64()),
+    ("stalled in the steady part, s", 1, |it| it.steady_stalled.as_secs_f64()),
+    ("stalls", 0, |it| it.stalls as f64),
+    ("stalls after 20 s", 0, |it| it.later_stalls as f64),
+    ("never started", 0, |it| it.never_started as f64),
+    ("first frame, s", 2, |it| it.first_picture().as_secs_f64()),
+    ("slowest start, s", 1, |it| it.starts.iter().max().map_or(0.0, Duration::as_secs_f64)),
+    ("ping p95, ms", 0, |it| it.ping().as_secs_f64() * 1_000.0),
+    ("own upload, %", 0, |it| {
+        it.own_uploads.iter().sum::<u64>() as f64 / it.own_uploads.len() as f64
+    }),
+];
+const OTHERS: [Column; 10] = [
+    ("offload, %", 1, Figures::offload),
+    ("with starts, %", 1, Figures::total_offload),
+    ("fed by peers p50, s", 1, |it| it.fed_after(50).as_secs_f64()),
+    ("p90, s", 1, |it| it.fed_after(90).as_secs_f64()),
+    ("parent changes per hour", 0, Figures::changes_per_hour),
+    ("duplicate bytes, %", 1, Figures::received_twice),
+    ("office copies", 2, |it| {
+        it.office_percents.iter().max().map_or(f64::NAN, |it| *it as f64 / 100.0)
+    }),
+    ("outages", 0, |it| it.outages as f64),
+    ("links lost", 0, |it| it.lost_links as f64),
+    ("quarantined", 0, |it| it.quarantined as f64),
+];
+
+/// Returns each cell with its column's title.
+fn row(with: &Figures, control: &Figures) -> impl Iterator<Item = (String, String)> {
+    let cell = |prefix: &str, (title, digits, of): Column, figures| {
+        (format!("{prefix}{title}"), format!("{:.digits$}", of(figures)).replace("NaN", "–"))
     };
-    let other = if let Some(most) = with.office_percents.iter().max() {
-        format!("at most {:.2} copies on an office's line", *most as f64 / 100.0)
-    } else if with.own_uploads.is_empty() {
-        let Figures { outages, lost_links, quarantined, .. } = with;
-        format!("{outages} outages, {lost_links} links lost, {quarantined} quarantined")
-    } else {
-        let mean =
-            |it: &Figures| it.own_uploads.iter().sum::<u64>() as f64 / it.own_uploads.len() as f64;
-        format!("own upload {} %", both(0, mean))
-    };
-    vec![
-        both(1, |it| it.stalled.as_secs_f64()),
-        both(1, |it| it.steady_stalled.as_secs_f64()),
-        both(0, |it| it.stalls as f64),
-        both(0, |it| it.later_stalls as f64),
-        both(0, |it| it.never_started as f64),
-        both(2, |it| it.first_picture().as_secs_f64()),
-        both(1, |it| it.starts.iter().max().map_or(0.0, |latest| latest.as_secs_f64())),
-        format!("{:.1}", with.offload()),
-        format!("{:.1}", with.total_offload()),
-        [50, 90].map(|it| format!("{:.1}", with.fed_after(it).as_secs_f64())).join(" / "),
-        format!("{:.0}", with.changes_per_hour()),
-        format!("{:.1}", with.received_twice()),
-        both(0, |it| it.ping().as_secs_f64() * 1_000.0),
-        other,
-    ]
+    let compared = COMPARED.map(|it| [cell("", it, with), cell("control: ", it, control)]);
+    compared.into_iter().flatten().chain(OTHERS.map(|it| cell("", it, with)))
 }

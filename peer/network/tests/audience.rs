@@ -1,26 +1,33 @@
 //! Holds a few seeds of the simulated audiences to what the same viewers see with the CDN alone.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use espalier_peer_network::audience::{Delivery, Figures, Scene, scenes};
 
-fn run(name: &str, seeds: u64, delivery: Delivery) -> Figures {
-    let scene = scenes().into_iter().find(|scene| scene.name == name).expect("a scene");
-    (1..=seeds).map(|seed| scene.run(seed, delivery)).sum()
+fn scene(name: &str) -> Scene {
+    scenes().into_iter().find(|scene| scene.name == name).expect("a scene")
 }
 
-/// Returns the figures with Espalier and those of the control, and checks that Espalier stalls no
-/// longer.
-fn compare(name: &str, seeds: u64) -> (Figures, Figures) {
-    let (with, control) = (run(name, seeds, Delivery::Espalier), run(name, seeds, Delivery::Cdn));
+/// Returns the figures with Espalier and those of the control. Checks that Espalier stalls no longer,
+/// and that everybody starts.
+fn compare_seeds(scene: Scene, seeds: RangeInclusive<u64>) -> (Figures, Figures) {
+    let [with, control]: [Figures; 2] = [Delivery::Espalier, Delivery::Cdn]
+        .map(|delivery| seeds.clone().map(|seed| scene.run(seed, delivery)).sum());
+    let name = scene.name;
     assert!(with.stalled <= control.stalled, "{name}: {:?}, {:?}", with.stalled, control.stalled);
     assert_eq!(with.never_started, 0, "{name}");
     (with, control)
 }
 
+fn compare(name: &str, seeds: u64) -> (Figures, Figures) {
+    compare_seeds(scene(name), 1..=seeds)
+}
+
 #[test]
 fn a_seed_gives_the_same_run_again() {
-    assert_eq!(run("wifi", 1, Delivery::Espalier), run("wifi", 1, Delivery::Espalier));
+    let run = || scene("wifi").run(1, Delivery::Espalier);
+    assert_eq!(run(), run());
 }
 
 #[test]
@@ -80,6 +87,7 @@ fn an_office_plays_behind_a_line_of_three_streams() {
         );
         assert!(with.stalled < Duration::from_secs(3 * seeds), "{name}: {:?}", with.stalled);
         assert_eq!(with.later_stalls, 0);
+        assert!(!with.office_percents.is_empty());
         assert!(
             with.office_percents.iter().all(|it| (80..=120).contains(it)),
             "{:?}",
@@ -109,7 +117,7 @@ fn an_origin_that_carries_three_viewers_serves_twenty() {
 
 #[test]
 fn an_audience_recovers_after_it_has_filled_its_servers_line() {
-    let scene = scenes().into_iter().find(|scene| scene.name == "one-server").expect("a scene");
+    let scene = scene("one-server");
     // The line carries eight of the forty viewers.
     let scene = scene.with_homes(40).with_origin(36);
     let [with, control] = [Delivery::Espalier, Delivery::Cdn].map(|it| scene.run(1, it));
@@ -119,11 +127,11 @@ fn an_audience_recovers_after_it_has_filled_its_servers_line() {
 
 #[test]
 fn an_audience_recovers_after_all_of_it_has_fallen_out_of_the_playlist() {
-    let scene = scenes().into_iter().find(|scene| scene.name == "one-server").expect("a scene");
+    let scene = scene("one-server");
     // With this seed, the first viewers can upload little.
-    let with = scene.with_homes(40).with_origin(36).run(13, Delivery::Espalier);
-    // With the CDN alone, the viewers stall for 8,200 s.
-    assert!(with.stalled < Duration::from_secs(8_200 / 3), "{:?}", with.stalled);
+    let scene = scene.with_homes(40).with_origin(36);
+    let [with, control] = [Delivery::Espalier, Delivery::Cdn].map(|it| scene.run(13, it));
+    assert!(with.stalled * 3 < control.stalled, "{:?}, {:?}", with.stalled, control.stalled);
     assert!(with.offload() > 80.0, "{}", with.offload());
 }
 
@@ -135,58 +143,60 @@ fn the_others_play_on_and_share_again_when_half_of_the_audience_leaves() {
 
 #[test]
 fn short_outages_rarely_cost_a_link() {
-    let with = run("outages", 2, Delivery::Espalier);
+    let (with, _) = compare("outages", 2);
+    assert!(with.offload() > 85.0, "{}", with.offload());
     assert!(with.lost_links * 5 < with.outages, "{} of {}", with.lost_links, with.outages);
 }
 
 #[test]
 fn a_household_keeps_its_ping_and_its_upload() {
-    let [with, control] = [Delivery::Espalier, Delivery::Cdn].map(|it| run("house", 2, it));
+    let (with, control) = compare("house", 2);
+    assert!(with.offload() > 25.0, "{}", with.offload());
     assert!(with.ping() < control.ping() + Duration::from_millis(50), "{:?}", with.ping());
     assert!(with.own_uploads.iter().min() >= Some(&85), "{:?}", with.own_uploads);
 }
 
 #[test]
 fn the_trees_stay_consistent_while_viewers_come_and_go() {
-    let scene = scenes().into_iter().find(|scene| scene.name == "homes").expect("a scene");
+    let scene = scene("homes");
     // With this seed, a parent's own child takes its position. The run checks the planner's invariants.
-    let with = scene.run(119, Delivery::Espalier);
-    assert!(with.never_started == 0 && with.offload() > 50.0, "{}", with.offload());
+    let (with, _) = compare_seeds(scene, 119..=119);
+    assert!(with.offload() >= 70.0, "{}", with.offload());
 }
 
 #[test]
 fn viewers_behind_symmetric_nats_are_fed_over_ipv6() {
-    let [without, with] = ["homes", "ipv6"].map(|it| run(it, 1, Delivery::Espalier).offload());
+    let [without, with] = ["homes", "ipv6"].map(|it| compare(it, 1).0.offload());
     assert!(with > without + 3.0, "{with}, {without}");
 }
 
 #[test]
 fn a_viewer_in_an_office_stays_in_the_tree_after_a_very_late_ping() {
-    let scene = scenes().into_iter().find(|scene| scene.name == "office-wifi").expect("a scene");
+    let scene = scene("office-wifi");
     // With this seed, Wi-Fi makes an uplink look exhausted. Reading alone would fill the office's line.
     let with = scene.run(2_021, Delivery::Espalier);
     assert!(with.offload() > 90.0, "{}", with.offload());
 }
 
 #[test]
-fn honest_guests_share_like_viewers_with_tokens() {
-    for name in ["homes", "office"] {
-        let scene = scenes().into_iter().find(|scene| scene.name == name).expect("a scene");
-        let offload = |scene: Scene| {
-            (1..=2).map(|it| scene.run(it, Delivery::Espalier)).sum::<Figures>().offload()
-        };
-        let [tokens, guests] = [scene, scene.public(0, None)].map(offload);
+fn homes_and_offices_share_with_tokens_and_as_guests() {
+    for (name, least) in [("homes", 70.0), ("office", 95.0)] {
+        let [tokens, guests] = [scene(name), scene(name).public(0, None)]
+            .map(|scene| compare_seeds(scene, 1..=2).0.offload());
         // Two seeds differ by more than the mean of many does.
-        assert!(guests > tokens - 3.0, "{name}: {guests}, {tokens}");
+        assert!(tokens >= least && guests > tokens - 3.0, "{name}: {guests}, {tokens}");
     }
 }
 
 #[test]
 fn faulty_guests_cost_the_others_little() {
-    let scene = scenes().into_iter().find(|scene| scene.name == "two-hundred").expect("a scene");
+    let scene = scene("two-hundred");
     // There is one with each fault.
-    let [without, with] =
-        [0, 8].map(|it| scene.with_homes(50).public(it, None).run(1, Delivery::Espalier));
+    let run = |faulty, delivery| scene.with_homes(50).public(faulty, None).run(1, delivery);
+    let [without, with] = [0, 8].map(|faulty| run(faulty, Delivery::Espalier));
+    // Until the planner has found them out, they do cause stalls.
+    let stalled = (with.steady_stalled, run(0, Delivery::Cdn).steady_stalled);
+    assert!(stalled.0 <= stalled.1, "{stalled:?}");
     assert!(with.offload() > without.offload() - 5.0, "{}, {}", with.offload(), without.offload());
     assert_eq!((with.quarantined, with.never_started), (0, 0));
 }
