@@ -289,8 +289,8 @@ pub struct Assignment {
     pub children: ::prost::alloc::vec::Vec<ChildAssignment>,
     #[prost(message, optional, tag = "4")]
     pub cdn_lease: ::core::option::Option<CdnLease>,
-    /// Whether no other peer of the cell has this peer's public address or site. No neighbour then shares its line,
-    /// however short their round trip is. Nodes before 0.4.0 never set it.
+    /// Whether no other peer of the cell has this peer's public address or site. No neighbour then shares its internet
+    /// connection, however short their round trip is. Nodes before 0.4.0 never set it.
     #[prost(bool, tag = "6")]
     pub alone_in_lan: bool,
 }
@@ -300,7 +300,7 @@ pub struct Assignment {
 pub struct TrackAssignment {
     #[prost(string, tag = "1")]
     pub track: ::prost::alloc::string::String,
-    /// Absent if there is no source yet. The peer then reads from the CDN within its lease.
+    /// Absent if there is no source yet. The peer then downloads from the CDN within its lease.
     #[prost(message, optional, tag = "2")]
     pub source: ::core::option::Option<Source>,
     /// The source that takes over if the first one fails. The peer connects to it in advance, and requests nothing until
@@ -329,13 +329,13 @@ pub struct ChildAssignment {
     #[prost(uint32, tag = "4")]
     pub stripe: u32,
 }
-/// A budget for reading from the CDN beyond the assignment, while the peer's sources fail.
+/// A budget for downloading from the CDN beyond the assignment, while the peer's sources fail.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CdnLease {
     /// The average rate.
     #[prost(uint64, tag = "1")]
     pub rate_bps: u64,
-    /// How much the peer may read at once.
+    /// How much the peer may download in one burst.
     #[prost(uint64, tag = "2")]
     pub burst_bytes: u64,
     /// How long the budget is valid after it has arrived.
@@ -440,7 +440,7 @@ pub struct Report {
     pub stalls: u32,
     #[prost(uint32, tag = "7")]
     pub stall_ms: u32,
-    /// Bytes that the peer read from the CDN beyond its lease, because its buffer was low.
+    /// Bytes that the peer downloaded from the CDN beyond its lease, because its buffer was low.
     #[prost(uint64, tag = "8")]
     pub cdn_overrun_bytes: u64,
     /// Objects whose bytes at the CDN did not match the signed descriptor.
@@ -455,8 +455,8 @@ pub struct Report {
     /// The time from the peer's start until it had a whole segment to play; 0 if it has none yet.
     #[prost(uint32, tag = "12")]
     pub join_ms: u32,
-    /// The highest rate of a single read from the CDN, from the request to the last byte, in bit/s of payload. 0: no
-    /// read was long enough yet to measure it.
+    /// The highest rate of a single download from the CDN, from the request to the last byte, in bit/s of payload. 0: no
+    /// download was long enough yet to measure it.
     #[prost(uint64, tag = "13")]
     pub download_bps: u64,
     /// This is not part of the profile, because every node stores the profiles, and the planner does not need it.
@@ -504,7 +504,7 @@ pub enum DeviceClass {
     Unspecified = 0,
     Desktop = 1,
     Tv = 2,
-    /// A telephone or a tablet.
+    /// A phone or a tablet.
     Mobile = 3,
     /// A machine without a user in front of it.
     Server = 4,
@@ -592,7 +592,7 @@ pub enum LinkState {
     Late = 5,
     /// The neighbour violated the protocol.
     Invalid = 6,
-    /// One of the two peers closed the link in order.
+    /// One of the two peers closed the link gracefully.
     Closed = 7,
 }
 impl LinkState {
@@ -1327,8 +1327,8 @@ pub struct Node {
     /// The number of the peer's cell. Each cell has its own trees.
     #[prost(uint32, tag = "15")]
     pub cell: u32,
-    /// Why the peer has this source: a name such as "joined", "parent_late" or "shallower", and a description for people.
-    /// There may be new names.
+    /// Why the peer has this source: a name such as "joined", "parent_late" or "shallower", and a human-readable
+    /// description. There may be new names.
     #[prost(string, tag = "16")]
     pub reason: ::prost::alloc::string::String,
     #[prost(string, tag = "17")]
@@ -1970,11 +1970,11 @@ pub struct Customer {
     /// Default: 100.
     #[prost(uint32, optional, tag = "3")]
     pub max_channels: ::core::option::Option<u32>,
-    /// The most peers in all of its channels. Further viewers in browsers play from the CDN. The nodes exchange their
-    /// counts about twice a second, so viewers that arrive at once can exceed it. Default: 10000.
+    /// The maximum number of peers in all of its channels. Further viewers in browsers play from the CDN. The nodes
+    /// exchange their counts about twice a second, so viewers that arrive at once can exceed it. Default: 10000.
     #[prost(uint32, optional, tag = "4")]
     pub max_viewers: ::core::option::Option<u32>,
-    /// The most calls with its API tokens per second at each node, on average over two seconds. Default: 500.
+    /// The maximum number of calls with its API tokens per second at each node, on average over two seconds. Default: 500.
     #[prost(uint32, optional, tag = "5")]
     pub max_requests_per_second: ::core::option::Option<u32>,
     /// Output only.
@@ -3085,7 +3085,7 @@ pub struct Channel {
     /// "channels/{channel}". The id has 1 to 63 lower-case letters, digits and '-', and begins with a letter.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// The URI of the master playlist or the media playlist (HLS).
+    /// The URI of the master playlist or the media playlist (HLS), or of the MPD (DASH).
     #[prost(string, tag = "2")]
     pub origin_uri: ::prost::alloc::string::String,
     /// The URI of the `espalier-signer` that signs this channel; empty: the orchestrator signs it.
@@ -3101,7 +3101,7 @@ pub struct Channel {
     /// Output only. The Ed25519 public keys whose statements the channel's peers accept, 32 bytes each.
     #[prost(bytes = "vec", repeated, tag = "7")]
     pub public_keys: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
-    /// Output only. Unspecified while the node does not read the origin, because nobody needs the channel.
+    /// Output only. Unspecified while the node does not poll the origin, because nobody needs the channel.
     #[prost(enumeration = "OriginState", tag = "8")]
     pub origin_state: i32,
     /// Output only. A description of the problem with the origin; empty if there is none.
@@ -3126,8 +3126,8 @@ pub struct Channel {
     #[prost(message, repeated, tag = "15")]
     pub exceeded_budgets: ::prost::alloc::vec::Vec<ExceededBudget>,
     /// The HTTP headers that the signer sends to the origin. It sends them only to the scheme, host and port of
-    /// `origin_uri`. Nobody else gets them, and neither do viewers. In an update, a header with an empty value keeps its
-    /// current value. If `origin_uri` moves to another host, all values must be given again.
+    /// `origin_uri`. They are never sent to other hosts or to viewers. In an update, a header with an empty value keeps
+    /// its current value. If `origin_uri` moves to another host, all values must be given again.
     #[prost(message, repeated, tag = "16")]
     pub origin_headers: ::prost::alloc::vec::Vec<OriginHeader>,
     /// Output only. The number of stripes that each track is divided into at the moment: the policy's, or the planner's
@@ -3181,13 +3181,14 @@ pub struct Cell {
 /// A comparison of viewers in the trees with viewers who play from the CDN alone.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Experiment {
-    /// The percentage that is drawn for the trees: 1 to 99.
+    /// The percentage that is randomly assigned to the trees: 1 to 99.
     #[prost(uint32, tag = "1")]
     pub share_percent: u32,
-    /// Absent: each viewer is drawn. Otherwise each period of this length is drawn, for all viewers: 5 minutes to 7 days.
+    /// Absent: each viewer is assigned to a group at random. Otherwise all viewers are assigned together, for periods of
+    /// this length: 5 minutes to 7 days.
     #[prost(message, optional, tag = "2")]
     pub period: ::core::option::Option<::prost_types::Duration>,
-    /// Whether to turn the trees off for new viewers in browsers and apps if playback is worse there, beyond doubt.
+    /// Whether to turn the trees off for new viewers in browsers and apps if playback is significantly worse in the trees.
     #[prost(bool, tag = "3")]
     pub stop_if_worse: bool,
     /// Output only.
@@ -3218,13 +3219,13 @@ pub struct Prices {
     #[prost(double, tag = "5")]
     pub node_per_hour: f64,
 }
-/// One step of the CDN's price in a region. Prices with the same countries form a region.
+/// One tier of the CDN's price in a region. Prices with the same countries form a region.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CdnPrice {
     /// Codes such as "DE". Empty: all countries that no other price names.
     #[prost(string, repeated, tag = "1")]
     pub countries: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The region's volume from which on the price applies.
+    /// The region's volume above which the price applies.
     #[prost(double, tag = "2")]
     pub from_gb: f64,
     #[prost(double, tag = "3")]
@@ -3233,8 +3234,8 @@ pub struct CdnPrice {
 /// The greatest offload that the uplinks of an audience allow together, and why less is reached.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PossibleOffload {
-    /// 1 without the copies that the CDN has to send because of the policy's `target_roots`. Less if all uplinks together
-    /// carry less, as far as they are known.
+    /// 1 minus the share that the CDN has to send because of the policy's `target_roots`. It is lower if the known uplinks
+    /// together cannot carry the rest.
     #[prost(double, tag = "1")]
     pub offload: f64,
     /// Why less is reached: the largest losses, at most four, the largest first. Losses below 0.01 are absent.
@@ -3253,8 +3254,8 @@ pub struct OffloadLoss {
     /// The number of peers that it concerns; 0: unknown.
     #[prost(uint32, tag = "3")]
     pub peers: u32,
-    /// How much higher the offload could be without this reason. 0: unknown, because the peers do not say what their
-    /// uplinks carry.
+    /// How much higher the offload could be without this reason. 0: unknown, because the peers do not report their upload
+    /// capacity.
     #[prost(double, tag = "4")]
     pub offload: f64,
 }
@@ -3366,7 +3367,7 @@ pub struct Census {
     /// As in RegionBudget; empty: unknown.
     #[prost(message, repeated, tag = "10")]
     pub regions: ::prost::alloc::vec::Vec<Count>,
-    /// The speeds of reads from the CDN, in classes, the slowest first. A value is the lower bound of its class in
+    /// The speeds of downloads from the CDN, in classes, the slowest first. A value is the lower bound of its class in
     /// bit/s; empty: unknown.
     #[prost(message, repeated, tag = "11")]
     pub downloads: ::prost::alloc::vec::Vec<Count>,
@@ -3482,11 +3483,11 @@ pub struct Policy {
     /// The number of peers that the CDN feeds if the audience's upload allows it. From 1 to 100000. Default: 1.
     #[prost(uint32, optional, tag = "1")]
     pub target_roots: ::core::option::Option<u32>,
-    /// The number of whole streams that the planner may have the CDN feed. There is no limit by default. A whole stream
-    /// is the best rendition with its default tracks. A peer that reads less from the CDN counts accordingly less. The
-    /// limit applies to plans and never to a viewer's fallback: if it is exceeded, the CDN still serves new viewers, and
-    /// the budget is reported as exceeded. After ten seconds, viewers above it get the lowest rendition. From 1 to
-    /// 1000000.
+    /// The maximum number of whole streams that the planner assigns to the CDN. There is no limit by default. A whole
+    /// stream is the best rendition with its default tracks. A peer that downloads only part of that from the CDN counts
+    /// as a fraction. The limit applies to plans and never to a viewer's fallback: if it is exceeded, the CDN still
+    /// serves new viewers, and the budget is reported as exceeded. After ten seconds, viewers above it get the lowest
+    /// rendition. From 1 to 1000000.
     #[prost(uint32, optional, tag = "2")]
     pub max_planned_roots: ::core::option::Option<u32>,
     /// The maximum depth of a tree. A root has depth 1. From 1 to 64. Default: 12.
@@ -3496,12 +3497,12 @@ pub struct Policy {
     /// 1100.
     #[prost(uint32, optional, tag = "4")]
     pub overhead_permille: ::core::option::Option<u32>,
-    /// The maximum number of children of a peer, whatever its upload. The default of relays is 256. It counts whole
+    /// The maximum number of children of a peer, whatever its upload. The default for relays is 256. It counts whole
     /// copies of the stream, or single stripes if `stripes` is set too. From 1 to 4096. Default: 16.
     #[prost(uint32, optional, tag = "5")]
     pub max_children: ::core::option::Option<u32>,
-    /// The rate at which one peer may read from the CDN while its sources fail. The default is four times the rate of
-    /// its tracks. From 64000 to 10000000000.
+    /// The rate at which one peer may download from the CDN while its sources are failing. The default is four times the
+    /// rate of its tracks. From 64000 to 10000000000.
     #[prost(uint64, optional, tag = "6")]
     pub cdn_lease_bps: ::core::option::Option<u64>,
     /// The number of stripes that each track is divided into. By default, the planner chooses it. Each stripe has its
@@ -3518,14 +3519,14 @@ pub struct Policy {
     /// If true, peers on battery may have children. Relays always may. Default: false.
     #[prost(bool, optional, tag = "10")]
     pub allow_battery: ::core::option::Option<bool>,
-    /// If true, telephones and tablets may have children. Relays always may. Default: false.
+    /// If true, phones and tablets may have children. Relays always may. Default: false.
     #[prost(bool, optional, tag = "11")]
     pub allow_mobile: ::core::option::Option<bool>,
     /// The maximum number of planned moves per viewer and hour in the steady state. From 0 to 60. Default: 1.
     #[prost(uint32, optional, tag = "12")]
     pub max_planned_moves_per_viewer_hour: ::core::option::Option<u32>,
-    /// The number of whole streams that the planner may have the CDN feed in a region. Other regions have no limit of
-    /// their own. Streams are counted as for `max_planned_roots`. At most 1024.
+    /// The maximum number of whole streams that the planner assigns to the CDN in a region. Other regions have no limit
+    /// of their own. Streams are counted as for `max_planned_roots`. At most 1024.
     #[prost(message, repeated, tag = "13")]
     pub cdn_budget_by_region: ::prost::alloc::vec::Vec<RegionBudget>,
     /// If true, the planner learns each viewer's upload from what the viewer sends. The upload that a viewer reports is
@@ -3545,9 +3546,9 @@ pub struct Policy {
     /// begins. A viewer that had a session can then reconnect for a day after the token has expired. Default: false.
     #[prost(bool, optional, tag = "17")]
     pub end_sessions_with_token: ::core::option::Option<bool>,
-    /// For services that give each viewer different addresses: regular expressions for the parts that differ both
-    /// between viewers and between segments. Players ignore these parts when they look for a segment in the trees. Parts
-    /// that stay the same for a viewer, such as a token in all its addresses, need no expression. At most 8.
+    /// For services that give each viewer different URLs: regular expressions for the parts that differ both between
+    /// viewers and between segments. Players ignore these parts when they look for a segment in the trees. Parts that
+    /// stay the same for a viewer, such as a token in all its URLs, need no expression. At most 8.
     #[prost(string, repeated, tag = "18")]
     pub viewer_address_parts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The time within which a part of a segment should begin to arrive at low-latency viewers after the CDN has it. It
@@ -3555,9 +3556,8 @@ pub struct Policy {
     /// the viewers are counted in `late` of the channel's audience. From 50 to 10000. Default: 500.
     #[prost(uint32, optional, tag = "19")]
     pub latency_target_ms: ::core::option::Option<u32>,
-    /// If true, viewers need no token. Everybody may watch and share the channel, and learns the address of its origin.
-    /// Such viewers send the word `public` as their token. They are limited by their network address, and are never
-    /// relays. Default: false.
+    /// If true, viewers need no token. Anyone can watch and share the channel, and can see its origin URL. Such viewers
+    /// send the word `public` as their token. They are limited by IP address, and are never relays. Default: false.
     #[prost(bool, optional, tag = "20")]
     pub public: ::core::option::Option<bool>,
 }
@@ -3635,7 +3635,7 @@ pub struct ListChannelsRequest {
     /// Only channels whose id matches this pattern, in which `*` stands for any characters.
     #[prost(string, tag = "4")]
     pub id_pattern: ::prost::alloc::string::String,
-    /// Whether the nodes first read the playlists of origins that they do not read anyway, so that `origin_state` is
+    /// Whether the nodes first fetch the playlists of origins that they are not already polling, so that `origin_state` is
     /// known. This takes up to three seconds for each page, and a page has at most 250 channels.
     #[prost(bool, tag = "5")]
     pub read_origins: bool,
@@ -3714,7 +3714,7 @@ pub struct PlanChannelResponse {
 }
 #[derive(Clone, Copy, PartialEq, ::prost::Message)]
 pub struct PlanFigures {
-    /// Peers that have a place.
+    /// Peers that are in a tree.
     #[prost(uint32, tag = "1")]
     pub peers: u32,
     /// Peers that the CDN feeds in at least one tree.
@@ -4101,11 +4101,11 @@ pub mod channel_service_client {
                 .insert(GrpcMethod::new("espalier.v1.ChannelService", "WatchChannels"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// \[channels:write\] Changes a channel's policy, its labels, or the address and headers of its origin. If the same
-        /// stream has moved to another address, it continues without a gap.
+        /// \[channels:write\] Changes a channel's policy, its labels, or the URL and headers of its origin. If the same stream
+        /// has moved to another URL, it continues without a gap.
         ///
-        /// Without a field mask, the request replaces the policy, the labels, the origin's address and its headers, each only
-        /// if the request contains it. `rollout_percent` keeps its value unless the request sets it.
+        /// Without a field mask, the request replaces the policy, the labels, the origin's URL and its headers, each only if
+        /// the request contains it. `rollout_percent` keeps its value unless the request sets it.
         ///
         /// INVALID_ARGUMENT: the request changes a field that cannot be changed.
         pub async fn update_channel(
@@ -4279,8 +4279,8 @@ pub mod channel_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// \[viewers:remove\] Ends a viewer's session, removes the viewer from the trees, and refuses it and its token from
-        /// then on. The viewer may still be able to read the stream from your CDN, which Espalier does not control.
+        /// \[viewers:remove\] Ends a viewer's session, removes the viewer from the trees, and refuses it and its token from then
+        /// on. The viewer may still be able to download the stream from your CDN, which Espalier does not control.
         ///
         /// NOT_FOUND: the channel has no such peer.
         /// FAILED_PRECONDITION: the viewer has had no session for five seconds, so its token is unknown. The viewer is
@@ -4400,11 +4400,11 @@ pub mod channel_service_server {
             tonic::Response<Self::WatchChannelsStream>,
             tonic::Status,
         >;
-        /// \[channels:write\] Changes a channel's policy, its labels, or the address and headers of its origin. If the same
-        /// stream has moved to another address, it continues without a gap.
+        /// \[channels:write\] Changes a channel's policy, its labels, or the URL and headers of its origin. If the same stream
+        /// has moved to another URL, it continues without a gap.
         ///
-        /// Without a field mask, the request replaces the policy, the labels, the origin's address and its headers, each only
-        /// if the request contains it. `rollout_percent` keeps its value unless the request sets it.
+        /// Without a field mask, the request replaces the policy, the labels, the origin's URL and its headers, each only if
+        /// the request contains it. `rollout_percent` keeps its value unless the request sets it.
         ///
         /// INVALID_ARGUMENT: the request changes a field that cannot be changed.
         async fn update_channel(
@@ -4461,8 +4461,8 @@ pub mod channel_service_server {
             tonic::Response<super::IssueViewerTokenResponse>,
             tonic::Status,
         >;
-        /// \[viewers:remove\] Ends a viewer's session, removes the viewer from the trees, and refuses it and its token from
-        /// then on. The viewer may still be able to read the stream from your CDN, which Espalier does not control.
+        /// \[viewers:remove\] Ends a viewer's session, removes the viewer from the trees, and refuses it and its token from then
+        /// on. The viewer may still be able to download the stream from your CDN, which Espalier does not control.
         ///
         /// NOT_FOUND: the channel has no such peer.
         /// FAILED_PRECONDITION: the viewer has had no session for five seconds, so its token is unknown. The viewer is
@@ -6409,7 +6409,7 @@ pub struct Event {
     /// What else it concerns, such as the name of a token or the id of a node.
     #[prost(string, tag = "6")]
     pub subject: ::prost::alloc::string::String,
-    /// A sentence for people.
+    /// A human-readable description.
     #[prost(string, tag = "7")]
     pub text: ::prost::alloc::string::String,
     /// The name of the API token with which the change was made.
@@ -6448,8 +6448,8 @@ pub struct Webhook {
     /// An http(s) URI. The nodes' rules for origins apply to it too. Lists omit its user name, password and query.
     #[prost(string, tag = "2")]
     pub uri: ::prost::alloc::string::String,
-    /// As in WatchEventsRequest. If it names "channel.live" or "channel.down" without `*`, the nodes read the playlists
-    /// of all of the caller's channels, also while nobody watches.
+    /// As in WatchEventsRequest. If it names "channel.live" or "channel.down" without `*`, the nodes poll the playlists of
+    /// all of the caller's channels, even while nobody watches.
     #[prost(string, repeated, tag = "3")]
     pub types: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// As in CreateApiTokenRequest.
@@ -6502,7 +6502,7 @@ pub mod event_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// What has happened in the cluster, as a stream and as webhooks. `docs/events.md` lists the types of events.
+    /// What has happened in the cluster, as a stream and as webhooks. `docs/guides/api.md` lists the types of events.
     ///
     /// The cluster numbers its events from 1 on without gaps, and keeps the newest 100,000. A caller gets the events of the
     /// channels for which its API token is valid. Events about API tokens, customers and nodes, and the fields that name
@@ -6615,7 +6615,7 @@ pub mod event_service_client {
                 .insert(GrpcMethod::new("espalier.v1.EventService", "WatchEvents"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// \[auth:write\] Has the cluster post the events that the caller may see to a URI, from now on.
+        /// \[auth:write\] Creates a webhook, which posts all future events that the caller may see to a URI.
         pub async fn create_webhook(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateWebhookRequest>,
@@ -6720,7 +6720,7 @@ pub mod event_service_server {
             tonic::Response<Self::WatchEventsStream>,
             tonic::Status,
         >;
-        /// \[auth:write\] Has the cluster post the events that the caller may see to a URI, from now on.
+        /// \[auth:write\] Creates a webhook, which posts all future events that the caller may see to a URI.
         async fn create_webhook(
             &self,
             request: tonic::Request<super::CreateWebhookRequest>,
@@ -6742,7 +6742,7 @@ pub mod event_service_server {
             request: tonic::Request<super::DeleteWebhookRequest>,
         ) -> std::result::Result<tonic::Response<()>, tonic::Status>;
     }
-    /// What has happened in the cluster, as a stream and as webhooks. `docs/events.md` lists the types of events.
+    /// What has happened in the cluster, as a stream and as webhooks. `docs/guides/api.md` lists the types of events.
     ///
     /// The cluster numbers its events from 1 on without gaps, and keeps the newest 100,000. A caller gets the events of the
     /// channels for which its API token is valid. Events about API tokens, customers and nodes, and the fields that name
@@ -7112,7 +7112,7 @@ pub struct Measurement {
 pub struct PlaybackTotals {
     #[prost(uint64, tag = "1")]
     pub age_ms: u64,
-    /// The time in which the picture moved.
+    /// The time during which the video was playing.
     #[prost(uint64, tag = "2")]
     pub watched_ms: u64,
     /// How long the viewer waited for the first frame; 0: unknown, or there was none yet.
@@ -7449,7 +7449,7 @@ pub mod measurement_service_server {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetReportRequest {
-    /// "channels/{channel}". "channels/-": all channels that the token reaches, also deleted ones.
+    /// "channels/{channel}". "channels/-": all channels for which the token is valid, including deleted ones.
     #[prost(string, tag = "1")]
     pub channel: ::prost::alloc::string::String,
     /// By default, a day before `end_time`.
@@ -7500,7 +7500,7 @@ pub struct ChannelReport {
     /// What the report covers, in one sentence.
     #[prost(string, tag = "12")]
     pub coverage: ::prost::alloc::string::String,
-    /// The measurements that were impossible, and are in no figure.
+    /// The number of implausible measurements, which are excluded from all figures.
     #[prost(uint64, tag = "13")]
     pub measurements_set_aside: u64,
 }
@@ -7527,7 +7527,8 @@ pub struct Usage {
     /// The media bytes that viewers received, which the CDN alone would have sent.
     #[prost(uint64, tag = "8")]
     pub bytes_received: u64,
-    /// Only for a named site: the mean number of copies of the stream on its line while somebody watched there.
+    /// Only for a named site: the mean number of copies of the stream on its internet connection while somebody watched
+    /// there.
     #[prost(double, optional, tag = "9")]
     pub copies: ::core::option::Option<f64>,
     /// The sessions that watched, also if they began before, and those of them that had a stall.
@@ -7568,7 +7569,7 @@ pub struct Money {
     pub relays: f64,
     #[prost(double, tag = "5")]
     pub nodes: f64,
-    /// `cdn_alone` without the three others.
+    /// `cdn_alone` minus `cdn`, `relays` and `nodes`.
     #[prost(double, tag = "6")]
     pub saved: f64,
 }
@@ -7578,10 +7579,10 @@ pub struct ExperimentResult {
     pub start_time: ::core::option::Option<::prost_types::Timestamp>,
     #[prost(uint32, tag = "2")]
     pub share_percent: u32,
-    /// Whether periods were drawn instead of viewers.
+    /// Whether periods were randomized instead of viewers.
     #[prost(bool, tag = "3")]
     pub by_periods: bool,
-    /// The number of sessions or periods that were drawn for each group.
+    /// The number of sessions or periods that were assigned to each group.
     #[prost(uint64, tag = "4")]
     pub tree_size: u64,
     #[prost(uint64, tag = "5")]
@@ -7660,7 +7661,8 @@ pub struct GetForecastRequest {
     /// The percentage of the viewers in browsers who agree to share. By default as recorded, or 100 if pages do not ask yet.
     #[prost(uint32, optional, tag = "5")]
     pub consent_percent: ::core::option::Option<u32>,
-    /// Whether all viewers reach each other over steady lines. By default, they have the NATs and the Wi-Fi of homes.
+    /// Whether all viewers reach each other over stable connections. By default, the forecast assumes home networks with
+    /// NATs and Wi-Fi.
     #[prost(bool, tag = "6")]
     pub ideal_lines: bool,
 }
@@ -7801,7 +7803,7 @@ pub mod report_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// \[channels:read\] Returns the audience, the traffic and the money of a span of time, and what an experiment showed.
+        /// \[channels:read\] Returns the audience, the traffic and the costs of a period, and what an experiment showed.
         pub async fn get_report(
             &mut self,
             request: impl tonic::IntoRequest<super::GetReportRequest>,
@@ -7845,7 +7847,7 @@ pub mod report_service_client {
                 .insert(GrpcMethod::new("espalier.v1.ReportService", "GetPastTree"));
             self.inner.unary(req, path, codec).await
         }
-        /// \[channels:read\] Returns what the trees would save with the audience of a span of time.
+        /// \[channels:read\] Returns what the trees would save with the audience of a period.
         pub async fn get_forecast(
             &mut self,
             request: impl tonic::IntoRequest<super::GetForecastRequest>,
@@ -7867,7 +7869,8 @@ pub mod report_service_client {
                 .insert(GrpcMethod::new("espalier.v1.ReportService", "GetForecast"));
             self.inner.unary(req, path, codec).await
         }
-        /// \[channels:write\] Starts to draw viewers in browsers and apps into two groups. One plays from the CDN alone.
+        /// \[channels:write\] Starts to split viewers in browsers and apps at random into two groups. One plays from the CDN
+        /// alone.
         pub async fn start_experiment(
             &mut self,
             request: impl tonic::IntoRequest<super::StartExperimentRequest>,
@@ -7949,7 +7952,7 @@ pub mod report_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with ReportServiceServer.
     #[async_trait]
     pub trait ReportService: std::marker::Send + std::marker::Sync + 'static {
-        /// \[channels:read\] Returns the audience, the traffic and the money of a span of time, and what an experiment showed.
+        /// \[channels:read\] Returns the audience, the traffic and the costs of a period, and what an experiment showed.
         async fn get_report(
             &self,
             request: tonic::Request<super::GetReportRequest>,
@@ -7959,12 +7962,13 @@ pub mod report_service_server {
             &self,
             request: tonic::Request<super::GetPastTreeRequest>,
         ) -> std::result::Result<tonic::Response<super::PastTree>, tonic::Status>;
-        /// \[channels:read\] Returns what the trees would save with the audience of a span of time.
+        /// \[channels:read\] Returns what the trees would save with the audience of a period.
         async fn get_forecast(
             &self,
             request: tonic::Request<super::GetForecastRequest>,
         ) -> std::result::Result<tonic::Response<super::Forecast>, tonic::Status>;
-        /// \[channels:write\] Starts to draw viewers in browsers and apps into two groups. One plays from the CDN alone.
+        /// \[channels:write\] Starts to split viewers in browsers and apps at random into two groups. One plays from the CDN
+        /// alone.
         async fn start_experiment(
             &self,
             request: tonic::Request<super::StartExperimentRequest>,
@@ -8395,8 +8399,8 @@ pub struct WatchStatementsRequest {
     /// them.
     #[prost(bool, tag = "2")]
     pub parts: bool,
-    /// Whether the reader accepts statements about unread objects. While a reader does not, the nodes read and sign all
-    /// tracks, also those that no viewers share.
+    /// Whether the reader accepts statements about objects that the signer has not downloaded. While any reader does not,
+    /// the nodes download and sign all tracks, even those that no viewers share.
     #[prost(bool, tag = "3")]
     pub unread: bool,
 }
@@ -8419,8 +8423,8 @@ pub mod feed_message {
         OriginStatus(super::OriginStatus),
     }
 }
-/// The origin lists a new object, and the signer has started to read it. This message is not signed: a peer can start
-/// to read the object too, but must not relay it yet.
+/// The origin lists a new object, and the signer has started to download it. This message is not signed: a peer can
+/// start to download the object too, but must not relay it yet.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Announce {
     #[prost(message, optional, tag = "1")]
@@ -8878,7 +8882,7 @@ pub enum SiteMode {
     Share = 1,
     /// They only receive.
     Receive = 2,
-    /// They read from the CDN, and have no neighbours.
+    /// They play from the CDN, and have no neighbours.
     Off = 3,
 }
 impl SiteMode {

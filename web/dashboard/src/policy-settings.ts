@@ -8,7 +8,7 @@ export const POLICY_SETTINGS = [
   {
     name: "max_planned_roots", kind: "Number", default: "", limits: [1, 1000000],
     label: "Maximum number of roots",
-    help: "The number of whole streams that the planner may have the CDN feed. There is no limit by default.",
+    help: "The maximum number of whole streams that the planner assigns to the CDN. There is no limit by default.",
   },
   {
     name: "max_depth", kind: "Number", default: "12", limits: [1, 64],
@@ -23,12 +23,12 @@ export const POLICY_SETTINGS = [
   {
     name: "max_children", kind: "Number", default: "16", limits: [1, 4096],
     label: "Maximum number of children",
-    help: "The maximum number of children of a peer, whatever its upload. The default of relays is 256. It counts whole copies of the stream, or single stripes if `stripes` is set too.",
+    help: "The maximum number of children of a peer, whatever its upload. The default for relays is 256. It counts whole copies of the stream, or single stripes if `stripes` is set too.",
   },
   {
     name: "cdn_lease_bps", kind: "Rate", default: "", limits: [64000, 10000000000],
     label: "CDN fallback rate, bit/s",
-    help: "The rate at which one peer may read from the CDN while its sources fail. The default is four times the rate of its tracks.",
+    help: "The rate at which one peer may download from the CDN while its sources are failing. The default is four times the rate of its tracks.",
   },
   {
     name: "stripes", kind: "Number", default: "", limits: [1, 8],
@@ -52,7 +52,7 @@ export const POLICY_SETTINGS = [
   },
   {
     name: "allow_mobile", kind: "Switch", default: "false", limits: [],
-    label: "Telephones and tablets may have children",
+    label: "Phones and tablets may have children",
     help: "Relays always may.",
   },
   {
@@ -68,7 +68,7 @@ export const POLICY_SETTINGS = [
   {
     name: "cdn_budget_by_region", kind: "Budgets", default: "", limits: [0, 1024],
     label: "Maximum number of roots by region",
-    help: "The number of whole streams that the planner may have the CDN feed in a region. Other regions have no limit of their own.",
+    help: "The maximum number of whole streams that the planner assigns to the CDN in a region. Other regions have no limit of their own.",
   },
   {
     name: "sites", kind: "Sites", default: "", limits: [0, 1024],
@@ -87,8 +87,8 @@ export const POLICY_SETTINGS = [
   },
   {
     name: "viewer_address_parts", kind: "Expressions", default: "", limits: [0, 8],
-    label: "Parts of addresses that differ between viewers",
-    help: "For services that give each viewer different addresses: regular expressions for the parts that differ both between viewers and between segments.",
+    label: "Parts of URLs that differ between viewers",
+    help: "For services that give each viewer different URLs: regular expressions for the parts that differ both between viewers and between segments.",
   },
   {
     name: "latency_target_ms", kind: "Number", default: "500", limits: [50, 10000],
@@ -98,6 +98,6 @@ export const POLICY_SETTINGS = [
   {
     name: "public", kind: "Switch", default: "false", limits: [],
     label: "Viewers need no token",
-    help: "Everybody may watch and share the channel, and learns the address of its origin.",
+    help: "Anyone can watch and share the channel, and can see its origin URL.",
   },
 ];
