@@ -33,7 +33,7 @@ pub(crate) fn check() -> Result<()> {
 ///
 /// When a target fails. libFuzzer prints the path of the input.
 pub(crate) fn run(args: &FuzzArgs) -> Result<()> {
-    tools::set_up_fuzzing()?;
+    tools::set_up_only(&["cargo-fuzz", "g++"])?;
     let listed = cargo(["fuzz", "list"]).output().context("cargo fuzz did not run")?;
     let listed = String::from_utf8_lossy(&listed.stdout);
     let all = || listed.lines().map(str::to_owned).collect();

@@ -8,9 +8,11 @@ mod cargo;
 mod console;
 mod demo;
 mod dist;
+mod docs;
 mod features;
 mod figures;
 mod fuzz;
+mod github;
 mod output;
 mod pages;
 mod picture;
@@ -45,6 +47,7 @@ Examples:
   cargo xtask figures browsers
   cargo xtask soak --minutes 10
   cargo xtask fuzz hls --seconds 60
+  cargo xtask docs
   cargo xtask dist
   cargo xtask samples";
 
@@ -78,6 +81,18 @@ enum Command {
     Fuzz(fuzz::FuzzArgs),
     /// Make release packages in target/dist
     Dist(dist::DistArgs),
+    /// Package the native peer for Windows or macOS in target/dist
+    DistPeer {
+        /// x86_64-pc-windows-gnu on Debian, or a target such as aarch64-apple-darwin on a Mac
+        target: String,
+    },
+    /// Write the files of the container image to target/image/root; the Dockerfile calls this
+    #[command(hide = true)]
+    ImageRoot(dist::DistArgs),
+    /// Build the manual as a searchable website in target/book
+    Docs,
+    /// Look for security advisories about the Rust and npm dependencies; needs the internet
+    Advisories,
     /// Store the samples with which later versions are checked against a release
     Samples(samples::SamplesArgs),
     /// Test the installed packages; part of `cargo xtask test --all`
@@ -101,6 +116,10 @@ fn main() -> ExitCode {
         Command::Soak(args) => soak::run(&args),
         Command::Fuzz(args) => fuzz::run(&args),
         Command::Dist(args) => dist::run(&args).map(drop),
+        Command::DistPeer { target } => dist::peer(&target),
+        Command::ImageRoot(args) => dist::image_root(args),
+        Command::Docs => docs::build(),
+        Command::Advisories => github::advisories(),
         Command::Samples(args) => samples::run(&args),
         Command::Installation(args) => dist::installation::run(&args),
         Command::Picture { after } => picture::take(Duration::from_secs(after)),

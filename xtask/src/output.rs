@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader, IsTerminal, Read};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use crate::console::say;
 
@@ -22,15 +22,7 @@ pub(crate) struct Counts {
 pub(crate) struct Heard {
     pub(crate) counts: Counts,
     /// The tests and browser scenarios by name, if their runner reports how long they took.
-    pub(crate) tests: BTreeMap<String, Played>,
-}
-
-/// The result of a test.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Played {
-    pub(crate) took: Duration,
-    /// Whether the test failed at first, and passed when it was repeated.
-    pub(crate) repeated: bool,
+    pub(crate) tests: BTreeMap<String, Duration>,
 }
 
 impl Counts {
@@ -47,23 +39,33 @@ impl Heard {
     /// Adds the results from another part of the output.
     pub(crate) fn merge(&mut self, other: Self) {
         self.counts = self.counts.plus(other.counts);
-        for (name, played) in other.tests {
-            self.note(name, played);
-        }
+        self.tests.extend(other.tests);
+    }
+
+    /// Fails if no test ran. Some runners succeed when they find none.
+    pub(crate) fn require_tests(&self) -> Result<()> {
+        ensure!(self.counts.passed > 0 || !self.tests.is_empty(), "no test ran");
+        Ok(())
     }
 
     fn line(&mut self, line: &str) {
         self.counts = self.counts.plus(counts_in(line));
-        if let Some((name, played)) = test_in(line) {
-            self.note(name.to_owned(), played);
+        // Python's unittest ends the line of each passed test like this. So does libtest, whose
+        // lines begin with `test `, and whose summary is counted instead.
+        if line == "ok" || line.ends_with(" ... ok") && !line.starts_with("test ") {
+            self.counts.passed += 1;
+        }
+        if let Some((name, took)) = test_in(line) {
+            self.tests.insert(name.to_owned(), took);
         }
     }
+}
 
-    fn note(&mut self, name: String, played: Played) {
-        let known = self.tests.entry(name).or_default();
-        known.took = known.took.max(played.took);
-        known.repeated |= played.repeated;
-    }
+/// Runs a test runner, and fails unless it succeeds with at least one test.
+pub(crate) fn run_tests(command: &mut Command) -> Result<()> {
+    let (succeeded, heard) = show(command)?;
+    ensure!(succeeded, "{command:?} failed");
+    heard.require_tests()
 }
 
 /// Runs a command and shows all its output on stderr. Returns whether it succeeded, and the results
@@ -153,22 +155,13 @@ fn counts_in(line: &str) -> Counts {
 
 /// Reads the result of a single test.
 ///
-/// nextest prints `PASS [   1.234s] (1/4) package test`, with `TRY 2` before it if the test was
-/// repeated. The browser scenarios print `ok NAME (12.3 s)`, or `FLAKY` instead of `ok`.
-fn test_in(line: &str) -> Option<(&str, Played)> {
-    let mut scene = [("ok ", false), ("FLAKY ", true)]
-        .into_iter()
-        .filter_map(|(word, repeated)| Some((line.strip_prefix(word)?, repeated)));
-    if let Some((rest, repeated)) = scene.next() {
+/// nextest prints `PASS [   1.234s] (1/4) package test`. Browser scenarios print `ok NAME (12.3 s)`.
+fn test_in(line: &str) -> Option<(&str, Duration)> {
+    if let Some(rest) = line.strip_prefix("ok ") {
         let (name, took) = rest.strip_suffix(" s)")?.rsplit_once(" (")?;
-        let took = seconds(took)?;
-        return Some((name, Played { took, repeated }));
+        return Some((name, seconds(took)?));
     }
     let (verdict, rest) = line.trim_start().split_once(" [")?;
-    let (attempt, verdict) = match verdict.strip_prefix("TRY ") {
-        Some(rest) => rest.split_once(' ')?,
-        None => ("1", verdict),
-    };
     if !["PASS", "FAIL", "LEAK", "TIMEOUT"].contains(&verdict.trim()) {
         return None;
     }
@@ -177,11 +170,7 @@ fn test_in(line: &str) -> Option<(&str, Played)> {
         Some(counted) => counted.split_once(") ")?.1,
         None => rest,
     };
-    let played = Played {
-        took: seconds(took)?,
-        repeated: attempt != "1" && ["PASS", "LEAK"].contains(&verdict.trim()),
-    };
-    Some((name.trim(), played))
+    Some((name.trim(), seconds(took)?))
 }
 
 fn seconds(text: &str) -> Option<Duration> {
@@ -222,24 +211,31 @@ mod tests {
         let table = [
             (
                 "        PASS [   0.009s] (  1/1070) espalier-media chunk::tests::a",
-                Some(("espalier-media chunk::tests::a", 9, false)),
+                Some(("espalier-media chunk::tests::a", 9)),
             ),
-            ("  TRY 2 PASS [  12.500s] (2/4) nx flaky", Some(("nx flaky", 12_500, true))),
-            ("  TRY 1 FAIL [   0.450s] (───) nx flaky", Some(("nx flaky", 450, false))),
-            ("  TRY 2 FAIL [   0.450s] (3/4) nx broken", Some(("nx broken", 450, false))),
-            ("ok mixed (12.3 s)", Some(("mixed", 12_300, false))),
-            ("FLAKY parent-killed (1.0 s)", Some(("parent-killed", 1000, true))),
+            ("        FAIL [   0.450s] (3/4) nx broken", Some(("nx broken", 450))),
+            ("ok mixed (12.3 s)", Some(("mixed", 12_300))),
             ("        SLOW [> 60.000s] nx slow", None),
             ("     Summary [   0.049s] 18 tests run", None),
             ("ok", None),
             ("ok then (soon s)", None),
         ];
         for (line, expected) in table {
-            let expected = expected.map(|(name, milliseconds, repeated)| {
-                let took = Duration::from_millis(milliseconds);
-                (name, Played { took, repeated })
-            });
+            let expected = expected.map(|(name, took)| (name, Duration::from_millis(took)));
             assert_eq!(test_in(line), expected, "{line}");
+        }
+    }
+
+    #[test]
+    fn a_runner_that_ran_no_test_fails() {
+        for (line, passes) in [
+            ("Ran 0 tests in 0.000s", false),
+            ("test_a (module.Case.test_a) ... skipped 'why'", false),
+            ("test result: ok. 0 passed; 0 failed; 1 ignored", false),
+            ("test_a (module.Case.test_a) ... ok", true),
+            ("ok mixed (12.3 s)", true),
+        ] {
+            assert_eq!(run_tests(Command::new("echo").arg(line)).is_ok(), passes, "{line}");
         }
     }
 
@@ -254,12 +250,11 @@ mod tests {
     fn both_outputs_are_read_and_the_exit_status_is_kept() {
         let script = "echo 'test result: ok. 2 passed; 0 failed; 0 ignored'; \
                       echo 'Summary [1s] 4 tests run: 3 passed, 1 failed, 0 skipped' >&2; \
-                      echo 'ok scene (2.0 s)'; echo 'FLAKY scene (1.0 s)'; exit 3";
+                      echo 'ok scene (2.0 s)'; exit 3";
         let (succeeded, heard) = show(Command::new("/bin/sh").args(["-c", script])).unwrap();
         assert!(!succeeded);
         let counts = Counts { passed: 5, failed: 1, skipped: 0 };
-        let scene = Played { took: Duration::from_secs(2), repeated: true };
-        let tests = BTreeMap::from([("scene".to_owned(), scene)]);
+        let tests = BTreeMap::from([("scene".to_owned(), Duration::from_secs(2))]);
         assert_eq!(heard, Heard { counts, tests });
     }
 }

@@ -16,7 +16,7 @@ use crate::tools;
 
 /// Directories in which npm runs. The client, the loaders and the player are one npm workspace. The
 /// dashboard is a separate package.
-const PACKAGES: [&str; 2] = ["web", "web/dashboard"];
+pub(crate) const PACKAGES: [&str; 2] = ["web", "web/dashboard"];
 
 /// The committed pages.
 const BUILT: [&str; 2] = ["web/dashboard/dist", "web/player/dist"];
@@ -118,7 +118,7 @@ fn is_stale(package: &str) -> bool {
     installed.is_none() || installed < changed(directory.join("package-lock.json"))
 }
 
-fn npm(package: &str, arguments: &[&str]) -> Result<()> {
+pub(crate) fn npm(package: &str, arguments: &[&str]) -> Result<()> {
     let status = Command::new("npm")
         .args(arguments)
         .current_dir(workspace().join(package))

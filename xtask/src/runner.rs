@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::console::{say, time};
-use crate::output::{Counts, Heard, Played, show};
+use crate::output::{Counts, Heard, show};
 use crate::steps::{Action, STEPS, Step};
 use crate::tools::{self, Needed};
 
@@ -21,7 +21,7 @@ Examples:
   cargo xtask test --only lint --only unit
   cargo xtask test --keep-going    # shows all failures, not only the first one")]
 pub(crate) struct TestArgs {
-    /// Run only this check; can be repeated
+    /// Run only this check; can be repeated. Many checks use the output of `web: packages` and `build`
     #[arg(long, value_name = "STEP")]
     only: Vec<String>,
     /// Also run the checks that take long
@@ -64,6 +64,8 @@ pub(crate) fn run(args: &TestArgs) -> Result<()> {
     let started = Instant::now();
     let mut outcomes = Vec::new();
     let mut broken = false;
+    let needed =
+        if args.all || steps.iter().any(|step| !step.always) { Needed::All } else { Needed::Test };
     for step in steps {
         let left_out = step.action.left_out();
         if left_out.is_some() || (broken && !args.keep_going) {
@@ -76,7 +78,7 @@ pub(crate) fn run(args: &TestArgs) -> Result<()> {
             });
             continue;
         }
-        let outcome = run_step(step, args.all);
+        let outcome = run_step(step, needed);
         broken |= matches!(outcome.result, Some(Err(_)));
         outcomes.push(outcome);
     }
@@ -84,7 +86,7 @@ pub(crate) fn run(args: &TestArgs) -> Result<()> {
 }
 
 /// Returns the checks with the given names. Without names, returns the default checks, or all
-/// checks if `all` is set.
+/// checks if `all` is set. A check outside the default run brings `tools` with it.
 fn select(only: &[String], all: bool) -> Result<Vec<&'static Step>> {
     let names: Vec<&str> = STEPS.iter().map(|step| step.name).collect();
     for name in only {
@@ -97,15 +99,16 @@ fn select(only: &[String], all: bool) -> Result<Vec<&'static Step>> {
     let wanted = |step: &&Step| {
         if only.is_empty() { all || step.always } else { only.iter().any(|name| name == step.name) }
     };
-    Ok(STEPS.iter().filter(wanted).collect())
+    let needs_tools = STEPS.iter().filter(wanted).any(|step| !step.always);
+    Ok(STEPS.iter().filter(|step| wanted(step) || (needs_tools && step.name == "tools")).collect())
 }
 
-fn run_step(step: &'static Step, all: bool) -> Outcome {
+fn run_step(step: &'static Step, needed: Needed) -> Outcome {
     say(format!("\n==> {}: {}", step.name, step.what));
     let started = Instant::now();
     let mut heard = Heard::default();
     let result = match &step.action {
-        Action::SetUp => tools::set_up(if all { Needed::All } else { Needed::Test }),
+        Action::SetUp => tools::set_up(needed),
         Action::Own(check) | Action::AsRoot(check) | Action::OnX86(check) => check(),
         Action::Cargo(_)
         | Action::CargoWith(_, _)
@@ -132,6 +135,7 @@ fn run_command(step: &Step, heard: &mut Heard) -> Result<()> {
     let succeeded;
     (succeeded, *heard) = show(&mut command)?;
     match heard.counts.failed {
+        _ if succeeded && step.action.runs_tests() => heard.require_tests(),
         _ if succeeded => Ok(()),
         0 => bail!("the command failed"),
         failed => bail!("{failed} tests failed"),
@@ -181,22 +185,15 @@ fn conclude(outcomes: &[Outcome], took: Duration) -> Result<()> {
     Ok(())
 }
 
-/// Prints the slowest tests and browser scenarios, and those that had to be repeated.
+/// Prints the slowest tests and browser scenarios.
 fn say_slowest(outcomes: &[Outcome]) {
-    let mut all: Vec<(&String, &Played)> =
-        outcomes.iter().flat_map(|outcome| &outcome.heard.tests).collect();
-    all.sort_by_key(|(_, played)| std::cmp::Reverse(played.took));
-    let shown = |(name, played): &(&String, &Played)| {
-        say(format!("{:>8}  {name}", time(played.took)));
-    };
+    let mut all: Vec<_> = outcomes.iter().flat_map(|outcome| &outcome.heard.tests).collect();
+    all.sort_by_key(|(_, took)| std::cmp::Reverse(**took));
     if !all.is_empty() {
         say("\n──────────── the slowest tests and scenes");
-        all.iter().take(SLOWEST).for_each(shown);
     }
-    all.retain(|(_, played)| played.repeated);
-    if !all.is_empty() {
-        say("\n──────────── failed at first, passed when repeated");
-        all.iter().for_each(shown);
+    for (name, took) in all.into_iter().take(SLOWEST) {
+        say(format!("{:>8}  {name}", time(*took)));
     }
 }
 
@@ -213,6 +210,7 @@ mod tests {
             .map(|step| step.name)
             .collect();
         assert_eq!(names, ["format", "e2e"]);
+        assert_eq!(select(&["setup".to_owned()], false).unwrap()[0].name, "tools");
         assert_eq!(select(&[], true).unwrap().len(), STEPS.len());
         let usual = select(&[], false).unwrap();
         assert!(usual.len() < STEPS.len());

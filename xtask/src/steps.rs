@@ -7,7 +7,7 @@ use anyhow::Result;
 
 use crate::cargo::{cargo, programs_directory, workspace};
 use crate::dist::{apps, deployment, installation, quick_start};
-use crate::{features, fuzz, pages, purity, tools};
+use crate::{docs, features, fuzz, github, pages, purity, tools};
 
 /// A check with a name.
 pub(crate) struct Step {
@@ -54,6 +54,10 @@ pub(crate) const STEPS: &[Step] = &[
            action: Own(features::check) },
     Step { name: "deny", always: true, what: "licences, bans and sources of every dependency",
            action: Cargo(&["deny", "--log-level=error", "check", "bans", "licenses", "sources"]) },
+    Step { name: "links", always: true, what: "no link or anchor is broken, in Markdown files or in the manual's site",
+           action: OnX86(docs::check_links) },
+    Step { name: "workflows", always: true, what: "actionlint accepts the GitHub workflows",
+           action: OnX86(github::check_workflows) },
     Step { name: "web: packages", always: true, what: "the web packages can be built, and the committed pages are up to date",
            action: Own(pages::check) },
     Step { name: "protocols", always: true, what: "the protocols are compatible with those of released programs",
@@ -65,6 +69,8 @@ pub(crate) const STEPS: &[Step] = &[
     // Clippy checks the benchmarks. Only `cargo xtask bench` builds them.
     Step { name: "build", always: true, what: "the programs and tests can be built",
            action: Cargo(&["build", "--workspace", "--lib", "--bins", "--tests"]) },
+    Step { name: "reference", always: true, what: "the generated pages in docs/reference are up to date",
+           action: Own(docs::reference::check) },
     Step { name: "unit", always: true, what: "unit, property and integration tests",
            action: Cargo(&["nextest", "run", "--workspace", "--status-level=pass",
                            "--filterset", "not binary(scenarios)"]) },
@@ -148,6 +154,16 @@ impl Action {
                 Some(command)
             }
         }
+    }
+
+    /// Returns whether the command is a test runner, which must run at least one test.
+    pub(crate) fn runs_tests(&self) -> bool {
+        matches!(
+            self,
+            Cargo(["nextest" | "test", ..])
+                | CargoBesideReleased(_)
+                | Npm(_, ["test", ..] | ["run", "browser" | "demo", ..])
+        )
     }
 
     /// Returns the reason why the check cannot run on this machine, if there is one. The summary

@@ -9,6 +9,7 @@ use anyhow::{Context, Result, ensure};
 use super::deployment::{from_conda_forge, unittest};
 use super::{PROGRAMS, bill, documents, host, library, output, write};
 use crate::cargo::{Profile, build_programs, cargo, programs_directory, workspace};
+use crate::output::run_tests;
 use crate::tools::run;
 
 /// The systems whose programs are run, under qemu and Wine, and those that have no linker here.
@@ -46,7 +47,7 @@ pub(crate) fn check() -> Result<()> {
     let committed = fs::read_to_string(&path).context("read the header")?;
     write(&path, &header)?;
     ensure!(header == committed, "{} was out of date: commit the new one", path.display());
-    run(&mut tests("test_viewer")?)
+    run_tests(&mut tests("test_viewer")?)
 }
 
 /// Builds the examples from the packages, outside the checkout, and lets them play.
@@ -55,7 +56,7 @@ pub(crate) fn check() -> Result<()> {
 ///
 /// When a package cannot be made, or a test fails.
 pub(crate) fn check_players() -> Result<()> {
-    let built = std::env::var_os(PROGRAMS).map_or_else(programs_directory, |it| Ok(it.into()))?;
+    let built = super::programs::built()?;
     let packages = programs_directory()?.with_file_name("apps");
     if packages.exists() {
         fs::remove_dir_all(&packages).context("remove the old packages")?;
@@ -63,9 +64,11 @@ pub(crate) fn check_players() -> Result<()> {
     let documents = packages.join("documents");
     documents::collect(&bill::components(&host()?)?, &documents)?;
     library::packages(&built, &documents, &packages, &packages)?;
-    run(tests("test_players")?
-        .env("ESPALIER_PACKAGES", packages)
-        .env("JAVA_HOME", library::kotlin()?))
+    run_tests(
+        tests("test_players")?
+            .env("ESPALIER_PACKAGES", packages)
+            .env("JAVA_HOME", library::kotlin()?),
+    )
 }
 
 /// Measures the library beside mpv alone.
@@ -104,5 +107,5 @@ pub(crate) fn check_systems() -> Result<()> {
         run(compile("check", target)
             .arg(format!("--config=target.{target}.ring_core_0_17_14_.rustc-link-lib=[]")))?;
     }
-    run(tests("test_systems")?.env("ESPALIER_TARGETS", sources.with_file_name("")))
+    run_tests(tests("test_systems")?.env("ESPALIER_TARGETS", sources.with_file_name("")))
 }

@@ -12,10 +12,11 @@ use crate::cargo::workspace;
 
 /// The files and directories, as in the workspace, so that their links to each other work. Debian's
 /// scripts and the chart are left out: both are in packages of their own.
-const MANUAL: [&str; 14] = [
+const MANUAL: [&str; 15] = [
     "ARCHITECTURE.md",
     "CONTRIBUTING.md",
     "README.md",
+    "SECURITY.md",
     "cli/picture/demo.svg",
     "deploy/cluster",
     "deploy/compose.yaml",
@@ -58,7 +59,7 @@ pub(super) fn copy_licences(documents: &Path, to: &Path) -> Result<()> {
 }
 
 /// Copies a file, or a directory with everything in it.
-pub(super) fn copy_all(from: &Path, to: &Path) -> Result<()> {
+pub(crate) fn copy_all(from: &Path, to: &Path) -> Result<()> {
     if !from.is_dir() {
         to.parent().map_or(Ok(()), create)?;
         return copy(from, to);

@@ -78,12 +78,8 @@ pub(super) fn image(
     let architecture = architecture.trim();
 
     let (system, own, data) = (work.join("system"), work.join("own"), work.join("data"));
-    for package in packages(libraries).chain(["busybox"]) {
-        add_package(package, architecture, &system)?;
-    }
-    add_links(&system)?;
-    add_programs(stripped, &own)?;
-    documents::copy_licences(documents, &own.join("usr/share/doc/espalier"))?;
+    add_system(libraries, &system)?;
+    add_programs(stripped, documents, &own)?;
     create(&data.join(DATA))?;
     // A new volume takes the owner and the mode of the directory that it covers.
     let layers = [
@@ -119,6 +115,15 @@ pub(super) fn image(
     let image = dist.join(format!("espalier-{VERSION}-image.tar"));
     pack(&layout, ".", ("0:0", "u=rwX,go=rX"), &image)?;
     Ok(image)
+}
+
+/// Adds the shared libraries and busybox.
+pub(super) fn add_system(libraries: &str, root: &Path) -> Result<()> {
+    let architecture = output(Command::new("dpkg").arg("--print-architecture"))?;
+    for package in packages(libraries).chain(["busybox"]) {
+        add_package(package, architecture.trim(), root)?;
+    }
+    add_links(root)
 }
 
 /// Returns the names of the packages in a list of dependencies.
@@ -181,7 +186,9 @@ fn add_links(root: &Path) -> Result<()> {
     copy(Path::new("/etc/os-release"), &root.join("etc/os-release"))
 }
 
-fn add_programs(stripped: &Path, root: &Path) -> Result<()> {
+/// Adds the programs with their licences, their configuration and their user.
+pub(super) fn add_programs(stripped: &Path, documents: &Path, root: &Path) -> Result<()> {
+    documents::copy_licences(documents, &root.join("usr/share/doc/espalier"))?;
     create(&root.join("usr/bin"))?;
     for name in programs::NAMES {
         copy(&stripped.join(name), &root.join("usr/bin").join(name))?;
@@ -302,6 +309,7 @@ mod tests {
         let (chart, package) = ("deploy/helm/espalier/Chart.yaml", "\"version\": \"");
         for (file, line) in [
             ("deploy/compose.yaml", format!("  image: {NAME}:{VERSION}\n")),
+            ("Dockerfile", format!("image.version=\"{VERSION}\"")),
             (chart, format!("\nversion: {VERSION}\n")),
             (chart, format!("\nappVersion: {VERSION}\n")),
             ("web/client/package.json", format!("{package}{VERSION}\"")),
@@ -311,6 +319,21 @@ mod tests {
         ] {
             let text = fs::read_to_string(workspace().join(file)).unwrap();
             assert!(text.contains(&line), "{file}: {line}");
+        }
+    }
+
+    #[test]
+    fn the_dockerfile_starts_the_node_in_the_same_way() {
+        let dockerfile = include_str!("../../../Dockerfile").replace("\", \"", "\",\"");
+        let config = &config("amd64", &[]).unwrap()["config"];
+        for line in [
+            format!("USER {USER}"),
+            format!("VOLUME /{DATA}"),
+            format!("ENTRYPOINT {}", config["Entrypoint"]),
+            format!("CMD {}", config["Cmd"]),
+            config["Healthcheck"]["Test"].to_string().replace("[\"CMD\",", "CMD ["),
+        ] {
+            assert!(dockerfile.contains(&line), "{line}");
         }
     }
 

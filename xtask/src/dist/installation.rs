@@ -59,7 +59,7 @@ pub(crate) struct InsideArgs {
 ///
 /// When a package cannot be made, the clean system cannot be made, or the test fails.
 pub(crate) fn check() -> Result<()> {
-    let programs = env::var_os(PROGRAMS).map_or_else(programs_directory, |it| Ok(it.into()))?;
+    let programs = super::programs::built()?;
     let packages = super::run(&DistArgs { programs: Some(programs) })?;
     let directory = programs_directory()?.with_file_name("debian");
     let root = directory.join("root");
@@ -85,7 +85,7 @@ pub(crate) fn check() -> Result<()> {
 ///
 /// When the package or the system cannot be made, or the scene fails.
 pub(crate) fn check_setup() -> Result<()> {
-    let programs = env::var_os(PROGRAMS).map_or_else(programs_directory, |it| Ok(it.into()))?;
+    let programs = super::programs::built()?;
     let packages = super::run(&DistArgs { programs: Some(programs.clone()) })?;
     let directory = programs_directory()?.with_file_name("debian");
     create(&directory)?;
@@ -101,7 +101,7 @@ pub(crate) fn check_setup() -> Result<()> {
     ];
     let mut command = as_root("env")?;
     command.args(variables.map(|(name, path)| format!("{name}={}", path.display())));
-    crate::tools::run(
+    crate::output::run_tests(
         command.args(["node", "e2e/run.mjs", "setup"]).current_dir(workspace().join("web")),
     )
 }

@@ -13,12 +13,12 @@ mod browser;
 mod container;
 mod debian;
 pub(crate) mod deployment;
-mod documents;
+pub(crate) mod documents;
 mod image;
 pub(crate) mod installation;
 mod library;
 mod licences;
-mod programs;
+pub(crate) mod programs;
 pub(crate) mod quick_start;
 mod readme;
 pub(crate) mod stream;
@@ -32,7 +32,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::cargo::{programs_directory, workspace};
+use crate::cargo::{Profile, build_programs, cargo, programs_directory, workspace};
 use crate::console::say;
 use crate::tools;
 
@@ -74,13 +74,8 @@ pub(crate) fn run(args: &DistArgs) -> Result<Packages> {
     };
     let target = programs_directory()?.with_file_name("");
     let (dist, staging) = (target.join("dist"), target.join("dist-staging"));
-    for directory in [&dist, &staging] {
-        if directory.exists() {
-            fs::remove_dir_all(directory)
-                .with_context(|| format!("remove {}", directory.display()))?;
-        }
-        create(directory)?;
-    }
+    create_empty(&dist)?;
+    create_empty(&staging)?;
     let triple = host()?;
     let stripped = programs::strip(&built, &staging.join("programs"))?;
     let share = staging.join("share");
@@ -102,6 +97,44 @@ pub(crate) fn run(args: &DistArgs) -> Result<Packages> {
     fs::remove_dir_all(&staging).with_context(|| format!("remove {}", staging.display()))?;
     say_sizes(&dist)?;
     Ok(Packages { debian, image })
+}
+
+/// Builds the native peer for another system, and packs it with the licences.
+pub(crate) fn peer(triple: &str) -> Result<()> {
+    let is_windows = triple.contains("windows");
+    if is_windows {
+        tools::set_up_only(&["x86_64-w64-mingw32-gcc"])?;
+    }
+    tools::run(Command::new("rustup").args(["target", "add", triple]))?;
+    let mut build = cargo(["build", "--release", "--package=espalier-peer", "--target", triple]);
+    tools::run(build.env("CARGO_PROFILE_RELEASE_STRIP", "symbols"))?;
+
+    let target = programs_directory()?.with_file_name("");
+    let (dist, staging) = (target.join("dist"), target.join("dist-staging"));
+    let name = format!("espalier-peer-{VERSION}-{triple}");
+    let program = if is_windows { "espalier-peer.exe" } else { "espalier-peer" };
+    create_empty(&staging)?;
+    documents::collect(&bill::components(triple)?, &staging)?;
+    documents::copy_licences(&staging, &staging.join(&name))?;
+    copy(&target.join(triple).join("release").join(program), &staging.join(&name).join(program))?;
+    create(&dist)?;
+    // `pack` needs GNU tar, which macOS does not have.
+    let archive = dist.join(format!("{name}.tar.gz"));
+    output(Command::new("tar").arg("-czf").arg(archive).arg(name).current_dir(staging))?;
+    say_sizes(&dist)
+}
+
+/// Writes the files of the container image to `target/image/root`, for the Dockerfile.
+pub(crate) fn image_root(args: DistArgs) -> Result<()> {
+    tools::set_up_only(&["make", "strip", "dpkg-shlibdeps", "busybox"])?;
+    let built = args.programs.map_or_else(|| build_programs(Profile::Release), Ok)?;
+    let staging = programs_directory()?.with_file_name("image");
+    create_empty(&staging)?;
+    let (documents, root) = (staging.join("documents"), staging.join("root"));
+    let stripped = programs::strip(&built, &staging.join("programs"))?;
+    documents::collect(&bill::components(&host()?)?, &documents)?;
+    image::add_system(&debian::libraries(&stripped, &staging)?, &root)?;
+    image::add_programs(&stripped, &documents, &root)
 }
 
 /// Packs the programs and the documents.
@@ -187,19 +220,26 @@ fn create(directory: &Path) -> Result<()> {
     fs::create_dir_all(directory).with_context(|| format!("create {}", directory.display()))
 }
 
+pub(crate) fn create_empty(directory: &Path) -> Result<()> {
+    if directory.exists() {
+        fs::remove_dir_all(directory).with_context(|| format!("remove {}", directory.display()))?;
+    }
+    create(directory)
+}
+
 fn copy(from: &Path, to: &Path) -> Result<()> {
     fs::copy(from, to)
         .with_context(|| format!("copy {} to {}", from.display(), to.display()))
         .map(drop)
 }
 
-fn write(path: &Path, text: &str) -> Result<()> {
+pub(crate) fn write(path: &Path, text: &str) -> Result<()> {
     path.parent().map_or(Ok(()), create)?;
     fs::write(path, text).with_context(|| format!("write {}", path.display()))
 }
 
 /// Runs a command and returns what it prints on stdout.
-fn output(command: &mut Command) -> Result<String> {
+pub(crate) fn output(command: &mut Command) -> Result<String> {
     let shown = format!("{command:?}");
     let output = command.output().with_context(|| format!("{shown} did not run"))?;
     ensure!(

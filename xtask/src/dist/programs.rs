@@ -5,12 +5,18 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use super::{VERSION, create, output};
+use super::{PROGRAMS, VERSION, create, output};
+use crate::cargo::programs_directory;
 use crate::console::say;
 
 /// The programs that packages contain.
-pub(super) const NAMES: [&str; 4] =
+pub(crate) const NAMES: [&str; 4] =
     ["espalier", "espalier-orchestrator", "espalier-peer", "espalier-signer"];
+
+/// Returns the directory of the programs that the checks test.
+pub(crate) fn built() -> Result<PathBuf> {
+    std::env::var_os(PROGRAMS).map_or_else(programs_directory, |it| Ok(it.into()))
+}
 
 /// Copies the programs without their symbols, and returns the directory of the copies.
 ///

@@ -9,9 +9,8 @@ use anyhow::{Context, Result};
 use super::programs::{Programs, text_of};
 use super::{read, write};
 use crate::cargo::workspace;
+use crate::dist::programs::NAMES;
 
-const PROGRAMS: [&str; 4] =
-    ["espalier", "espalier-orchestrator", "espalier-peer", "espalier-signer"];
 /// An address at which nothing listens. The test replaces it by one of its own.
 const NOBODY: &str = "http://127.0.0.1:1";
 
@@ -24,7 +23,7 @@ pub(super) fn sample(programs: &Programs, into: &Path) -> Result<()> {
     let first = read(&workspace().join("cli/tests/released/0.1.0/exit-codes.txt"))?;
     let tried = first.lines().skip(1).filter_map(|line| line.trim_start().split_once(' '));
     let mut tried: BTreeSet<String> = tried.map(|(_, line)| line.to_owned()).collect();
-    let mut waiting: Vec<String> = PROGRAMS.into_iter().rev().map(str::to_owned).collect();
+    let mut waiting: Vec<String> = NAMES.into_iter().rev().map(str::to_owned).collect();
     while let Some(command) = waiting.pop() {
         let help = text_of(&mut programs.command(&format!("{command} --help")))?;
         writeln!(commands, "{command}")?;
@@ -44,7 +43,7 @@ pub(super) fn sample(programs: &Programs, into: &Path) -> Result<()> {
     write(&into.join("exit-codes.txt"), codes)
 }
 
-fn subcommands(help: &str) -> Vec<&str> {
+pub(crate) fn subcommands(help: &str) -> Vec<&str> {
     let list = help.lines().skip_while(|line| *line != "Commands:").skip(1);
     let names =
         list.take_while(|line| !line.is_empty()).filter_map(|it| it.get(2..)?.split(' ').next());

@@ -5,7 +5,7 @@
 //!
 //! Invariant: no sample is ever replaced, because users have what the release made.
 
-mod commands;
+pub(crate) mod commands;
 mod data;
 mod programs;
 mod session;

@@ -46,6 +46,8 @@ use Origin::{Debian, Module, Toolchain, Wheel};
 /// The oldest version of Node.js that can build the web packages.
 const NODE: (u32, u32) = (20, 19);
 
+const WHEEL: &str = "/usr/lib/python3/dist-packages/wheel/__init__.py";
+const JNA: &str = "/usr/share/java/jna.jar";
 const FUZZING: &str = "fuzzing the parsers with libFuzzer";
 
 #[rustfmt::skip]
@@ -58,11 +60,15 @@ const TOOLS: &[Tool] = &[
     Tool { program: "tc", from: Debian("iproute2"), needed: Test, why: "the rates of slow links" },
     Tool { program: "ss", from: Debian("iproute2"), needed: Test, why: "finding and cutting the connections of a node" },
     Tool { program: "nft", from: Debian("nftables"), needed: All, why: "the NATs of viewers at home" },
+    Tool { program: "ping", from: Debian("iputils-ping"), needed: All, why: "round-trip times in bench/compare" },
     Tool { program: "strace", from: Debian("strace"), needed: All, why: "a node whose disk is slow" },
     Tool { program: "etcd", from: Debian("etcd-server"), needed: All, why: "the comparison with the nodes' commits" },
     Tool { program: "prometheus", from: Debian("prometheus"), needed: All, why: "the alert rules and the dashboard" },
     Tool { program: "openssl", from: Debian("openssl"), needed: All, why: "the certificate of the proxies" },
     Tool { program: "debootstrap", from: Debian("debootstrap"), needed: All, why: "a clean system to install the package in" },
+    Tool { program: "strip", from: Debian("binutils"), needed: All, why: "programs without symbols in the packages" },
+    Tool { program: "busybox", from: Debian("busybox"), needed: All, why: "the shell of the container image" },
+    Tool { program: "systemd-analyze", from: Debian("systemd"), needed: All, why: "checking the systemd unit" },
     Tool { program: "dpkg-shlibdeps", from: Debian("dpkg-dev"), needed: All, why: "the dependencies of the Debian package" },
     Tool { program: "systemd-nspawn", from: Debian("systemd-container"), needed: All, why: "booting that system" },
     Tool { program: "pebble", from: Debian("pebble"), needed: All, why: "the ACME server for that system" },
@@ -76,8 +82,8 @@ const TOOLS: &[Tool] = &[
     Tool { program: "/usr/share/doc/gir1.2-gstreamer-1.0/copyright", from: Debian("gir1.2-gstreamer-1.0"), needed: All, why: "the example in Python" },
     Tool { program: "/usr/share/doc/gstreamer1.0-plugins-bad/copyright", from: Debian("gstreamer1.0-plugins-bad"), needed: All, why: "the example in Python" },
     Tool { program: "/usr/share/doc/gstreamer1.0-libav/copyright", from: Debian("gstreamer1.0-libav"), needed: All, why: "the example in Python" },
-    Tool { program: "/usr/lib/python3/dist-packages/wheel/__init__.py", from: Debian("python3-wheel"), needed: All, why: "the library's wheel" },
-    Tool { program: "/usr/share/java/jna.jar", from: Debian("libjna-java"), needed: All, why: "the wrapper for Kotlin" },
+    Tool { program: WHEEL, from: Debian("python3-wheel"), needed: All, why: "the library's wheel" },
+    Tool { program: JNA, from: Debian("libjna-java"), needed: All, why: "the wrapper for Kotlin" },
     Tool { program: "aarch64-linux-gnu-gcc", from: Debian("gcc-aarch64-linux-gnu"), needed: All, why: "programs for ARM" },
     Tool { program: "/usr/aarch64-linux-gnu/include/stdio.h", from: Debian("libc6-dev-arm64-cross"), needed: All, why: "programs for ARM" },
     Tool { program: "qemu-aarch64", from: Debian("qemu-user"), needed: All, why: "running them" },
@@ -109,9 +115,17 @@ pub(crate) fn set_up(purpose: Needed) -> Result<()> {
     install(TOOLS.iter().filter(|tool| tool.needed <= purpose))
 }
 
-/// Does the same as [`set_up`] for the tools that `cargo xtask fuzz` needs.
-pub(crate) fn set_up_fuzzing() -> Result<()> {
-    install(TOOLS.iter().filter(|tool| tool.why == FUZZING))
+/// Does the same as [`set_up`] for the named tools.
+pub(crate) fn set_up_only(programs: &[&str]) -> Result<()> {
+    install(programs.iter().map(|program| {
+        let tool = TOOLS.iter().find(|tool| tool.program == *program);
+        tool.expect("invariant: TOOLS lists every tool")
+    }))
+}
+
+/// Installs pip if it is missing.
+pub(crate) fn set_up_pip() -> Result<()> {
+    if has_pip() { Ok(()) } else { debian::install(&["python3-pip"]) }
 }
 
 fn install(needed: impl Iterator<Item = &'static Tool>) -> Result<()> {
@@ -134,12 +148,9 @@ fn install(needed: impl Iterator<Item = &'static Tool>) -> Result<()> {
             packages.push(name);
         }
     }
-    let wheels = missing.iter().any(|tool| matches!(tool.from, Wheel | Module));
-    if wheels && !has_pip() {
-        packages.push("python3-pip");
-    }
     debian::install(&packages)?;
-    if wheels {
+    if missing.iter().any(|tool| matches!(tool.from, Wheel | Module)) {
+        set_up_pip()?;
         wheels::install()?;
     }
     for tool in &missing {
@@ -172,25 +183,16 @@ pub(crate) fn set_up_build() -> Result<()> {
 /// When they cannot be installed. The error contains the command that installs them, if there is
 /// one.
 pub(crate) fn set_up_packaging() -> Result<()> {
-    let needed = [
-        ("strip", "binutils"),
-        ("dpkg-shlibdeps", "dpkg-dev"),
-        // The container image gets a copy.
-        ("busybox", "busybox"),
-        // It checks the unit.
-        ("systemd-analyze", "systemd"),
-        ("/usr/lib/python3/dist-packages/wheel/__init__.py", "python3-wheel"),
-        ("/usr/share/java/jna.jar", "libjna-java"),
-    ];
-    let missing = needed.iter().filter(|(program, _)| find(program).is_none());
-    let mut packages: Vec<&str> = missing.map(|(_, package)| *package).collect();
-    // npm packs the packages for browsers.
-    let has_npm = has_npm();
-    if !has_pip() {
-        packages.push("python3-pip");
-    }
-    debian::install(&packages)?;
-    if has_npm { Ok(()) } else { wheels::install() }
+    set_up_only(&[
+        "strip",
+        "dpkg-shlibdeps",
+        "busybox",
+        "systemd-analyze",
+        WHEEL,
+        JNA,
+        "node",
+        "npm",
+    ])
 }
 
 /// Returns a command that runs a program as root, without asking for a password.
