@@ -1,9 +1,13 @@
 // Builds the player page into dist/.
-import { fileURLToPath } from "node:url";
 import { SOURCES } from "../bundle.mjs";
 import { page } from "../page.mjs";
 
-const library = fileURLToPath(import.meta.resolve("hls.js"));
+/** Third-party players by file name. Their files have none of our code, so only upgrades change them. */
+const PLAYERS = { hls: "hls.js", dashjs: "dashjs", shaka: "shaka-player", videojs: "video.js" };
+const files = Object.fromEntries(
+  Object.entries(PLAYERS).map(([file, name]) => [name, `./${file}.js`]),
+);
+
 await page(import.meta.dirname, [
   {
     entryPoints: ["src/main.ts"],
@@ -11,9 +15,9 @@ await page(import.meta.dirname, [
       ...SOURCES,
       "@espalier/hls.js": "../hls/src/index.ts",
       "@espalier/hls.js/internal": "../hls/src/internal.ts",
-      "hls.js": "./hls.js",
+      ...files,
     },
-    external: ["./hls.js"],
+    external: Object.values(files),
   },
   {
     entryPoints: {
@@ -22,11 +26,5 @@ await page(import.meta.dirname, [
     },
     format: "iife",
   },
-  // The other players are loaded only when they are chosen.
-  {
-    entryPoints: ["videojs", "shaka", "dashjs"].map((name) => `src/libraries/${name}.ts`),
-    minify: true,
-  },
-  // hls.js is a separate file, which changes only with a new version of it.
-  { entryPoints: { hls: library }, minify: true },
+  { entryPoints: PLAYERS, minify: true },
 ]);

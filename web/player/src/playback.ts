@@ -4,6 +4,7 @@ import { AnyPlayer, type AnyPlayerOptions } from "@espalier/client/any-player";
 import { EspalierPlayer } from "@espalier/hls.js";
 import { stayNear } from "@espalier/hls.js/internal";
 import Hls from "hls.js";
+import { playWith } from "./libraries.js";
 
 export interface Playback {
   readonly player: EspalierPlayer | AnyPlayer;
@@ -13,11 +14,6 @@ export interface Playback {
   readonly latency: () => number;
   /** Leaves the tree, and frees the video element. */
   readonly stop: () => Promise<void>;
-}
-
-/** A file in `libraries`. Its function returns one that stops the player. */
-interface Library {
-  readonly play: (video: HTMLVideoElement, source: string, isDash: boolean) => () => unknown;
 }
 
 /** Returns the players that can play a stream, the preferred one first. */
@@ -63,11 +59,7 @@ export function withScript(
     stayNear(hls, {}, () => player.viewer.hasSession);
     return { player, ...withHls(video, source, hls, () => player.remove()) };
   }
-  // Video.js would add styles when it is loaded, which the page's policy forbids.
-  Object.assign(window, { VIDEOJS_NO_DYNAMIC_STYLE: true });
-  const playing = import(new URL(`${name}.js`, import.meta.url).href).then(({ play }: Library) =>
-    play(video, source, isDash),
-  );
+  const playing = playWith(name, video, source, isDash);
   const stop = async (): Promise<void> => {
     await Promise.allSettled([player.remove(), playing.then((end) => end())]);
   };
