@@ -1,6 +1,6 @@
-//! Watches an HLS origin, signs its objects, and serves the signed statements.
+//! Watches an HLS or DASH origin, signs its objects, and serves the signed statements.
 //!
-//! A [`Signer`] turns an HLS origin into a feed of signed statements. A [`RemoteSigner`] mirrors
+//! A [`Signer`] turns an origin into a feed of signed statements. A [`RemoteSigner`] mirrors
 //! the feed of a signer elsewhere. Both return a [`SignerHandle`], so the host uses them in the
 //! same way. [`StatementService`] serves either of them over gRPC.
 //!

@@ -1,4 +1,4 @@
-//! The orchestrator node: channel actors, gateway, API and signer behind one gRPC port.
+//! The orchestrator node: cell actors, gateway, API and signer behind one gRPC port.
 //!
 //! [`Node::start`] runs a node from a [`NodeConfig`]. The binary adds only the command line. This
 //! crate checks requests, translates them between the wire and the core, and executes them. It does
