@@ -56,6 +56,7 @@ fn package(tool: &str) -> &str {
         "ffmpeg" | "ffprobe" => "ffmpeg",
         "nginx" => "nginx-light",
         "ip" | "tc" | "ss" => "iproute2",
+        "etcd" => "etcd-server",
         "strace" => "strace",
         _ => "util-linux",
     }

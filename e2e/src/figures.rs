@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
@@ -37,8 +37,9 @@ impl Figures {
     /// Records the distribution of a sample: count, median, 95th percentile and maximum.
     ///
     /// # Errors
-    /// When the file cannot be written.
+    /// When the sample is empty, or the file cannot be written.
     pub fn record_sample(&mut self, name: &str, sample: &[f64]) -> Result<()> {
+        ensure!(!sample.is_empty(), "nothing was measured for {name}");
         let rounded =
             |per_cent| percentile(sample, per_cent).map(|value| (value * 10.0).round() / 10.0);
         let summary = serde_json::json!({

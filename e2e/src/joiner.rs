@@ -4,21 +4,17 @@
 //! delivered. They also check that the cluster keeps every join that it has acknowledged.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, mpsc as blocking};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result};
 use espalier_proto::v1;
-use espalier_proto::v1::node_message::Kind;
 use espalier_proto::v1::peer_message::Kind as FromPeer;
-use espalier_proto::v1::peer_service_client::PeerServiceClient;
 use tokio::runtime::{Builder, Runtime};
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::Request;
-use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
+
+use crate::session::{Session, opening};
 
 /// Pause before a failed attempt is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
@@ -30,20 +26,8 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Door {
     /// The channel's id.
     pub channel: String,
-    token: MetadataValue<Ascii>,
-}
-
-impl Door {
-    /// Combines a channel with a viewer token for it.
-    ///
-    /// # Errors
-    /// When the token contains characters that are not allowed in an HTTP header.
-    pub fn new(channel: &str, token: &str) -> Result<Self> {
-        Ok(Self {
-            channel: channel.to_owned(),
-            token: format!("Bearer {token}").parse().context("the token")?,
-        })
-    }
+    /// A viewer token.
+    pub token: String,
 }
 
 /// Opens sessions in any channel, through any node.
@@ -51,7 +35,7 @@ impl Door {
 pub struct Joiner {
     runtime: Runtime,
     lines: Mutex<BTreeMap<String, Channel>>,
-    next: AtomicU64,
+    next: AtomicUsize,
 }
 
 /// An open session that has received its assignment. The assignment is therefore committed. The
@@ -62,15 +46,7 @@ pub struct Joined {
     pub peer: String,
     /// When the assignment arrived.
     pub at: Instant,
-    /// Number of attempts that failed before.
-    pub retries: usize,
-    session: Option<Session>,
-}
-
-#[derive(Debug)]
-struct Session {
-    say: mpsc::Sender<v1::PeerMessage>,
-    hear: tonic::Streaming<v1::NodeMessage>,
+    session: Session,
 }
 
 /// A join in progress.
@@ -86,7 +62,7 @@ impl Joiner {
         Ok(Self {
             runtime: Builder::new_multi_thread().worker_threads(1).enable_all().build()?,
             lines: Mutex::default(),
-            next: AtomicU64::new(1),
+            next: AtomicUsize::new(1),
         })
     }
 
@@ -96,7 +72,7 @@ impl Joiner {
     /// # Errors
     /// When the endpoint is not a valid URI.
     pub fn begin(&self, door: &Door, endpoint: &str) -> Result<Join> {
-        let open = open(door, self.next.fetch_add(1, Ordering::Relaxed));
+        let open = opening(&door.channel, self.next.fetch_add(1, Ordering::Relaxed), 0);
         let (line, door) = (self.line(endpoint)?, door.clone());
         let (tell, told) = blocking::channel();
         self.runtime.spawn(async move {
@@ -119,7 +95,7 @@ impl Joiner {
         let count = Arc::clone(&joins);
         let task = self.runtime.spawn(async move {
             for number in first.. {
-                let joined = persist(&lines, &door, open(&door, number)).await;
+                let joined = persist(&lines, &door, opening(&door.channel, number, 0)).await;
                 count.fetch_add(1, Ordering::Relaxed);
                 tokio::time::sleep(stay).await;
                 drop(joined);
@@ -184,71 +160,28 @@ impl Join {
     }
 }
 
-impl Joined {
-    /// Sends a `Leave` message and closes the session.
-    pub fn leave(mut self) {
-        self.say_leave();
-    }
-
-    fn say_leave(&mut self) {
-        if let Some(Session { say, hear }) = self.session.take() {
-            let kind = Some(FromPeer::Leave(v1::Leave::default()));
-            // The node may have ended the session already.
-            let _ended: Result<(), _> = say.try_send(v1::PeerMessage { kind });
-            drop(hear);
-        }
-    }
-}
-
 impl Drop for Joined {
     fn drop(&mut self) {
-        self.say_leave();
-    }
-}
-
-fn open(door: &Door, number: u64) -> v1::Open {
-    v1::Open {
-        // The ids of real peers are random, so a collision with this prefix is unlikely.
-        peer: format!("e2e{number:013x}"),
-        channel: door.channel.clone(),
-        role: v1::PeerRole::Consumer.into(),
-        min_version: 1,
-        max_version: 1,
-        agent: "joiner".to_owned(),
-        ..v1::Open::default()
+        let kind = Some(FromPeer::Leave(v1::Leave::default()));
+        // The node may have ended the session already.
+        let _ended: Result<(), _> = self.session.outgoing.try_send(v1::PeerMessage { kind });
     }
 }
 
 /// Tries the nodes in turn until the peer has an assignment.
 async fn persist(lines: &[Channel], door: &Door, open: v1::Open) -> Joined {
-    for (retries, line) in lines.iter().cycle().enumerate() {
+    for line in lines.iter().cycle() {
         let attempt = attempt(line, &door.token, open.clone());
         if let Ok(Ok(session)) = tokio::time::timeout(ATTEMPT_TIMEOUT, attempt).await {
-            return Joined { peer: open.peer, at: Instant::now(), retries, session: Some(session) };
+            return Joined { peer: open.peer, at: Instant::now(), session };
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
     unreachable!("invariant: there is a line to try")
 }
 
-async fn attempt(line: &Channel, token: &MetadataValue<Ascii>, open: v1::Open) -> Result<Session> {
-    let (say, messages) = mpsc::channel(16);
-    let kind = Some(FromPeer::Open(open));
-    say.send(v1::PeerMessage { kind }).await?;
-    let mut request = Request::new(ReceiverStream::new(messages));
-    request.metadata_mut().insert("authorization", token.clone());
-    let mut client = PeerServiceClient::new(line.clone());
-    let mut hear = client.session(request).await?.into_inner();
-    while let Some(message) = hear.message().await? {
-        let Some(Kind::Assignment(assignment)) = message.kind else {
-            continue;
-        };
-        let generation = assignment.generation;
-        let kind = Some(FromPeer::Acknowledge(v1::Acknowledge { generation }));
-        say.send(v1::PeerMessage { kind }).await?;
-        if !assignment.tracks.is_empty() {
-            return Ok(Session { say, hear });
-        }
-    }
-    bail!("the session ended")
+async fn attempt(line: &Channel, token: &str, open: v1::Open) -> Result<Session> {
+    let mut session = Session::open(line.clone(), token, open).await?;
+    session.placed().await?;
+    Ok(session)
 }

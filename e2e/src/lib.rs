@@ -17,7 +17,7 @@
 //! - Measured times are reported ([`Figures`]). A scenario only asserts them if Espalier promises a
 //!   limit.
 //!
-//! This crate does not start browsers and does not measure CPU usage.
+//! This crate does not start browsers.
 
 pub mod binaries;
 pub mod cdn;
@@ -40,6 +40,7 @@ pub mod progress;
 pub mod publisher;
 pub mod rhythm;
 pub mod scene;
+pub mod session;
 pub mod statistics;
 pub mod stats;
 pub mod topology;

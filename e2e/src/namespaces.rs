@@ -32,8 +32,8 @@ pub const HUB: &str = "10.73.0.1";
 /// `false` in the original process after the inner process has passed.
 ///
 /// # Errors
-/// When the inner process fails, or when namespaces are not permitted. In that case the error says
-/// how to permit them.
+/// When the inner process fails or runs no test, or when namespaces are not permitted. In that case
+/// the error says how to permit them.
 pub fn enter(name: &str, directory: &Path) -> Result<bool> {
     if env::var_os(INSIDE).is_some() {
         die_with_the_outside();
@@ -42,7 +42,9 @@ pub fn enter(name: &str, directory: &Path) -> Result<bool> {
     }
     let mut command = Command::new(tool("setpriv")?);
     command.args(["--pdeathsig", "KILL", "--"]).args(unshare()?);
-    command.arg(env::current_exe()?).args(["--exact", name, "--nocapture"]).env(INSIDE, "1");
+    // `sudo` would remove the variable from the environment.
+    command.args(["env", &format!("{INSIDE}=1")]);
+    command.arg(env::current_exe()?).args(["--exact", name, "--nocapture"]);
     let mut inside = Process::spawn("inside", command, directory, Stdio::piped())?;
     // The pipe stays open while this process lives. The inner process ends when the pipe closes.
     let lifeline = inside.take_stdin().context("the inside's standard input")?;
@@ -50,6 +52,8 @@ pub fn enter(name: &str, directory: &Path) -> Result<bool> {
     drop(lifeline);
     eprintln!("{}{}", inside.output(), inside.log());
     ensure!(status?.success(), "the scenario failed inside its network namespace: see above");
+    // A test program also succeeds if the name matches no test.
+    ensure!(inside.output().contains("ok. 1 passed;"), "no test is called {name}");
     Ok(false)
 }
 

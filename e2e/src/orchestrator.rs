@@ -120,7 +120,8 @@ impl Orchestrator {
             values("key_file").concat().as_ref(),
             &values("bootstrap"),
         );
-        let arguments = configured(&directory, &format!("role = \"gateway\"\n{text}"))?;
+        let limits = own.find("[limits]").map_or("", |at| &own[at..]);
+        let arguments = configured(&directory, &format!("role = \"gateway\"\n{text}{limits}"))?;
         let (programs, token) = (self.programs.clone(), self.token.clone());
         let mut gateway =
             Self::launch(number, Ground::Plain, programs, directory, arguments, token)?;

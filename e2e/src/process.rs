@@ -132,6 +132,35 @@ impl Process {
         Ok(self.child.try_wait()?.is_none())
     }
 
+    /// Returns the resident memory.
+    ///
+    /// # Errors
+    /// When the process has ended.
+    pub fn resident_kib(&self) -> Result<f64> {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.id()))?;
+        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+        Ok(line.context("no VmRSS")?.trim_end_matches("kB").trim().parse()?)
+    }
+
+    /// Returns the CPU time used so far.
+    ///
+    /// # Errors
+    /// When the process has ended.
+    pub fn cpu_seconds(&self) -> Result<f64> {
+        let clock = nix::time::clock_getcpuclockid(Pid::from_raw(self.id().try_into()?))?;
+        Ok(Duration::from(clock.now()?).as_secs_f64())
+    }
+
+    /// Waits for `span`, and returns the share of a core that the process used meanwhile.
+    ///
+    /// # Errors
+    /// When the process has ended.
+    pub async fn cpu_percent(&self, span: Duration) -> Result<f64> {
+        let before = self.cpu_seconds()?;
+        tokio::time::sleep(span).await;
+        Ok((self.cpu_seconds()? - before) / span.as_secs_f64() * 100.0)
+    }
+
     /// Sends a signal to the process group. Does nothing if the process has ended.
     pub fn signal(&self, signal: Signal) {
         if let Ok(id) = i32::try_from(self.child.id()) {

@@ -216,7 +216,7 @@ impl Scene {
         let signer = signer.announced("ESPALIER_SIGNER").context("the signer")?;
         let words = ["channel", "create", channel, "--origin", &origin, "--signer", &signer];
         self.cli.change(&words)?;
-        Door::new(channel, &self.cli.issue_token(channel)?)
+        Ok(Door { channel: channel.to_owned(), token: self.cli.issue_token(channel)? })
     }
 
     /// Returns what a peer needs to join the scene's channel.
@@ -385,6 +385,7 @@ impl Scene {
             viewer.expect_flawless()?;
             compared += viewer.expect_identical(&self.origin, rendition)?;
         }
+        ensure!(compared > 0, "no player was running, so nothing was compared");
         Ok(compared)
     }
 
@@ -451,7 +452,11 @@ fn stop_nodes(nodes: &mut [Orchestrator]) -> Result<()> {
     Ok(())
 }
 
-fn start_nodes(setup: &Setup, path: &Path) -> Result<Vec<Orchestrator>> {
+/// Starts only the nodes of a setup, with their files in `path`.
+///
+/// # Errors
+/// When a node does not become ready.
+pub fn start_nodes(setup: &Setup, path: &Path) -> Result<Vec<Orchestrator>> {
     let host = &setup.address;
     if setup.cluster.is_empty() {
         let (address, admin) = (free_address(host)?, free_address(host)?);

@@ -6,7 +6,7 @@ use crate::cargo::Profile;
 use crate::console::say;
 use crate::dist::{apps, deployment};
 use crate::pages;
-use crate::steps::Action::{self, Cargo, CargoBesideReleased, Npm, Own};
+use crate::steps::Action::{self, Cargo, CargoBesideReleased, CargoWith, Npm, Own};
 use crate::tools::{self, Needed};
 
 struct Bench {
@@ -15,51 +15,59 @@ struct Bench {
     commands: &'static [Action],
 }
 
+/// Builds the programs that benchmarks start.
+const BUILD: Action = Cargo(&["build", "--release", "--workspace", "--bins"]);
+
 #[rustfmt::skip]
 const BENCHES: &[Bench] = &[
     Bench { name: "signer", what: "how soon a root has the statements about new segments and parts, and how many requests the signer sends",
             commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-signer", "--bench=detection"])] },
     Bench { name: "mpd", what: "time and memory for an MPD of 12 hours and one of 120, compared with quick-xml alone",
             commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-media", "--bench=mpd"])] },
-    Bench { name: "rebuild", what: "a channel of a million peers: applying entries, writing and reading a snapshot, rebuilding an owner",
-            commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-orchestrator-core", "--bench=rebuild"])] },
-    Bench { name: "planner", what: "the planner with a million peers: a join, a leave, the loss of a region, a rebuild",
-            commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-orchestrator-core", "--bench=planner"])] },
-    Bench { name: "audience", what: "what simulated viewers on real lines see with Espalier, and with the CDN alone",
+    Bench { name: "planner", what: "the planner's CPU time in a full cell, and its trees compared with the stored results",
+            commands: &[
+                Cargo(&["run", "--release", "--package=espalier-planner-bench", "--", "run", "region-loss", "--peers=4000", "--replay-from-snapshot"]),
+                Cargo(&["run", "--release", "--package=espalier-planner-bench", "--", "figures"]),
+            ] },
+    Bench { name: "audience", what: "what simulated viewers on realistic connections see with Espalier, and with the CDN alone",
             commands: &[Cargo(&["run", "--release", "--package=espalier-peer-network", "--example=audience"])] },
     Bench { name: "joins", what: "joins that three nodes commit, compared with etcd's puts",
-            commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-orchestrator", "--bench=joins"])] },
+            commands: &[BUILD, Cargo(&["bench", "--profile=release", "--package=espalier-e2e", "--bench=node", "--", "joins"])] },
     Bench { name: "cells", what: "joins in one channel with one node and three, and with two gateways and six",
-            commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-orchestrator", "--bench=joins", "--", "--cells"])] },
+            commands: &[BUILD, Cargo(&["bench", "--profile=release", "--package=espalier-e2e", "--bench=node", "--", "cells"])] },
     Bench { name: "sessions", what: "ten thousand sessions on one node, compared with a plain tonic server",
-            commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-orchestrator", "--bench=sessions"])] },
+            commands: &[BUILD, Cargo(&["bench", "--profile=release", "--package=espalier-e2e", "--bench=node", "--", "sessions"])] },
     Bench { name: "failover", what: "how soon three nodes serve a channel again after its owner was killed",
-            commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-orchestrator", "--bench=failover"])] },
+            commands: &[BUILD, CargoWith(&["nextest", "run", "--release", "--package=espalier-e2e", "--no-capture", "promises::owner"], ("ESPALIER_E2E_KILLS", "20"))] },
+    Bench { name: "idle", what: "what 5,000 channels that nobody watches cost a node",
+            commands: &[BUILD, Cargo(&["bench", "--profile=release", "--package=espalier-e2e", "--bench=node", "--", "idle"])] },
     Bench { name: "forecast", what: "forecasts, compared with what 100 simulated audiences reach",
             commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-records", "--bench=forecast"])] },
     Bench { name: "records", what: "the size of a day's rows, reports of them compared with DuckDB, and what 10,000 viewers cost a node",
             commands: &[
                 Own(deployment::install_databases),
                 Cargo(&["bench", "--profile=release", "--package=espalier-records", "--bench=reports"]),
-                Cargo(&["bench", "--profile=release", "--package=espalier-orchestrator", "--bench=records"]),
+                BUILD,
+                Cargo(&["bench", "--profile=release", "--package=espalier-e2e", "--bench=node", "--", "records"]),
             ] },
     Bench { name: "released", what: "joins, failover and memory, compared with the node in the directory ESPALIER_RELEASED",
             commands: &[
-                CargoBesideReleased(&["bench", "--profile=release", "--package=espalier-orchestrator", "--bench=joins", "--",
+                BUILD,
+                CargoBesideReleased(&["bench", "--profile=release", "--package=espalier-e2e", "--bench=node", "--", "joins",
                                       "--runs=2", "--seconds=5", "--in-flight=1,64,1024", "--cold-in-flight=64", "--without-etcd"]),
-                CargoBesideReleased(&["bench", "--profile=release", "--package=espalier-orchestrator", "--bench=failover"]),
-                CargoBesideReleased(&["bench", "--profile=release", "--package=espalier-orchestrator", "--bench=sessions", "--",
+                CargoBesideReleased(&["nextest", "run", "--release", "--package=espalier-e2e", "--no-capture", "promises::owner", "releases::failover"]),
+                CargoBesideReleased(&["bench", "--profile=release", "--package=espalier-e2e", "--bench=node", "--", "sessions",
                                       "--runs=4", "--sessions=4000", "--idle=8"]),
             ] },
     Bench { name: "datapath", what: "receiving data once and sending it to 1, 4 and 8 children, compared with the webrtc crate alone",
             commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-peer", "--bench=datapath"])] },
-    Bench { name: "apps", what: "libespalier: mpv's first picture, compared with mpv at the CDN; memory; the return to the tree",
+    Bench { name: "apps", what: "libespalier: mpv's first frame, compared with mpv at the CDN; memory; the return to the tree",
             commands: &[Own(apps::measure)] },
     Bench { name: "e2e", what: "real processes: latency, a chain on slow links, joins, a frozen sibling, busy and slow disks, \
                                10,000 peers in the dashboard; figures go to target/e2e/figures",
             commands: &[
                 Own(pages::make),
-                Cargo(&["build", "--release", "--workspace", "--lib", "--bins", "--tests"]),
+                BUILD,
                 Cargo(&["nextest", "run", "--release", "--workspace", "--test-threads=1", "--status-level=pass",
                         "--filterset", "binary(scenarios) & test(/^figures::/)"]),
                 Npm("web/dashboard", &["run", "figures"]),

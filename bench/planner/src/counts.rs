@@ -15,8 +15,6 @@ pub(crate) struct Counts {
     pub(crate) repairs: u64,
     /// How often the path to a viewer broke, summed over all viewers.
     pub(crate) interruptions: u64,
-    /// How often playback stalled, summed over all viewers.
-    pub(crate) stalls: Option<u64>,
     /// Edges whose source fell silent. `break_ms` is how long they carried no data, in total.
     pub(crate) breaks: u64,
     pub(crate) break_ms: u64,

@@ -1,95 +1,84 @@
-//! `planner-bench figures`: runs every scenario with the viewers of one cell, and prints the results
-//! beside their targets, as Markdown. It fails if a target is missed.
-//! It can also write them to the page that shows them, with new pictures.
+//! `planner-bench figures`: runs every scenario with the viewers of one cell, and compares the
+//! results with those in `results.toml`. Timings are left out, because they depend on the machine.
 
-use std::path::{Path, PathBuf};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use clap::Args;
 use espalier_orchestrator_core::channel::CellSize;
-use espalier_planner_bench::{
-    Engine, PlannerRun, Report, Rule, Scenario, Subject, draw, missed, overview, rules, targets,
-};
+use espalier_planner_bench::{PlannerRun, Report, Scenario};
 use espalier_process::{Failure, OrFail as _, say};
 
-use crate::run_command::{all_sound, most_viewers, with_progress};
+use crate::run_command::{expect_sound, most_viewers, with_progress};
 
-/// Scenarios whose results vary a lot between seeds, each with the number of seeds to run.
-const SEVERAL: [(&str, u64); 2] = [("flash", 3), ("region-loss", 3)];
-/// The number of viewers in the runs that compare real relay engines with the fluid model. These
-/// warm up for one minute and are measured for two.
-const RELAYS: u32 = 300;
-/// The lines of a page between which the figures are.
-const BEGIN: &str = "<!-- The figures: `planner-bench figures --page` writes everything from here to the end mark. -->";
-const END: &str = "<!-- The end of the figures. -->";
+/// Scenarios whose results vary a lot between seeds. They run with three.
+const VARYING: [&str; 2] = ["flash", "region-loss"];
+/// The factor by which a figure may exceed the stored one.
+const TOLERANCE: f64 = 1.05;
+/// Goals that the planner has reached. They hold whatever is stored.
+const CEILINGS: [(&str, &str, f64); 6] = [
+    ("steady", "depth_to_bound", 1.05),
+    ("steady", "planned_moves_per_viewer_hour", 1.0),
+    ("prototype", "interruptions_to_bound", 1.4),
+    ("free-riders", "roots_to_bound", 1.02),
+    ("flash", "peak_roots_to_bound", 0.5),
+    ("flash", "crowd_settled_seconds", 15.0),
+];
 
-/// The scenarios to run, and how to run them.
+/// The figures of one run, by name. For all of them, lower is better.
+type Figures = BTreeMap<String, f64>;
+
+/// The scenarios to run, and where their results are stored.
 #[derive(Debug, Args)]
 pub(crate) struct FiguresArguments {
-    /// The first seed
-    #[arg(long, default_value_t = 1)]
-    seed: u64,
     /// Run only this scenario; can be repeated
-    #[arg(long = "only", value_name = "SCENARIO")]
+    #[arg(long, value_name = "SCENARIO")]
     only: Vec<String>,
-    /// Also write the reports to this directory, as JSON
+    /// The file with the stored results
+    #[arg(long, default_value = "bench/planner/results.toml")]
+    results: PathBuf,
+    /// Accept the new results, and write them to the file
     #[arg(long)]
-    reports: Option<PathBuf>,
-    /// Write the results to this page instead of printing them, and new pictures to `planner/`
-    /// beside it
-    #[arg(long, conflicts_with = "only")]
-    page: Option<PathBuf>,
+    store: bool,
 }
 
-/// Runs the scenarios and prints their results.
+/// Runs the scenarios and prints their results. Fails on a regression.
 pub(crate) fn figures(arguments: &FiguresArguments) -> Result<(), Failure> {
-    let asked = |name: &str| arguments.only.is_empty() || arguments.only.iter().any(|n| n == name);
-    // An unsuitable page must be noticed before the scenarios run.
-    let page = arguments.page.as_deref().map(Page::read).transpose()?;
-    let mut planner = Vec::new();
-    for name in Scenario::built_in().filter(|name| asked(name)) {
-        let scenario = one_cell(load(name)?);
-        let several = SEVERAL.iter().find(|(several, _)| *several == name);
-        for seed in 0..several.map_or(1, |(_, seeds)| *seeds) {
-            planner.push(with_progress(&PlannerRun {
+    let FiguresArguments { only, results, store } = arguments;
+    let text = std::fs::read_to_string(results)
+        .or_fail(format!("{} cannot be read", results.display()))?;
+    let mut stored: BTreeMap<String, Figures> =
+        toml::from_str(&text).or_fail("the stored results are malformed")?;
+    let all: Vec<String> = Scenario::built_in().map(str::to_owned).collect();
+    let mut worse = Vec::new();
+    for name in if only.is_empty() { &all } else { only } {
+        let scenario = one_cell(Scenario::load(name).or_fail("the scenario cannot be loaded")?);
+        let seeds = if VARYING.contains(&name.as_str()) { 3 } else { 1 };
+        for seed in 1..=seeds {
+            let report = with_progress(&PlannerRun {
                 replay_from_snapshot: name == "steady",
-                ..PlannerRun::new(scenario.clone(), arguments.seed + seed)
-            })?);
+                ..PlannerRun::new(scenario.clone(), seed)
+            })?;
+            expect_sound(&report)?;
+            let (run, now) = (format!("{name}-seed-{seed}"), figures_of(&report));
+            say(format!(
+                "[{run}]\n{}",
+                toml::to_string(&now).or_fail("the figures cannot be shown")?
+            ));
+            let before = stored.insert(run.clone(), now.clone()).unwrap_or_default();
+            let found = regressions(name, &now, if *store { &now } else { &before });
+            worse.extend(found.iter().map(|it| format!("{run}: {it}")));
         }
     }
-    let mut relays = Vec::new();
-    for (name, engine) in
-        [("region-loss", Engine::Relay), ("steady", Engine::Relay), ("steady", Engine::Fluid)]
-    {
-        let mut scenario = load(name)?.with_peers(RELAYS);
-        (scenario.warm_seconds, scenario.seconds) = (60, 120);
-        relays.push(with_progress(&PlannerRun {
-            engine,
-            ..PlannerRun::new(scenario, arguments.seed)
-        })?);
+    if !worse.is_empty() {
+        return Err(Failure::failed(format!("the planner has regressed:\n{}", worse.join("\n"))));
     }
-    let all = || planner.iter().chain(&relays);
-    if let Some(directory) = &arguments.reports {
-        all()
-            .try_for_each(|report| keep(report, directory))
-            .or_fail("the reports cannot be written")?;
+    if *store {
+        let text = toml::to_string(&stored).or_fail("the results cannot be written as TOML")?;
+        std::fs::write(results, text)
+            .or_fail(format!("{} cannot be written", results.display()))?;
     }
-    let judged = [&planner[..], &relays[..2]].concat();
-    match page {
-        None => {
-            say(format!("{}\n", targets(&judged)));
-            say(format!("{}\n", overview(&planner)));
-            say(overview(&relays));
-        }
-        Some(page) => {
-            let compared = compare(arguments, &page.pictures())?;
-            page.write(&sections([&judged, &planner, &compared, &relays]))?;
-        }
-    }
-    all_sound(all())?;
-    match missed(&judged).join("\n") {
-        rows if rows.is_empty() => Ok(()),
-        rows => Err(Failure::failed(format!("these targets are missed:\n{rows}"))),
-    }
+    Ok(())
 }
 
 /// Scales a scenario to the audience of one full cell.
@@ -99,100 +88,36 @@ fn one_cell(scenario: Scenario) -> Scenario {
     scenario.with_peers(peers.unwrap_or(CellSize::DEFAULT.0))
 }
 
-/// Runs the same audience with the planner and with three published rules, and draws the results.
-fn compare(arguments: &FiguresArguments, pictures: &Path) -> Result<Vec<Report>, Failure> {
-    let mut scenario = one_cell(load("steady")?);
-    (scenario.warm_seconds, scenario.seconds) = (200, 240);
-    let rules = [Rule::Random, Rule::MinimumDepth, Rule::Rost].map(Subject::Baseline);
-    let subjects = [Subject::Planner].into_iter().chain(rules);
-    let runs = subjects.map(|subject| {
-        with_progress(&PlannerRun { subject, ..PlannerRun::new(scenario.clone(), arguments.seed) })
-    });
-    let reports = runs.collect::<Result<Vec<_>, _>>()?;
-    draw(&reports, pictures).or_fail("the pictures cannot be drawn")?;
-    Ok(reports)
-}
-
-/// Returns the part of the page that has the figures.
-fn sections([judged, planner, compared, relays]: [&[Report]; 4]) -> String {
-    let viewers = compared.first().map_or(0, |report| report.peers);
-    let picture = |what: &str, file: &str| format!("![{what}](planner/steady-{file}.svg)");
-    let pictures = [
-        [
-            picture("How deep the peers are", "depth"),
-            picture("How late they are, against the bound", "latency"),
-        ],
-        [
-            picture("How many viewers the CDN feeds", "roots"),
-            picture("The share that the CDN does not carry", "offload"),
-        ],
-        [
-            picture("How often viewers lose their source", "interruptions"),
-            format!("`steady` with {viewers} viewers for 240 s, after 200 s of warm-up"),
-        ],
+fn figures_of(report: &Report) -> Figures {
+    let Report { averages, ratios, crowd, .. } = report;
+    let settled = crowd.as_ref().map(|it| it.seconds_to_twice_the_target.unwrap_or(f64::INFINITY));
+    let figures = [
+        ("cdn_percent", Some(100.0 * (1.0 - averages.offload))),
+        ("depth", Some(averages.mean_depth)),
+        ("depth_to_bound", ratios.mean_depth),
+        ("interruptions_per_viewer_hour", Some(averages.interruptions_per_viewer_hour)),
+        ("interruptions_to_bound", ratios.interruptions),
+        ("roots_to_bound", ratios.roots),
+        ("peak_roots_to_bound", ratios.flash_peak),
+        ("crowd_settled_seconds", settled),
+        ("planned_moves_per_viewer_hour", Some(report.planned_moves_per_viewer_hour)),
+        ("latency_p99_ms", Some(report.latency.p99_ms)),
     ];
-    let pictures = pictures.map(|[left, right]| format!("| {left} | {right} |"));
-    [
-        format!("| | |\n|---|---|\n{}", pictures.join("\n")),
-        "### Targets".to_owned(),
-        targets(judged),
-        "### Every scenario".to_owned(),
-        overview(planner),
-        "### Published rules".to_owned(),
-        rules(compared),
-        "### Real engines and the model".to_owned(),
-        overview(relays),
-    ]
-    .join("\n\n")
+    let round = |value: f64| (value * 1000.0).round() / 1000.0;
+    figures.into_iter().filter_map(|(name, value)| Some((name.to_owned(), round(value?)))).collect()
 }
 
-/// A Markdown file with a place for the figures.
-struct Page<'a> {
-    file: &'a Path,
-    before: String,
-    after: String,
-}
-
-impl<'a> Page<'a> {
-    fn read(file: &'a Path) -> Result<Self, Failure> {
-        let text =
-            std::fs::read_to_string(file).or_fail(format!("{} cannot be read", file.display()))?;
-        let parts = split(&text).map(|(before, after)| (before.to_owned(), after.to_owned()));
-        let (before, after) = parts.ok_or_else(|| {
-            let file = file.display();
-            Failure::failed(format!("{file} has no marks between which the figures belong"))
-        })?;
-        Ok(Self { file, before, after })
+/// Describes each figure that exceeds the stored one, or its ceiling.
+fn regressions(scenario: &str, now: &Figures, stored: &Figures) -> Vec<String> {
+    if !now.keys().eq(stored.keys()) {
+        return vec!["it does not have the same set of figures as the stored run".to_owned()];
     }
-
-    /// The directory of the page's pictures.
-    fn pictures(&self) -> PathBuf {
-        self.file.with_file_name("planner")
-    }
-
-    fn write(&self, figures: &str) -> Result<(), Failure> {
-        let (before, after) = (&self.before, &self.after);
-        let text = format!("{before}{BEGIN}\n\n{figures}\n\n{END}{after}");
-        let written = std::fs::write(self.file, text);
-        written.or_fail(format!("{} cannot be written", self.file.display()))
-    }
-}
-
-/// Returns what is before and after the figures of a page.
-fn split(page: &str) -> Option<(&str, &str)> {
-    let (before, rest) = page.split_once(BEGIN)?;
-    let (_, after) = rest.split_once(END)?;
-    Some((before, after))
-}
-
-fn load(name: &str) -> Result<Scenario, Failure> {
-    Scenario::load(name).or_fail("a built-in scenario is malformed")
-}
-
-fn keep(report: &Report, directory: &Path) -> std::io::Result<()> {
-    std::fs::create_dir_all(directory)?;
-    let name = format!("{}-{}-{}.json", report.scenario, report.seed, report.engine);
-    std::fs::write(directory.join(name), serde_json::to_vec_pretty(report)?)
+    let worse = now.iter().filter_map(|(name, value)| {
+        let ceilings = CEILINGS.iter().filter(|(of, figure, _)| *of == scenario && figure == name);
+        let limit = ceilings.map(|(.., most)| *most).fold(stored[name] * TOLERANCE, f64::min);
+        (value.is_nan() || *value > limit).then(|| format!("{name} is {value}, above {limit:.3}"))
+    });
+    worse.collect()
 }
 
 #[cfg(test)]
@@ -200,24 +125,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_figures_of_a_page_are_replaced() {
-        let directory = tempfile::tempdir().unwrap();
-        let file = directory.path().join("page.md");
-        let page = |figures: &str| format!("# Title\n\n{BEGIN}\n\n{figures}\n\n{END}\n\nMore\n");
-        std::fs::write(&file, page("old")).unwrap();
-        Page::read(&file).unwrap().write("new").unwrap();
-        assert_eq!(std::fs::read_to_string(&file).unwrap(), page("new"));
-    }
-
-    #[test]
-    fn a_page_without_marks_is_refused() {
-        for page in ["", "# Title", BEGIN, END, &format!("{END}{BEGIN}")] {
-            assert_eq!(split(page), None, "{page}");
+    fn only_worse_or_missing_figures_are_regressions() {
+        let depth = |value| Figures::from([("depth_to_bound".to_owned(), value)]);
+        for (scenario, now, expected) in [
+            ("abr", depth(1.0), 0),
+            ("abr", depth(1.06), 0),
+            ("abr", depth(1.1), 1),
+            ("abr", depth(f64::NAN), 1),
+            ("abr", Figures::new(), 1),
+            ("steady", depth(1.06), 1),
+        ] {
+            let found = regressions(scenario, &now, &depth(1.04));
+            assert_eq!(found.len(), expected, "{scenario}: {now:?}");
         }
-    }
-
-    #[test]
-    fn the_page_of_the_figures_has_marks() {
-        assert!(split(include_str!("../../../docs/internals/simulators.md")).is_some());
     }
 }

@@ -7,10 +7,8 @@
 
 use espalier_orchestrator_core::standalone::{PeerSlot, SourceSlot, TreeId};
 
-use super::bounds::Depths;
 use super::overlay::Trees;
-use super::report::{Played, float};
-use super::scenario::Scenario;
+use super::report::Played;
 use espalier_peer_network::SimRng;
 
 /// The maximum number of viewers in a sample.
@@ -69,24 +67,4 @@ fn one<O: Trees>(
         }
     }
     None
-}
-
-/// Returns the distribution of latencies by the hop formula: pairs of a latency in milliseconds and
-/// the fraction of viewers with at most this latency. It assumes the least possible depths, and
-/// that all hops stay within a region.
-///
-/// A hop takes the network's latency, the time to verify a chunk, and half of the time in which a
-/// parent sends a chunk to all its children. The number of children cancels out of the latter: it
-/// is the offered fraction of the uplink times the duration of the chunk.
-pub(crate) fn formula(scenario: &Scenario, depths: &Depths, viewers: u32) -> Vec<(f64, f64)> {
-    let network = &scenario.network;
-    let chunk_bits = f64::from(network.chunk_bytes) * 8.0;
-    let fastest_kbps = (scenario.highest_rate_bps() / 1000).max(1);
-    let chunk_ms = chunk_bits / float(fastest_kbps);
-    let used_share: f64 = scenario.groups.iter().map(|group| group.share * group.usable).sum();
-    let first = network.near_ms + network.processing_ms;
-    let hop = first + used_share / 2.0 * chunk_ms;
-    let all = f64::from(viewers.max(1));
-    let levels = (0_u32..).zip(depths.reach.iter().skip(1));
-    levels.map(|(depth, reach)| (first + f64::from(depth) * hop, reach / all)).collect()
 }

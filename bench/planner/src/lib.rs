@@ -2,22 +2,21 @@
 //! time. The audiences are drawn from published distributions.
 //!
 //! ```text
-//!  scenario ──► arrivals ──► driver ──► planner (or a baseline)
+//!  scenario ──► arrivals ──► driver ──► planner
 //!               audience       │ ▲             │ edges
 //!               network        │ └ event queue ┘ first bytes, silence
 //!                              ▼
-//!               samples, latency  ÷  bounds  ──► report, plots
+//!               samples, latency  ÷  bounds  ──► report
 //! ```
 //!
 //! Invariant: the same scenario and seed produce the same planner calls at the same times, and
 //! therefore the same report except for timings.
 //!
 //! This crate does not simulate a cluster with its gateways, Raft log entries and links between
-//! nodes; `espalier-sim` does. Except for the baselines, nothing here decides about trees.
+//! nodes; `espalier-sim` does. Nothing here decides about trees.
 
 mod arrivals;
 mod audience;
-mod baselines;
 mod bounds;
 mod cdn_budget;
 mod cells;
@@ -29,25 +28,19 @@ mod latency;
 mod losses;
 mod network;
 mod overlay;
-mod plots;
-mod relay;
 mod report;
 mod run;
 mod samples;
 mod scenario;
 mod stopwatch;
-mod table;
 
-pub use baselines::Rule;
 pub use distribution::{Distribution, Published};
 pub use losses::MassEvent;
-pub use plots::{PlotError, draw};
-pub use relay::Relayed;
-pub use report::{Averages, Latency, Ratios, Replays, Report, Speed};
-pub use run::{Engine, PlannerRun, RunError, Subject};
+pub use report::{Averages, Latency, Ratios, Replays, Report};
+pub use run::PlannerRun;
 pub use samples::{Crowd, Sample};
 pub use scenario::{
     Arrivals, Channel, Day, Flash, Group, MassEventConfig, MassEventScope, Nat, Network, Scenario,
     ScenarioError, Track,
 };
-pub use table::{missed, overview, rules, targets};
+pub use stopwatch::Speed;

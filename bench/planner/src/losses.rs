@@ -18,10 +18,6 @@ pub struct MassEvent {
     pub orphan_heads: u64,
     /// The number of edges that the planner changed.
     pub edges: u64,
-    /// The number of calls: first those that announce the loss, then those that remove the peers.
-    pub slices: u64,
-    /// The longest of these calls, in milliseconds.
-    pub worst_slice_ms: f64,
 }
 
 /// The scenario's mass event, if it has one.

@@ -19,17 +19,16 @@ struct Arguments {
 
 const EXAMPLES: &str = "\
 Examples:
-  planner-bench run steady --report steady.json --plots plots
-  planner-bench run region-loss --peers 100000 --compare
+  planner-bench run steady --report steady.json
+  planner-bench run region-loss --peers 100000
   planner-bench run steady --cell-size 4000 --peers 10000000
-  planner-bench run steady --engine relay --peers 1000 --seconds 120
   planner-bench figures";
 
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Run a scenario with the planner and an audience of up to millions
     Run(run_command::RunArguments),
-    /// Run every scenario and print the results beside their targets, as Markdown
+    /// Run every scenario and fail if a result is worse than the stored one
     Figures(figures_command::FiguresArguments),
 }
 

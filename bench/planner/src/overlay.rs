@@ -1,5 +1,5 @@
-//! The interface between the simulator and what builds the trees: production's planner or a
-//! baseline.
+//! The interface between the simulator and what builds the trees: a single planner, or one for
+//! each cell.
 
 use std::time::{Duration, Instant};
 
@@ -54,10 +54,13 @@ pub(crate) trait Overlay: Trees {
 }
 
 /// The result of rebuilding the planner from its snapshot.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Replay {
     /// How long it took to create a planner from the records.
     pub(crate) rebuilt: Duration,
+    pub(crate) snapshot_bytes: usize,
+    /// How long it took to compute the possible offload.
+    pub(crate) estimated: Duration,
     /// Violated invariants and differing states.
     pub(crate) findings: Vec<String>,
 }
@@ -136,15 +139,18 @@ impl Overlay for Planner {
 }
 
 fn replay(live: &Planner, now: Duration) -> Replay {
-    let records = match ShardState::read_snapshot(&live.snapshot()[..]) {
+    let snapshot = live.snapshot();
+    let records = match ShardState::read_snapshot(&snapshot[..]) {
         Ok(records) => records,
         Err(error) => {
-            return Replay { rebuilt: Duration::ZERO, findings: vec![format!("replay: {error}")] };
+            return Replay { findings: vec![format!("replay: {error}")], ..Replay::default() };
         }
     };
     let started = Instant::now();
     let one = Planner::from_records(&records, now);
     let rebuilt = started.elapsed();
+    std::hint::black_box(one.possible_offload());
+    let estimated = started.elapsed() - rebuilt;
     let other = Planner::from_records(&records, now);
     let findings = one.check();
     let mut findings: Vec<_> =
@@ -153,5 +159,5 @@ fn replay(live: &Planner, now: Duration) -> Replay {
     if hashes.iter().any(|hash| *hash != hashes[0]) {
         findings.push(format!("replay: other states after {now:?}: {hashes:x?}"));
     }
-    Replay { rebuilt, findings }
+    Replay { rebuilt, snapshot_bytes: snapshot.len(), estimated, findings }
 }

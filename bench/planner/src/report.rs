@@ -4,16 +4,14 @@ use espalier_orchestrator_core::standalone::TreeId;
 use serde::Serialize;
 
 use super::audience::Audience;
-use super::bounds;
 use super::cdn_budget::CdnBudget;
 use super::counts::Counts;
 use super::latency;
 use super::losses::MassEvent;
 use super::overlay::{Replay, Trees};
-use super::relay::Relayed;
 use super::samples::{Crowd, Sample, Samples};
 use super::scenario::Scenario;
-use super::stopwatch::{Kind, Spent, Stopwatch};
+use super::stopwatch::{Speed, Stopwatch};
 use espalier_peer_network::SimRng;
 
 /// Results, each divided by its bound; `None` if the scenario has no such bound.
@@ -60,17 +58,6 @@ pub struct Averages {
     pub longest_break_ms: u32,
 }
 
-/// The speed of the planner and of the simulator.
-#[derive(Debug, Clone, Default, PartialEq, Serialize)]
-pub struct Speed {
-    /// The planner's time per event, in nanoseconds.
-    pub planner_ns_per_event: f64,
-    /// The simulator's time per event in nanoseconds, including the cost of measuring.
-    pub simulator_ns_per_event: f64,
-    /// Events per second of processor time. Other load on the machine does not affect this.
-    pub events_per_processor_second: f64,
-}
-
 /// The viewers' latency behind the CDN, in milliseconds.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct Latency {
@@ -78,30 +65,6 @@ pub struct Latency {
     pub p50_ms: f64,
     /// The 99th percentile.
     pub p99_ms: f64,
-    /// The distribution: latencies, each with the fraction of viewers that have at most this
-    /// latency.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub cdf: Vec<(f64, f64)>,
-    /// The distribution by the hop formula with the least possible depths.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub least_cdf: Vec<(f64, f64)>,
-}
-
-impl Latency {
-    /// Sets the measured values from the viewers' sorted latencies.
-    pub(crate) fn set(&mut self, sorted: &[f64]) {
-        self.p50_ms = Self::at(sorted, 0.5);
-        self.p99_ms = Self::at(sorted, 0.99);
-        let parts = (0..=100).map(|point| f64::from(point) / 100.0);
-        self.cdf = parts.map(|part| (Self::at(sorted, part), part)).collect();
-    }
-
-    /// Returns the quantile `part` of sorted values.
-    pub(crate) fn at(sorted: &[f64], part: f64) -> f64 {
-        let most = part * float(sorted.len() as u64);
-        let index = (0..sorted.len()).rev().find(|index| float(*index as u64) <= most);
-        index.map_or(0.0, |index| sorted[index])
-    }
 }
 
 /// The results of repeating a run and of rebuilding its planner from snapshots.
@@ -113,6 +76,10 @@ pub struct Replays {
     pub rebuilds: usize,
     /// The longest time to create a planner from the records, in milliseconds.
     pub rebuild_ms: f64,
+    /// The size of that snapshot.
+    pub snapshot_bytes: usize,
+    /// The time in which that planner computed the possible offload, in milliseconds.
+    pub possible_offload_ms: f64,
 }
 
 /// The report of a run.
@@ -120,11 +87,6 @@ pub struct Replays {
 pub struct Report {
     /// The scenario's name.
     pub scenario: String,
-    /// What built the trees: `planner`, `nobody`, or the name of a baseline.
-    pub policy: String,
-    /// What carried the stream: `relay` for the peers' real relay engines, or `fluid` for a model
-    /// of them.
-    pub engine: &'static str,
     /// The seed.
     pub seed: u64,
     /// The number of viewers at the beginning.
@@ -135,25 +97,15 @@ pub struct Report {
     pub largest_cell: Option<u32>,
     /// The results divided by their bounds.
     pub ratios: Ratios,
-    /// Events per second of elapsed time, planner and simulator together.
-    pub events_per_second: f64,
-    /// The 99th percentile of the time for a join.
-    pub join_p99_us: f64,
-    /// The 99th percentile of the time for a leave.
-    pub leave_p99_us: f64,
-    /// The longest call except those of mass events.
-    pub worst_event_us: f64,
     /// Moves away from a working source, per viewer-hour.
     pub planned_moves_per_viewer_hour: f64,
-    /// Stalls of playback, per viewer-hour. Only real engines have a player.
-    pub stalls_per_viewer_hour: Option<f64>,
-    /// A hash of the trees at the end. With real relay engines, it includes their measurements.
+    /// A hash of the trees at the end.
     pub state_hash: String,
     /// The length of the measurement.
     pub seconds: u32,
     /// Averages over the measurement.
     pub averages: Averages,
-    /// The speed of the planner and of the simulator.
+    /// The planner's CPU time.
     pub speed: Speed,
     /// The number of events that the planner received during the measurement.
     pub events: u64,
@@ -165,8 +117,6 @@ pub struct Report {
     pub cdn_budget: Option<CdnBudget>,
     /// The figures of the mass event, if there was one.
     pub mass_event: Option<MassEvent>,
-    /// What the real relay engines measured, if the run had them.
-    pub relay: Option<Relayed>,
     /// The results of the replays, if they were requested.
     pub replays: Option<Replays>,
     /// Violated invariants.
@@ -190,12 +140,10 @@ pub(crate) struct Played<'a, O> {
     pub(crate) rebuilds: &'a [Replay],
     pub(crate) findings: &'a [String],
     pub(crate) now: u32,
-    /// The time that the measurement took.
-    pub(crate) spent: Spent,
 }
 
 impl Report {
-    pub(crate) fn of<O: Trees>(run: &Played<'_, O>, policy: &str, seed: u64) -> Self {
+    pub(crate) fn of<O: Trees>(run: &Played<'_, O>, seed: u64) -> Self {
         let averages = averages(run);
         let hours = run.samples.viewer_hours();
         let (counts, stopwatch) = (run.counts, run.stopwatch);
@@ -203,8 +151,6 @@ impl Report {
         let cells = run.overlay.cell_sizes();
         Self {
             scenario: run.scenario.name.clone(),
-            policy: policy.to_owned(),
-            engine: "fluid",
             seed,
             peers: run.scenario.peers,
             cells: Some(cells.len()).filter(|count| *count > 0),
@@ -225,33 +171,19 @@ impl Report {
                     divided(f64::from(crowd.peak_roots), f64::from(crowd.least_peak_roots))
                 }),
             },
-            events_per_second: float(counts.events) / run.spent.clock.as_secs_f64(),
-            join_p99_us: stopwatch.quantile_us(Kind::Join, 0.99),
-            leave_p99_us: stopwatch.quantile_us(Kind::Leave, 0.99),
-            worst_event_us: stopwatch.worst_us(),
             planned_moves_per_viewer_hour: float(counts.planned) / hours,
-            stalls_per_viewer_hour: counts.stalls.map(|stalls| float(stalls) / hours),
             state_hash: format!("{:016x}", run.overlay.state_hash()),
             seconds: run.scenario.seconds,
             averages,
-            speed: speed(run),
+            speed: stopwatch.speed(counts.events),
             events: counts.events,
             latency: latency_of(run, seed),
             crowd,
             cdn_budget: CdnBudget::of(run),
             mass_event: run.mass.cloned(),
-            relay: None,
             replays: replays(run),
             findings: run.findings.to_vec(),
             series: run.samples.series.clone(),
-        }
-    }
-
-    /// Returns a label that distinguishes this run from others of the same scenario.
-    pub(crate) fn label(&self) -> String {
-        match &self.relay {
-            Some(_) => format!("{}, real engines", self.policy),
-            None => self.policy.clone(),
         }
     }
 
@@ -268,11 +200,13 @@ impl Report {
 }
 
 fn replays<O: Trees>(run: &Played<'_, O>) -> Option<Replays> {
-    let longest = run.rebuilds.iter().map(|replay| replay.rebuilt).max()?;
+    let longest = run.rebuilds.iter().max_by_key(|replay| replay.rebuilt)?;
     Some(Replays {
         second_run: String::new(),
         rebuilds: run.rebuilds.len(),
-        rebuild_ms: longest.as_secs_f64() * 1000.0,
+        rebuild_ms: longest.rebuilt.as_secs_f64() * 1000.0,
+        snapshot_bytes: longest.snapshot_bytes,
+        possible_offload_ms: longest.estimated.as_secs_f64() * 1000.0,
     })
 }
 
@@ -309,30 +243,11 @@ pub(crate) fn mean<T>(values: &[T], of: fn(&T) -> f64) -> f64 {
     values.iter().map(of).sum::<f64>() / float(values.len().max(1) as u64)
 }
 
-fn speed<O: Trees>(run: &Played<'_, O>) -> Speed {
-    let events = f64::max(float(run.counts.events), 1.0);
-    let planner = float(run.stopwatch.nanos);
-    let all = run.spent.clock.as_secs_f64() * 1e9;
-    Speed {
-        planner_ns_per_event: planner / events,
-        simulator_ns_per_event: (all - planner) / events,
-        events_per_processor_second: events / run.spent.processor.as_secs_f64(),
-    }
-}
-
 fn latency_of<O: Trees>(run: &Played<'_, O>, seed: u64) -> Latency {
     let mut rng = SimRng::new(seed).stream("latency", 0);
-    let trees = run.trees.iter();
-    let roots: u32 = trees.map(|tree| run.overlay.root_count(*tree)).sum();
-    let roots = roots / u32::from(run.scenario.channel.stripes);
-    let viewers = run.audience.viewers_here;
-    let depths = bounds::depths(viewers, roots, &run.audience.all_capacities());
-    let mut latency = Latency {
-        least_cdf: latency::formula(run.scenario, &depths, viewers),
-        ..Latency::default()
-    };
-    latency.set(&latency::sample(run, &mut rng));
-    latency
+    let sorted = latency::sample(run, &mut rng);
+    let at = |percent: usize| sorted.get(sorted.len() * percent / 100).copied().unwrap_or(0.0);
+    Latency { p50_ms: at(50), p99_ms: at(99) }
 }
 
 #[expect(clippy::cast_precision_loss, reason = "counts of one run")]

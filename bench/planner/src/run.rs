@@ -1,82 +1,16 @@
-//! A run: a scenario, a seed, and the planner or baseline that builds the trees.
+//! A run: a scenario, a seed, and the checks to make.
 
 use std::time::Duration;
 
-use clap::ValueEnum;
 use espalier_orchestrator_core::channel::CellSize;
 use espalier_orchestrator_core::standalone::Planner;
 use espalier_orchestrator_core::{Policy, PolicyDraft, PolicyError, TrackIndex, TrackInfo};
 
-use super::baselines::{Baseline, Rule};
 use super::cells::Cells;
 use super::driver::Driver;
 use super::overlay::Overlay;
-use super::relay::{self, RelayRun};
 use super::report::Report;
 use super::scenario::Scenario;
-
-/// What builds the trees.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Subject {
-    /// Production's planner.
-    Planner,
-    /// Production's division into cells of this size, with a planner for each.
-    Cells(u32),
-    /// A baseline that the planner is compared with.
-    Baseline(Rule),
-}
-
-impl Subject {
-    /// Returns the name that reports use.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Planner => "planner",
-            Self::Cells(_) => "cells",
-            Self::Baseline(Rule::Random) => "random",
-            Self::Baseline(Rule::MinimumDepth) => "minimum-depth",
-            Self::Baseline(Rule::Rost) => "rost",
-            Self::Baseline(Rule::Nobody) => "nobody",
-        }
-    }
-}
-
-/// What carries the stream.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum Engine {
-    /// A fluid model of the peers, with production's planner; for up to millions of viewers
-    Fluid,
-    /// Production's relay engines and channel engine; for up to some thousands of viewers
-    Relay,
-}
-
-impl Engine {
-    /// The maximum number of viewers with real relay engines. More would need more memory than most
-    /// machines have.
-    pub const MAX_RELAYS: u32 = 10_000;
-}
-
-/// Why a run could not start.
-#[derive(Debug, thiserror::Error)]
-pub enum RunError {
-    /// The scenario's channel does not have a valid policy.
-    #[error("the scenario's channel does not have a valid policy")]
-    Policy(#[from] PolicyError),
-    /// The scenario has too many viewers for real relay engines.
-    #[error(
-        "{peers} viewers are too many for real engines, which support up to {}: use the fluid model",
-        Engine::MAX_RELAYS
-    )]
-    TooMany {
-        /// The number of viewers in the scenario, including a flash crowd.
-        peers: u64,
-    },
-    /// The requested option needs the fluid model.
-    #[error("{what} needs the fluid model")]
-    FluidOnly {
-        /// The requested option.
-        what: &'static str,
-    },
-}
 
 /// The settings of a run.
 #[derive(Debug, Clone)]
@@ -85,12 +19,10 @@ pub struct PlannerRun {
     pub scenario: Scenario,
     /// The seed of all random numbers.
     pub seed: u64,
-    /// What builds the trees.
-    pub subject: Subject,
-    /// What carries the stream: a model of the peers, or their real relay engines.
-    pub engine: Engine,
-    /// The number of events between two checks of the planner's invariants; `None` disables the
-    /// checks. With the fluid model, they are also checked at the end.
+    /// Divides the audience into cells of this size. With `None`, one planner has all viewers.
+    pub cell_size: Option<u32>,
+    /// The number of events between two checks of the planner's invariants. They are always
+    /// checked at the end.
     pub check_every: Option<u64>,
     /// Rebuilds the planner from its snapshot four times during the run, then repeats the whole
     /// run. All states must be equal.
@@ -98,27 +30,16 @@ pub struct PlannerRun {
 }
 
 impl PlannerRun {
-    /// Creates a run of production's planner with the fluid model, without checks on the way.
+    /// Creates a run with one cell and without checks on the way.
     pub fn new(scenario: Scenario, seed: u64) -> Self {
-        Self {
-            scenario,
-            seed,
-            subject: Subject::Planner,
-            engine: Engine::Fluid,
-            check_every: None,
-            replay_from_snapshot: false,
-        }
+        Self { scenario, seed, cell_size: None, check_every: None, replay_from_snapshot: false }
     }
 
     /// Runs the scenario and returns the report. Calls `progress` with the completed fraction.
     ///
     /// # Errors
-    /// If the channel's policy is invalid, or if real relay engines do not support the number of
-    /// viewers or a requested option.
-    pub fn play(&self, mut progress: impl FnMut(f64)) -> Result<Report, RunError> {
-        if self.engine == Engine::Relay {
-            return self.play_relays(progress);
-        }
+    /// If the channel's policy is invalid.
+    pub fn play(&self, mut progress: impl FnMut(f64)) -> Result<Report, PolicyError> {
         if !self.replay_from_snapshot {
             return self.play_once(progress);
         }
@@ -129,66 +50,28 @@ impl PlannerRun {
         Ok(report)
     }
 
-    fn play_relays(&self, progress: impl FnMut(f64)) -> Result<Report, RunError> {
-        let fluid_only = [
-            (self.subject != Subject::Planner, "a run with cells or with another policy"),
-            (self.replay_from_snapshot, "a replay from snapshots"),
-        ];
-        if let Some((_, what)) = fluid_only.into_iter().find(|(asked, _)| *asked) {
-            return Err(RunError::FluidOnly { what });
-        }
-        let crowd = self.scenario.arrivals.flash.map_or(0, |flash| flash.peers);
-        let peers = u64::from(self.scenario.peers) + u64::from(crowd);
-        if peers > u64::from(Engine::MAX_RELAYS) {
-            return Err(RunError::TooMany { peers });
-        }
-        let counted = self.scenario.channel.overhead_permille;
-        let policy = self.policy(counted.max(relay::OVERHEAD_PERMILLE))?;
-        let (scenario, tracks) = (&self.scenario, self.tracks());
-        let run = RelayRun::new(scenario, self.seed, policy, tracks, self.check_every);
-        Ok(run.play(self.seed, progress))
-    }
-
-    fn play_once(&self, progress: impl FnMut(f64)) -> Result<Report, RunError> {
-        let channel = &self.scenario.channel;
-        match self.subject {
-            Subject::Planner => {
-                let planner = Planner::new(
-                    self.policy(channel.overhead_permille)?,
-                    &self.tracks(),
-                    Duration::ZERO,
-                );
-                Ok(self.drive(planner, progress))
-            }
-            Subject::Cells(size) => {
-                let policy = self.policy(channel.overhead_permille)?;
-                Ok(self.drive(Cells::new(policy, self.tracks(), CellSize(size)), progress))
-            }
-            Subject::Baseline(rule) => {
-                let track = &channel.tracks[0];
-                let cost = track.rate_bps * u64::from(channel.overhead_permille) / 1000;
-                let most = channel.max_relay_children.unwrap_or(channel.max_children);
-                let target = self.scenario.target_roots();
-                let baselines = Baseline::new(rule, cost, most, target, self.seed);
-                Ok(self.drive(baselines, progress))
-            }
-        }
+    fn play_once(&self, progress: impl FnMut(f64)) -> Result<Report, PolicyError> {
+        let (policy, tracks) = (self.policy()?, self.tracks());
+        Ok(match self.cell_size {
+            None => self.drive(Planner::new(policy, &tracks, Duration::ZERO), progress),
+            Some(size) => self.drive(Cells::new(policy, tracks, CellSize(size)), progress),
+        })
     }
 
     fn drive(&self, overlay: impl Overlay, progress: impl FnMut(f64)) -> Report {
         let mut driver = Driver::new(self, overlay);
         driver.play(progress);
-        Report::of(&driver.played(), self.subject.name(), self.seed)
+        Report::of(&driver.played(), self.seed)
     }
 
-    fn policy(&self, overhead_permille: u32) -> Result<Policy, PolicyError> {
+    fn policy(&self) -> Result<Policy, PolicyError> {
         let channel = &self.scenario.channel;
         let children = channel.max_relay_children.unwrap_or(channel.max_children);
         Policy::validate(&PolicyDraft {
             target_roots: Some(self.scenario.target_roots()),
             max_planned_roots: self.scenario.cdn_budget(),
             max_depth: Some(channel.max_depth),
-            overhead_permille: Some(overhead_permille),
+            overhead_permille: Some(channel.overhead_permille),
             max_children: Some(u32::from(channel.stripes) * children),
             stripes: Some(u32::from(channel.stripes)),
             // Peers do not report here. The audiences of `peer/network` test the learning.

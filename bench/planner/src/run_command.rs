@@ -1,10 +1,10 @@
-//! `planner-bench run`: runs a scenario, prints the results, and writes the report and its plots.
+//! `planner-bench run`: runs a scenario, prints the results, and writes the report.
 
 use std::path::PathBuf;
 
 use clap::Args;
 use espalier_orchestrator_core::channel::CellSize;
-use espalier_planner_bench::{Engine, PlannerRun, Report, Rule, Scenario, Subject, draw};
+use espalier_planner_bench::{PlannerRun, Report, Scenario};
 use espalier_process::{Failure, OrFail as _, say};
 use indicatif::{ProgressBar, ProgressStyle};
 
@@ -33,21 +33,10 @@ pub(crate) struct RunArguments {
     /// The number of stripes of each track, instead of the scenario's
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=8))]
     stripes: Option<u8>,
-    /// What carries the stream: a fluid model of the peers, or the real relay engines, for up to
-    /// some thousands of peers
-    #[arg(long, value_enum, default_value_t = Engine::Fluid)]
-    engine: Engine,
-    /// Also run the same audience with random, minimum-depth and ROST trees, and with the fluid
-    /// model if the engines are real
-    #[arg(long)]
-    compare: bool,
     /// Divide the audience into cells of this size, as a node does with 4000. That is the default
     /// for more than 8000 viewers; one planner has all viewers of a smaller audience
     #[arg(long, value_parser = clap::value_parser!(u32).range(4..=8_000))]
     cell_size: Option<u32>,
-    /// Let the CDN feed everyone, to measure the simulator's own cost
-    #[arg(long, conflicts_with = "compare")]
-    nobody: bool,
     /// Check the planner's invariants after every such number of events
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     check_every: Option<u64>,
@@ -58,9 +47,6 @@ pub(crate) struct RunArguments {
     /// Write the report to this file, as JSON
     #[arg(long)]
     report: Option<PathBuf>,
-    /// Draw plots into this directory, as SVG
-    #[arg(long)]
-    plots: Option<PathBuf>,
 }
 
 /// Runs the scenario.
@@ -77,34 +63,31 @@ pub(crate) fn run(arguments: &RunArguments) -> Result<(), Failure> {
     scenario.seconds = arguments.seconds.unwrap_or(scenario.seconds);
     scenario.warm_seconds = arguments.warm_seconds.unwrap_or(scenario.warm_seconds);
     scenario.channel.stripes = arguments.stripes.unwrap_or(scenario.channel.stripes);
-    let mut reports = Vec::new();
-    for (subject, engine) in subjects(arguments, &scenario) {
-        let report = with_progress(&PlannerRun {
-            subject,
-            engine,
-            check_every: arguments.check_every,
-            replay_from_snapshot: arguments.replay_from_snapshot,
-            ..PlannerRun::new(scenario.clone(), arguments.seed)
-        })?;
-        say(summary(&report)?);
-        reports.push(report);
-    }
+    let is_large = most_viewers(&scenario) > 2 * CellSize::DEFAULT.0;
+    let usual = (is_large && !arguments.replay_from_snapshot).then_some(CellSize::DEFAULT.0);
+    let report = with_progress(&PlannerRun {
+        cell_size: arguments.cell_size.or(usual),
+        check_every: arguments.check_every,
+        replay_from_snapshot: arguments.replay_from_snapshot,
+        ..PlannerRun::new(scenario, arguments.seed)
+    })?;
+    let summary = Report { series: Vec::new(), ..report.clone() };
+    say(toml::to_string(&summary).or_fail("the report cannot be written as TOML")?);
     if let Some(file) = &arguments.report {
-        let text = json(&reports).or_fail("the report cannot be written as JSON")?;
+        let text =
+            serde_json::to_vec_pretty(&report).or_fail("the report cannot be written as JSON")?;
         std::fs::write(file, text).or_fail(format!("{} cannot be written", file.display()))?;
     }
-    if let Some(directory) = &arguments.plots {
-        draw(&reports, directory).or_fail("the plots cannot be drawn")?;
-    }
-    all_sound(&reports)
+    expect_sound(&report)
 }
 
-/// Fails if a run has findings.
-pub(crate) fn all_sound<'a>(reports: impl IntoIterator<Item = &'a Report>) -> Result<(), Failure> {
-    let findings = reports.into_iter().flat_map(|report| &report.findings);
-    match findings.count() {
-        0 => Ok(()),
-        count => Err(Failure::failed(format!("{count} invariants were violated"))),
+/// Fails if a run has violated an invariant.
+pub(crate) fn expect_sound(report: &Report) -> Result<(), Failure> {
+    match report.findings.first() {
+        None => Ok(()),
+        Some(first) => {
+            Err(Failure::failed(format!("{} violated an invariant: {first}", report.scenario)))
+        }
     }
 }
 
@@ -115,31 +98,11 @@ pub(crate) fn most_viewers(scenario: &Scenario) -> u32 {
     scenario.peers.saturating_mul(growth).saturating_add(crowd)
 }
 
-fn subjects(arguments: &RunArguments, scenario: &Scenario) -> Vec<(Subject, Engine)> {
-    if arguments.nobody {
-        return vec![(Subject::Baseline(Rule::Nobody), arguments.engine)];
-    }
-    let is_large = most_viewers(scenario) > 2 * CellSize::DEFAULT.0;
-    let usual = (is_large && !arguments.replay_from_snapshot && arguments.engine == Engine::Fluid)
-        .then_some(CellSize::DEFAULT.0);
-    let planner = arguments.cell_size.or(usual).map_or(Subject::Planner, Subject::Cells);
-    let mut subjects = vec![(planner, arguments.engine)];
-    if arguments.compare && arguments.engine == Engine::Relay {
-        subjects.push((Subject::Planner, Engine::Fluid));
-    }
-    // The baselines support only a single tree.
-    if arguments.compare && scenario.is_one_tree() {
-        let rules = [Rule::Random, Rule::MinimumDepth, Rule::Rost];
-        subjects.extend(rules.map(|rule| (Subject::Baseline(rule), Engine::Fluid)));
-    }
-    subjects
-}
-
 pub(crate) fn with_progress(run: &PlannerRun) -> Result<Report, Failure> {
     let style = ProgressStyle::with_template("{msg} {wide_bar} {percent}% {eta}");
     let bar = ProgressBar::new(1000)
         .with_style(style.or_fail("the progress cannot be shown")?)
-        .with_message(format!("{}, {}", run.scenario.name, run.subject.name()));
+        .with_message(run.scenario.name.clone());
     let mut per_mille = 0;
     let report = run.play(|part| {
         while f64::from(per_mille) < part * 1000.0 {
@@ -149,23 +112,4 @@ pub(crate) fn with_progress(run: &PlannerRun) -> Result<Report, Failure> {
     });
     bar.finish_and_clear();
     report.or_fail("the scenario cannot be run")
-}
-
-/// Serializes the first report. The others are added to it as `compared_with`.
-fn json(reports: &[Report]) -> Result<Vec<u8>, serde_json::Error> {
-    let mut value = serde_json::to_value(reports.first())?;
-    if let Some(map) = value.as_object_mut().filter(|_| reports.len() > 1) {
-        let compared = serde_json::to_value(&reports[1..])?;
-        map.insert("compared_with".to_owned(), compared);
-    }
-    serde_json::to_vec_pretty(&value)
-}
-
-/// Returns the report as TOML, without the samples and distributions that plots need.
-fn summary(report: &Report) -> Result<String, Failure> {
-    let mut short = report.clone();
-    short.series.clear();
-    short.latency.cdf.clear();
-    short.latency.least_cdf.clear();
-    toml::to_string(&short).or_fail("the report cannot be written as TOML")
 }

@@ -40,8 +40,11 @@ pub(crate) fn three_nodes() -> Setup {
 /// Returns the number in an environment variable, or `otherwise` if the variable is not set.
 /// Scenarios use it for repetitions and for durations in seconds.
 pub(crate) fn times(variable: &str, otherwise: u32) -> u32 {
-    let text = std::env::var(variable).ok();
-    text.and_then(|text| text.parse().ok()).unwrap_or(otherwise)
+    let Ok(text) = std::env::var(variable) else { return otherwise };
+    text.parse()
+        .ok()
+        .filter(|it| *it > 0)
+        .unwrap_or_else(|| panic!("{variable} is not a positive number"))
 }
 
 /// The twelve peers, the edges of their tree, and the additional channels.

@@ -49,13 +49,17 @@ pub(crate) fn tree_of_twelve(scene: &mut Scene, coming: Coming) -> Result<Tree> 
     scene.figures.record("depth", tree.depth())?;
     scene.figures.record("roots", tree.roots().len())?;
     newcomers_took_little(scene)?;
-    // A player starts three segments behind the newest one. If its peer did not have these
-    // segments, it would request them from the CDN.
+    wait_for_backlog(scene)?;
+    scene.wait_for_tree("a settled tree", FORMING, |now| now.roots() == tree.roots())
+}
+
+/// Waits until every peer has the segments with which a player starts, three behind the newest one.
+/// Otherwise the peer would request them from the CDN.
+pub(crate) fn wait_for_backlog(scene: &Scene) -> Result<()> {
     wait_until("every peer has had some segments", FORMING, || {
         let had = |stats: &Stats| stats.objects.iter().filter(|object| object.is_segment()).count();
         Ok(scene.all_stats()?.iter().all(|stats| had(stats) > 4).then_some(()))
-    })?;
-    scene.wait_for_tree("a settled tree", FORMING, |now| now.roots() == tree.roots())
+    })
 }
 
 /// Starts a player at every peer. Returns the name of the only track.
@@ -159,11 +163,13 @@ pub(crate) fn expect_only_roots(scene: &Scene, tree: &Tree, since_ms: i64) -> Re
     // The first peer may be a relay, which does not serve players.
     let player = scene.peers.last().context("a peer")?;
     let taken = scene.cdn.media_by_peer(since_ms)?;
+    let mut checked = 0;
     for (number, rendition) in renditions.iter().enumerate() {
         let track = scene.track_name(player, number)?;
         if !tree.places().iter().any(|place| place.track == track) {
             continue;
         }
+        checked += 1;
         let roots = tree.roots_of(&track);
         for (peer, names) in taken.iter().filter(|(peer, _)| !roots.contains(peer.as_str())) {
             let prefix = format!("{rendition}-");
@@ -171,5 +177,6 @@ pub(crate) fn expect_only_roots(scene: &Scene, tree: &Tree, since_ms: i64) -> Re
             ensure!(names.is_empty(), "{peer} is no root of {track} and took {names:?}");
         }
     }
+    ensure!(checked > 0, "the tree has none of the stream's tracks");
     Ok(())
 }

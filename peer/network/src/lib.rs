@@ -45,7 +45,7 @@ pub use internet::{LineSpec, Transport};
 pub use network::{MS, Network, peer};
 pub use node::{Node, PeerMessage};
 pub use origin::{Origin, TARGET};
-pub use planned::{Planned, SentAssignment};
+pub use planned::Planned;
 pub use player::Player;
 pub use rng::{SimRng, mix};
 pub use ways::{Near, Ways};

@@ -11,15 +11,11 @@ use plan::{CellCommand, CellEngine, CellEvent};
 
 use crate::lines::SHORT;
 use crate::network::Network;
-use crate::node::PeerMessage;
 use crate::queue::Action;
 use crate::ways::{Near, Ways};
 
 /// The time that messages between a peer and the planner take.
 pub(crate) const STEP: Duration = Duration::from_millis(10);
-
-/// An assignment, and the peer that receives it.
-pub type SentAssignment = (PeerId, plan::Assignment);
 
 /// A channel with its planner and its peers on a network.
 #[derive(Debug)]
@@ -33,7 +29,6 @@ pub struct Planned<W = Near> {
     /// The maximum upload rate that each peer reported, in bit/s.
     claims: BTreeMap<PeerId, u64>,
     tick: Option<Duration>,
-    unsent: Vec<SentAssignment>,
     /// The number of events since the last check of the invariants, and the number after which they
     /// are checked.
     unchecked: (u64, Option<u64>),
@@ -58,7 +53,6 @@ impl<W: Ways> Planned<W> {
             entries: 0,
             claims: BTreeMap::new(),
             tick: None,
-            unsent: Vec::new(),
             unchecked: (0, check_every),
             findings: Vec::new(),
         };
@@ -66,16 +60,9 @@ impl<W: Ways> Planned<W> {
         planned
     }
 
-    /// Passes an event to the planner and sends the resulting assignments to the peers. Returns
-    /// these assignments.
-    pub fn event(&mut self, event: CellEvent) -> Vec<SentAssignment> {
-        self.decide(event);
-        self.send()
-    }
-
-    /// Passes an event to the planner and commits its decisions at once. The peers do not receive
-    /// their assignments yet.
-    pub fn decide(&mut self, event: CellEvent) {
+    /// Passes an event to the planner, commits its decisions at once, and sends the resulting
+    /// assignments to the peers.
+    pub fn event(&mut self, event: CellEvent) {
         let now = self.network.now;
         if let CellEvent::SessionOpened(opened) = &event {
             self.claims.insert(opened.peer, opened.upload_bps);
@@ -90,7 +77,8 @@ impl<W: Ways> Planned<W> {
                     self.engine.handle(committed, now);
                 }
                 CellCommand::Assign { peer, assignment } => {
-                    self.unsent.push((peer, assignment));
+                    let upload_bps = self.claims.get(&peer).copied().unwrap_or(0);
+                    self.tell(peer, Event::Assignment { assignment, upload_bps });
                 }
                 // Commits never fail in this simulation.
                 CellCommand::Raise(_) | CellCommand::Rebuild => {}
@@ -98,19 +86,6 @@ impl<W: Ways> Planned<W> {
         }
         self.tick = self.engine.poll_timeout();
         self.check();
-    }
-
-    /// Sends all pending assignments to the peers and returns them.
-    pub fn send(&mut self) -> Vec<SentAssignment> {
-        let assignments = core::mem::take(&mut self.unsent);
-        assignments.iter().for_each(|assignments| self.send_one(assignments));
-        assignments
-    }
-
-    /// Sends an assignment to a peer. It may be repeated.
-    pub fn send_one(&mut self, (peer, assignment): &SentAssignment) {
-        let upload_bps = self.claims.get(peer).copied().unwrap_or(0);
-        self.tell(*peer, Event::Assignment { assignment: assignment.clone(), upload_bps });
     }
 
     fn tell(&mut self, peer: PeerId, event: Event) {
@@ -131,24 +106,13 @@ impl<W: Ways> Planned<W> {
         }
     }
 
-    /// Returns when the planner needs the next [`CellEvent::Tick`].
-    #[must_use]
-    pub fn next_tick(&self) -> Option<Duration> {
-        self.tick
-    }
-
-    /// Runs the network until this time. Returns the peers' messages with their times.
-    pub fn listen_until(&mut self, end: Duration) -> Vec<(Duration, PeerId, PeerMessage)> {
-        self.network.run_until(end);
-        self.network.take_messages()
-    }
-
     /// Runs the network and the planner for this duration, with messages in both directions.
     /// Messages that arrive together are passed to the planner in the order of their peers.
     pub fn run_for(&mut self, time: Duration) {
         let end = self.network.now + time;
         while self.network.now < end {
-            let mut messages = self.listen_until(self.network.now + STEP);
+            self.network.run_for(STEP);
+            let mut messages = self.network.take_messages();
             messages.sort_by_key(|(_, peer, message)| (*peer, message.rank()));
             if self.tick.is_some_and(|at| at <= self.network.now) {
                 self.event(CellEvent::Tick);
@@ -170,7 +134,7 @@ impl<W: Ways> Planned<W> {
 
     /// Sends a peer's message to the planner.
     pub(crate) fn report(&mut self, from: PeerId, event: CellEvent) {
-        let Some(lines) = &mut self.network.lines else { return drop(self.event(event)) };
+        let Some(lines) = &mut self.network.lines else { return self.event(event) };
         let connects = matches!(event, CellEvent::SessionOpened(_));
         lines.send_to_node(from, connects, Action::Plan(Box::new(event)), self.network.now);
     }

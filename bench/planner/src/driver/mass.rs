@@ -45,8 +45,6 @@ impl<O: Overlay> Driver<O> {
             peers: lost.len() as u64,
             orphan_heads: self.orphans.len() as u64,
             edges: self.counts.edges - before,
-            slices: self.stopwatch.calls(Kind::Mass),
-            worst_slice_ms: self.stopwatch.quantile_us(Kind::Mass, 1.0) / 1000.0,
         });
     }
 }

@@ -1,4 +1,4 @@
-//! The run with the fluid model: viewers join and leave on virtual time, and the planner receives
+//! Drives a run: viewers join and leave on virtual time, and the planner receives
 //! these events.
 //!
 //! ```text
@@ -32,7 +32,7 @@ use crate::report::Played;
 use crate::run::PlannerRun;
 use crate::samples::Samples;
 use crate::scenario::Scenario;
-use crate::stopwatch::{Kind, Moment, Spent, Stopwatch};
+use crate::stopwatch::{Kind, Stopwatch};
 use espalier_peer_network::SimRng;
 
 /// A scheduled event.
@@ -58,7 +58,7 @@ struct Orphan {
     standby: Option<SourceSlot>,
 }
 
-/// A run of one scenario with the fluid model.
+/// A run of one scenario.
 #[derive(Debug)]
 pub(crate) struct Driver<O> {
     scenario: Scenario,
@@ -80,15 +80,12 @@ pub(crate) struct Driver<O> {
     measurement_start: u32,
     tick_at: u32,
     rng: SimRng,
-    /// The number of events between two checks of the planner's invariants; `None` disables them.
+    /// The number of events between two checks of the planner's invariants.
     check_every: Option<u64>,
     /// Whether the planner is rebuilt from its snapshot during the run and compared.
     replays: bool,
     rebuilds: Vec<Replay>,
     findings: Vec<String>,
-    observing: Spent,
-    /// The time that the measurement took, without the time for taking samples.
-    spent: Spent,
 }
 
 impl<O: Overlay> Driver<O> {
@@ -124,8 +121,6 @@ impl<O: Overlay> Driver<O> {
             replays: run.replay_from_snapshot,
             rebuilds: Vec::new(),
             findings: Vec::new(),
-            observing: Spent::default(),
-            spent: Spent::default(),
         }
     }
 
@@ -140,10 +135,8 @@ impl<O: Overlay> Driver<O> {
             self.run_until(pause);
             progress(f64::from(pause) / f64::from(end) * 0.5);
         }
-        self.stopwatch.reset();
+        self.stopwatch = Stopwatch::new();
         self.counts.restart();
-        self.observing = Spent::default();
-        let started = Moment::now();
         while self.now < end {
             let pause = self.samples.next_at().min(end);
             self.run_until(pause);
@@ -153,7 +146,6 @@ impl<O: Overlay> Driver<O> {
             self.replay(passed);
             progress(0.5 + passed / 2.0);
         }
-        self.spent = started.spent().without(self.observing);
         self.check();
     }
 
@@ -171,7 +163,6 @@ impl<O: Overlay> Driver<O> {
             rebuilds: &self.rebuilds,
             findings: &self.findings,
             now: self.now,
-            spent: self.spent,
         }
     }
 

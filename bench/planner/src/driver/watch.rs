@@ -2,7 +2,6 @@
 
 use super::Driver;
 use crate::overlay::Overlay;
-use crate::stopwatch::Moment;
 
 impl<O: Overlay> Driver<O> {
     pub(super) fn check_now_and_then(&mut self) {
@@ -15,30 +14,25 @@ impl<O: Overlay> Driver<O> {
     }
 
     pub(super) fn check(&mut self) {
-        if self.check_every.is_some() && self.findings.is_empty() {
+        if self.findings.is_empty() {
             self.findings.extend(self.overlay.findings());
         }
     }
 
-    /// Rebuilds the planner from its snapshot after each quarter of the measurement. The measured
-    /// time excludes this.
+    /// Rebuilds the planner from its snapshot after each quarter of the measurement.
     pub(super) fn replay(&mut self, passed: f64) {
         let due = f64::from(u32::try_from(self.rebuilds.len()).unwrap_or(u32::MAX)) + 1.0;
         if !self.replays || passed * 4.0 < due {
             return;
         }
-        let started = Moment::now();
         if let Some(replay) = self.overlay.replay(super::millis(self.now)) {
             self.findings.extend(replay.findings.iter().cloned());
             self.rebuilds.push(replay);
         }
-        self.observing.add(started.spent());
     }
 
-    /// Takes a sample of the trees and the audience. The measured time excludes this.
+    /// Takes a sample of the trees and the audience.
     pub(super) fn observe(&mut self) {
-        let started = Moment::now();
         self.samples.take(&self.overlay, &self.audience, &self.trees, self.now, &self.counts);
-        self.observing.add(started.spent());
     }
 }

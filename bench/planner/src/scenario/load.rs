@@ -115,12 +115,6 @@ impl Scenario {
         budget.map(|budget| self.of_the_peers(budget))
     }
 
-    /// Returns the payload rate of the most expensive track.
-    pub(crate) fn highest_rate_bps(&self) -> u64 {
-        let rates = self.channel.tracks.iter().map(|track| track.rate_bps);
-        rates.max().unwrap_or(0)
-    }
-
     fn of_the_peers(&self, per_million: u32) -> u32 {
         let part = u64::from(self.peers) * u64::from(per_million);
         u32::try_from(part / 1_000_000).unwrap_or(u32::MAX).max(1)
@@ -133,11 +127,6 @@ impl Scenario {
         tracks
             .flat_map(|(track, _)| (0..self.channel.stripes).map(move |stripe| tree(track, stripe)))
             .collect()
-    }
-
-    /// Returns whether the channel has a single track with a single stripe.
-    pub fn is_one_tree(&self) -> bool {
-        self.channel.tracks.len() == 1 && self.channel.stripes == 1
     }
 
     fn problem(&self) -> Option<String> {

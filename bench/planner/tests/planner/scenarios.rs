@@ -2,7 +2,7 @@
 //! throughout, and the same seed must give the same run.
 
 use super::without_timings;
-use espalier_planner_bench::{Engine, PlannerRun, Report, Rule, Scenario, Subject};
+use espalier_planner_bench::{PlannerRun, Report, Scenario};
 
 fn small(name: &str, peers: u32, seconds: u32) -> Scenario {
     let mut scenario = Scenario::load(name).unwrap().with_peers(peers);
@@ -16,15 +16,9 @@ fn small(name: &str, peers: u32, seconds: u32) -> Scenario {
     scenario
 }
 
-fn play(scenario: Scenario, seed: u64, subject: Subject, check_every: Option<u64>) -> Report {
-    let run = PlannerRun {
-        scenario,
-        seed,
-        subject,
-        engine: Engine::Fluid,
-        check_every,
-        replay_from_snapshot: false,
-    };
+fn play(scenario: Scenario, seed: u64, check_every: Option<u64>) -> Report {
+    let run =
+        PlannerRun { scenario, seed, cell_size: None, check_every, replay_from_snapshot: false };
     run.play(|_| {}).unwrap()
 }
 
@@ -32,7 +26,7 @@ fn play(scenario: Scenario, seed: u64, subject: Subject, check_every: Option<u64
 fn every_scenario_keeps_the_planner_s_invariants() {
     for name in Scenario::built_in() {
         let peers = if name == "flash-warm" || !name.starts_with("flash") { 300 } else { 10 };
-        let report = play(small(name, peers, 180), 3, Subject::Planner, Some(50));
+        let report = play(small(name, peers, 180), 3, Some(50));
         assert_eq!(report.findings, Vec::<String>::new(), "{name}");
         assert!(report.events > 200, "{name}: {:?}", report.events);
         let ratio = report.ratios.mean_depth.unwrap();
@@ -52,14 +46,10 @@ fn every_scenario_keeps_the_planner_s_invariants() {
 
 #[test]
 fn the_same_seed_is_the_same_run() {
-    let subjects =
-        [Subject::Planner, Subject::Baseline(Rule::Random), Subject::Baseline(Rule::Rost)];
-    for subject in subjects {
-        let run = |seed| play(small("steady", 400, 120), seed, subject, None);
-        let (one, again, other) = (run(5), run(5), run(6));
-        assert_eq!(without_timings(&one), without_timings(&again));
-        assert_ne!(one.state_hash, other.state_hash);
-    }
+    let run = |seed| play(small("steady", 400, 120), seed, None);
+    let (one, again, other) = (run(5), run(5), run(6));
+    assert_eq!(without_timings(&one), without_timings(&again));
+    assert_ne!(one.state_hash, other.state_hash);
 }
 
 #[test]
@@ -68,8 +58,7 @@ fn a_planner_from_a_snapshot_is_the_one_that_went_on() {
         let run = PlannerRun {
             scenario: small(name, 400, 120),
             seed: 5,
-            subject: Subject::Planner,
-            engine: Engine::Fluid,
+            cell_size: None,
             check_every: None,
             replay_from_snapshot: true,
         };
@@ -82,36 +71,24 @@ fn a_planner_from_a_snapshot_is_the_one_that_went_on() {
 }
 
 #[test]
-fn baselines_build_legal_trees_and_are_worse_where_they_should_be() {
-    let run = |rule| play(small("steady", 2_000, 200), 1, Subject::Baseline(rule), Some(500));
-    let (random, shallow) = (run(Rule::Random), run(Rule::MinimumDepth));
-    let rost = run(Rule::Rost);
-    for report in [&random, &shallow, &rost] {
-        assert_eq!(report.findings, Vec::<String>::new(), "{}", report.policy);
-    }
-    assert!(random.averages.mean_depth > shallow.averages.mean_depth);
-    assert!(rost.planned_moves_per_viewer_hour > shallow.planned_moves_per_viewer_hour);
-}
-
-#[test]
 fn a_region_that_vanishes_is_worked_off_in_slices() {
     let mut scenario = small("region-loss", 2_000, 120);
-    let report = play(scenario.clone(), 2, Subject::Planner, Some(1));
+    let report = play(scenario.clone(), 2, Some(1));
     assert_eq!(report.findings, Vec::<String>::new());
     let mass = report.mass_event.unwrap();
     assert!((200..450).contains(&mass.peers), "{mass:?}");
     assert!(mass.orphan_heads > 0 && mass.edges + 20 >= mass.orphan_heads, "{mass:?}");
     scenario.loss = None;
-    let whole = play(scenario, 2, Subject::Planner, None);
+    let whole = play(scenario, 2, None);
     assert!(whole.averages.viewers > report.averages.viewers);
 }
 
 #[test]
 fn stripes_make_more_of_the_same_uplinks() {
     let mut scenario = small("free-riders", 1_000, 60);
-    let one = play(scenario.clone(), 1, Subject::Planner, Some(500));
+    let one = play(scenario.clone(), 1, Some(500));
     scenario.channel.stripes = 4;
-    let four = play(scenario, 1, Subject::Planner, Some(500));
+    let four = play(scenario, 1, Some(500));
     for report in [&one, &four] {
         assert_eq!(report.findings, Vec::<String>::new());
         assert!(report.ratios.mean_depth.is_some_and(|ratio| ratio >= 1.0 - 1e-9));
@@ -121,18 +98,12 @@ fn stripes_make_more_of_the_same_uplinks() {
 }
 
 #[test]
-fn without_a_planner_the_cdn_feeds_every_viewer() {
-    let report = play(small("steady", 500, 60), 1, Subject::Baseline(Rule::Nobody), None);
-    assert!((report.averages.roots - report.averages.viewers).abs() < 20.0);
-}
-
-#[test]
 fn cells_have_sound_trees_and_about_the_same_offload() {
     for name in ["steady", "region-loss", "final-whistle"] {
         let mut scenario = Scenario::load(name).unwrap().with_peers(8_000);
         (scenario.past_seconds, scenario.warm_seconds) = (2_000, 30);
         let whole = PlannerRun { check_every: Some(20_000), ..PlannerRun::new(scenario, 1) };
-        let divided = PlannerRun { subject: Subject::Cells(1_000), ..whole.clone() };
+        let divided = PlannerRun { cell_size: Some(1_000), ..whole.clone() };
         let [whole, divided] = [whole, divided].map(|run| run.play(|_| ()).unwrap());
         assert_eq!(divided.findings, [""; 0], "{name}");
         assert!(divided.cells > Some(1) && divided.largest_cell < Some(1_100), "{name}");

@@ -38,10 +38,10 @@ fn bursts_and_a_busy_disk_bring_no_election() -> Result<()> {
             let now = terms(scene)?;
             ensure!(now == before, "an election: {before:?} became {now:?}");
         }
+        ensure!(joins > 0, "the cluster was not under load");
         scene.figures.record("span_s", span.as_secs())?;
         scene.figures.record("joins_of_the_load", joins)?;
         scene.figures.record("busy_disk_mib", disk.stop()?)?;
-        scene.figures.record("false_elections", 0)?;
         stage.expect_same_edges(&scene.cli)?;
         stage.expect_nobody_noticed(scene)
     })

@@ -20,6 +20,7 @@ fn all_disks_are_lost_and_the_audience_plays_on() -> Result<()> {
         watch_everyone(scene, &tree)?;
         scene.play_on(3)?;
         let keys = scene.cli.channel(CHANNEL)?["public_keys"].clone();
+        ensure!(keys.get(0).is_some(), "the channel has no keys");
         let file = scene.directory().join("a.backup").display().to_string();
         scene.cli.text(&["cluster", "backup", &file])?;
         // Change the cluster after the backup, so that peers know a state that the backup does not
@@ -43,7 +44,7 @@ fn all_disks_are_lost_and_the_audience_plays_on() -> Result<()> {
         eprintln!("everybody was back {:.1?} after the restore began", began.elapsed());
         ensure!(scene.cli.channel(CHANNEL)?["public_keys"] == keys, "other keys");
         scene.play_on(3)?;
-        ensure!(scene.expect_flawless("seg")? > 0, "nothing was compared");
+        scene.expect_flawless("seg")?;
         for stats in scene.all_stats()? {
             let stalls = stats.playout.stalls;
             ensure!(stalls == 0, "{} stalled {stalls} times", stats.peer);

@@ -98,6 +98,7 @@ fn a_rolling_restart(scene: &mut Scene, stage: &mut Stage) -> Result<()> {
     stage.expect_same_edges(&scene.cli)?;
     scene.figures.record_sample("restart.stop_ms", &took)?;
     scene.figures.record("restart.arrivals_in_the_busiest_second", busiest)?;
+    ensure!(busiest > 0, "the metrics show no peer that moved");
     ensure!(busiest <= MOVES_PER_SECOND, "{busiest} peers came to one node in a second");
     Ok(())
 }
@@ -233,7 +234,7 @@ impl Known {
         let channel = scene.cli.channel(CHANNEL)?;
         Ok(Self {
             channels: names.with_context(|| format!("names in {list}"))?.into(),
-            public_keys: channel.get("public_keys").cloned().unwrap_or_default(),
+            public_keys: channel.get("public_keys").cloned().context("public keys")?,
             token: scene.invitation().token.clone(),
         })
     }
@@ -268,8 +269,9 @@ fn expect_return(scene: &mut Scene, stage: &mut Stage, before: &Known) -> Result
     ensure!(now.channels == before.channels, "{} became {}", before.channels, now.channels);
     ensure!(now.public_keys == before.public_keys, "the channel's keys changed");
     // A token that was issued before the restart must still be accepted.
-    let door = espalier_e2e::joiner::Door::new(CHANNEL, &before.token)?;
-    stage.joiner.join(&door, &scene.nodes[0].endpoint, TIMEOUT)?.leave();
+    let door =
+        espalier_e2e::joiner::Door { channel: CHANNEL.to_owned(), token: before.token.clone() };
+    stage.joiner.join(&door, &scene.nodes[0].endpoint, TIMEOUT)?;
     scene.wait_for_tree("every peer is back in the tree", TIMEOUT, |_| true)?;
     scene.figures.record("back_in_the_tree_ms", u64::try_from(ready.elapsed().as_millis())?)?;
     stage.expect_same_edges(&scene.cli)

@@ -57,7 +57,6 @@ pub(crate) fn joins(scene: &Scene, stage: &Stage, rounds: u32) -> Result<Vec<f64
                 let began = Instant::now();
                 let joined = stage.joiner.join(door, &endpoint, TIMEOUT)?;
                 took.push(joined.at.duration_since(began).as_secs_f64() * 1000.0);
-                joined.leave();
             }
         }
     }

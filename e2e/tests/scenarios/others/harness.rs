@@ -42,7 +42,10 @@ fn the_stream_reaches_nginx_unchanged_and_is_counted() -> Result<()> {
         names.insert(segment.uri.clone());
     }
     let expected: u64 = names.iter().filter_map(|name| Some(origin.published(name)?.length)).sum();
-    assert_eq!(cdn.peer_bytes_of(&names)?, expected);
+    // nginx logs a request only after it has answered.
+    wait_until("the log has exactly these bytes", TIMEOUT, || {
+        Ok((cdn.peer_bytes_of(&names)? == expected).then_some(()))
+    })?;
 
     origin.set_fault(Fault::Missing)?;
     assert_eq!(get("live.m3u8")?.status, 404);
@@ -125,5 +128,12 @@ fn a_line_is_as_slow_as_it_should_be() -> Result<()> {
     // 500 kB take one second at 4 Mbit/s, minus the burst of the token bucket. Without a limit they
     // take a millisecond.
     assert!(took > Duration::from_millis(700), "{took:?}");
+    Ok(())
+}
+
+#[test]
+fn a_namespace_that_runs_no_test_fails() -> Result<()> {
+    let error = namespaces::enter("misspelled", tempfile::tempdir()?.path()).unwrap_err();
+    assert_eq!(error.to_string(), "no test is called misspelled");
     Ok(())
 }

@@ -5,7 +5,7 @@ use anyhow::{Result, ensure};
 use espalier_e2e::Scene;
 use espalier_e2e::scene::Setup;
 
-use crate::steady::{FORMING, expect_only_roots};
+use crate::steady::{FORMING, expect_only_roots, wait_for_backlog};
 
 #[test]
 fn a_tree_grows_where_there_is_only_ipv6() -> Result<()> {
@@ -16,6 +16,7 @@ fn a_tree_grows_where_there_is_only_ipv6() -> Result<()> {
         let tree = scene.wait_for_tree("four peers below each other", FORMING, |tree| {
             tree.roots().len() == 1 && tree.depth() >= 3
         })?;
+        wait_for_backlog(scene)?;
         let ids: Vec<String> = scene.peers.iter().map(|peer| peer.id.clone()).collect();
         for id in &ids {
             scene.watch(id, 0)?;

@@ -5,7 +5,7 @@ use espalier_e2e::Scene;
 use espalier_e2e::peer::{PeerOptions, Role};
 use espalier_e2e::scene::Setup;
 
-use crate::steady::{FORMING, expect_only_roots};
+use crate::steady::{FORMING, expect_only_roots, wait_for_backlog};
 
 #[test]
 fn a_relay_feeds_consumers() -> Result<()> {
@@ -19,6 +19,7 @@ fn a_relay_feeds_consumers() -> Result<()> {
         })?;
         ensure!(tree.roots().into_iter().eq([relay.as_str()]), "{}", tree.describe());
 
+        wait_for_backlog(scene)?;
         let ids: Vec<String> = scene.peers[1..].iter().map(|peer| peer.id.clone()).collect();
         for id in &ids {
             scene.watch(id, 0)?;

@@ -52,13 +52,14 @@ fn expect_ranges_only(scene: &mut Scene) -> Result<()> {
     let before = scene.all_stats()?;
     let from_ms = scene.play_on(5)?.from_ms;
     let requests = scene.cdn.requests()?;
+    let mut moved = 0;
     for (stats, after) in before.iter().zip(scene.all_stats()?) {
         let roots = sources(stats).filter(|source| *source == Some(CDN)).count();
         let still = sources(&after).filter(|source| *source == Some(CDN)).count();
         let own = |r: &&espalier_e2e::cdn::Request| r.is_peer_media() && r.peer == stats.peer;
         let own: Vec<_> = requests.iter().filter(own).filter(|r| r.at_ms >= from_ms).collect();
         match roots {
-            _ if roots != still => {}
+            _ if roots != still => moved += 1,
             0 => ensure!(own.is_empty(), "{} is no root and took {own:?}", stats.peer),
             STRIPES => {}
             _ => {
@@ -68,6 +69,7 @@ fn expect_ranges_only(scene: &mut Scene) -> Result<()> {
             }
         }
     }
+    ensure!(moved <= PEERS / 2, "{moved} peers changed their roots, and could not be checked");
     let received = |stats: &[Stats]| -> u64 {
         let taken = stats.iter().map(|stats| stats.counters.bytes_from_cdn);
         taken.sum()

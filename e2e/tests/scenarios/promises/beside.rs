@@ -113,18 +113,21 @@ fn join(scene: &Scene, channel: &str, origin: &str) -> Result<Vec<Peer>> {
 fn compare(beside: &Outcomes, alone: &Outcomes) -> Result<()> {
     let (beside, alone) = (by_run(beside)?, by_run(alone)?);
     ensure!(beside.keys().eq(alone.keys()), "other runs of the packager");
+    let mut delivered = 0;
     for (run, alone) in &alone {
         let beside = &beside[run];
         let bounds = |got: &BTreeMap<u64, _>| Some((*got.keys().next()?, *got.keys().last()?));
         let (one, other) = bounds(beside).zip(bounds(alone)).context("no segment")?;
         for number in one.0.max(other.0)..=one.1.min(other.1) {
             let (got, expected) = (beside.get(&number), alone.get(&number));
+            delivered += usize::from(matches!(got, Some(Ok(_))));
             ensure!(
                 got == expected,
                 "segment {run}-{number}: {got:?} beside a tree, {expected:?} without one"
             );
         }
     }
+    ensure!(delivered > UNDISTURBED, "the players have only {delivered} segments in common");
     Ok(())
 }
 

@@ -122,5 +122,6 @@ fn the_demo_forms_a_tree_and_leaves_nothing_behind() -> Result<()> {
     ensure!(number("peers")? >= 12.0, "{report}");
     ensure!(number("max_depth")? >= 4.0, "{report}");
     ensure!(number("offload")? > 0.5, "{report}");
+    ensure!(report["stalls"] == 0, "{report}");
     expect_nothing_left("whole", scene.path())
 }

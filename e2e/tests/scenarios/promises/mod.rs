@@ -4,5 +4,5 @@ mod beside;
 mod commands;
 mod corruption;
 mod outage;
-mod owner;
+pub(crate) mod owner;
 mod tree;

@@ -3,14 +3,19 @@
 
 use std::time::Instant;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use espalier_e2e::Scene;
+use espalier_e2e::scene::Setup;
 
 use crate::stage::{Stage, endpoints_without, owner_of, three_nodes, times, wait_until_whole};
 
 #[test]
 fn a_killed_owner_is_replaced_and_no_viewer_notices() -> Result<()> {
-    Scene::play("cluster_kills", three_nodes(), |scene| {
+    kill_owners("cluster_kills", three_nodes())
+}
+
+pub(crate) fn kill_owners(name: &str, setup: Setup) -> Result<()> {
+    Scene::play(name, setup, |scene| {
         let mut stage = Stage::set(scene)?;
         let load = stage.load(scene)?;
         let kills = times("ESPALIER_E2E_KILLS", 2);
@@ -39,6 +44,7 @@ fn a_killed_owner_is_replaced_and_no_viewer_notices() -> Result<()> {
         wait_until_whole(scene)?;
         stage.expect_same_edges(&scene.cli)?;
         let joins: u64 = load.iter().map(espalier_e2e::joiner::Load::joins).sum();
+        ensure!(load.iter().all(|it| it.joins() > 0), "a group was not under load");
         drop(load);
         scene.figures.record("kills", kills)?;
         scene.figures.record("loaded_groups", stage.doors.len())?;

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use clap::ValueEnum;
-use serde::Serialize;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, ChildStdin, Command};
 use tokio::sync::mpsc;
@@ -24,19 +23,16 @@ pub(crate) struct Run {
     pub(crate) children: u64,
     pub(crate) bits_per_second: u64,
     pub(crate) seconds: u64,
-    pub(crate) workers: usize,
 }
 
 /// The result of a run.
-#[derive(Debug, Clone, Serialize)]
+#[derive(Debug, Clone)]
 pub(crate) struct Cell {
     pub(crate) stack: &'static str,
     pub(crate) mbit_per_second: f64,
     pub(crate) children: u64,
-    pub(crate) gbit_sent: f64,
     /// The share of the expected data that arrived.
     pub(crate) delivered: f64,
-    pub(crate) relay_cpu_seconds: f64,
     pub(crate) relay_cpu_seconds_per_gbit: f64,
     /// The lowest and the highest of that figure over all runs. The gaps, too, are those of all
     /// runs.
@@ -81,7 +77,7 @@ impl Run {
         let name = |value: &str| value.to_lowercase();
         let stack = self.stack.to_possible_value().context("its name")?;
         let mut child = Command::new(std::env::current_exe()?)
-            .args(["--workers", &self.workers.to_string(), "node"])
+            .arg("node")
             .args(["--stack", stack.get_name()])
             .args(["--part", &name(&format!("{part:?}"))])
             .args(["--children", &self.children.to_string()])
@@ -152,9 +148,7 @@ impl Run {
             },
             mbit_per_second: self.bits_per_second as f64 / 1e6,
             children: self.children,
-            gbit_sent: gbit,
             delivered: gbit / expected,
-            relay_cpu_seconds: relay.cpu_seconds,
             relay_cpu_seconds_per_gbit: relay.cpu_seconds / gbit,
             least_per_gbit: relay.cpu_seconds / gbit,
             most_per_gbit: relay.cpu_seconds / gbit,

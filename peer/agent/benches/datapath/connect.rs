@@ -7,7 +7,6 @@ use anyhow::Context;
 use espalier_peer::transport::{
     LinkId, Signal, Transport, TransportConfig, TransportEvent, WebRtcTransport,
 };
-use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -16,10 +15,9 @@ use super::bare::{self, BareLink};
 const LIMIT: Duration = Duration::from_secs(30);
 
 /// The times of one implementation, in milliseconds.
-#[derive(Debug, Clone, Serialize)]
+#[derive(Debug, Clone)]
 pub(crate) struct Times {
     pub(crate) stack: &'static str,
-    pub(crate) links: usize,
     pub(crate) p50_ms: f64,
     pub(crate) p95_ms: f64,
     pub(crate) max_ms: f64,
@@ -32,7 +30,7 @@ impl Times {
             let rank = (times.len() * per_cent).div_ceil(100).max(1) - 1;
             times.get(rank).map_or(f64::NAN, |time| time.as_secs_f64() * 1e3)
         };
-        Self { stack, links: times.len(), p50_ms: at(50), p95_ms: at(95), max_ms: at(100) }
+        Self { stack, p50_ms: at(50), p95_ms: at(95), max_ms: at(100) }
     }
 }
 

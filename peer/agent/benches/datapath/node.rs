@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use super::bare::{self, BareLink};
 use super::meter::{Gaps, cpu_seconds, peak_rss_kib};
 use super::shell::{self, Input, Place, Shell};
-use super::stream::{Cdn, Stream};
+use super::stream::Stream;
 use super::wire::{Envelope, Line, NodeReport};
 
 pub(crate) const SOURCE: u64 = 1;
@@ -118,7 +118,6 @@ fn say(line: &Line) {
 
 async fn ours(args: NodeArgs, mut pipes: Pipes) -> NodeReport {
     let stream = Stream::new(args.bits_per_second);
-    let cdn = Cdn { latency: Duration::ZERO, bits_per_second: args.bits_per_second };
     let config = TransportConfig {
         bind: vec!["127.0.0.1".parse().expect("an address")],
         ..TransportConfig::default()
@@ -130,7 +129,6 @@ async fn ours(args: NodeArgs, mut pipes: Pipes) -> NodeReport {
             let inputs = Shell::start(
                 &place,
                 stream.clone(),
-                cdn,
                 transport.clone(),
                 pipes.signals.clone(),
                 pipes.opened.clone(),
@@ -180,18 +178,12 @@ async fn ours(args: NodeArgs, mut pipes: Pipes) -> NodeReport {
 }
 
 fn places(args: NodeArgs) -> Vec<Place> {
-    let place = |me, source, children, role| Place {
-        me,
-        source,
-        standby: None,
-        children,
-        upload_bps: UPLOAD_BPS,
-        role,
-    };
+    let place =
+        |me, source, children, role| Place { me, source, children, upload_bps: UPLOAD_BPS, role };
     match args.part {
-        Part::Source => vec![place(SOURCE, Source::Cdn, vec![(RELAY, false)], PeerRole::Relay)],
+        Part::Source => vec![place(SOURCE, Source::Cdn, vec![RELAY], PeerRole::Relay)],
         Part::Relay => {
-            let children = args.children().map(|child| (child, false)).collect();
+            let children = args.children().collect();
             vec![place(RELAY, Source::Peer(PeerId(SOURCE)), children, PeerRole::Relay)]
         }
         Part::Children => {

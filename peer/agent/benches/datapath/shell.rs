@@ -18,7 +18,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
 use super::meter::Gaps;
-use super::stream::{Cdn, Stream, TRACK};
+use super::stream::{Stream, TRACK};
 use super::wire::Envelope;
 
 /// An input that does not come from the shell's links.
@@ -44,8 +44,7 @@ pub(crate) struct Outcome {
 pub(crate) struct Place {
     pub(crate) me: u64,
     pub(crate) source: Source,
-    pub(crate) standby: Option<Source>,
-    pub(crate) children: Vec<(u64, bool)>,
+    pub(crate) children: Vec<u64>,
     pub(crate) upload_bps: u64,
     pub(crate) role: PeerRole,
 }
@@ -72,7 +71,6 @@ pub(crate) struct Shell {
     signals: mpsc::UnboundedSender<Envelope>,
     inputs: mpsc::Sender<Input>,
     stream: Stream,
-    cdn: Cdn,
     gaps: Gaps,
     opened: mpsc::UnboundedSender<u64>,
 }
@@ -82,7 +80,6 @@ impl Shell {
     pub(crate) fn start(
         place: &Place,
         stream: Stream,
-        cdn: Cdn,
         transport: Arc<dyn Transport>,
         signals: mpsc::UnboundedSender<Envelope>,
         opened: mpsc::UnboundedSender<u64>,
@@ -105,7 +102,6 @@ impl Shell {
             signals,
             inputs: inputs.clone(),
             stream,
-            cdn,
             gaps,
             opened,
         };
@@ -185,7 +181,7 @@ impl Shell {
                 }
             }
             Command::Fetch(request) => {
-                self.cdn.answer(self.stream.clone(), request, self.inputs.clone());
+                self.stream.clone().answer(request, self.inputs.clone());
             }
             Command::Publish(Publication::Chunk { bytes, .. }) => self.gaps.arrived(bytes.len()),
             Command::CancelFetch { .. }
@@ -321,17 +317,17 @@ fn assignment(place: &Place) -> Assignment {
             stripe: 0,
             stripes: 1,
             source: Some(place.source),
-            standby: place.standby,
+            standby: None,
             make_before_break: false,
         }],
         children: place
             .children
             .iter()
-            .map(|&(peer, standby)| ChildAssignment {
+            .map(|&peer| ChildAssignment {
                 track: track_name(),
                 stripe: 0,
                 peer: PeerId(peer),
-                standby,
+                standby: false,
             })
             .collect(),
         cdn_lease: None,

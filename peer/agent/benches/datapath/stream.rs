@@ -112,28 +112,18 @@ impl Stream {
     pub(crate) fn due(sequence: u64) -> Duration {
         SEGMENT * u32::try_from(sequence).expect("a short run")
     }
-}
 
-/// How the CDN answers a request: after a latency, chunk by chunk at a fixed rate.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Cdn {
-    pub(crate) latency: Duration,
-    pub(crate) bits_per_second: u64,
-}
-
-impl Cdn {
-    /// Answers `request` with updates to `inputs`.
-    pub(crate) fn answer(self, stream: Stream, request: FetchRequest, inputs: mpsc::Sender<Input>) {
+    /// Answers `request` as a CDN would, chunk by chunk at the stream's rate.
+    pub(crate) fn answer(self, request: FetchRequest, inputs: mpsc::Sender<Input>) {
         tokio::spawn(async move {
-            let mut body = stream.segment(request.object.sequence);
+            let mut body = self.segment(request.object.sequence);
             if let Some(range) = request.range {
                 let start = usize::try_from(range.offset).expect("within the segment");
                 let end = start + usize::try_from(range.length).expect("within the segment");
                 body = body.slice(start..end.min(body.len()));
             }
             let id = request.id;
-            let start = Instant::now() + self.latency;
-            sleep_until(start).await;
+            let start = Instant::now();
             let head = FetchUpdate::Started {
                 partial: request.range.is_some(),
                 length: Some(body.len() as u64),

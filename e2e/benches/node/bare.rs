@@ -2,7 +2,6 @@
 //! it stops.
 
 use std::pin::Pin;
-use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use espalier_proto::v1;
@@ -14,8 +13,6 @@ use tokio::sync::watch;
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status, Streaming};
-
-use crate::served::Served;
 
 struct MinimalServer(watch::Receiver<bool>);
 
@@ -78,11 +75,4 @@ pub(crate) async fn serve() -> anyhow::Result<()> {
         } => {}
     }
     Ok(())
-}
-
-/// Starts the server as its own process.
-pub(crate) fn start() -> anyhow::Result<Served> {
-    let child =
-        Command::new(std::env::current_exe()?).arg("bare").stdout(Stdio::piped()).spawn()?;
-    Served::new(child, "none".to_owned())
 }

@@ -6,15 +6,12 @@ use std::path::{Path, PathBuf};
 /// The options that the benchmarks share.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Comparison {
-    /// Also measure this node, or the one in this directory, such as that of a release
-    #[arg(long, value_name = "PROGRAM", env = "ESPALIER_RELEASED", value_parser = node)]
+    /// Also measure the node in this directory, such as that of a release
+    #[arg(long, value_name = "DIRECTORY", env = "ESPALIER_RELEASED")]
     beside: Option<PathBuf>,
-    /// Also write the figures to this file, as JSON
-    #[arg(long)]
-    report: Option<PathBuf>,
-    /// Passed by cargo
-    #[arg(long, hide = true)]
-    bench: bool,
+    /// How often to measure each node
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    runs: u32,
 }
 
 /// The figures of one run, by name.
@@ -27,35 +24,27 @@ pub(crate) struct Measured {
 }
 
 impl Comparison {
-    /// Returns this build and the program beside it, if there is one. Neither is measured yet.
-    pub(crate) fn programs(&self) -> Vec<(Measured, &Path)> {
-        let own = Path::new(env!("CARGO_BIN_EXE_espalier-orchestrator"));
-        let own = (Measured::new("this build"), own);
-        let beside = self.beside.as_deref();
-        let beside = beside.map(|program| (Measured::new("beside"), program));
-        [own].into_iter().chain(beside).collect()
-    }
-
-    /// Prints the figures, and writes them to the file, if one is given.
-    pub(crate) fn report(&self, programs: &[Measured]) -> anyhow::Result<()> {
-        println!("{}", table(programs));
-        if let Some(file) = &self.report {
-            let all = programs.iter().map(|it| (it.whose.to_owned(), it.json()));
-            let all = serde_json::Value::Object(all.collect());
-            std::fs::write(file, serde_json::to_string_pretty(&all)?)?;
+    /// Measures each program `runs` times, and reverses their order after each run. A program gets
+    /// slightly lower figures if it is the first, so an even number of runs is fair.
+    pub(crate) async fn in_turn(
+        &self,
+        measure: impl AsyncFn(Option<&Path>) -> anyhow::Result<Run>,
+    ) -> anyhow::Result<Vec<Measured>> {
+        let runs = self.runs;
+        let beside = self.beside.as_deref().map(std::fs::canonicalize).transpose()?;
+        let mut programs = vec![(Measured::new("this build"), None)];
+        programs.extend(beside.as_deref().map(|it| (Measured::new("beside"), Some(it))));
+        for run in 0..runs {
+            for (measured, program) in &mut programs {
+                eprintln!("run {} of {runs}, {}", run + 1, measured.whose);
+                measured.runs.push(measure(*program).await?);
+            }
+            programs.reverse();
         }
-        Ok(())
-    }
-}
-
-fn node(text: &str) -> Result<PathBuf, String> {
-    let mut program = PathBuf::from(text);
-    if program.is_dir() {
-        program.push("espalier-orchestrator");
-    }
-    match program.is_file() {
-        true => Ok(program),
-        false => Err(format!("there is no {}", program.display())),
+        if !runs.is_multiple_of(2) {
+            programs.reverse();
+        }
+        Ok(programs.into_iter().map(|(measured, _)| measured).collect())
     }
 }
 
@@ -70,20 +59,12 @@ impl Measured {
         let of = |run: &Run| Some(run.iter().find(|(it, _)| it == name)?.1);
         self.runs.iter().filter_map(of).collect()
     }
-
-    fn json(&self) -> serde_json::Value {
-        let run = |run: &Run| -> serde_json::Value {
-            let figures = run.iter().map(|(name, value)| (name.clone(), (*value).into()));
-            serde_json::Value::Object(figures.collect())
-        };
-        self.runs.iter().map(run).collect()
-    }
 }
 
 /// Returns a table with a row for each figure of the first program. It has the median of the runs,
 /// the lowest and the highest value, and for each further program the ratio of the first one to it:
 /// the median of the runs' ratios.
-fn table(programs: &[Measured]) -> String {
+pub(crate) fn table(programs: &[Measured]) -> String {
     let mut text = format!("{:<40}", "median (lowest to highest)");
     for (column, program) in programs.iter().enumerate() {
         let ratio = if column == 0 { "" } else { "ratio" };

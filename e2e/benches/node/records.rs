@@ -1,42 +1,24 @@
 //! Measures what the measurements of 10,000 viewers in browsers cost a node, beside the same node
 //! without them, and how long a forecast of this audience takes.
 //!
-//! ```sh
-//! cargo xtask bench records
-//! ```
-//!
 //! Each viewer makes its two calls once a minute, over HTTP/2 without TLS. A viewer in a tree has
 //! its connection anyway, and so has one behind a proxy.
-
-#![expect(clippy::print_stdout, reason = "a benchmark prints its figures")]
-
-#[path = "support/dev_node.rs"]
-mod dev_node;
-#[expect(dead_code, reason = "the other benchmarks use the rest")]
-mod support;
 
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use espalier_e2e::scene::CHANNEL;
+use espalier_e2e::session::authorized;
 use espalier_proto::v1;
 use espalier_proto::v1::measurement_service_client::MeasurementServiceClient;
 use espalier_proto::v1::report_service_client::ReportServiceClient;
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::task::JoinSet;
-use tonic::Request;
 use tonic::transport::Channel;
-use tonic::transport::Endpoint;
 
-use dev_node::Node;
+use crate::cluster::{Cluster, Layout};
 
 const VIEWERS: u32 = 10_000;
 const MINUTE: Duration = Duration::from_secs(60);
-
-fn authorized<T>(message: T, token: &str) -> Result<Request<T>> {
-    let mut request = Request::new(message);
-    request.metadata_mut().insert("authorization", format!("Bearer {token}").parse()?);
-    Ok(request)
-}
 
 fn measurement(viewer: u32, minute: u64) -> v1::MeasureRequest {
     let totals = |minutes: u64| v1::PlaybackTotals {
@@ -46,7 +28,7 @@ fn measurement(viewer: u32, minute: u64) -> v1::MeasureRequest {
         ..v1::PlaybackTotals::default()
     };
     v1::MeasureRequest {
-        channel: support::CHANNEL.to_owned(),
+        channel: CHANNEL.to_owned(),
         peer: format!("{viewer:016x}"),
         player: "hls.js".to_owned(),
         measurements: vec![v1::Measurement {
@@ -74,35 +56,25 @@ async fn watch(lines: [Channel; 2], token: String, viewer: u32, start: Instant) 
     Ok(())
 }
 
-/// Returns the node's share of a core over the next minute, in percent.
-async fn load(node: &Node) -> Result<f64> {
-    let before = node.time()?;
-    tokio::time::sleep(MINUTE).await;
-    Ok((node.time()? - before) as f64 / MINUTE.as_secs_f64())
-}
-
-#[tokio::main]
-async fn main() -> Result<()> {
-    let (_, files) = getrlimit(Resource::RLIMIT_NOFILE)?;
-    setrlimit(Resource::RLIMIT_NOFILE, files, files)?;
-    let (node, endpoint, admin) = Node::start()?;
-    let endpoint = Endpoint::from_shared(endpoint)?;
-    let token = support::viewer_token(std::slice::from_ref(&endpoint), &admin).await?;
-    let (idle, memory) = (load(&node).await?, node.memory()?);
+pub(crate) async fn run() -> Result<()> {
+    let mut cluster = Cluster::start(Layout::default()).await?;
+    let (endpoint, token) = (&cluster.endpoints[0], &cluster.viewer);
+    let admin = cluster.nodes[0].token.clone();
+    let node = cluster.nodes[0].process();
+    let load = || node.cpu_percent(MINUTE);
+    let (idle, memory) = (load().await?, node.resident_kib()?);
     let (start, shared) = (Instant::now(), endpoint.connect().await?);
     let watching = |it| watch([shared.clone(), endpoint.connect_lazy()], token.clone(), it, start);
     let viewers: JoinSet<_> = (0..VIEWERS).map(watching).collect();
-    let [calls, _connecting, own] = [load(&node).await?, load(&node).await?, load(&node).await?];
-    let memory = node.memory()?.saturating_sub(memory) / u64::from(VIEWERS);
+    let [calls, _connecting, own] = [load().await?, load().await?, load().await?];
+    let memory = (node.resident_kib()? - memory) / f64::from(VIEWERS);
     viewers.join_all().await.into_iter().collect::<Result<()>>()?;
     println!(
         "% of a core: {idle:.1} without viewers, {calls:.1} with their calls, {own:.1} with a connection each"
     );
-    println!("memory: {memory} kB for each viewer");
-    let request = v1::GetForecastRequest {
-        channel: format!("channels/{}", support::CHANNEL),
-        ..Default::default()
-    };
+    println!("memory: {memory:.0} kB for each viewer");
+    let request =
+        v1::GetForecastRequest { channel: format!("channels/{CHANNEL}"), ..Default::default() };
     let began = Instant::now();
     let forecast = ReportServiceClient::new(endpoint.connect().await?)
         .get_forecast(authorized(request, &admin)?)

@@ -7,29 +7,28 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use espalier_e2e::scene::CHANNEL;
+use espalier_e2e::session::{Session, opening};
 use espalier_proto::v1;
-use espalier_proto::v1::node_message::Kind;
 use espalier_proto::v1::peer_message::Kind as FromPeer;
 use tokio::sync::{Notify, mpsc};
-use tokio::task::JoinHandle;
-use tonic::transport::Channel;
+use tokio::task::JoinSet;
 
-use crate::nodes::{Cluster, settle};
-use crate::support::session::{Session, acknowledge, opening};
+use crate::cluster::Cluster;
 
 /// The number of sessions that share a connection.
 const PER_CONNECTION: usize = 100;
 /// The most children that a contributor can serve. Each viewer needs one place at its source and
 /// one at its standby.
 const CHILDREN: usize = 8;
-/// The upload of each peer. Each place needs the track's 100 kbit/s and overhead.
+/// The upload of each contributor. Each place needs the track's 100 kbit/s and overhead.
 const UPLOAD_BPS: u64 = 130_000 * CHILDREN as u64;
 /// A track that does not exist. A viewer that wants only this track has no place in the tree.
 const NOTHING: &str = "nothing";
 
 pub(crate) struct Audience {
     viewers: Vec<Viewer>,
-    tasks: Vec<JoinHandle<()>>,
+    _tasks: JoinSet<()>,
 }
 
 struct Viewer {
@@ -72,34 +71,45 @@ impl Audience {
         let directory: Directory = Arc::new(
             seen.iter()
                 .enumerate()
-                .map(|(number, seen)| (id(1_000_000 + number), Arc::clone(seen)))
+                .map(|(number, seen)| {
+                    (opening(CHANNEL, 1_000_000 + number, 0).peer, Arc::clone(seen))
+                })
                 .collect(),
         );
         let contributors = (viewers * 3).div_ceil(CHILDREN).max(8);
-        let mut lines = Lines::new(cluster);
-        let mut tasks = Vec::new();
+        let count = (contributors + viewers)
+            .div_ceil(PER_CONNECTION)
+            .next_multiple_of(cluster.endpoints.len());
+        let endpoints = cluster.endpoints.iter().cycle().take(count);
+        let connections: Vec<_> = endpoints.map(|it| it.connect_lazy()).collect();
+        let connect = |number: usize, open| {
+            Session::open(connections[number % count].clone(), &cluster.viewer, open)
+        };
+        let mut tasks = JoinSet::new();
         let mut track = String::new();
         for number in 0..contributors {
-            let open = opening(1 + number, v1::PeerRole::Contributor, UPLOAD_BPS);
-            let mut session = lines.session(open).await?;
-            track = settle(&mut session).await?;
+            let open = opening(CHANNEL, 1 + number, UPLOAD_BPS);
+            let mut session = connect(number, open).await?;
+            let assignment = session.placed().await?;
+            session.report_flowing(&assignment).await;
+            track.clone_from(&assignment.tracks[0].track);
             let directory = Arc::clone(&directory);
-            tasks.push(tokio::spawn(contribute(session, directory)));
+            tasks.spawn(contribute(session, directory));
         }
         let mut opened = Vec::new();
         for (number, seen) in seen.into_iter().enumerate() {
             let open = v1::Open {
                 tracks: vec![NOTHING.to_owned()],
-                ..opening(1_000_000 + number, v1::PeerRole::Consumer, UPLOAD_BPS)
+                ..opening(CHANNEL, 1_000_000 + number, 0)
             };
-            let session = lines.session(open).await?;
+            let session = connect(number, open).await?;
             let outgoing = session.outgoing.clone();
-            tasks.push(tokio::spawn(watch(session, Arc::clone(&seen))));
+            tasks.spawn(watch(session, Arc::clone(&seen)));
             let track = track.clone();
             opened.push(Viewer { outgoing, seen, track });
         }
         eprintln!("{contributors} contributors in the tree, {viewers} viewers beside it");
-        Ok(Self { viewers: opened, tasks })
+        Ok(Self { viewers: opened, _tasks: tasks })
     }
 
     /// Lets one viewer join the tree and leave it again. Returns the duration of the join.
@@ -120,50 +130,16 @@ impl Audience {
     }
 }
 
-impl Drop for Audience {
-    fn drop(&mut self) {
-        for task in &self.tasks {
-            task.abort();
-        }
-    }
-}
-
 async fn within(what: impl Future<Output = ()>) -> anyhow::Result<()> {
     let patience = Duration::from_secs(20);
     tokio::time::timeout(patience, what).await.context("took longer than 20 s")
-}
-
-/// Connections to all nodes, which the sessions use in turn.
-struct Lines<'a> {
-    cluster: &'a Cluster,
-    lines: Vec<(Option<Channel>, usize)>,
-    next: usize,
-}
-
-impl<'a> Lines<'a> {
-    fn new(cluster: &'a Cluster) -> Self {
-        let lines = cluster.endpoints.iter().map(|_| (None, 0)).collect();
-        Self { cluster, lines, next: 0 }
-    }
-
-    async fn session(&mut self, open: v1::Open) -> anyhow::Result<Session> {
-        let node = self.next % self.lines.len();
-        self.next += 1;
-        let (line, sessions) = &mut self.lines[node];
-        if *sessions % PER_CONNECTION == 0 {
-            *line = Some(self.cluster.endpoints[node].connect().await?);
-        }
-        *sessions += 1;
-        let line = line.clone().context("invariant: it was just opened")?;
-        Session::open(line, self.cluster.viewer.clone(), open).await
-    }
 }
 
 /// Measures a new viewer: it connects, opens a session, receives its assignment, and leaves for
 /// good. Returns the time until the assignment arrived.
 pub(crate) async fn join_cold(cluster: &Cluster, number: usize) -> anyhow::Result<Duration> {
     let begun = Instant::now();
-    let open = opening(2_000_000 + number, v1::PeerRole::Consumer, UPLOAD_BPS);
+    let open = opening(CHANNEL, 2_000_000 + number, 0);
     let node = number % cluster.endpoints.len();
     let Session { outgoing, mut incoming } = cluster.join(node, open).await?;
     let took = begun.elapsed();
@@ -175,25 +151,16 @@ pub(crate) async fn join_cold(cluster: &Cluster, number: usize) -> anyhow::Resul
     Ok(took)
 }
 
-/// Returns the id of the peer with this number.
-fn id(number: usize) -> String {
-    opening(number, v1::PeerRole::Consumer, 0).peer
-}
-
 /// Runs a contributor, and records which viewers it is to serve.
-async fn contribute(session: Session, directory: Directory) {
-    let Session { outgoing, mut incoming } = session;
+async fn contribute(mut session: Session, directory: Directory) {
     let mut serves: Vec<String> = Vec::new();
-    while let Ok(Some(message)) = incoming.message().await {
-        let Some(Kind::Assignment(assignment)) = message.kind else {
-            continue;
-        };
+    while let Ok(assignment) = session.assignment().await {
         let children = assignment.children.iter().filter(|child| !child.standby);
         let now: Vec<String> = children.map(|child| child.peer.clone()).collect();
         note(&directory, serves.iter().filter(|it| !now.contains(it)), false);
         note(&directory, now.iter().filter(|it| !serves.contains(it)), true);
         serves = now;
-        acknowledge(&outgoing, &assignment).await;
+        session.report_flowing(&assignment).await;
     }
 }
 
@@ -205,17 +172,9 @@ fn note<'a>(directory: &Directory, children: impl Iterator<Item = &'a String>, a
 }
 
 /// Runs a viewer, and records whether it has a source.
-async fn watch(session: Session, seen: Arc<Seen>) {
-    let Session { outgoing, mut incoming } = session;
-    while let Ok(Some(message)) = incoming.message().await {
-        if let Some(Kind::Assignment(assignment)) = message.kind {
-            let generation = assignment.generation;
-            let kind = Some(FromPeer::Acknowledge(v1::Acknowledge { generation }));
-            let assigned = !assignment.tracks.is_empty();
-            seen.assigned.store(assigned, Ordering::Release);
-            seen.news.notify_one();
-            // If the session has ended, the next read returns the error.
-            let _ended = outgoing.send(v1::PeerMessage { kind }).await;
-        }
+async fn watch(mut session: Session, seen: Arc<Seen>) {
+    while let Ok(assignment) = session.assignment().await {
+        seen.assigned.store(!assignment.tracks.is_empty(), Ordering::Release);
+        seen.news.notify_one();
     }
 }

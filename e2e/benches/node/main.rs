@@ -1,0 +1,53 @@
+//! Benchmarks of nodes that run as real processes. `cargo xtask bench` builds the programs and runs
+//! them. Afterwards, this command shows their options:
+//!
+//! ```sh
+//! cargo bench --profile=release --package espalier-e2e --bench node -- --help
+//! ```
+#![expect(clippy::print_stdout, reason = "a benchmark prints its figures")]
+
+mod audience;
+mod bare;
+mod cells;
+mod cluster;
+mod compared;
+mod etcd;
+mod idle;
+mod joins;
+mod records;
+mod rounds;
+mod sessions;
+
+use clap::Parser;
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+
+#[derive(Debug, Parser)]
+enum Benchmark {
+    /// Joins that three nodes commit per second, compared with etcd's puts
+    Joins(joins::Options),
+    /// How the joins of one channel spread over nodes and gateways
+    Cells,
+    /// Sessions on one node, compared with a bare tonic server
+    Sessions(sessions::Options),
+    /// The cost of channels that nobody watches
+    Idle,
+    /// The cost of viewers' measurements
+    Records,
+    #[command(hide = true)]
+    BareServer,
+}
+
+#[tokio::main(worker_threads = 2)]
+async fn main() -> anyhow::Result<()> {
+    let (_, files) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    setrlimit(Resource::RLIMIT_NOFILE, files, files)?;
+    // Cargo adds `--bench` to the arguments.
+    match Benchmark::parse_from(std::env::args().filter(|it| it != "--bench")) {
+        Benchmark::Joins(options) => joins::run(&options).await,
+        Benchmark::Cells => cells::run().await,
+        Benchmark::Sessions(options) => sessions::run(&options).await,
+        Benchmark::Idle => idle::run().await,
+        Benchmark::Records => records::run().await,
+        Benchmark::BareServer => bare::serve().await,
+    }
+}
