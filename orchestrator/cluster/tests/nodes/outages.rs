@@ -212,6 +212,7 @@ async fn killed_leaders_are_replaced_at_once() {
                 let mut state = node.handle().drain_node(other, false).await;
                 until("the move", || node.meta().status().leader != Some(other)).await;
                 while state.is_err() || !all_active(&node, &[1, 2, 3]) {
+                    assert!(Instant::now() < deadline, "node {other} stays drained");
                     state = node.handle().drain_node(other, true).await;
                 }
             }
@@ -243,6 +244,7 @@ async fn killed_leaders_are_replaced_at_once() {
     assert_eq!(secrets, 10, "every acknowledged change is there");
     // Without the early replacement, the lease takes 600 ms and the election timeout at least 300 ms
     // more.
-    let best = gaps.iter().min().unwrap();
-    assert!(*best < Duration::from_millis(600), "{gaps:?}");
+    gaps.sort();
+    let median = gaps[gaps.len() / 2];
+    assert!(median < Duration::from_millis(600), "{gaps:?}");
 }

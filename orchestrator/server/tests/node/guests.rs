@@ -107,11 +107,13 @@ async fn pages_have_a_limit_and_the_status_names_it() {
     assert!(statuses[..10] == [200; 10] && statuses.contains(&429), "{statuses:?}");
     let mut cluster =
         ClusterServiceClient::with_interceptor(node.transport.clone(), Bearer::new(&node.token));
+    let deadline = std::time::Instant::now() + crate::support::TIMEOUT;
     while !cluster.get_cluster(v1::GetClusterRequest::default()).await.unwrap().into_inner().nodes
         [0]
     .limits_reached
     .contains(&"calls_per_second_per_address".to_owned())
     {
+        assert!(std::time::Instant::now() < deadline, "the status does not name the limit");
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     }
     node.node.shutdown().await;

@@ -173,6 +173,7 @@ async fn a_peer_with_a_short_round_trip_gets_the_nodes_location() {
     // peer tries.
     let mut near = Vec::new();
     let locality = loop {
+        assert!(near.len() < 20, "no peer on loopback counts as near");
         let id = 2 + near.len() as u64;
         let mut peer = FakePeer::join(&node, &token, open("news", id)).await.unwrap();
         peer.assigned(|_| true).await;
