@@ -14,8 +14,7 @@ pub(crate) fn covered(ledger: &Ledger) -> String {
     let [first, last] =
         [*first, minutes.next_back().unwrap_or(first) + MINUTE].map(|it| clock(&rfc3339(it)));
     format!(
-        "The records are from {first} to {last} UTC. They do not cover playlists, headers, \
-         external signers or players that send no measurements."
+        "The records are from {first} to {last} UTC. They lack playlists, headers, external signers and players that do not measure."
     )
 }
 
