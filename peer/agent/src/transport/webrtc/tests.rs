@@ -455,7 +455,8 @@ impl Transport for OnRuntime {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// A closed link ignores signals. On one thread, the bad answer cannot close it before the second one.
+#[tokio::test]
 async fn bad_signals_are_refused() {
     let _alone = alone().await;
     let a = transport();
