@@ -24,7 +24,7 @@ export default async function office(outside, say) {
     ["10.83.0", "by the CDN"],
   ]) {
     const line = await Line.make(stage.directory, subnet);
-    lines.push(line);
+    stage.lines.push(line);
     viewers.push(await player(stage, { fed, browser: await stage.launch({ mdns: true, line }) }));
   }
   await playOn(viewers, 8);
