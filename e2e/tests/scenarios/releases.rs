@@ -4,10 +4,12 @@
 //! The environment variable `ESPALIER_RELEASED` names the directory with the older programs.
 
 use std::path::PathBuf;
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use espalier_e2e::Scene;
+use espalier_e2e::binaries::binary;
 use espalier_e2e::origin::Form;
 use espalier_e2e::peer::PeerOptions;
 use espalier_e2e::scene::Setup;
@@ -54,6 +56,16 @@ fn create(scene: &Scene, name: &str) -> Result<()> {
     scene.cli.change(&words).map(drop)
 }
 
+/// Waits until the cluster uses the data format that this build's `--version` names.
+fn wait_for_newest_format(scene: &Scene) -> Result<()> {
+    let printed = Command::new(binary("espalier-orchestrator")?).arg("--version").output()?;
+    let printed = String::from_utf8(printed.stdout)?;
+    wait_until("the cluster uses this build's data format", TIMEOUT, || {
+        let used = format!("(data format {})", scene.cli.status()?.version);
+        Ok(printed.contains(&used).then_some(()))
+    })
+}
+
 #[test]
 fn peers_of_two_releases_are_in_one_tree() -> Result<()> {
     Scene::play("mixed_releases", Setup::default(), |scene| {
@@ -91,9 +103,7 @@ fn a_cluster_is_upgraded_with_a_step_back_while_a_stream_plays() -> Result<()> {
             create(scene, &format!("step-{number}"))?;
             scene.play_on(2)?;
         }
-        wait_until("the cluster's version is raised", TIMEOUT, || {
-            Ok((scene.cli.status()?.version == before + 1).then_some(()))
-        })?;
+        wait_for_newest_format(scene)?;
         create(scene, "afterwards")?;
         let list = scene.cli.text(&["channel", "list"])?;
         for number in 0..steps.len() {
@@ -102,7 +112,13 @@ fn a_cluster_is_upgraded_with_a_step_back_while_a_stream_plays() -> Result<()> {
         }
         scene.play_on(2)?;
         nobody_noticed(scene)?;
-        the_older_program_refuses_the_data(scene)
+        if scene.cli.status()?.version > before {
+            return the_older_program_refuses_the_data(scene);
+        }
+        // Both releases have the same data format, so the way back stays open.
+        scene.nodes[0].replace(Some(old.as_path()))?;
+        wait_until_whole(scene)?;
+        create(scene, "back")
     })
 }
 
@@ -113,7 +129,6 @@ fn a_cluster_with_gateways_is_upgraded_while_a_stream_plays() -> Result<()> {
         let mut gateways = [scene.nodes[0].gateway(4)?, scene.nodes[0].gateway(5)?];
         scene.invitation.endpoints = gateways.iter().map(|it| it.endpoint.clone()).collect();
         mixed_audience(scene)?;
-        let before = scene.cli.status()?.version;
         // So a new gateway meets old nodes, and an old one new nodes.
         gateways[0].replace(None)?;
         for node in 0..scene.nodes.len() {
@@ -124,9 +139,7 @@ fn a_cluster_with_gateways_is_upgraded_while_a_stream_plays() -> Result<()> {
             gateway.replace(None)?;
             scene.play_on(2)?;
         }
-        wait_until("the cluster's version is raised", TIMEOUT, || {
-            Ok((scene.cli.status()?.version == before + 1).then_some(()))
-        })?;
+        wait_for_newest_format(scene)?;
         // The signals of these newcomers pass from one gateway to the other.
         let newcomer = scene.contributor("5mbit")?;
         scene.start_peers(&[newcomer.clone(), newcomer])?;
