@@ -83,7 +83,8 @@ extern "C" {
 //
 // # Safety
 // `options` ends with NULL. Its texts are not used after the call.
-int32_t espalier_start(const char *const *options, EspalierViewer *viewer);
+int32_t espalier_start(const char *const *options,
+                       EspalierViewer *viewer);
 
 // Writes the address of the HLS playlist for the player. It plays at once, and until espalier_stop(). Does not block.
 // Returns its length, or ESPALIER_ERROR_ARGUMENT if it does not fit.
