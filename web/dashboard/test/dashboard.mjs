@@ -208,11 +208,11 @@ try {
     await page.setViewportSize({ width: 1400, height: 1000 });
   });
 
-  await scene("on a telephone", async () => {
+  await scene("on a phone", async () => {
     await page.setViewportSize({ width: 390, height: 844 });
     await page.evaluate(() => scrollTo(0, 0));
-    await picture("telephone");
-    await dark(() => picture("telephone-dark", { fullPage: true }));
+    await picture("phone");
+    await dark(() => picture("phone-dark", { fullPage: true }));
     await page.setViewportSize({ width: 1400, height: 1000 });
   });
 

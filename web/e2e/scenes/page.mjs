@@ -86,7 +86,7 @@ export default async function page(stage, say) {
   await picture("watching");
   await picture("dark", second);
   await second.setViewportSize({ width: 390, height: 1300 });
-  await picture("telephone", second);
+  await picture("phone", second);
   for (const tab of [first, second]) {
     const [words, peers, cdn, stalls, corrupt] = await Promise.all(
       ["place-words", "from-peers", "from-cdn", "stalls", "corrupt"].map((id) => text(tab, id)),
