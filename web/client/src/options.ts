@@ -132,7 +132,7 @@ export function mistakeIn({
   token,
 }: Partial<Record<keyof EspalierOptions, unknown>>): string | undefined {
   if (!Array.isArray(endpoints) || endpoints.length === 0)
-    return '`endpoints` must be a list of addresses, such as ["https://node.example"]';
+    return '`endpoints` must be a list of URLs, such as ["https://node.example"]';
   if (typeof channel !== "string" || channel === "") return "`channel` is missing";
   return ["string", "function", "undefined"].includes(typeof token)
     ? undefined

@@ -222,7 +222,7 @@ function sites(all: SiteAudience[]): HTMLElement {
   head.append(element("small", "those with the most stalls first"));
   const rows = all.map((it) => [it.name, count(it.peers), it.copies.toFixed(1), count(Number(it.stalls))]);
   const wide = Object.assign(element("div"), { className: "wide" });
-  wide.append(table(["Site", "Viewers", "Copies on its line", "Stalls"], rows));
+  wide.append(table(["Site", "Viewers", "Copies on its connection", "Stalls"], rows));
   card.append(head, wide);
   return card;
 }

@@ -54,6 +54,8 @@ class Distance {
   #isFollowing = false;
   /** Where the player was when the last playlist arrived, in seconds. */
   #position = 0;
+  /** The distance from live before parts began, until the player has had its chance to skip. */
+  #before: number | null = null;
   #media: HTMLMediaElement | undefined;
 
   constructor(
@@ -76,6 +78,7 @@ class Distance {
     });
     hls.on(LEVEL_LOADED, (_, { details }) => {
       this.#stay(details);
+      this.#skipToParts(details);
       this.#skipOutage(details);
       this.#catchUp(details);
     });
@@ -111,10 +114,9 @@ class Distance {
     const isNear = live && partList !== null && partHoldBack > 0 && config.lowLatencyMode;
     const isStarting = isNear && this.#starts();
     if (isNear === this.#isNear && isStarting === this.#isStarting) return;
-    const wasNear = this.#isNear;
+    if (!this.#isNear) this.#before = this.hls.targetLatency;
     this.#isNear = isNear;
     this.#isStarting = isStarting;
-    const isAtItsDistance = this.#isAtItsDistance(targetduration);
     const { liveSyncDuration, liveSyncDurationCount } = this.own;
     const near = Math.min(
       this.#near(partHoldBack, targetduration),
@@ -124,9 +126,18 @@ class Distance {
     const stated = liveSyncDurationCount === undefined && holdBack > 0 ? holdBack : undefined;
     // Older versions of hls.js do not allow this. They stay at the distance that the stream states.
     Reflect.set(this.hls, "targetLatency", isNear ? near : (liveSyncDuration ?? stated));
-    // If parts follow whole segments, the player is several seconds too far behind. It skips them,
-    // because catching up would take too long.
-    if (isNear && !wasNear && isAtItsDistance) this.#skip();
+  }
+
+  /**
+   * If parts follow whole segments, the player is several seconds too far behind. It skips them,
+   * because catching up would take too long. Parts may be listed before it has begun to play.
+   */
+  #skipToParts({ targetduration }: LevelDetails): void {
+    const { readyState = 0, currentTime = 0 } = this.#media ?? {};
+    if (readyState < HAVE_FUTURE_DATA || !currentTime) return;
+    const wasAtItsDistance = this.#isAtItsDistance(targetduration, this.#before);
+    if (wasAtItsDistance && !this.#isAtItsDistance(targetduration)) this.#skip();
+    this.#before = null;
   }
 
   /** Skips forward to the distance from live. */
@@ -188,11 +199,10 @@ class Distance {
   }
 
   /** Whether the player plays, and has neither gone back nor fallen far behind. */
-  #isAtItsDistance(targetduration: number): boolean {
-    const { latency, targetLatency } = this.hls;
+  #isAtItsDistance(targetduration: number, distance = this.hls.targetLatency): boolean {
     const { paused = true, currentTime = 0 } = this.#media ?? {};
     const plays = !paused && currentTime > 0 && currentTime >= this.#position;
-    return plays && latency < (targetLatency ?? 0) + targetduration;
+    return plays && this.hls.latency < (distance ?? 0) + targetduration;
   }
 
   /**

@@ -142,6 +142,24 @@ test("if parts follow whole segments, the player skips forward", () => {
   }
 });
 
+test.each([
+  [6.7, 107],
+  [60, 100],
+])(
+  "if parts come before the first frame, a player %f s behind live goes to %i",
+  (latency, then) => {
+    const { hls, media, loads } = player({}, { starts: true });
+    loads(WHOLE);
+    media.readyState = 1;
+    loads(IN_PARTS);
+    media.currentTime = 100;
+    loads(IN_PARTS);
+    [hls.latency, media.readyState] = [latency, 4];
+    loads(IN_PARTS);
+    expect(media.currentTime).toBe(then);
+  },
+);
+
 test("without parts, a player stays as far behind live as the stream states", () => {
   for (const [own, expected] of [
     [{}, 6],

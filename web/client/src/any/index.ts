@@ -196,7 +196,7 @@ export class AnyPlayer extends EventTarget {
     if (lacksRanges)
       return this.explain(
         "other_stream",
-        "the CDN ignores Range, so the viewer's own addresses need viewer_address_parts in the policy",
+        "the CDN ignores Range, so the viewer's own URLs need viewer_address_parts in the policy",
       );
     if (use.hasTaken) return "the player no longer reads the channel's segments";
     const [source, origin] = [lastUrl.split("?")[0], this.origin].map((url) => url ?? "unknown");

@@ -32,35 +32,37 @@ import { assignmentEvent, commandToWire, welcomeEvent } from "./translate.js";
 const FIRST_UPLOAD = 3_000_000;
 
 export class EngineShell {
+  /** Vue wraps only plain objects in proxies, through which private members cannot be read. */
+  readonly [Symbol.toStringTag] = "EngineShell";
   readonly media: Media;
   readonly failedReads = new FailedReads();
-  private readonly engine: RelayEngine;
-  private readonly session: Session;
-  private readonly links: Links;
-  private readonly feed: Feed;
-  private readonly fetcher: Fetcher;
-  private readonly signatures = new Signatures(
-    () => this.engine.keys,
+  readonly #engine: RelayEngine;
+  readonly #session: Session;
+  readonly #links: Links;
+  readonly #feed: Feed;
+  readonly #fetcher: Fetcher;
+  readonly #signatures = new Signatures(
+    () => this.#engine.keys,
     (event) => {
       this.handle(event);
     },
     (reason) => {
-      if (!this.closed) this.turnedAway(reason);
+      if (!this.#closed) this.#turnedAway(reason);
     },
   );
-  private readonly started = performance.now();
-  private readonly uploadBps: number;
-  private readonly device = new Device(() => {
-    if (!this.closed) this.session.describe(this.device.profile);
+  readonly #started = performance.now();
+  readonly #uploadBps: number;
+  readonly #device = new Device(() => {
+    if (!this.#closed) this.#session.describe(this.#device.profile);
   });
-  private readonly clock = new Clock(() => {
+  readonly #clock = new Clock(() => {
     this.handle({ type: "timeout" });
   });
-  private reports: ReturnType<typeof setInterval> | undefined;
+  #reports: ReturnType<typeof setInterval> | undefined;
   /** The time until the first complete segment, in ms, or 0 if there is none yet. */
-  private joinMs = 0;
-  private closed = false;
-  private draining = false;
+  #joinMs = 0;
+  #closed = false;
+  #draining = false;
 
   constructor(
     private readonly options: EspalierOptions,
@@ -76,29 +78,29 @@ export class EngineShell {
     // Pages on iOS do not serve others, because it has not been measured what they can serve.
     const shares = consent === "share" && !isIos(navigator);
     const role: Role = shares ? "contributor" : "consumer";
-    this.uploadBps = shares ? (options.uploadBps ?? FIRST_UPLOAD) : 0;
+    this.#uploadBps = shares ? (options.uploadBps ?? FIRST_UPLOAD) : 0;
     const { endpoints, channel, token, measure: measured } = options;
-    const { profile } = this.device;
+    const { profile } = this.#device;
     const uploadIsLimited = options.uploadBps !== undefined;
     const config = browserConfig(peer, channel, profile.mobile);
-    this.engine = new RelayEngine({
+    this.#engine = new RelayEngine({
       ...config,
       role,
       uploadIsLimited,
       ignoresUnread: !options.unread,
       leastHoldBack: LEAST_HOLD_BACK,
     });
-    this.media = new Media(this.engine);
-    this.links = new Links(
+    this.media = new Media(this.#engine);
+    this.#links = new Links(
       peer,
       (event) => {
-        this.signatures.pass(event);
+        this.#signatures.pass(event);
       },
       (signal) => {
-        this.session.say({ case: "signal", value: signal });
+        this.#session.say({ case: "signal", value: signal });
       },
     );
-    this.fetcher = new Fetcher(
+    this.#fetcher = new Fetcher(
       (id, update) => {
         if (update.type === "failed") this.failedReads.fail(id);
         this.handle({ type: "fetch", id, update });
@@ -106,168 +108,168 @@ export class EngineShell {
       options.resolve ?? ((uri) => uri),
       options.request ?? ((uri, init) => fetch(uri, init)),
     );
-    this.session = new Session(
+    this.#session = new Session(
       {
         endpoints,
         token,
         peer,
         channel,
         role,
-        uploadBps: this.uploadBps,
+        uploadBps: this.#uploadBps,
         wanted,
         profile,
         measured,
       },
       {
-        held: () => ({ generation: this.engine.generation, edges: this.engine.held() }),
+        held: () => ({ generation: this.#engine.generation, edges: this.#engine.held() }),
         message: (message) => {
-          this.onMessage(message);
+          this.#onMessage(message);
         },
         state: (problem) => options.onSession?.(problem),
         turnedAway: (problem) => {
-          this.turnedAway(problem);
+          this.#turnedAway(problem);
         },
       },
     );
-    this.feed = new Feed(
-      this.session,
+    this.#feed = new Feed(
+      this.#session,
       channel,
       (event) => {
-        this.signatures.pass({ type: "feed", event });
+        this.#signatures.pass({ type: "feed", event });
       },
       options.unread,
     );
   }
 
   /** Leaves the tree for some minutes. */
-  private turnedAway(problem: string): void {
+  #turnedAway(problem: string): void {
     this.end.forNow(problem);
     this.options.onSession?.(problem);
   }
 
   get retryLimiter(): RetryLimiter {
-    return this.fetcher.retryLimiter;
+    return this.#fetcher.retryLimiter;
   }
 
-  private now(): number {
-    return performance.now() - this.started;
+  #now(): number {
+    return performance.now() - this.#started;
   }
 
   handle(event: Event): void {
-    if (this.closed) return;
+    if (this.#closed) return;
     this.media.refresh();
-    this.engine.overload.isThrottled = this.clock.isThrottled;
-    this.engine.handle(event, this.now());
-    this.drain();
+    this.#engine.overload.isThrottled = this.#clock.isThrottled;
+    this.#engine.handle(event, this.#now());
+    this.#drain();
   }
 
-  private drain(): void {
+  #drain(): void {
     // A command can cause new events while it is executed. The loop below also executes the
     // commands that follow from these events, in order.
-    if (this.draining) return;
-    this.draining = true;
-    for (let command = this.next(); command; command = this.next())
+    if (this.#draining) return;
+    this.#draining = true;
+    for (let command = this.#next(); command; command = this.#next())
       try {
-        this.execute(command);
+        this.#execute(command);
       } catch (error) {
         // A command that fails does not stop the others.
         reportError(error);
       }
-    this.draining = false;
-    if (!this.closed) this.clock.set(Math.max(0, this.engine.timeout() - this.now()));
+    this.#draining = false;
+    if (!this.#closed) this.#clock.set(Math.max(0, this.#engine.timeout() - this.#now()));
   }
 
   /**
    * Returns the next command. There is none after a callback of the page has closed the viewer. The player
    * may work for 20 ms on a publication, so pings and data leave first.
    */
-  private next(): Command | undefined {
-    const { commands } = this.engine;
+  #next(): Command | undefined {
+    const { commands } = this.#engine;
     const first = commands.findIndex(({ type }) => type !== "publish");
     const sends = commands[first]?.type.startsWith("send_");
-    return this.closed ? undefined : commands.splice(sends ? first : 0, 1)[0];
+    return this.#closed ? undefined : commands.splice(sends ? first : 0, 1)[0];
   }
 
-  private execute(command: Command): void {
+  #execute(command: Command): void {
     switch (command.type) {
       case "connect":
-        this.signatures.forget(command.peer);
-        this.links.connect(command.peer, command.side);
+        this.#signatures.forget(command.peer);
+        this.#links.connect(command.peer, command.side);
         break;
       case "add_connections":
-        this.links.addConnections(command.peer);
+        this.#links.addConnections(command.peer);
         break;
       case "disconnect":
-        this.signatures.forget(command.peer);
-        this.links.disconnect(command.peer);
+        this.#signatures.forget(command.peer);
+        this.#links.disconnect(command.peer);
         break;
       case "send_frame":
-        this.links.frame(command.peer, command.bytes);
+        this.#links.frame(command.peer, command.bytes);
         break;
       case "send_ping":
-        this.links.ping(command.peer, command.bytes);
+        this.#links.ping(command.peer, command.bytes);
         break;
       case "fetch":
         this.failedReads.start(command.id, command.object);
-        this.fetcher.start(command.id, command.uri, command.range, command.object);
+        this.#fetcher.start(command.id, command.uri, command.range, command.object);
         break;
       case "cancel_fetch":
-        this.fetcher.cancel(command.id);
+        this.#fetcher.cancel(command.id);
         break;
       case "open_feed":
-        this.feed.open();
+        this.#feed.open();
         break;
       case "close_feed":
-        this.feed.close();
+        this.#feed.close();
         break;
       case "publish":
-        this.notice(command.publication);
+        this.#notice(command.publication);
         this.options.onPublication?.(command.publication);
         break;
       case "report_link":
         this.options.onLink?.(command);
-        this.tellNode(command);
+        this.#tellNode(command);
         break;
       case "report_source":
         this.options.onSource?.(command);
-        this.tellNode(command);
+        this.#tellNode(command);
         break;
       default:
-        this.tellNode(command);
+        this.#tellNode(command);
     }
   }
 
-  private tellNode(command: Command): void {
+  #tellNode(command: Command): void {
     const kind = commandToWire(command);
-    if (kind) this.session.say(kind);
+    if (kind) this.#session.say(kind);
   }
 
-  private notice(publication: Publication): void {
+  #notice(publication: Publication): void {
     if (publication.type === "header" && publication.header.type === "master")
-      this.fetcher.tracks = publication.header.tracks;
+      this.#fetcher.tracks = publication.header.tracks;
     const whole = publication.type === "complete" || publication.type === "unverified";
-    if (whole && isPlayed(publication.object)) this.joinMs ||= Math.ceil(this.now());
+    if (whole && isPlayed(publication.object)) this.#joinMs ||= Math.ceil(this.#now());
   }
 
-  private onMessage(message: NodeMessage): void {
+  #onMessage(message: NodeMessage): void {
     const { kind } = message;
     if (kind.case === "welcome") {
       const { stunUris, stunHost, stunPorts, reportIntervalMs } = kind.value;
-      const host = stunHost || new URL(this.session.endpoint).hostname;
+      const host = stunHost || new URL(this.#session.endpoint).hostname;
       const urls = [...stunUris, ...stunPorts.slice(0, 1).map((port) => `stun:${host}:${port}`)];
       const named = urls.length > 0 ? [{ urls }] : [];
-      this.links.iceServers = [...(this.options.iceServers ?? []), ...named];
-      void this.device.observeLine(host, stunPorts);
-      clearInterval(this.reports);
-      this.reports = setInterval(this.report, Math.max(1_000, reportIntervalMs));
-      this.handle(welcomeEvent(kind.value, this.signatures.verify));
+      this.#links.iceServers = [...(this.options.iceServers ?? []), ...named];
+      void this.#device.observeLine(host, stunPorts);
+      clearInterval(this.#reports);
+      this.#reports = setInterval(this.#report, Math.max(1_000, reportIntervalMs));
+      this.handle(welcomeEvent(kind.value, this.#signatures.verify));
       if (kind.value.originUri) this.options.onOrigin?.(kind.value.originUri);
       this.options.onAddressParts?.(kind.value.viewerAddressParts);
     } else if (kind.case === "assignment") {
-      const event = assignmentEvent(kind.value, this.uploadBps);
+      const event = assignmentEvent(kind.value, this.#uploadBps);
       if (event) this.handle(event);
     } else if (kind.case === "signal") {
-      this.links.signal(kind.value);
+      this.#links.signal(kind.value);
     } else if (kind.case === "notice" && kind.value.kind.case === "channelDeleted") {
       const problem = "the channel was deleted";
       this.end.forGood(problem);
@@ -275,55 +277,55 @@ export class EngineShell {
     }
   }
 
-  private readonly report = (): void => {
-    const { counters } = this.engine;
-    const { buffer, stalls, stalledMs } = this.engine.playout(this.now());
-    this.session.say({
+  readonly #report = (): void => {
+    const { counters } = this.#engine;
+    const { buffer, stalls, stalledMs } = this.#engine.playout(this.#now());
+    this.#session.say({
       case: "report",
       value: {
         bytesFromCdn: BigInt(counters.bytesFromCdn + this.end.plain()),
         bytesFromPeers: BigInt(counters.bytesFromPeers),
         bytesToPeers: BigInt(counters.bytesToPeers),
         bufferMs: Math.round(buffer),
-        latencyMs: Math.round(this.latency),
+        latencyMs: Math.round(this.#latency),
         stalls,
         stallMs: Math.round(stalledMs),
         cdnOverrunBytes: BigInt(counters.cdnOverrunBytes),
         originMismatches: counters.originMismatches,
-        backloggedMs: BigInt(Math.round(this.links.backlog.ms)),
-        backloggedBytes: BigInt(this.links.backlog.bytes),
-        joinMs: this.joinMs,
-        downloadBps: BigInt(Math.round(this.fetcher.fastestBps)),
+        backloggedMs: BigInt(Math.round(this.#links.backlog.ms)),
+        backloggedBytes: BigInt(this.#links.backlog.bytes),
+        joinMs: this.#joinMs,
+        downloadBps: BigInt(Math.round(this.#fetcher.fastestBps)),
         client: clientKind(navigator.userAgent),
-        uploadBps: BigInt(this.engine.spareBps),
-        cdnIgnoresRanges: this.engine.ignoresRanges,
+        uploadBps: BigInt(this.#engine.spareBps),
+        cdnIgnoresRanges: this.#engine.ignoresRanges,
       },
     });
   };
 
   /** How far behind live the player is, in ms. The engine's model does not see seeks and pauses. */
-  private get latency(): number {
+  get #latency(): number {
     const told = this.options.latencyMs?.() ?? 0;
-    return told > 0 && told < 1e9 ? told : this.engine.playout(this.now()).latency;
+    return told > 0 && told < 1e9 ? told : this.#engine.playout(this.#now()).latency;
   }
 
   get counters(): Counters {
-    return this.engine.counters;
+    return this.#engine.counters;
   }
 
   want(wanted: Wanted): void {
-    this.session.want(wanted);
+    this.#session.want(wanted);
   }
 
   playerWants(object: ObjectKey, within?: number): boolean {
     this.handle({ type: "player_wants", object, within });
-    return this.engine.ring.get(object) !== undefined;
+    return this.#engine.ring.get(object) !== undefined;
   }
 
   statistics(): Statistics {
     return {
-      ...this.engine.counters,
-      sources: this.engine.played.flatMap((track) =>
+      ...this.#engine.counters,
+      sources: this.#engine.played.flatMap((track) =>
         track.stripes.map((stripe, number) => ({
           track: track.name,
           stripe: number,
@@ -331,25 +333,25 @@ export class EngineShell {
           depth: stripe.depth,
         })),
       ),
-      children: [...this.engine.children],
-      linksOpened: this.links.openedCount,
-      linksFailed: this.links.failedCount,
-      nat: this.device.profile.nat,
-      bufferMs: this.engine.playout(this.now()).buffer,
-      latencyMs: this.latency,
-      uploadBps: this.engine.spareBps,
-      ringBytes: this.engine.ring.bytes,
+      children: [...this.#engine.children],
+      linksOpened: this.#links.openedCount,
+      linksFailed: this.#links.failedCount,
+      nat: this.#device.profile.nat,
+      bufferMs: this.#engine.playout(this.#now()).buffer,
+      latencyMs: this.#latency,
+      uploadBps: this.#engine.spareBps,
+      ringBytes: this.#engine.ring.bytes,
     };
   }
 
   close(): void {
-    this.closed = true;
-    this.clock.close();
-    this.device.close();
-    clearInterval(this.reports);
-    this.feed.close();
-    this.fetcher.close();
-    this.links.close();
-    this.session.close();
+    this.#closed = true;
+    this.#clock.close();
+    this.#device.close();
+    clearInterval(this.#reports);
+    this.#feed.close();
+    this.#fetcher.close();
+    this.#links.close();
+    this.#session.close();
   }
 }

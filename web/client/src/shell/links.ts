@@ -28,8 +28,8 @@ interface Slot {
 }
 
 export class Links {
-  private readonly slots = new Map<string, Slot>();
-  private waiting: { readonly until: number; readonly signal: v1.Signal }[] = [];
+  readonly #slots = new Map<string, Slot>();
+  #waiting: { readonly until: number; readonly signal: v1.Signal }[] = [];
   iceServers: RTCIceServer[] = [];
   readonly backlog = new Backlog();
   openedCount = 0;
@@ -52,36 +52,37 @@ export class Links {
       queue: [],
       reading: unread(),
     };
-    this.slots.set(peer, slot);
+    this.#slots.set(peer, slot);
     if (side === "offer")
-      this.open(slot, 0, crypto.getRandomValues(new BigUint64Array(1))[0] ?? 1n);
-    const mine = this.waiting.filter(({ signal }) => signal.peer === peer);
-    this.waiting = this.waiting.filter(({ signal }) => signal.peer !== peer);
+      this.#open(slot, 0, crypto.getRandomValues(new BigUint64Array(1))[0] ?? 1n);
+    const mine = this.#waiting.filter(({ signal }) => signal.peer === peer);
+    this.#waiting = this.#waiting.filter(({ signal }) => signal.peer !== peer);
     for (const { signal } of mine) this.signal(signal);
   }
 
   /** Offers the further connections that an open link lacks. */
   addConnections(peer: string): void {
-    const slot = this.slots.get(peer);
+    const slot = this.#slots.get(peer);
     const first = slot?.connections[0];
     if (!slot || !first?.isOpen) return;
     for (const place of FURTHER)
-      if (!slot.connections[place]) this.open(slot, place, further(first, place, this.self < peer));
+      if (!slot.connections[place])
+        this.#open(slot, place, further(first, place, this.self < peer));
   }
 
   disconnect(peer: string): void {
-    const slot = this.slots.get(peer);
+    const slot = this.#slots.get(peer);
     if (!slot) return;
-    this.slots.delete(peer);
+    this.#slots.delete(peer);
     this.backlog.remove(slot.reading, performance.now());
     for (const connection of slot.connections) connection?.close();
   }
 
   close(): void {
-    for (const peer of [...this.slots.keys()]) this.disconnect(peer);
+    for (const peer of [...this.#slots.keys()]) this.disconnect(peer);
   }
 
-  private open(slot: Slot, place: number, attempt: bigint, offer?: string): void {
+  #open(slot: Slot, place: number, attempt: bigint, offer?: string): void {
     const { peer, connections } = slot;
     connections[place]?.close();
     connections[place] = new Connection(attempt, this.iceServers, offer, {
@@ -95,25 +96,25 @@ export class Links {
       },
       message: (message): void => {
         const frames = slot.bundle.receive(message);
-        if (!frames) this.ended(slot, place, "lost", "a frame is missing");
+        if (!frames) this.#ended(slot, place, "lost", "a frame is missing");
         for (const bytes of frames ?? [])
-          if (this.slots.get(peer) === slot) this.tell({ type: "frame", peer, bytes });
+          if (this.#slots.get(peer) === slot) this.tell({ type: "frame", peer, bytes });
       },
       ping: (bytes): void => {
         this.tell({ type: "ping", peer, bytes });
       },
       drained: (): void => {
-        this.measure(slot, 0);
-        this.flush(slot);
+        this.#measure(slot, 0);
+        this.#flush(slot);
         this.tell({ type: "buffered", peer, bytes: buffered(slot) });
       },
       ended: (reason, why): void => {
-        this.ended(slot, place, reason, why);
+        this.#ended(slot, place, reason, why);
       },
     });
   }
 
-  private ended(
+  #ended(
     { peer, side, connections }: Slot,
     place: number,
     reason: "closed" | "lost",
@@ -136,55 +137,55 @@ export class Links {
   /** Handles a neighbour's signal, which the orchestrator has forwarded. */
   signal(signal: v1.Signal): void {
     const now = performance.now();
-    this.waiting = this.waiting.filter(({ until }) => until > now);
+    this.#waiting = this.#waiting.filter(({ until }) => until > now);
     const { peer, attempt, kind } = signal;
-    const slot = this.slots.get(peer);
+    const slot = this.#slots.get(peer);
     if (!slot) {
-      if (this.waiting.length < MAX_WAITING)
-        this.waiting.push({ until: now + SIGNAL_LIFETIME, signal });
+      if (this.#waiting.length < MAX_WAITING)
+        this.#waiting.push({ until: now + SIGNAL_LIFETIME, signal });
       return;
     }
     const place = slot.connections.findIndex((one) => one?.attempt === attempt);
     const connection = slot.connections[place];
     if (!connection) {
-      if (kind.case === "offerSdp") this.offered(slot, signal, kind.value);
+      if (kind.case === "offerSdp") this.#offered(slot, signal, kind.value);
     } else if (kind.case === "answerSdp") {
       connection.onAnswer(kind.value);
     } else if (kind.case === "candidate" && kind.value) {
       connection.onCandidate(kind.value);
     } else if (kind.case === "refused" && slot.side === "offer" && !connection.isOpen) {
-      this.ended(slot, place, "lost", `refused: ${kind.value}`);
+      this.#ended(slot, place, "lost", `refused: ${kind.value}`);
     }
   }
 
   /** If both sides offer the same connection, the offer of the peer with the lower id wins. */
-  private offered(slot: Slot, signal: v1.Signal, sdp: string): void {
+  #offered(slot: Slot, signal: v1.Signal, sdp: string): void {
     const [[first], wins] = [slot.connections, slot.peer < this.self];
     if (!first?.isOpen) {
-      if (wins || slot.side === "await") this.open(slot, 0, signal.attempt, sdp);
+      if (wins || slot.side === "await") this.#open(slot, 0, signal.attempt, sdp);
       return;
     }
     const place = FURTHER.find((one) => further(first, one, wins) === signal.attempt);
     if (place === undefined) {
       // The other side has dropped this link. Keep its offer for the new link.
-      this.waiting.push({ until: performance.now() + SIGNAL_LIFETIME, signal });
-      this.ended(slot, 0, "closed", "the peer has opened a new link");
+      this.#waiting.push({ until: performance.now() + SIGNAL_LIFETIME, signal });
+      this.#ended(slot, 0, "closed", "the peer has opened a new link");
       return;
     }
     const own = slot.connections[place];
-    if (!own || (wins && !own.isOpen)) this.open(slot, place, signal.attempt, sdp);
+    if (!own || (wins && !own.isOpen)) this.#open(slot, place, signal.attempt, sdp);
   }
 
   frame(peer: string, bytes: Uint8Array<ArrayBuffer>): void {
-    const slot = this.slots.get(peer);
+    const slot = this.#slots.get(peer);
     if (!slot?.connections[0]?.isOpen) return;
-    this.measure(slot, 0);
+    this.#measure(slot, 0);
     slot.queue.push(bytes);
-    this.flush(slot);
-    this.measure(slot, bytes.length);
+    this.#flush(slot);
+    this.#measure(slot, bytes.length);
   }
 
-  private flush(slot: Slot): void {
+  #flush(slot: Slot): void {
     const { peer, queue, bundle } = slot;
     const open = slot.connections.flatMap((one) => (one?.isOpen ? one : []));
     for (let frame = queue[0]; frame; frame = queue[0]) {
@@ -196,18 +197,18 @@ export class Links {
     }
     if (open.map((one) => one.willDrain(open.length)).includes(false))
       queueMicrotask(() => {
-        if (this.slots.get(peer) === slot)
+        if (this.#slots.get(peer) === slot)
           this.tell({ type: "buffered", peer, bytes: buffered(slot) });
       });
   }
 
   /** Records how many bytes wait on a link. `added` of them were added since the last time. */
-  private measure(slot: Slot, added: number): void {
+  #measure(slot: Slot, added: number): void {
     this.backlog.read(slot.reading, buffered(slot), added, performance.now());
   }
 
   ping(peer: string, bytes: Uint8Array<ArrayBuffer>): void {
-    this.slots.get(peer)?.connections[0]?.send("ping", bytes);
+    this.#slots.get(peer)?.connections[0]?.send("ping", bytes);
   }
 }
 

@@ -77,87 +77,88 @@ const STAY_MS = { first: 10_000, most: 600_000 };
 
 export class Session {
   readonly tokens: Tokens;
-  private readonly stop = new AbortController();
-  private endpoints: readonly string[];
+  readonly #stop = new AbortController();
+  #endpoints: readonly string[];
   /** The gateways to try before any other node. */
-  private preferred: string[] = [];
+  #preferred: string[] = [];
   /** How long to stay at the next voting node, once the viewer has been at a gateway. */
-  private stayMs: number | undefined;
-  private stay: ReturnType<typeof setTimeout> | undefined;
+  #stayMs: number | undefined;
+  #stay: ReturnType<typeof setTimeout> | undefined;
   /** The last address at which a node has asked the viewer to leave, and when. */
-  private drained = { endpoint: "", at: 0 };
-  private wanted: Wanted;
-  private profile: Profile;
+  #drained = { endpoint: "", at: 0 };
+  #wanted: Wanted;
+  #profile: Profile;
   /** What was sent to the node when the session was opened. */
-  private told: { wanted?: Wanted; profile?: Profile } = {};
+  #told: { wanted?: Wanted; profile?: Profile } = {};
   /** The node of this session, or of the next one. */
   endpoint: string;
-  private ticket: Uint8Array = new Uint8Array();
-  private attempt = 0;
-  private wasWelcomed = false;
-  private name: Uint8Array | undefined;
-  private sequence = 1n;
-  private waiting: PeerMessage[] = [];
-  private sending = false;
+  #ticket: Uint8Array = new Uint8Array();
+  #attempt = 0;
+  #wasWelcomed = false;
+  #name: Uint8Array | undefined;
+  #sequence = 1n;
+  #waiting: PeerMessage[] = [];
+  #sending = false;
   /** Ends the session, so that another one is opened. */
-  private ending: AbortController | undefined;
-  private release = (): void => undefined;
+  #ending: AbortController | undefined;
+  #release = (): void => undefined;
 
   constructor(
     private readonly options: SessionOptions,
     private readonly events: SessionEvents,
   ) {
     this.tokens = new Tokens(options.token);
-    this.endpoints = options.endpoints;
+    this.#endpoints = options.endpoints;
     this.endpoint = options.endpoints[0] ?? "";
-    this.wanted = options.wanted;
-    this.profile = options.profile;
-    void this.run();
+    this.#wanted = options.wanted;
+    this.#profile = options.profile;
+    void this.#run();
   }
 
-  private async run(): Promise<void> {
+  async #run(): Promise<void> {
     const backoff = new Backoff(RETRY.first, RETRY.most);
-    while (!this.stop.signal.aborted) {
+    while (!this.#stop.signal.aborted) {
       let end: unknown = new CallError("the node ended the session");
       let opened = Infinity;
       try {
-        this.release = reserve(this.endpoint);
-        await this.attach(() => {
+        this.#release = reserve(this.endpoint);
+        await this.#attach(() => {
           opened = Date.now();
           backoff.reset();
         });
       } catch (error) {
         end = error;
       } finally {
-        clearTimeout(this.stay);
-        this.release();
+        clearTimeout(this.#stay);
+        this.#release();
       }
-      this.name = undefined;
-      if (this.isStopped()) return;
-      const problem = problemOf(this.endpoint, end, this.wasWelcomed);
+      this.#name = undefined;
+      if (this.#isStopped()) return;
+      const problem = problemOf(this.endpoint, end, this.#wasWelcomed);
       if (end instanceof CallError && end.status === Status.failedPrecondition) {
         this.events.turnedAway(problem);
         return;
       }
       const isRenewed = Date.now() - opened >= RENEWED_AFTER_MS;
       if (!isRenewed) this.events.state(problem);
-      const turn = this.endpoints.indexOf(this.endpoint) + 1;
-      this.endpoint = this.preferred.pop() ?? this.endpoints[turn % this.endpoints.length] ?? "";
+      const turn = this.#endpoints.indexOf(this.endpoint) + 1;
+      this.endpoint = this.#preferred.pop() ?? this.#endpoints[turn % this.#endpoints.length] ?? "";
       await new Promise((resolve) => setTimeout(resolve, backoff.next()));
     }
   }
 
-  private isStopped(): boolean {
-    return this.stop.signal.aborted;
+  #isStopped(): boolean {
+    return this.#stop.signal.aborted;
   }
 
   /**
    * Returns whether to leave a node that asks for it. A browser reuses its connection, so behind a load
    * balancer it may reach the same gateway until that has ended.
    */
-  private leaves(): boolean {
-    const { endpoint, drained, preferred } = this;
-    this.drained = { endpoint, at: Date.now() };
+  #leaves(): boolean {
+    const { endpoint } = this;
+    const [drained, preferred] = [this.#drained, this.#preferred];
+    this.#drained = { endpoint, at: Date.now() };
     return (
       preferred.at(-1) !== endpoint ||
       drained.endpoint !== endpoint ||
@@ -165,11 +166,11 @@ export class Session {
     );
   }
 
-  private async attach(welcomed: () => void): Promise<void> {
+  async #attach(welcomed: () => void): Promise<void> {
     if (!this.endpoint) throw new CallError("the page names no node in `endpoints`");
     const ending = new AbortController();
-    this.ending = ending;
-    const signal = AbortSignal.any([ending.signal, this.stop.signal]);
+    this.#ending = ending;
+    const signal = AbortSignal.any([ending.signal, this.#stop.signal]);
     const token = await this.tokens.next();
     // The page may have closed the viewer meanwhile.
     signal.throwIfAborted();
@@ -180,32 +181,32 @@ export class Session {
       clearTimeout(silent);
     });
     const { attach } = PeerService;
-    const request = { open: this.open() };
+    const request = { open: this.#open() };
     for await (const message of stream(this.endpoint, attach, request, { token, signal })) {
       if (message.kind.case === "welcome") {
         clearTimeout(silent);
-        this.welcomed(message.kind.value);
+        this.#welcomed(message.kind.value);
         welcomed();
       } else if (message.kind.case === "notice" && message.kind.value.kind.case === "drain") {
-        if (this.leaves()) return;
+        if (this.#leaves()) return;
       }
       this.events.message(message);
-      void this.flush();
+      void this.#flush();
     }
   }
 
-  private open(): MessageInitShape<typeof OpenSchema> {
-    this.attempt = Math.max(this.attempt + 1, Date.now());
+  #open(): MessageInitShape<typeof OpenSchema> {
+    this.#attempt = Math.max(this.#attempt + 1, Date.now());
     const { peer, channel, role, uploadBps, measured = false } = this.options;
     const held = this.events.held();
-    this.told = { wanted: this.wanted, profile: this.profile };
-    const { tracks, parts } = this.wanted;
+    this.#told = { wanted: this.#wanted, profile: this.#profile };
+    const { tracks, parts } = this.#wanted;
     return {
       peer,
       channel,
       role: ROLES[role],
       uploadBps: BigInt(Math.max(0, Math.floor(uploadBps))),
-      ticket: this.ticket,
+      ticket: this.#ticket,
       tracks: [...tracks],
       parts,
       measured,
@@ -216,69 +217,69 @@ export class Session {
       minVersion: 1,
       maxVersion: 1,
       agent: AGENT,
-      attempt: BigInt(this.attempt),
-      profile: profileToWire(this.profile),
+      attempt: BigInt(this.#attempt),
+      profile: profileToWire(this.#profile),
     };
   }
 
-  private welcomed(welcome: Welcome): void {
-    this.wasWelcomed = true;
-    this.ticket = welcome.ticket;
-    this.name = welcome.session;
-    this.sequence = 1n;
-    this.waiting = [];
+  #welcomed(welcome: Welcome): void {
+    this.#wasWelcomed = true;
+    this.#ticket = welcome.ticket;
+    this.#name = welcome.session;
+    this.#sequence = 1n;
+    this.#waiting = [];
     const known = [...new Set([...this.options.endpoints, this.endpoint])];
     const others = welcome.endpoints.filter((uri) => !known.includes(uri));
     // Viewers try the others in different orders, so that those of a lost node spread over them.
     const places = new Map(others.map((uri) => [uri, Math.random()]));
     others.sort((a, b) => (places.get(a) ?? 0) - (places.get(b) ?? 0));
-    this.endpoints = [...known, ...others];
+    this.#endpoints = [...known, ...others];
     const gateways = welcome.gatewayEndpoints;
     const first = Math.floor(Math.random() * gateways.length);
-    this.preferred = [first, first + 1].flatMap((at) => gateways[at % gateways.length] ?? []);
-    if (this.told.wanted !== this.wanted) this.want(this.wanted);
-    if (this.told.profile !== this.profile) this.describe(this.profile);
-    this.planReturn(welcome);
+    this.#preferred = [first, first + 1].flatMap((at) => gateways[at % gateways.length] ?? []);
+    if (this.#told.wanted !== this.#wanted) this.want(this.#wanted);
+    if (this.#told.profile !== this.#profile) this.describe(this.#profile);
+    this.#planReturn(welcome);
     this.events.state(undefined);
   }
 
   /** Lets a viewer that has had to leave the gateways look for one again, ever more rarely. */
-  private planReturn({ isGateway }: Welcome): void {
-    if (isGateway) this.stayMs = STAY_MS.first;
-    if (isGateway || this.stayMs === undefined) return;
-    if (this.preferred.length === 0) this.preferred = this.options.endpoints.slice(0, 1);
-    const leave = (): void => this.ending?.abort(new CallError("the viewer returns to a gateway"));
-    this.stay = setTimeout(leave, this.stayMs * (1 + Math.random() / 2));
-    this.stayMs = Math.min(this.stayMs * 2, STAY_MS.most);
+  #planReturn({ isGateway }: Welcome): void {
+    if (isGateway) this.#stayMs = STAY_MS.first;
+    if (isGateway || this.#stayMs === undefined) return;
+    if (this.#preferred.length === 0) this.#preferred = this.options.endpoints.slice(0, 1);
+    const leave = (): void => this.#ending?.abort(new CallError("the viewer returns to a gateway"));
+    this.#stay = setTimeout(leave, this.#stayMs * (1 + Math.random() / 2));
+    this.#stayMs = Math.min(this.#stayMs * 2, STAY_MS.most);
   }
 
   /** Sends the peer's changed profile. */
   describe(profile: Profile): void {
-    this.profile = profile;
+    this.#profile = profile;
     this.say({ case: "profile", value: profileToWire(profile) });
   }
 
   /** Sets what to receive, in this session and in later ones. */
   want(wanted: Wanted): void {
-    this.wanted = wanted;
+    this.#wanted = wanted;
     const { tracks, parts } = wanted;
     this.say({ case: "wantTracks", value: { tracks: [...tracks], parts } });
   }
 
   say(kind: PeerMessage["kind"]): void {
-    if (this.name === undefined) return;
-    this.waiting.push({ kind });
-    if (this.waiting.length > MAX_WAITING) this.ending?.abort(new CallError(SILENCE));
-    else void this.flush();
+    if (this.#name === undefined) return;
+    this.#waiting.push({ kind });
+    if (this.#waiting.length > MAX_WAITING) this.#ending?.abort(new CallError(SILENCE));
+    else void this.#flush();
   }
 
-  private async flush(): Promise<void> {
-    if (this.sending) return;
-    this.sending = true;
+  async #flush(): Promise<void> {
+    if (this.#sending) return;
+    this.#sending = true;
     let answered = performance.now();
     try {
-      while (this.waiting.length > 0 && this.name) {
-        await this.send(this.name);
+      while (this.#waiting.length > 0 && this.#name) {
+        await this.#send(this.#name);
         answered = performance.now();
       }
     } catch (error) {
@@ -288,38 +289,38 @@ export class Session {
       const isSilent = performance.now() - answered >= ANSWER_MS;
       const isLost = status === Status.notFound || status === Status.outOfRange;
       if (isLost || isSilent)
-        this.ending?.abort(new CallError(isLost ? "the node does not know the session" : SILENCE));
-      else setTimeout(() => void this.flush(), RETRY.most / 10);
+        this.#ending?.abort(new CallError(isLost ? "the node does not know the session" : SILENCE));
+      else setTimeout(() => void this.#flush(), RETRY.most / 10);
     } finally {
-      this.sending = false;
+      this.#sending = false;
     }
   }
 
-  private async send(session: Uint8Array): Promise<void> {
-    const [messages, sequence] = [this.waiting.slice(0, MAX_MESSAGES), this.sequence];
+  async #send(session: Uint8Array): Promise<void> {
+    const [messages, sequence] = [this.#waiting.slice(0, MAX_MESSAGES), this.#sequence];
     const { nextSequence } = await call(
       this.endpoint,
       PeerService.send,
       { session, sequence, messages },
-      { signal: AbortSignal.any([this.stop.signal, AbortSignal.timeout(ANSWER_MS)]) },
+      { signal: AbortSignal.any([this.#stop.signal, AbortSignal.timeout(ANSWER_MS)]) },
     );
-    if (this.name !== session) return;
-    this.waiting.splice(0, Number(nextSequence - sequence));
-    this.sequence = nextSequence;
+    if (this.#name !== session) return;
+    this.#waiting.splice(0, Number(nextSequence - sequence));
+    this.#sequence = nextSequence;
   }
 
   /** Sends a `Leave` and ends the session. `keepalive` lets the call outlive the page. */
   close(): void {
-    const session = this.name;
-    this.name = undefined;
+    const session = this.#name;
+    this.#name = undefined;
     if (session) {
       const leave: PeerMessage = { kind: { case: "leave", value: {} } };
-      const messages = [...this.waiting.slice(0, MAX_MESSAGES - 1), leave];
-      const request = { session, sequence: this.sequence, messages };
+      const messages = [...this.#waiting.slice(0, MAX_MESSAGES - 1), leave];
+      const request = { session, sequence: this.#sequence, messages };
       call(this.endpoint, PeerService.send, request, { keepalive: true }).catch(() => undefined);
     }
-    this.stop.abort();
-    this.release();
+    this.#stop.abort();
+    this.#release();
   }
 }
 
