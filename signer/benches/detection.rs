@@ -58,17 +58,10 @@ struct Arrivals {
     signed: Vec<(ObjectKey, Instant)>,
 }
 
-#[derive(Default)]
-struct Figures {
-    announced: Vec<Duration>,
-    signed: Vec<Duration>,
-    per_target: f64,
-    most_per_target: usize,
-}
-
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn main() {
     let seconds = std::env::args().skip(1).find_map(|arg| arg.parse().ok()).unwrap_or(30);
+    let duration = Duration::from_secs(seconds);
     let ms = Duration::from_millis;
     let cases = [
         Case { name: "2 s, regular", period: ms(2000), target_s: 2, jitter: ms(0) },
@@ -80,42 +73,36 @@ async fn main() {
         "{:<24}{:>5}  {:>27}  {:>27}  {:>20}",
         "origin", "n", "announced p50/p95/max ms", "signed p50/p95/max ms", "polls/target mean/max"
     );
-    let running = cases.map(|case| {
-        tokio::spawn(async move {
-            let figures = Box::pin(measure(&case, Duration::from_secs(seconds))).await;
-            (case.name, figures)
-        })
-    });
-    let hinted = |hints, ranges| Style { hints, ranges, ..Style::default() };
-    let parts = [
-        ("parts of 0.25 s", hinted(None, false)),
-        ("the same, hinted", hinted(Some(Hinted::Part), false)),
-        ("hinted byte ranges", hinted(Some(Hinted::Part), true)),
-    ]
-    .map(|(name, style)| {
-        let figures = tokio::spawn(follow_parts(style, Duration::from_secs(seconds)));
-        (name, figures)
-    });
-    for case in running {
-        let (name, figures) = case.await.expect("a case");
-        println!(
-            "{name:<24}{:>5}  {:>27}  {:>27}  {:>14.2}/{}",
-            figures.announced.len(),
-            quantiles(&figures.announced),
-            quantiles(&figures.signed),
-            figures.per_target,
-            figures.most_per_target
-        );
+    let mut rows = Vec::from(cases.map(|case| (case.name, tokio::spawn(measure(case, duration)))));
+    for (name, hints, ranges) in [
+        ("parts of 0.25 s", None, false),
+        ("the same, hinted", Some(Hinted::Part), false),
+        ("hinted byte ranges", Some(Hinted::Part), true),
+    ] {
+        let style = Style { hints, ranges, ..Style::default() };
+        rows.push((name, tokio::spawn(follow_parts(style, duration))));
     }
-    for (name, figures) in parts {
-        let (announced, signed) = figures.await.expect("the parts");
-        println!(
-            "{name:<24}{:>5}  {:>27}  {:>27}",
-            signed.len(),
-            quantiles(&announced),
-            quantiles(&signed)
-        );
+    for (name, figures) in rows {
+        println!("{name:<24}{}", figures.await.expect("a case"));
     }
+}
+
+/// Runs a signer while `publish` adds objects to its origin. Returns the columns about their delays.
+async fn follow(url: String, publish: impl Future<Output = Vec<(ObjectKey, Instant)>>) -> String {
+    let config = SignerConfig {
+        origin: espalier_signer::Origin::open(url),
+        key: StatementKey::from_seed(&[1; 32]),
+        state: SignerState::default(),
+        client: espalier_signer::OriginClient::new(None).expect("a client"),
+    };
+    let signer = Signer::start(config).expect("a signer");
+    let arrivals = read_feed(&signer).await;
+    let appeared = publish.await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    signer.shutdown().await;
+    let Arrivals { announced, signed } = arrivals.await.expect("the reader");
+    let (announced, signed) = (delays(&appeared, &announced), delays(&appeared, &signed));
+    format!("{:>5}  {:>27}  {:>27}", signed.len(), quantiles(&announced), quantiles(&signed))
 }
 
 /// Serves a signer's feed as a node does, and reads it as a root does until the signer stops.
@@ -165,12 +152,13 @@ fn delays(appeared: &[(ObjectKey, Instant)], arrived: &[(ObjectKey, Instant)]) -
     delays
 }
 
-/// Returns the times from the moment when a part exists until a root has its announcement and its
-/// signed statement, for each part of a low-latency origin.
-async fn follow_parts(style: Style, duration: Duration) -> (Vec<Duration>, Vec<Duration>) {
+async fn follow_parts(style: Style, duration: Duration) -> String {
     let mut live = LowLatency::start(style).await;
-    let signer = Signer::start(config(live.origin.url("/live/index.m3u8"))).expect("a signer");
-    let arrivals = read_feed(&signer).await;
+    follow(live.origin.url("/live/index.m3u8"), add_parts(&mut live, duration)).await
+}
+
+/// Adds four parts a second. Returns the time at which each one was added.
+async fn add_parts(live: &mut LowLatency, duration: Duration) -> Vec<(ObjectKey, Instant)> {
     let mut added = Vec::new();
     let mut rhythm = tokio::time::interval(Duration::from_millis(250));
     let end = Instant::now() + duration;
@@ -181,40 +169,18 @@ async fn follow_parts(style: Style, duration: Duration) -> (Vec<Duration>, Vec<D
         added.push((key, Instant::now()));
         live.add();
     }
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    signer.shutdown().await;
-    let Arrivals { announced, signed } = arrivals.await.expect("the reader");
-    (delays(&added, &announced), delays(&added, &signed))
+    added
 }
 
-fn config(origin: String) -> SignerConfig {
-    SignerConfig {
-        origin: espalier_signer::Origin::open(origin),
-        key: StatementKey::from_seed(&[1; 32]),
-        state: SignerState::default(),
-        client: espalier_signer::OriginClient::new(None).expect("a client"),
-    }
-}
-
-async fn measure(case: &Case, duration: Duration) -> Figures {
+async fn measure(case: Case, duration: Duration) -> String {
     let origin = Origin::start().await;
     let mut live = Live::new(&origin, "/live/");
     live.head = format!("#EXT-X-VERSION:3\n#EXT-X-TARGETDURATION:{}\n", case.target_s);
     live.period = case.period;
     live.publish(0..6);
-    let signer = Signer::start(config(live.url())).expect("a signer");
-    let arrivals = read_feed(&signer).await;
-    let listed = list(case, &mut live, duration).await;
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    signer.shutdown().await;
-    let Arrivals { announced, signed } = arrivals.await.expect("the reader");
-    let (per_target, most_per_target) = polls(case, &origin, &live.path());
-    Figures {
-        announced: delays(&listed, &announced),
-        signed: delays(&listed, &signed),
-        per_target,
-        most_per_target,
-    }
+    let delays = follow(live.url(), list(&case, &mut live, duration)).await;
+    let (mean, most) = polls(&case, &origin, &live.path());
+    format!("{delays}  {mean:>14.2}/{most}")
 }
 
 /// Lists segments in the rhythm of the case. Returns the time at which each one was listed.
