@@ -59,7 +59,7 @@ impl Request {
 pub struct Cdn {
     address: String,
     access_log: PathBuf,
-    process: Process,
+    _process: Process,
 }
 
 impl Cdn {
@@ -97,19 +97,13 @@ impl Cdn {
             Ok(Some(std::net::TcpStream::connect(address)?))
         });
         reached.with_context(|| process.log())?;
-        Ok(Self { address: address.to_owned(), access_log, process })
+        Ok(Self { address: address.to_owned(), access_log, _process: process })
     }
 
     /// Returns the URL of a served file.
     #[must_use]
     pub fn url(&self, name: &str) -> String {
         format!("http://{}/{name}", self.address)
-    }
-
-    /// Returns the nginx process.
-    #[must_use]
-    pub fn process(&self) -> &Process {
-        &self.process
     }
 
     /// Returns all requests that nginx has answered so far.

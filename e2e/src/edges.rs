@@ -4,15 +4,15 @@
 //! can tell what the tree changes for those who have nothing to do with it.
 
 use std::collections::{BTreeMap, HashMap};
-use std::io::{BufRead as _, BufReader, ErrorKind, Write as _};
-use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-
-use crate::worker::{Stop, Worker};
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{HeaderMap, Response, Uri, header};
+use tokio::net::TcpListener;
+use tokio::runtime::{Builder, Runtime};
 
 /// Duration of a segment.
 pub const SEGMENT: Duration = Duration::from_secs(1);
@@ -20,13 +20,12 @@ pub const SEGMENT: Duration = Duration::from_secs(1);
 const DISTURBED: Duration = Duration::from_secs(4);
 /// The number of segments in the playlist.
 const WINDOW: u64 = 8;
-/// How long a client may take to send its request.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What happens to the playlist when the origin is disturbed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Disturbance {
     /// Nothing.
+    #[default]
     None,
     /// It does not change for some seconds.
     Frozen,
@@ -39,7 +38,7 @@ pub enum Disturbance {
 }
 
 /// How an origin and its CDN behave.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Habits {
     /// How long a segment answers 404 after it has been listed.
     pub late: Duration,
@@ -51,21 +50,10 @@ pub struct Habits {
     pub disturbance: Disturbance,
 }
 
-impl Default for Habits {
-    fn default() -> Self {
-        Self {
-            late: Duration::ZERO,
-            remembers_errors: Duration::ZERO,
-            keeps_playlists: Duration::ZERO,
-            disturbance: Disturbance::None,
-        }
-    }
-}
-
 type Answer = (u16, Vec<u8>);
 
 struct Shared {
-    origins: BTreeMap<String, Habits>,
+    origins: BTreeMap<&'static str, Habits>,
     started: Instant,
     disturbed: Mutex<Option<Instant>>,
     /// What the edges remember, by path, and until when.
@@ -76,7 +64,7 @@ struct Shared {
 pub struct Edges {
     address: String,
     shared: Arc<Shared>,
-    _worker: Worker,
+    _server: Runtime,
 }
 
 impl Edges {
@@ -85,19 +73,18 @@ impl Edges {
     /// # Errors
     /// When no port is free.
     pub fn start(origins: impl IntoIterator<Item = (&'static str, Habits)>) -> Result<Self> {
-        let listener = TcpListener::bind("127.0.0.1:0")?;
-        listener.set_nonblocking(true)?;
+        let server = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+        let listener = server.block_on(TcpListener::bind("127.0.0.1:0"))?;
         let address = listener.local_addr()?.to_string();
-        let origins = origins.into_iter();
         let shared = Arc::new(Shared {
-            origins: origins.map(|(name, it)| (name.to_owned(), it)).collect(),
+            origins: origins.into_iter().collect(),
             started: Instant::now(),
             disturbed: Mutex::default(),
             cache: Mutex::default(),
         });
-        let serving = Arc::clone(&shared);
-        let work = move |stop: Stop| serve(&listener, &serving, &stop);
-        Ok(Self { address, shared, _worker: Worker::start("edges".to_owned(), work)? })
+        let router = axum::Router::new().fallback(answer).with_state(Arc::clone(&shared));
+        server.spawn(axum::serve(listener, router).into_future());
+        Ok(Self { address, shared, _server: server })
     }
 
     /// Returns the address of an origin's playlist at an edge. Any name is an edge.
@@ -116,49 +103,20 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn serve(listener: &TcpListener, shared: &Arc<Shared>, stop: &Stop) {
-    while !stop.is_set() {
-        match listener.accept() {
-            Ok((stream, _)) => {
-                let shared = Arc::clone(shared);
-                // A client that goes away is not an error.
-                thread::spawn(move || shared.answer(&stream).ok());
-            }
-            Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                thread::sleep(Duration::from_millis(5));
-            }
-            Err(error) => return eprintln!("edges: {error}"),
-        }
+async fn answer(shared: State<Arc<Shared>>, uri: Uri, headers: HeaderMap) -> Response<Body> {
+    let (status, mut body) = shared.cached(&uri.to_string());
+    let mut response = Response::builder().status(status).header(header::CONNECTION, "close");
+    let range = headers.get(header::RANGE).and_then(|it| parse_range(it.to_str().ok()?));
+    if let (200, Some((from, to))) = (status, range) {
+        let to = to.unwrap_or(usize::MAX).min(body.len().saturating_sub(1));
+        let sent = format!("bytes {from}-{to}/{}", body.len());
+        response = response.status(206).header(header::CONTENT_RANGE, sent);
+        body = body.get(from..=to).unwrap_or_default().to_vec();
     }
+    response.body(body.into()).expect("invariant: the status and the headers are valid")
 }
 
 impl Shared {
-    fn answer(&self, mut stream: &TcpStream) -> std::io::Result<()> {
-        stream.set_nonblocking(false)?;
-        stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
-        let mut lines = BufReader::new(stream).lines();
-        let request = lines.next().transpose()?.unwrap_or_default();
-        let mut range = None;
-        while let Some(line) = lines.next().transpose()?.filter(|line| !line.is_empty()) {
-            let line = line.to_ascii_lowercase();
-            range = range.or_else(|| parse_range(line.strip_prefix("range: bytes=")?));
-        }
-        let path = request.split(' ').nth(1).unwrap_or_default();
-        let (mut status, mut body) = self.cached(path);
-        let mut more = String::new();
-        if let (200, Some((from, to))) = (status, range) {
-            let to = to.unwrap_or(usize::MAX).min(body.len().saturating_sub(1));
-            more = format!("Content-Range: bytes {from}-{to}/{}\r\n", body.len());
-            (status, body) = (206, body.get(from..=to).unwrap_or_default().to_vec());
-        }
-        let length = body.len();
-        let head = format!(
-            "HTTP/1.1 {status} -\r\nContent-Length: {length}\r\n{more}Connection: close\r\n\r\n"
-        );
-        stream.write_all(head.as_bytes())?;
-        stream.write_all(&body)
-    }
-
     /// Answers like an edge: from its cache, or with what the origin says now.
     fn cached(&self, path: &str) -> Answer {
         let mut parts = path.split(['/', '?']).skip(2);
@@ -227,8 +185,8 @@ fn playlist(run: u64, complete: u64) -> String {
     head + &segments.collect::<String>()
 }
 
-/// Parses `<first>-[<last>]`.
+/// Parses `bytes=<first>-[<last>]`.
 fn parse_range(text: &str) -> Option<(usize, Option<usize>)> {
-    let (first, last) = text.trim().split_once('-')?;
+    let (first, last) = text.strip_prefix("bytes=")?.split_once('-')?;
     Some((first.parse().ok()?, last.parse().ok()))
 }

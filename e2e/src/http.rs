@@ -12,8 +12,6 @@ use tokio::runtime::{Builder, Runtime};
 pub struct Answer {
     /// HTTP status code.
     pub status: u16,
-    /// The `Content-Type` header, or an empty string.
-    pub content_type: String,
     /// Body of the response.
     pub body: Vec<u8>,
 }
@@ -43,15 +41,9 @@ impl Http {
     pub fn get(&self, url: &str, within: Duration) -> Result<Answer> {
         let request = async {
             let response = self.client.get(url).timeout(within).send().await?;
-            let content_type = response
-                .headers()
-                .get(reqwest::header::CONTENT_TYPE)
-                .and_then(|value| value.to_str().ok())
-                .unwrap_or_default();
-            let content_type = content_type.to_owned();
             let status = response.status().as_u16();
             let body = response.bytes().await?.to_vec();
-            Ok::<_, reqwest::Error>(Answer { status, content_type, body })
+            Ok::<_, reqwest::Error>(Answer { status, body })
         };
         self.runtime.block_on(request).with_context(|| format!("GET {url}"))
     }

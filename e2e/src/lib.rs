@@ -43,6 +43,7 @@ pub mod scene;
 pub mod session;
 pub mod statistics;
 pub mod stats;
+pub mod table;
 pub mod topology;
 pub mod viewer;
 pub mod wait;

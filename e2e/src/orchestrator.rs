@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use nix::sys::signal::Signal;
 
 use crate::binaries::binary;
@@ -139,7 +139,8 @@ impl Orchestrator {
         token: String,
     ) -> Result<Self> {
         let program = program(programs.as_deref())?;
-        let process = spawn(&ground, number, 0, &program, &arguments, &directory)?;
+        let process =
+            ground.start(&format!("orchestrator-{number}-0"), &program, &arguments, &directory)?;
         Ok(Self {
             number,
             ground,
@@ -240,15 +241,9 @@ impl Orchestrator {
     /// When the process cannot be started.
     pub fn launch_again(&mut self) -> Result<()> {
         self.starts += 1;
-        let (number, starts) = (self.number, self.starts);
-        self.process = spawn(
-            &self.ground,
-            number,
-            starts,
-            &program(self.programs.as_deref())?,
-            &self.arguments,
-            &self.directory,
-        )?;
+        let name = format!("orchestrator-{}-{}", self.number, self.starts);
+        let program = program(self.programs.as_deref())?;
+        self.process = self.ground.start(&name, &program, &self.arguments, &self.directory)?;
         Ok(())
     }
 
@@ -267,20 +262,6 @@ impl Orchestrator {
 fn program(programs: Option<&Path>) -> Result<PathBuf> {
     const NAME: &str = "espalier-orchestrator";
     programs.map_or_else(|| binary(NAME), |programs| Ok(programs.join(NAME)))
-}
-
-fn spawn(
-    ground: &Ground,
-    number: u64,
-    start: u32,
-    program: &Path,
-    arguments: &[String],
-    directory: &Path,
-) -> Result<Process> {
-    let name = format!("orchestrator-{number}-{start}");
-    ground
-        .start(&name, program, arguments, directory)
-        .with_context(|| format!("start node {number}"))
 }
 
 fn configured(directory: &Path, text: &str) -> Result<Vec<String>> {
@@ -327,14 +308,11 @@ impl Place {
 
     fn configuration(&self, directory: &Path, key: &Path, founders: &[&str]) -> String {
         let Self { public, between, admin } = self;
-        let founders: Vec<String> = founders.iter().map(|it| format!("\"{it}\"")).collect();
         format!(
-            "data_dir = \"{}\"\nlisten = \"{public}\"\nadmin_listen = \"{admin}\"\n\
-             [cluster]\nkey_file = \"{}\"\nlisten = \"{between}\"\nadvertise = \"{between}\"\n\
-             public_uri = \"http://{public}\"\nbetween_nodes = \"plain\"\nbootstrap = [{}]\n",
-            data_directory(directory).display(),
+            "{}[cluster]\nkey_file = \"{}\"\nlisten = \"{between}\"\nadvertise = \"{between}\"\n\
+             public_uri = \"http://{public}\"\nbetween_nodes = \"plain\"\nbootstrap = {founders:?}\n",
+            alone(directory, public, admin),
             key.display(),
-            founders.join(", ")
         )
     }
 }

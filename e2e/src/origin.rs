@@ -19,6 +19,11 @@ pub const SEGMENT: Duration = Duration::from_secs(2);
 pub enum Form {
     /// MPEG-TS segments and one media playlist.
     TransportStream,
+    /// The same, with filler data in the video.
+    Padded {
+        /// Rate of the video, in Mbit/s.
+        mbit: u32,
+    },
     /// CMAF (fragmented MP4) segments with init sections, two renditions and a master playlist.
     TwoRenditions,
 }
@@ -28,7 +33,7 @@ impl Form {
     #[must_use]
     pub fn entry(self) -> &'static str {
         match self {
-            Self::TransportStream => "live.m3u8",
+            Self::TransportStream | Self::Padded { .. } => "live.m3u8",
             Self::TwoRenditions => "master.m3u8",
         }
     }
@@ -38,14 +43,14 @@ impl Form {
     #[must_use]
     pub fn renditions(self) -> &'static [&'static str] {
         match self {
-            Self::TransportStream => &["seg"],
+            Self::TransportStream | Self::Padded { .. } => &["seg"],
             Self::TwoRenditions => &["v0", "v1"],
         }
     }
 
     fn extension(self) -> &'static str {
         match self {
-            Self::TransportStream => "ts",
+            Self::TransportStream | Self::Padded { .. } => "ts",
             Self::TwoRenditions => "m4s",
         }
     }
@@ -85,7 +90,7 @@ impl Origin {
     /// Returns the name of a published segment of the packager's current run.
     #[must_use]
     pub fn segment_name(&self, rendition: &str, sequence: u64) -> String {
-        segment_name(self.form, rendition, self.run, sequence)
+        format!("{rendition}-{}-{sequence}.{}", self.run, self.form.extension())
     }
 
     /// Returns the hash, the length and the publication time of a segment of the current run, if it
@@ -167,10 +172,6 @@ impl Origin {
     }
 }
 
-fn segment_name(form: Form, rendition: &str, run: u32, sequence: u64) -> String {
-    format!("{rendition}-{run}-{sequence}.{}", form.extension())
-}
-
 fn start_packager(form: Form, work: &Path, run: u32) -> Result<Process> {
     let mut arguments = words("-nostdin -hide_banner -loglevel warning");
     arguments.extend(words("-re -f lavfi -i testsrc2=size=320x180:rate=25"));
@@ -179,16 +180,18 @@ fn start_packager(form: Form, work: &Path, run: u32) -> Result<Process> {
     let pitch = 440 + 110 * run;
     arguments.extend(words(&format!("-re -f lavfi -i sine=frequency={pitch}:sample_rate=48000")));
     arguments.extend(match form {
-        Form::TransportStream => transport_stream(run),
+        Form::TransportStream => transport_stream(run, "1400k"),
+        Form::Padded { mbit } => transport_stream(run, &format!("{mbit}M")),
         Form::TwoRenditions => two_renditions(run),
     });
     Process::start(&format!("ffmpeg-{run}"), &tool("ffmpeg")?, arguments, work)
 }
 
-fn transport_stream(run: u32) -> Vec<String> {
+fn transport_stream(run: u32, rate: &str) -> Vec<String> {
     let mut arguments = words(ENCODER);
     arguments
-        .extend(words("-b:v 1400k -minrate 1400k -maxrate 1400k -bufsize 1400k -c:a aac -b:a 64k"));
+        .extend(words(&format!("-b:v {rate} -minrate {rate} -maxrate {rate} -bufsize {rate}")));
+    arguments.extend(words("-c:a aac -b:a 64k"));
     arguments.extend(words(HLS));
     arguments.extend(words(&format!("-hls_segment_filename seg-{run}-%d.ts live.m3u8")));
     arguments

@@ -8,7 +8,7 @@
 //! It never gives up. hls.js stops after some errors, and pages then start it again.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -44,8 +44,7 @@ struct Shared {
 
 /// A thread that plays. It ends when this value is dropped.
 pub struct PlainPlayer {
-    shared: Arc<Shared>,
-    _worker: Worker,
+    worker: Worker<Shared>,
 }
 
 impl PlainPlayer {
@@ -55,17 +54,14 @@ impl PlainPlayer {
     /// # Errors
     /// When the thread cannot be started.
     pub fn start(http: &Http, url: String, patience: Duration) -> Result<Self> {
-        let shared =
-            Arc::new(Shared { http: http.clone(), url, patience, outcomes: Mutex::default() });
-        let playing = Arc::clone(&shared);
-        let work = move |stop: Stop| playing.play(&stop);
-        Ok(Self { shared, _worker: Worker::start("plain-player".to_owned(), work)? })
+        let shared = Shared { http: http.clone(), url, patience, outcomes: Mutex::default() };
+        Ok(Self { worker: Worker::start("plain-player".to_owned(), shared, Shared::play)? })
     }
 
     /// Returns what the player got so far.
     #[must_use]
     pub fn outcomes(&self) -> Outcomes {
-        self.shared.outcomes().clone()
+        self.worker.shared.outcomes().clone()
     }
 }
 

@@ -132,14 +132,14 @@ impl Process {
         Ok(self.child.try_wait()?.is_none())
     }
 
-    /// Returns the resident memory.
+    /// Returns a field of `/proc/<id>/status`: `VmRSS` is the resident memory, `VmHWM` its peak.
     ///
     /// # Errors
     /// When the process has ended.
-    pub fn resident_kib(&self) -> Result<f64> {
+    pub fn memory_kib(&self, field: &str) -> Result<f64> {
         let status = fs::read_to_string(format!("/proc/{}/status", self.id()))?;
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-        Ok(line.context("no VmRSS")?.trim_end_matches("kB").trim().parse()?)
+        let line = status.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
+        Ok(line.with_context(|| format!("no {field}"))?.trim_end_matches("kB").trim().parse()?)
     }
 
     /// Returns the CPU time used so far.
@@ -193,10 +193,19 @@ impl Process {
     /// # Errors
     /// When the process has ended before, does not end in time, or has an exit code other than 0.
     pub fn terminate(&mut self, within: Duration) -> Result<()> {
+        self.ask_to_stop()?;
+        self.expect_clean_end(within)
+    }
+
+    pub(crate) fn ask_to_stop(&mut self) -> Result<()> {
         if !self.is_running()? {
             bail!("{} ended before it was asked to:\n{}", self.name, self.log());
         }
         self.signal(Signal::SIGTERM);
+        Ok(())
+    }
+
+    pub(crate) fn expect_clean_end(&mut self, within: Duration) -> Result<()> {
         let status = self.wait_for_end(within)?;
         if !status.success() {
             bail!("{} ended with {status} when asked to stop:\n{}", self.name, self.log());

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Context as _, Result, bail};
 use nix::errno::Errno;
@@ -33,9 +33,10 @@ pub struct Published {
 }
 
 /// A simulated fault of the origin's playlists.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Fault {
     /// The playlists are correct.
+    #[default]
     None,
     /// The playlists no longer change.
     Frozen,
@@ -47,7 +48,7 @@ pub enum Fault {
     JumpedBack,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct State {
     fault: Fault,
     files: BTreeMap<String, Published>,
@@ -65,8 +66,7 @@ struct Shared {
 /// The thread that publishes files. It ends when this value is dropped.
 #[derive(Debug)]
 pub struct Publisher {
-    shared: Arc<Shared>,
-    _worker: Worker,
+    worker: Worker<Shared>,
 }
 
 impl Publisher {
@@ -79,20 +79,9 @@ impl Publisher {
         let events =
             AddWatchFlags::IN_MOVED_TO | AddWatchFlags::IN_CLOSE_WRITE | AddWatchFlags::IN_DELETE;
         inotify.add_watch(work, events).context("watch the packager's directory")?;
-        let state = State {
-            fault: Fault::None,
-            files: BTreeMap::new(),
-            first_playlists: BTreeMap::new(),
-            playlists: BTreeMap::new(),
-        };
-        let shared = Arc::new(Shared {
-            work: work.to_path_buf(),
-            served: served.to_path_buf(),
-            state: Mutex::new(state),
-        });
-        let publishing = Arc::clone(&shared);
-        let work = move |stop| publishing.run(&inotify, &stop);
-        Ok(Self { shared, _worker: Worker::start("publisher".to_owned(), work)? })
+        let shared = Shared { work: work.into(), served: served.into(), state: Mutex::default() };
+        let run = move |shared: &Shared, stop: &Stop| shared.run(&inotify, stop);
+        Ok(Self { worker: Worker::start("publisher".to_owned(), shared, run)? })
     }
 
     /// Changes the simulated fault immediately.
@@ -100,10 +89,10 @@ impl Publisher {
     /// # Errors
     /// When the served files cannot be written.
     pub fn set_fault(&self, fault: Fault) -> Result<()> {
-        let mut state = self.shared.state();
+        let mut state = self.worker.shared.state();
         state.fault = fault;
         for name in state.playlists.keys() {
-            self.shared.serve_playlist(&state, name)?;
+            self.worker.shared.serve_playlist(&state, name)?;
         }
         Ok(())
     }
@@ -111,13 +100,13 @@ impl Publisher {
     /// Returns the record of the file with this name, if it was published.
     #[must_use]
     pub fn published(&self, name: &str) -> Option<Published> {
-        self.shared.state().files.get(name).cloned()
+        self.worker.shared.state().files.get(name).cloned()
     }
 
     /// Returns the records of all published files, by name.
     #[must_use]
     pub fn all(&self) -> BTreeMap<String, Published> {
-        self.shared.state().files.clone()
+        self.worker.shared.state().files.clone()
     }
 }
 

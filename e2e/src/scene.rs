@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use nix::sys::signal::Signal;
 
 use crate::binaries::binary;
 use crate::cdn::Cdn;
@@ -116,22 +115,22 @@ impl Scene {
     ///
     /// # Errors
     /// When the setup, the scenario or a final check fails.
-    pub fn play(
+    pub fn play<T>(
         name: &str,
         setup: Setup,
-        scenario: impl FnOnce(&mut Self) -> Result<()>,
-    ) -> Result<()> {
+        scenario: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<T> {
         let directory = tempfile::Builder::new().prefix("espalier-e2e-").tempdir()?;
         let path = directory.path();
         let outcome = catch_unwind(AssertUnwindSafe(|| {
             let mut scene = Self::build(name, setup, path)?;
-            let outcome = scenario(&mut scene).and_then(|()| scene.finish());
+            let outcome = scenario(&mut scene).and_then(|value| scene.finish().map(|()| value));
             if outcome.is_err() {
                 scene.describe();
             }
             outcome
         }));
-        if !matches!(outcome, Ok(Ok(()))) || std::env::var_os(KEEP_LOGS).is_some() {
+        if !matches!(outcome, Ok(Ok(_))) || std::env::var_os(KEEP_LOGS).is_some() {
             logs::keep(name, path);
         }
         directory.close().context("remove the scene's directory")?;
@@ -217,12 +216,6 @@ impl Scene {
         let words = ["channel", "create", channel, "--origin", &origin, "--signer", &signer];
         self.cli.change(&words)?;
         Ok(Door { channel: channel.to_owned(), token: self.cli.issue_token(channel)? })
-    }
-
-    /// Returns what a peer needs to join the scene's channel.
-    #[must_use]
-    pub fn invitation(&self) -> &Invitation {
-        &self.invitation
     }
 
     /// Returns options for a peer that plays and relays, with this value of `--upload`.
@@ -435,21 +428,9 @@ impl Scene {
 /// peers for long.
 fn stop_nodes(nodes: &mut [Orchestrator]) -> Result<()> {
     for node in &mut *nodes {
-        let number = node.number;
-        let runs = node.process().is_running()?;
-        ensure!(runs, "node {number} has ended:\n{}", node.log());
-        node.signal(Signal::SIGTERM);
+        node.process().ask_to_stop()?;
     }
-    for node in nodes {
-        let status = node.process().wait_for_end(STOP)?;
-        ensure!(
-            status.success(),
-            "node {} ended with {status} when asked to stop:\n{}",
-            node.number,
-            node.log()
-        );
-    }
-    Ok(())
+    nodes.iter_mut().try_for_each(|node| node.process().expect_clean_end(STOP))
 }
 
 /// Starts only the nodes of a setup, with their files in `path`.

@@ -76,6 +76,10 @@ pub struct Counters {
     pub duplicate_bytes: u64,
     /// Chunks whose hash was wrong.
     pub corrupt_chunks: u64,
+    /// Statements that were invalid.
+    pub bad_statements: u64,
+    /// Requests to the CDN.
+    pub cdn_requests: u64,
     /// Objects that never arrived.
     pub objects_missed: u64,
     /// Objects that were played without verification.

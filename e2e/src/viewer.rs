@@ -1,7 +1,7 @@
 //! A test player. It follows a peer's playlist, downloads every segment, and records its hash.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
@@ -32,10 +32,6 @@ pub struct Received {
     pub init_sha256: Option<String>,
     /// Length in bytes.
     pub length: u64,
-    /// When the player first saw the segment in the playlist, in milliseconds since the Unix epoch.
-    pub listed_ms: i64,
-    /// When the last byte arrived, in milliseconds since the Unix epoch.
-    pub received_ms: i64,
 }
 
 #[derive(Debug, Default)]
@@ -56,28 +52,19 @@ struct Shared {
 #[derive(Debug)]
 pub struct Viewer {
     name: String,
-    shared: Arc<Shared>,
-    _worker: Worker,
+    worker: Worker<Shared>,
 }
 
 impl Viewer {
-    /// Starts to follow the media playlist at `playlist_url`, beginning with its newest segment.
+    /// Starts to follow the media playlist at `url`, beginning with its newest segment.
     ///
     /// # Errors
     /// When the thread cannot be started.
-    pub fn start(name: &str, http: &Http, playlist_url: &str) -> Result<Self> {
-        let shared = Arc::new(Shared {
-            http: http.clone(),
-            playlist_url: playlist_url.to_owned(),
-            book: Mutex::default(),
-        });
-        let watching = Arc::clone(&shared);
-        let work = move |stop| watching.run(&stop);
-        Ok(Self {
-            name: name.to_owned(),
-            shared,
-            _worker: Worker::start(format!("viewer-{name}"), work)?,
-        })
+    pub fn start(name: &str, http: &Http, url: &str) -> Result<Self> {
+        let shared =
+            Shared { http: http.clone(), playlist_url: url.to_owned(), book: Mutex::default() };
+        let worker = Worker::start(format!("viewer-{name}"), shared, Shared::run)?;
+        Ok(Self { name: name.to_owned(), worker })
     }
 
     /// Returns the viewer's name, which is the id of its peer.
@@ -89,13 +76,13 @@ impl Viewer {
     /// Returns all received segments, in the order of arrival.
     #[must_use]
     pub fn received(&self) -> Vec<Received> {
-        self.shared.book().received.clone()
+        self.worker.shared.book().received.clone()
     }
 
     /// Returns all problems that a player should not have: gaps, repetitions and errors.
     #[must_use]
     pub fn problems(&self) -> Vec<String> {
-        self.shared.book().problems.clone()
+        self.worker.shared.book().problems.clone()
     }
 
     /// Checks that the player has received segments and had no problems.
@@ -161,12 +148,11 @@ impl Shared {
         let text = self.http.get_whole(&self.playlist_url, RESPONSE_TIMEOUT)?;
         let text = String::from_utf8(text).context("the playlist")?;
         let playlist = playlist::parse(&text).with_context(|| format!("no playlist: {text}"))?;
-        let listed_ms = unix_ms();
         for segment in self.new_segments(playlist.segments)? {
             if stop.is_set() {
                 break;
             }
-            self.fetch(&segment, listed_ms)?;
+            self.fetch(&segment)?;
         }
         Ok(())
     }
@@ -196,7 +182,7 @@ impl Shared {
         Ok(new)
     }
 
-    fn fetch(&self, segment: &Listed, listed_ms: i64) -> Result<()> {
+    fn fetch(&self, segment: &Listed) -> Result<()> {
         let (epoch, sequence) = identify(&segment.uri)?;
         let init_sha256 = segment.init.as_deref().map(|uri| self.init(uri)).transpose()?;
         let body = self.http.get_whole(&self.resolve(&segment.uri), RESPONSE_TIMEOUT)?;
@@ -206,8 +192,6 @@ impl Shared {
             sha256: sha256_hex(&body),
             init_sha256,
             length: u64::try_from(body.len())?,
-            listed_ms,
-            received_ms: unix_ms(),
         };
         let mut book = self.book();
         if let Some(before) = book

@@ -17,25 +17,28 @@ impl Stop {
 
 /// A thread that is told to stop, and waited for, when this value is dropped.
 #[derive(Debug)]
-pub(crate) struct Worker {
+pub(crate) struct Worker<T> {
+    /// The state that the thread shares with its owner.
+    pub(crate) shared: Arc<T>,
     stop: Stop,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Worker {
+impl<T: Send + Sync + 'static> Worker<T> {
     /// Starts a thread. `work` must return soon after the flag is set.
     pub(crate) fn start(
         name: String,
-        work: impl FnOnce(Stop) + Send + 'static,
+        shared: T,
+        work: impl FnOnce(&T, &Stop) + Send + 'static,
     ) -> io::Result<Self> {
-        let stop = Stop::default();
-        let told = stop.clone();
-        let thread = thread::Builder::new().name(name).spawn(|| work(told))?;
-        Ok(Self { stop, thread: Some(thread) })
+        let (shared, stop) = (Arc::new(shared), Stop::default());
+        let (state, told) = (Arc::clone(&shared), stop.clone());
+        let thread = thread::Builder::new().name(name).spawn(move || work(&state, &told))?;
+        Ok(Self { shared, stop, thread: Some(thread) })
     }
 }
 
-impl Drop for Worker {
+impl<T> Drop for Worker<T> {
     fn drop(&mut self) {
         self.stop.0.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {

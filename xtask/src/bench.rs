@@ -24,6 +24,8 @@ const BENCHES: &[Bench] = &[
             commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-signer", "--bench=detection"])] },
     Bench { name: "mpd", what: "time and memory for an MPD of 12 hours and one of 120, compared with quick-xml alone",
             commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-media", "--bench=mpd"])] },
+    Bench { name: "store", what: "the disk space of Raft logs that are purged continuously, and the time to open a long one",
+            commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-raft-store", "--bench=disk"])] },
     Bench { name: "planner", what: "the planner's CPU time in a full cell, and its trees compared with the stored results",
             commands: &[
                 Cargo(&["run", "--release", "--package=espalier-planner-bench", "--", "run", "region-loss", "--peers=4000", "--replay-from-snapshot"]),
@@ -60,7 +62,7 @@ const BENCHES: &[Bench] = &[
                                       "--runs=4", "--sessions=4000", "--idle=8"]),
             ] },
     Bench { name: "datapath", what: "receiving data once and sending it to 1, 4 and 8 children, compared with the webrtc crate alone",
-            commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-peer", "--bench=datapath"])] },
+            commands: &[BUILD, Cargo(&["bench", "--profile=release", "--package=espalier-e2e", "--bench=datapath"])] },
     Bench { name: "apps", what: "libespalier: mpv's first frame, compared with mpv at the CDN; memory; the return to the tree",
             commands: &[Own(apps::measure)] },
     Bench { name: "e2e", what: "real processes: latency, a chain on slow links, joins, a frozen sibling, busy and slow disks, \

@@ -14,7 +14,7 @@ use espalier_proto::v1::peer_message::Kind as FromPeer;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, until_done};
 
 /// The number of sessions that share a connection.
 const PER_CONNECTION: usize = 100;
@@ -82,8 +82,9 @@ impl Audience {
             .next_multiple_of(cluster.endpoints.len());
         let endpoints = cluster.endpoints.iter().cycle().take(count);
         let connections: Vec<_> = endpoints.map(|it| it.connect_lazy()).collect();
-        let connect = |number: usize, open| {
-            Session::open(connections[number % count].clone(), &cluster.viewer, open)
+        let connect = async |number: usize, open: v1::Open| {
+            let connection = &connections[number % count];
+            until_done(|| Session::open(connection.clone(), &cluster.viewer, open.clone())).await
         };
         let mut tasks = JoinSet::new();
         let mut track = String::new();
@@ -109,7 +110,10 @@ impl Audience {
             opened.push(Viewer { outgoing, seen, track });
         }
         eprintln!("{contributors} contributors in the tree, {viewers} viewers beside it");
-        Ok(Self { viewers: opened, _tasks: tasks })
+        let audience = Self { viewers: opened, _tasks: tasks };
+        // The first joins wait for seconds, until the planner has arranged the new tree.
+        futures::future::try_join_all((0..viewers).map(|viewer| audience.join(viewer))).await?;
+        Ok(audience)
     }
 
     /// Lets one viewer join the tree and leave it again. Returns the duration of the join.

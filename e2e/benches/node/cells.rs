@@ -11,22 +11,20 @@ use tokio::task::JoinSet;
 use crate::cluster::{Cluster, Layout};
 use crate::sessions::stay;
 
-/// The viewers that join and stay, each with its own TLS connection.
-const VIEWERS: u16 = 12_000;
-/// With this size, the audience has as many cells as one of 200,000 viewers has by default.
+/// With this size, 12,000 viewers have as many cells as 200,000 have by default.
 const LIMITS: &str = "cell_size = 240";
 const IN_FLIGHT: usize = 128;
 /// Enough for four children.
 const UPLOAD_BPS: u64 = 520_000;
 
-pub(crate) async fn run() -> anyhow::Result<()> {
+pub(crate) async fn run(viewers: u16) -> anyhow::Result<()> {
     println!("Joins in one channel per second of CPU time\n");
     println!("| nodes | gateways | busiest node | busiest gateway |\n|---|---|---|---|");
     for (voters, gateways) in [(1, 0), (3, 0), (3, 2), (3, 6)] {
-        let seconds = cpu_seconds(voters, gateways).await?;
+        let seconds = cpu_seconds(voters, gateways, viewers).await?;
         let rate = |processes: &[f64]| {
             let busiest = processes.iter().copied().reduce(f64::max);
-            busiest.map_or_else(String::new, |it| format!("{:.0}", f64::from(VIEWERS) / it))
+            busiest.map_or_else(String::new, |it| format!("{:.0}", f64::from(viewers) / it))
         };
         let (node, gateway) = (rate(&seconds[..voters]), rate(&seconds[voters..]));
         println!("| {voters} | {gateways} | {node} | {gateway} |");
@@ -36,20 +34,18 @@ pub(crate) async fn run() -> anyhow::Result<()> {
 
 /// Returns the CPU time that each process needs for all joins. If there are gateways, they hold all
 /// sessions.
-async fn cpu_seconds(voters: usize, gateways: usize) -> anyhow::Result<Vec<f64>> {
+async fn cpu_seconds(voters: usize, gateways: usize, viewers: u16) -> anyhow::Result<Vec<f64>> {
     let layout = Layout { voters, gateways, tls: true, limits: LIMITS, programs: None };
     let mut cluster = Cluster::start(layout).await?;
-    // The cluster spreads the leaders of its shards over the nodes meanwhile.
-    tokio::time::sleep(std::time::Duration::from_secs(20)).await;
     let entrances = if gateways > 0 { voters..voters + gateways } else { 0..voters };
     let before = used(&mut cluster)?;
-    let joins = (1..=usize::from(VIEWERS))
+    let joins = (1..=usize::from(viewers))
         .zip(entrances.cycle())
         .map(|(number, node)| cluster.join(node, opening(CHANNEL, number, UPLOAD_BPS)));
-    let (mut joined, mut viewers) =
+    let (mut joined, mut staying) =
         (stream::iter(joins).buffer_unordered(IN_FLIGHT), JoinSet::new());
     while let Some(session) = joined.try_next().await? {
-        viewers.spawn(stay(session));
+        staying.spawn(stay(session));
     }
     drop(joined);
     Ok(used(&mut cluster)?.iter().zip(before).map(|(after, before)| after - before).collect())

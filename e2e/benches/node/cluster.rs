@@ -62,6 +62,10 @@ impl Cluster {
         let endpoints: Vec<_> =
             nodes.iter().map(|node| endpoint(node, layout.tls)).collect::<Result<_>>()?;
         let viewer = create_channel(&endpoints, &nodes[0].token).await?;
+        if layout.voters > 1 {
+            // The cluster spreads the leaders of its shards over the nodes meanwhile.
+            tokio::time::sleep(Duration::from_secs(20)).await;
+        }
         Ok(Self { nodes, endpoints, viewer, _directory: directory })
     }
 

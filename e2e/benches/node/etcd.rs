@@ -6,6 +6,7 @@ use std::time::Instant;
 use espalier_e2e::Process;
 use espalier_e2e::binaries::tool;
 use espalier_e2e::scene::free_address;
+use espalier_e2e::table::Run;
 use tonic::Request;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
@@ -13,7 +14,6 @@ use tonic::transport::Channel;
 use tonic_prost::ProstCodec;
 
 use crate::cluster::until_done;
-use crate::compared::Run;
 use crate::rounds::Rounds;
 
 /// The value of each put.
@@ -29,10 +29,6 @@ struct Put {
     #[prost(bytes = "vec", tag = "2")]
     value: Vec<u8>,
 }
-
-/// etcd's `PutResponse`. None of its fields are needed here.
-#[derive(Clone, PartialEq, prost::Message)]
-struct Done {}
 
 pub(crate) async fn puts(dir: &Path, rounds: &Rounds) -> anyhow::Result<Run> {
     let clients = [free_url()?, free_url()?, free_url()?];
@@ -82,7 +78,7 @@ async fn put(line: Channel, key: &str) -> anyhow::Result<()> {
     client.ready().await?;
     let (key, value) = (key.into(), VALUE.to_vec());
     let path = PathAndQuery::from_static("/etcdserverpb.KV/Put");
-    let codec = ProstCodec::<Put, Done>::default();
+    let codec = ProstCodec::<Put, ()>::default();
     client.unary(Request::new(Put { key, value }), path, codec).await?;
     Ok(())
 }

@@ -15,14 +15,13 @@ use espalier_proto::v1::channel_service_client::ChannelServiceClient;
 
 use crate::cluster::{Cluster, Layout, creation, origin};
 
-const CHANNELS: u64 = 5_000;
-const BATCH: u64 = 1_000;
+const BATCH: usize = 1_000;
 /// How long to wait until the channels are idle. After a request about a channel, the node reads
 /// its origin for another minute. Then it closes the connections and frees the memory.
 const REST: Duration = Duration::from_secs(160);
 const MEASURED: Duration = Duration::from_secs(30);
 
-pub(crate) async fn run() -> Result<()> {
+pub(crate) async fn run(count: u32) -> Result<()> {
     let reads = Arc::new(AtomicU64::new(0));
     let origin = origin(Arc::clone(&reads)).await?;
     let mut cluster = Cluster::start(Layout::default()).await?;
@@ -30,27 +29,26 @@ pub(crate) async fn run() -> Result<()> {
     let token = cluster.nodes[0].token.clone();
     let node = cluster.nodes[0].process();
     tokio::time::sleep(REST).await;
-    let before = node.resident_kib()?;
+    let before = node.memory_kib("VmRSS")?;
     let alone = node.cpu_percent(MEASURED).await?;
     let started = Instant::now();
-    for batch in 0..CHANNELS / BATCH {
-        let requests =
-            (0..BATCH).map(|it| creation(&format!("idle-{batch}-{it}"), origin)).collect();
+    let all: Vec<_> = (0..count).map(|it| creation(&format!("idle-{it}"), origin)).collect();
+    for requests in all.chunks(BATCH).map(Vec::from) {
         let request = authorized(v1::BatchCreateChannelsRequest { requests }, &token)?;
         let results = channels.batch_create_channels(request).await?.into_inner().results;
         let failed = results.iter().find(|result| result.code != 0);
         ensure!(failed.is_none(), "{failed:?}");
     }
     let creation = started.elapsed().as_secs_f64();
-    let awake = node.resident_kib()?;
+    let awake = node.memory_kib("VmRSS")?;
     tokio::time::sleep(REST).await;
-    let after = node.resident_kib()?;
+    let after = node.memory_kib("VmRSS")?;
     let read = reads.load(Ordering::Relaxed);
     let load = node.cpu_percent(MEASURED).await?;
     let read = reads.load(Ordering::Relaxed) - read;
-    let each = |memory: f64| (memory - before) / CHANNELS as f64;
+    let each = |memory: f64| (memory - before) / f64::from(count);
     let seconds = MEASURED.as_secs();
-    println!("{CHANNELS} channels that nobody watches, at the one node that owns them:");
+    println!("{count} channels that nobody watches, at the one node that owns them:");
     println!("  created in batches in  {creation:>6.1} s");
     println!("  memory a channel       {:>6.0} kB; the node alone {before} kB", each(after));
     println!("  just after creation    {:>6.0} kB", each(awake));

@@ -14,9 +14,11 @@ use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use espalier_e2e::table::{Measured, Run, table};
+
 use crate::audience::{Audience, join_cold};
 use crate::cluster::{Cluster, Layout};
-use crate::compared::{Comparison, Measured, Run, table};
+use crate::compared::Comparison;
 use crate::etcd;
 use crate::rounds::Rounds;
 

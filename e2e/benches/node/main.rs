@@ -26,13 +26,25 @@ enum Benchmark {
     /// Joins that three nodes commit per second, compared with etcd's puts
     Joins(joins::Options),
     /// How the joins of one channel spread over nodes and gateways
-    Cells,
+    Cells {
+        /// Number of viewers that join and stay, each with its own TLS connection
+        #[arg(long, default_value_t = 12_000)]
+        viewers: u16,
+    },
     /// Sessions on one node, compared with a bare tonic server
     Sessions(sessions::Options),
     /// The cost of channels that nobody watches
-    Idle,
+    Idle {
+        /// Number of channels
+        #[arg(long, default_value_t = 5_000)]
+        channels: u32,
+    },
     /// The cost of viewers' measurements
-    Records,
+    Records {
+        /// Number of viewers
+        #[arg(long, default_value_t = 10_000)]
+        viewers: u32,
+    },
     #[command(hide = true)]
     BareServer,
 }
@@ -44,10 +56,10 @@ async fn main() -> anyhow::Result<()> {
     // Cargo adds `--bench` to the arguments.
     match Benchmark::parse_from(std::env::args().filter(|it| it != "--bench")) {
         Benchmark::Joins(options) => joins::run(&options).await,
-        Benchmark::Cells => cells::run().await,
+        Benchmark::Cells { viewers } => cells::run(viewers).await,
         Benchmark::Sessions(options) => sessions::run(&options).await,
-        Benchmark::Idle => idle::run().await,
-        Benchmark::Records => records::run().await,
+        Benchmark::Idle { channels } => idle::run(channels).await,
+        Benchmark::Records { viewers } => records::run(viewers).await,
         Benchmark::BareServer => bare::serve().await,
     }
 }

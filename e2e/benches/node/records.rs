@@ -1,4 +1,4 @@
-//! Measures what the measurements of 10,000 viewers in browsers cost a node, beside the same node
+//! Measures what the measurements of viewers in browsers cost a node, beside the same node
 //! without them, and how long a forecast of this audience takes.
 //!
 //! Each viewer makes its two calls once a minute, over HTTP/2 without TLS. A viewer in a tree has
@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use espalier_e2e::scene::CHANNEL;
 use espalier_e2e::session::authorized;
+use espalier_e2e::table::{Measured, named, table};
 use espalier_proto::v1;
 use espalier_proto::v1::measurement_service_client::MeasurementServiceClient;
 use espalier_proto::v1::report_service_client::ReportServiceClient;
@@ -17,7 +18,6 @@ use tonic::transport::Channel;
 
 use crate::cluster::{Cluster, Layout};
 
-const VIEWERS: u32 = 10_000;
 const MINUTE: Duration = Duration::from_secs(60);
 
 fn measurement(viewer: u32, minute: u64) -> v1::MeasureRequest {
@@ -46,43 +46,45 @@ fn measurement(viewer: u32, minute: u64) -> v1::MeasureRequest {
 async fn watch(lines: [Channel; 2], token: String, viewer: u32, start: Instant) -> Result<()> {
     for minute in 0..3 {
         let mut client = MeasurementServiceClient::new(lines[usize::from(minute > 0)].clone());
-        tokio::time::sleep_until((start + MINUTE * minute + MINUTE * viewer / VIEWERS).into())
-            .await;
+        tokio::time::sleep_until((start + MINUTE * minute).into()).await;
         client.measure(v1::MeasureRequest::default()).await?;
         client.measure(authorized(measurement(viewer, minute.into()), &token)?).await?;
     }
-    // The connection stays open until the measurement is over.
-    tokio::time::sleep_until((start + MINUTE * 3).into()).await;
     Ok(())
 }
 
-pub(crate) async fn run() -> Result<()> {
-    let mut cluster = Cluster::start(Layout::default()).await?;
+pub(crate) async fn run(count: u32) -> Result<()> {
+    // In a development build, the forecast can exceed the usual time limit.
+    let limits = "call_timeout_ms = 600000";
+    let mut cluster = Cluster::start(Layout { voters: 1, limits, ..Layout::default() }).await?;
     let (endpoint, token) = (&cluster.endpoints[0], &cluster.viewer);
     let admin = cluster.nodes[0].token.clone();
     let node = cluster.nodes[0].process();
     let load = || node.cpu_percent(MINUTE);
-    let (idle, memory) = (load().await?, node.resident_kib()?);
+    let (idle, memory) = (node.cpu_percent(MINUTE / 4).await?, node.memory_kib("VmRSS")?);
     let (start, shared) = (Instant::now(), endpoint.connect().await?);
-    let watching = |it| watch([shared.clone(), endpoint.connect_lazy()], token.clone(), it, start);
-    let viewers: JoinSet<_> = (0..VIEWERS).map(watching).collect();
+    // The connections stay open until the measurement is over.
+    let connections: Vec<_> = (0..count).map(|_| endpoint.connect_lazy()).collect();
+    let watching =
+        |(it, own)| watch([shared.clone(), own], token.clone(), it, start + MINUTE * it / count);
+    let viewers: JoinSet<_> = (0..).zip(connections.clone()).map(watching).collect();
     let [calls, _connecting, own] = [load().await?, load().await?, load().await?];
-    let memory = (node.resident_kib()? - memory) / f64::from(VIEWERS);
+    let memory = (node.memory_kib("VmRSS")? - memory) / f64::from(count);
     viewers.join_all().await.into_iter().collect::<Result<()>>()?;
-    println!(
-        "% of a core: {idle:.1} without viewers, {calls:.1} with their calls, {own:.1} with a connection each"
-    );
-    println!("memory: {memory:.0} kB for each viewer");
     let request =
         v1::GetForecastRequest { channel: format!("channels/{CHANNEL}"), ..Default::default() };
     let began = Instant::now();
     let forecast = ReportServiceClient::new(endpoint.connect().await?)
         .get_forecast(authorized(request, &admin)?)
         .await?;
-    println!(
-        "forecast: an offload of {:.3} after {:.1?}",
-        forecast.get_ref().offload,
-        began.elapsed()
-    );
+    let run = named([
+        ("CPU without viewers, % of a core", idle),
+        ("CPU with one shared connection, % of a core", calls),
+        ("CPU with a connection per viewer, % of a core", own),
+        ("memory per viewer, KiB", memory),
+        ("time for a forecast, s", began.elapsed().as_secs_f64()),
+        ("forecast offload, %", forecast.get_ref().offload * 100.0),
+    ]);
+    println!("{}", table(&[Measured { whose: "Espalier", runs: vec![run] }]));
     Ok(())
 }

@@ -2,9 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use espalier_e2e::statistics::percentile;
-
-use crate::compared::Run;
+use espalier_e2e::table::{Run, percentiles};
 
 /// The rounds of a measurement: one for each number of concurrent operations, all of the same
 /// length.
@@ -39,11 +37,10 @@ impl Rounds {
                 }
             });
             let took = futures::future::try_join_all(workers).await?.concat();
-            let name = |figure| format!("{what}, {in_flight} in flight, {figure}");
-            measured.push((name("per second"), took.len() as f64 / begun.elapsed().as_secs_f64()));
-            for (figure, rank) in [("p50 ms", 50), ("p99 ms", 99), ("max ms", 100)] {
-                measured.extend(percentile(&took, rank).map(|value| (name(figure), value)));
-            }
+            let name = format!("{what}, {in_flight} in flight");
+            let rate = took.len() as f64 / begun.elapsed().as_secs_f64();
+            measured.push((format!("{name}, per second"), rate));
+            measured.extend(percentiles(&name, &took));
         }
         Ok(measured)
     }

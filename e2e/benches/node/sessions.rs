@@ -10,6 +10,7 @@ use anyhow::{Context as _, Result};
 use espalier_e2e::Process;
 use espalier_e2e::scene::CHANNEL;
 use espalier_e2e::session::{Session, opening};
+use espalier_e2e::table::{Measured, Run, named, table};
 use espalier_proto::v1::node_message::Kind;
 use espalier_proto::v1::{Notice, notice};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -19,7 +20,7 @@ use tokio::time::sleep;
 use tonic::transport::Endpoint;
 
 use crate::cluster::{Cluster, Layout};
-use crate::compared::{Comparison, Measured, Run, table};
+use crate::compared::Comparison;
 
 /// The number of sessions that are opened at the same time.
 const AT_ONCE: usize = 32;
@@ -60,7 +61,7 @@ async fn measure(server: &mut Process, token: &str, options: &Options) -> Result
     let endpoint: Endpoint =
         server.wait_for_announced("ESPALIER_ENDPOINT", Duration::from_secs(30))?.parse()?;
     sleep(Duration::from_secs(3)).await;
-    let before = server.resident_kib()?;
+    let before = server.memory_kib("VmRSS")?;
     let sessions =
         (1..=options.sessions).zip(UPLOADS_BPS.into_iter().cycle()).map(|(number, upload)| {
             Session::open(endpoint.connect_lazy(), token, opening(CHANNEL, number, upload))
@@ -73,21 +74,20 @@ async fn measure(server: &mut Process, token: &str, options: &Options) -> Result
     // The server finishes the work that opening the sessions caused.
     sleep(Duration::from_secs(5)).await;
     let idle = server.cpu_percent(Duration::from_secs(options.idle)).await?;
-    let after = server.resident_kib()?;
+    let after = server.memory_kib("VmRSS")?;
     let stopped = Instant::now();
     server.signal(Signal::SIGTERM);
     let noticed: Vec<_> = peers.join_all().await.into_iter().flatten().collect();
     let (first, last) =
         noticed.iter().min().zip(noticed.iter().max()).context("no peer had the notice")?;
-    let figures = [
-        ("KiB per session", (after - before) / options.sessions as f64),
-        ("MiB without sessions", before / 1024.0),
-        ("idle, % of a core", idle),
-        ("notice to all, ms", (*last - stopped).as_secs_f64() * 1e3),
+    Ok(named([
+        ("memory per session, KiB", (after - before) / options.sessions as f64),
+        ("memory without sessions, MiB", before / 1024.0),
+        ("CPU while idle, % of a core", idle),
+        ("drain notice to all, ms", (*last - stopped).as_secs_f64() * 1e3),
         ("first to last notice, ms", (*last - *first).as_secs_f64() * 1e3),
         ("peers that had the notice", noticed.len() as f64),
-    ];
-    Ok(figures.map(|(name, value)| (name.to_owned(), value)).into())
+    ]))
 }
 
 /// Follows assignments until a drain notice arrives, and returns its arrival time.

@@ -95,7 +95,7 @@ fn start_behind_a_line(scene: &mut Scene, number: u8) -> Result<()> {
     let line = Uplink { number, up: "3mbit".to_owned(), down: "20mbit".to_owned() };
     let mut options = scene.contributor("3mbit")?;
     options.address = line.address();
-    let arguments = options.arguments(scene.invitation());
+    let arguments = options.arguments(&scene.invitation);
     let name = format!("peer-{number}");
     let process = line.start(&name, &options.program, arguments, scene.directory())?;
     let peer = Peer::attach(process, &scene.http)?;

@@ -235,7 +235,7 @@ impl Known {
         Ok(Self {
             channels: names.with_context(|| format!("names in {list}"))?.into(),
             public_keys: channel.get("public_keys").cloned().context("public keys")?,
-            token: scene.invitation().token.clone(),
+            token: scene.invitation.token.clone(),
         })
     }
 }

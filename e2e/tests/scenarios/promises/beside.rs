@@ -96,7 +96,7 @@ fn join(scene: &Scene, channel: &str, origin: &str) -> Result<Vec<Peer>> {
     let invitation = Invitation {
         channel: channel.to_owned(),
         token: scene.cli.issue_token(channel)?,
-        ..scene.invitation().clone()
+        ..scene.invitation.clone()
     };
     let options = scene.contributor("20mbit")?;
     let launch = |number| {

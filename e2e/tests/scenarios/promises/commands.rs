@@ -62,7 +62,7 @@ fn exit_codes_are_what_scripts_expect() -> Result<()> {
         check(&stranger, "channel check live", 69)?;
         check(&intruder, "channel list", 1)?;
 
-        let invitation = scene.invitation().clone();
+        let invitation = scene.invitation.clone();
         let peer = |endpoint: &str, channel: &str, token: &str| {
             format!(
                 "espalier-peer play --orchestrator {endpoint} --channel {channel} --token {token} \

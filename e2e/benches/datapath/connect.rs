@@ -1,0 +1,66 @@
+//! Measures how long a link takes from its offer until the channels are open at both ends.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, bail};
+use espalier_e2e::table::{Measured, percentiles, table};
+use espalier_peer::transport::{
+    LinkId, Signal, Transport as _, TransportConfig, TransportEvent, WebRtcTransport,
+};
+
+use crate::bare_link::BareLink;
+
+/// Maximum time until a link is open.
+pub(crate) const OPENING: Duration = Duration::from_secs(30);
+
+/// Opens links of both implementations, one after the other, and returns a table of the times.
+#[tokio::main(worker_threads = 2)]
+pub(crate) async fn compare(links: usize) -> Result<String> {
+    let config = TransportConfig { bind: vec![[127, 0, 0, 1].into()], ..Default::default() };
+    let transport = WebRtcTransport::new(config).ok().context("a transport")?;
+    let ours = time("Espalier", links, async || open(&transport).await).await?;
+    transport.shutdown().await;
+    Ok(table(&[ours, time("bare", links, open_bare).await?]))
+}
+
+async fn time(
+    whose: &'static str,
+    links: usize,
+    open: impl AsyncFn() -> Result<()>,
+) -> Result<Measured> {
+    let mut took = Vec::new();
+    for _ in 0..links {
+        let begun = Instant::now();
+        tokio::time::timeout(OPENING, open()).await.context("a link did not open")??;
+        took.push(begun.elapsed().as_secs_f64() * 1e3);
+    }
+    Ok(Measured { whose, runs: vec![percentiles("opening", &took)] })
+}
+
+#[expect(clippy::wildcard_enum_match_arm, reason = "what is not expected fails the run")]
+async fn open(transport: &WebRtcTransport) -> Result<()> {
+    let (sender, mut events) = tokio::sync::mpsc::channel(64);
+    let (child, parent) = (LinkId(1), LinkId(2));
+    let offering = transport.offer(child, sender.clone())?;
+    let mut accepting = None;
+    let mut open = 0;
+    while open < 2 {
+        match events.recv().await.context("an event")? {
+            TransportEvent::Signal { signal: Signal::Offer(sdp), .. } => {
+                accepting = Some(transport.accept(parent, sdp, sender.clone())?);
+            }
+            TransportEvent::Signal { link, signal } if link == parent => offering.signal(signal)?,
+            TransportEvent::Signal { signal, .. } => {
+                accepting.as_ref().context("a signal came before the offer")?.signal(signal)?;
+            }
+            TransportEvent::Open { .. } => open += 1,
+            other => bail!("unexpected {other:?}"),
+        }
+    }
+    Ok(())
+}
+
+async fn open_bare() -> Result<()> {
+    let (child, parent) = tokio::io::duplex(4096);
+    tokio::try_join!(BareLink::offer(child), BareLink::accept(parent)).map(drop)
+}
