@@ -9,7 +9,6 @@ use espalier_peer_core::{
 };
 
 use crate::network::Network;
-use crate::ways::Ways;
 
 /// A peer with its source and its standby.
 pub type Edge = (PeerId, Source, Option<Source>);
@@ -41,7 +40,7 @@ impl Place {
     }
 }
 
-impl<W: Ways> Network<W> {
+impl Network {
     /// Sends a new assignment to a peer, which is the same for all stripes.
     pub fn assign(
         &mut self,

@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
-use espalier_peer_core::{Event, FetchRequest, FetchUpdate, PeerId, TrackName};
+use espalier_peer_core::{Event, FetchId, FetchRequest, FetchUpdate, PeerId, TrackName};
 
-use crate::lines::{PLAYLIST, SHORT};
+use crate::action::Action;
+use crate::lines::{Lines, PLAYLIST, SHORT};
 use crate::network::Network;
-use crate::queue::Action;
-use crate::ways::Ways;
 
 /// The length of the pieces in which an answer arrives, in bytes.
 const PIECE: usize = 16_000;
+/// The time from a request until the first byte of its answer, in an ideal network.
+const FIRST_BYTE: Duration = Duration::from_millis(20);
 
 /// A fault of the CDN.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,36 +28,32 @@ pub enum CdnFault {
     Hangs,
 }
 
-impl<W: Ways> Network<W> {
+impl Network {
     pub(crate) fn fetch_playlist(&mut self, from: PeerId, track: TrackName) {
         let now = self.now;
-        let Some(node) = self.nodes.get_mut(&from) else {
-            return;
-        };
+        let node = self.node_mut(from);
         node.playlists.push(now);
         let playlist = Some(Box::new(self.origin.playlist(track.as_str())));
         let event = Event::PlaylistFetched { track, playlist };
-        let answer = Action::Tell(from, node.life, event);
+        let answer = Action::tell(from, event);
         match &mut self.lines {
             Some(lines) => lines.request(
                 from,
                 PLAYLIST,
-                vec![(SHORT, answer), (0, Action::Loaded(from, PLAYLIST))],
+                vec![(SHORT, answer), (0, Lines::loaded(from, PLAYLIST))],
                 now,
             ),
-            None => self.at(now + self.ways.to_cdn(from), answer),
+            None => self.at(now + FIRST_BYTE, answer),
         }
     }
 
     pub(crate) fn fetch(&mut self, from: PeerId, request: FetchRequest) {
         let now = self.now;
-        let Some(node) = self.nodes.get_mut(&from) else {
-            return;
-        };
-        let (life, id) = (node.life, request.id);
+        let node = self.node_mut(from);
+        let id = request.id;
         node.fetched.insert(request.uri.clone());
         node.requests.push((now, request.clone()));
-        let tell = |update| Action::Tell(from, life, Event::Fetch { id, update });
+        let tell = |update| Action::at_peer(from, move |it| it.on_answer(from, id, update));
         self.at(now, tell(FetchUpdate::Sent));
         let pieces = self.answer(&request).into_iter().map(|update| {
             let length = if let FetchUpdate::Body(bytes) = &update { bytes.len() } else { 0 };
@@ -65,10 +62,21 @@ impl<W: Ways> Network<W> {
         if let Some(lines) = &mut self.lines {
             return lines.request(from, id, pieces.collect(), now);
         }
-        let mut at = now + self.ways.to_cdn(from);
+        let mut at = now + FIRST_BYTE;
         for (length, piece) in pieces {
             at += Duration::from_nanos(length * 8_000_000_000 / self.cdn_bps);
             self.at(at, piece);
+        }
+    }
+
+    fn on_answer(&mut self, to: PeerId, id: FetchId, update: FetchUpdate) {
+        if let (FetchUpdate::End | FetchUpdate::Failed { .. }, Some(lines)) =
+            (&update, &mut self.lines)
+        {
+            lines.finish(to, id);
+        }
+        if !self.cancelled.contains(&(to, id)) {
+            self.tell(to, Event::Fetch { id, update });
         }
     }
 

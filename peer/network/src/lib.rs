@@ -20,6 +20,7 @@
 //!
 //! Sockets, encryption and the orchestrator's cluster are not simulated.
 
+mod action;
 mod assigning;
 pub mod audience;
 mod cdn;
@@ -43,9 +44,10 @@ pub use assigning::{Edge, Place};
 pub use cdn::CdnFault;
 pub use internet::{LineSpec, Transport};
 pub use network::{MS, Network, peer};
-pub use node::{Node, PeerMessage};
+pub use node::Node;
 pub use origin::{Origin, TARGET};
 pub use planned::Planned;
 pub use player::Player;
+pub use queue::EventQueue;
 pub use rng::{SimRng, mix};
-pub use ways::{Near, Ways};
+pub use ways::Ways;

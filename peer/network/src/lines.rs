@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use espalier_peer_core::{FetchId, PeerId};
 
+use crate::action::Action;
 use crate::internet::{FlowId, Internet, LineId, LineSpec, Transport};
-use crate::queue::Action;
 use crate::rng::SimRng;
 
 /// The bytes of a request, a report or another short message.
@@ -67,7 +67,10 @@ impl Lines {
     ) {
         let next = match messages - 1 {
             0 => then,
-            left => Action::Exchange { flows: [flows[1], flows[0]], left, then: Box::new(then) },
+            left => Action::new(move |network| {
+                let now = network.now;
+                network.lines().exchange([flows[1], flows[0]], left, then, now);
+            }),
         };
         self.internet.write(flows[0], SHORT, next, now);
     }
@@ -108,7 +111,21 @@ impl Lines {
             None => (self.internet.open(device.line, self.server, self.tcp), 3),
         };
         device.connections.push(Connection { flows, request: Some(id) });
-        self.exchange(flows, messages, Action::Answer(flows[1], answer), now);
+        let answer = Action::new(move |network| {
+            let now = network.now;
+            for (length, piece) in answer {
+                network.lines().internet.write(flows[1], length, piece, now);
+            }
+        });
+        self.exchange(flows, messages, answer, now);
+    }
+
+    /// Returns what happens when a whole answer has arrived at a viewer.
+    pub(crate) fn loaded(peer: PeerId, id: FetchId) -> Action {
+        Action::new(move |network| {
+            network.lines().finish(peer, id);
+            network.loaded.insert((peer, id));
+        })
     }
 
     /// Frees the connection of a request whose answer is complete.

@@ -7,11 +7,11 @@ use espalier_peer_core::{
     Bundle, Event, LinkBacklog, LinkDown, LinkSide, MAX_CONNECTIONS, OutgoingFrame, PeerId,
 };
 
+use crate::action::Action;
 use crate::internet::FlowId;
 use crate::lossy::Lossy;
+use crate::messages::DATA;
 use crate::network::Network;
-use crate::queue::Action;
-use crate::ways::Ways;
 
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of unacknowledged bytes that an engine may have on one link.
@@ -19,7 +19,6 @@ const LINK_LIMIT: u64 = 192 << 10;
 /// The messages of ICE, DTLS and SCTP that open a link.
 const HANDSHAKE: u8 = 12;
 const STATEMENT: u8 = 2;
-const DATA: u8 = 3;
 
 /// A link that is up.
 #[derive(Debug)]
@@ -53,27 +52,28 @@ fn pair(a: PeerId, b: PeerId) -> (PeerId, PeerId) {
     (a.min(b), a.max(b))
 }
 
-impl<W: Ways> Network<W> {
+impl Network {
     pub(crate) fn connect(&mut self, from: PeerId, to: PeerId, side: LinkSide) {
         let now = self.now;
         let attempt = self.queue.next_serial();
         self.pending.insert((from, to), (side, attempt));
         if side == LinkSide::Offer {
-            self.at(now + OPEN_TIMEOUT, Action::GiveUp { from, to, attempt });
+            self.at(now + OPEN_TIMEOUT, Action::new(move |it| it.give_up(from, to, attempt)));
         }
-        self.at(now + self.ways.setup(from, to), Action::Open { from, to });
+        self.at(now + self.ways.setup(from, to), Action::new(move |it| it.open(from, to)));
     }
 
-    pub(crate) fn open(&mut self, a: PeerId, b: PeerId) {
+    fn open(&mut self, a: PeerId, b: PeerId) {
         let (from, to) = pair(a, b);
         let Some(lines) = &mut self.lines else { return self.establish(a, b, None) };
         if self.pending.contains_key(&(b, a)) && self.ways.between(a, b).is_some() {
             let flows = lines.connect(from, to);
-            lines.exchange(flows, HANDSHAKE, Action::Establish { from, to, flows }, self.now);
+            let establish = Action::new(move |it| it.establish(from, to, Some(flows)));
+            lines.exchange(flows, HANDSHAKE, establish, self.now);
         }
     }
 
-    pub(crate) fn establish(&mut self, a: PeerId, b: PeerId, flows: Option<[FlowId; 2]>) {
+    fn establish(&mut self, a: PeerId, b: PeerId, flows: Option<[FlowId; 2]>) {
         let both = self.pending.contains_key(&(a, b)) && self.pending.contains_key(&(b, a));
         let alive = |id: PeerId| {
             self.nodes.get(&id).is_some_and(|n| n.alive && (!n.frozen || flows.is_some()))
@@ -105,29 +105,23 @@ impl<W: Ways> Network<W> {
         let link = found.id;
         for _ in found.connections.len()..MAX_CONNECTIONS {
             let flows = self.lines.as_mut().map(|lines| lines.connect(from, to));
-            let added = Action::Added { link, from, to, flows };
-            let action = match flows {
-                Some(flows) => Action::Exchange { flows, left: HANDSHAKE, then: Box::new(added) },
-                None => added,
-            };
+            let added = Action::new(move |it| it.add_connection(link, from, to, flows));
+            let action = Action::new(move |network| match (&mut network.lines, flows) {
+                (Some(lines), Some(flows)) => lines.exchange(flows, HANDSHAKE, added, network.now),
+                (_, _) => added.0(network),
+            });
             self.at(self.now + self.ways.setup(from, to), action);
         }
     }
 
-    pub(crate) fn add_connection(
-        &mut self,
-        link: u64,
-        a: PeerId,
-        b: PeerId,
-        flows: Option<[FlowId; 2]>,
-    ) {
+    fn add_connection(&mut self, link: u64, a: PeerId, b: PeerId, flows: Option<[FlowId; 2]>) {
         let found = self.links.get_mut(&(a, b)).filter(|found| found.id == link);
         if let Some(found) = found.filter(|found| found.connections.len() < MAX_CONNECTIONS) {
             found.connections.push(Connection { buffered: [0; 2], flows });
         }
     }
 
-    pub(crate) fn give_up(&mut self, from: PeerId, to: PeerId, attempt: u64) {
+    fn give_up(&mut self, from: PeerId, to: PeerId, attempt: u64) {
         let pending = self.pending.get(&(from, to));
         if pending.is_some_and(|(_, known)| *known == attempt) {
             self.pending.remove(&(from, to));
@@ -147,12 +141,12 @@ impl<W: Ways> Network<W> {
                 }
             }
             let at = self.now + link.latency * 2;
-            let closed = Action::Closed { at: to, other: from };
+            let closed = Action::at_peer(to, move |it| it.close(to, from));
             self.at(at, closed);
         }
     }
 
-    pub(crate) fn close(&mut self, at: PeerId, other: PeerId) {
+    fn close(&mut self, at: PeerId, other: PeerId) {
         let again = self.links.contains_key(&pair(at, other));
         if !again && !self.pending.contains_key(&(at, other)) {
             let (peer, reason) = (other, LinkDown::Closed);
@@ -160,13 +154,8 @@ impl<W: Ways> Network<W> {
         }
     }
 
-    /// Limits the rate of the path between two peers in both directions, and makes it lose
-    /// `per_mille` of 1,000 packets.
-    pub fn make_lossy(&mut self, a: PeerId, b: PeerId, bps: u64, per_mille: u64) {
-        self.limit_connection(a, b, 0, bps, per_mille);
-    }
-
-    /// The same for one of their connections. Those without a limit of their own share that of the first.
+    /// Limits the rate of a connection between two peers in both directions, and makes it lose
+    /// `per_mille` of 1,000 packets. Those without a limit of their own share that of the first.
     pub fn limit_connection(
         &mut self,
         a: PeerId,
@@ -196,11 +185,6 @@ impl<W: Ways> Network<W> {
         self.links.contains_key(&pair(a, b))
     }
 
-    pub(crate) fn link_is(&self, link: u64, a: PeerId, b: PeerId) -> bool {
-        let found = self.links.get(&pair(a, b));
-        found.is_some_and(|found| found.id == link)
-    }
-
     /// Delivers a ping, which waits in the uplink's queue like everything else.
     pub(crate) fn ping(&mut self, from: PeerId, to: PeerId, message: Bytes) {
         let free = self.nodes.get(&from).map_or(self.now, |node| node.uplink_free);
@@ -208,7 +192,11 @@ impl<W: Ways> Network<W> {
             && found.early.take_if(|it| *it == from).is_none()
         {
             let (at, link) = (self.now.max(free) + found.latency, found.id);
-            let ping = Action::Ping { link, from, to, message };
+            let ping = Action::at_peer(to, move |network| {
+                if network.links.get(&pair(from, to)).is_some_and(|found| found.id == link) {
+                    network.tell(to, Event::Ping { peer: from, bytes: message });
+                }
+            });
             match (&mut self.lines, found.connections[0].flows) {
                 (Some(lines), Some(flows)) => {
                     lines.internet.ping(flows[usize::from(from > to)], ping, self.now)
@@ -250,7 +238,8 @@ impl<W: Ways> Network<W> {
         if !prefix.is_empty() {
             message = [&prefix, &message[..]].concat().into();
         }
-        let arrive = Action::Arrive { link, connection, from, to, message };
+        let arrive =
+            Action::at_peer(to, move |it| it.arrive((link, connection), from, to, message));
         if let (Some(lines), Some(flows)) = (&mut self.lines, found.connections[connection].flows) {
             return lines.internet.write(flows[side], length, arrive, now);
         }
@@ -267,7 +256,7 @@ impl<W: Ways> Network<W> {
         self.at(at, arrive);
     }
 
-    pub(crate) fn arrive(
+    fn arrive(
         &mut self,
         (link, connection): (u64, usize),
         from: PeerId,
@@ -278,13 +267,9 @@ impl<W: Ways> Network<W> {
         let Some(found) = found.filter(|found| found.id == link) else {
             return;
         };
-        let acknowledge = Action::Acknowledge {
-            link,
-            connection,
-            to: from,
-            from: to,
-            length: message.len() as u64,
-        };
+        let length = message.len() as u64;
+        let acknowledge =
+            Action::at_peer(from, move |it| it.acknowledge((link, connection), from, to, length));
         self.queue.add(self.now + found.latency, acknowledge);
         let Ok(frames) = found.bundles[usize::from(to > from)].receive(message) else {
             return self.cut(from, to);
@@ -292,7 +277,7 @@ impl<W: Ways> Network<W> {
         frames.into_iter().for_each(|bytes| self.tell(to, Event::Frame { peer: from, bytes }));
     }
 
-    pub(crate) fn acknowledge(
+    fn acknowledge(
         &mut self,
         (link, connection): (u64, usize),
         to: PeerId,

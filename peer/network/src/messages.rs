@@ -6,7 +6,7 @@ use bytes::Bytes;
 use espalier_peer_core::OutgoingFrame;
 
 /// The kind byte of DATA frames.
-const DATA: u8 = 3;
+pub(crate) const DATA: u8 = 3;
 /// The maximum number of different messages that are kept: a few segments of each track.
 const MAX: usize = 2_048;
 

@@ -3,46 +3,12 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use espalier_orchestrator_core::CellEvent;
 use espalier_peer_core::{
-    Backlog, EngineConfig, FetchRequest, Generation, LinkReport, LinkState, PeerId, RelayEngine,
-    SourceReport,
+    Backlog, EngineConfig, FetchRequest, Generation, LinkState, PeerId, RelayEngine, SourceReport,
 };
 
+use crate::action::Action;
 use crate::player::Player;
-use crate::queue::Action;
-
-/// A message from a peer to the orchestrator.
-#[derive(Debug, Clone)]
-pub enum PeerMessage {
-    /// The peer has applied the assignment of this generation.
-    Acknowledged(Generation),
-    /// The state of one of the peer's links.
-    Link(LinkReport),
-    /// The source of a stripe.
-    Source(SourceReport),
-}
-
-impl PeerMessage {
-    /// Returns the planner's event for this message from a peer.
-    #[must_use]
-    pub fn event(self, peer: PeerId) -> CellEvent {
-        match self {
-            Self::Acknowledged(generation) => CellEvent::Acknowledged { peer, generation },
-            Self::Link(report) => CellEvent::Link(report),
-            Self::Source(report) => CellEvent::Source(report),
-        }
-    }
-
-    /// Returns the position of this message among simultaneous ones of the same peer.
-    pub(crate) fn rank(&self) -> u8 {
-        match self {
-            Self::Acknowledged(_) => 0,
-            Self::Link(_) => 1,
-            Self::Source(_) => 2,
-        }
-    }
-}
 
 /// A simulated peer.
 #[derive(Debug)]
@@ -74,8 +40,6 @@ pub struct Node {
     pub link_reports: Vec<(Duration, PeerId, LinkState)>,
     /// The generation of the newest assignment that the peer has acknowledged.
     pub acknowledged: Generation,
-    /// The number of the peer's current process. Events for an earlier process are dropped.
-    pub(crate) life: u64,
     pub(crate) upload_bps: u64,
     /// When the uplink will have sent all of the peer's messages.
     pub(crate) uplink_free: Duration,
@@ -104,7 +68,6 @@ impl Node {
             reports: Vec::new(),
             link_reports: Vec::new(),
             acknowledged: Generation::default(),
-            life: 0,
             upload_bps,
             uplink_free: Duration::ZERO,
             held_back: VecDeque::new(),

@@ -288,12 +288,6 @@ impl Origin {
         statements
     }
 
-    pub(crate) fn sign_all(&mut self) {
-        for sequence in 0..self.next_sequence() {
-            self.sign(sequence);
-        }
-    }
-
     fn headers(&self) -> Vec<Bytes> {
         let track = |(index, name): (u32, String)| Track {
             index: TrackIndex(index),

@@ -9,19 +9,18 @@ use espalier_peer_core::{Event, PeerId};
 use plan::state::CellState;
 use plan::{CellCommand, CellEngine, CellEvent};
 
+use crate::action::Action;
 use crate::lines::SHORT;
 use crate::network::Network;
-use crate::queue::Action;
-use crate::ways::{Near, Ways};
 
 /// The time that messages between a peer and the planner take.
 pub(crate) const STEP: Duration = Duration::from_millis(10);
 
 /// A channel with its planner and its peers on a network.
 #[derive(Debug)]
-pub struct Planned<W = Near> {
+pub struct Planned {
     /// The network with the peers.
-    pub network: Network<W>,
+    pub network: Network,
     /// The planner: production's channel engine, without replication of its log.
     pub engine: CellEngine,
     /// The number of log entries committed so far.
@@ -29,22 +28,20 @@ pub struct Planned<W = Near> {
     /// The maximum upload rate that each peer reported, in bit/s.
     claims: BTreeMap<PeerId, u64>,
     tick: Option<Duration>,
-    /// The number of events since the last check of the invariants, and the number after which they
-    /// are checked.
-    unchecked: (u64, Option<u64>),
+    events: u64,
+    check_every: u64,
     /// Violations of the planner's invariants.
     pub findings: Vec<plan::Finding>,
 }
 
-impl<W: Ways> Planned<W> {
+impl Planned {
     /// Creates a channel with these tracks and without peers, starting at the network's current
-    /// time. The planner's invariants are checked each time after `check_every` events, or never if
-    /// it is `None`.
+    /// time. The planner's invariants are checked each time after `check_every` events.
     pub fn new(
-        network: Network<W>,
+        network: Network,
         policy: plan::Policy,
         tracks: Vec<plan::TrackInfo>,
-        check_every: Option<u64>,
+        check_every: u64,
     ) -> Self {
         let state = CellState::new(1, policy);
         let mut planned = Self {
@@ -53,7 +50,8 @@ impl<W: Ways> Planned<W> {
             entries: 0,
             claims: BTreeMap::new(),
             tick: None,
-            unchecked: (0, check_every),
+            events: 0,
+            check_every,
             findings: Vec::new(),
         };
         planned.event(CellEvent::TracksChanged { tracks });
@@ -85,24 +83,18 @@ impl<W: Ways> Planned<W> {
             }
         }
         self.tick = self.engine.poll_timeout();
-        self.check();
+        self.events += 1;
+        if self.events.is_multiple_of(self.check_every) {
+            self.findings.extend(self.engine.check());
+        }
     }
 
     fn tell(&mut self, peer: PeerId, event: Event) {
         match &mut self.network.lines {
             Some(lines) => {
-                lines.send_to_peer(peer, SHORT, Action::Tell(peer, 0, event), self.network.now)
+                lines.send_to_peer(peer, SHORT, Action::tell(peer, event), self.network.now)
             }
             None => self.network.tell(peer, event),
-        }
-    }
-
-    fn check(&mut self) {
-        let (unchecked, every) = &mut self.unchecked;
-        *unchecked += 1;
-        if every.is_some_and(|every| *unchecked >= every) {
-            *unchecked = 0;
-            self.findings.extend(self.engine.check());
         }
     }
 
@@ -112,20 +104,24 @@ impl<W: Ways> Planned<W> {
         let end = self.network.now + time;
         while self.network.now < end {
             self.network.run_for(STEP);
-            let mut messages = self.network.take_messages();
-            messages.sort_by_key(|(_, peer, message)| (*peer, message.rank()));
+            let mut messages = core::mem::take(&mut self.network.peer_messages);
+            // Each peer's acknowledgements come first, then its links, then its sources.
+            messages.sort_by_key(|(peer, it)| {
+                (*peer, matches!(it, CellEvent::Source(_)), matches!(it, CellEvent::Link(_)))
+            });
             if self.tick.is_some_and(|at| at <= self.network.now) {
                 self.event(CellEvent::Tick);
             }
-            for (_, peer, message) in messages {
-                self.report(peer, message.event(peer));
+            for (peer, message) in messages {
+                self.report(peer, message);
             }
             for event in core::mem::take(&mut self.network.at_node) {
                 if let CellEvent::SessionOpened(opened) = &event {
                     self.tell(opened.peer, self.network.welcome());
                     // The shell has asked for the feed together with the session.
                     self.network.node_mut(opened.peer).feed_wanted = true;
-                    self.network.at(self.network.now, Action::OpenFeed(opened.peer, 0));
+                    let peer = opened.peer;
+                    self.network.at(self.network.now, Action::new(move |it| it.open_feed(peer, 0)));
                 }
                 self.event(event);
             }
@@ -136,6 +132,7 @@ impl<W: Ways> Planned<W> {
     pub(crate) fn report(&mut self, from: PeerId, event: CellEvent) {
         let Some(lines) = &mut self.network.lines else { return self.event(event) };
         let connects = matches!(event, CellEvent::SessionOpened(_));
-        lines.send_to_node(from, connects, Action::Plan(Box::new(event)), self.network.now);
+        let arrive = Action::new(|it| it.at_node.push(event));
+        lines.send_to_node(from, connects, arrive, self.network.now);
     }
 }

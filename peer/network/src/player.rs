@@ -112,7 +112,8 @@ impl Player {
         }
     }
 
-    pub(crate) fn has_other(&self, track: u32, sequence: u64) -> bool {
+    /// Returns whether a segment of a track other than the first is playable.
+    pub fn has_other(&self, track: u32, sequence: u64) -> bool {
         self.others.contains(&(track, sequence))
     }
 

@@ -1,121 +1,27 @@
-//! The queue of the network's future actions.
+//! The queue of future events that all simulators use.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::Bytes;
-use espalier_orchestrator_core::CellEvent;
-use espalier_peer_core::{Event, FeedEvent, FetchId, PeerId};
-
-use crate::internet::FlowId;
-
-/// A scheduled action of the network.
+/// Scheduled events. Those at the same time keep the order in which they were added.
 #[derive(Debug)]
-pub(crate) enum Action {
-    Tell(PeerId, u64, Event),
-    Arrive {
-        link: u64,
-        connection: usize,
-        from: PeerId,
-        to: PeerId,
-        message: Bytes,
-    },
-    Ping {
-        link: u64,
-        from: PeerId,
-        to: PeerId,
-        message: Bytes,
-    },
-    Acknowledge {
-        link: u64,
-        connection: usize,
-        to: PeerId,
-        from: PeerId,
-        length: u64,
-    },
-    Open {
-        from: PeerId,
-        to: PeerId,
-    },
-    GiveUp {
-        from: PeerId,
-        to: PeerId,
-        attempt: u64,
-    },
-    Closed {
-        at: PeerId,
-        other: PeerId,
-    },
-    Wake(PeerId, u64),
-    Publish(u64),
-    Sign(u64),
-    OpenFeed(PeerId, u64),
-    FeedNews(PeerId, u64, FeedEvent),
-    /// A message of a handshake has arrived, and so many are left.
-    Exchange {
-        flows: [FlowId; 2],
-        left: u8,
-        then: Box<Action>,
-    },
-    /// The handshake of a link is complete.
-    Establish {
-        from: PeerId,
-        to: PeerId,
-        flows: [FlowId; 2],
-    },
-    /// A further connection of a link is open.
-    Added {
-        link: u64,
-        from: PeerId,
-        to: PeerId,
-        flows: Option<[FlowId; 2]>,
-    },
-    /// A request has arrived at the CDN.
-    Answer(FlowId, Vec<(u64, Action)>),
-    /// An answer has arrived at a player without Espalier.
-    Loaded(PeerId, FetchId),
-    /// A message has arrived at the node.
-    Plan(Box<CellEvent>),
-}
-
-impl Action {
-    /// Returns the peer that the action affects; `None` if it affects the network.
-    pub(crate) fn to(&self) -> Option<PeerId> {
-        match self {
-            Self::Tell(to, ..)
-            | Self::Arrive { to, .. }
-            | Self::Ping { to, .. }
-            | Self::Acknowledge { to, .. }
-            | Self::FeedNews(to, ..)
-            | Self::Closed { at: to, .. }
-            | Self::Wake(to, _) => Some(*to),
-            Self::Open { .. }
-            | Self::GiveUp { .. }
-            | Self::Publish(_)
-            | Self::Sign(_)
-            | Self::Exchange { .. }
-            | Self::Establish { .. }
-            | Self::Added { .. }
-            | Self::Answer(..)
-            | Self::Loaded(..)
-            | Self::Plan(_)
-            | Self::OpenFeed(..) => None,
-        }
-    }
-}
-
-/// The scheduled actions. Actions at the same time keep the order in which they were scheduled.
-#[derive(Debug, Default)]
-pub(crate) struct Queue {
+pub struct EventQueue<Event, Time = Duration> {
     /// By time and serial number.
-    actions: BTreeMap<(Duration, u64), Action>,
+    events: BTreeMap<(Time, u64), Event>,
     serial: u64,
 }
 
-impl Queue {
-    pub(crate) fn add(&mut self, at: Duration, action: Action) {
+impl<Event, Time> Default for EventQueue<Event, Time> {
+    fn default() -> Self {
+        Self { events: BTreeMap::new(), serial: 0 }
+    }
+}
+
+impl<Event, Time: Ord + Copy> EventQueue<Event, Time> {
+    /// Schedules an event.
+    pub fn add(&mut self, at: Time, event: Event) {
         let serial = self.next_serial();
-        self.actions.insert((at, serial), action);
+        self.events.insert((at, serial), event);
     }
 
     /// Returns a number that is unique in this queue.
@@ -124,15 +30,31 @@ impl Queue {
         self.serial
     }
 
-    /// Returns the time of the next action.
-    pub(crate) fn next_time(&self) -> Option<Duration> {
-        self.actions.first_key_value().map(|((at, _), _)| *at)
+    /// Returns the time of the next event.
+    pub fn next_time(&self) -> Option<Time> {
+        self.events.first_key_value().map(|((at, _), _)| *at)
     }
 
-    /// Removes and returns the next action that is due by `end`.
-    pub(crate) fn take(&mut self, end: Duration) -> Option<(Duration, Action)> {
-        let next = self.actions.first_entry().filter(|next| next.key().0 <= end)?;
-        let ((at, _), action) = next.remove_entry();
-        Some((at, action))
+    /// Removes and returns the next event that is due by `end`.
+    pub fn take(&mut self, end: Time) -> Option<(Time, Event)> {
+        let next = self.events.first_entry().filter(|next| next.key().0 <= end)?;
+        let ((at, _), event) = next.remove_entry();
+        Some((at, event))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn events_are_returned_once_and_in_order() {
+        let mut queue = EventQueue::default();
+        for (at, event) in [(2, 'c'), (3, 'a'), (1, 'd'), (2, 'b')] {
+            queue.add(at, event);
+        }
+        let due: Vec<_> = std::iter::from_fn(|| queue.take(2)).collect();
+        assert_eq!(due, [(1, 'd'), (2, 'c'), (2, 'b')]);
+        assert_eq!(queue.next_time(), Some(3));
     }
 }

@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use espalier_peer_core::{Event, FeedEvent, PeerId};
 
+use crate::action::Action;
 use crate::lines::SHORT;
 use crate::network::{MS, Network};
-use crate::queue::Action;
-use crate::ways::Ways;
 
 /// How long after its publication a segment is announced.
 const ANNOUNCED: Duration = Duration::from_millis(20);
@@ -16,22 +15,22 @@ const SIGNED: Duration = Duration::from_millis(150);
 /// How long it takes until a lost feed is opened again.
 const AGAIN: Duration = Duration::from_millis(300);
 
-impl<W: Ways> Network<W> {
-    pub(crate) fn publish(&mut self, sequence: u64) {
-        let now = self.now;
+impl Network {
+    pub(crate) fn publish(&mut self) {
+        let (now, sequence) = (self.now, self.origin.next_sequence());
         if self.publishing {
             self.origin.publish(now);
             if self.signing {
                 for announce in self.origin.announcements(sequence) {
                     self.news(&announce, ANNOUNCED);
                 }
-                self.at(now + SIGNED, Action::Sign(sequence));
+                self.at(now + SIGNED, Action::new(move |it| it.sign(sequence)));
             }
         }
-        self.at(now + self.origin.interval(), Action::Publish(self.origin.next_sequence()));
+        self.at(now + self.origin.interval(), Action::new(Self::publish));
     }
 
-    pub(crate) fn sign(&mut self, sequence: u64) {
+    fn sign(&mut self, sequence: u64) {
         if self.signing {
             for statement in self.origin.sign(sequence) {
                 self.news(&FeedEvent::Statement(statement), MS);
@@ -49,7 +48,12 @@ impl<W: Ways> Network<W> {
     fn send_news(&mut self, to: PeerId, serial: u64, event: FeedEvent, delay: Duration) {
         let length =
             if let FeedEvent::Statement(bytes) = &event { bytes.len() as u64 } else { SHORT };
-        let news = Action::FeedNews(to, serial, event);
+        let news = Action::at_peer(to, move |network| {
+            let node = network.node(to);
+            if node.feed_open && node.feed_serial == serial {
+                network.tell(to, Event::Feed(event));
+            }
+        });
         match &mut self.lines {
             Some(lines) => lines.send_to_peer(to, length, news, self.now),
             None => self.at(self.now + delay, news),
@@ -65,7 +69,7 @@ impl<W: Ways> Network<W> {
             return;
         }
         if !signing {
-            self.at(now + AGAIN, Action::OpenFeed(id, serial));
+            self.at(now + AGAIN, Action::new(move |it| it.open_feed(id, serial)));
             return;
         }
         node.feed_open = true;
@@ -90,7 +94,7 @@ impl<W: Ways> Network<W> {
             })
             .collect();
         for (id, serial) in lost {
-            self.at(self.now + AGAIN, Action::OpenFeed(id, serial));
+            self.at(self.now + AGAIN, Action::new(move |it| it.open_feed(id, serial)));
             self.tell(id, Event::Feed(FeedEvent::Lost));
         }
     }
@@ -98,6 +102,8 @@ impl<W: Ways> Network<W> {
     /// Starts the signer again. It signs the segments that it missed.
     pub fn resume_signing(&mut self) {
         self.signing = true;
-        self.origin.sign_all();
+        for sequence in 0..self.origin.next_sequence() {
+            self.origin.sign(sequence);
+        }
     }
 }

@@ -2,37 +2,18 @@
 
 use std::time::Duration;
 
-use espalier_media::TrackIndex;
 use espalier_peer_core::PeerId;
 
 use crate::network::Network;
-use crate::ways::Ways;
 
 impl Network {
-    /// Returns the index of the first track.
-    #[must_use]
-    pub fn track() -> TrackIndex {
-        TrackIndex(0)
-    }
-}
-
-impl<W: Ways> Network<W> {
-    /// Returns how long after its signing each segment was complete at a peer.
-    #[must_use]
-    pub fn delays(&self, id: PeerId) -> Vec<(u64, Duration)> {
-        let completed = self.nodes[&id].player.completed.iter();
-        let delay = |(sequence, at): (&u64, &Duration)| {
-            let signed = self.origin.signed_at(*sequence)?;
-            Some((*sequence, at.checked_sub(signed)?))
-        };
-        completed.filter_map(delay).collect()
-    }
-
-    /// Returns the longest delay at a peer, from a segment on.
+    /// Returns the longest time from signing a segment until a peer had all of it, from a segment on.
     #[must_use]
     pub fn worst_delay(&self, id: PeerId, from: u64) -> Duration {
-        let delays = self.delays(id).into_iter().filter(|(sequence, _)| *sequence >= from);
-        delays.map(|(_, delay)| delay).max().unwrap_or_default()
+        let completed = self.nodes[&id].player.completed.range(from..);
+        let delays = completed
+            .filter_map(|(sequence, at)| at.checked_sub(self.origin.signed_at(*sequence)?));
+        delays.max().unwrap_or_default()
     }
 
     /// Asserts that each running peer can play all segments from its first to the newest, except

@@ -1,44 +1,32 @@
-//! The paths between peers and to the CDN.
+//! The paths between peers.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use espalier_peer_core::PeerId;
 
+use crate::audience::Visit;
+use crate::network::MS;
+
 /// Defines which peers can connect to each other, and the latencies of the network.
-pub trait Ways {
+#[derive(Debug)]
+pub struct Ways {
+    /// The latency between two peers of an ideal network, in one direction.
+    pub latency: Duration,
+    /// The viewers of an audience, with their connections and NATs. An ideal network has none.
+    pub(crate) visits: BTreeMap<PeerId, Visit>,
+}
+
+impl Ways {
     /// Returns the latency between two peers in one direction; `None` if they cannot open a link.
-    fn between(&self, one: PeerId, other: PeerId) -> Option<Duration>;
+    pub(crate) fn between(&self, one: PeerId, other: PeerId) -> Option<Duration> {
+        self.visits.get(&one).map_or(Some(self.latency), |one| one.latency_to(&self.visits[&other]))
+    }
 
     /// Returns how long a link takes to open after both peers have requested it.
-    fn setup(&self, one: PeerId, other: PeerId) -> Duration;
-
-    /// Returns the time from a request to the CDN until the first byte of the answer.
-    fn to_cdn(&self, peer: PeerId) -> Duration;
-}
-
-/// Paths with the same latency between all peers.
-#[derive(Debug, Clone, Copy)]
-pub struct Near {
-    /// The latency between two peers in one direction.
-    pub latency: Duration,
-}
-
-impl Default for Near {
-    fn default() -> Self {
-        Self { latency: Duration::from_millis(5) }
-    }
-}
-
-impl Ways for Near {
-    fn between(&self, _: PeerId, _: PeerId) -> Option<Duration> {
-        Some(self.latency)
-    }
-
-    fn setup(&self, _: PeerId, _: PeerId) -> Duration {
-        Duration::from_millis(150)
-    }
-
-    fn to_cdn(&self, _: PeerId) -> Duration {
-        Duration::from_millis(20)
+    pub(crate) fn setup(&self, one: PeerId, other: PeerId) -> Duration {
+        let Some(one) = self.visits.get(&one) else { return 150 * MS };
+        // The offer and the answer pass the node.
+        (one.line.delay + self.visits[&other].line.delay) * 2 + 20 * MS
     }
 }

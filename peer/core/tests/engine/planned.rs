@@ -1,12 +1,12 @@
 //! Tests of the whole system without its shells: the real planner engine and real relay engines
 //! exchange messages on a network in memory.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use espalier_orchestrator_core as plan;
 use espalier_peer_core::{Counters, PeerId, SourceState};
-use espalier_peer_network::{MS, Network, Origin, Planned, TARGET, peer};
+use espalier_peer_network::{MS, Network, Origin, Planned, SimRng, TARGET, peer};
 use plan::{CellEvent, NodeView};
 
 pub(super) const MBIT: u64 = 1_000_000;
@@ -54,7 +54,7 @@ impl World {
             ..draft.clone()
         };
         let policy = plan::Policy::validate(&draft).expect("a policy");
-        Self { planned: Planned::new(network, policy, tracks, Some(1)), alive: BTreeSet::new() }
+        Self { planned: Planned::new(network, policy, tracks, 1), alive: BTreeSet::new() }
     }
 
     pub(super) fn join(&mut self, id: u64, upload_bps: u64) {
@@ -94,6 +94,11 @@ impl World {
 
     pub(super) fn tree(&self) -> Vec<NodeView> {
         self.planned.engine.topology()
+    }
+
+    /// Draws one of the running peers.
+    fn pick(&self, rng: &mut SimRng) -> PeerId {
+        **rng.pick(&Vec::from_iter(&self.alive)).expect("a peer")
     }
 
     fn depth(&self) -> u32 {
@@ -338,4 +343,102 @@ fn eight_at_home_take_one_copy_from_the_cdn_and_share_the_work() {
             assert!(delay < Duration::from_secs(3), "{id}: {delay:?}, {gap} ms apart");
         }
     }
+}
+
+/// Every four seconds, one viewer vanishes, one joins, and one switches its rendition.
+#[test]
+fn viewers_of_three_renditions_play_and_share_while_they_come_go_and_switch() {
+    const RENDITIONS: [(&str, usize); 3] = [("low", 40_000), ("mid", 90_000), ("high", 180_000)];
+    let name = |track: u32| RENDITIONS[track as usize].0.parse().expect("a name");
+    let tracks = (0..).zip(RENDITIONS).map(|(track, (_, segment))| plan::TrackInfo {
+        index: plan::TrackIndex(track),
+        name: name(track),
+        rate_bps: segment as u64 * 8 / TARGET.as_secs(),
+        default: track == 0,
+        rendition: true,
+    });
+    let origin = Origin::of(RENDITIONS.map(|(name, bytes)| (name.into(), bytes)).into(), false);
+    let mut world = World::of(origin, tracks.collect(), &plan::PolicyDraft::default());
+    // Each viewer's rendition, and the first segment that it needs of it.
+    let mut watching = BTreeMap::new();
+    let mut rng = SimRng::new(1);
+    for (id, track) in (1..=45).zip((0..3).cycle()) {
+        let next = world.planned.network.origin.next_sequence();
+        if id > 30 {
+            let gone = world.pick(&mut rng);
+            world.kill(gone);
+            watching.remove(&gone);
+            let peer = world.pick(&mut rng);
+            let (before, _) = watching[&peer];
+            let after = (before + 1) % 3;
+            watching.insert(peer, (after, next));
+            world.planned.event(CellEvent::WantTracks { peer, tracks: vec![name(after)] });
+        }
+        world.join_for(id, rng.range(1, 4) * MBIT, vec![name(track)]);
+        watching.insert(peer(id), (track, next));
+        world.run(if id < 30 { 200 * MS } else { 2 * TARGET });
+
+        let network = &world.planned.network;
+        for (id, &(track, first)) in &watching {
+            let player = &network.node(*id).player;
+            for sequence in first..network.origin.next_sequence() - 2 {
+                let has = match track {
+                    0 => player.completed.contains_key(&sequence),
+                    _ => player.has_other(track, sequence),
+                };
+                assert!(has, "{id} misses segment {sequence} of track {track}");
+            }
+        }
+    }
+    let network = &world.planned.network;
+    let counters = || network.nodes.values().map(|node| node.engine.snapshot(network.now).counters);
+    let from_cdn: u64 = counters().map(|it| it.bytes_from_cdn).sum();
+    let from_peers: u64 = counters().map(|it| it.bytes_from_peers).sum();
+    assert!(from_peers > 4 * from_cdn, "{from_peers} bytes from peers, {from_cdn} from the CDN");
+}
+
+/// Returns the least possible sum of all depths, for peers that can serve so many children. The best
+/// tree fills one level after the other, with the strongest peers first.
+fn least_depths(mut capacities: Vec<usize>, roots: usize) -> usize {
+    capacities.sort_unstable();
+    let (mut sum, mut width) = (0, roots);
+    while !capacities.is_empty() {
+        assert!(width > 0, "the peers cannot serve each other");
+        sum += capacities.len();
+        width = capacities.drain(capacities.len().saturating_sub(width)..).sum();
+    }
+    sum
+}
+
+#[test]
+fn the_mean_depth_stays_near_its_bound_while_viewers_come_and_go() {
+    let capacity = |id: u64| [0, 2, 0, 3, 1, 8, 0, 2, 4, 0][(id % 10) as usize];
+    // A child takes 0.4 Mbit/s and the protocol's overhead.
+    let upload_bps = |id| capacity(id) as u64 * 440_000 + 200_000;
+    let draft = plan::PolicyDraft {
+        stripes: Some(1),
+        max_children: Some(8),
+        overhead_permille: Some(1_100),
+        ..plan::PolicyDraft::default()
+    };
+    let (mut world, mut rng) = (World::under(&draft, 100_000), SimRng::new(1));
+    for id in 1..=50 {
+        world.join(id, upload_bps(id));
+        world.run(200 * MS);
+    }
+    world.run(Duration::from_secs(60));
+    let (mut depths, mut least) = (0, 0);
+    for id in 51..=60 {
+        world.kill(world.pick(&mut rng));
+        world.join(id, upload_bps(id));
+        world.run(Duration::from_secs(12));
+        let present = world.tree().into_iter().filter(|row| world.alive.contains(&row.peer));
+        depths += present.map(|row| row.depth as usize).sum::<usize>();
+        let capacities = world.alive.iter().map(|id| capacity(id.0));
+        least += least_depths(capacities.collect(), world.roots().len());
+    }
+    let ratio = depths as f64 / least as f64;
+    // The result is 1.26. The goal of 1.05 is met only by a full cell of the planner's simulator.
+    assert!((1.0..=1.35).contains(&ratio), "{ratio} times the least mean depth");
+    world.planned.network.assert_gapless(2);
 }

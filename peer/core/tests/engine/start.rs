@@ -68,7 +68,7 @@ fn earlier_segments_come_from_the_parent() {
     network.run_for(TARGET * 3);
     let start = network.node(id).player.completed.keys().next().copied().expect("played");
     let before = network.now;
-    let object = ObjectKey::segment(Network::track(), 0, start - 1);
+    let object = ObjectKey::segment(espalier_media::TrackIndex(0), 0, start - 1);
     network.tell(id, Event::PlayerWants { object, within: None });
     network.run_for(500 * MS);
     let from = network.node(id).player.from.get(&(start - 1)).copied().expect("it came");

@@ -375,8 +375,8 @@ fn a_parent_that_is_too_slow_is_helped_out_and_reported() {
 fn check_duplicates_over_lossy_paths(standby_bps: u64, standby_per_mille: u64, most: u64) {
     let mut network = network(3, 50 * MBIT, 1_500_000);
     network.ways.latency = 20 * MS;
-    network.make_lossy(peer(1), peer(3), 2_500_000, 10);
-    network.make_lossy(peer(2), peer(3), standby_bps, standby_per_mille);
+    network.limit_connection(peer(1), peer(3), 0, 2_500_000, 10);
+    network.limit_connection(peer(2), peer(3), 0, standby_bps, standby_per_mille);
     network.plant(&[
         (peer(1), Source::Cdn, None),
         (peer(2), Source::Cdn, None),

@@ -5,7 +5,6 @@ use std::time::Duration;
 use espalier_orchestrator_core::{CellEvent, LinkReport, LinkState, PeerReport};
 use espalier_peer_core::PeerId;
 
-use super::people::People;
 use crate::planned::Planned;
 
 /// What a faulty guest does. All of them also claim 10 Gbit/s, and report stalls.
@@ -46,7 +45,7 @@ impl Fault {
     pub(super) const RELOADS_AFTER: Duration = Duration::from_secs(6);
 
     /// Changes what the guest sends to its children.
-    pub(super) fn begin(self, peer: PeerId, world: &mut Planned<People>) {
+    pub(super) fn begin(self, peer: PeerId, world: &mut Planned) {
         let node = world.network.node_mut(peer);
         node.corrupts_every = u64::from(self == Self::Corrupts);
         node.sends_every =
@@ -54,7 +53,7 @@ impl Fault {
     }
 
     /// Sends the guest's false reports instead of a true one.
-    pub(super) fn report(self, peer: PeerId, report: PeerReport, world: &mut Planned<People>) {
+    pub(super) fn report(self, peer: PeerId, report: PeerReport, world: &mut Planned) {
         let report = PeerReport {
             bytes_to_peers: report.bytes_to_peers + world.network.now.as_secs() * 100_000_000,
             upload_bps: 10_000_000_000,

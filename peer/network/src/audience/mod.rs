@@ -17,6 +17,8 @@ mod viewer;
 
 pub use faulty::Fault;
 pub use figures::Figures;
+pub(crate) use people::Visit;
+pub use people::home_uplink;
 pub use recorded::RecordedVisit;
 pub use run::Delivery;
 pub use scenes::{Scene, scenes};

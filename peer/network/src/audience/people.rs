@@ -12,7 +12,6 @@ use super::whole;
 use crate::internet::LineSpec;
 use crate::network::MS;
 use crate::rng::SimRng;
-use crate::ways::Ways;
 
 /// Quantiles of home uplinks with their rates in Mbit/s (FCC, Internet Access Services, June 2024).
 const UPLINKS: [(f64, f64); 7] =
@@ -20,11 +19,11 @@ const UPLINKS: [(f64, f64); 7] =
 
 /// One viewer's visit. Its times count from the start of the scene.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Visit {
+pub(crate) struct Visit {
     pub(super) start: Duration,
     pub(super) end: Duration,
     pub(super) vanishes: bool,
-    pub(super) line: LineSpec,
+    pub(crate) line: LineSpec,
     pub(super) office: Option<u64>,
     pub(super) refuses: bool,
     pub(super) nat: NatClass,
@@ -35,51 +34,46 @@ pub(super) struct Visit {
     pub(super) faulty: Option<(u64, Fault)>,
 }
 
-/// All visits.
-#[derive(Debug, Clone)]
-pub(super) struct People(pub(super) BTreeMap<PeerId, Visit>);
-
-impl People {
-    pub(super) fn draw(scene: &Scene, seed: &SimRng) -> Self {
-        let (mut rng, end) = (seed.stream("visits", 0), Duration::from_secs(scene.seconds));
-        let mut visits = Vec::new();
-        for mut visit in homes(scene, seed) {
-            // Whoever leaves is followed by a viewer of the same kind in another home.
-            while visit.start + Duration::from_secs(5) < end {
-                if scene.has(Ingredient::Churn) {
-                    let stay = Duration::from_secs(scene.stay).mul_f64((1.54 * rng.normal()).exp());
-                    (visit.end, visit.vanishes) = (end.min(visit.start + stay), rng.chance(333));
-                }
-                visits.push(visit);
-                visit.start = visit.end + rng.millis(0, 4_000);
+/// Draws all visits.
+pub(super) fn draw_visits(scene: &Scene, seed: &SimRng) -> BTreeMap<PeerId, Visit> {
+    let (mut rng, end) = (seed.stream("visits", 0), Duration::from_secs(scene.seconds));
+    let mut visits = Vec::new();
+    for mut visit in homes(scene, seed) {
+        // Whoever leaves is followed by a viewer of the same kind in another home.
+        while visit.start + Duration::from_secs(5) < end {
+            if scene.has(Ingredient::Churn) {
+                let stay = Duration::from_secs(scene.stay).mul_f64((1.54 * rng.normal()).exp());
+                (visit.end, visit.vanishes) = (end.min(visit.start + stay), rng.chance(333));
             }
+            visits.push(visit);
+            visit.start = visit.end + rng.millis(0, 4_000);
         }
-        for (office, viewers) in (0..).zip(scene.offices) {
-            let bps = scene.bps(scene.office_line) * viewers.div_ceil(50) as u64;
-            visits.extend(spread(*viewers, &mut rng).into_iter().map(|at| Visit {
-                start: Duration::from_secs(scene.arrival).mul_f64(1.0 + at),
-                end,
-                vanishes: false,
-                line: LineSpec { up_bps: bps, down_bps: bps, delay: 5 * MS, loss_ppm: 0 },
-                office: Some(office),
-                refuses: false,
-                nat: NatClass::PortRestricted,
-                has_ipv6: false,
-                is_telephone: false,
-                has_radio: false,
-                faulty: None,
-            }));
-        }
-        visits.sort_by_key(|visit| visit.start);
-        if scene.has(Ingredient::MassDeparture) {
-            for visit in visits.iter_mut().step_by(2) {
-                (visit.end, visit.vanishes) = (Duration::from_secs(scene.steady), rng.chance(333));
-            }
-        }
-        // The honest viewers keep their ids, and so their luck.
-        visits.extend(faulty_guests(scene, seed));
-        Self((1..).map(PeerId).zip(visits).collect())
     }
+    for (office, viewers) in (0..).zip(scene.offices) {
+        let bps = scene.bps(scene.office_line) * viewers.div_ceil(50) as u64;
+        visits.extend(spread(*viewers, &mut rng).into_iter().map(|at| Visit {
+            start: Duration::from_secs(scene.arrival).mul_f64(1.0 + at),
+            end,
+            vanishes: false,
+            line: LineSpec { up_bps: bps, down_bps: bps, delay: 5 * MS, loss_ppm: 0 },
+            office: Some(office),
+            refuses: false,
+            nat: NatClass::PortRestricted,
+            has_ipv6: false,
+            is_telephone: false,
+            has_radio: false,
+            faulty: None,
+        }));
+    }
+    visits.sort_by_key(|visit| visit.start);
+    if scene.has(Ingredient::MassDeparture) {
+        for visit in visits.iter_mut().step_by(2) {
+            (visit.end, visit.vanishes) = (Duration::from_secs(scene.steady), rng.chance(333));
+        }
+    }
+    // The honest viewers keep their ids, and so their luck.
+    visits.extend(faulty_guests(scene, seed));
+    (1..).map(PeerId).zip(visits).collect()
 }
 
 fn homes(scene: &Scene, seed: &SimRng) -> Vec<Visit> {
@@ -90,7 +84,7 @@ fn homes(scene: &Scene, seed: &SimRng) -> Vec<Visit> {
     let home = |n: usize| {
         let (up, down) = scene.lines[n % scene.lines.len()];
         let (up_bps, down_bps) = if scene.has(Ingredient::Unequal) {
-            let up = whole(uplink(line[n]) * scene.bps(1) as f64);
+            let up = whole(home_uplink(line[n]) * scene.bps(1) as f64);
             (up, (up * 5).clamp(scene.bps(25), scene.bps(1_000)))
         } else {
             (scene.bps(up), scene.bps(down))
@@ -152,15 +146,17 @@ fn spread(count: usize, rng: &mut SimRng) -> Vec<f64> {
     all
 }
 
-fn uplink(quantile: f64) -> f64 {
-    let above = UPLINKS.partition_point(|(known, _)| *known < quantile);
+/// Returns the rate that this fraction of home uplinks does not exceed, in Mbit/s.
+pub fn home_uplink(quantile: f64) -> f64 {
+    let above = UPLINKS.partition_point(|(known, _)| *known < quantile).max(1);
     let ((from, low), (to, high)) = (UPLINKS[above - 1], UPLINKS[above]);
     low * (high / low).powf((quantile - from) / (to - from))
 }
 
-impl Ways for People {
-    fn between(&self, one: PeerId, other: PeerId) -> Option<Duration> {
-        let both = [self.0[&one], self.0[&other]];
+impl Visit {
+    /// Returns the one-way latency to another viewer; `None` if the two cannot open a link.
+    pub(crate) fn latency_to(&self, other: &Self) -> Option<Duration> {
+        let both = [self, other];
         if both[0].office.is_some() && both[0].office == both[1].office {
             return Some(MS / 2);
         }
@@ -171,14 +167,5 @@ impl Ways for People {
         let passes = has(NatClass::Open) || !has(NatClass::Symmetric);
         let connect = !has(NatClass::NoUdp) && (passes || both.iter().all(|it| it.has_ipv6));
         connect.then(|| both[0].line.delay + both[1].line.delay)
-    }
-
-    /// The offer and the answer pass the node.
-    fn setup(&self, one: PeerId, other: PeerId) -> Duration {
-        self.to_cdn(one) + self.to_cdn(other) + 20 * MS
-    }
-
-    fn to_cdn(&self, peer: PeerId) -> Duration {
-        self.0[&peer].line.delay * 2
     }
 }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use super::people::People;
+use super::people::draw_visits;
 use super::scenes::{Scene, scenes};
 use crate::rng::SimRng;
 
@@ -45,7 +45,7 @@ impl Scene {
     /// Returns the visits of a run.
     #[must_use]
     pub fn visits(&self, seed: u64) -> Vec<RecordedVisit> {
-        let visits = People::draw(self, &SimRng::new(seed)).0.into_values();
+        let visits = draw_visits(self, &SimRng::new(seed)).into_values();
         let recorded = visits.map(|it| RecordedVisit {
             time: it.start..it.end,
             stream_bps: self.stream_kbit * 1_000,

@@ -7,17 +7,17 @@ use espalier_media::SegmentRates;
 use espalier_orchestrator_core::{CellEvent, Policy, PolicyDraft, TrackIndex, TrackInfo};
 
 use super::figures::Figures;
-use super::people::People;
+use super::people::draw_visits;
 use super::scenes::{Ingredient, Scene};
 use super::viewer::Viewer;
 use super::whole;
+use crate::action::Action;
 use crate::cdn::CdnFault;
 use crate::internet::{FlowId, LineId, LineSpec, Transport};
 use crate::lines::Lines;
 use crate::network::{MS, Network};
 use crate::origin::{Origin, TARGET};
 use crate::planned::{Planned, STEP};
-use crate::queue::Action;
 use crate::rng::SimRng;
 
 /// When a scene begins. The playlist is full by then.
@@ -34,10 +34,9 @@ pub enum Delivery {
 
 struct Run {
     scene: Scene,
-    seed: SimRng,
-    number: u64,
+    seed: u64,
     delivery: Delivery,
-    world: Planned<People>,
+    world: Planned,
     viewers: Vec<Viewer>,
     offices: BTreeMap<u64, LineId>,
     rates: SegmentRates,
@@ -55,8 +54,7 @@ impl Scene {
     pub fn run(&self, seed: u64, delivery: Delivery) -> Figures {
         let mut run = Run {
             scene: *self,
-            seed: SimRng::new(seed),
-            number: seed,
+            seed,
             delivery,
             world: self.world(seed),
             viewers: Vec::new(),
@@ -71,7 +69,7 @@ impl Scene {
         let one_copy = self.stream_bps() * (self.seconds - self.steady) / 8;
         let offices = received.into_iter().zip(run.office_bytes());
         let suspects = run.world.engine.suspects().into_iter().filter(|it| it.quarantined);
-        let people = &run.world.network.ways.0;
+        let people = &run.world.network.ways.visits;
         Figures {
             quarantined: suspects.filter(|it| people[&it.peer].faulty.is_none()).count() as u64,
             office_percents: offices
@@ -84,9 +82,10 @@ impl Scene {
         }
     }
 
-    fn world(&self, number: u64) -> Planned<People> {
+    fn world(&self, number: u64) -> Planned {
         let seed = SimRng::new(number);
-        let mut network = Network::with_ways(self.origin(&seed), People::draw(self, &seed));
+        let mut network = Network::new(self.origin(&seed));
+        network.ways.visits = draw_visits(self, &seed);
         let server = LineSpec {
             up_bps: self.bps(self.origin_uplink),
             down_bps: self.bps(10_000),
@@ -108,7 +107,7 @@ impl Scene {
         };
         let policy =
             Policy::validate(&PolicyDraft::default()).expect("invariant: the defaults are valid");
-        Planned::new(network, policy, vec![track], Some(if self.is_large() { 10_000 } else { 100 }))
+        Planned::new(network, policy, vec![track], if self.is_large() { 10_000 } else { 100 })
     }
 
     fn track(&self) -> TrackIndex {
@@ -137,7 +136,7 @@ impl Run {
     fn until(&mut self, second: u64) -> (u64, u64) {
         while self.world.network.now < BEGIN + Duration::from_secs(second) {
             self.world.run_for(STEP);
-            assert_eq!(self.world.findings, [], "{}, seed {}", self.scene.name, self.number);
+            assert_eq!(self.world.findings, [], "{}, seed {}", self.scene.name, self.seed);
             let time = self.world.network.now - BEGIN;
             self.admit(time);
             self.measure_rate(time);
@@ -154,7 +153,7 @@ impl Run {
             });
         }
         let Network { lines, ways, .. } = &self.world.network;
-        let to_honest = |lines: &Lines| lines.cdn_bytes(|peer| ways.0[&peer].faulty.is_none());
+        let to_honest = |lines: &Lines| lines.cdn_bytes(|peer| ways.visits[&peer].faulty.is_none());
         (self.figures.played_bytes, lines.as_ref().map_or(0, to_honest))
     }
 
@@ -165,7 +164,7 @@ impl Run {
     }
 
     fn admit(&mut self, time: Duration) {
-        let visits = self.world.network.ways.0.iter();
+        let visits = self.world.network.ways.visits.iter();
         let due = visits.filter(|(_, visit)| (time - STEP..time).contains(&visit.start));
         for (id, visit) in due.map(|(id, visit)| (*id, *visit)).collect::<Vec<_>>() {
             let mut new = || self.world.network.lines().internet.add_line(visit.line);
@@ -174,7 +173,7 @@ impl Run {
                 None => new(),
             };
             let delivery = if visit.refuses { Delivery::Cdn } else { self.delivery };
-            let rng = self.seed.stream("line", id.0);
+            let rng = SimRng::new(self.seed).stream("line", id.0);
             self.viewers.push(Viewer::arrive(
                 id,
                 line,
@@ -205,7 +204,7 @@ impl Run {
         match (&mut self.upload, left_ms) {
             (None, 10_000) if self.scene.has(Ingredient::OwnUpload) => {
                 let [flow, _] = lines.internet.open(home.line, lines.server, Transport::Cubic);
-                lines.internet.write(flow, 1 << 40, Action::Answer(flow, Vec::new()), now);
+                lines.internet.write(flow, 1 << 40, Action::new(|_| ()), now);
                 self.upload = Some((flow, 0));
             }
             (None, _) if time.as_secs() >= self.scene.steady && left_ms.is_multiple_of(70) => {

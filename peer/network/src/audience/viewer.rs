@@ -9,16 +9,16 @@ use espalier_orchestrator_core::{
 use espalier_peer_core::{Event, FetchId, LinkState, PeerId};
 
 use super::figures::Figures;
-use super::people::{People, Visit};
+use super::people::Visit;
 use super::run::{BEGIN, Delivery};
 use super::scenes::{Ingredient, Scene};
 use super::screen::Screen;
 use super::whole;
+use crate::action::Action;
 use crate::internet::LineId;
-use crate::lines::{PLAYLIST, SHORT};
+use crate::lines::{Lines, PLAYLIST, SHORT};
 use crate::network::{MS, Network};
 use crate::planned::Planned;
-use crate::queue::Action;
 use crate::rng::SimRng;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -53,10 +53,10 @@ impl Viewer {
         delivery: Delivery,
         rng: SimRng,
         scene: &Scene,
-        world: &mut Planned<People>,
+        world: &mut Planned,
     ) -> Self {
         let network = &mut world.network;
-        let (visit, now) = (network.ways.0[&id], network.now);
+        let (visit, now) = (network.ways.visits[&id], network.now);
         let screen = Screen::new(network.origin.interval());
         let viewer = Self {
             id,
@@ -75,7 +75,7 @@ impl Viewer {
             viewer.load(MASTER, SHORT, network);
             return viewer;
         }
-        let memory = ALL_RINGS / network.ways.0.len() as u64;
+        let memory = ALL_RINGS / network.ways.visits.len() as u64;
         network.add_detached(id.0, OFFER, |config| {
             config.upload_is_limited = false;
             config.ring_bytes = config.ring_bytes.min(memory);
@@ -113,12 +113,7 @@ impl Viewer {
     }
 
     /// Does what is due. It is called every 10 ms.
-    pub(super) fn step(
-        &mut self,
-        scene: &Scene,
-        world: &mut Planned<People>,
-        figures: &mut Figures,
-    ) {
+    pub(super) fn step(&mut self, scene: &Scene, world: &mut Planned, figures: &mut Figures) {
         let now = world.network.now;
         let age_ms = (now - self.arrived).as_millis();
         let line = world.network.lines().internet.line(self.line);
@@ -157,7 +152,7 @@ impl Viewer {
         }
     }
 
-    fn report(&self, age_ms: u128, world: &mut Planned<People>) {
+    fn report(&self, age_ms: u128, world: &mut Planned) {
         let (peer, nat) = (self.id, self.visit.nat);
         // A peer without UDP waits for the answers of STUN until it gives up.
         if age_ms == if nat == NatClass::NoUdp { 3_700 } else { 200 } {
@@ -187,13 +182,13 @@ impl Viewer {
         }
     }
 
-    fn count_parents(&mut self, network: &Network<People>, figures: &mut Figures) {
+    fn count_parents(&mut self, network: &Network, figures: &mut Figures) {
         let snapshot = network.node(self.id).engine.snapshot(network.now);
         if snapshot.counters.bytes_from_peers == 0 {
             return;
         }
         let parents = snapshot.tracks.iter().filter_map(|it| it.source?.peer()).collect();
-        let stays = |it: &&PeerId| network.now < BEGIN + network.ways.0[it].end;
+        let stays = |it: &&PeerId| network.now < BEGIN + network.ways.visits[it].end;
         match &self.parents {
             Some(before) => {
                 figures.changes_of_parent +=
@@ -204,7 +199,7 @@ impl Viewer {
         self.parents = Some(parents);
     }
 
-    fn play_from_engine(&mut self, network: &mut Network<People>, figures: &mut Figures) {
+    fn play_from_engine(&mut self, network: &mut Network, figures: &mut Figures) {
         let store = &network.node(self.id).player;
         let has = |it: &u64| store.completed.contains_key(it) || store.unverified.contains_key(it);
         if let Some(number) = self.screen.loading.filter(has) {
@@ -219,11 +214,11 @@ impl Viewer {
         if let Some(number) = self.screen.poll().filter(|it| !has(it)) {
             let wants =
                 Event::PlayerWants { object: network.origin.segment(0, number), within: None };
-            network.at(network.now, Action::Tell(self.id, 0, wants));
+            network.at(network.now, Action::tell(self.id, wants));
         }
     }
 
-    fn play_from_cdn(&mut self, network: &mut Network<People>, figures: &mut Figures) {
+    fn play_from_cdn(&mut self, network: &mut Network, figures: &mut Figures) {
         if let Some(requested) =
             self.reloading.take_if(|_| network.loaded.remove(&(self.id, PLAYLIST)))
         {
@@ -243,23 +238,18 @@ impl Viewer {
         }
     }
 
-    fn load(&self, id: FetchId, length: u64, network: &mut Network<People>) {
+    fn load(&self, id: FetchId, length: u64, network: &mut Network) {
         let now = network.now;
-        network.lines().request(self.id, id, vec![(length, Action::Loaded(self.id, id))], now);
+        network.lines().request(self.id, id, vec![(length, Lines::loaded(self.id, id))], now);
     }
 
-    fn play(&mut self, number: u64, network: &Network<People>, figures: &mut Figures) {
+    fn play(&mut self, number: u64, network: &Network, figures: &mut Figures) {
         self.screen.on_loaded(network.now);
         figures.played_bytes += network.origin.length(number);
     }
 
     /// Ends the visit, and counts what the viewer has seen.
-    pub(super) fn leave(
-        &mut self,
-        scene: &Scene,
-        world: &mut Planned<People>,
-        figures: &mut Figures,
-    ) {
+    pub(super) fn leave(&mut self, scene: &Scene, world: &mut Planned, figures: &mut Figures) {
         let (peer, now) = (self.id, world.network.now);
         self.screen.count_stall(now);
         let start = self.screen.first_picture.unwrap_or(now) - self.arrived;
@@ -281,7 +271,7 @@ impl Viewer {
         let snapshot = node.engine.snapshot(now);
         figures.duplicate_bytes += snapshot.counters.duplicate_bytes;
         let lost = node.link_reports.iter().filter(|(at, neighbour, state)| {
-            *state == LinkState::Dead && *at < BEGIN + world.network.ways.0[neighbour].end
+            *state == LinkState::Dead && *at < BEGIN + world.network.ways.visits[neighbour].end
         });
         figures.lost_links += lost.count() as u64;
         world.network.kill(peer);
@@ -293,7 +283,8 @@ impl Viewer {
         }
         // The node pings after ten seconds of silence, and waits ten more for the answer. A farewell
         // can be lost, too.
-        let lost = Action::Plan(Box::new(CellEvent::SessionLost { peer }));
+        let lost =
+            Action::new(move |network| network.at_node.push(CellEvent::SessionLost { peer }));
         world.network.at(now + 20 * SECOND, lost);
     }
 }
