@@ -22,8 +22,6 @@ pub struct Batch {
     pub jobs: usize,
     /// No run starts after this time.
     pub limit: Option<Duration>,
-    /// Whether to stop after the first failure.
-    pub first_failure_ends: bool,
 }
 
 /// The results of a batch.
@@ -57,7 +55,8 @@ pub struct FoundViolation {
 }
 
 impl Batch {
-    /// Plays the runs. Calls `done` after each of them with the results so far.
+    /// Plays the runs. Calls `done` after each of them with the results so far. With a planted bug, it
+    /// stops after the first failure.
     pub fn play(&self, done: impl Fn(&Summary) + Sync) -> Summary {
         let begun = Instant::now();
         let runs = self.seeds.clone().flat_map(|seed| {
@@ -69,7 +68,7 @@ impl Batch {
         let next = || {
             let (runs, summary) = &mut *lock();
             let late = self.limit.is_some_and(|limit| begun.elapsed() >= limit);
-            let found = self.first_failure_ends && !summary.failures.is_empty();
+            let found = self.run.bug.is_some() && !summary.failures.is_empty();
             runs.next().filter(|_| !late && !found)
         };
         let work = || {

@@ -5,6 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Once;
 use std::time::Duration;
 
+use clap::ValueEnum;
 use espalier_virtual_time::SimRuntime;
 use openraft::AsyncRuntime as _;
 use serde::Serialize;
@@ -18,7 +19,7 @@ use crate::world::World;
 use espalier_peer_network::SimRng;
 
 /// The kind of a run.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
     /// One shard on a fixed set of nodes, with an audience and API clients.
@@ -33,7 +34,7 @@ pub enum Kind {
 }
 
 /// The parameters of a run.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Run {
     /// The seed that determines everything.
     pub seed: u64,
@@ -74,14 +75,18 @@ impl Run {
     /// Creates a run with this seed and without planted bugs.
     #[must_use]
     pub fn of(seed: u64) -> Self {
-        Self {
-            seed,
-            kind: Kind::default(),
-            nodes: None,
-            gateways: None,
-            bug: None,
-            recording: false,
-        }
+        Self { seed, ..Self::default() }
+    }
+
+    /// Returns the command-line arguments that repeat the run.
+    #[must_use]
+    pub fn flags(self) -> String {
+        let run = format!("--seed {} --kind {:?}", self.seed, self.kind).to_lowercase();
+        let nodes = self.nodes.map(|nodes| format!(" --nodes {nodes}"));
+        let gateways = self.gateways.map(|count| format!(" --gateways {count}"));
+        let bug = self.bug.and_then(|bug| bug.to_possible_value());
+        let bug = bug.map(|bug| format!(" --planted {}", bug.get_name()));
+        [Some(run), nodes, gateways, bug].into_iter().flatten().collect()
     }
 
     /// Plays the run.

@@ -18,7 +18,7 @@ use crate::network::SimNetwork;
 use crate::node::{NodeEvent, ShardGroup};
 use crate::planted::Bug;
 use crate::runtime::ProcessLife;
-use espalier_peer_network::SimRng;
+use espalier_peer_network::{EventQueue, SimRng};
 
 const MAX_MACHINES: u64 = 1_000;
 
@@ -66,7 +66,7 @@ pub(crate) enum TaskMessage {
 /// The state that all parts of the world share.
 pub(crate) struct Context {
     pub(crate) now: Duration,
-    pub(crate) agenda: Agenda,
+    pub(crate) agenda: EventQueue<Event>,
     pub(crate) connections: Connections,
     pub(crate) network: SimNetwork,
     pub(crate) audit: Audit,
@@ -82,32 +82,9 @@ pub(crate) struct Context {
     pub(crate) tracks: BTreeMap<ChannelId, Vec<TrackInfo>>,
 }
 
-/// The scheduled events, in order.
-#[derive(Debug, Default)]
-pub(crate) struct Agenda {
-    events: BTreeMap<(Duration, u64), Event>,
-    last: u64,
-}
-
-impl Agenda {
-    pub(crate) fn at(&mut self, at: Duration, event: Event) {
-        self.last += 1;
-        self.events.insert((at, self.last), event);
-    }
-
-    pub(crate) fn next_due(&self) -> Option<Duration> {
-        self.events.keys().next().map(|(at, _)| *at)
-    }
-
-    pub(crate) fn pop_due(&mut self, now: Duration) -> Option<Event> {
-        let first = self.events.first_entry()?;
-        (first.key().0 <= now).then(|| first.remove())
-    }
-}
-
 impl Context {
     pub(crate) fn after(&mut self, wait: Duration, event: Event) {
-        self.agenda.at(self.now + wait, event);
+        self.agenda.add(self.now + wait, event);
     }
 
     /// Returns the id of a process in its cluster. A gateway has a new one after each start.
@@ -131,7 +108,7 @@ impl Context {
     pub(crate) fn send(&mut self, connection: ConnectionId, from: Side, payload: Payload) {
         let due = self.connections.send(connection, from, payload, self.now);
         if let Some(due) = due {
-            self.agenda.at(due, Event::Pump(connection, from.other()));
+            self.agenda.add(due, Event::Pump(connection, from.other()));
         }
     }
 
@@ -143,7 +120,7 @@ impl Context {
     pub(crate) fn break_wire(&mut self, connection: ConnectionId) {
         if self.connections.break_both(connection, self.now) {
             for side in [Side::Caller, Side::Called] {
-                self.agenda.at(self.now, Event::Pump(connection, side));
+                self.agenda.add(self.now, Event::Pump(connection, side));
             }
         }
     }

@@ -37,10 +37,8 @@ impl World {
         for (connection, side) in self.context.connections.of(node, life.boot) {
             self.context.close(connection, side);
         }
-        if let Some(node) = self.nodes.remove(&node) {
-            // The node's tasks keep their handles to the group, so this does not shut it down.
-            drop(node);
-        }
+        // The node's tasks keep their handles to the group, so this does not shut it down.
+        self.nodes.remove(&node);
         let others: Vec<RaftNodeId> = self.nodes.keys().copied().collect();
         for other in others {
             self.line(other, node, ConnectionEvent::Broken);
@@ -107,9 +105,7 @@ impl World {
     }
 
     fn cut(&mut self, lines: Vec<(RaftNodeId, RaftNodeId)>) {
-        for (from, to) in lines {
-            self.context.network.cut(from, to);
-        }
+        self.context.network.cut(lines);
         self.context.watch_stopped();
     }
 

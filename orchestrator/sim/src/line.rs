@@ -6,7 +6,7 @@
 //! was created.
 
 use std::future::Future;
-use std::io::{self, Read as _, Write as _};
+use std::io::{Read as _, Write as _};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,7 +25,6 @@ use openraft::raft::{
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 
-use crate::disk::SimSnapshots;
 use crate::network::{Endpoint, Lost, SimNetwork};
 use crate::pipe::Route;
 use crate::runtime::NodeRuntime;
@@ -185,25 +184,26 @@ impl RaftNetworkV2<Types<Rt>> for Line {
         _cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<Types<Rt>>, StreamingError<Types<Rt>>> {
-        let sent = snapshot.snapshot;
-        let ask = move |there: Endpoint| {
-            let sent = sent.clone();
-            async move {
-                let received = receive(&there.snapshots(), &sent)
-                    .map_err(|error| Stopped { reason: error.to_string() })?;
-                there.install(vote, received).await
-            }
-            .boxed()
-        };
+        let (sent, mut content) = (snapshot.snapshot, Vec::new());
+        let read = sent.open().and_then(|mut file| file.read_to_end(&mut content));
+        read.expect("invariant: memory can be read");
+        let ask = move |there: Endpoint| install(&there, vote, sent.meta(), &content);
         let installed = self.ask(option.hard_ttl(), ask, |_| false).await;
         Ok(installed.map_err(RPCError::from)?)
     }
 }
 
-fn receive(store: &SimSnapshots, sent: &MemorySnapshot) -> io::Result<MemorySnapshot> {
-    let mut content = Vec::new();
-    sent.open()?.read_to_end(&mut content)?;
-    let mut spool = store.spool(sent.meta())?;
-    spool.write_all(&content)?;
-    store.seal(spool)
+/// Stores a snapshot at the node that has received it, and installs it there.
+pub(crate) fn install(
+    there: &Endpoint,
+    vote: Vote<Rt>,
+    meta: &[u8],
+    content: &[u8],
+) -> BoxFuture<'static, Result<SnapshotResponse<Types<Rt>>, Stopped>> {
+    let store = there.snapshots();
+    let file = store.spool(meta).and_then(|mut spool| {
+        spool.write_all(content)?;
+        store.seal(spool)
+    });
+    there.install(vote, file.expect("invariant: memory takes everything"))
 }

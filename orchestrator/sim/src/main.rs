@@ -24,21 +24,12 @@ Examples:
   espalier-sim cluster --seeds 1..1000000 --minutes 10 --jobs 2 --report soak.json
   espalier-sim cluster --seed 57
   espalier-sim cluster --kind members --seeds 1..500
-  espalier-sim planted --seeds 1..2000";
+  espalier-sim cluster --planted lease-reads";
 
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Simulate a cluster with its audience and faults, once for each seed
     Cluster(ClusterArguments),
-    /// Plant each known bug, and report after how many seeds it is found
-    Planted {
-        /// The seeds to try for each bug
-        #[arg(long, default_value = "1..2000", value_parser = parse_seeds)]
-        seeds: Range<u64>,
-        /// Number of parallel runs
-        #[arg(long, default_value_t = 1)]
-        jobs: usize,
-    },
 }
 
 #[derive(Debug, Args)]
@@ -49,9 +40,9 @@ struct ClusterArguments {
     /// Play only this seed, and print its last events
     #[arg(long)]
     seed: Option<u64>,
-    /// What to simulate with each seed
-    #[arg(long)]
-    kind: Option<Played>,
+    /// What to simulate with each seed (default: shard, or the kind that finds the planted bug)
+    #[arg(long, value_parser = ["shard", "members", "cells", "gateways", "all"])]
+    kind: Option<String>,
     /// Initial number of nodes (default: the seed decides)
     #[arg(long, value_parser = clap::value_parser!(u64).range(3..=5))]
     nodes: Option<u64>,
@@ -72,55 +63,28 @@ struct ClusterArguments {
     report: Option<PathBuf>,
 }
 
-/// What is played with each seed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Played {
-    /// One shard on a fixed set of nodes, with an audience and API clients
-    Shard,
-    /// All groups of a cluster whose nodes start, move, lose their data, join and leave
-    Members,
-    /// Like `shard`, with gateways, and with cells that divide and merge
-    Cells,
-    /// Like `members`; then gateways join and fail
-    Gateways,
-    /// All of these, one after the other
-    #[value(alias = "both")]
-    All,
-}
-
 impl ClusterArguments {
-    /// Returns the requested kinds of run. With a planted bug, the default is the kind that can
-    /// find it.
     fn kinds(&self) -> Vec<Kind> {
-        match self.kind {
+        match self.kind.as_deref() {
             None => vec![self.planted.map(Bug::kind).unwrap_or_default()],
-            Some(Played::Shard) => vec![Kind::Shard],
-            Some(Played::Members) => vec![Kind::Members],
-            Some(Played::Cells) => vec![Kind::Cells],
-            Some(Played::Gateways) => vec![Kind::Gateways],
-            Some(Played::All) => vec![Kind::Shard, Kind::Members, Kind::Cells, Kind::Gateways],
+            Some("all") => Kind::value_variants().to_vec(),
+            Some(name) => Kind::from_str(name, false).into_iter().collect(),
         }
     }
 }
 
 fn main() -> ExitCode {
     espalier_process::run_quietly(|arguments: Arguments| {
-        let sound = match arguments.command {
-            Command::Cluster(arguments) => match arguments.seed {
-                Some(seed) => {
-                    let kinds = arguments.kinds().into_iter();
-                    let violated = kinds.filter(|kind| !replay(seed, *kind, &arguments));
-                    violated.count() == 0
-                }
-                None => cluster(&arguments)?,
-            },
-            Command::Planted { seeds, jobs } => planted(&seeds, jobs),
+        let Command::Cluster(arguments) = arguments.command;
+        let sound = match arguments.seed {
+            Some(seed) => {
+                let kinds = arguments.kinds().into_iter();
+                let violated = kinds.filter(|kind| !replay(seed, *kind, &arguments));
+                violated.count() == 0
+            }
+            None => cluster(&arguments)?,
         };
-        if sound {
-            Ok(())
-        } else {
-            Err(Failure::failed("some runs violated a rule, or missed a planted bug"))
-        }
+        if sound { Ok(()) } else { Err(Failure::failed("some runs violated a rule")) }
     })
 }
 
@@ -131,22 +95,20 @@ fn cluster(arguments: &ClusterArguments) -> Result<bool, Failure> {
         run: run(arguments),
         jobs: arguments.jobs,
         limit: arguments.minutes.map(|minutes| Duration::from_secs(60 * minutes)),
-        first_failure_ends: false,
     };
     let summary = play(&batch);
     for failure in &summary.failures {
         say(format!("seed {}: {}: {}", failure.seed, failure.rule, failure.detail));
         say(format!(
-            "  again: espalier-sim cluster --seed {}{}",
-            failure.seed,
-            flags(arguments, failure.kind)
+            "  again: espalier-sim cluster {}",
+            Run { seed: failure.seed, kind: failure.kind, ..batch.run }.flags()
         ));
     }
     say(format!(
         "{} runs, {} of them violated something; {:.0} a minute; {} entries, {} calls of the API, {:.0} s of virtual time",
         summary.runs,
         summary.failures.len(),
-        per_minute(&summary),
+        summary.runs as f64 * 60.0 / summary.seconds,
         summary.entries,
         summary.operations,
         summary.virtual_seconds,
@@ -177,31 +139,6 @@ fn replay(seed: u64, kind: Kind, arguments: &ClusterArguments) -> bool {
     outcome.violation.is_none()
 }
 
-fn planted(seeds: &Range<u64>, jobs: usize) -> bool {
-    let mut all = true;
-    for bug in Bug::ALL {
-        let run = Run { bug: Some(bug), ..Run::of(0) };
-        let batch = Batch {
-            seeds: seeds.clone(),
-            kinds: vec![bug.kind()],
-            run,
-            jobs,
-            limit: None,
-            first_failure_ends: true,
-        };
-        let summary = play(&batch);
-        match summary.failures.first() {
-            Some(found) => say(format!(
-                "{bug:?}: found after {} seeds: {}: {:.300}",
-                summary.runs, found.rule, found.detail
-            )),
-            None => say(format!("{bug:?}: not found in {} seeds", summary.runs)),
-        }
-        all &= !summary.failures.is_empty();
-    }
-    all
-}
-
 fn play(batch: &Batch) -> Summary {
     let seeds = batch.seeds.end.saturating_sub(batch.seeds.start);
     let count = seeds.saturating_mul(batch.kinds.len() as u64);
@@ -226,27 +163,6 @@ fn run(arguments: &ClusterArguments) -> Run {
         bug: arguments.planted,
         ..Run::of(0)
     }
-}
-
-/// Returns the arguments, apart from the seed, that are needed to repeat a run.
-fn flags(arguments: &ClusterArguments, kind: Kind) -> String {
-    let usual = arguments.planted.map(Bug::kind).unwrap_or_default();
-    let kind = (kind != usual).then_some(match kind {
-        Kind::Shard => " --kind shard",
-        Kind::Members => " --kind members",
-        Kind::Cells => " --kind cells",
-        Kind::Gateways => " --kind gateways",
-    });
-    let nodes = arguments.nodes.map(|nodes| format!(" --nodes {nodes}"));
-    let bug = arguments.planted.and_then(|bug| bug.to_possible_value());
-    let bug = bug.map(|bug| format!(" --planted {}", bug.get_name()));
-    let gateways = arguments.gateways.map(|count| format!(" --gateways {count}"));
-    [kind.map(str::to_owned), nodes, gateways, bug].into_iter().flatten().collect()
-}
-
-fn per_minute(summary: &Summary) -> f64 {
-    let runs = u32::try_from(summary.runs).unwrap_or(u32::MAX);
-    f64::from(runs) * 60.0 / summary.seconds.max(0.001)
 }
 
 fn parse_seeds(text: &str) -> Result<Range<u64>, String> {

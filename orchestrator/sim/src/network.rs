@@ -80,30 +80,19 @@ struct State {
 /// A process, as other processes reach it.
 pub(crate) struct Listener {
     pub(crate) life: Arc<ProcessLife>,
-    served: Mutex<Served>,
-}
-
-#[derive(Default)]
-struct Served {
-    /// The process's node id, once it is known.
-    node: Option<RaftNodeId>,
-    groups: BTreeMap<GroupId, Endpoint>,
+    served: Mutex<BTreeMap<(RaftNodeId, GroupId), Endpoint>>,
 }
 
 impl Listener {
     /// Makes a group of this node reachable.
     pub(crate) fn serve(&self, node: RaftNodeId, group: Endpoint) {
-        let mut served = lock(&self.served);
-        served.node = Some(node);
-        served.groups.insert(group.group(), group);
+        lock(&self.served).insert((node, group.group()), group);
     }
 
     /// Returns a group if this process belongs to the requested node. Another node may have taken
     /// over the address.
     pub(crate) fn group(&self, node: RaftNodeId, group: GroupId) -> Option<Endpoint> {
-        let served = lock(&self.served);
-        let meant = served.node == Some(node);
-        meant.then(|| served.groups.get(&group).cloned()).flatten()
+        lock(&self.served).get(&(node, group)).cloned()
     }
 }
 
@@ -142,16 +131,15 @@ impl SimNetwork {
 
     /// Assigns an address to this process. It replaces any earlier listener.
     pub(crate) fn listen(&self, address: &str, life: Arc<ProcessLife>) -> Arc<Listener> {
-        let served = Mutex::new(Served::default());
-        let listener = Arc::new(Listener { life, served });
+        let listener = Arc::new(Listener { life, served: Mutex::default() });
         let mut state = self.lock();
         let listeners = &mut state.listeners;
         listeners.insert(address.to_owned(), Arc::clone(&listener));
         listener
     }
 
-    pub(crate) fn cut(&self, from: RaftNodeId, to: RaftNodeId) {
-        self.lock().cut.insert((from, to));
+    pub(crate) fn cut(&self, links: Vec<(RaftNodeId, RaftNodeId)>) {
+        self.lock().cut.extend(links);
     }
 
     pub(crate) fn heal(&self) {

@@ -33,20 +33,6 @@ pub enum Bug {
 }
 
 impl Bug {
-    /// All bugs that are found within a few hundred seeds. `StaleCreate` takes more.
-    pub const ALL: [Bug; 10] = [
-        Bug::AckBeforeSync,
-        Bug::LeaseReads,
-        Bug::UnsyncedVote,
-        Bug::OutlivingActor,
-        Bug::SilentConsent,
-        Bug::KeptAddress,
-        Bug::WholeRecord,
-        Bug::HalfChange,
-        Bug::UnheardMove,
-        Bug::OldOutline,
-    ];
-
     /// Returns the kind of run that can find the bug.
     #[must_use]
     pub fn kind(self) -> Kind {

@@ -18,7 +18,7 @@ use crate::audience::Audience;
 use crate::audit::Audit;
 use crate::clients::{self, Clients};
 use crate::connections::{Connections, End, Pumped};
-use crate::context::{Agenda, Context, Event, TaskMessage};
+use crate::context::{Context, Event, TaskMessage};
 use crate::disk::Disk;
 use crate::faults::Plan;
 use crate::line::Lines;
@@ -28,7 +28,7 @@ use crate::planted::Bug;
 use crate::replica::start_group;
 use crate::runtime::{NodeRuntime, ProcessLife, now, spawn_in};
 use crate::state_checks;
-use espalier_peer_network::SimRng;
+use espalier_peer_network::{EventQueue, SimRng};
 
 /// The time limit for the first leader and the channels.
 const SETUP: Duration = Duration::from_secs(20);
@@ -65,7 +65,7 @@ impl World {
         let network = SimNetwork::new(plan.quality.good(), seed.stream("sky", 0), dying);
         let context = Context {
             now: Duration::ZERO,
-            agenda: Agenda::default(),
+            agenda: EventQueue::default(),
             connections: Connections::new(network.clone(), seed.stream("wires", 0)),
             network,
             audit: audit.clone(),
@@ -151,12 +151,12 @@ impl World {
         self.context.now = from;
         self.context.network.set_quality(self.plan.quality);
         for (at, event) in self.plan.faults(&self.seed, from) {
-            self.context.agenda.at(at, event);
+            self.context.agenda.add(at, event);
         }
-        self.context.agenda.at(from, Event::Arrival);
-        self.context.agenda.at(from, Event::Look);
+        self.context.agenda.add(from, Event::Arrival);
+        self.context.agenda.add(from, Event::Look);
         for client in 0..self.plan.clients {
-            self.context.agenda.at(from, Event::Client(client));
+            self.context.agenda.add(from, Event::Client(client));
         }
     }
 
@@ -179,13 +179,13 @@ impl World {
             while let Ok(message) = self.messages.try_recv() {
                 self.handle_message(message);
             }
-            while let Some(event) = self.context.agenda.pop_due(self.context.now) {
+            while let Some((_, event)) = self.context.agenda.take(self.context.now) {
                 self.handle_event(event);
                 if self.context.audit.violation().is_some() {
                     return;
                 }
             }
-            let due = self.context.agenda.next_due().unwrap_or(until).min(until);
+            let due = self.context.agenda.next_time().unwrap_or(until).min(until);
             let wait = due.saturating_sub(now());
             let sleep = NodeRuntime::sleep(wait);
             let messages = select(self.messages.next(), self.fatal.next());
@@ -225,7 +225,7 @@ impl World {
                 let now = self.context.now;
                 match self.context.connections.pump(connection, side, now) {
                     Pumped::Nothing => {}
-                    Pumped::Later(at) => self.context.agenda.at(at, Event::Pump(connection, side)),
+                    Pumped::Later(at) => self.context.agenda.add(at, Event::Pump(connection, side)),
                     Pumped::Deliver(End::Peer(peer), payload) => {
                         self.audience.handle_message(peer, connection, payload, &mut self.context);
                     }
@@ -325,7 +325,7 @@ impl World {
         let me = NodeContext { life, group, clock, mail };
         let started = Node::new(me, &mut self.context);
         self.nodes.insert(node, started);
-        self.context.agenda.at(self.context.now, Event::Node(node, self.boots[&node]));
+        self.context.agenda.add(self.context.now, Event::Node(node, self.boots[&node]));
         for other in others {
             self.line(other, node, ConnectionEvent::OpenedToAnother);
             self.line(node, other, ConnectionEvent::Opened);

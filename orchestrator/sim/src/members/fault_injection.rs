@@ -7,7 +7,7 @@ use std::time::Duration;
 use espalier_cluster::groups::RaftNodeId;
 use openraft::AsyncRuntime as _;
 
-use super::machine::{MachineId, Work};
+use super::machine::{Machine, MachineId, Work};
 use super::node::Node;
 use super::operator;
 use super::plan::Fault;
@@ -82,12 +82,10 @@ impl Site {
                 }
             }
             Fault::Cut(lines, lasts) => {
-                for (from, to) in lines {
-                    self.network.cut(from, to);
-                }
+                self.network.cut(lines);
                 self.after(lasts, |site| site.network.heal());
             }
-            Fault::Stall(machine, lasts) => self.stall(machine, now() + lasts),
+            Fault::Stall(machine, lasts) => self.machine(machine).disk.stall(now() + lasts),
             Fault::Storm(lasts) => {
                 self.network.set_quality(self.plan.quality.degraded());
                 self.after(lasts, |site| {
@@ -149,7 +147,7 @@ impl Site {
 
     /// Empties a machine's disk, if enough other nodes hold what its node has acknowledged.
     fn lose(self: &Arc<Self>, machine: MachineId, back: Duration) {
-        if self.identity(machine).is_none() || !self.may_miss(machine) {
+        if self.machine(machine).identity.is_none() || !self.may_miss(machine) {
             return;
         }
         self.crash(machine, true);
@@ -201,20 +199,20 @@ impl Site {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        if self.occupy(machine, work) {
+        if self.machine(machine).work.is_none() {
+            self.change(machine, |machine| machine.work = Some(work));
             let site = Arc::clone(self);
             spawn_in(None, async move {
                 working.await;
-                site.release(machine);
+                site.change(machine, |machine| machine.work = None);
             });
         }
     }
 
     /// Returns the node of a machine, if it has data and should run.
     fn member(&self, machine: MachineId) -> Option<RaftNodeId> {
-        let identity = self.identity(machine).filter(|known| known.has_data);
-        let wanted = self.wanted().contains(&machine) && !self.is_refused(machine);
-        identity.filter(|_| wanted).map(|known| known.node)
+        let Machine { identity, wanted, refused, .. } = self.machine(machine);
+        identity.filter(|known| known.has_data && wanted && !refused).map(|known| known.node)
     }
 
     fn heal(self: &Arc<Self>) {

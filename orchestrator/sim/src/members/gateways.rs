@@ -42,9 +42,7 @@ pub(super) async fn play(site: &Arc<Site>, count: u64, seed: &SimRng) {
         site.network.heal();
         let machine = rng.pick(&machines).copied().unwrap_or(FIRST_MACHINE);
         if rng.chance(300) {
-            lines(&machines, &mut rng)
-                .into_iter()
-                .for_each(|(from, to)| site.network.cut(from, to));
+            site.network.cut(lines(&machines, &mut rng));
         } else if site.crash(machine, false) && machine < FIRST_MACHINE {
             site.boot_after(machine, down(&mut rng));
         } else if machine >= FIRST_MACHINE && rng.chance(300) {
@@ -69,12 +67,13 @@ pub(super) async fn play(site: &Arc<Site>, count: u64, seed: &SimRng) {
 
 /// Starts a gateway without data whenever it has ended, and asks nodes to add it.
 async fn keep_running(site: Arc<Site>, id: MachineId) {
-    while let Some(address) = site.address(id) {
-        if site.lock().get(&id).is_some_and(|machine| machine.life.is_none()) {
+    loop {
+        let Machine { address, life, identity, .. } = site.machine(id);
+        if life.is_none() {
             site.empty(id);
             site.want(id, true);
             site.boot(id);
-        } else if site.identity(id).is_none() {
+        } else if identity.is_none() {
             let nodes = site.nodes();
             if let Some(node) = site.rng(|rng| rng.pick(&nodes).cloned()) {
                 at(node, async move |node| node.add_gateway(&address).await).await;

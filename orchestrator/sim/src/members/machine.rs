@@ -1,6 +1,5 @@
 //! A simulated machine: its disk, its address, its process, and what operators intend for it.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use espalier_cluster::Identity;
@@ -23,6 +22,7 @@ pub(super) enum Formation {
 }
 
 /// A machine and its contents.
+#[derive(Clone)]
 pub(super) struct Machine {
     pub(super) disk: Disk,
     /// How often the disk has been emptied.
@@ -52,16 +52,6 @@ pub(super) enum Work {
     Draining,
     Removing,
     Replacing,
-}
-
-/// The configuration and identity that a process finds when it starts.
-#[derive(Debug, Clone)]
-pub(super) struct StartState {
-    pub(super) identity: Option<Identity>,
-    pub(super) formation: Formation,
-    pub(super) address: String,
-    /// The addresses of the founders, according to the configuration.
-    pub(super) founders: BTreeMap<RaftNodeId, String>,
 }
 
 impl Machine {

@@ -21,8 +21,7 @@ impl Site {
     /// Returns the node id that must be removed before a machine joins again. It is the node that
     /// the machine had when its disk was emptied, or a founder that never started.
     pub(super) fn lost(&self, id: MachineId) -> Option<RaftNodeId> {
-        let machines = self.lock();
-        let machine = machines.get(&id)?;
+        let machine = self.machine(id);
         let founder = match machine.formation {
             Formation::Founder(node) => Some(node),
             Formation::Join => None,
@@ -33,11 +32,9 @@ impl Site {
     /// Whether a machine has no node that could run, as far as an operator can see.
     pub(super) fn is_out_of_order(&self, id: MachineId) -> bool {
         let long = self.healed_at().is_some_and(|at| now() > at + WAITS);
-        let machines = self.lock();
-        machines.get(&id).is_some_and(|machine| {
-            let lost = machine.lost.is_some() && machine.formation == Formation::Join;
-            machine.refused || lost || (long && machine.is_unbegun_founder())
-        })
+        let machine = self.machine(id);
+        let lost = machine.lost.is_some() && machine.formation == Formation::Join;
+        machine.refused || lost || (long && machine.is_unbegun_founder())
     }
 
     /// Whether the cluster must tolerate the loss of a machine's data or address. It must if the
@@ -54,7 +51,7 @@ impl Site {
                 NodePhase::Joining | NodePhase::Leaving => false,
             })
             .count();
-        let node = self.identity(id).map(|known| NodeId(known.node));
+        let node = self.machine(id).identity.map(|known| NodeId(known.node));
         let record = node.and_then(|node| state.nodes().get(&node));
         if record.is_none_or(|record| record.phase == NodePhase::Joining) {
             return false;

@@ -4,6 +4,7 @@
 //! its address only to the leader that it knows.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -26,7 +27,7 @@ use super::node::Node;
 use super::process::Process;
 use super::site::Site;
 use crate::disk::SimSnapshots;
-use crate::network::Arrival;
+use crate::network::{Arrival, Listener};
 use crate::planted::Bug;
 use crate::replica::Audited;
 use crate::runtime::{NodeRuntime, ProcessLife, lock};
@@ -59,8 +60,15 @@ impl NodeNetwork {
         T: Send + 'static,
         A: Fn(Arc<Process>) -> BoxFuture<'static, Option<T>> + Send + Sync + 'static,
     {
-        let from = self.life.node;
-        self.site.ask(from, address, ANSWER_TIMEOUT, question).await
+        let (site, asked) = (Arc::clone(&self.site), AtomicBool::new(false));
+        let ask = move |there: &Arc<Listener>| {
+            // These calls use connections, so none of them may arrive twice.
+            let first = !asked.swap(true, Ordering::Relaxed);
+            let process = site.process(&there.life).filter(|_| first)?;
+            Some(question(process).map(Ok).boxed())
+        };
+        let way = (self.life.node, address);
+        self.site.network.call(way, ANSWER_TIMEOUT, ask, |_| false).await.ok().flatten()
     }
 
     /// Asks another node whose groups run. `None` if there is no answer.

@@ -35,13 +35,12 @@ where
 /// Adds the node that waits on a machine, and repeats this until it has data. Ends early if the
 /// node's data are lost, because the machine must then be replaced.
 pub(super) async fn add(site: &Arc<Site>, machine: MachineId) {
-    let begun = || site.identity(machine).is_some_and(|known| known.has_data);
+    let begun = || site.machine(machine).identity.is_some_and(|known| known.has_data);
     while !begun() && site.lost(machine).is_none() {
-        if let Some(address) = site.address(machine) {
-            let adding = |node: Arc<Node>| async move { node.add_node(&address).await };
-            let added = through(site, adding).await;
-            site.audit.note(machine, || format!("machine {machine} is added: {added:?}"));
-        }
+        let address = site.machine(machine).address;
+        let adding = |node: Arc<Node>| async move { node.add_node(&address).await };
+        let added = through(site, adding).await;
+        site.audit.note(machine, || format!("machine {machine} is added: {added:?}"));
         NodeRuntime::sleep(RETRY_INTERVAL).await;
     }
 }

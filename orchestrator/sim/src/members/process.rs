@@ -17,7 +17,7 @@ use futures::{FutureExt as _, StreamExt as _};
 use openraft::AsyncRuntime as _;
 
 use super::channels;
-use super::machine::{Formation, StartState};
+use super::machine::{Formation, Machine};
 use super::node::Node;
 use super::node_network::NodeNetwork;
 use super::site::Site;
@@ -98,9 +98,7 @@ impl Process {
 
 /// Runs a process. Must be spawned as a task of that process.
 pub(super) async fn run(site: Arc<Site>, life: Arc<ProcessLife>) {
-    let Some((found, disk)) = site.found(&life) else {
-        return;
-    };
+    let found = site.machine(life.node);
     let (invite, invited) = mpsc::unbounded();
     let standing = match (&found.identity, found.formation) {
         (Some(known), _) => NodeStatus::Starting(known.node),
@@ -109,12 +107,14 @@ pub(super) async fn run(site: Arc<Site>, life: Arc<ProcessLife>) {
     };
     let process = Arc::new(Process { life: Arc::clone(&life), standing: Mutex::new(standing) });
     let listener = site.network.listen(&found.address, Arc::clone(&life));
-    site.opened(&process);
+    site.change(life.node, |machine| machine.process = Some(Arc::clone(&process)));
     let Some(identity) = identify(&site, &life, &found, invited).await else {
         return;
     };
     let founders = match found.formation {
-        Formation::Founder(_) => found.founders,
+        Formation::Founder(_) => {
+            (1..=site.plan.founders).map(|id| (id, site.machine(id).address)).collect()
+        }
         Formation::Join => BTreeMap::new(),
     };
     let mut book = AddressBook::default();
@@ -135,7 +135,7 @@ pub(super) async fn run(site: Arc<Site>, life: Arc<ProcessLife>) {
     process.set(NodeStatus::Starting(identity.node));
     let identity = Identity { has_data: true, ..identity };
     site.keep(&life, identity.clone());
-    let started = Node::start(network, identity, founders, &listener, &disk).await;
+    let started = Node::start(network, identity, founders, &listener, &found.disk).await;
     let Some((node, tasks)) = started else {
         return;
     };
@@ -163,7 +163,7 @@ pub(super) async fn run(site: Arc<Site>, life: Arc<ProcessLife>) {
 async fn identify(
     site: &Site,
     life: &ProcessLife,
-    found: &StartState,
+    found: &Machine,
     mut invited: mpsc::UnboundedReceiver<RaftNodeId>,
 ) -> Option<Identity> {
     let new = |node| Identity::new("cluster".to_owned(), node, site.plan.shards);

@@ -11,18 +11,16 @@ use std::time::Duration;
 use espalier_cluster::Identity;
 use espalier_cluster::groups::LogPosition;
 use espalier_orchestrator_core::state::MetaState;
-use futures::FutureExt as _;
-use futures::future::BoxFuture;
 use openraft::AsyncRuntime as _;
 
 use super::acknowledged::Acknowledged;
-use super::machine::{Formation, Machine, MachineId, StartState, Work};
+use super::machine::{Formation, Machine, MachineId, Work};
 use super::node::Node;
 use super::plan::Plan;
 use super::process::{Process, run};
 use crate::audit::Audit;
 use crate::disk::Disk;
-use crate::network::{Listener, SimNetwork};
+use crate::network::SimNetwork;
 use crate::planted::Bug;
 use crate::runtime::{NodeRuntime, ProcessLife, lock, spawn_in};
 use espalier_peer_network::SimRng;
@@ -80,19 +78,12 @@ impl Site {
 
     /// Starts a machine's process, if none runs.
     pub(super) fn boot(self: &Arc<Self>, id: MachineId) {
-        let life = {
-            let mut machines = self.lock();
-            let Some(machine) = machines.get_mut(&id) else {
-                return;
-            };
-            if machine.life.is_some() || machine.refused || !machine.wanted {
-                return;
-            }
-            machine.boots += 1;
-            let life = ProcessLife::new(id, machine.boots);
-            machine.life = Some(Arc::clone(&life));
-            life
-        };
+        let machine = self.machine(id);
+        if machine.life.is_some() || machine.refused || !machine.wanted {
+            return;
+        }
+        let life = ProcessLife::new(id, machine.boots + 1);
+        self.change(id, |it| (it.boots, it.life) = (life.boot, Some(Arc::clone(&life))));
         self.audit.note(id << 8, || format!("machine {id} starts, process {}", life.boot));
         spawn_in(Some(Arc::clone(&life)), run(Arc::clone(self), life));
     }
@@ -119,7 +110,7 @@ impl Site {
             machine.process = None;
             Some(machine.disk.crash(lose_all))
         });
-        let Some(lost) = ended.flatten() else {
+        let Some(lost) = ended else {
             return false;
         };
         self.audit
@@ -137,7 +128,7 @@ impl Site {
             machine.lost = had.or(machine.lost);
             had
         });
-        if let Some(Some(node)) = had {
+        if let Some(node) = had {
             self.acknowledged.emptied(node);
         }
         self.audit.note(id << 20, || format!("machine {id} has an empty disk"));
@@ -165,34 +156,9 @@ impl Site {
         self.change(id, |machine| machine.address = address);
     }
 
-    pub(super) fn stall(&self, id: MachineId, until: Duration) {
-        self.change(id, |machine| machine.disk.stall(until));
-    }
-
     /// Removes the machines. Their nodes refer to the site, so it would never be freed otherwise.
     pub(super) fn clear(&self) {
         self.lock().clear();
-    }
-
-    /// Returns what a process finds when it starts, and its disk.
-    pub(super) fn found(&self, life: &ProcessLife) -> Option<(StartState, Disk)> {
-        let machines = self.lock();
-        let machine = machines.get(&life.node)?;
-        let founders = (1..=self.plan.founders)
-            .filter_map(|id| Some((id, machines.get(&id)?.address.clone())));
-        let found = StartState {
-            identity: machine.identity.clone(),
-            formation: machine.formation,
-            address: machine.address.clone(),
-            founders: founders.collect(),
-        };
-        Some((found, machine.disk.clone()))
-    }
-
-    /// Records that a process accepts connections.
-    pub(super) fn opened(&self, process: &Arc<Process>) {
-        let process = Arc::clone(process);
-        self.change(process.life.node, |machine| machine.process = Some(process));
     }
 
     /// Stores a machine's node id beside its data. When this returns, it survives a power failure.
@@ -203,7 +169,7 @@ impl Site {
             machine.identity = Some(identity);
             machine.emptied
         });
-        if let (Some(emptied), true) = (emptied, has_data) {
+        if has_data {
             self.acknowledged.begun(node, (life.node, emptied));
         }
     }
@@ -213,12 +179,6 @@ impl Site {
         self.audit.note(life.node << 28, || format!("machine {} ends its node: {why}", life.node));
         self.change(life.node, |machine| machine.refused = true);
         self.crash(life.node, false);
-    }
-
-    /// Whether a machine's node has ended because it may not run.
-    pub(super) fn is_refused(&self, id: MachineId) -> bool {
-        let machines = self.lock();
-        machines.get(&id).is_some_and(|it| it.refused)
     }
 
     /// Sets whether a machine should have a node, which then waits to be added.
@@ -235,20 +195,6 @@ impl Site {
         let machines = self.lock();
         let wanted = machines.iter().filter(|(_, machine)| machine.wanted);
         wanted.map(|(id, _)| *id).collect()
-    }
-
-    /// Reserves a machine for an operator's work on its membership. Returns whether it was free.
-    pub(super) fn occupy(&self, id: MachineId, work: Work) -> bool {
-        let begun = self.change(id, |machine| {
-            let free = machine.work.is_none();
-            machine.work.get_or_insert(work);
-            free
-        });
-        begun == Some(true)
-    }
-
-    pub(super) fn release(&self, id: MachineId) {
-        self.change(id, |machine| machine.work = None);
     }
 
     /// Returns the machines that an operator works on.
@@ -276,15 +222,6 @@ impl Site {
         self.calm.load(Ordering::Relaxed)
     }
 
-    pub(super) fn address(&self, id: MachineId) -> Option<String> {
-        Some(self.lock().get(&id)?.address.clone())
-    }
-
-    /// Returns the identity of a machine's node, if it has one.
-    pub(super) fn identity(&self, id: MachineId) -> Option<Identity> {
-        self.lock().get(&id)?.identity.clone()
-    }
-
     /// Returns the nodes whose groups run, without gateways.
     pub(super) fn nodes(&self) -> Vec<Arc<Node>> {
         self.with_gateways().into_iter().filter(|node| !node.is_gateway()).collect()
@@ -296,39 +233,19 @@ impl Site {
         processes.filter_map(|it| it.node()).collect()
     }
 
-    /// Sends a request to the process at an address. `None` if there is no answer or the process
-    /// refuses.
-    pub(super) async fn ask<T, F>(
-        self: &Arc<Self>,
-        from: MachineId,
-        address: String,
-        patience: Duration,
-        question: F,
-    ) -> Option<T>
-    where
-        T: Send + 'static,
-        F: Fn(Arc<Process>) -> BoxFuture<'static, Option<T>> + Send + Sync + 'static,
-    {
-        let (site, asked) = (Arc::clone(self), AtomicBool::new(false));
-        let ask = move |there: &Arc<Listener>| {
-            // These calls use connections, so none of them may arrive twice.
-            let first = !asked.swap(true, Ordering::Relaxed);
-            let process = site.process(&there.life).filter(|_| first)?;
-            let asking = question(process);
-            Some(asking.map(Ok).boxed())
-        };
-        let call = self.network.call((from, address), patience, ask, |_| false);
-        call.await.ok().flatten()
-    }
-
     /// Returns a process, if it runs and accepts connections.
     pub(super) fn process(&self, life: &ProcessLife) -> Option<Arc<Process>> {
         let process = self.lock().get(&life.node)?.process.clone();
         process.filter(|process| process.life.boot == life.boot)
     }
 
-    fn change<T>(&self, id: MachineId, change: impl FnOnce(&mut Machine) -> T) -> Option<T> {
-        self.lock().get_mut(&id).map(change)
+    /// Returns a copy of a machine's current state.
+    pub(super) fn machine(&self, id: MachineId) -> Machine {
+        self.lock()[&id].clone()
+    }
+
+    pub(super) fn change<T>(&self, id: MachineId, change: impl FnOnce(&mut Machine) -> T) -> T {
+        change(self.lock().get_mut(&id).expect("invariant: the machine exists"))
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, BTreeMap<MachineId, Machine>> {

@@ -3,19 +3,17 @@
 //! Planted bug: an outline that is not sent again after it was lost.
 
 use std::collections::BTreeMap;
-use std::io::Write as _;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use espalier_cluster::groups::{SnapshotStore as _, Stopped};
 use espalier_cluster::{Outline, Outliner};
 use espalier_orchestrator_core::channel::{CellMembers, CellSize, Division};
 use espalier_orchestrator_core::state::{ShardOp, ShardState, incarnation_of_cell};
 use espalier_orchestrator_core::{CellId, ChannelId, Locality};
-use futures::FutureExt as _;
 
 use super::{NodeContext, SHARD};
 use crate::context::Context;
+use crate::line::install;
 use crate::network::Listener;
 use crate::planted::Bug;
 use crate::replica::propose;
@@ -100,18 +98,7 @@ impl Coordinator {
             let Some(outline) = self.outline.clone().filter(|_| is_due) else { continue };
             let install = move |there: &Arc<Listener>| {
                 let there = there.group(gateway, SHARD).filter(|_| there.life.boot == boot)?;
-                let Outline { vote, meta, content } = outline.clone();
-                let installed = async move {
-                    let store = there.snapshots();
-                    let file = store.spool(&meta).and_then(|mut spool| {
-                        spool.write_all(&content)?;
-                        store.seal(spool)
-                    });
-                    there
-                        .install(vote, file.map_err(|it| Stopped { reason: it.to_string() })?)
-                        .await
-                };
-                Some(installed.boxed())
+                Some(install(&there, outline.vote, &outline.meta, &outline.content))
             };
             let (network, informed) = (context.network.clone(), Arc::clone(&self.informed));
             let way = (me.life.node, address(gateway));

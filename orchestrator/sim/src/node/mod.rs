@@ -226,7 +226,7 @@ impl Node {
         if self.armed.is_none_or(|armed| due < armed) {
             self.armed = Some(due);
             let life = &self.me.life;
-            context.agenda.at(due, Event::Node(life.node, life.boot));
+            context.agenda.add(due, Event::Node(life.node, life.boot));
         }
     }
 

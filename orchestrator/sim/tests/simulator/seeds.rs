@@ -5,14 +5,7 @@ use std::time::Duration;
 use espalier_sim::{Batch, Bug, Kind, Run, Summary};
 
 fn play(seeds: std::ops::Range<u64>, run: Run) -> Summary {
-    let batch = Batch {
-        seeds,
-        kinds: vec![run.kind],
-        run,
-        jobs: 1,
-        limit: None,
-        first_failure_ends: run.bug.is_some(),
-    };
+    let batch = Batch { seeds, kinds: vec![run.kind], run, jobs: 1, limit: None };
     batch.play(|_| {})
 }
 
