@@ -9,8 +9,7 @@ use core::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use super::audience::{Audience, Drawn, NEVER, milliseconds};
-use super::distribution::{unit, unit_exponential};
-use super::network::sums;
+use super::distribution::{unit, unit_exponential, weighted};
 use super::scenario::{Day, Flash, Premiere, Scenario};
 use espalier_peer_network::SimRng;
 
@@ -60,7 +59,7 @@ impl Arriving {
             next_joins,
             begin,
             measurement_start,
-            rate: f64::from(scenario.peers) * audience.turnover(),
+            rate: f64::from(scenario.peers) * scenario.turnovers().sum::<f64>(),
             flash: scenario.arrivals.flash,
             day: scenario.arrivals.day,
             next: NEVER,
@@ -69,14 +68,6 @@ impl Arriving {
         };
         arriving.draw_next();
         arriving
-    }
-
-    /// Returns when the first viewer joins.
-    pub(crate) fn begins(&self) -> u32 {
-        match &self.next_joins {
-            Some(_) => self.next_at(),
-            None => self.early.last().map_or(self.begin, |early| early.joins_at),
-        }
     }
 
     pub(crate) fn next_at(&self) -> u32 {
@@ -169,29 +160,26 @@ impl Day {
 
 /// Draws the initial audience, sorted by join time with the latest first.
 fn early(scenario: &Scenario, audience: &mut Audience, begin: u32) -> Vec<Early> {
-    let groups = audience.groups().to_vec();
     let past = f64::from(begin) / 1000.0;
     let mut all = Vec::with_capacity(scenario.peers as usize);
-    let up_to = sums(groups.iter().map(|group| group.share));
-    for (index, group) in (0_u8..).zip(&groups) {
+    for (index, group) in scenario.groups.iter().enumerate() {
         let relays = u64::from(group.relays_per_million) * u64::from(scenario.peers);
-        let first = if group.relays_per_million > 0 { relays.div_ceil(1_000_000) } else { 0 };
-        all.extend((0..first).map(|_| Early {
+        all.extend((0..relays.div_ceil(1_000_000)).map(|_| Early {
             joins_at: 0,
             drawn: Drawn { group: index, relay: true, life: f64::INFINITY },
         }));
     }
     for _ in 0..scenario.peers {
-        let rng = audience.rng();
-        let at = unit(rng);
-        let group = up_to.partition_point(|sum| *sum < at).min(groups.len() - 1);
-        let life = groups[group].session.shape.draw_ongoing(rng, past);
+        let rng = &mut audience.rng;
+        let group = weighted(scenario.groups.iter().map(|group| group.share), rng);
+        let Some(session) = &scenario.groups[group].session else { continue };
+        let (age, life) = session.draw_ongoing(rng);
         // A few viewers would have joined before the simulated past. They join during its first
         // tenth.
-        let age = if life.age < past { life.age } else { past * (1.0 - 0.1 * unit(rng)) };
+        let age = if age < past { age } else { past * (1.0 - 0.1 * unit(rng)) };
         all.push(Early {
             joins_at: milliseconds(past - age),
-            drawn: Drawn { group: u8::try_from(group).unwrap_or(0), relay: false, life: life.left },
+            drawn: Drawn { group, relay: false, life },
         });
     }
     all.sort_by_key(|early| core::cmp::Reverse(early.joins_at));
@@ -200,14 +188,12 @@ fn early(scenario: &Scenario, audience: &mut Audience, begin: u32) -> Vec<Early>
 
 #[cfg(test)]
 mod tests {
-    use super::super::network::NetworkModel;
     use super::*;
 
     fn arriving(name: &str, peers: u32) -> (Arriving, Audience) {
         let scenario = Scenario::load(name).unwrap().with_peers(peers);
         let rng = SimRng::new(1);
-        let network_model = NetworkModel::new(&scenario.network, &scenario.nat);
-        let mut audience = Audience::new(&scenario, network_model, &rng);
+        let mut audience = Audience::new(&scenario, &rng);
         let arriving = Arriving::new(&scenario, &mut audience, 86_400_000, 86_500_000, &rng);
         (arriving, audience)
     }
@@ -232,7 +218,7 @@ mod tests {
     #[test]
     fn each_viewer_that_leaves_a_premiere_is_replaced() {
         let (mut arriving, mut audience) = arriving("premiere", 1_000);
-        assert!(arriving.begins() >= 86_400_000 - 30_000);
+        assert!(arriving.next_at() >= 86_400_000 - 30_000);
         let mut present = BinaryHeap::new();
         let mut joined = 0;
         while arriving.next_at() <= 86_400_000 + 600_000 {

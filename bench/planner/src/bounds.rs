@@ -13,30 +13,29 @@
 //!   of all.
 
 use super::distribution::truncate;
-use super::report::float;
 
 /// The bounds on depth.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(crate) struct Depths {
     /// The least possible mean depth.
     pub(crate) mean: f64,
-    /// The least possible maximum depth.
-    pub(crate) least: u32,
     /// For each depth from 0 on, the maximum number of viewers that have at most this depth.
     pub(crate) reach: Vec<f64>,
 }
 
-/// Computes the bounds on depth for `n` viewers with `roots` roots. `capacities[c]` is the number
-/// of viewers with `c` upload slots.
-pub(crate) fn depths(n: u32, roots: u32, capacities: &[u32]) -> Depths {
-    let n = f64::from(n);
+/// Computes the bounds on depth for viewers with these numbers of upload slots.
+pub(crate) fn depths(roots: u32, capacities: impl Iterator<Item = u32>) -> Depths {
+    let mut capacities: Vec<u32> = capacities.collect();
+    capacities.sort_unstable();
+    let strongest = |many| capacities.iter().rev().take(truncate(many) as usize).sum::<u32>();
+    let n = capacities.len() as f64;
     let mut reach = vec![0.0];
     let mut at = f64::from(roots).min(n);
     let mut sum = n;
     while at < n {
         reach.push(at);
         sum += n - at;
-        let next = (f64::from(roots) + strongest(at, capacities)).min(n);
+        let next = (f64::from(roots) + f64::from(strongest(at))).min(n);
         // There are too few upload slots for the remaining viewers. The bound on roots shows this.
         if next <= at {
             break;
@@ -44,31 +43,7 @@ pub(crate) fn depths(n: u32, roots: u32, capacities: &[u32]) -> Depths {
         at = next;
     }
     reach.push(at);
-    Depths {
-        mean: if n > 0.0 { sum / n } else { 0.0 },
-        least: u32::try_from(reach.len() - 1).unwrap_or(0),
-        reach,
-    }
-}
-
-/// Returns the number of upload slots of the `many` peers that have most.
-fn strongest(mut many: f64, capacities: &[u32]) -> f64 {
-    let mut slots = 0.0;
-    for (capacity, count) in capacities.iter().enumerate().rev() {
-        let taken = f64::from(*count).min(many);
-        slots += taken * f64::from(u32::try_from(capacity).unwrap_or(u32::MAX));
-        many -= taken;
-        if many <= 0.0 {
-            break;
-        }
-    }
-    slots
-}
-
-/// Returns the total number of upload slots.
-pub(crate) fn slots(capacities: &[u32]) -> u64 {
-    let each = (0_u64..).zip(capacities);
-    each.map(|(capacity, count)| capacity * u64::from(*count)).sum()
+    Depths { mean: if n > 0.0 { sum / n } else { 0.0 }, reach }
 }
 
 /// Returns the least possible number of roots for `n` viewers with this number of upload slots.
@@ -93,80 +68,27 @@ pub(crate) fn roots_behind_nats(classes: &[(u32, u64); 4], strict: bool, target:
     (none.0 + most).max(target.min(able + none.0))
 }
 
-/// The upload slots by the hazard of the peers that offer them, in bands of 3 %.
-#[derive(Debug)]
-pub(crate) struct Hazards {
-    slots: Vec<u64>,
-    sums: Vec<f64>,
-    least: f64,
-}
-
-const BANDS: usize = 1024;
-
-impl Hazards {
-    pub(crate) fn new() -> Self {
-        Self { slots: vec![0; BANDS], sums: vec![0.0; BANDS], least: f64::INFINITY }
-    }
-
-    /// Adds a viewer with its upload slots. `hazard` is the probability per second that it leaves.
-    pub(crate) fn add(&mut self, hazard: f64, slots: u32) {
-        if slots == 0 {
-            return;
-        }
-        let band = band(hazard);
-        self.slots[band] += u64::from(slots);
-        self.sums[band] += hazard * f64::from(slots);
-        self.least = self.least.min(hazard);
-    }
-
-    /// Returns the least possible number of interruptions per viewer and second that parents cause.
-    /// It assumes that the upload slots with the lowest hazards are used.
-    pub(crate) fn parents(&self, n: u32, roots: u32) -> f64 {
-        let mut needed = u64::from(n.saturating_sub(roots));
-        let mut sum = 0.0;
-        for (slots, hazards) in self.slots.iter().zip(&self.sums) {
-            if needed == 0 {
-                break;
-            }
-            let taken = needed.min(*slots);
-            if *slots > 0 {
-                sum += hazards * (float(taken) / float(*slots));
-            }
-            needed -= taken;
-        }
-        sum / f64::from(n.max(1))
-    }
-
-    /// Returns the least possible number of interruptions per viewer and second that peers above
-    /// the parents cause.
-    pub(crate) fn above(&self, n: u32, depths: &Depths) -> f64 {
-        if !self.least.is_finite() {
-            return 0.0;
-        }
-        let deeper = depths.reach.iter().skip(2).map(|reach| f64::from(n) - reach);
-        self.least * deeper.sum::<f64>() / f64::from(n.max(1))
-    }
-}
-
-/// Returns the band of a hazard. The bands cover 1e-10 to 1e3 per second.
-fn band(hazard: f64) -> usize {
-    let log = (hazard.max(1e-10).log10() + 10.0) / 13.0;
-    truncate((log * 1023.0).min(1023.0)) as usize
+/// Returns the least possible number of interruptions per viewer and second. `hazards` has an entry
+/// for each upload slot: the probability per second that its peer leaves. `places` and `roots` count
+/// each viewer once for each stripe.
+pub(crate) fn interruptions(
+    mut hazards: Vec<f64>,
+    viewers: u32,
+    places: u32,
+    roots: u32,
+    depths: &Depths,
+) -> f64 {
+    hazards.sort_unstable_by(f64::total_cmp);
+    let parents: f64 = hazards.iter().take(places.saturating_sub(roots) as usize).sum();
+    let deeper: f64 = depths.reach.iter().skip(2).map(|reach| f64::from(viewers) - reach).sum();
+    let above = hazards.first().map_or(0.0, |least| least * deeper);
+    parents / f64::from(places.max(1)) + above / f64::from(viewers.max(1))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use proptest::prelude::*;
-
-    /// Counts how many peers have each capacity.
-    fn classes(capacities: &[u32]) -> Vec<u32> {
-        let mut counts = vec![0; 8];
-        for capacity in capacities {
-            counts[*capacity as usize] += 1;
-        }
-        counts
-    }
 
     /// Returns the lowest cost of all trees of these peers that have this number of roots. A root
     /// has no parent.
@@ -231,7 +153,7 @@ mod tests {
             roots in 1_u32..3,
         ) {
             let n = u32::try_from(capacities.len()).unwrap();
-            let bound = depths(n, roots, &classes(&capacities));
+            let bound = depths(roots, capacities.iter().copied());
             let mean = |parents: &[Option<usize>]| {
                 let sum: u32 = (0..parents.len()).map(|peer| depth(peer, parents).unwrap()).sum();
                 f64::from(sum) / f64::from(n)
@@ -244,7 +166,7 @@ mod tests {
         #[test]
         fn no_tree_has_fewer_roots(capacities in proptest::collection::vec(0_u32..3, 1..6)) {
             let n = u32::try_from(capacities.len()).unwrap();
-            let bound = roots(n, slots(&classes(&capacities)), 1);
+            let bound = roots(n, capacities.iter().sum::<u32>().into(), 1);
             for fewer in 0..bound {
                 prop_assert_eq!(best(&capacities, fewer, &|_| 0.0), None);
             }
@@ -259,17 +181,15 @@ mod tests {
             let capacities: Vec<_> = peers.iter().map(|(capacity, _)| *capacity).collect();
             let hazard = |peer: usize| f64::from(peers[peer].1) / 1e4;
             let n = u32::try_from(peers.len()).unwrap();
-            let mut hazards = Hazards::new();
-            (0..peers.len()).for_each(|peer| hazards.add(hazard(peer), capacities[peer]));
-            let depths = depths(n, roots, &classes(&capacities));
-            let bound = hazards.parents(n, roots) + hazards.above(n, &depths);
+            let hazards = (0..peers.len()).flat_map(|it| vec![hazard(it); capacities[it] as usize]);
+            let depths = depths(roots, capacities.iter().copied());
+            let bound = interruptions(hazards.collect(), n, n, roots, &depths);
             let rate = |parents: &[Option<usize>]| {
                 let of = |peer| ancestors(peer, parents).into_iter().map(hazard).sum::<f64>();
                 (0..parents.len()).map(of).sum::<f64>() / f64::from(n)
             };
             if let Some(best) = best(&capacities, roots.min(n), &rate) {
-                // All upload slots of a band count with its mean hazard, which is not exact.
-                prop_assert!(bound <= best * 1.03 + 1e-12, "{bound} {best}");
+                prop_assert!(bound <= best + 1e-12, "{bound} {best}");
             }
         }
 
@@ -324,9 +244,7 @@ mod tests {
     #[test]
     fn the_prototype_s_audience_has_its_bound() {
         // With 1,000 roots and 2 upload slots for each peer, the numbers are 1,000, 3,000, 7,000, …
-        let capacities = classes(&[2; 10_000]);
-        let depths = depths(10_000, 1_000, &capacities);
+        let depths = depths(1_000, core::iter::repeat_n(2, 10_000));
         assert_eq!(depths.reach, [0.0, 1_000.0, 3_000.0, 7_000.0, 10_000.0]);
-        assert_eq!(depths.least, 4);
     }
 }

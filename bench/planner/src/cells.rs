@@ -3,7 +3,7 @@
 //! The simulator numbers the viewers of the whole channel, and each planner those of its cell. This
 //! module translates between the two.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use espalier_orchestrator_core::channel::{CellMembers, CellSize, Division};
@@ -13,8 +13,6 @@ use espalier_orchestrator_core::standalone::{
 use espalier_orchestrator_core::state::{CellPhase, CellTable};
 use espalier_orchestrator_core::{Locality, Policy, Share, TrackInfo, TrackName};
 use espalier_peer_network::mix;
-
-use crate::overlay::{Overlay, Trees};
 
 /// How often a node plans the cells, and how often it shares the roots among them.
 const PLAN_INTERVAL: Duration = Duration::from_millis(250);
@@ -87,7 +85,10 @@ impl Cell {
 }
 
 impl Cells {
-    pub(crate) fn new(policy: Policy, tracks: Vec<TrackInfo>, size: CellSize) -> Self {
+    /// Creates a channel without viewers. Without a size, its first cell takes all of them.
+    pub(crate) fn new(policy: Policy, tracks: Vec<TrackInfo>, size: Option<CellSize>) -> Self {
+        let first_plan = if size.is_some() { Duration::ZERO } else { Duration::MAX };
+        let size = size.unwrap_or(CellSize::DEFAULT);
         let mut cells = Self {
             policy,
             tracks,
@@ -98,12 +99,16 @@ impl Cells {
             viewers: Vec::new(),
             free: Vec::new(),
             timeouts: BTreeSet::new(),
-            plan_at: Duration::ZERO,
-            share_at: Duration::ZERO,
+            plan_at: first_plan,
+            share_at: first_plan,
             changes: Vec::new(),
         };
         cells.start_cells(Duration::ZERO);
         cells
+    }
+
+    pub(crate) fn planners(&self) -> impl Iterator<Item = &Planner> {
+        self.all().map(|cell| &cell.planner)
     }
 
     fn all(&self) -> impl Iterator<Item = &Cell> {
@@ -154,12 +159,8 @@ impl Cells {
         }
     }
 
-    fn by_cell(&self, peers: &[PeerSlot]) -> BTreeMap<u32, Vec<PeerSlot>> {
-        let mut cells: BTreeMap<u32, Vec<PeerSlot>> = BTreeMap::new();
-        for viewer in peers.iter().map(|peer| &self.viewers[peer.0 as usize]) {
-            cells.entry(viewer.cell).or_default().push(viewer.slot);
-        }
-        cells
+    fn slots_in_cell(&self, peers: &[PeerSlot]) -> Vec<PeerSlot> {
+        peers.iter().map(|peer| self.viewers[peer.0 as usize].slot).collect()
     }
 
     /// Adds a viewer to the cell that a gateway would choose.
@@ -252,48 +253,31 @@ impl Cells {
             }
         }
     }
-}
 
-impl Trees for Cells {
-    fn source(&self, peer: PeerSlot, tree: TreeId) -> Option<SourceSlot> {
+    pub(crate) fn source(&self, peer: PeerSlot, tree: TreeId) -> Option<SourceSlot> {
         let (cell, slot) = self.find(peer)?;
         cell.source_in_channel(cell.planner.source(slot, tree)?)
     }
 
-    fn children(&self, peer: PeerSlot, tree: TreeId, into: &mut Vec<PeerSlot>) {
-        if let Some((cell, slot)) = self.find(peer) {
-            into.extend(cell.planner.children(slot, tree).filter_map(|it| cell.in_channel(it)));
-        }
+    pub(crate) fn children(&self, peer: PeerSlot, tree: TreeId) -> impl Iterator<Item = PeerSlot> {
+        self.find(peer).into_iter().flat_map(move |(cell, slot)| {
+            cell.planner.children(slot, tree).filter_map(|it| cell.in_channel(it))
+        })
     }
 
-    fn root_count(&self, tree: TreeId) -> u32 {
-        self.all().map(|cell| cell.planner.root_count(tree)).sum()
-    }
-
-    fn levels(&self, tree: TreeId) -> Vec<u32> {
-        let mut all = Vec::new();
-        for levels in self.all().map(|cell| cell.planner.levels(tree)) {
-            all.resize(all.len().max(levels.len()), 0);
-            all.iter_mut().zip(levels).for_each(|(sum, count)| *sum += count);
-        }
-        all
-    }
-
-    fn cell_sizes(&self) -> Vec<u32> {
+    pub(crate) fn cell_sizes(&self) -> Vec<u32> {
         self.all().map(|cell| cell.count).collect()
     }
 
-    fn cell_of(&self, peer: PeerSlot) -> u32 {
+    pub(crate) fn cell_of(&self, peer: PeerSlot) -> u32 {
         self.viewers[peer.0 as usize].cell
     }
 
-    fn state_hash(&self) -> u64 {
+    pub(crate) fn state_hash(&self) -> u64 {
         self.all().fold(0, |hash, cell| mix(hash ^ cell.planner.state_hash()))
     }
-}
 
-impl Overlay for Cells {
-    fn join(&mut self, newcomer: Newcomer, now: Duration) -> PeerSlot {
+    pub(crate) fn join(&mut self, newcomer: Newcomer, now: Duration) -> PeerSlot {
         // The simulator makes no ticks while a viewer arrives in every millisecond.
         if self.plan_at <= now {
             self.tick(now);
@@ -309,33 +293,32 @@ impl Overlay for Cells {
         peer
     }
 
-    fn lose(&mut self, peers: &[PeerSlot], now: Duration) {
-        for (number, slots) in self.by_cell(peers) {
-            self.in_cell(number, |cell| cell.planner.lose(&slots, now));
-        }
+    /// Announces that these viewers of one cell are gone. Calls of `leave` follow.
+    pub(crate) fn lose(&mut self, peers: &[PeerSlot], now: Duration) {
+        let slots = self.slots_in_cell(peers);
+        self.in_cell(self.cell_of(peers[0]), |cell| cell.planner.lose(&slots, now));
     }
 
-    fn leave(&mut self, peers: &[PeerSlot], now: Duration) {
-        for (number, slots) in self.by_cell(peers) {
-            self.remove(number, &slots, now);
-        }
+    /// Removes viewers of one cell.
+    pub(crate) fn leave(&mut self, peers: &[PeerSlot], now: Duration) {
+        self.remove(self.cell_of(peers[0]), &self.slots_in_cell(peers), now);
         self.free.extend(peers);
     }
 
-    fn arrived(&mut self, peer: PeerSlot, tree: TreeId, now: Duration) {
+    pub(crate) fn arrived(&mut self, peer: PeerSlot, tree: TreeId, now: Duration) {
         self.about([peer], |planner, [peer]| planner.arrived(peer, tree, now));
     }
 
-    fn failed(&mut self, child: PeerSlot, parent: PeerSlot, now: Duration) {
+    pub(crate) fn failed(&mut self, child: PeerSlot, parent: PeerSlot, now: Duration) {
         self.about([child, parent], |planner, [child, parent]| planner.failed(child, parent, now));
     }
 
-    fn want(&mut self, peer: PeerSlot, track: TrackName, now: Duration) {
+    pub(crate) fn want(&mut self, peer: PeerSlot, track: TrackName, now: Duration) {
         self.viewers[peer.0 as usize].newcomer.wanted = vec![track.clone()];
         self.about([peer], |planner, [peer]| planner.want(peer, vec![track], now));
     }
 
-    fn tick(&mut self, now: Duration) {
+    pub(crate) fn tick(&mut self, now: Duration) {
         let due = self.timeouts.iter().take_while(|(at, _)| *at <= now);
         for (at, number) in due.copied().collect::<Vec<_>>() {
             self.timeouts.remove(&(at, number));
@@ -354,20 +337,16 @@ impl Overlay for Cells {
         }
     }
 
-    fn next_timeout(&self) -> Option<Duration> {
-        Some(self.timeouts.first().map_or(self.plan_at, |(at, _)| self.plan_at.min(*at)))
+    pub(crate) fn next_timeout(&self) -> Duration {
+        self.timeouts.first().map_or(self.plan_at, |(at, _)| self.plan_at.min(*at))
     }
 
-    fn take_changes(&mut self, into: &mut Vec<EdgeChange>) {
-        into.append(&mut self.changes);
+    pub(crate) fn take_changes(&mut self) -> Vec<EdgeChange> {
+        std::mem::take(&mut self.changes)
     }
 
-    fn standby(&self, peer: PeerSlot, tree: TreeId) -> Option<SourceSlot> {
+    pub(crate) fn standby(&self, peer: PeerSlot, tree: TreeId) -> Option<SourceSlot> {
         let (cell, slot) = self.find(peer)?;
         cell.source_in_channel(cell.planner.standby(slot, tree)?)
-    }
-
-    fn findings(&self) -> Vec<String> {
-        self.all().flat_map(|cell| cell.planner.findings()).collect()
     }
 }

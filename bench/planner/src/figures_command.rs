@@ -1,12 +1,13 @@
 //! `planner-bench figures`: runs every scenario with the viewers of one cell, and compares the
-//! results with those in `results.toml`. Timings are left out, because they depend on the machine.
+//! results with those in `results.toml`. CPU times are compared with a fixed workload in the same run.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
 use espalier_orchestrator_core::channel::CellSize;
-use espalier_planner_bench::{PlannerRun, Report, Scenario};
+use espalier_peer_network::mix;
+use espalier_planner_bench::{PlannerRun, Report, Scenario, cpu_micros};
 use espalier_process::{Failure, OrFail as _, say};
 
 use crate::run_command::{expect_sound, most_viewers, with_progress};
@@ -15,6 +16,8 @@ use crate::run_command::{expect_sound, most_viewers, with_progress};
 const VARYING: [&str; 2] = ["flash", "region-loss"];
 /// The factor by which a figure may exceed the stored one.
 const TOLERANCE: f64 = 1.05;
+/// The limits on CPU time are stated for a machine on which [`reference_us`] returns this.
+const NOMINAL_REFERENCE_US: f64 = 60_000.0;
 /// Goals that the planner has reached. They hold whatever is stored.
 const CEILINGS: [(&str, &str, f64); 6] = [
     ("steady", "depth_to_bound", 1.05),
@@ -66,7 +69,8 @@ pub(crate) fn figures(arguments: &FiguresArguments) -> Result<(), Failure> {
                 toml::to_string(&now).or_fail("the figures cannot be shown")?
             ));
             let before = stored.insert(run.clone(), now.clone()).unwrap_or_default();
-            let found = regressions(name, &now, if *store { &now } else { &before });
+            let mut found = regressions(name, &now, if *store { &now } else { &before });
+            found.extend(too_slow(&report, reference_us()));
             worse.extend(found.iter().map(|it| format!("{run}: {it}")));
         }
     }
@@ -101,7 +105,7 @@ fn figures_of(report: &Report) -> Figures {
         ("peak_roots_to_bound", ratios.flash_peak),
         ("crowd_settled_seconds", settled),
         ("planned_moves_per_viewer_hour", Some(report.planned_moves_per_viewer_hour)),
-        ("latency_p99_ms", Some(report.latency.p99_ms)),
+        ("latency_p99_ms", Some(report.latency_p99_ms)),
     ];
     let round = |value: f64| (value * 1000.0).round() / 1000.0;
     figures.into_iter().filter_map(|(name, value)| Some((name.to_owned(), round(value?)))).collect()
@@ -120,9 +124,44 @@ fn regressions(scenario: &str, now: &Figures, stored: &Figures) -> Vec<String> {
     worse.collect()
 }
 
+/// Returns the CPU time of a fixed workload that resembles the planner's, in microseconds.
+fn reference_us() -> f64 {
+    let mut map = BTreeMap::new();
+    let ((), micros) = cpu_micros(|| map.extend((0..1_000_000).map(|n| (mix(n) % 10_000, n))));
+    std::hint::black_box(map);
+    micros
+}
+
+/// Prints the CPU times that have a limit, and describes those that exceed it.
+fn too_slow(report: &Report, reference_us: f64) -> Vec<String> {
+    let Report { speed, replays, .. } = report;
+    let limits = [
+        ("steady", "the mean event", speed.total_us / report.events as f64, 20.0),
+        ("steady", "the slowest event", speed.worst_event_us, 10_000.0),
+        ("steady", "a rebuild", replays.as_ref().map_or(0.0, |it| it.rebuild_us), 1_000_000.0),
+        ("region-loss", "the slowest slice or event", speed.worst_event_us, 10_000.0),
+    ];
+    let limits = limits.into_iter().filter(|(scenario, ..)| *scenario == report.scenario);
+    let exceeded = limits.filter_map(|(_, what, micros, limit)| {
+        let limit = limit * reference_us / NOMINAL_REFERENCE_US;
+        let text = format!("{what} takes {micros:.1} µs; the limit here is {limit:.1} µs");
+        say(format!("# {text}"));
+        (micros > limit).then_some(text)
+    });
+    exceeded.collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_limits_on_cpu_time_grow_on_a_slower_machine() {
+        let mut report = Report { scenario: "steady".into(), events: 1, ..Report::default() };
+        report.speed.total_us = 30.0;
+        assert_eq!(too_slow(&report, NOMINAL_REFERENCE_US).len(), 1);
+        assert_eq!(too_slow(&report, 2.0 * NOMINAL_REFERENCE_US).len(), 0);
+    }
 
     #[test]
     fn only_worse_or_missing_figures_are_regressions() {

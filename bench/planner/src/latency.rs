@@ -7,61 +7,55 @@
 
 use espalier_orchestrator_core::standalone::{PeerSlot, SourceSlot, TreeId};
 
-use super::overlay::Trees;
-use super::report::Played;
+use super::driver::Driver;
+use super::network::NEAR_MS;
 use espalier_peer_network::SimRng;
 
 /// The maximum number of viewers in a sample.
 const SAMPLED: u64 = 20_000;
 const FARTHEST: usize = 128;
+const CHUNK_KBIT: f64 = 61_440.0 * 8.0 / 1000.0;
+/// The time to receive and verify a chunk before it is passed on.
+const PROCESSING_MS: f64 = 2.0;
 
-/// Returns the latencies of a sample of viewers, sorted, in milliseconds. A viewer's latency is the
+/// Returns the 99th percentile of the latency in a sample of viewers. A viewer's latency is the
 /// time until it has the first chunk of an object.
-pub(crate) fn sample<O: Trees>(run: &Played<'_, O>, rng: &mut SimRng) -> Vec<f64> {
+pub(crate) fn p99_ms(run: &Driver, seed: u64) -> f64 {
+    let mut rng = SimRng::new(seed).stream("latency", 0);
     let slots = u64::from(run.audience.slots());
     let stripes = usize::from(run.scenario.channel.stripes);
     let mut latencies = Vec::new();
-    let mut siblings = Vec::new();
     for _ in 0..SAMPLED.min(2 * slots) {
         let slot = PeerSlot(u32::try_from(rng.below(slots.max(1))).unwrap_or(0));
         let viewer = run.audience.viewer(slot);
         if viewer.is_present(run.now) {
-            let tree = run.trees[usize::from(viewer.track) * stripes];
-            latencies.extend(one(run, slot, tree, &mut siblings));
+            let tree = run.trees[viewer.track * stripes];
+            latencies.extend(one(run, slot, tree));
         }
     }
     latencies.sort_by(f64::total_cmp);
-    latencies
+    latencies.get(latencies.len() * 99 / 100).copied().unwrap_or(0.0)
 }
 
 /// Returns a viewer's latency in milliseconds; `None` if it has no path to the CDN.
-fn one<O: Trees>(
-    run: &Played<'_, O>,
-    slot: PeerSlot,
-    tree: TreeId,
-    siblings: &mut Vec<PeerSlot>,
-) -> Option<f64> {
-    let (network, audience) = (&run.scenario.network, run.audience);
-    let chunk_kbit = f64::from(network.chunk_bytes) * 8.0 / 1000.0;
+fn one(run: &Driver, slot: PeerSlot, tree: TreeId) -> Option<f64> {
+    let audience = &run.audience;
     let mut at = slot;
     let mut sum = 0.0;
     for _ in 0..FARTHEST {
-        sum += network.processing_ms;
-        match run.overlay.source(at, tree)? {
+        sum += PROCESSING_MS;
+        match run.cells.source(at, tree)? {
             SourceSlot::Cdn => {
                 let access = f64::from(audience.viewer(at).location.access) / 10.0;
-                return Some(sum + network.near_ms + access);
+                return Some(sum + NEAR_MS + access);
             }
             SourceSlot::Peer(parent) => {
-                siblings.clear();
-                run.overlay.children(parent, tree, siblings);
-                let turn = siblings.iter().take_while(|child| **child != at).count() + 1;
+                let turn = run.cells.children(parent, tree).take_while(|it| *it != at).count() + 1;
                 let uplink = audience.real_uplink_kbps(parent);
-                let count = |children: usize| u32::try_from(children).map_or(1.0, f64::from);
-                let each = chunk_kbit / uplink * 1000.0;
-                sum += count(turn) * each;
+                let each = CHUNK_KBIT / uplink * 1000.0;
+                sum += turn as f64 * each;
                 let (one, other) = (audience.viewer(at).location, audience.viewer(parent).location);
-                sum += audience.network_model().latency_ms(one, other);
+                sum += one.latency_ms(other);
                 at = parent;
             }
         }

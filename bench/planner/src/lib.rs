@@ -18,29 +18,28 @@
 mod arrivals;
 mod audience;
 mod bounds;
-mod cdn_budget;
 mod cells;
 mod counts;
 mod distribution;
 mod driver;
-mod event_queue;
 mod latency;
 mod losses;
 mod network;
-mod overlay;
+mod replay;
 mod report;
 mod run;
 mod samples;
 mod scenario;
 mod stopwatch;
 
-pub use distribution::{Distribution, Published};
+pub use distribution::Lognormal;
 pub use losses::MassEvent;
-pub use report::{Averages, Latency, Ratios, Replays, Report};
+pub use replay::Replays;
+pub use report::{Averages, Ratios, Report};
 pub use run::PlannerRun;
-pub use samples::{Crowd, Sample};
+pub use samples::Crowd;
 pub use scenario::{
-    Arrivals, Channel, Day, Flash, Group, MassEventConfig, MassEventScope, Nat, Network, Scenario,
+    Arrivals, Channel, Day, Flash, Group, MassEventConfig, MassEventScope, Nat, Scenario,
     ScenarioError, Track,
 };
-pub use stopwatch::Speed;
+pub use stopwatch::{Speed, cpu_micros};

@@ -19,7 +19,7 @@ struct Arguments {
 
 const EXAMPLES: &str = "\
 Examples:
-  planner-bench run steady --report steady.json
+  planner-bench run steady > report.toml
   planner-bench run region-loss --peers 100000
   planner-bench run steady --cell-size 4000 --peers 10000000
   planner-bench figures";

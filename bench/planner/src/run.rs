@@ -1,14 +1,10 @@
 //! A run: a scenario, a seed, and the checks to make.
 
-use std::time::Duration;
-
 use espalier_orchestrator_core::channel::CellSize;
-use espalier_orchestrator_core::standalone::Planner;
 use espalier_orchestrator_core::{Policy, PolicyDraft, PolicyError, TrackIndex, TrackInfo};
 
 use super::cells::Cells;
 use super::driver::Driver;
-use super::overlay::Overlay;
 use super::report::Report;
 use super::scenario::Scenario;
 
@@ -51,17 +47,10 @@ impl PlannerRun {
     }
 
     fn play_once(&self, progress: impl FnMut(f64)) -> Result<Report, PolicyError> {
-        let (policy, tracks) = (self.policy()?, self.tracks());
-        Ok(match self.cell_size {
-            None => self.drive(Planner::new(policy, &tracks, Duration::ZERO), progress),
-            Some(size) => self.drive(Cells::new(policy, tracks, CellSize(size)), progress),
-        })
-    }
-
-    fn drive(&self, overlay: impl Overlay, progress: impl FnMut(f64)) -> Report {
-        let mut driver = Driver::new(self, overlay);
+        let cells = Cells::new(self.policy()?, self.tracks(), self.cell_size.map(CellSize));
+        let mut driver = Driver::new(self, cells);
         driver.play(progress);
-        Report::of(&driver.played(), self.seed)
+        Ok(Report::of(&driver, self.seed))
     }
 
     fn policy(&self) -> Result<Policy, PolicyError> {
@@ -70,7 +59,7 @@ impl PlannerRun {
         Policy::validate(&PolicyDraft {
             target_roots: Some(self.scenario.target_roots()),
             max_planned_roots: self.scenario.cdn_budget(),
-            max_depth: Some(channel.max_depth),
+            max_depth: Some(64),
             overhead_permille: Some(channel.overhead_permille),
             max_children: Some(u32::from(channel.stripes) * children),
             stripes: Some(u32::from(channel.stripes)),
@@ -82,15 +71,13 @@ impl PlannerRun {
 
     fn tracks(&self) -> Vec<TrackInfo> {
         let tracks = (0..).zip(&self.scenario.channel.tracks);
-        let info = |(index, track): (u32, &super::scenario::Track)| {
-            Some(TrackInfo {
-                index: TrackIndex(index),
-                name: track.name.parse().ok()?,
-                rate_bps: track.rate_bps,
-                default: index == 0,
-                rendition: true,
-            })
+        let info = |(index, track): (u32, &super::scenario::Track)| TrackInfo {
+            index: TrackIndex(index),
+            name: track.name.clone(),
+            rate_bps: track.rate_bps,
+            default: index == 0,
+            rendition: true,
         };
-        tracks.filter_map(info).collect()
+        tracks.map(info).collect()
     }
 }

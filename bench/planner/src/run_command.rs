@@ -1,6 +1,4 @@
-//! `planner-bench run`: runs a scenario, prints the results, and writes the report.
-
-use std::path::PathBuf;
+//! `planner-bench run`: runs a scenario and prints its report as TOML.
 
 use clap::Args;
 use espalier_orchestrator_core::channel::CellSize;
@@ -44,9 +42,6 @@ pub(crate) struct RunArguments {
     /// all states must be equal
     #[arg(long, conflicts_with = "cell_size")]
     replay_from_snapshot: bool,
-    /// Write the report to this file, as JSON
-    #[arg(long)]
-    report: Option<PathBuf>,
 }
 
 /// Runs the scenario.
@@ -71,13 +66,7 @@ pub(crate) fn run(arguments: &RunArguments) -> Result<(), Failure> {
         replay_from_snapshot: arguments.replay_from_snapshot,
         ..PlannerRun::new(scenario, arguments.seed)
     })?;
-    let summary = Report { series: Vec::new(), ..report.clone() };
-    say(toml::to_string(&summary).or_fail("the report cannot be written as TOML")?);
-    if let Some(file) = &arguments.report {
-        let text =
-            serde_json::to_vec_pretty(&report).or_fail("the report cannot be written as JSON")?;
-        std::fs::write(file, text).or_fail(format!("{} cannot be written", file.display()))?;
-    }
+    say(toml::to_string(&report).or_fail("the report cannot be written as TOML")?);
     expect_sound(&report)
 }
 

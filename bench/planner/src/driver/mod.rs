@@ -17,109 +17,95 @@ mod mass;
 mod peer_events;
 mod watch;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use espalier_orchestrator_core::standalone::{EdgeChange, PeerSlot, SourceSlot, TreeId};
+use espalier_orchestrator_core::standalone::{PeerSlot, SourceSlot, TreeId};
 
 use crate::arrivals::Arriving;
-use crate::audience::{Audience, CDN, NEVER, tick_at};
+use crate::audience::{Audience, NEVER};
+use crate::cells::Cells;
 use crate::counts::Counts;
-use crate::event_queue::EventQueue;
-use crate::losses::MassEvents;
-use crate::network::NetworkModel;
-use crate::overlay::{Overlay, Replay};
-use crate::report::Played;
+use crate::losses::MassEvent;
+use crate::replay::Replays;
 use crate::run::PlannerRun;
-use crate::samples::Samples;
-use crate::scenario::Scenario;
-use crate::stopwatch::{Kind, Stopwatch};
-use espalier_peer_network::SimRng;
+use crate::samples::Sample;
+use crate::scenario::{MassEventConfig, Scenario};
+use crate::stopwatch::Speed;
+use espalier_peer_network::{EventQueue, SimRng};
 
 /// A scheduled event.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 enum Event {
     /// The planner learns that the peer has left.
     Gone { slot: PeerSlot, serial: u32 },
     /// The first byte from the peer's new source is due.
-    Due { slot: PeerSlot, tree: u8, token: u32 },
+    Due { slot: PeerSlot, tree: usize, token: u32 },
     /// A viewer switches its track.
     Retune,
     /// Part of the audience disappears.
-    MassLoss,
-    /// The planner learns of this loss.
-    MassEventNoticed,
-}
-
-/// A child whose source fell silent, with the standby that takes over.
-#[derive(Debug, Clone, Copy)]
-struct Orphan {
-    slot: PeerSlot,
-    tree: u8,
-    standby: Option<SourceSlot>,
+    MassLoss(MassEventConfig),
+    /// The planner learns of the loss of these peers, each with its slot and its `serial`.
+    MassEventNoticed(Vec<(PeerSlot, u32)>),
 }
 
 /// A run of one scenario.
 #[derive(Debug)]
-pub(crate) struct Driver<O> {
-    scenario: Scenario,
-    overlay: O,
-    audience: Audience,
-    trees: Vec<TreeId>,
-    stopwatch: Stopwatch,
-    counts: Counts,
-    samples: Samples,
-    losses: MassEvents,
-    event_queue: EventQueue<Event>,
+pub(crate) struct Driver {
+    pub(crate) scenario: Scenario,
+    pub(crate) cells: Cells,
+    pub(crate) audience: Audience,
+    pub(crate) trees: Vec<TreeId>,
+    pub(crate) speed: Speed,
+    pub(crate) counts: Counts,
+    pub(crate) samples: Vec<Sample>,
+    /// The mass event, once it has happened.
+    loss: Option<MassEventConfig>,
+    pub(crate) mass: Option<MassEvent>,
+    event_queue: EventQueue<Event, u32>,
     arriving: Arriving,
-    changes: Vec<EdgeChange>,
-    orphans: Vec<Orphan>,
-    below: Vec<PeerSlot>,
-    events: Vec<Event>,
-    now: u32,
+    /// The children whose source has just fallen silent, each with the standby that takes over.
+    orphans: BTreeMap<(PeerSlot, TreeId), Option<SourceSlot>>,
+    pub(crate) now: u32,
     /// When the measurement begins, in milliseconds.
-    measurement_start: u32,
+    pub(crate) measurement_start: u32,
     tick_at: u32,
     rng: SimRng,
     /// The number of events between two checks of the planner's invariants.
     check_every: Option<u64>,
-    /// Whether the planner is rebuilt from its snapshot during the run and compared.
-    replays: bool,
-    rebuilds: Vec<Replay>,
-    findings: Vec<String>,
+    /// `None` unless the planner is rebuilt from its snapshot during the run.
+    pub(crate) replays: Option<Replays>,
+    pub(crate) findings: Vec<String>,
 }
 
-impl<O: Overlay> Driver<O> {
-    pub(crate) fn new(run: &PlannerRun, overlay: O) -> Self {
+impl Driver {
+    pub(crate) fn new(run: &PlannerRun, cells: Cells) -> Self {
         let scenario = &run.scenario;
         let rng = SimRng::new(run.seed);
-        let network_model = NetworkModel::new(&scenario.network, &scenario.nat);
-        let mut audience = Audience::new(scenario, network_model, &rng);
+        let mut audience = Audience::new(scenario, &rng);
         let trees = scenario.trees();
         let past = scenario.past_seconds * 1000;
         let measurement_start = past + scenario.warm_seconds * 1000;
         let arriving = Arriving::new(scenario, &mut audience, past, measurement_start, &rng);
         Self {
-            samples: Samples::new(scenario, measurement_start),
-            losses: MassEvents::new(scenario),
+            samples: Vec::new(),
+            loss: None,
+            mass: None,
             scenario: scenario.clone(),
-            overlay,
+            cells,
             audience,
             trees,
-            stopwatch: Stopwatch::new(),
+            speed: Speed::default(),
             counts: Counts::default(),
-            event_queue: EventQueue::new(),
+            event_queue: EventQueue::default(),
             arriving,
-            changes: Vec::new(),
-            orphans: Vec::new(),
-            below: Vec::new(),
-            events: Vec::new(),
+            orphans: BTreeMap::new(),
             now: 0,
             measurement_start,
             tick_at: NEVER,
             rng: rng.stream("driver", 0),
             check_every: run.check_every,
-            replays: run.replay_from_snapshot,
-            rebuilds: Vec::new(),
+            replays: run.replay_from_snapshot.then(Replays::default),
             findings: Vec::new(),
         }
     }
@@ -129,18 +115,18 @@ impl<O: Overlay> Driver<O> {
         let end = self.measurement_start + self.scenario.seconds * 1000;
         self.schedule();
         let step = ((end - self.scenario.past_seconds * 1000) / 400).max(1);
-        let mut pause = self.arriving.begins().min(self.scenario.past_seconds * 1000);
+        let mut pause = self.arriving.next_at().min(self.scenario.past_seconds * 1000);
         while pause < self.measurement_start {
             pause = (pause + step * 4).min(self.measurement_start);
             self.run_until(pause);
             progress(f64::from(pause) / f64::from(end) * 0.5);
         }
-        self.stopwatch = Stopwatch::new();
-        self.counts.restart();
+        self.speed = Speed::default();
+        self.counts = Counts::default();
         while self.now < end {
-            let pause = self.samples.next_at().min(end);
+            let pause = (self.now + self.sample_interval()).min(end);
             self.run_until(pause);
-            self.observe();
+            self.samples.push(self.sample());
             let passed =
                 f64::from(pause - self.measurement_start) / f64::from(end - self.measurement_start);
             self.replay(passed);
@@ -149,27 +135,10 @@ impl<O: Overlay> Driver<O> {
         self.check();
     }
 
-    /// Returns the data for the report.
-    pub(crate) fn played(&self) -> Played<'_, O> {
-        Played {
-            scenario: &self.scenario,
-            overlay: &self.overlay,
-            audience: &self.audience,
-            trees: &self.trees,
-            stopwatch: &self.stopwatch,
-            counts: &self.counts,
-            samples: &self.samples,
-            mass: self.losses.mass.as_ref(),
-            rebuilds: &self.rebuilds,
-            findings: &self.findings,
-            now: self.now,
-        }
-    }
-
     fn schedule(&mut self) {
-        if self.scenario.loss.is_some() {
-            let at = self.losses.at(self.measurement_start);
-            self.event_queue.add(at, Event::MassLoss);
+        if let Some(loss) = self.scenario.loss {
+            let at = self.measurement_start + loss.at_seconds * 1000;
+            self.event_queue.add(at, Event::MassLoss(loss));
         }
         if self.scenario.channel.switch_percent_per_minute > 0.0 {
             self.event_queue.add(self.scenario.past_seconds * 1000, Event::Retune);
@@ -177,23 +146,19 @@ impl<O: Overlay> Driver<O> {
     }
 
     /// Passes an event to the planner.
-    fn ask<T>(&mut self, kind: Kind, event: impl FnOnce(&mut O, Duration) -> T) -> T {
-        let (overlay, now) = (&mut self.overlay, millis(self.now));
-        let answer = self.stopwatch.measure(kind, || event(overlay, now));
+    fn ask<T>(&mut self, event: impl FnOnce(&mut Cells, Duration) -> T) -> T {
+        let (cells, now) = (&mut self.cells, millis(self.now));
+        let answer = self.speed.measure(|| event(cells, now));
         self.counts.events += 1;
         answer
     }
 
     fn run_until(&mut self, end: u32) {
-        let mut events = core::mem::take(&mut self.events);
         loop {
             let next = end.min(self.arriving.next_at()).min(self.tick_at);
-            events.clear();
-            if let Some(at) = self.event_queue.take_next(next, &mut events) {
+            if let Some((at, event)) = self.event_queue.take(next) {
                 self.now = self.now.max(at);
-                for event in &events {
-                    self.handle_event(*event);
-                }
+                self.handle_event(event);
             } else {
                 self.now = self.now.max(next);
                 if self.arriving.next_at() <= self.now {
@@ -206,9 +171,9 @@ impl<O: Overlay> Driver<O> {
                     break;
                 }
             }
-            self.tick_at = tick_at(self.overlay.next_timeout(), self.now);
+            let due = self.cells.next_timeout().as_micros().div_ceil(1000);
+            self.tick_at = u32::try_from(due).unwrap_or(NEVER).max(self.now + 1);
         }
-        self.events = events;
     }
 
     fn handle_event(&mut self, event: Event) {
@@ -216,8 +181,8 @@ impl<O: Overlay> Driver<O> {
             Event::Gone { slot, serial } => self.handle_departure(slot, serial),
             Event::Due { slot, tree, token } => self.arrive(slot, tree, token),
             Event::Retune => self.retune_one(),
-            Event::MassLoss => self.lose(),
-            Event::MassEventNoticed => self.handle_mass_event(),
+            Event::MassLoss(loss) => self.lose(loss),
+            Event::MassEventNoticed(lost) => self.handle_mass_event(lost),
         }
         self.check_now_and_then();
     }

@@ -6,7 +6,6 @@ use espalier_orchestrator_core::TrackIndex;
 use espalier_orchestrator_core::standalone::TreeId;
 
 use super::{Group, Scenario};
-use crate::distribution::Distribution;
 
 macro_rules! built_in {
     ($($name:literal)*) => {
@@ -129,6 +128,13 @@ impl Scenario {
             .collect()
     }
 
+    /// Returns the arrivals per second and viewer that keep the size of each group constant.
+    pub(crate) fn turnovers(&self) -> impl Iterator<Item = f64> + Clone {
+        self.groups
+            .iter()
+            .map(|group| group.session.as_ref().map_or(0.0, |it| group.share / it.mean()))
+    }
+
     fn problem(&self) -> Option<String> {
         let share = |x: f64| (0.0..=1.0).contains(&x);
         let all: f64 = self.groups.iter().map(|group| group.share).sum();
@@ -146,8 +152,6 @@ impl Scenario {
                     || (self.arrivals.flash.is_none() && self.arrivals.day.is_none()),
                 "a premiere cannot have a flash crowd or a daily cycle",
             ),
-            (self.network.regions > 0, "there must be at least one region"),
-            (self.network.providers > 0, "there must be at least one provider"),
             (
                 share(self.nat.port_restricted + self.nat.symmetric + self.nat.no_udp),
                 "the NAT classes' shares must not exceed 1",
@@ -155,14 +159,16 @@ impl Scenario {
         ];
         let broken = rules.iter().find(|(holds, _)| !holds);
         let group = |group: &Group| {
-            let shapes = [&group.session.shape, &group.upload.shape];
-            let shape = shapes.into_iter().find_map(Distribution::problem);
-            let shares = [group.consumers, group.usable, group.metered, group.on_battery];
+            let is_valid = group.session.iter().all(|it| it.sigma > 0.0 && it.mean().is_normal());
+            let shape = (!is_valid).then_some("mu must be a number and sigma a positive one");
+            let is_valid = group.upload_bps.is_none_or(|bps| bps >= 0.0);
+            let upload = (!is_valid).then_some("upload_bps must not be negative");
+            let shares = [group.consumers, group.usable];
             let shares =
                 (!shares.into_iter().all(share)).then_some("a share must be between 0 and 1");
-            let ends = group.relays_per_million > 0 || group.session.shape.mean().is_finite();
+            let ends = group.share == 0.0 || group.session.is_some();
             let ends = (!ends).then_some("viewers must leave at some time");
-            let problem = shape.or(shares).or(ends)?;
+            let problem = shape.or(upload).or(shares).or(ends)?;
             Some(format!("group {}: {problem}", group.name))
         };
         let broken = broken.map(|(_, problem)| (*problem).to_owned());

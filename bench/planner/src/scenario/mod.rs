@@ -1,4 +1,4 @@
-//! Scenarios: an audience, a network, a channel, and the events that affect them, read from a TOML
+//! Scenarios: an audience, a channel, and the events that affect them, read from a TOML
 //! file.
 //!
 //! Each distribution in the file states its source. The built-in scenarios are files too, in
@@ -8,10 +8,10 @@ mod load;
 
 pub use load::ScenarioError;
 
-use espalier_orchestrator_core::DeviceClass;
+use espalier_orchestrator_core::{DeviceClass, TrackName};
 use serde::Deserialize;
 
-use super::distribution::Published;
+use super::distribution::Lognormal;
 
 /// A scenario, with the fields of its file.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
@@ -27,15 +27,15 @@ pub struct Scenario {
     pub seconds: u32,
     /// The length of the warm-up before the measurement. Viewers already join and leave during this
     /// time.
-    #[serde(default = "default_warm_seconds")]
     pub warm_seconds: u32,
     /// The length of the past before the warm-up. The initial audience joins during this time.
     #[serde(default = "default_past_seconds")]
     pub past_seconds: u32,
     /// The channel and its policy.
     pub channel: Channel,
-    /// The network between the peers.
-    pub network: Network,
+    /// The time from the assignment of a parent until its first byte, without the round trip.
+    #[serde(default = "default_setup_ms")]
+    pub setup_ms: u32,
     /// The viewers' NATs, which decide which peers can connect.
     #[serde(default)]
     pub nat: Nat,
@@ -64,9 +64,6 @@ pub struct Channel {
     /// The same limit for relays; by default the viewers' limit.
     #[serde(default)]
     pub max_relay_children: Option<u32>,
-    /// The maximum depth of a tree.
-    #[serde(default = "default_max_depth")]
-    pub max_depth: u32,
     /// The target number of roots in each tree, per million viewers. The result is at least one.
     pub target_roots_per_million: u32,
     /// The number of whole streams that the planner may take from the CDN, per million viewers; by
@@ -87,45 +84,12 @@ pub struct Channel {
 #[serde(deny_unknown_fields)]
 pub struct Track {
     /// The track's name.
-    pub name: String,
+    pub name: TrackName,
     /// The payload rate in bit/s.
     pub rate_bps: u64,
     /// The fraction of viewers that start with this track.
     #[serde(default = "whole")]
     pub share: f64,
-}
-
-/// The latencies and timeouts of the network.
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Network {
-    /// The number of regions. The audience is distributed over them by Zipf's law.
-    pub regions: u16,
-    /// The number of providers in each region. The region's peers are distributed over them by
-    /// Zipf's law.
-    pub providers: u16,
-    /// The one-way latency within a region, in milliseconds.
-    pub near_ms: f64,
-    /// The one-way latency to the farthest region, in milliseconds.
-    pub far_ms: f64,
-    /// The one-way latency that a peer's access line adds, in milliseconds.
-    pub access_ms: Published,
-    /// The time from the assignment of a parent until its first byte, without the network's round
-    /// trip.
-    pub setup_ms: u32,
-    /// The time from the moment when a source falls silent until the peer asks another one.
-    pub detection_ms: u32,
-    /// How long a peer waits for a dead standby before it asks the CDN.
-    pub standby_patience_ms: u32,
-    /// The time from a request to the CDN until the first byte.
-    pub cdn_ms: u32,
-    /// The time to receive and verify a chunk before it is passed on, in milliseconds.
-    pub processing_ms: f64,
-    /// The size of a chunk in bytes.
-    #[serde(default = "default_chunk")]
-    pub chunk_bytes: u32,
-    /// Where these values were published, or a note that they are assumptions.
-    pub source: String,
 }
 
 /// The viewers' NAT classes, and the exceptions to which of them can connect.
@@ -170,20 +134,14 @@ pub struct Group {
     /// The kind of device that the group uses.
     #[serde(default, with = "Device")]
     pub device: DeviceClass,
-    /// How long a viewer stays, in seconds.
-    pub session: Published,
+    /// How long a viewer stays, in seconds. Relays have none, because they never leave.
+    pub session: Option<Lognormal>,
     /// The fraction that uploads nothing.
     pub consumers: f64,
-    /// The uplink rate of the others, in bit/s on the wire.
-    pub upload: Published,
+    /// The uplink rate of the others, in bit/s on the wire; by default that of a random home.
+    pub upload_bps: Option<f64>,
     /// The fraction of an uplink that a peer offers to others.
     pub usable: f64,
-    /// The fraction that pays for the data it sends.
-    #[serde(default)]
-    pub metered: f64,
-    /// The fraction that runs on battery power.
-    #[serde(default)]
-    pub on_battery: f64,
 }
 
 /// The names of the kinds of devices in a scenario.
@@ -265,20 +223,12 @@ pub enum MassEventScope {
     Viewers,
 }
 
-fn default_warm_seconds() -> u32 {
-    300
+fn default_setup_ms() -> u32 {
+    2_000
 }
 
 fn default_past_seconds() -> u32 {
     86_400
-}
-
-fn default_max_depth() -> u32 {
-    64
-}
-
-fn default_chunk() -> u32 {
-    61_440
 }
 
 fn one() -> u8 {
