@@ -54,9 +54,7 @@ async fn watch(lines: [Channel; 2], token: String, viewer: u32, start: Instant) 
 }
 
 pub(crate) async fn run(count: u32) -> Result<()> {
-    // In a development build, the forecast can exceed the usual time limit.
-    let limits = "call_timeout_ms = 600000";
-    let mut cluster = Cluster::start(Layout { voters: 1, limits, ..Layout::default() }).await?;
+    let mut cluster = Cluster::start(Layout { voters: 1, ..Layout::default() }).await?;
     let (endpoint, token) = (&cluster.endpoints[0], &cluster.viewer);
     let admin = cluster.nodes[0].token.clone();
     let node = cluster.nodes[0].process();
