@@ -1,5 +1,5 @@
 //! Sends each call to one of several nodes. It repeats a call at the next node if one fails, and after
-//! a pause while the cluster changes its leaders.
+//! a pause while a node starts or the cluster changes its leaders.
 //!
 //! Every call may be repeated: a change that has already been made is then either accepted again or
 //! refused.
@@ -21,6 +21,8 @@ use tonic_types::StatusExt as _;
 
 /// How long a call is repeated. Leaders change in less time.
 const PATIENCE: Duration = Duration::from_secs(10);
+/// The pause between calls to a node that is starting.
+const STARTING_PAUSE: Duration = Duration::from_millis(200);
 
 /// Connections to nodes. Clones share them.
 #[derive(Clone)]
@@ -36,6 +38,8 @@ enum Next {
     Return,
     /// Ask the nodes that have not been asked.
     Elsewhere,
+    /// The same, but repeat the call at the last node.
+    ElsewhereOrAfter(Duration),
     After(Duration),
 }
 
@@ -58,12 +62,18 @@ impl Nodes {
             };
             let status = answer.as_ref().map(|it| Status::from_header_map(it.headers()));
             match status.map_or(Next::Elsewhere, |status| next(status.as_ref())) {
-                Next::Elsewhere if failed + 1 < self.lines.len() => {
+                Next::Elsewhere | Next::ElsewhereOrAfter(_) if failed + 1 < self.lines.len() => {
                     failed += 1;
                     self.current.store((index + 1) % self.lines.len(), Ordering::Relaxed);
                 }
-                Next::After(pause) if Instant::now() + pause < until => sleep(pause).await,
-                Next::Return | Next::Elsewhere | Next::After(_) => return Ok(answer?),
+                Next::After(pause) | Next::ElsewhereOrAfter(pause)
+                    if Instant::now() + pause < until =>
+                {
+                    sleep(pause).await;
+                }
+                Next::Return | Next::Elsewhere | Next::ElsewhereOrAfter(_) | Next::After(_) => {
+                    return Ok(answer?);
+                }
             }
         }
     }
@@ -79,7 +89,7 @@ fn next(status: Option<&Status>) -> Next {
         (Some("NO_OWNER" | "OUTCOME_UNKNOWN" | "RATE_LIMIT"), Some(pause)) => Next::After(pause),
         (Some("NO_MAJORITY" | "STOPPING" | "CLOCK" | "OVERLOADED"), _) => Next::Elsewhere,
         // A node that is starting, and a proxy without a node, give no reason.
-        (None, _) if status.code() == Code::Unavailable => Next::Elsewhere,
+        (None, _) if status.code() == Code::Unavailable => Next::ElsewhereOrAfter(STARTING_PAUSE),
         _ => Next::Return,
     }
 }
@@ -119,7 +129,10 @@ mod tests {
             let status = Status::with_error_details(Code::Unavailable, "", details);
             assert_eq!(next(Some(&status)), expect, "{reason}");
         }
-        assert_eq!(next(Some(&Status::unavailable("starting"))), Next::Elsewhere);
+        assert_eq!(
+            next(Some(&Status::unavailable("starting"))),
+            Next::ElsewhereOrAfter(STARTING_PAUSE)
+        );
         assert_eq!(next(Some(&Status::not_found("no channel"))), Next::Return);
         assert_eq!(next(None), Next::Return);
     }
