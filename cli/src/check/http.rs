@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::time::{Duration, SystemTime};
 
-use espalier_signer::{Origin, OriginClient, OriginHeaders, is_same_origin};
+use espalier_signer::{Origin, OriginClient, OriginHeaders, OriginRules, is_same_origin};
 use reqwest::header::{ACCESS_CONTROL_ALLOW_ORIGIN, DATE, ORIGIN};
 use reqwest::{Client, Method, RequestBuilder, Response};
 use url::{Host, Url};
@@ -42,7 +42,8 @@ impl Browser {
 
     /// Returns a client for playlists that shows the same token.
     pub(super) fn for_playlists(&self) -> Result<OriginClient, Box<dyn Error>> {
-        let client = OriginClient::new(None)?;
+        // Without rules, the client would advise a setting that only nodes have.
+        let client = OriginClient::new(Some(OriginRules::everywhere()))?;
         let Some((link, token)) = &self.token else { return Ok(client) };
         let headers = OriginHeaders::new([("authorization", format!("Bearer {token}").as_str())])?;
         Ok(client.showing(Some(&Origin { uri: link.to_string(), headers })))

@@ -127,10 +127,7 @@ fn state(state: ClusterNodeState) -> &'static str {
 /// Formats the whole cluster for users.
 pub(crate) fn text(cluster: &ClusterRecord) -> String {
     let mut text = format!("cluster {}  version {}\n\n", cluster.id, cluster.version);
-    text.push_str(NODE_HEADING);
-    for node in &cluster.nodes {
-        write!(text, "\n{}", node_row(node)).expect("invariant: a String takes every text");
-    }
+    text.push_str(&nodes_table(&cluster.nodes));
     write!(text, "\n\n{SHARD_HEADING}").expect("invariant: a String takes every text");
     for shard in &cluster.shards {
         write!(text, "\n{}", shard_row(shard)).expect("invariant: a String takes every text");
@@ -140,7 +137,7 @@ pub(crate) fn text(cluster: &ClusterRecord) -> String {
 
 /// Formats one node for users.
 pub(crate) fn node_text(node: &NodeRecord) -> String {
-    format!("{NODE_HEADING}\n{}", node_row(node))
+    nodes_table(std::slice::from_ref(node))
 }
 
 /// Formats one shard for users.
@@ -148,10 +145,21 @@ pub(crate) fn shard_text(shard: &ShardRecord) -> String {
     format!("{SHARD_HEADING}\n{}", shard_row(shard))
 }
 
-const NODE_HEADING: &str = "NODE  STATE     REACHED  LEADS  SESSIONS  ADDRESS                PUBLIC                  RELEASE  FORMAT  CERTIFICATE";
 const SHARD_HEADING: &str = "SHARD  LEADER  TERM  APPLIED     CHANNELS  VOTERS   LEARNERS";
 
-fn node_row(node: &NodeRecord) -> String {
+fn nodes_table(nodes: &[NodeRecord]) -> String {
+    // IPv4 addresses fit into these widths, but most host names do not.
+    let address = nodes.iter().map(|node| node.cluster_address.len()).fold(21, usize::max);
+    let public = nodes.iter().map(|node| node.public_uri.len()).fold(22, usize::max);
+    let mut rows = vec![format!(
+        "NODE  STATE     REACHED  LEADS  SESSIONS  {:<address$}  {:<public$}  RELEASE  FORMAT  CERTIFICATE",
+        "ADDRESS", "PUBLIC"
+    )];
+    rows.extend(nodes.iter().map(|node| node_row(node, address, public)));
+    rows.join("\n")
+}
+
+fn node_row(node: &NodeRecord, address: usize, public: usize) -> String {
     let reached = if node.reachable { "yes" } else { "no" };
     let format = node.format.map_or_else(|| "?".to_owned(), |format| format.to_string());
     let certificate = match node.certificate_days {
@@ -160,7 +168,7 @@ fn node_row(node: &NodeRecord) -> String {
         Some(days) => format!("{days} days"),
     };
     let row = format!(
-        "{:<4}  {:<8}  {reached:<7}  {:>5}  {:>8}  {:<21}  {:<22}  {:<7}  {format:<6}  {certificate}",
+        "{:<4}  {:<8}  {reached:<7}  {:>5}  {:>8}  {:<address$}  {:<public$}  {:<7}  {format:<6}  {certificate}",
         node.node,
         if node.gateway && node.state == "active" { "gateway" } else { node.state },
         node.leads,
@@ -246,6 +254,16 @@ SHARD  LEADER  TERM  APPLIED     CHANNELS  VOTERS   LEARNERS
 meta   1          3          99         2  1,2
 1      none       3          99         2  1,2";
         assert_eq!(text(&cluster()), expect);
+    }
+
+    #[test]
+    fn columns_stay_aligned_with_host_names() {
+        let mut nodes = cluster().nodes;
+        nodes[0].cluster_address = "node-1.example.org:7301".to_owned();
+        nodes[1].public_uri = "https://node-2.example.org:7300".to_owned();
+        let table = nodes_table(&nodes).replace("RELEASE", "0.2.0");
+        let columns: Vec<_> = table.lines().map(|line| line.find("0.2.0")).collect();
+        assert_eq!(columns, [Some(100); 3], "{table}");
     }
 
     #[test]
