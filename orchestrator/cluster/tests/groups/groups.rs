@@ -2,7 +2,7 @@
 //! were deposed.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use espalier_cluster::ManagedGroup;
@@ -101,27 +101,6 @@ fn a_killed_leader_is_replaced_and_returns_as_a_follower() {
         cluster.boot(killed).await;
         cluster.converged(after.index).await;
         assert_eq!(cluster.running[&killed].state().1.entries.len(), 2);
-    });
-}
-
-#[test]
-fn after_a_refused_connection_the_others_elect_at_once() {
-    on_tokio(async {
-        let mut cluster = three().await;
-        // Only one node stands here, so it needs the whole log.
-        cluster.converged(cluster.write("before").await.index).await;
-        let (killed, term) = cluster.leader().await;
-        let vote = SeenVote { term, candidate: killed, committed: true };
-        cluster.kill(killed).await;
-        let begun = Instant::now();
-        for group in cluster.running.values() {
-            group.drop_lease(vote).await.unwrap();
-        }
-        let candidate = cluster.running.values().next().unwrap();
-        candidate.elect().await.unwrap();
-        cluster.write("after").await;
-        let took = begun.elapsed();
-        assert!(took < Duration::from_millis(300), "{took:?}: less than any timeout");
     });
 }
 

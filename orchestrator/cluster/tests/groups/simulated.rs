@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use espalier_cluster::ManagedGroup;
 use espalier_cluster::groups::Settings;
-use espalier_virtual_time::SimRuntime;
-use openraft::AsyncRuntime;
+use espalier_cluster::groups::leader_replacement::SeenVote;
+use espalier_virtual_time::{SimInstant, SimRuntime};
+use openraft::{AsyncRuntime, Instant};
 
 use crate::support::Cluster;
 
@@ -115,4 +117,25 @@ fn distant_nodes_elect_a_leader_with_a_longer_election_timeout() {
             cluster.write("after").await;
         });
     }
+}
+
+#[test]
+fn after_a_refused_connection_the_others_elect_at_once() {
+    SimRuntime::with_seed(1).block_on(async {
+        let mut cluster = Cluster::<SimRuntime>::start(3, Settings::default()).await;
+        // Only one node stands here, so it needs the whole log.
+        cluster.converged(cluster.write("before").await.index).await;
+        let (killed, term) = cluster.leader().await;
+        let vote = SeenVote { term, candidate: killed, committed: true };
+        cluster.kill(killed).await;
+        let begun = SimInstant::now();
+        for group in cluster.running.values() {
+            group.drop_lease(vote).await.unwrap();
+        }
+        let candidate = cluster.running.values().next().unwrap();
+        candidate.elect().await.unwrap();
+        cluster.write("after").await;
+        let took = begun.elapsed();
+        assert!(took < Duration::from_millis(300), "{took:?}: less than any timeout");
+    });
 }
