@@ -13,6 +13,7 @@ mod features;
 mod figures;
 mod fuzz;
 mod github;
+mod head_start;
 mod output;
 mod pages;
 mod picture;

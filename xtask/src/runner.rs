@@ -1,10 +1,12 @@
 //! Runs the checks, measures their duration, and prints a summary.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::console::{say, time};
+use crate::head_start::HeadStart;
 use crate::output::{Counts, Heard, show};
 use crate::steps::{Action, STEPS, Step};
 use crate::tools::{self, Needed};
@@ -52,7 +54,7 @@ struct Outcome {
 ///
 /// When a check fails, or when there is no check with a given name.
 pub(crate) fn run(args: &TestArgs) -> Result<()> {
-    let steps = select(&args.only, args.all)?;
+    let mut steps = select(&args.only, args.all)?;
     if args.list {
         for step in select(&args.only, true)? {
             let when = if step.always { "" } else { "--all" };
@@ -66,7 +68,11 @@ pub(crate) fn run(args: &TestArgs) -> Result<()> {
     let mut broken = false;
     let needed =
         if args.all || steps.iter().any(|step| !step.always) { Needed::All } else { Needed::Test };
-    for step in steps {
+    let mut early = BTreeMap::new();
+    while !steps.is_empty() {
+        // A check whose head start has failed comes next, so that the failure is seen soon.
+        let has_failed = |step: &&Step| early.get_mut(step.name).is_some_and(HeadStart::has_failed);
+        let step = steps.remove(steps.iter().position(has_failed).unwrap_or(0));
         let left_out = step.action.left_out();
         if left_out.is_some() || (broken && !args.keep_going) {
             outcomes.push(Outcome {
@@ -77,6 +83,10 @@ pub(crate) fn run(args: &TestArgs) -> Result<()> {
                 took: Duration::ZERO,
             });
             continue;
+        }
+        // The node embeds the pages, which are rewritten before this check.
+        if step.name == "build" {
+            early = head_starts(&steps)?;
         }
         let outcome = run_step(step, needed);
         broken |= matches!(outcome.result, Some(Err(_)));
@@ -101,6 +111,14 @@ fn select(only: &[String], all: bool) -> Result<Vec<&'static Step>> {
     };
     let needs_tools = STEPS.iter().filter(wanted).any(|step| !step.always);
     Ok(STEPS.iter().filter(|step| wanted(step) || (needs_tools && step.name == "tools")).collect())
+}
+
+fn head_starts(steps: &[&Step]) -> Result<BTreeMap<&'static str, HeadStart>> {
+    let start = |step: &&Step| {
+        let command = step.action.command().context("there is no command")?;
+        Ok((step.name, HeadStart::of(&command)?))
+    };
+    steps.iter().filter(|step| step.action.can_start_early()).map(start).collect()
 }
 
 fn run_step(step: &'static Step, needed: Needed) -> Outcome {

@@ -42,6 +42,9 @@ pub(crate) enum Action {
 /// The environment variable that names the directory with the programs of the previous release.
 const RELEASED: &str = "ESPALIER_RELEASED";
 
+/// Cargo locks its target directory, so the checks that run beside others have a separate one.
+const LINT_DIRECTORY: &str = "--target-dir=target/lint";
+
 use Action::{AsRoot, Cargo, CargoBesideReleased, CargoWith, Npm, OnX86, Own, SetUp};
 
 #[rustfmt::skip]
@@ -62,10 +65,6 @@ pub(crate) const STEPS: &[Step] = &[
            action: Own(pages::check) },
     Step { name: "protocols", always: true, what: "the protocols are compatible with those of released programs",
            action: Npm("web", &["run", "protocols"]) },
-    Step { name: "lint", always: true, what: "clippy has no warnings",
-           action: Cargo(&["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]) },
-    Step { name: "docs", always: true, what: "rustdoc has no warnings",
-           action: CargoWith(&["doc", "--workspace", "--no-deps"], ("RUSTDOCFLAGS", "-D warnings")) },
     // Clippy checks the benchmarks. Only `cargo xtask bench` builds them.
     Step { name: "build", always: true, what: "the programs and tests can be built",
            action: Cargo(&["build", "--workspace", "--lib", "--bins", "--tests"]) },
@@ -80,15 +79,21 @@ pub(crate) const STEPS: &[Step] = &[
            action: Npm("web", &["run", "lint"]) },
     Step { name: "web: unit", always: true, what: "unit, vector and conformance tests in TypeScript",
            action: Npm("web", &["test"]) },
-    Step { name: "web: browser", always: true, what: "viewers in Chromium, in Firefox and native ones in one tree, and the player page",
-           action: Npm("web", &["run", "browser"]) },
-    Step { name: "web: dashboard", always: true, what: "the dashboard in Chromium",
-           action: Npm("web/dashboard", &["run", "browser"]) },
     Step { name: "quick start", always: true, what: "the README's first commands work with the tarball in an empty directory",
            action: Own(quick_start::check_tarball) },
     Step { name: "e2e", always: true, what: "what the README promises, with real processes",
            action: Cargo(&["nextest", "run", "--workspace", "--status-level=pass", "--test-threads=2",
                            "--filterset", "binary(scenarios) & test(/^promises::/)"]) },
+    // Browsers start sessions of their own. Linux shares the CPU equally between sessions, whatever
+    // the priorities within them, so the head starts must end before the browsers' checks.
+    Step { name: "lint", always: true, what: "clippy has no warnings",
+           action: Cargo(&["clippy", LINT_DIRECTORY, "--workspace", "--all-targets", "--", "-D", "warnings"]) },
+    Step { name: "docs", always: true, what: "rustdoc has no warnings",
+           action: CargoWith(&["doc", LINT_DIRECTORY, "--workspace", "--no-deps"], ("RUSTDOCFLAGS", "-D warnings")) },
+    Step { name: "web: browser", always: true, what: "viewers in Chromium, in Firefox and native ones in one tree, and the player page",
+           action: Npm("web", &["run", "browser"]) },
+    Step { name: "web: dashboard", always: true, what: "the dashboard in Chromium",
+           action: Npm("web/dashboard", &["run", "browser"]) },
     Step { name: "fuzz", always: false, what: "libFuzzer finds no input for which a parser fails or needs too much",
            action: Own(fuzz::check) },
     Step { name: "web: more", always: false, what: "all other scenarios in Chromium and Firefox",
@@ -156,6 +161,11 @@ impl Action {
         }
     }
 
+    /// Returns whether the command can run in the background of other checks.
+    pub(crate) fn can_start_early(&self) -> bool {
+        matches!(self, Cargo(words) | CargoWith(words, _) if words.contains(&LINT_DIRECTORY))
+    }
+
     /// Returns whether the command is a test runner, which must run at least one test.
     pub(crate) fn runs_tests(&self) -> bool {
         matches!(
@@ -219,7 +229,7 @@ mod tests {
         }
         assert_eq!(STEPS.first().map(|step| step.name), Some("tools"));
         let last = |always| STEPS.iter().rfind(|step| step.always == always);
-        assert_eq!(last(true).map(|step| step.name), Some("e2e"));
+        assert_eq!(last(true).map(|step| step.name), Some("web: dashboard"));
         assert_eq!(last(false).map(|step| step.name), Some("e2e: releases"));
     }
 
@@ -228,7 +238,10 @@ mod tests {
         let shown =
             |name: &str| STEPS.iter().find(|step| step.name == name).unwrap().action.shown(name);
         assert_eq!(shown("format"), "cargo fmt --all --check");
-        assert_eq!(shown("docs"), "RUSTDOCFLAGS='-D warnings' cargo doc --workspace --no-deps");
+        assert_eq!(
+            shown("docs"),
+            "RUSTDOCFLAGS='-D warnings' cargo doc --target-dir=target/lint --workspace --no-deps"
+        );
         assert!(shown("unit").ends_with("--filterset 'not binary(scenarios)'"));
     }
 }
