@@ -9,12 +9,14 @@ import { guest, share, shows, text } from "../watching.mjs";
 
 /** Watches for about 30 s. Returns the origin's bytes for each page and ms, and what the pages show. */
 async function measure(front, tabs) {
+  const all = (id) => Promise.all(tabs.map((tab) => text(tab, id)));
+  const before = await all("stalls");
   const began = performance.now();
   front.toBrowsers = 0;
   await until("the origin has sent 10 MB", () => front.toBrowsers > 10e6);
   const rate = front.toBrowsers / tabs.length / (performance.now() - began);
-  const all = async (id) => (await Promise.all(tabs.map((tab) => text(tab, id)))).join(", ");
-  return { rate, shown: `${await all("latency")} behind live, ${await all("stalls")} stalls` };
+  const stalls = (await all("stalls")).map((count, index) => count - before[index]);
+  return { rate, stalls, shown: `${await all("latency")} behind live, ${stalls} stalls` };
 }
 
 export default async function sessions(stage, say) {
@@ -44,6 +46,7 @@ export default async function sessions(stage, say) {
     say(`${name}: offload ${offload.toFixed(1)} % of 50; ${sharing.shown}; alone ${alone.shown}`);
     assert.equal(front.refused, 0);
     assert.ok(offload >= 45);
+    assert.ok(Math.max(...sharing.stalls) <= alone.stalls[0], "sharing causes stalls");
     for (const tab of tabs) await tab.close();
   }
 }
