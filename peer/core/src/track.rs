@@ -117,6 +117,8 @@ pub(crate) struct Track {
     /// On a track of parts: whether a whole segment had other bytes than its parts, since the last
     /// header.
     pub(crate) differs: bool,
+    /// The upload for one child of all stripes, with a margin for headers and peaks.
+    pub(crate) copy_bps: u64,
 }
 
 impl Track {
@@ -144,6 +146,7 @@ impl Track {
             held_up_to: None,
             tree_flowed: false,
             differs: false,
+            copy_bps: 0,
         }
     }
 

@@ -206,6 +206,7 @@ function figures(engine: RelayEngine, now: number) {
     buffer_ms: buffer,
     latency_ms: latency,
     stalls,
+    upload_bps: engine.uplink.spareBps,
   };
 }
 

@@ -217,7 +217,7 @@ impl RelayEngine {
         self.dirty = false;
         self.tend_overload();
         if self.now.as_secs() > self.last_tick.as_secs() {
-            self.uplink.need(self.copy_bps(), self.now);
+            self.update_needed_upload();
         }
         self.last_tick = self.now;
         self.uplink.tend(self.now);

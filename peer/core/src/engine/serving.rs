@@ -32,19 +32,27 @@ const MAX_FRAMES: usize = 1_024;
 const RATED: usize = 10;
 
 impl RelayEngine {
-    /// Returns the upload for one child of the tracks without stripes, with room for headers and peaks.
-    pub(super) fn copy_bps(&self) -> u64 {
-        let whole = self.tracks.iter().filter(|track| track.stripes.len() == 1);
-        let rates = whole.filter_map(|track| {
-            let newest =
-                self.ring.of_track(track.index?).rev().filter(|it| it.0.is_played()).take(RATED);
-            let (bytes, time) = newest
+    /// Tells the uplink what one child of the tracks without stripes needs.
+    ///
+    /// A track keeps its last rate while its objects are unread. Otherwise nobody would claim enough to
+    /// share it, and so the signer would never read it again.
+    pub(super) fn update_needed_upload(&mut self) {
+        for track in &mut self.tracks {
+            let Some(index) = track.index else { continue };
+            let (bytes, time) = self
+                .ring
+                .of_track(index)
+                .rev()
                 .map(|(_, it)| it.descriptor())
+                .filter(|it| it.key.is_played() && !it.is_unread)
+                .take(RATED)
                 .fold((0, 0), |sum, it| (sum.0 + it.length, sum.1 + micros(it.duration)));
             let halves = if track.is_in_parts() { 4 } else { 3 };
-            (bytes * 8_000_000 * halves / 2).checked_div(time)
-        });
-        rates.sum()
+            track.copy_bps =
+                (bytes * 8_000_000 * halves / 2).checked_div(time).unwrap_or(track.copy_bps);
+        }
+        let whole = self.tracks.iter().filter(|track| track.stripes.len() == 1);
+        self.uplink.need(whole.map(|track| track.copy_bps).sum(), self.now);
     }
 
     /// Sends all data that can be sent now.

@@ -39,7 +39,7 @@ import { reflect, tendFeed } from "./reflex.js";
 import { reportSources } from "./reports.js";
 import { Ring } from "./ring.js";
 import { scheduleChunks } from "./schedule.js";
-import { copyBps, pump } from "./serving.js";
+import { updateNeededUpload, pump } from "./serving.js";
 import { onFeed, onPlayerWants } from "./statements.js";
 import type { Track } from "./track.js";
 import { Uplink } from "./uplink.js";
@@ -193,8 +193,7 @@ export class RelayEngine {
   #tick(): void {
     this.dirty = false;
     if (this.config.role !== "relay") this.#tendOverload();
-    if (Math.floor(this.now / 1_000) > Math.floor(this.#lastTick / 1_000))
-      this.uplink.need(copyBps(this), this.now);
+    if (Math.floor(this.now / 1_000) > Math.floor(this.#lastTick / 1_000)) updateNeededUpload(this);
     this.#lastTick = this.now;
     this.uplink.tend(this.now);
     tendLinks(this);

@@ -72,11 +72,22 @@ export function isPeak(e: RelayEngine, segment: RingObject): boolean {
 export function usualLength(e: RelayEngine, object: RingObject): number {
   const { key, length, durationMs } = object.descriptor;
   if (key.kind === "part") return length;
-  const usual = e.ring
-    .ofTrack(key.track)
-    .filter(({ key, descriptor }) => isPlayed(key) && !descriptor.isUnread)
-    .slice(-USUAL_OVER);
-  const bytes = usual.reduce((sum, { descriptor }) => sum + descriptor.length, 0);
-  const ms = usual.reduce((sum, { descriptor }) => sum + descriptor.durationMs, 0);
+  const { bytes, ms } = newestRead(e, key.track, USUAL_OVER);
   return ms > 0 ? Math.floor((bytes * durationMs) / ms) : length;
+}
+
+/** Returns the total length and duration of the newest objects that the signer has read. */
+export function newestRead(
+  e: RelayEngine,
+  track: number,
+  count: number,
+): { bytes: number; ms: number } {
+  const newest = e.ring
+    .ofTrack(track)
+    .filter(({ key, descriptor }) => isPlayed(key) && !descriptor.isUnread)
+    .slice(-count);
+  return {
+    bytes: newest.reduce((sum, { descriptor }) => sum + descriptor.length, 0),
+    ms: newest.reduce((sum, { descriptor }) => sum + descriptor.durationMs, 0),
+  };
 }

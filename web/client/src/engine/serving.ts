@@ -5,13 +5,14 @@
  * Invariant: a slow child does not delay the others.
  */
 import { CHUNK_SIZE } from "../media/limits.js";
-import { isInParts, isPlayed } from "../media/object.js";
+import { isInParts } from "../media/object.js";
 import type { SignedStatement } from "../media/statement.js";
 import { isReading } from "./fetching.js";
 import { DATA_HEADER_LENGTH, encodeFrame, encodePing } from "./frame.js";
 import type { Link } from "./link.js";
 import { flushOutbox, isInLan, send } from "./links.js";
 import type { RelayEngine } from "./relay_engine.js";
+import { newestRead } from "./reports.js";
 import type { Track } from "./track.js";
 import { inOrder } from "./types.js";
 
@@ -22,20 +23,22 @@ const MAX_FRAMES = 1_024;
 /** The number of a track's newest objects that show its rate. */
 const RATED = 10;
 
-/** Returns the upload for one child of the tracks without stripes, with room for headers and peaks. */
-export function copyBps(e: RelayEngine): number {
+/**
+ * Tells the uplink what one child of the tracks without stripes needs.
+ *
+ * A track keeps its last rate while its objects are unread. Otherwise nobody would claim enough to
+ * share it, and so the signer would never read it again.
+ */
+export function updateNeededUpload(e: RelayEngine): void {
   let bps = 0;
-  for (const { index, stripes } of e.tracks) {
-    if (index === undefined || stripes.length > 1) continue;
-    const newest = e.ring
-      .ofTrack(index)
-      .filter(({ key }) => isPlayed(key))
-      .slice(-RATED);
-    const bytes = newest.reduce((sum, { descriptor }) => sum + descriptor.length, 0);
-    const ms = newest.reduce((sum, { descriptor }) => sum + descriptor.durationMs, 0);
-    if (ms > 0) bps += Math.floor((bytes * 8_000 * (isInParts(index) ? 2 : 1.5)) / ms);
+  for (const track of e.tracks) {
+    if (track.index === undefined) continue;
+    const { bytes, ms } = newestRead(e, track.index, RATED);
+    if (ms > 0)
+      track.copyBps = Math.floor((bytes * 8_000 * (isInParts(track.index) ? 2 : 1.5)) / ms);
+    if (track.stripes.length === 1) bps += track.copyBps;
   }
-  return bps;
+  e.uplink.need(bps, e.now);
 }
 
 export function pump(e: RelayEngine): void {

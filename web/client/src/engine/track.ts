@@ -216,6 +216,8 @@ export class Track {
    * parts.
    */
   differs = false;
+  /** The upload for one child of all stripes, with a margin for headers and peaks. */
+  copyBps = 0;
 
   constructor(
     readonly name: string,

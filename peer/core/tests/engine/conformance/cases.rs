@@ -88,6 +88,7 @@ pub(crate) fn all() -> Value {
         schedule::later_segments(),
         super::noise::late_pings(0),
         super::noise::late_pings(15),
+        super::unread::claimed_upload(),
         schedule::low_buffer(),
         schedule::idle_downlink(),
         whole::from_parts(),

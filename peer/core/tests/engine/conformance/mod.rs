@@ -20,6 +20,7 @@ mod replay;
 mod schedule;
 mod script;
 mod stripes;
+mod unread;
 mod whole;
 
 use std::path::PathBuf;

@@ -314,7 +314,7 @@ fn shown(command: Command) -> String {
 
 /// Returns what the engine reports about bytes and the player.
 fn figures(engine: &RelayEngine, now: Duration) -> Value {
-    let Snapshot { counters, playout, .. } = engine.snapshot(now);
+    let Snapshot { counters, playout, upload_bps, .. } = engine.snapshot(now);
     let ms = |time: Duration| u64::try_from(time.as_millis()).expect("short");
     json!({
         "bytes_from_cdn": counters.bytes_from_cdn,
@@ -323,6 +323,7 @@ fn figures(engine: &RelayEngine, now: Duration) -> Value {
         "buffer_ms": ms(playout.buffer),
         "latency_ms": ms(playout.latency),
         "stalls": playout.stalls,
+        "upload_bps": upload_bps,
     })
 }
 

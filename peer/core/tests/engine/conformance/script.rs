@@ -99,6 +99,7 @@ pub(super) fn statements() -> Value {
     super::reads::statements(&mut all);
     super::whole::statements(&mut all);
     super::epochs::statements(&mut all);
+    super::unread::statements(&mut all);
     all.into()
 }
 
