@@ -40,8 +40,7 @@ class Systems(Stage):
         self.addCleanup(subprocess.run, ["wineserver", "--kill"], env=self.environment)
         self.run_program(compiler, "-shared", TESTS / "wine_random.c", "-o", self.dir / "bcryptprimitives.dll")
         self.run_program("cc", "-shared", "-fPIC", TESTS / "wine_sockets.c", "-o", self.dir / "sockets.so")
-        # At a random address, Wine's heap can cover a page that Windows has at a fixed one (error c0000018).
-        wine = ["env", f"LD_PRELOAD={self.dir}/sockets.so", "setarch", "--addr-no-randomize", "wine"]
+        wine = ["env", f"LD_PRELOAD={self.dir}/sockets.so", "wine"]
         # The first start creates Wine's directory. Two programs that do so at once both fail.
         subprocess.run([*wine, "wineboot"], env=self.environment, check=True, timeout=600)
         self.share(compiler, wine, built / "espalier-peer.exe", built / "espalier.dll")
