@@ -55,7 +55,7 @@ class Distance {
   /** Where the player was when the last playlist arrived, in seconds. */
   #position = 0;
   /** The distance from live before parts began, until the player has had its chance to skip. */
-  #before: number | null = null;
+  #before = 0;
   #media: HTMLMediaElement | undefined;
 
   constructor(
@@ -77,8 +77,8 @@ class Distance {
       this.#media = undefined;
     });
     hls.on(LEVEL_LOADED, (_, { details }) => {
-      this.#stay(details);
       this.#skipToParts(details);
+      this.#stay(details);
       this.#skipOutage(details);
       this.#catchUp(details);
     });
@@ -114,7 +114,8 @@ class Distance {
     const isNear = live && partList !== null && partHoldBack > 0 && config.lowLatencyMode;
     const isStarting = isNear && this.#starts();
     if (isNear === this.#isNear && isStarting === this.#isStarting) return;
-    if (!this.#isNear) this.#before = this.hls.targetLatency;
+    // Parts reach up to a segment further than whole segments.
+    if (!this.#isNear) this.#before = (this.hls.targetLatency ?? 0) + targetduration;
     this.#isNear = isNear;
     this.#isStarting = isStarting;
     const { liveSyncDuration, liveSyncDurationCount } = this.own;
@@ -130,14 +131,15 @@ class Distance {
 
   /**
    * If parts follow whole segments, the player is several seconds too far behind. It skips them,
-   * because catching up would take too long. Parts may be listed before it has begun to play.
+   * because catching up would take too long. This waits until the player plays, and for the second
+   * playlist with parts: hls.js applies a playlist only after its event.
    */
   #skipToParts({ targetduration }: LevelDetails): void {
     const { readyState = 0, currentTime = 0 } = this.#media ?? {};
     if (readyState < HAVE_FUTURE_DATA || !currentTime) return;
     const wasAtItsDistance = this.#isAtItsDistance(targetduration, this.#before);
     if (wasAtItsDistance && !this.#isAtItsDistance(targetduration)) this.#skip();
-    this.#before = null;
+    this.#before = 0;
   }
 
   /** Skips forward to the distance from live. */

@@ -137,6 +137,10 @@ test("if parts follow whole segments, the player skips forward", () => {
     loads(WHOLE);
     Object.assign(hls, { latency, targetLatency: 6 });
     Object.assign(media, { currentTime: 100, paused });
+    // During the event, hls.js still has the live edge of the playlist before.
+    hls.liveSyncPosition = 102;
+    loads(IN_PARTS);
+    Object.assign(hls, { latency: latency + 2, liveSyncPosition: 107 });
     loads(IN_PARTS);
     expect(media.currentTime, `${latency} s behind live`).toBe(then);
   }
