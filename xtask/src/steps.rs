@@ -45,6 +45,13 @@ const RELEASED: &str = "ESPALIER_RELEASED";
 /// Cargo locks its target directory, so the checks that run beside others have a separate one.
 const LINT_DIRECTORY: &str = "--target-dir=target/lint";
 
+/// Selects the long tests that only add seeds and random events to those of the default run.
+macro_rules! more_seeds {
+    () => {
+        "test(/after_many_random_events|fixed_seeds_(second|third|fourth)_part/)"
+    };
+}
+
 use Action::{AsRoot, Cargo, CargoBesideReleased, CargoWith, Npm, OnX86, Own, SetUp};
 
 #[rustfmt::skip]
@@ -72,7 +79,7 @@ pub(crate) const STEPS: &[Step] = &[
            action: Own(docs::reference::check) },
     Step { name: "unit", always: true, what: "unit, property and integration tests",
            action: Cargo(&["nextest", "run", "--workspace", "--status-level=pass",
-                           "--filterset", "not binary(scenarios)"]) },
+                           "--filterset", concat!("not binary(scenarios) & not ", more_seeds!())]) },
     Step { name: "doctests", always: true, what: "the examples in the documentation work",
            action: Cargo(&["test", "--workspace", "--doc"]) },
     Step { name: "web: lint", always: true, what: "TypeScript's compiler, eslint and prettier have no findings",
@@ -94,6 +101,8 @@ pub(crate) const STEPS: &[Step] = &[
            action: Npm("web", &["run", "browser"]) },
     Step { name: "web: dashboard", always: true, what: "the dashboard in Chromium",
            action: Npm("web/dashboard", &["run", "browser"]) },
+    Step { name: "more seeds", always: false, what: "further seeds of the cluster simulator, and the planner's longest random test",
+           action: Cargo(&["nextest", "run", "--workspace", "--status-level=pass", "--filterset", more_seeds!()]) },
     Step { name: "fuzz", always: false, what: "libFuzzer finds no input for which a parser fails or needs too much",
            action: Own(fuzz::check) },
     Step { name: "web: more", always: false, what: "all other scenarios in Chromium and Firefox",
@@ -242,6 +251,10 @@ mod tests {
             shown("docs"),
             "RUSTDOCFLAGS='-D warnings' cargo doc --target-dir=target/lint --workspace --no-deps"
         );
-        assert!(shown("unit").ends_with("--filterset 'not binary(scenarios)'"));
+        assert!(shown("unit").ends_with(concat!(
+            "--filterset 'not binary(scenarios) & not ",
+            more_seeds!(),
+            "'"
+        )));
     }
 }
