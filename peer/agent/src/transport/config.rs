@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::MAX_MESSAGE_BYTES;
 
 /// The settings of the WebRTC transport. The defaults were found by measurement; the benchmark in
-/// `benches/datapath` checks them.
+/// `e2e/benches/datapath` checks them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TransportConfig {
     /// The local addresses to bind. Each link has one UDP socket for each. Empty: every usable

@@ -2,7 +2,7 @@
 //!
 //! The crate's defaults are not suitable here. They do not limit how much is sent, the socket
 //! buffers overflow in bursts, and a peer connection takes a second to open. The comments at each
-//! setting of this module explain why it differs. The benchmark in `benches/datapath` checks the
+//! setting of this module explain why it differs. The benchmark in `e2e/benches/datapath` checks the
 //! settings.
 //!
 //! A link has four tasks of its own and one of the crate. `connection` drives the handshake and
