@@ -1,0 +1,257 @@
+/**
+ * Decides whether a player's request means a signed object: by its URL, its date and evidence from its
+ * bytes, never by a sequence number. Pure. The native viewer has the same rules, and both run
+ * `proto/vectors/matcher.json`.
+ *
+ * A request with the signer's URL and no credentials means that object. Any other viewer must first get
+ * the signed bytes from its own CDN, which also shows how its URLs differ. That evidence holds until
+ * the next discontinuity, so ads are never sampled.
+ *
+ * Each kind of track needs its own matcher: equal audio says nothing about the video. Init sections
+ * never match, because packagers write new ones under the same name.
+ */
+import {
+  compareKeys,
+  isInParts,
+  isPlayed,
+  type ByteRange,
+  type ObjectKey,
+} from "../media/object.js";
+import type { Descriptor } from "../media/statement.js";
+import { byAnalogy, type Difference, type Urls } from "./urls.js";
+
+/** How many equal segments a viewer with credentials needs. A/B watermarks agree in every second one. */
+const PROOFS = 6;
+/** How many of a track's newest objects are searched. */
+const SEARCHED = 512;
+/** How many responses are kept until their objects are signed. */
+const MAX_EVIDENCE = 8;
+/** Dates within the first of these times are equal. Up to the second they may have drifted. In ms. */
+const DATES = { equal: 1_000, drifted: 10_000 };
+
+export interface Requested {
+  readonly url: string;
+  readonly range?: ByteRange | undefined;
+  /** Whether cookies or headers tell the CDN who the viewer is. */
+  readonly hasCredentials?: boolean | undefined;
+  /** A whole segment's date, and the discontinuity sequence, where the player's playlist is known. */
+  readonly dateMs?: number | undefined;
+  readonly discontinuity?: number | undefined;
+}
+
+/** A whole response from the viewer's CDN. */
+export interface Evidence {
+  readonly request: Requested;
+  readonly isRedirected: boolean;
+  readonly equals: (object: Descriptor) => boolean;
+}
+
+/**
+ * `serve` the object; serve it if a `sample` from the viewer's URL agrees; `wait` for the one that
+ * follows it; or use the CDN, because the request is in the `past` or for another reason.
+ */
+export type Match =
+  | { readonly verdict: "serve" | "sample" | "wait"; readonly object: Descriptor }
+  | { readonly verdict: "past" | "cdn"; readonly object?: undefined };
+
+/** The latest request that had the bytes of an object. */
+interface Pair {
+  readonly request: Requested;
+  readonly object: Descriptor;
+  /** The viewer's value in each field that differs, or undefined if it may be anything. */
+  readonly fields: ReadonlyMap<string, string | undefined>;
+  readonly isRedirected: boolean;
+}
+
+export class Matcher {
+  /** Whether the viewer gets bytes of its own under the channel's names. */
+  isMarked = false;
+  /** Set if the CDN ignores `Range`, so that no samples can be taken. */
+  lacksRanges = false;
+  #pair: Pair | undefined;
+  #proofs = 0;
+  #wasProven = false;
+  #evidence: Evidence[] = [];
+  /** The newest object that the player has requested. */
+  #last: ObjectKey | undefined;
+
+  constructor(private readonly urls: Urls) {}
+
+  /** `track` has the descriptors of the track that the request is for, in order. */
+  match(request: Requested, track: readonly Descriptor[]): Match {
+    const objects = current(track);
+    if (this.isMarked) return { verdict: "cdn" };
+    const object = this.#find(request, objects);
+    if (!object) return this.#place(request, objects);
+    const { key, uri, isUnread } = object;
+    const isPast = this.#last?.track === key.track && isLaterSegment(this.#last, key);
+    if (!isPast) this.#last = key;
+    const isExact = this.urls.differences(request.url, uri).length === 0;
+    const isPlain = isExact && !request.hasCredentials;
+    if (isUnread || !(isPlain || this.#isProven(request, object))) return { verdict: "cdn" };
+    const canSample = !this.lacksRanges && !this.#pair?.isRedirected;
+    // Two more requests for each part would cost more than they save.
+    const needsNoSample = isExact && (isPlain || !canSample || isInParts(key.track));
+    if (needsNoSample && isCertain(request, object, objects, isPast))
+      return { verdict: "serve", object };
+    return canSample ? { verdict: "sample", object } : { verdict: "cdn" };
+  }
+
+  /** Keeps a response for {@link weigh}. */
+  observe(evidence: Evidence): void {
+    this.#evidence = [...this.#evidence, evidence].slice(-MAX_EVIDENCE);
+  }
+
+  /** Compares the responses with what is signed by now. Returns whether one was equal. */
+  weigh(track: readonly Descriptor[]): boolean {
+    if (this.#evidence.length === 0) return false;
+    const [objects, before] = [current(track), this.#pair];
+    this.#evidence = this.#evidence.filter((evidence) => {
+      const [equal, another] = objects.filter(evidence.equals);
+      // Silence has the same bytes in many segments, which proves nothing.
+      if (equal && !another) this.#prove(evidence, equal);
+      return !equal && !this.#contradicts(evidence.request, objects);
+    });
+    return this.#pair !== undefined && this.#pair !== before;
+  }
+
+  /** Records whether a sample agreed with its object. */
+  sampled(request: Requested, object: Descriptor, isEqual: boolean): void {
+    this.#pair = isEqual && this.#pair ? { ...this.#pair, request, object } : undefined;
+  }
+
+  /** Returns the URL at which the player would request an object, if the evidence shows it. */
+  ownUrl(uri: string): string | undefined {
+    const pair = this.#pair;
+    if (!pair || pair.isRedirected) return undefined;
+    return byAnalogy(uri, pair.object.uri, pair.request.url);
+  }
+
+  /** Returns the pair, unless a discontinuity or a change of rendition lies in between. */
+  #pairFor(request: Requested, { key, discontinuitySequence }: Descriptor): Pair | undefined {
+    const pair = this.#pair;
+    const isSameRun =
+      pair?.object.key.track === key.track &&
+      pair.object.key.epoch === key.epoch &&
+      pair.object.discontinuitySequence === discontinuitySequence &&
+      pair.request.discontinuity === request.discontinuity;
+    return isSameRun ? pair : undefined;
+  }
+
+  /** Returns the differences between the two URLs that the evidence does not explain. */
+  #unexplained(request: Requested, object: Descriptor): Difference[] {
+    const fields = this.#pairFor(request, object)?.fields;
+    return this.urls
+      .differences(request.url, object.uri)
+      .filter(({ field, own }) => !fields?.has(field) || (fields.get(field) ?? own) !== own);
+  }
+
+  /** Returns the object with the request's name. Only the date can choose among several. */
+  #find(request: Requested, objects: Descriptor[], ignoresQuery = false): Descriptor | undefined {
+    const named = objects.filter(
+      (object) =>
+        hasRange(object, request.range) &&
+        this.#unexplained(request, object).every(({ field }) => ignoresQuery && isQuery(field)),
+    );
+    const isUnique = named[0]?.key.sequence === named.at(-1)?.key.sequence;
+    return isUnique ? named[0] : named.find((object) => isSameDate(request, object));
+  }
+
+  /** Places a request without an object before or after the newest segment or part. */
+  #place(request: Requested, objects: Descriptor[]): Match {
+    for (const kind of ["segment", "part"]) {
+      const object = objects.findLast(({ key }) => key.kind === kind);
+      if (!object) continue;
+      const rest = this.#unexplained(request, object);
+      const [first] = rest;
+      const byName = first
+        ? Number(first.own) - Number(first.other)
+        : (request.range?.offset ?? 0) - (object.byteRange?.offset ?? 0);
+      const areNumbers = rest.every(({ own, other }) => /^\d+ \d+$/.test(`${own} ${other}`));
+      // Names without numbers can only be ordered by their dates.
+      const isInSameFolder = rest.every(({ field }) => field.startsWith("."));
+      const byDate = isInSameFolder && !isSameDate(request, object) ? later(request, object) : 0;
+      const order = (areNumbers && byName) || byDate;
+      if (order < 0) return { verdict: "past" };
+      const isPlain = !request.hasCredentials && !this.#pair?.fields.size;
+      if (order > 0 && !object.isUnread && (isPlain || this.#isProven(request, object)))
+        return { verdict: "wait", object };
+    }
+    return { verdict: "cdn" };
+  }
+
+  #isProven(request: Requested, object: Descriptor): boolean {
+    const pair = this.#pairFor(request, object);
+    const hasOwnUrls = [...(pair?.fields.keys() ?? [])].some((field) => field !== "host");
+    return (
+      pair !== undefined && (this.#proofs >= PROOFS || !(hasOwnUrls || request.hasCredentials))
+    );
+  }
+
+  #prove({ request, isRedirected }: Evidence, object: Descriptor): void {
+    const before = this.#pairFor(request, object);
+    const fields = new Map(before?.fields);
+    for (const { field, own } of this.urls.differences(request.url, object.uri)) {
+      const changes = field !== "host" && fields.has(field) && fields.get(field) !== own;
+      fields.set(field, changes || isQuery(field) ? undefined : own);
+    }
+    if (this.#pair?.object.key.sequence !== object.key.sequence) this.#proofs += 1;
+    this.#wasProven ||= this.#proofs >= PROOFS;
+    this.#pair = { request, object, fields, isRedirected };
+  }
+
+  /** Handles a response that equals no object. Returns whether its object is signed. */
+  #contradicts(request: Requested, objects: Descriptor[]): boolean {
+    const object = this.#find(request, objects, true);
+    if (!object || !isCertain(request, object, objects, false)) return false;
+    // Unread objects and segments in parts have no hashes.
+    if (object.length === 0 || (object.byteRange && !request.range)) return true;
+    const differences = this.urls.differences(request.url, object.uri);
+    if (request.hasCredentials || differences.some(({ field }) => field !== "host"))
+      this.isMarked ||= !this.#wasProven;
+    [this.#pair, this.#proofs] = [undefined, 0];
+    return true;
+  }
+}
+
+/** Returns the newest segments and parts of a track's current epoch. */
+function current(track: readonly Descriptor[]): Descriptor[] {
+  const epoch = track.at(-1)?.key.epoch;
+  return track.slice(-SEARCHED).filter(({ key }) => key.kind !== "init" && key.epoch === epoch);
+}
+
+const isQuery = (field: string): boolean => field.startsWith("?");
+
+const isLaterSegment = (one: ObjectKey, other: ObjectKey): boolean =>
+  one.sequence !== other.sequence && compareKeys(one, other) > 0;
+
+/** A request for a whole file also means the first part of that file. */
+function hasRange({ key, byteRange }: Descriptor, range: ByteRange | undefined): boolean {
+  if (range) return byteRange?.offset === range.offset && byteRange.length === range.length;
+  return !byteRange || (key.kind === "part" && key.part === 0 && byteRange.offset === 0);
+}
+
+/** Returns how much later the request is than a segment, in ms, or NaN without dates. */
+const later = ({ dateMs = NaN }: Requested, { key, programDateTimeMs }: Descriptor): number =>
+  key.kind === "segment" ? dateMs - (programDateTimeMs ?? NaN) : NaN;
+
+const isSameDate = (request: Requested, object: Descriptor): boolean =>
+  Math.abs(later(request, object)) <= Math.min(DATES.equal, object.durationMs / 2);
+
+/**
+ * Whether the name cannot mean a newer file. Packagers use names again, in a cycle or after a restart. The
+ * player then requests the name of the oldest object, or one that it has passed.
+ */
+function isCertain(
+  request: Requested,
+  object: Descriptor,
+  objects: Descriptor[],
+  isPast: boolean,
+): boolean {
+  if (isSameDate(request, object)) return true;
+  const isOldest = object.key.sequence === objects[0]?.key.sequence;
+  if (isPast || isOldest || Math.abs(later(request, object)) > DATES.drifted) return false;
+  const played = objects.filter(({ key }) => isPlayed(key));
+  const names = new Set(played.map(({ uri, byteRange }) => `${uri} ${byteRange?.offset ?? 0}`));
+  return names.size === played.length;
+}
