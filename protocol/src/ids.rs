@@ -180,6 +180,12 @@ impl TrackName {
     /// An entry in a list of wanted tracks: the peer wants all of them in parts, where parts exist.
     /// No track has this name.
     pub const IN_PARTS: &str = "*parts";
+
+    /// Returns the name with which a peer asks for no track at all, because no track has it. An empty
+    /// list would stand for the default tracks.
+    pub fn none() -> Self {
+        Self("*none".into())
+    }
 }
 
 impl FromStr for TrackName {

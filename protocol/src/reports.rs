@@ -102,6 +102,8 @@ pub struct PeerReport {
     pub upload_bps: u64,
     /// Whether the CDN has answered the last request for a range with the whole object.
     pub cdn_ignores_ranges: bool,
+    /// Whether the viewer leaves because the CDN gives it bytes of its own.
+    pub marked_per_viewer: bool,
 }
 
 /// The program that a peer runs. The planner does not use it.

@@ -71,6 +71,8 @@ struct AudienceRecord {
     late: u32,
     /// The number of objects whose bytes at the CDN differ from the signed ones.
     origin_mismatches: u64,
+    /// Whether viewers have left because the CDN gives each of them its own bytes.
+    marked_per_viewer: bool,
     /// Whether the figures lack some cells.
     partial: bool,
 }
@@ -302,6 +304,9 @@ pub(crate) fn text(record: &ChannelRecord) -> String {
         let differ =
             format!("objects that differ from the signed ones: {}", audience.origin_mismatches);
         row("cdn", differ);
+    }
+    if audience.marked_per_viewer {
+        row("sharing", "the stream is marked per viewer, so viewers stay on the CDN".to_owned());
     }
     for exceeded in &record.exceeded_budgets {
         row("budget", exceeded_text(exceeded));

@@ -31,6 +31,8 @@ pub(super) struct ChannelStatus {
     /// The number of objects whose bytes at the CDN differ from the signed ones. It returns to 0 ten
     /// minutes after the last one.
     pub(super) origin_mismatches: u64,
+    /// Whether viewers have left because the CDN gives each of them its own bytes.
+    pub(super) marked_per_viewer: bool,
     /// Whether an experiment has turned the trees off for new viewers.
     pub(super) trees_off: bool,
 }
@@ -55,6 +57,7 @@ impl From<v1::Channel> for ChannelStatus {
             offload: audience.filter(|_| viewers > Some(0)).map(|audience| audience.offload),
             late: audience.map_or(0, |audience| audience.late),
             origin_mismatches: audience.map_or(0, |audience| audience.origin_mismatches),
+            marked_per_viewer: audience.is_some_and(|audience| audience.marked_per_viewer),
             degraded: wire.degraded,
             trees_off: wire.experiment.is_some_and(|it| it.trees_off),
             exceeded_budgets: wire

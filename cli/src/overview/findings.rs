@@ -253,6 +253,7 @@ fn of_channel(channel: &ChannelStatus) -> Vec<Finding> {
         findings.push(Finding::problem(what, next).because(Some(why.to_owned())));
     }
     findings.extend(of_mismatches(channel));
+    findings.extend(of_marks(channel));
     findings.into_iter().map(|it| it.of(channel)).collect()
 }
 
@@ -272,6 +273,15 @@ fn of_mismatches(channel: &ChannelStatus) -> Option<Finding> {
         "segments were replaced after they were signed, or differ between clients; peers do not relay them, so the CDN serves them to each viewer (reported so far: {count})"
     );
     (count > 0).then(|| finding.because(Some(why)))
+}
+
+fn of_marks(channel: &ChannelStatus) -> Option<Finding> {
+    let finding = Finding::problem(
+        format!("{}: the stream is marked per viewer, so it cannot be shared", channel.name),
+        "if the marks are intended, play this stream without Espalier; otherwise turn them off at the CDN".to_owned(),
+    );
+    let why = "viewers got their own bytes for the same segments, as with a forensic watermark; they keep playing from the CDN";
+    channel.marked_per_viewer.then(|| finding.because(Some(why.to_owned())))
 }
 
 fn of_origin(channel: &ChannelStatus) -> Option<Finding> {
@@ -481,6 +491,14 @@ mod tests {
                 (Problem, late),
             ],
         );
+    }
+
+    #[test]
+    fn a_stream_that_is_marked_per_viewer_is_a_problem() {
+        let mut marked = channel("news", 30);
+        marked.audience.get_or_insert_default().marked_per_viewer = true;
+        let words: &[&str] = &["news: the stream is marked per viewer", "watermark"];
+        check(&observation(vec![marked]), &[(Problem, words)]);
     }
 
     #[test]

@@ -286,6 +286,7 @@ impl EngineTask {
             client: ClientKind::Native,
             upload_bps,
             cdn_ignores_ranges,
+            marked_per_viewer: false,
         };
         let report = convert::report_out(&report);
         self.outputs.reports.send_replace(report);

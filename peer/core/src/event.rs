@@ -89,15 +89,35 @@ pub enum Event {
         /// not a playlist.
         playlist: Option<Box<MediaPlaylist>>,
     },
-    /// The player reads an object that is listed but not held. The engine fetches, verifies and
-    /// publishes it.
+    /// A player has come or gone. With one, the peer receives only what the player or the children
+    /// need. Without one, it receives all of its tracks from the newest segment on.
+    Player {
+        /// Whether there is a player now.
+        is_present: bool,
+    },
+    /// The player requests an object from the engine, which fetches, verifies and publishes it unless
+    /// it is held.
     PlayerWants {
         /// The object.
         object: ObjectKey,
         /// How long the player can wait for it without a stall, if it says so.
         within: Option<Duration>,
     },
-    /// The player reads exactly these tracks.
+    /// The player fetches an object from its own CDN.
+    PlayerFetches {
+        /// The object.
+        object: ObjectKey,
+    },
+    /// The player has downloaded a segment from its own CDN.
+    PlayerMeasured {
+        /// The segment's length in bytes.
+        length: u64,
+        /// The time from the request to the head of the response.
+        latency: Duration,
+        /// The time from the head to the last byte.
+        transfer: Duration,
+    },
+    /// The player reads exactly these tracks. Those that it has read before stop at once.
     TracksWanted {
         /// The names of these tracks.
         tracks: Vec<TrackName>,

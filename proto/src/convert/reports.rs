@@ -100,6 +100,7 @@ pub fn report(given: &v1::Report) -> PeerReport {
         client: client(given.client()),
         upload_bps: given.upload_bps,
         cdn_ignores_ranges: given.cdn_ignores_ranges,
+        marked_per_viewer: given.marked_per_viewer,
     }
 }
 
@@ -122,6 +123,7 @@ pub fn report_out(report: &PeerReport) -> v1::Report {
         client: client_out(report.client).into(),
         upload_bps: report.upload_bps,
         cdn_ignores_ranges: report.cdn_ignores_ranges,
+        marked_per_viewer: report.marked_per_viewer,
     }
 }
 
@@ -152,6 +154,7 @@ mod tests {
             client: ClientKind::Firefox,
             upload_bps: 15,
             cdn_ignores_ranges: true,
+            marked_per_viewer: true,
         };
         assert_eq!(report(&report_out(&counters)), counters);
     }

@@ -158,6 +158,7 @@ pub struct Open {
     #[prost(bytes = "vec", tag = "5")]
     pub ticket: ::prost::alloc::vec::Vec<u8>,
     /// The names of the tracks that the peer plays. Empty: the first variant and the renditions that play with it.
+    /// "\*none", which no track is called, keeps the session without receiving anything.
     #[prost(string, repeated, tag = "6")]
     pub tracks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The current sources and children of a returning peer.
@@ -469,6 +470,10 @@ pub struct Report {
     /// The CDN has answered the peer's last request for a range with the whole object.
     #[prost(bool, tag = "16")]
     pub cdn_ignores_ranges: bool,
+    /// The viewer's CDN has given it other bytes than the signed ones under the same name, as with a forensic watermark.
+    /// The viewer says so in its last report, and leaves.
+    #[prost(bool, tag = "17")]
+    pub marked_per_viewer: bool,
 }
 /// The peer leaves the channel. The node ends the session.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3337,6 +3342,10 @@ pub struct Audience {
     /// Whether the figures lack some cells, as they do for a moment after the channel has got another owner.
     #[prost(bool, tag = "12")]
     pub partial: bool,
+    /// Whether viewers have left in the last ten minutes because the CDN gives each of them its own bytes, as with a
+    /// forensic watermark. While other peers remain, at least two must have reported that.
+    #[prost(bool, tag = "13")]
+    pub marked_per_viewer: bool,
 }
 /// Statistics about the peers of a channel. Each peer counts once, however many trees it is in.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -37,6 +37,7 @@ export class Espalier {
   /** Whether the page has closed the viewer. It then never begins another session. */
   private isClosed = false;
   private isAttached = false;
+  private hasPlayer = false;
   /** Whether the page was told that the viewer has joined, and not yet that it has left. */
   private hasJoined = false;
   /** The counters of the sessions that have ended. */
@@ -80,6 +81,7 @@ export class Espalier {
         forNow: this.pause,
         plain: this.plainSince(),
       });
+    if (this.hasPlayer) this.followPlayer();
   }
 
   /**
@@ -161,6 +163,30 @@ export class Espalier {
     return this.running?.playerWants(object, withinMs) ?? false;
   }
 
+  /**
+   * Promises that each request of the player is passed to {@link want} or {@link playerFetches}. The
+   * viewer then downloads from the CDN only what the player or other viewers need.
+   */
+  followPlayer(): void {
+    this.hasPlayer = true;
+    this.running?.handle({ type: "player", isPresent: true });
+  }
+
+  /** Stops receiving an object that the player fetches by itself, unless other viewers need it. */
+  playerFetches(object: ObjectKey): void {
+    this.running?.handle({ type: "player_fetches", object });
+  }
+
+  /** Reports the player's own download of a segment: its bytes, and the ms before and after the head. */
+  playerMeasured(length: number, latency: number, transfer: number): void {
+    this.running?.handle({ type: "player_measured", length, latency, transfer });
+  }
+
+  /** The most media that the viewer keeps for a player that is behind live. */
+  get memoryBytes(): number {
+    return this.running?.memoryBytes ?? 0;
+  }
+
   /** Whether an object could not be read from the CDN, so that the player may try by itself. */
   isUnreadable(object: ObjectKey): boolean {
     return this.running?.failedReads.has(object) ?? false;
@@ -240,6 +266,13 @@ export class Espalier {
     for (const [name, count] of Object.entries(this.running?.counters ?? {}))
       totals[name as keyof Counters] += count;
     return totals;
+  }
+
+  /** Tells the node that the CDN gives this viewer bytes of its own, and leaves the tree for good. */
+  closeAsMarked(): void {
+    this.running?.report(true);
+    this.leave("the stream is marked per viewer");
+    this.close();
   }
 
   /** Leaves the tree for good, and frees everything. To return, create another viewer. */

@@ -50,6 +50,8 @@ pub struct Audience {
     /// Objects whose bytes at the CDN differ from the signed ones; 0 if no peer has reported one for
     /// ten minutes.
     pub origin_mismatches: u64,
+    /// Whether viewers have left in the last ten minutes because the CDN gives each its own bytes.
+    pub marked_per_viewer: bool,
 }
 
 impl Audience {
@@ -68,6 +70,7 @@ impl Audience {
             sum.lowered += cell.lowered;
             sum.late += cell.late;
             sum.origin_mismatches = sum.origin_mismatches.saturating_add(cell.origin_mismatches);
+            sum.marked_per_viewer |= cell.marked_per_viewer;
             sum.add_counters(cell);
         }
         sum
@@ -97,6 +100,8 @@ pub(crate) struct Counters {
     /// When the last of them was reported.
     last_mismatch: Duration,
     mismatched: Witnesses,
+    /// Who has reported that the stream is marked per viewer.
+    marked: Witnesses,
     /// One entry per second, the oldest first.
     seconds: VecDeque<Second>,
 }
@@ -161,6 +166,9 @@ impl Counters {
             self.origin_mismatches = self.origin_mismatches.saturating_add(mismatches);
             self.last_mismatch = now;
         }
+        if report.marked_per_viewer {
+            self.marked.note(voice, now);
+        }
         let second = self.second(now.as_secs());
         second.from_cdn = second.from_cdn.saturating_add(from_cdn);
         second.from_peers = second.from_peers.saturating_add(from_peers);
@@ -208,6 +216,12 @@ impl Counters {
         }
     }
 
+    /// Returns whether the stream is marked per viewer. One voice is enough only if no other peer remains.
+    fn is_marked(&self, now: Duration) -> bool {
+        let is_disputed = self.reports.values().any(|(report, _)| !report.marked_per_viewer);
+        self.marked.within(MISMATCHES_COUNT, now) > usize::from(is_disputed)
+    }
+
     pub(crate) fn totals(&self, now: Duration) -> Audience {
         let sum = |of| self.recent(of, now);
         Audience {
@@ -218,6 +232,7 @@ impl Counters {
             buffering_permille: permille(sum(|it| it.stalled_ms), sum(|it| it.covered_ms))
                 .unwrap_or(0),
             origin_mismatches: self.mismatches(now),
+            marked_per_viewer: self.is_marked(now),
             ..Audience::default()
         }
     }
@@ -319,6 +334,20 @@ mod tests {
         assert_eq!(count(&counters, 1201), 0, "one of two peers proves nothing");
         take(&mut counters, 3, mismatches(1), at(1202));
         assert_eq!(count(&counters, 1202), 2);
+    }
+
+    #[test]
+    fn a_stream_counts_as_marked_for_ten_minutes_after_its_viewers_have_left() {
+        let (mut counters, at) = (Counters::default(), Duration::from_secs);
+        let marked = PeerReport { marked_per_viewer: true, ..PeerReport::default() };
+        take(&mut counters, 1, marked, at(0));
+        counters.remove(PeerId(1));
+        assert!(counters.totals(at(1)).marked_per_viewer);
+        take(&mut counters, 2, PeerReport::default(), at(2));
+        assert!(!counters.totals(at(2)).marked_per_viewer, "one of two peers proves nothing");
+        take(&mut counters, 3, marked, at(3));
+        assert!(counters.totals(at(599)).marked_per_viewer);
+        assert!(!counters.totals(at(603)).marked_per_viewer);
     }
 
     #[test]

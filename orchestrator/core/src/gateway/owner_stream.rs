@@ -181,6 +181,9 @@ impl<H: Clone, S> GatewaySessions<H, S> {
         if let Some(synced) = self.poll_sync(now) {
             return Some(synced);
         }
+        if let Some((cell, peer, report)) = self.last_reports.pop_front() {
+            return Some(ToOwner::Reports { cell, reports: vec![(peer, report)] });
+        }
         if let Some((cell, change)) = self.waiting.pop_front() {
             return Some(self.number(cell, change, now));
         }

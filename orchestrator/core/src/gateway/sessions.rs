@@ -21,6 +21,8 @@ use crate::stream::{Attached, Attachment, Change, PeerUpdate, ToGateway, follow}
 const MAX_WAITING: usize = 32_768;
 /// The time after which a peer that stayed is asked again to attach to another node.
 const SEND_AGAIN: Duration = Duration::from_secs(5);
+/// The most last reports that wait to be sent.
+const MAX_LAST_REPORTS: usize = 64;
 
 /// The sessions of one gateway in one shard. `H` is the shell's handle of a session, `S` a signal
 /// from one peer to another.
@@ -34,6 +36,8 @@ pub struct GatewaySessions<H, S> {
     pub(super) owner: OwnerStream,
     pub(super) waiting: VecDeque<(CellId, Change)>,
     pub(super) reports: BTreeMap<CellId, Reports>,
+    /// The last reports of viewers that leave a marked stream. They are sent ahead of the departures.
+    pub(super) last_reports: VecDeque<(CellId, PeerId, PeerReport)>,
     /// Peers whose waiting signals may be deliverable now. `without_room` holds those whose
     /// session had no room for more.
     pub(super) ready: BTreeSet<(CellId, PeerId)>,
@@ -86,6 +90,7 @@ impl<H: Clone, S> GatewaySessions<H, S> {
             owner: OwnerStream::default(),
             waiting: VecDeque::new(),
             reports: BTreeMap::new(),
+            last_reports: VecDeque::new(),
             ready: BTreeSet::new(),
             without_room: BTreeSet::new(),
             without_room_until: None,
@@ -229,7 +234,12 @@ impl<H: Clone, S> GatewaySessions<H, S> {
 
     /// Stores a peer's counters. Only the latest are sent.
     pub fn report(&mut self, cell: &CellId, peer: PeerId, attachment: u64, report: PeerReport) {
-        if self.session(cell, peer, attachment).is_some() {
+        if self.session(cell, peer, attachment).is_none() {
+            return;
+        }
+        if report.marked_per_viewer && self.last_reports.len() < MAX_LAST_REPORTS {
+            self.last_reports.push_back((cell.clone(), peer, report));
+        } else {
             let reports = self.reports.entry(cell.clone()).or_default();
             reports.latest.insert(peer, report);
         }

@@ -209,6 +209,7 @@ fn audience_totals_include_all_peers() {
         late: 0,
         buffering_permille: 0,
         origin_mismatches: 6,
+        marked_per_viewer: false,
     };
     assert_eq!(audience, expect);
     assert_eq!(world.row(2).health.unwrap().bytes_from_peers, 1000);

@@ -26,6 +26,7 @@ pub(crate) fn audience_out(audience: Audience) -> v1::Audience {
         lowered: audience.lowered,
         late: audience.late,
         origin_mismatches: audience.origin_mismatches,
+        marked_per_viewer: audience.marked_per_viewer,
     }
 }
 

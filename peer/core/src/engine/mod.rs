@@ -191,7 +191,10 @@ impl RelayEngine {
             Event::TracksWanted { tracks } => {
                 self.commands.push_back(Command::ReportTracksWanted { tracks });
             }
-            Event::Timeout => {}
+            Event::Player { .. }
+            | Event::PlayerFetches { .. }
+            | Event::PlayerMeasured { .. }
+            | Event::Timeout => {}
         }
         if self.dirty || self.now >= self.next_tick.min(self.last_tick + TICK_AGAIN) {
             self.tick();

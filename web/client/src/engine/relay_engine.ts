@@ -180,6 +180,9 @@ export class RelayEngine {
       case "tracks_wanted":
         this.commands.push({ type: "report_tracks_wanted", tracks: event.tracks });
         break;
+      case "player":
+      case "player_fetches":
+      case "player_measured":
       case "timeout":
         break;
     }

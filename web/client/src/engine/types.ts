@@ -14,6 +14,9 @@ import type {
 } from "../media/statement.js";
 import type { Provenance } from "./ring_object.js";
 
+/** A viewer that wants only this track keeps its session, but receives nothing. */
+export const NO_TRACK = "*none";
+
 export type Role = "contributor" | "consumer" | "relay";
 /** A source of data: a peer or the CDN. Peer ids are 16 lower-case hexadecimal digits. */
 export type Source = { readonly peer: string } | "cdn";
@@ -126,6 +129,14 @@ export type Event =
       readonly type: "player_wants";
       readonly object: ObjectKey;
       readonly within?: number | undefined;
+    }
+  | { readonly type: "player"; readonly isPresent: boolean }
+  | { readonly type: "player_fetches"; readonly object: ObjectKey }
+  | {
+      readonly type: "player_measured";
+      readonly length: number;
+      readonly latency: number;
+      readonly transfer: number;
     }
   | { readonly type: "tracks_wanted"; readonly tracks: readonly string[] }
   | { readonly type: "timeout" };

@@ -261,7 +261,12 @@ export class EngineShell {
       this.#links.iceServers = [...(this.options.iceServers ?? []), ...named];
       void this.#device.observeLine(host, stunPorts);
       clearInterval(this.#reports);
-      this.#reports = setInterval(this.#report, Math.max(1_000, reportIntervalMs));
+      this.#reports = setInterval(
+        () => {
+          this.report();
+        },
+        Math.max(1_000, reportIntervalMs),
+      );
       this.handle(welcomeEvent(kind.value, this.#signatures.verify));
       if (kind.value.originUri) this.options.onOrigin?.(kind.value.originUri);
       this.options.onAddressParts?.(kind.value.viewerAddressParts);
@@ -277,7 +282,7 @@ export class EngineShell {
     }
   }
 
-  readonly #report = (): void => {
+  report(markedPerViewer = false): void {
     const { counters } = this.#engine;
     const { buffer, stalls, stalledMs } = this.#engine.playout(this.#now());
     this.#session.say({
@@ -299,14 +304,19 @@ export class EngineShell {
         client: clientKind(navigator.userAgent),
         uploadBps: BigInt(this.#engine.spareBps),
         cdnIgnoresRanges: this.#engine.ignoresRanges,
+        markedPerViewer,
       },
     });
-  };
+  }
 
   /** How far behind live the player is, in ms. The engine's model does not see seeks and pauses. */
   get #latency(): number {
     const told = this.options.latencyMs?.() ?? 0;
     return told > 0 && told < 1e9 ? told : this.#engine.playout(this.#now()).latency;
+  }
+
+  get memoryBytes(): number {
+    return this.#engine.config.ringBytes * 2;
   }
 
   get counters(): Counters {

@@ -124,6 +124,7 @@ mod tests {
             client: core_::ClientKind::Firefox,
             upload_bps: 15,
             cdn_ignores_ranges: true,
+            marked_per_viewer: true,
         };
         messages.push(ToOwner::Reports { cell, reports: vec![(PEER, report)] });
         messages.push(ToOwner::Unknown { seq: 4 });
