@@ -336,6 +336,10 @@ function usualReason(endpoint: string, end: unknown, wasWelcomed: boolean): stri
   const page = globalThis.location as Location | undefined;
   if (end instanceof CallError && end.message === SILENCE && endpoint.startsWith("http:"))
     return "over plain HTTP, a browser opens six connections to a node, and other tabs may use them";
+  // A proxy may serve a node below a path, so that is no mistake by itself.
+  const [, root, path] = /^(\w+:\/\/[^/]+)\/*(.*)/.exec(endpoint) ?? [];
+  if (!wasWelcomed && path && !(end instanceof CallError && end.status === Status.unauthenticated))
+    return `a node's URL has no path, unless a proxy removes it; try ${root}`;
   if (wasWelcomed || !(end instanceof Unreachable)) return undefined;
   if (page?.protocol === "https:" && endpoint.startsWith("http:"))
     return "a page that is served over HTTPS needs a node with HTTPS";
