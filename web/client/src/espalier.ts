@@ -245,6 +245,11 @@ export class Espalier {
     return this.running?.media.read(object);
   }
 
+  /** Returns the verified bytes of an object from the chunk at an offset, up to the first gap. */
+  readFrom(object: ObjectKey, offset: number): ArrayBuffer | undefined {
+    return this.running?.media.readFrom(object, offset);
+  }
+
   /** Returns the figures of the current session, or undefined if the viewer is not in the tree. */
   statistics(): Statistics | undefined {
     return this.running?.statistics();

@@ -2,6 +2,7 @@
 import type { RelayEngine } from "../engine/relay_engine.js";
 import { chunkSize, type ObjectKey } from "../media/object.js";
 import type { Descriptor } from "../media/statement.js";
+import { joined } from "../players/joined.js";
 
 export class Media {
   /** The descriptors of tracks, until the next event. After an hour there are thousands. */
@@ -27,12 +28,19 @@ export class Media {
     return this.engine.ring.get(object)?.bytes ?? 0;
   }
 
+  /** Returns the verified bytes from the chunk at an offset up to the first gap, if there are any. */
+  readFrom(key: ObjectKey, offset: number): ArrayBuffer | undefined {
+    const [object, chunks] = [this.engine.ring.get(key), [] as Uint8Array[]];
+    for (let index = offset / chunkSize(key.kind); index < (object?.chunkCount ?? 0); index++) {
+      const chunk = object?.chunk(index);
+      if (!chunk) break;
+      chunks.push(chunk);
+    }
+    return chunks.length > 0 ? joined(chunks) : undefined;
+  }
+
   read(key: ObjectKey): ArrayBuffer | undefined {
-    const object = this.engine.ring.get(key);
-    if (object?.status !== "complete") return undefined;
-    const body = new Uint8Array(object.descriptor.length);
-    for (let index = 0; index < object.chunkCount; index++)
-      body.set(object.chunk(index) ?? [], index * chunkSize(key.kind));
-    return body.buffer;
+    if (this.engine.ring.get(key)?.status !== "complete") return undefined;
+    return this.readFrom(key, 0) ?? new ArrayBuffer(0);
   }
 }
