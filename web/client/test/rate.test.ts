@@ -1,144 +1,54 @@
+/** Tests the bandwidth estimate, and when it leaves room for the tree. */
 import { expect, test } from "vitest";
 import { Rate } from "../src/players/rate.js";
 
-/** Receives chunks of one object, `gap` ms after each other. */
-function come(
-  rate: Rate,
-  clock: { now: number },
-  from: "cdn" | "peers",
-  chunks: number,
-  gap: number,
-  size = 60_000,
-) {
-  const arrived = come.arrived;
-  for (let chunk = 0; chunk < chunks; chunk++) {
-    clock.now += gap;
-    if (from === "cdn") arrived.bytesFromCdn += size;
-    else arrived.bytesFromPeers += size;
-    rate.chunk("object", { ...arrived });
-  }
-  rate.complete("object");
-}
-come.arrived = { bytesFromCdn: 0, bytesFromPeers: 0 };
+const LOWEST = { own: 400_000, better: 800_000 };
+const MIDDLE = { lower: 400_000, own: 800_000, better: 2_000_000 };
+const BEST = { lower: 800_000, own: 2_000_000 };
 
-const made = () => {
-  const clock = { now: 1_000 };
-  return { clock, rate: new Rate(() => clock.now) };
-};
-/** The rate in Mbit/s that hls.js would derive from a megabyte. */
-const told = (rate: Rate) => 8_000 / rate.timeFor(1_000_000, 2_000, 1_900);
-
-test("without a measurement, the player's own wait is reported", () => {
-  const { rate } = made();
-  expect(rate.timeFor(1_000_000, 2_000, 700)).toBe(700);
-});
-
-test("a wait that is longer than the segment is reported, whatever was measured", () => {
-  const { rate } = made();
-  rate.measured(1_000_000, 400);
-  expect(rate.timeFor(1_000_000, 2_000, 2_200)).toBe(400);
-  expect(rate.timeFor(1_000_000, 2_000, 2_500)).toBe(2_500);
-});
-
-test("an object that arrived before its request is reported at the measured rate", () => {
-  const { rate, clock } = made();
-  come(rate, clock, "cdn", 6, 48);
-  clock.now += 60_000;
-  expect(told(rate)).toBeCloseTo(10);
-});
-
-test("a peer with a slow uplink does not lower the estimate", () => {
-  const { rate, clock } = made();
-  come(rate, clock, "cdn", 6, 48);
-  come(rate, clock, "peers", 6, 300);
-  expect(told(rate)).toBeCloseTo(10);
-});
-
-test("a fast peer raises the estimate", () => {
-  const { rate, clock } = made();
-  come(rate, clock, "cdn", 6, 480);
-  expect(told(rate)).toBeCloseTo(1);
-  come(rate, clock, "peers", 6, 96);
-  expect(told(rate)).toBeCloseTo(5);
-});
-
-test("a single measurement changes nothing", () => {
-  const { rate, clock } = made();
-  come(rate, clock, "cdn", 6, 120);
-  come(rate, clock, "peers", 3, 30);
-  come(rate, clock, "peers", 6, 120);
-  expect(told(rate), "the page was busy").toBeCloseTo(4);
-  come(rate, clock, "cdn", 2, 900);
-  expect(told(rate), "the CDN was asked late").toBeCloseTo(4);
-});
-
-test("a slow CDN lowers the estimate", () => {
-  const { rate, clock } = made();
-  come(rate, clock, "cdn", 6, 48);
-  come(rate, clock, "cdn", 4, 600);
-  expect(told(rate)).toBeCloseTo(0.8);
-  rate.measured(1_000_000, 4_000);
-  expect(told(rate)).toBeCloseTo(2);
-});
-
-/** Receives parts of half a second, of 80 kB each, at so many Mbit/s. */
-function comeInParts(
-  rate: Rate,
-  clock: { now: number },
-  from: "cdn" | "peers",
-  parts: number,
-  mbps: number,
-) {
-  for (let part = 0; part < parts; part++) {
-    come(rate, clock, from, 5, 128 / mbps, 16_000);
-    clock.now += 500 - 640 / mbps;
-  }
+function measured(...rates: number[]) {
+  const rate = new Rate();
+  for (const bps of rates) rate.downloaded(bps / 8, 1_000, 0);
+  return rate;
 }
 
-test("parts are too short to be measured alone, and are measured together", () => {
-  const { rate, clock } = made();
-  comeInParts(rate, clock, "cdn", 1, 10);
-  expect(rate.timeFor(80_000, 500, 70), "one part is no measurement").toBe(70);
-  comeInParts(rate, clock, "cdn", 3, 10);
-  expect(told(rate)).toBeCloseTo(10);
-  comeInParts(rate, clock, "cdn", 6, 2);
-  expect(told(rate), "the line has become slow").toBeCloseTo(2);
-  comeInParts(rate, clock, "cdn", 6, 10);
-  expect(told(rate)).toBeCloseTo(10);
+test("one fast download raises the estimate, and two slow ones lower it", () => {
+  const rates = [measured(1e6, 2e7), measured(2e7, 1e6), measured(2e7, 1e6, 1e6)];
+  expect(rates.map(({ bps }) => bps)).toEqual([2e7, 2e7, 1e6]);
 });
 
-test("parts from a peer with a slow uplink do not lower the estimate either", () => {
-  const { rate, clock } = made();
-  comeInParts(rate, clock, "cdn", 4, 10);
-  comeInParts(rate, clock, "peers", 4, 2);
-  expect(told(rate)).toBeCloseTo(10);
-  comeInParts(rate, clock, "peers", 6, 20);
-  expect(told(rate)).toBeCloseTo(20);
-  for (let part = 0; part < 8; part++) {
-    comeInParts(rate, clock, "cdn", 1, 20);
-    comeInParts(rate, clock, "peers", 1, 2);
-  }
-  expect(told(rate), "the sources take turns").toBeCloseTo(20);
+test("peers raise the estimate with two fast objects in a row, and never lower it", () => {
+  const rate = measured(1e6);
+  const estimates = [4_000, 100, 4_000, 100, 100].map((ms, n) => {
+    rate.arrived(`${n}`, 0, false, 0);
+    rate.arrived(`${n}`, 125_000, true, ms);
+    return rate.bps;
+  });
+  expect(estimates).toEqual([1e6, 1e6, 1e6, 1e6, 1e7]);
 });
 
-test("small responses do not lower the estimate, unless they take long", () => {
-  const { rate } = made();
-  rate.measured(1_000_000, 800);
-  rate.measured(20_000, 100);
-  expect(told(rate)).toBeCloseTo(10);
-  rate.measured(20_000, 1_000);
-  expect(told(rate)).toBeCloseTo(0.16);
+test.each([
+  [{ own: 2_000_000 }, 1e6, true, true],
+  [LOWEST, 3e5, false, true],
+  [MIDDLE, 1e6, false, false],
+  [MIDDLE, 2e6, false, true],
+  [MIDDLE, 2e7, true, true],
+  [BEST, 4e6, true, true],
+])("%o at %i bit/s has room: %s after a fall, %s later", (rung, bps, soon, later) => {
+  const rate = measured(2e7);
+  rate.fell(0);
+  rate.downloaded(bps / 8, 1_000, 0);
+  expect([1_000, 31_000].map((now) => rate.hasRoom(rung, now))).toEqual([soon, later]);
 });
 
-test("the CDN is measured again at growing intervals while there is a better rendition", () => {
-  const { rate, clock } = made();
-  rate.measured(1_000_000, 8_000);
-  const probes: number[] = [];
-  for (const end = clock.now + 120_000; clock.now <= end; clock.now += 1_000)
-    if (rate.isWorthAProbe(2_000_000)) probes.push(clock.now);
-  expect(probes).toEqual([16_000, 31_000, 61_000, 121_000]);
-  expect(rate.isWorthAProbe(undefined), "there is none better").toBe(false);
-  rate.measured(1_000_000, 800);
-  clock.now += 1e9;
-  expect(rate.isWorthAProbe(2_000_000), "the line is known to carry it").toBe(false);
+test("small probes go on only while a better rendition is out of reach", () => {
+  const rate = measured(1.5e6);
+  expect([7_000, 8_000, 9_000].map((now) => rate.probe(MIDDLE, now))).toEqual([0, 50_000, 0]);
+  expect(rate.probe(BEST, 60_000)).toBe(0);
+  rate.atLeast(50_000, 400, 60_000);
+  expect(rate.bps).toBe(1.5e6);
+  rate.atLeast(50_000, 40, 60_000);
+  expect([rate.bps, rate.probe(MIDDLE, 70_000)]).toEqual([1e7, 0]);
+  // A player that has not switched up by then has a limit of its own.
+  expect([70_000, 91_000].map((now) => rate.isClimbing(MIDDLE, now))).toEqual([true, false]);
 });

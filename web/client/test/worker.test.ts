@@ -70,3 +70,19 @@ test("a player that gives up a stalled body ends the request at the CDN", async 
   await (await respond(new Request(URL_OF_SEGMENT), page, vi.fn())).body!.cancel();
   expect((cdn.mock.calls as any)[0][1].signal.aborted).toBe(true);
 });
+
+test("a response fails if the CDN would continue it from another file", async () => {
+  await expect(answered([bytes("xy"), { type: "cdn" }])).rejects.toThrow("another file");
+});
+
+test.each([
+  [[bytes("abc", 3), { type: "end" }], 200],
+  [[{ type: "cdn" }], 200],
+  [[{ type: "cdn" }], 404],
+  [[{ type: "cdn", isUnrelated: true }], 200],
+])("the port is closed after %j and status %i", async (replies, status) => {
+  const close = vi.spyOn(MessagePort.prototype, "close").mockClear();
+  vi.stubGlobal("fetch", async () => new Response("abc", { status }));
+  await answered(replies);
+  expect(close).toHaveBeenCalled();
+});

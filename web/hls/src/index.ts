@@ -1,21 +1,13 @@
 /**
  * `@espalier/hls.js` lets hls.js play from the tree of viewers.
  *
- * Playlists and fragments keep their URLs at the origin. Data that the tree has is read from the
- * tree. hls.js's own loader reads everything else from the CDN, and everything while there is no
- * session.
+ * It gives hls.js's requests for fragments to the same core as the script does. hls.js's own loaders
+ * read the playlists, and everything that the tree does not have.
  */
-import {
-  Espalier,
-  agreed,
-  keyText,
-  type Consent,
-  type EspalierOptions,
-  type Publication,
-} from "@espalier/client";
+import { agreed, type Consent, type Espalier, type EspalierOptions } from "@espalier/client";
 import {
   Meter,
-  Rate,
+  Supply,
   placeOf,
   totalsOf,
   type PlayerState,
@@ -27,14 +19,10 @@ import type { HlsConfig } from "hls.js";
 import { entrance, type Plain } from "./entrance.js";
 import { requester, type Request } from "./hooks.js";
 import { stayNear } from "./latency.js";
-import { Library } from "./library.js";
 import { loaders } from "./loaders.js";
-import { Matcher } from "./matcher.js";
-import { numbersByKind } from "./numbers.js";
 import { watchOutsiders } from "./outsiders.js";
-import { OwnPlaylists, type Answer } from "./own_playlists.js";
 import { Presence, classOf } from "./presence.js";
-import { Recognition } from "./recognition.js";
+import { followRestarts } from "./restarts.js";
 
 export type { Consent, EspalierOptions, LinkChange, SourceChange } from "@espalier/client";
 export type { PlayerStatistics, Totals };
@@ -54,14 +42,12 @@ const ASKING_MS = { before: 5_000, after: 15_000 };
 export class EspalierPlayer {
   /** The viewer in the tree. Undefined if `rollout` excludes this browser. */
   readonly viewer: Espalier | undefined;
-  private readonly library: Library;
-  private readonly playlists: OwnPlaylists;
-  private readonly recognition: Recognition;
-  private readonly rate = new Rate();
+  /** Vue wraps only plain objects in proxies, through which private members cannot be read. */
+  readonly [Symbol.toStringTag] = "EspalierPlayer";
+  private readonly supply: Supply | undefined;
   private request: Request;
-  private plainBytes = 0;
-  /** Those of them that belong to the channel. */
-  private channelBytes = 0;
+  /** The bytes of other streams than the channel's. */
+  private otherBytes = 0;
   private readonly meter: Meter | undefined;
   /** What the player knew when it last showed the channel. */
   private played = { height: 0, bitrate: 0, download: 0, latencyMs: 0 };
@@ -73,8 +59,6 @@ export class EspalierPlayer {
   private readonly players = new Map<Hls, Presence>();
   /** Whether the tree has what the players read, as far as is known. */
   private helps = true;
-  /** The channel's URL, once a node has told it. */
-  private origin: string | undefined;
   private explained = "";
   /** Whether the page waits for the channel's URL, which only a session tells. */
   private asks = false;
@@ -84,45 +68,19 @@ export class EspalierPlayer {
   constructor(private readonly options: PlayerOptions) {
     this.consent = agreed(options.consent);
     this.request = options.request ?? ((uri, init) => fetch(uri, init));
-    this.library = new Library(() => this.viewer);
-    const matcher = new Matcher();
-    this.playlists = new OwnPlaylists(this.library, matcher, (uri) => this.readPlaylist(uri));
-    this.recognition = new Recognition(this.library, this.playlists, matcher, (helps) => {
-      this.helps = helps;
-      if (!helps) this.explainMismatch();
-      this.decide(
-        this.recognition.isTooLate
-          ? "the tree has its segments too late"
-          : "the tree has nothing that this player reads",
-      );
-    });
     // A rollout that is not a number includes nobody.
     const isMember = Math.random() < (options.rollout === undefined ? 1 : options.rollout);
     if (!isMember && options.measure === false) return;
-    const viewer = new Espalier({
+    const forViewer: EspalierOptions = {
       latencyMs: () => ([...this.players.keys()].at(-1)?.latency ?? 0) * 1_000,
       ...options,
-      // Join the tree later: the first picture needs the network and the processor.
-      consent: "off",
-      measure: options.measure !== false,
-      unread: true,
-      request: (uri, init) => this.request(uri, init),
-      resolve: async (uri, object) =>
-        this.resolve(object ? await this.playlists.addressOf(uri, object) : uri),
-      onPublication: (publication) => {
-        this.take(publication);
-        options.onPublication?.(publication);
-      },
-      onAddressParts: (parts) => {
-        matcher.names.cut(parts);
-        options.onAddressParts?.(parts);
-      },
       onOrigin: (uri) => {
-        this.library.origin = this.origin = uri;
         this.ask(false, ASKING_MS.after);
         options.onOrigin?.(uri);
       },
-    });
+    };
+    this.supply = new Supply(forViewer, (uri, init) => this.request(uri, init));
+    const { viewer } = this.supply;
     if (options.measure !== false) this.meter = new Meter(options, viewer, "hls.js", this.state);
     if (!isMember) {
       // The viewer only lends its id to the measurements.
@@ -150,17 +108,27 @@ export class EspalierPlayer {
         download: hls.bandwidthEstimate,
         latencyMs: hls.latency * 1_000,
       };
-    const totals = totalsOf(this.viewer, this.channelBytes);
+    const totals = totalsOf(this.viewer, this.supply?.plainBytes ?? 0);
     return { ...totals, ...this.played, consent: this.consent, estimated: false };
   };
 
-  private explainMismatch(): void {
+  /** Leaves the tree if it has not helped for some fragments, and joins again when it may. */
+  private judge({ use, viewer, origin }: Supply): void {
+    const helps = use.isNeeded(performance.now(), viewer.hasSession);
+    if (helps === this.helps) return;
+    this.helps = helps;
+    this.decide(
+      use.isTooLate
+        ? "the tree has its segments too late"
+        : "the tree has nothing that this player reads",
+    );
+    if (helps) return;
     const { channel } = this.options;
     const sources = [...this.players.values()].map(({ source }) => source);
-    const text = this.recognition.isTooLate
+    const text = use.isTooLate
       ? "Espalier leaves the tree, because hls.js needs its segments before the tree has them."
       : `Espalier leaves the tree, because it has nothing that hls.js reads. hls.js plays ` +
-        `${sources.join(", ")}, and the channel "${channel}" is ${this.origin ?? "unknown"}.`;
+        `${sources.join(", ")}, and the channel "${channel}" is ${origin ?? "unknown"}.`;
     if (text !== this.explained) console.warn(text);
     this.explained = text;
   }
@@ -181,29 +149,6 @@ export class EspalierPlayer {
     this.current = this.helps && (isNeeded || this.asks) ? this.consent : "off";
     if (this.current === before) return;
     this.viewer?.setConsent(this.current, reason);
-    if (before !== "off") this.library.left();
-  }
-
-  private resolve(uri: string): string | Promise<string> {
-    return this.options.resolve?.(uri) ?? uri;
-  }
-
-  private async readPlaylist(uri: string): Promise<Answer> {
-    const address = await this.resolve(uri);
-    const answer = await this.request(address, {});
-    if (!answer.ok) throw new Error(`status ${answer.status}`);
-    // If a hook has changed the URL, the playlist keeps the original one as its base.
-    return { text: await answer.text(), url: address === uri ? answer.url || uri : uri };
-  }
-
-  private take(publication: Publication): void {
-    const counters = this.viewer?.counters;
-    if (publication.type === "chunk" && counters)
-      this.rate.chunk(keyText(publication.object), counters);
-    else if (publication.type === "complete") this.rate.complete(keyText(publication.object));
-    this.library.take(publication);
-    if (publication.type === "header" && publication.header.type === "master")
-      for (const rendition of this.playlists.renditions) this.library.asks(rendition);
   }
 
   /**
@@ -222,10 +167,10 @@ export class EspalierPlayer {
 
   /** Takes a new player, and returns its loaders. `own` are the page's settings. */
   private enters(hls: Hls, own: Partial<HlsConfig>, plain: Plain): ReturnType<typeof loaders> {
-    const { library, playlists, recognition, rate, viewer } = this;
-    if (!this.options.request) this.request = requester(hls.config) ?? this.request;
-    library.begin(hls.config.lowLatencyMode);
-    stayNear(hls, own, () => library.flows);
+    const { supply, viewer, options } = this;
+    if (!options.request) this.request = requester(hls.config) ?? this.request;
+    viewer?.takeParts(hls.config.lowLatencyMode);
+    stayNear(hls, own, () => viewer?.hasSession ?? false);
     const serves = () => (viewer?.statistics()?.children.length ?? 0) > 0;
     const changed = () => {
       if (presence.isDestroyed) this.players.delete(hls);
@@ -237,36 +182,34 @@ export class EspalierPlayer {
     this.players.set(hls, presence);
     // The last measurement may be made when the player no longer exists.
     if (this.meter) hls.on(classOf(hls).Events.FRAG_BUFFERED, this.state);
-    const tree = {
-      ...{ hls, library, playlists, recognition, rate },
-      numbers: numbersByKind(),
-      isMember: viewer !== undefined,
-      isThere: () => viewer?.hasSession ?? false,
-      resolve: (uri: string) => this.resolve(uri),
-      request: async (uri: string, init: RequestInit) =>
-        this.request(await this.resolve(uri), init),
-      ask: (uri: string, signal: AbortSignal, isPart: boolean) =>
-        viewer?.askCdn(uri, signal, isPart) ?? (() => undefined),
-      plain: (bytes: number) => {
-        this.plainBytes += bytes;
-        if (!presence.isOurs) return;
-        this.channelBytes += bytes;
-        viewer?.countPlain(bytes);
-      },
-    };
-    return loaders(tree, plain);
+    const ours = () => (presence.isOurs ? supply : undefined);
+    followRestarts(hls, () => (this.isDestroyed ? undefined : ours()?.origin), presence.moves);
+    let discontinuity = 0;
+    hls.on(classOf(hls).Events.FRAG_LOADED, (_, { frag, part }) => {
+      if (!supply || !presence.isOurs || (frag.type as string) !== "main") return;
+      if (discontinuity !== (discontinuity = frag.cc)) supply.use.changed();
+      // If only whole segments are shared, a player that is far enough behind live needs no parts.
+      const isFar = (hls.targetLatency ?? 0) >= 3 * (hls.latestLevelDetails?.targetduration ?? 1);
+      if (part && isFar && supply.hasOnlySegments) hls.lowLatencyMode = false;
+      this.judge(supply);
+    });
+    const count = (bytes: number) => (this.otherBytes += bytes);
+    return loaders(
+      { hls, supply: ours, resolve: options.resolve, request: this.request, count },
+      plain,
+    );
   }
 
   /** Changes what the viewer agrees to. Playback continues. */
   setConsent(value: Consent): void {
     this.consent = agreed(value);
-    if (this.options.onOrigin && this.origin === undefined) this.ask(true, 0);
+    if (this.options.onOrigin && this.supply?.origin === undefined) this.ask(true, 0);
     this.decide("the viewer's consent has changed");
   }
 
   /** The bytes of media since the player was created. */
   get totals(): Totals {
-    return totalsOf(this.viewer, this.plainBytes);
+    return totalsOf(this.viewer, this.otherBytes + (this.supply?.plainBytes ?? 0));
   }
 
   /** Returns the current figures. `hls` is the player, which knows the latency and the buffer. */

@@ -78,6 +78,11 @@ export class Presence {
     });
   }
 
+  /** Records that the channel has another URL from now on. */
+  readonly moves = (url: string): void => {
+    this.source = address(url);
+  };
+
   private loads(source: string): void {
     this.source ??= source;
     this.isOurs = source === this.source;

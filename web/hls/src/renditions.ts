@@ -3,6 +3,8 @@
  * both master playlists. Pure.
  */
 import type { MasterHeader, MasterTrack } from "@espalier/client";
+import type Hls from "hls.js";
+import type { Fragment } from "hls.js";
 
 /** A media playlist, as the player knows it. */
 export interface Rendition {
@@ -32,6 +34,19 @@ const TRAITS: Readonly<Record<MasterTrack["kind"], readonly (readonly string[])[
     ["LANGUAGE", "NAME"],
   ],
 };
+
+/** Returns the playlist that lists a fragment. */
+export function renditionOf(hls: Hls, { type, level, baseurl }: Fragment): Rendition {
+  const [kind, playlists] = (
+    {
+      main: ["variant", hls.levels],
+      audio: ["audio", hls.audioTracks],
+      subtitle: ["subtitles", hls.subtitleTracks],
+    } as const
+  )[type];
+  const playlist = playlists[level];
+  return { kind, uri: String(playlist?.url ?? baseurl), attributes: playlist?.attrs ?? {} };
+}
 
 /** Returns the track of a rendition, or undefined if there is none or it cannot be identified. */
 export function trackOf(rendition: Rendition, master: MasterHeader): MasterTrack | undefined {

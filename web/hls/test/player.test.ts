@@ -11,7 +11,6 @@ class Connection {
 vi.stubGlobal("self", globalThis);
 vi.stubGlobal("location", { href: "https://www.example/" });
 const { EspalierPlayer } = await import("../src/index.js");
-const { Recognition } = await import("../src/recognition.js");
 const { Espalier } = await import("@espalier/client");
 const { default: Hls } = await import("hls.js");
 const { default: Light } = await import("hls.js/light" as "hls.js");
@@ -140,14 +139,11 @@ test("a page that knows only the channel gets a session to learn the URL", () =>
 
 test("if the tree has nothing that hls.js reads, the console names both streams", () => {
   const warn = vi.spyOn(console, "warn").mockReturnValue();
-  const helps = vi.spyOn(Recognition.prototype, "came").mockImplementation(function (this: any) {
-    this.helps(false);
-  });
-  const player = new EspalierPlayer(OPTIONS);
-  const hls = watch(player.config());
-  // Each segment from the CDN is compared with the tree.
-  Recognition.prototype.came.call((player as any).recognition, {} as any, new ArrayBuffer(0));
-  expect(helps).toHaveBeenCalledOnce();
+  vi.spyOn(Espalier.prototype, "hasSession", "get").mockReturnValue(true);
+  const hls = watch(new EspalierPlayer(OPTIONS).config());
+  vi.advanceTimersByTime(30_000);
+  const frag = { type: "main", sn: "initSegment", stats: { loading: {} } };
+  hls.trigger(Hls.Events.FRAG_LOADED, { frag } as any);
   expect(told).toEqual(["share", "off: the tree has nothing that this player reads"]);
   expect(warn).toHaveBeenCalledExactlyOnceWith(expect.stringContaining(`plays ${SOURCE}, and`));
   hls.destroy();
@@ -202,7 +198,7 @@ test.each([undefined, true, false])("with lowLatencyMode %s, parts are used or n
       callbacks.onSuccess({ url, data }, this.stats, {}, null);
     }
   }
-  const player = new EspalierPlayer({ ...OPTIONS, consent: "off" });
+  const player = new EspalierPlayer({ ...OPTIONS, consent: "off", resolve: String });
   const own = mode === undefined ? {} : { lowLatencyMode: mode };
   const hls = new Hls(player.config({ loader: Answers as any, ...own }));
   const Playlists = hls.config.pLoader as any;
@@ -212,8 +208,7 @@ test.each([undefined, true, false])("with lowLatencyMode %s, parts are used or n
   new Playlists(hls.config).load(context, {}, { onSuccess });
   vi.advanceTimersByTime(1_000);
   expect(takes).toHaveBeenLastCalledWith(mode ?? true);
-  expect(texts).toHaveLength(1);
-  expect(/PART|BLOCK/.test(texts[0]!)).toBe(mode ?? true);
+  expect(texts, "the playlist is the viewer's own").toEqual([data]);
   hls.destroy();
 });
 

@@ -2,18 +2,19 @@
  * `@espalier/client/any-player` lets any player that reads segments with `fetch` or `XMLHttpRequest`
  * play from the tree. Playlists, MPDs, keys and licences are not touched.
  */
-import { Espalier } from "../espalier.js";
+import type { Espalier } from "../espalier.js";
 import { agreed, mistakeIn, warnings, type Consent, type EspalierOptions } from "../options.js";
 import { placeOf, totalsOf, type PlayerStatistics, type Totals } from "../players/figures.js";
 import { Meter, type PlayerState } from "../players/meter.js";
+import type { Supply } from "../players/supply.js";
 import { Use } from "../players/use.js";
 import { ChannelFinder } from "./channel_finder.js";
 import { Installation } from "./installation.js";
+import { Intake } from "./intake.js";
 import { Measures } from "./measures.js";
 import type { Reply } from "./messages.js";
 import { answerers, wrapRequests, type Answerer } from "./page_requests.js";
 import { Screen, streamAddress } from "./screen.js";
-import { Supply } from "./supply.js";
 
 export type { Consent, PlayerStatistics, Totals };
 
@@ -21,6 +22,10 @@ export type { Consent, PlayerStatistics, Totals };
 const LOOK_MS = 1_000;
 /** Each allows more than the one before. */
 const CONSENTS: readonly Consent[] = ["off", "receive", "share"];
+const PAUSES = {
+  behind: "the player is too far behind live to share",
+  narrow: "the connection has no bandwidth to spare for this rendition",
+};
 
 export interface AnyPlayerOptions extends Omit<
   EspalierOptions,
@@ -54,13 +59,13 @@ export class AnyPlayer extends EventTarget {
   private readonly answerer: Answerer;
   /** Tells the site's other tabs when consent is withdrawn. */
   private readonly tabs = new BroadcastChannel("espalier");
+  private readonly intake: Intake;
   private readonly supply: Supply;
   private readonly installation: Installation;
   private readonly meter: Meter | undefined;
   private readonly timer: ReturnType<typeof setInterval>;
   private readonly explained = new Set<Obstacle>();
   private consent: Consent;
-  private origin: string | undefined;
   private readonly measures = new Measures(this.screen, this.removed.signal);
   private hasPlayed = false;
   /** Since when the stream plays that the following fields are about. */
@@ -77,38 +82,19 @@ export class AnyPlayer extends EventTarget {
     this.target = { ...options, channel: options.channel ?? "(unknown)" };
     if (options.channel === undefined)
       this.finder = new ChannelFinder(options.endpoints, this.found, this.removed.signal);
-    const supply = (this.supply = new Supply(
-      () => this.viewer,
-      () => this.screen.buffer,
-    ));
     this.installation = new Installation(options.worker ?? "/espalier-worker.js", (asked, port) => {
-      if (supply.concerns(asked.url)) supply.asked(asked, port);
-      else port.postMessage({ type: "cdn", isUnrelated: true } satisfies Reply);
+      const ask = this.intake.take(asked.url);
+      if (ask) ask(asked, port);
+      else {
+        port.postMessage({ type: "cdn", isUnrelated: true } satisfies Reply);
+        port.close();
+      }
     });
-    this.answerer = {
-      concerns: (url) => !this.installation.isAnswering && supply.concerns(url),
-      asked: supply.asked.bind(supply),
-    };
+    this.answerer = (url) => (this.installation.isAnswering ? undefined : this.intake.take(url));
     const warn = options.onSession ?? warnings();
-    this.viewer = new Espalier({
+    const forViewer: EspalierOptions = {
       ...this.target,
-      consent: "off",
-      measure: options.measure !== false,
       parts: true,
-      unread: true,
-      request: (url, init) => supply.request(url, init),
-      onPublication: (publication) => {
-        supply.take(publication);
-        options.onPublication?.(publication);
-      },
-      onAddressParts: (parts) => {
-        supply.names.cut(parts);
-        options.onAddressParts?.(parts);
-      },
-      onOrigin: (uri) => {
-        this.origin = uri;
-        options.onOrigin?.(uri);
-      },
       onSession: (problem) => {
         this.sessionProblem = problem;
         warn(problem);
@@ -119,7 +105,10 @@ export class AnyPlayer extends EventTarget {
         void this.uninstall();
         options.onTurnedAway?.();
       },
-    });
+    };
+    this.intake = new Intake(forViewer, () => this.screen.buffer);
+    this.supply = this.intake.supply;
+    this.viewer = this.supply.viewer;
     const mistake = mistakeIn(this.target);
     if (mistake) console.warn(`Espalier takes no part: ${mistake}.`);
     else if (options.measure !== false)
@@ -160,7 +149,7 @@ export class AnyPlayer extends EventTarget {
     this.viewer.setConsent(this.obstacle === undefined ? this.consent : "off", this.obstacle);
     if (this.isInTree && (this.options.worker || this.supply.use.isUnseen(performance.now())))
       this.useWorker();
-    if (this.usesWorker) this.installation.tell(this.supply.catalogue.places);
+    if (this.usesWorker) this.installation.tell(this.intake.places);
   }
 
   private get nativePlayer(): string | undefined {
@@ -174,13 +163,14 @@ export class AnyPlayer extends EventTarget {
 
   /** Why the viewer would receive the stream in vain. */
   private get uselessness(): string | undefined {
+    if (this.supply.has("isMarked")) return "the stream is marked per viewer";
     const now = performance.now();
     const isNeeded = this.supply.use.isNeeded(now, this.isInTree);
     return (this.useless = isNeeded ? undefined : (this.useless ?? this.whyUnused(now)));
   }
 
   private whyUnused(now: number): string {
-    const { use, lacksRanges, lastUrl } = this.supply;
+    const { use, origin, lastUrl } = this.supply;
     if (use.isTooLate)
       return this.explain(
         "too_late",
@@ -193,16 +183,15 @@ export class AnyPlayer extends EventTarget {
         "no_worker",
         `the player reads in a Web Worker, or with a fetch from before this script; for the latter, ${this.workerProblem ?? this.installation.silence}`,
       );
-    if (lacksRanges)
+    if (this.supply.has("lacksRanges"))
       return this.explain(
         "other_stream",
         "the CDN ignores Range, so the viewer's own URLs need viewer_address_parts in the policy",
       );
     if (use.hasTaken) return "the player no longer reads the channel's segments";
-    const [source, origin] = [lastUrl.split("?")[0], this.origin].map((url) => url ?? "unknown");
     return this.explain(
       "other_stream",
-      `the tree has none of its segments: it reads ${source}, and the channel "${this.target.channel}" is ${origin}`,
+      `the tree has none of its segments: it reads ${lastUrl.split("?")[0]}, and the channel "${this.target.channel}" is ${origin ?? "unknown"}`,
     );
   }
 
@@ -223,13 +212,11 @@ export class AnyPlayer extends EventTarget {
   private readonly found = (channel: string): void => {
     if (channel === this.target.channel) return;
     this.target.channel = channel;
-    this.supply.forget();
-    this.viewer.setChannel(channel);
+    this.supply.setChannel(channel);
   };
 
   private readonly joined = (): void => {
     this.isInTree = true;
-    this.supply.use.begin(performance.now());
     this.dispatchEvent(new Event("joined"));
     this.options.onJoined?.();
   };
@@ -272,7 +259,8 @@ export class AnyPlayer extends EventTarget {
       return `Espalier takes no part: ${reason}${reason.endsWith("?") ? "" : "."}`;
     if (placeOf(this.viewer).isAlone)
       return "Espalier has joined, but no link to another viewer opens.";
-    if (this.supply.catalogue.isUnread) return "Espalier has joined, but has nobody to share with.";
+    if (this.supply.pause) return `Espalier has joined, but ${PAUSES[this.supply.pause]}.`;
+    if (this.supply.isUnread) return "Espalier has joined, but has nobody to share with.";
     return this.supply.use.hasTaken
       ? "Espalier takes part."
       : "Espalier has joined, but the player has taken nothing from it yet.";

@@ -3,6 +3,7 @@ import type { Asked, Claim, FromWorker, Interest } from "./messages.js";
 
 /** A worker that has not answered for this long, in ms, is not counted on. */
 const ANSWER_MS = 3_000;
+const OPEN_PORTS = 4;
 
 interface TrustedTypes {
   createPolicy(
@@ -15,6 +16,7 @@ export type Wanted = Pick<Interest, "endings" | "folders">;
 
 export class Installation {
   private answeredAt = -Infinity;
+  private readonly ports: MessagePort[] = [];
 
   constructor(
     private readonly path: string,
@@ -74,7 +76,8 @@ export class Installation {
   tell(wanted: Wanted): void {
     if (Installation.obstacle) return;
     const { port1, port2 } = new MessageChannel();
-
+    // The worker uses the newest port that has reached it.
+    if (this.ports.push(port1) > OPEN_PORTS) this.ports.shift()?.close();
     port1.onmessage = ({ data, ports: [port] }: MessageEvent<FromWorker>) => {
       this.answeredAt = performance.now();
       if (data.type === "asked" && port) this.asked(data, port);

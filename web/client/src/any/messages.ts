@@ -54,7 +54,12 @@ export interface Bytes {
 /** `cdn`: the worker reads from the CDN what it has not got yet. It reports nothing unrelated. */
 export type Reply = Bytes | { readonly type: "wait" | "end" | "cdn"; readonly isUnrelated?: true };
 
-/** `read`: what the CDN has sent, and in how much time. `abort`: no more replies are needed. */
+/** `read`: what the CDN has sent, and in how much time. `abort`: no more replies are needed. Both end the exchange. */
 export type Report =
-  | { readonly type: "read"; readonly body: ArrayBuffer; readonly ms: number }
+  | {
+      readonly type: "read";
+      readonly body: ArrayBuffer;
+      readonly ms: number;
+      readonly isRedirected?: boolean;
+    }
   | { readonly type: "abort" };

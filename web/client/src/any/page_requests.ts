@@ -10,18 +10,16 @@ import { Exchange, type Network } from "./response.js";
 import { counted } from "./traffic.js";
 import { wrapXhr } from "./xhr.js";
 
-/** A viewer that may have what the page requests. */
-export interface Answerer {
-  concerns(url: string): boolean;
-  asked(asked: Asked, port: MessagePort): void;
-}
+type Ask = (asked: Asked, port: MessagePort) => void;
+/** Returns how to ask a viewer for a URL, if it may have it. */
+export type Answerer = (url: string) => Ask | undefined;
 
 export const answerers = new Set<Answerer>();
 let isWrapped = false;
 
-function answererOf(url: string): Answerer | undefined {
+function answererOf(url: string): Ask | undefined {
   const { href } = new URL(url, document.baseURI);
-  return href.endsWith(OWN) ? undefined : [...answerers].find((one) => one.concerns(href));
+  return href.endsWith(OWN) ? undefined : [...answerers].map((one) => one(href)).find(Boolean);
 }
 
 function exchangeFor(
@@ -36,7 +34,7 @@ function exchangeFor(
     if (!answerer) return undefined;
     const request = new Request(input, init);
     if (request.signal.aborted || request.mode === "no-cors" || request.integrity) return undefined;
-    return new Exchange(request, answerer.asked.bind(answerer), network);
+    return new Exchange(request, answerer, network);
   } catch {
     return undefined;
   }

@@ -56,6 +56,7 @@ export class Exchange {
   async fromTree(): Promise<Response | undefined> {
     const first = await this.next();
     this.isUnrelated = first.type === "cdn" && first.isUnrelated === true;
+    if (this.isUnrelated) this.close();
     return first.type === "bytes"
       ? this.response(this.treeBytes(first), head(this.request, first))
       : undefined;
@@ -63,19 +64,37 @@ export class Exchange {
 
   /** Returns the CDN's response, and shows its body to the viewer. */
   async fromCdn(): Promise<Response> {
-    const response = await this.network(this.stop.signal);
+    const response = await this.network(this.stop.signal).catch((error: unknown) => {
+      this.close();
+      throw error;
+    });
+    const { ok, redirected, body } = response;
+    if (ok && body && !redirected) return this.response(this.cdnBytes(body), response);
     // Players must see errors and redirects as they are.
-    if (!response.ok || response.redirected || !response.body) return response;
-    return this.response(this.cdnBytes(response.body, 0), response);
+    if (ok) this.showCopy(response.clone()).catch(this.close);
+    else this.close();
+    return response;
   }
 
+  private async showCopy(response: Response): Promise<void> {
+    const began = performance.now();
+    const body = await response.arrayBuffer();
+    this.report({ type: "read", body, ms: performance.now() - began, isRedirected: true });
+  }
+
+  /** Sends the last message. Browsers keep a port until it is closed. */
   report(report: Report): void {
     this.port.postMessage(report, "body" in report ? [report.body] : []);
+    this.port.close();
   }
+
+  readonly close = (): void => {
+    this.report({ type: "abort" });
+  };
 
   /** Ends the request, also at the CDN. */
   abort(reason?: unknown): void {
-    this.report({ type: "abort" });
+    this.close();
     this.stop.abort(reason);
   }
 
@@ -93,26 +112,34 @@ export class Exchange {
       this.patience = SILENCE_MS.later;
       if (reply === undefined) {
         this.silent?.();
-        this.report({ type: "abort" });
+        this.close();
       }
       if (reply?.type !== "wait") return reply ?? { type: "cdn" };
     }
   }
 
   private async *treeBytes(first: Reply): Chunks {
-    let [reply, sent] = [first, 0];
+    let [reply, sent, last] = [first, 0, new Uint8Array()];
     for (; reply.type === "bytes"; reply = await this.next()) {
       sent += reply.body.byteLength;
+      last = new Uint8Array(reply.body);
       yield* paced(reply);
     }
-    if (reply.type === "end") return;
+    if (reply.type === "end") {
+      this.close();
+      return;
+    }
     const { ok, status, body } = await this.network(this.stop.signal);
     if (!ok || !body) throw new TypeError(`the CDN answers with status ${status}`);
-    yield* this.cdnBytes(body, sent);
+    yield* this.cdnBytes(body, sent, last);
   }
 
   /** Passes a body on, without the bytes that were `sent` before, and reports all of it. */
-  private async *cdnBytes(body: ReadableStream<Uint8Array<ArrayBuffer>>, sent: number): Chunks {
+  private async *cdnBytes(
+    body: ReadableStream<Uint8Array<ArrayBuffer>>,
+    sent = 0,
+    last = new Uint8Array(),
+  ): Chunks {
     const [reader, began] = [body.getReader(), performance.now()];
     const chunks: Uint8Array<ArrayBuffer>[] = [];
     let left = sent;
@@ -122,7 +149,10 @@ export class Exchange {
       if (read.value.length > left) yield read.value.slice(left);
       left = Math.max(0, left - read.value.length);
     }
-    this.report({ type: "read", body: joined(chunks), ms: performance.now() - began });
+    const all = new Uint8Array(joined(chunks));
+    if (last.some((byte, at) => byte !== all[sent - last.length + at]))
+      throw new TypeError("the CDN has another file than the one that was begun");
+    this.report({ type: "read", body: all.buffer, ms: performance.now() - began });
   }
 
   private response(
@@ -133,8 +163,11 @@ export class Exchange {
       start: (stream) => {
         this.failOnAbort(stream);
       },
-      async pull(stream) {
-        const next = await chunks.next();
+      pull: async (stream) => {
+        const next = await chunks.next().catch((error: unknown) => {
+          this.close();
+          throw error;
+        });
         if (next.done) stream.close();
         else stream.enqueue(next.value);
       },

@@ -30,8 +30,9 @@ export class Screen {
   /** Returns why the tree is not needed, or undefined if it may be. Called regularly. */
   look(): string | undefined {
     const now = performance.now();
-    if (!this.element?.isConnected || this.element.currentSrc !== this.source)
-      this.element = undefined;
+    // In picture-in-picture, a video plays on after the page has removed it.
+    const isShown = this.element && (this.element.isConnected || plays(this.element));
+    if (!isShown || this.element?.currentSrc !== this.source) this.element = undefined;
     if (!this.element || now - this.searchedAt > START_MS) this.search(now);
     if (!this.element) return "the page plays no live stream";
     return now - this.since < START_MS ? "the player has just started" : undefined;
@@ -40,7 +41,10 @@ export class Screen {
   /** Selects the widest live stream. If none plays, one that is paused stays. */
   private search(now: number): void {
     this.searchedAt = now;
-    const playing = elementsIn(document).filter(plays);
+    const playing = [this.element, document.pictureInPictureElement]
+      .filter((one) => one instanceof HTMLMediaElement)
+      .concat(elementsIn(document))
+      .filter(plays);
     this.isNative = playing.some(({ currentSrc }) => MANIFEST.test(currentSrc));
     const byScript = playing.filter(
       ({ src, currentSrc, srcObject }) =>

@@ -51,10 +51,18 @@ class Call {
     const get = (): unknown => {
       const body: unknown = Reflect.get(Object.getPrototypeOf(xhr) as object, "response", xhr);
       if (body instanceof ArrayBuffer && restore() && xhr.status < 300)
-        exchange.report({ type: "read", body: body.slice(0), ms: performance.now() - began });
+        exchange.report({
+          type: "read",
+          body: body.slice(0),
+          ms: performance.now() - began,
+          isRedirected: xhr.responseURL !== new URL(this.url, document.baseURI).href,
+        });
       return body;
     };
     signal.addEventListener("abort", restore);
+    signal.addEventListener("abort", exchange.close);
+    // Video.js reads the response in a later task.
+    xhr.addEventListener("loadend", () => setTimeout(exchange.close, 1_000), { signal });
     Reflect.defineProperty(xhr, "response", { get, configurable: true });
   }
 

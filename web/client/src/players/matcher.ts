@@ -102,9 +102,9 @@ export class Matcher {
     this.#evidence = [...this.#evidence, evidence].slice(-MAX_EVIDENCE);
   }
 
-  /** Compares the responses with what is signed by now. Returns whether one was equal. */
-  weigh(track: readonly Descriptor[]): boolean {
-    if (this.#evidence.length === 0) return false;
+  /** Compares the responses with what is signed by now. Returns the last request with equal bytes. */
+  weigh(track: readonly Descriptor[]): Requested | undefined {
+    if (this.#evidence.length === 0) return undefined;
     const [objects, before] = [current(track), this.#pair];
     this.#evidence = this.#evidence.filter((evidence) => {
       const [equal, another] = objects.filter(evidence.equals);
@@ -112,7 +112,7 @@ export class Matcher {
       if (equal && !another) this.#prove(evidence, equal);
       return !equal && !this.#contradicts(evidence.request, objects);
     });
-    return this.#pair !== undefined && this.#pair !== before;
+    return this.#pair === before ? undefined : this.#pair?.request;
   }
 
   /** Records whether a sample agreed with its object. */

@@ -1,37 +1,56 @@
-/** Compares what a player has read with the objects in the tree. */
-import { CHUNK_SIZE } from "../media/limits.js";
+/** Relates a player's responses to the objects in the tree. */
+import { chunkSize, isInParts, type ByteRange, type ObjectKind } from "../media/object.js";
 import { hashOf, type Descriptor } from "../media/statement.js";
 
-/** The length of data from the CDN, and the hashes of its chunks one after the other. */
-export interface Digest {
-  readonly length: number;
-  readonly chunkHashes: Uint8Array;
-}
+/** Larger responses, in bytes, are not compared with parts. */
+const LARGEST_PART = 2_000_000;
 
-/** Returns the digest of a fragment. All bytes are read before the first `await`. */
-export async function digestOf(body: ArrayBuffer): Promise<Digest> {
-  const hashes: Promise<ArrayBuffer | Uint8Array>[] = [];
-  for (let at = 0; at < body.byteLength; at += CHUNK_SIZE) {
-    const chunk = new Uint8Array(body, at, Math.min(CHUNK_SIZE, body.byteLength - at));
-    // Pages without TLS have no WebCrypto.
-    const digest = "subtle" in crypto && crypto.subtle.digest("SHA-256", chunk);
-    hashes.push(digest || Promise.resolve(hashOf(chunk)));
-  }
+/** Returns a test for objects with these bytes. All bytes are read before the first `await`. */
+export async function equalTo(body: ArrayBuffer): Promise<(object: Descriptor) => boolean> {
   const length = body.byteLength;
-  const chunkHashes = new Uint8Array(hashes.length * 32);
-  for (const [index, hash] of (await Promise.all(hashes)).entries())
-    chunkHashes.set(new Uint8Array(hash), index * 32);
-  return { length, chunkHashes };
+  const [segment, part] = await Promise.all([
+    hashes(body, "segment"),
+    length > LARGEST_PART ? [] : hashes(body, "part"),
+  ]);
+  return ({ key, chunkHashes, ...object }) => {
+    const own = key.kind === "part" ? part : segment;
+    const isAsLong = length > 0 && object.length === length;
+    return isAsLong && chunkHashes.every((byte, at) => byte === own[at >> 5]?.[at % 32]);
+  };
 }
 
-export const hasBytes = (object: Descriptor, { length, chunkHashes }: Digest): boolean =>
-  object.length === length &&
-  object.chunkHashes.every((byte, index) => byte === chunkHashes[index]);
+function hashes(body: ArrayBuffer, kind: ObjectKind): Promise<Uint8Array[]> {
+  const [bytes, size] = [new Uint8Array(body), chunkSize(kind)];
+  const all = Array.from({ length: Math.ceil(bytes.length / size) }, async (_, index) => {
+    const chunk = bytes.subarray(index * size, (index + 1) * size);
+    // Pages without TLS have no WebCrypto.
+    if (!("subtle" in crypto)) return hashOf(chunk);
+    return new Uint8Array(await crypto.subtle.digest("SHA-256", chunk));
+  });
+  return Promise.all(all);
+}
 
-/** Whether these are all parts of a segment: together they must be as long, within half a part. */
-export function areAllParts(parts: readonly Descriptor[], segment: Descriptor): boolean {
-  const follow = parts.every(({ key }, index) => key.part === index);
-  const total = parts.reduce((sum, { durationMs }) => sum + durationMs, 0);
-  const longest = Math.max(0, ...parts.map(({ durationMs }) => durationMs));
-  return follow && parts.length > 0 && total + longest / 2 >= segment.durationMs;
+/** The objects that make up a response, as far as they are signed. */
+export interface Pieces {
+  readonly known: readonly Descriptor[];
+  readonly areAll: boolean;
+}
+
+/** Returns the objects for a request. A segment in parts consists of them, and may still grow. */
+export function piecesOf(
+  found: Descriptor,
+  range: ByteRange | undefined,
+  track: readonly Descriptor[],
+): Pieces {
+  const { epoch, sequence, kind } = found.key;
+  const isWholeFile = kind === "segment" || (found.byteRange !== undefined && !range);
+  if (!isInParts(found.key.track) || !isWholeFile) return { known: [found], areAll: true };
+  const all = track.filter(({ key }) => key.epoch === epoch && key.sequence === sequence);
+  const parts = all.filter(({ key }) => key.kind === "part");
+  const known = parts.filter(({ key }, index) => key.part === index);
+  const durations = known.map(({ durationMs }) => durationMs);
+  // Together, the parts must be as long as their segment, within half a part.
+  const total = durations.reduce((sum, ms) => sum + ms, Math.max(0, ...durations) / 2);
+  const whole = all.find(({ key }) => key.kind === "segment")?.durationMs ?? Infinity;
+  return { known, areAll: known.length === parts.length && total >= whole };
 }

@@ -1,10 +1,12 @@
 /**
- * Finds out whether a viewer's own address has the bytes of an object in the tree.
+ * Finds out whether a viewer's own URL has the bytes of an object in the tree.
  *
- * Equal bytes of earlier segments prove nothing about this one: a regional window or an advertisement
- * can begin under the same names. So both ends of the segment are read from the viewer's address.
+ * Equal bytes of earlier segments prove nothing about this one: a regional window or an ad
+ * can begin under the same names. So both ends of the segment are read from the viewer's URL.
  */
 import type { Descriptor } from "../media/statement.js";
+import type { PlayerRequest } from "./delivery.js";
+import { requestRange } from "./requests.js";
 
 /** How many bytes are compared at the beginning, where headers come first, and at the end. */
 const HEAD = 2_048;
@@ -20,21 +22,18 @@ export class Samples {
   #bytes: Uint8Array[] | undefined;
 
   constructor(
-    { length, byteRange }: Pick<Descriptor, "length" | "byteRange">,
-    request: (init: RequestInit) => Promise<Response>,
+    { length }: Pick<Descriptor, "length">,
+    request: Pick<PlayerRequest, "send" | "range">,
   ) {
     // A longer file answers with one byte more.
     this.#ranges = [
       [0, Math.min(HEAD, length)],
-      [Math.max(0, length - TAIL), byteRange ? length : length + 1],
+      [Math.max(0, length - TAIL), request.range ? length : length + 1],
     ];
-    const offset = byteRange?.offset ?? 0;
-    const reads = this.#ranges.map(async ([from, to]) => {
-      const headers = { Range: `bytes=${offset + from}-${offset + to - 1}` };
-      const answer = await request({ headers, signal: this.#stop.signal });
-      this.lacksRanges ||= answer.status === 200;
-      if (answer.status !== 206) throw new Error(`status ${answer.status}`);
-      return new Uint8Array(await answer.arrayBuffer());
+    const reads = this.#ranges.map(async (range) => {
+      const answer = await requestRange(request, range, this.#stop.signal);
+      this.lacksRanges ||= !answer;
+      return new Uint8Array((await answer?.arrayBuffer()) ?? []);
     });
     this.done = Promise.all(reads)
       .catch(() => [])

@@ -36,14 +36,19 @@ export class Use {
     [this.takenAt, this.missed, this.hasTaken] = [now, 0, true];
   }
 
+  /** Records a request. The time in which the player made none, as while a laptop sleeps, is no miss. */
+  asked(now: number): void {
+    if (!this.left && this.missed === 0 && now - this.askedAt > this.patience) this.takenAt = now;
+    this.askedAt = now;
+  }
+
+  private get patience(): number {
+    return this.segmentMs * PATIENCE.segments + PATIENCE.ms;
+  }
+
   matched(now: number): void {
     this.matchedAt = now;
     this.missed += 1;
-  }
-
-  /** Leaves at once, because the tree cannot help. */
-  giveUp(now: number): void {
-    this.left = { at: now, pause: TRY_AGAIN_MS.long, mayReturn: false };
   }
 
   /** Brings the next try forward, because an advertisement may have ended. */
@@ -56,7 +61,7 @@ export class Use {
     this.latest = [...this.latest, isLate ? bytes : -bytes].slice(-JUDGED);
     if (this.latest.length < JUDGED || this.latest.reduce((sum, one) => sum + one) <= 0) return;
     [this.latest, this.isTooLate] = [[], true];
-    this.giveUp(now);
+    this.left = { at: now, pause: TRY_AGAIN_MS.long, mayReturn: false };
   }
 
   /** Whether a player that loads a stream would have made a request since this time. */
@@ -64,9 +69,14 @@ export class Use {
     return now - at > this.segmentMs * 1.5 + 1_000;
   }
 
+  /** Whether the player has taken nothing, although there was time for a segment. */
+  hasFoundNothing(now: number): boolean {
+    return !this.hasTaken && this.isLongAgo(this.takenAt, now);
+  }
+
   /** Whether the player's requests do not pass the page's wrappers or the worker. */
   isUnseen(now: number): boolean {
-    return !this.hasTaken && this.isLongAgo(Math.max(this.askedAt, this.takenAt), now);
+    return this.hasFoundNothing(now) && this.isLongAgo(this.askedAt, now);
   }
 
   /**
@@ -74,7 +84,7 @@ export class Use {
    * first request for it. If the tree had other bytes under the same names, only another try can tell.
    */
   isNeeded(now: number, isInTree: boolean): boolean {
-    if (isInTree && now - this.takenAt > this.segmentMs * PATIENCE.segments + PATIENCE.ms)
+    if (isInTree && now - this.takenAt > this.patience)
       this.left ??= {
         at: now,
         pause: this.hasTaken ? TRY_AGAIN_MS.short : TRY_AGAIN_MS.long,

@@ -1,0 +1,86 @@
+/** Passes the page's requests for segments to the supply, from the wrappers or the service worker. */
+import type { ByteRange } from "../media/object.js";
+import type { MasterTrack } from "../media/statement.js";
+import type { EspalierOptions } from "../options.js";
+import { sendsCookies } from "../players/requests.js";
+import { Supply } from "../players/supply.js";
+import type { Wanted } from "./installation.js";
+import { OWN, isOfInterest, type Asked, type Report } from "./messages.js";
+
+/** Headers that say nothing about the viewer. */
+const GENERAL = /^(range|cmcd-.*|if-.*|accept.*|user-agent|sec-.*|referer|cache-control|pragma)$/;
+/** The usual endings of segments. */
+const ENDINGS = [".ts", ".m4s", ".mp4", ".m4a", ".m4v", ".aac", ".cmfv", ".cmfa", ".webm"];
+/** How long a request's port stays open for a report, in ms. Older workers do not always send one. */
+const REPORT_MS = 60_000;
+
+export class Intake {
+  readonly supply: Supply;
+  /** The player's last request for the channel. */
+  private model: Asked | undefined;
+
+  constructor(
+    options: EspalierOptions,
+    /** Returns how long the player's buffer lasts, in ms. */
+    private readonly buffer: () => number,
+  ) {
+    this.supply = new Supply(options, (url, init) => send(url, init, this.model));
+  }
+
+  /** How requests for segments are recognized. */
+  get places(): Wanted {
+    const [{ tracks }, endings, folders] = [this.supply, new Set(ENDINGS), new Set<string>()];
+    for (const { uri } of tracks.all.flatMap((track) => tracks.objects(track).slice(-1))) {
+      const ending = /\.\w+$/.exec(new URL(uri).pathname)?.[0];
+      if (ending === undefined) folders.add(new URL(".", uri).href);
+      else endings.add(ending);
+    }
+    return { endings: [...endings], folders: [...folders] };
+  }
+
+  /** Notes a request of the page. Returns how to ask for it, if it may be for the channel. */
+  take(url: string): ((asked: Asked, port: MessagePort) => void) | undefined {
+    const track = isOfInterest(this.places, url) ? this.supply.requested(url) : undefined;
+    return track && this.answer.bind(this, track);
+  }
+
+  private answer(track: MasterTrack, asked: Asked, port: MessagePort): void {
+    const { url, headers, credentials } = (this.model = asked);
+    const request = {
+      url,
+      range: rangeOf(new Headers(headers).get("Range")),
+      hasCredentials:
+        sendsCookies(url, credentials) || headers.some(([name]) => !GENERAL.test(name)),
+      deadline: this.buffer,
+      send: (init: RequestInit) => send(url, init, asked),
+    };
+    const pending = this.supply.deliver(track, request, (reply) => {
+      port.postMessage(reply, reply.type === "bytes" ? [reply.body] : []);
+    });
+    const close = (): void => {
+      clearTimeout(timer);
+      pending.cancel();
+      port.close();
+    };
+    const timer = setTimeout(close, REPORT_MS);
+    port.onmessage = ({ data }: MessageEvent<Report>) => {
+      close();
+      if (data.type === "read") pending.fetched(data.body, data.ms, data.isRedirected ?? false);
+    };
+  }
+}
+
+/** Sends a request with the headers and cookies of the player's one, if that went to the same host. */
+function send(url: string, init: RequestInit, model: Asked | undefined): Promise<Response> {
+  if (!model || new URL(model.url).origin !== new URL(url).origin) return fetch(url + OWN, init);
+  const headers = new Headers(init.headers);
+  for (const [name, value] of model.headers) if (!GENERAL.test(name)) headers.set(name, value);
+  return fetch(url + OWN, { ...init, headers, credentials: model.credentials });
+}
+
+/** Parses a `Range` header. One that has no end, or several ranges, matches no object. */
+function rangeOf(header: string | null): ByteRange | undefined {
+  if (header === null) return undefined;
+  const [, first, last] = /^bytes=(\d+)-(\d+)$/.exec(header) ?? [];
+  return { offset: Number(first), length: Number(last) - Number(first) + 1 };
+}

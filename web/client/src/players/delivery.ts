@@ -1,0 +1,171 @@
+/**
+ * Answers one request of the player with verified bytes, or lets it go to the CDN. Times are in ms.
+ *
+ * An object that is not signed yet is awaited for as long as the player can wait. After that, the engine
+ * has the deadline, and decides when to ask the CDN.
+ */
+import type { Reply } from "../any/messages.js";
+import type { Espalier } from "../espalier.js";
+import { isInParts } from "../media/object.js";
+import type { Descriptor } from "../media/statement.js";
+import type { Match, Matcher, Requested } from "./matcher.js";
+import { piecesOf } from "./objects.js";
+import type { Rate, Rung } from "./rate.js";
+import { Samples } from "./samples.js";
+
+/** How much buffer must be left when the CDN is asked, apart from the time for the request. */
+const RESERVE_MS = 500;
+/**
+ * How long a player may wait, in durations of the object. It takes the wait for a slow connection, so
+ * there is less time if it could switch down. If the CDN has not helped by `late`, it is one.
+ */
+const LONGEST = { fixed: 2, adaptive: 0.6, late: 1 };
+/** The shortest of these limits. Players request parts before they exist. */
+const LEAST_LIMIT_MS = 1_000;
+/** The request goes to the CDN if the engine makes no progress for this long. */
+const WATCHDOG_MS = { part: 1_500, segment: 6_000 };
+/** How many bytes must overlap where the CDN continues a response. */
+const TAIL = 256;
+
+export interface PlayerRequest extends Requested {
+  /** Returns the time until the player needs the response. */
+  readonly deadline: () => number;
+  /** Sends a request for the same URL, as the player would. */
+  readonly send: (init: RequestInit) => Promise<Response>;
+  /** Whether the player is told how long the response took, so that it need not be paced. */
+  readonly isTimeReported?: boolean;
+}
+
+/** What a delivery needs to know of the request's track. */
+export interface Source {
+  readonly viewer: Pick<Espalier, "isUnreadable" | "loaded" | "readFrom" | "want">;
+  readonly matcher: Matcher;
+  readonly rate: Rate;
+  readonly rung: Rung;
+  readonly objects: () => readonly Descriptor[];
+  /** Whether the tree delivers the track. Otherwise only what is in memory can be served. */
+  readonly flows: () => boolean;
+}
+
+/** `late` and `cdn` both leave the rest to the CDN. After `late`, the connection is in doubt. */
+export type Outcome = "end" | "cdn" | "late";
+
+export class Delivery {
+  match: Match;
+  samples: Samples | undefined;
+  /** How many bytes the player has got, and the last of them. */
+  sent = 0;
+  tail = new Uint8Array();
+  /** The present piece: its number, how much of it has arrived and was sent, and since when. */
+  #piece = { index: 0, loaded: -1, sent: 0, wantedAt: 0, movedAt: 0 };
+  /** Since when the player waits for that piece, and until when it is busy with what was sent. */
+  #since: number;
+  #pacedUntil = 0;
+
+  constructor(
+    private readonly source: Source,
+    private readonly request: PlayerRequest,
+    private readonly reply: (reply: Reply) => void,
+    now: number,
+  ) {
+    this.#since = now;
+    this.match = source.matcher.match(request, source.objects());
+  }
+
+  /** Sends what has arrived. Called after each publication and regularly, until it has an outcome. */
+  step(now: number): Outcome | undefined {
+    const { request, source } = this;
+    if (this.match.verdict === "wait") this.match = source.matcher.match(request, source.objects());
+    const { verdict, object } = this.match;
+    if (!object || verdict === "wait") return this.#waitAfter(object, now);
+    const { known, areAll } = piecesOf(object, request.range, source.objects());
+    if (verdict === "sample" && !(areAll && known[0] === object)) return "cdn";
+    const total = areAll ? known.reduce((sum, { length }) => sum + length, 0) : undefined;
+    for (const piece of known.slice(this.#piece.index)) {
+      const outcome = this.#want(piece, now) ? this.#send(piece, total, now) : "cdn";
+      if (outcome !== "end") return outcome;
+      this.#piece = { ...this.#piece, index: this.#piece.index + 1, loaded: -1, sent: 0 };
+      this.#since = now;
+    }
+    return areAll ? "end" : this.#waitAfter(known.at(-1), now);
+  }
+
+  #waitAfter(newest: Descriptor | undefined, now: number): "cdn" | undefined {
+    return newest && this.source.flows() && this.#timeLeft(newest, now) > 0 ? undefined : "cdn";
+  }
+
+  /** Tells the engine the deadline of a new piece. Returns whether the piece may still come. */
+  #want(piece: Descriptor, now: number): boolean {
+    const { viewer, rate, flows } = this.source;
+    const [state, loaded] = [this.#piece, viewer.loaded(piece.key)];
+    const isNew = state.loaded < 0;
+    if (loaded > state.loaded) [state.loaded, state.movedAt] = [loaded, now];
+    const isHeld = loaded === piece.length;
+    if (piece.isUnread || (!isHeld && (!flows() || viewer.isUnreadable(piece.key)))) return false;
+    if (!isNew) return now - state.movedAt < WATCHDOG_MS[isPart(piece) ? "part" : "segment"];
+    state.wantedAt = now;
+    if (this.match.verdict === "sample") this.samples = new Samples(piece, this.request);
+    // The engine allows for the time that the CDN needs.
+    const patience = this.#timeLeft(piece, now) + rate.timeFor(piece) + RESERVE_MS;
+    const within = Math.min(this.request.deadline(), isHeld || isPart(piece) ? Infinity : patience);
+    return viewer.want(piece.key, within) || isHeld;
+  }
+
+  #send(piece: Descriptor, total: number | undefined, now: number): Outcome | undefined {
+    const { viewer, matcher, rung } = this.source;
+    const [state, { samples }] = [this.#piece, this];
+    const isHeld = state.loaded === piece.length;
+    if (isHeld && samples?.haveArrived === false)
+      return this.#timeLeft(piece, now) > 0 ? undefined : "cdn";
+    // A player that could switch down watches the progress.
+    const isWatched = rung.lower !== undefined && !isPart(piece);
+    const body = (isHeld || (isWatched && !samples)) && viewer.readFrom(piece.key, state.sent);
+    if (body && samples) {
+      const isEqual = samples.confirm(body);
+      if (samples.lacksRanges) matcher.lacksRanges = true;
+      else matcher.sampled(this.request, piece, isEqual);
+      if (!isEqual) return "cdn";
+    }
+    if (body) {
+      state.sent += body.byteLength;
+      this.sent += body.byteLength;
+      this.tail = new Uint8Array(body.slice(-TAIL));
+      this.reply({ type: "bytes", body, total, ms: this.#pace(piece, body.byteLength, now) });
+    }
+    if (state.sent === piece.length) return "end";
+    return isWatched && now - state.wantedAt > this.#limit(piece, "late") ? "late" : undefined;
+  }
+
+  /** Returns how long the latest bytes should take, so that the piece takes as long as from the CDN. */
+  #pace(piece: Descriptor, bytes: number, now: number): number {
+    const { rate, rung } = this.source;
+    const [ms, { sent, wantedAt }] = [rate.timeFor(piece), this.#piece];
+    if (this.request.isTimeReported) {
+      const isSlow = isPart(piece) && now - wantedAt > this.#limit(piece, "late");
+      return isSlow ? now - wantedAt : (ms * bytes) / piece.length;
+    }
+    if ((rung.lower ?? rung.better) === undefined) return 0;
+    const [from, due] = [Math.max(now, this.#pacedUntil), this.#since + (ms * sent) / piece.length];
+    // Pacing must not cause a stall.
+    this.#pacedUntil = Math.max(from, Math.min(due, now + this.request.deadline() / 2));
+    return this.#pacedUntil - from;
+  }
+
+  #limit({ durationMs }: Descriptor, kind: keyof typeof LONGEST): number {
+    const { isTimeReported, deadline } = this.request;
+    // A player that does not notice the wait can use half of its buffer.
+    const unnoticed = isTimeReported ? deadline() * LONGEST[kind] * 0.7 : 0;
+    return Math.max(durationMs * LONGEST[kind], LEAST_LIMIT_MS, unnoticed);
+  }
+
+  /** Returns how long the tree may still take for an object like this one. */
+  #timeLeft(object: Descriptor, now: number): number {
+    const { rate, rung } = this.source;
+    const fromCdn = Math.min(rate.timeFor(object), object.durationMs / 2);
+    const hurries = !this.request.isTimeReported && !isPart(object) && rate.isClimbing(rung, now);
+    const limit = hurries ? fromCdn : this.#limit(object, rung.lower ? "adaptive" : "fixed");
+    return Math.min(this.request.deadline() - fromCdn - RESERVE_MS, this.#since + limit - now);
+  }
+}
+
+const isPart = ({ key }: Descriptor): boolean => isInParts(key.track);

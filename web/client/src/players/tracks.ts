@@ -1,0 +1,136 @@
+/**
+ * Knows the channel's tracks, and finds the one that a URL belongs to by examples: the signed URLs,
+ * those that the player has taken from the tree, and else those in the track's playlist.
+ */
+import { PARTS_INDEX } from "../media/limits.js";
+import type { Descriptor, MasterHeader, MasterTrack } from "../media/statement.js";
+import type { Requested } from "./matcher.js";
+import type { Rung } from "./rate.js";
+import type { Urls } from "./urls.js";
+
+/** How many fields of the file name may differ. Dates and hours change now and then. */
+const MOST_IN_NAME = 2;
+/** How many URLs of each source serve as examples. */
+const EXAMPLES = 12;
+
+export interface Identified {
+  readonly track: MasterTrack;
+  /** Whether the URL differs from the examples only where they differ from each other. */
+  readonly isExact: boolean;
+}
+
+export class Tracks {
+  master: MasterHeader | undefined;
+  /** By the name of a track. */
+  readonly #listed = new Map<string, string[][]>();
+  readonly #signed = new Map<string, string[][]>();
+  readonly #taken = new Map<string, string[]>();
+  readonly #reads = new Map<string, Promise<unknown>>();
+
+  constructor(
+    private readonly urls: Urls,
+    private readonly descriptors: (index: number) => readonly Descriptor[],
+    private readonly request: (url: string) => Promise<Response>,
+  ) {}
+
+  get all(): readonly MasterTrack[] {
+    return this.master?.tracks ?? [];
+  }
+
+  /** Returns a track's descriptors: those of its parts, or of its whole segments if they are newer. */
+  objects({ index }: MasterTrack): readonly Descriptor[] {
+    const [whole, parts] = [this.descriptors(index), this.descriptors(index + PARTS_INDEX)];
+    return whole.length > 0 ? whole : parts;
+  }
+
+  rung({ kind, bandwidthBps: own }: MasterTrack): Rung {
+    const variants = this.all.filter((track) => track.kind === "variant" && kind === "variant");
+    const all = variants.map(({ bandwidthBps }) => bandwidthBps).sort((one, other) => one - other);
+    return { own, lower: all.findLast((bps) => bps < own), better: all.find((bps) => bps > own) };
+  }
+
+  /** Estimates how far a request is behind the newest segment, in ms, or returns NaN. */
+  behindMs(track: MasterTrack, { url, dateMs = NaN }: Requested, found?: Descriptor): number {
+    const segments = this.objects(track).filter(({ key }) => key.kind === "segment");
+    const [before, newest] = segments.slice(-2);
+    if (!before || !newest) return NaN;
+    if (found) return Number(newest.key.sequence - found.key.sequence) * newest.durationMs;
+    const steps = (uri: string): number => {
+      const last = this.urls.differences(uri, newest.uri).findLast((it) => it.field.endsWith("#"));
+      return last ? Number(last.other) - Number(last.own) : 0;
+    };
+    const byName = (steps(url) / steps(before.uri)) * before.durationMs;
+    return Number.isFinite(byName) ? byName : (newest.programDateTimeMs ?? NaN) - dateMs;
+  }
+
+  /** Records that a URL of the player had the bytes of a track's object. */
+  taken({ name }: MasterTrack, url: string): void {
+    this.#taken.set(name, [...(this.#taken.get(name) ?? []), url].slice(-EXAMPLES));
+  }
+
+  /** Returns the track whose examples are most like a URL, unless there is none or several. */
+  known(url: string): Identified | undefined {
+    const distances = this.all.map((track) =>
+      Math.min(...this.#examples(track).map((examples) => this.#distance(url, examples))),
+    );
+    const least = Math.min(...distances);
+    const [track, another] = this.all.filter((_, at) => distances[at] === least);
+    const isClear = least === 0 || (least < Infinity && !another);
+    return track && isClear ? { track, isExact: least === 0 } : undefined;
+  }
+
+  /** Reads the playlists of tracks without examples until one fits, and returns {@link known}. */
+  async search(url: string): Promise<Identified | undefined> {
+    for (const track of this.all)
+      if (!this.#signed.has(track.name) && !this.known(url)?.isExact) await this.#load(track);
+    return this.known(url);
+  }
+
+  #examples(track: MasterTrack): string[][] {
+    const { name, index } = track;
+    const newest = [index, index + PARTS_INDEX].flatMap((one) => this.descriptors(one).slice(-64));
+    const signed = ["segment", "part"].map((kind) =>
+      newest.flatMap(({ key, uri }) => (key.kind === kind ? uri : [])).slice(-EXAMPLES),
+    );
+    // They are kept for the time in which the viewer receives another track, or none.
+    if (new Set(signed[0]).size > 1) this.#signed.set(name, signed);
+    const kept = [this.#signed, this.#listed].flatMap((source) => source.get(name) ?? []);
+    return [...kept, this.#taken.get(name) ?? []];
+  }
+
+  #distance(url: string, examples: readonly string[]): number {
+    const last = examples.at(-1);
+    if (last === undefined) return Infinity;
+    const fields = (one: string): string[] =>
+      this.urls.differences(one, last).map((it) => it.field);
+    const varying = new Set(examples.flatMap(fields));
+    const misfits = fields(url).filter((field) => !varying.has(field));
+    const inName = misfits.filter((field) => field.startsWith("."));
+    return inName.length > MOST_IN_NAME ? Infinity : misfits.length;
+  }
+
+  #load({ name, uri }: MasterTrack): Promise<unknown> {
+    // The examples from an MPD change with its programme.
+    const key = name + new URL(uri).hash;
+    const read =
+      this.#reads.get(key) ??
+      this.#read(uri)
+        .catch(() => [])
+        .then((urls) => this.#listed.set(name, urls));
+    this.#reads.set(key, read);
+    return read;
+  }
+
+  async #read(uri: string): Promise<string[][]> {
+    // The signer puts examples into the URL of a track that comes from an MPD.
+    const given = new URLSearchParams(new URL(uri).hash.slice(1)).getAll("example");
+    if (given.length > 0) return [given];
+    const answer = await this.request(uri);
+    const text = answer.ok ? await answer.text() : "";
+    const found = (expression: RegExp): string[] =>
+      [...text.matchAll(expression)]
+        .slice(-EXAMPLES)
+        .map(([, url = ""]) => new URL(url.trim(), answer.url || uri).href);
+    return [found(/^([^#\s].*)$/gm), found(/^#EXT-X-PART:.*?URI="([^"]*)"/gm)];
+  }
+}

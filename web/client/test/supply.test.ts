@@ -1,0 +1,159 @@
+/** Tests how a player's requests are answered, and what the viewer receives for them. */
+import { expect, test, vi } from "vitest";
+import { PARTS_INDEX } from "../src/media/limits.js";
+import { joined } from "../src/players/joined.js";
+import { CDN, LENGTH, bytesOf, pass, tree, urlOf } from "./tree.js";
+
+const LADDER = [250_000, 500_000];
+/** At this rate, a segment takes 200 ms. */
+const FAST = LENGTH * 40;
+
+test("a segment that is not signed yet is awaited, and the engine gets its deadline", async () => {
+  const { ask, sign, hold, viewer } = tree();
+  const { replies } = ask(urlOf(36), { buffer: 3_000 });
+  await pass(500);
+  const key = sign(36);
+  await pass(100);
+  expect(viewer.want).toHaveBeenCalledExactlyOnceWith(key, 2_500);
+  expect(replies).toEqual([]);
+  hold(key);
+  await pass(0);
+  expect(replies).toMatchObject([{ type: "bytes", ms: 0, total: LENGTH }, { type: "end" }]);
+});
+
+test.each([
+  ["as long as from the CDN", 0, 6_000, 200],
+  ["no longer because it has waited", 150, 6_000, 50],
+  ["less time if the buffer is short", 0, 100, 50],
+])("for an adaptive player, a segment takes %s", async (_, wait, buffer, ms) => {
+  const { ask, sign, hold, measure } = tree(LADDER);
+  measure(FAST);
+  const key = sign(36, 1);
+  const { replies } = ask(urlOf(36, 1), { buffer });
+  await pass(wait);
+  hold(key);
+  await pass(0);
+  expect(replies).toMatchObject([{ type: "bytes", ms }, { type: "end" }]);
+});
+
+test.each([
+  ["unsigned, without a buffer", [500_000], urlOf(36), 0, 0],
+  ["unsigned, with a short buffer", [500_000], urlOf(36), 2_000, 1_300],
+  ["unsigned", [500_000], urlOf(36), 6_000, 4_000],
+  ["unsigned, with a lower rendition", LADDER, urlOf(36, 1), 6_000, 1_200],
+  ["unsigned, while the player switches up", LADDER, urlOf(36), 6_000, 200],
+  ["signed, but stuck", [500_000], urlOf(35), 2_000, 6_000],
+  ["an ad", [500_000], `${CDN}/ad-36.m4s`, 6_000, 0],
+])("a segment that is %s goes to the CDN in time", async (_, bitrates, url, buffer, after) => {
+  const { ask, measure } = tree(bitrates);
+  measure(FAST);
+  const { replies } = ask(url, { buffer });
+  if (after > 0) await pass(after - 1);
+  expect(replies).toEqual([]);
+  await pass(1);
+  expect(replies).toEqual([{ type: "cdn" }]);
+});
+
+test.each([
+  ["the viewer has left", (it: any) => (it.viewer.counters = undefined)],
+  ["the engine cannot fetch it", (it: any) => (it.viewer.isUnreadable = () => true)],
+  ["the signer is silent", (it: any) => it.publish({ type: "bypass", track: "v0", active: true })],
+])("a request stops waiting if %s", async (_, happen) => {
+  const it = tree();
+  const { replies } = it.ask(urlOf(35));
+  await pass(300);
+  happen(it);
+  await pass(100);
+  expect(replies).toEqual([{ type: "cdn" }]);
+  expect(it.viewer.playerFetches).toHaveBeenCalledOnce();
+});
+
+test("when the connection collapses, the tree stops and the CDN sends only the rest", async () => {
+  const { ask, sign, hold, measure, received, cdn } = tree(LADDER);
+  measure(FAST);
+  hold(sign(36, 1), LENGTH / 2);
+  const answer = cdn.getMockImplementation()!;
+  cdn.mockImplementation(
+    (...all) => new Promise((done) => setTimeout(done, 2_000, answer(...all))),
+  );
+  const { replies } = ask(urlOf(36, 1));
+  await pass(500);
+  expect([received(), replies.length]).toEqual(["v1", 1]);
+  await pass(1_600);
+  expect(received()).toBe("*none");
+  await pass(2_000);
+  expect(cdn.mock.calls.map(([, init]) => init.headers.Range)).toEqual(["bytes=61184-122879"]);
+  expect(replies.pop()).toEqual({ type: "end" });
+  const body = joined(replies.map(({ body }) => new Uint8Array(body)));
+  expect(Buffer.from(body).equals(bytesOf(36))).toBe(true);
+  expect(received()).toBe("*none");
+  measure(FAST);
+  expect(received()).toBe("v1");
+});
+
+test("a response is not continued from another file", async () => {
+  const { ask, sign, hold, measure, cdn } = tree(LADDER);
+  measure(FAST);
+  hold(sign(36, 1), LENGTH / 2);
+  cdn.mockResolvedValue(new Response(bytesOf(7).slice(LENGTH / 2 - 256), { status: 206 }));
+  const { replies } = ask(urlOf(36, 1));
+  await pass(2_200);
+  expect(replies.map(({ type }) => type)).toEqual(["bytes", "cdn"]);
+});
+
+test("the viewer receives live for a player 30 s behind, but not after a rewind of 60 s", async () => {
+  const { ask, supply, received } = tree();
+  const seen = [];
+  for (const sequence of [20, 20, 20, 5, 5, 5, 34]) {
+    ask(urlOf(sequence));
+    await pass(5_000);
+    seen.push(received());
+    expect(supply.use.isNeeded(performance.now(), true)).toBe(true);
+  }
+  expect(seen).toEqual(["v0", "v0", "v0", "*none", "*none", "*none", "v0"]);
+});
+
+test("a segment that grows is sent part by part", async () => {
+  const { ask, sign, hold, objects } = tree();
+  ask(urlOf(35)).cancel();
+  objects.length = 0;
+  const part = (sequence: number, part: number) =>
+    sign(sequence, 0, {
+      key: { track: PARTS_INDEX, kind: "part", part },
+      durationMs: 1_000,
+      byteRange: { offset: part * LENGTH, length: LENGTH },
+    });
+  for (const key of [part(36, 0), part(36, 1), part(37, 0)]) hold(key);
+  const { replies } = ask(urlOf(37));
+  await pass(900);
+  expect(replies.splice(0)).toMatchObject([{ type: "bytes", total: undefined }]);
+  hold(part(37, 1));
+  await pass(10);
+  expect(replies.splice(0)).toMatchObject([{ type: "bytes" }]);
+  sign(37, 0, { key: { track: PARTS_INDEX }, length: 0 });
+  await pass(0);
+  expect(replies).toEqual([{ type: "end" }]);
+});
+
+test("after steering, samples confirm each segment, and the engine uses the player's CDN", async () => {
+  const { ask, sign, hold, supply, cdn, engineFetches } = tree();
+  const other = (sequence: number) => urlOf(sequence).replace("cdn.", "other.");
+  ask(other(35)).fetched(bytesOf(35).buffer, 10, false);
+  await vi.waitUntil(() => supply.use.hasTaken);
+  hold(sign(36));
+  const { replies } = ask(other(36));
+  await pass(100);
+  expect(replies.map(({ type }) => type)).toEqual(["bytes", "end"]);
+  await engineFetches(urlOf(37), {});
+  expect(cdn.mock.calls.map(([url]) => url)).toEqual([36, 36, 37].map(other));
+});
+
+test("a viewer with a cookie and bytes of its own gets nothing from the tree, and leaves", async () => {
+  const { ask, sign, hold, viewer } = tree();
+  hold(sign(36));
+  const { replies, fetched } = ask(urlOf(36), { hasCredentials: true });
+  await pass(0);
+  expect(replies).toEqual([{ type: "cdn" }]);
+  fetched(bytesOf(36).fill(0, 70_000, 70_001).buffer, 10, false);
+  await vi.waitFor(() => expect(viewer.closeAsMarked).toHaveBeenCalled());
+});

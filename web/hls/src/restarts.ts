@@ -1,0 +1,61 @@
+/**
+ * Loads the stream again where hls.js alone would stop for good: when a restarted packager counts from
+ * the beginning, and when the channel's origin has moved and the old URL fails.
+ */
+import type Hls from "hls.js";
+import type { LevelDetails } from "hls.js";
+import { classOf } from "./presence.js";
+
+/** The least time between two reloads, in ms. */
+const PAUSE_MS = 5_000;
+
+/** `origin` returns the channel's URL while the player shows the channel, and a node has named it. */
+export function followRestarts(
+  hls: Hls,
+  origin: () => string | undefined,
+  moves: (url: string) => void,
+): void {
+  const { Events } = classOf(hls);
+  const newest = new WeakMap<object, LevelDetails>();
+  let [reloadedAt, wasAtOrigin] = [-Infinity, false];
+  const reload = (url: string | null): void => {
+    if (!url || !origin() || performance.now() < reloadedAt + PAUSE_MS) return;
+    reloadedAt = performance.now();
+    // hls.js is still handling the playlist.
+    queueMicrotask(() => {
+      const { media } = hls;
+      const plays = media && !media.paused;
+      if (hls.url === null) return;
+      moves(url);
+      hls.loadSource(url);
+      if (!hls.config.autoStartLoad) hls.startLoad();
+      if (plays) media.play().catch(() => undefined);
+    });
+  };
+  const loaded = (playlist: object, details: LevelDetails): void => {
+    const before = newest.get(playlist);
+    wasAtOrigin ||= hls.url === origin();
+    if (before?.live && beginsAgain(before, details)) reload(hls.url);
+    else if (!before || details.endSN > before.endSN) newest.set(playlist, details);
+  };
+  hls.on(Events.LEVEL_LOADED, (_, { levelInfo, details }) => {
+    loaded(levelInfo, details);
+  });
+  hls.on(Events.AUDIO_TRACK_LOADED, (_, { track, details }) => {
+    loaded(track, details);
+  });
+  hls.on(Events.ERROR, (_, { details, context, response, fatal }) => {
+    if (!/^(level|audioTrack)(Load|Parsing)/.test(details)) return;
+    if (wasAtOrigin && origin() !== hls.url) reload(origin() ?? null);
+    // A restarted packager refuses to wait for a segment far ahead, and may list other names.
+    else if (context?.deliveryDirectives && response?.code === 400) reload(hls.url);
+    else if (fatal && details.includes("Parsing")) reload(hls.url);
+  });
+}
+
+/** Whether a playlist counts anew. An outdated cache has lower numbers too, but not for long. */
+export function beginsAgain(before: LevelDetails, now: LevelDetails): boolean {
+  if (now.endSN >= before.endSN) return false;
+  const [old, date] = [before, now].map(({ fragments }) => fragments.at(-1)?.programDateTime);
+  return old && date ? date > old : before.age > 3 * before.targetduration;
+}
