@@ -17,16 +17,6 @@ test("one fast download raises the estimate, and two slow ones lower it", () => 
   expect(rates.map(({ bps }) => bps)).toEqual([2e7, 2e7, 1e6]);
 });
 
-test("peers raise the estimate with two fast objects in a row, and never lower it", () => {
-  const rate = measured(1e6);
-  const estimates = [4_000, 100, 4_000, 100, 100].map((ms, n) => {
-    rate.arrived(`${n}`, 0, false, 0);
-    rate.arrived(`${n}`, 125_000, true, ms);
-    return rate.bps;
-  });
-  expect(estimates).toEqual([1e6, 1e6, 1e6, 1e6, 1e7]);
-});
-
 test.each([
   [{ own: 2_000_000 }, 1e6, true, true],
   [LOWEST, 3e5, false, true],
@@ -45,9 +35,11 @@ test("small probes go on only while a better rendition is out of reach", () => {
   const rate = measured(1.5e6);
   expect([7_000, 8_000, 9_000].map((now) => rate.probe(MIDDLE, now))).toEqual([0, 50_000, 0]);
   expect(rate.probe(BEST, 60_000)).toBe(0);
-  rate.atLeast(50_000, 400, 60_000);
-  expect(rate.bps).toBe(1.5e6);
-  rate.atLeast(50_000, 40, 60_000);
+  rate.probed(50_000, 400);
+  expect(rate.isOutdated).toBe(false);
+  rate.probed(50_000, 40);
+  expect([rate.bps, rate.isOutdated]).toEqual([1.5e6, true]);
+  rate.downloaded(500_000, 400, 60_000);
   expect([rate.bps, rate.probe(MIDDLE, 70_000)]).toEqual([1e7, 0]);
   // A player that has not switched up by then has a limit of its own.
   expect([70_000, 91_000].map((now) => rate.isClimbing(MIDDLE, now))).toEqual([true, false]);

@@ -79,7 +79,7 @@ test("when the connection collapses, the tree stops and the CDN sends only the r
   const { replies } = ask(urlOf(36, 1));
   await pass(500);
   expect([received(), replies.length]).toEqual(["v1", 1]);
-  await pass(1_600);
+  await pass(2_400);
   expect(received()).toBe("*none");
   await pass(2_000);
   expect(cdn.mock.calls.map(([, init]) => init.headers.Range)).toEqual(["bytes=61184-122879"]);
@@ -89,6 +89,32 @@ test("when the connection collapses, the tree stops and the CDN sends only the r
   expect(received()).toBe("*none");
   measure(FAST);
   expect(received()).toBe("v1");
+});
+
+test("an unusual silence sends the request to the CDN, and a fast CDN keeps the viewer's place", async () => {
+  const { ask, sign, hold, measure, received } = tree(LADDER);
+  measure(FAST);
+  for (let sequence = 36; sequence < 56; sequence++) {
+    hold(sign(sequence, 1));
+    ask(urlOf(sequence, 1));
+    await pass(2_000);
+  }
+  sign(56, 1);
+  const { replies, fetched } = ask(urlOf(56, 1));
+  await pass(600);
+  expect(replies).toEqual([{ type: "cdn" }]);
+  fetched(bytesOf(56).buffer, 200, false);
+  await pass(2_000);
+  expect(received()).toBe("v1");
+});
+
+test("a segment that the player has fetched before it was signed is cancelled at the parent", async () => {
+  const { ask, sign, viewer } = tree();
+  ask(urlOf(36), { buffer: 0 });
+  await pass(500);
+  const key = sign(36);
+  await pass(0);
+  expect(viewer.playerFetches).toHaveBeenCalledExactlyOnceWith(key);
 });
 
 test("a response is not continued from another file", async () => {

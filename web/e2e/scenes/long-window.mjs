@@ -1,6 +1,6 @@
 // A viewer that plays minutes behind live, in a long window, joins the tree. It must continue at
-// its position, and be able to go back as far as before. Once two viewers could share the live segments,
-// which they do not play, they must leave.
+// its position, and be able to go back as far as before. It must not receive the live segments,
+// which it does not play.
 import { PersonalOrigin } from "../personal_origin.mjs";
 import { flawless, honest, plays, playOn } from "../players.mjs";
 import { until } from "../processes.mjs";
@@ -16,9 +16,7 @@ export default async function longWindow(stage, say) {
     const source = origin.playlist("minutes-behind", viewer);
     const tab = await stage.viewer("player", { source, behind: BEHIND_S });
     await plays(tab);
-    await until("it is in the tree", () =>
-      tab.evaluate("window.espalier.statistics()?.sources.length > 0"),
-    );
+    await until("it has a session", () => tab.evaluate("window.espalier.hasSession"));
     await playOn([tab], 5);
     const { latency, seekable } = await tab.evaluate(() => {
       const { seekable } = document.getElementById("video");
@@ -29,6 +27,8 @@ export default async function longWindow(stage, say) {
     if (seekable < BEHIND_S) throw new Error("the playlist became shorter");
     await flawless(stage, [tab], origin);
     if (viewer === "all") await honest(stage, say, origin);
-    else await until("it has left", () => tab.evaluate("!window.espalier.statistics()"));
+    await until("it receives nothing", () =>
+      tab.evaluate("!window.espalier.statistics()?.sources.length"),
+    );
   }
 }

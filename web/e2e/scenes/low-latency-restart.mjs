@@ -9,17 +9,19 @@ import { sha256 } from "../stage.mjs";
 /** How far behind live a viewer may be afterwards, in seconds. */
 const BEHIND_S = 5;
 
-/** Returns how many discontinuities a viewer has passed, and whether it plays near live. */
+/** Returns the date of the frame that a viewer shows, and whether it plays near live. */
 const state = (tab) =>
   tab.evaluate(() => {
-    const { endCC = 0 } = window.hls.latestLevelDetails ?? {};
-    const { currentTime } = document.getElementById("video");
-    return { endCC, currentTime, latency: window.hls.latency, stalls: window.state.stalls };
+    const { playingDate, latency } = window.hls;
+    const { played, paused } = document.getElementById("video");
+    const seconds =
+      played.length > 0 && !paused ? played.end(played.length - 1) - played.start(0) : 0;
+    return { date: Number(playingDate), seconds, latency, stalls: window.state.stalls };
   });
 
-const plays = async (tab, before) => {
-  const { endCC, currentTime } = await state(tab);
-  return endCC > before.endCC && currentTime > before.currentTime + 1;
+const plays = async (tab, restartedAt) => {
+  const { date, seconds } = await state(tab);
+  return date > restartedAt && seconds > 1;
 };
 
 export default async function lowLatencyRestart(stage, say) {
@@ -30,20 +32,19 @@ export default async function lowLatencyRestart(stage, say) {
   const other = await player(stage, { fed: "by anyone", whole: "" });
   for (const renames of [false, true]) {
     await playOn(tabs, 4);
-    const before = await Promise.all(tabs.map(state));
-    const others = await state(other);
     const start = performance.now();
     await origin.restart(renames);
+    const restartedAt = Date.now();
     for (const [index, tab] of tabs.entries())
       await until(`viewer ${index} plays the new run`, async () => {
         const { latency } = await state(tab);
         const isNear = latency > 0 && latency < BEHIND_S;
-        return isNear && (await plays(tab, before[index])) && (await takesParts(tab));
+        return isNear && (await plays(tab, restartedAt)) && (await takesParts(tab));
       });
     const seconds = ((performance.now() - start) / 1000).toFixed(0);
     const { stalls } = await state(tabs[1]);
     await playOn(tabs, 12);
-    await until("the page without low latency plays it", () => plays(other, others));
+    await until("the page without low latency plays it", () => plays(other, restartedAt));
     const after = await Promise.all(tabs.map(state));
     if (after[1].stalls > stalls) throw new Error("it stalled again");
     const behind = after.map(({ latency }) => `${latency.toFixed(1)} s`).join(", ");

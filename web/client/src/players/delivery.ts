@@ -22,6 +22,8 @@ const RESERVE_MS = 500;
 const LONGEST = { fixed: 2, adaptive: 0.6, late: 1 };
 /** The shortest of these limits. Players request parts before they exist. */
 const LEAST_LIMIT_MS = 1_000;
+/** A collapsed connection first shows as a silence this much longer than usual. */
+const SILENCE_MS = 300;
 /** The request goes to the CDN if the engine makes no progress for this long. */
 const WATCHDOG_MS = { part: 1_500, segment: 6_000 };
 /** How many bytes must overlap where the CDN continues a response. */
@@ -77,6 +79,7 @@ export class Delivery {
     const { request, source } = this;
     if (this.match.verdict === "wait") this.match = source.matcher.match(request, source.objects());
     const { verdict, object } = this.match;
+    if (source.rate.isOutdated && source.rung.better && this.sent === 0) return "cdn";
     if (!object || verdict === "wait") return this.#waitAfter(object, now);
     const { known, areAll } = piecesOf(object, request.range, source.objects());
     if (verdict === "sample" && !(areAll && known[0] === object)) return "cdn";
@@ -112,7 +115,7 @@ export class Delivery {
   }
 
   #send(piece: Descriptor, total: number | undefined, now: number): Outcome | undefined {
-    const { viewer, matcher, rung } = this.source;
+    const { viewer, matcher, rate, rung } = this.source;
     const [state, { samples }] = [this.#piece, this];
     const isHeld = state.loaded === piece.length;
     if (isHeld && samples?.haveArrived === false)
@@ -132,8 +135,11 @@ export class Delivery {
       this.tail = new Uint8Array(body.slice(-TAIL));
       this.reply({ type: "bytes", body, total, ms: this.#pace(piece, body.byteLength, now) });
     }
-    if (state.sent === piece.length) return "end";
-    return isWatched && now - state.wantedAt > this.#limit(piece, "late") ? "late" : undefined;
+    const [isSent, waited] = [state.sent === piece.length, now - state.wantedAt];
+    const isSilent = now - state.movedAt > SILENCE_MS + rate.usualWaitMs;
+    if (!isSent && !(isWatched && (isSilent || waited > this.#limit(piece, "late")))) return;
+    if (isWatched) rate.waited(isSent ? waited : waited * 2);
+    return isSent ? "end" : "late";
   }
 
   /** Returns how long the latest bytes should take, so that the piece takes as long as from the CDN. */

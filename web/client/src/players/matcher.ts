@@ -97,6 +97,11 @@ export class Matcher {
     return canSample ? { verdict: "sample", object } : { verdict: "cdn" };
   }
 
+  /** Returns the object at the request's position, even if the viewer may not get it. */
+  locate(request: Requested, track: readonly Descriptor[]): Descriptor | undefined {
+    return this.#find(request, current(track));
+  }
+
   /** Keeps a response for {@link weigh}. */
   observe(evidence: Evidence): void {
     this.#evidence = [...this.#evidence, evidence].slice(-MAX_EVIDENCE);

@@ -2,8 +2,8 @@
  * Estimates the viewer's bandwidth, and decides whether the tree may use it. Pure; times are in ms.
  *
  * A player chooses its rendition by how long its requests take, so answers from memory are paced at
- * this estimate. The player's own downloads set it. Peers and probes may be slower than the
- * connection, so they can only raise it.
+ * this estimate. Only downloads from the CDN set it: peers send at their own rate, and a data channel
+ * delivers in bursts after a loss. A small probe now and then shows whether it is time for a download.
  *
  * A connection that barely carries its rendition has no room for WebRTC's overhead and for repairs.
  * The viewer then receives nothing, and the player measures the CDN as it would without Espalier.
@@ -31,9 +31,10 @@ export class Rate {
   /** The estimate in bit/s, or 0 if there is none. */
   bps = 0;
   #lastDownload = 0;
-  #lastArrival = 0;
-  /** The object that arrives now, and the total of bytes at its first chunk. */
-  #arriving = { object: "", total: 0, at: 0 };
+  /** Whether a probe was much faster than the estimate, so that the player should download a segment. */
+  isOutdated = false;
+  /** The longest that the player has lately waited for a signed segment. */
+  usualWaitMs = 2_000;
   #fellAt = -Infinity;
   #roseAt = -Infinity;
   #probedAt = 0;
@@ -45,35 +46,32 @@ export class Rate {
     [this.bps, this.#lastDownload, this.#probedAt] = [Math.max(bps, this.#lastDownload), bps, now];
   }
 
-  /** Records a transfer that something else than the connection may have slowed down. */
+  /** Records a download that something other than the connection may have slowed down. */
   atLeast(bytes: number, ms: number, now: number): void {
-    this.#raise(bpsOf(bytes, ms), now);
+    const bps = bpsOf(bytes, ms);
+    if (bps > this.bps * HEADROOM && (bytes >= LEAST_BYTES || this.bps === 0))
+      [this.bps, this.#roseAt] = [bps, now];
+    this.isOutdated = false;
   }
 
-  #raise(bps: number, now: number): void {
-    if (bps > this.bps * HEADROOM) [this.bps, this.#roseAt] = [bps, now];
+  probed(bytes: number, ms: number): void {
+    this.isOutdated = bpsOf(bytes, ms) > this.bps * HEADROOM;
   }
 
-  /** Records a chunk of an object. `total` counts all bytes that the engine has received. */
-  arrived(object: string, total: number, isComplete: boolean, now: number): void {
-    if (object !== this.#arriving.object) this.#arriving = { object, total, at: now };
-    const bytes = total - this.#arriving.total;
-    if (!isComplete || bytes < LEAST_BYTES) return;
-    const bps = bpsOf(bytes, now - this.#arriving.at);
-    this.#raise(Math.min(bps, this.#lastArrival), now);
-    this.#lastArrival = bps;
+  waited(ms: number): void {
+    this.usualWaitMs = Math.max(ms, this.usualWaitMs * 0.8);
   }
 
   /** Discards the estimate, because a segment is late or the player has switched down. */
   fell(now: number): void {
-    [this.bps, this.#lastDownload, this.#lastArrival, this.#fellAt] = [0, 0, 0, now];
+    [this.bps, this.#lastDownload, this.#fellAt] = [0, 0, now];
   }
 
   /** Whether the tree can deliver a rendition without changing what the player chooses. */
   hasRoom({ own, lower, better }: Rung, now: number): boolean {
     if (lower === undefined && better === undefined) return true;
     if (now < this.#fellAt + SETTLING_MS) return this.bps >= (better ?? own) * HEADROOM;
-    // At the lowest rendition nothing can be lost, and a peer in the same network may be faster.
+    // At the lowest rendition nothing can be lost, and sharing may relieve an office's connection.
     return lower === undefined || this.bps >= own * HEADROOM;
   }
 

@@ -6,7 +6,7 @@
 import type { Reply } from "../any/messages.js";
 import { NO_TRACK, type Publication } from "../engine/types.js";
 import { Espalier } from "../espalier.js";
-import { isInParts, keyText } from "../media/object.js";
+import { isInParts } from "../media/object.js";
 import type { Descriptor, MasterHeader, MasterTrack } from "../media/statement.js";
 import type { EspalierOptions } from "../options.js";
 import { Delivery, type Outcome, type PlayerRequest } from "./delivery.js";
@@ -54,6 +54,11 @@ export class Supply {
   readonly #steps = new Set<() => void>();
   /** The tracks whose statements are missing. */
   readonly #bypassed = new Set<string>();
+  /** Each track's last request that went to the CDN, until the engine has been told its object. */
+  readonly #atCdn = new Map<string, PlayerRequest>();
+  /** Runs while the CDN is asked for a late segment. If that is slow too, the connection is. */
+  #doubt: ReturnType<typeof setTimeout> | undefined;
+  #isNarrow = false;
   #demand = new Demand();
   #recent: [url: string, rendition: Rendition | undefined][] = [];
   #received = [NO_TRACK];
@@ -134,11 +139,8 @@ export class Supply {
 
   #take(publication: Publication): void {
     const { type } = publication;
-    if (type === "chunk" || type === "complete") {
-      const { bytesFromCdn = 0, bytesFromPeers = 0 } = this.viewer.counters ?? {};
-      const [{ object }, total] = [publication, bytesFromCdn + bytesFromPeers];
-      this.#rate.arrived(keyText(object), total, type === "complete", performance.now());
-      if (type === "chunk") return;
+    if (type === "chunk") return;
+    if (type === "complete") {
       this.#isFedByPeers = publication.from.cdnBytes === 0;
     } else if (type === "bypass") {
       this.#bypassed[publication.active ? "add" : "delete"](
@@ -163,6 +165,9 @@ export class Supply {
     for (const track of this.#demand.tracks) {
       const proven = this.#matcher(track).weigh(this.tracks.objects(track));
       if (proven) this.#taken(track, proven.url);
+      const request = this.#atCdn.get(track.name);
+      const object = request && this.#matcher(track).locate(request, this.tracks.objects(track));
+      if (object && this.#atCdn.delete(track.name)) this.viewer.playerFetches(object.key);
     }
     if (this.has("isMarked") && this.viewer.counters) this.viewer.closeAsMarked();
     for (const step of this.#steps) step();
@@ -218,7 +223,8 @@ export class Supply {
     // Downloads of parts take as long as the encoder does, so they do not show the bandwidth.
     const hasRoom = (track: MasterTrack): boolean =>
       this.#hasParts || this.#rate.hasRoom(this.tracks.rung(track), performance.now());
-    this.pause = this.#isBehind ? "behind" : tracks.every(hasRoom) ? undefined : "narrow";
+    this.#isNarrow ||= !tracks.every(hasRoom);
+    this.pause = this.#isBehind ? "behind" : this.#isNarrow ? "narrow" : undefined;
     const names = this.pause || tracks.length === 0 ? [NO_TRACK] : tracks.map(({ name }) => name);
     if (names.sort().join() !== this.#received.join())
       this.viewer.wantTracks((this.#received = names));
@@ -283,11 +289,13 @@ export class Supply {
   /** Stops receiving live while the player is further behind than the memory reaches. */
   #locate(track: MasterTrack, request: PlayerRequest, { match }: Delivery): void {
     if (track.kind !== "variant") return;
-    const behind = this.tracks.behindMs(track, request, match.object);
+    const found = match.object ?? this.#matcher(track).locate(request, this.tracks.objects(track));
+    const behind = this.tracks.behindMs(track, request, found);
     const reach = Math.min(REACH_MS, (this.viewer.memoryBytes * 8_000) / track.bandwidthBps);
-    if (behind <= reach || match.verdict !== "cdn") this.#isBehind = behind > reach;
+    if (behind <= reach || found || match.verdict === "past") this.#isBehind = behind > reach;
     // The player will reach what the viewer receives now.
-    if (match.verdict === "past" && behind > 0) this.use.begin(performance.now());
+    if (found?.isUnread || (match.verdict === "past" && behind > 0))
+      this.use.begin(performance.now());
     this.#receive();
   }
 
@@ -301,17 +309,27 @@ export class Supply {
     const newest = this.tracks.objects(track).at(-1);
     if (this.pause || this.#bypassed.has(track.name) || newest?.isUnread) this.use.begin(now);
     else if (object && !this.#rate.isClimbing(rung, now) && this.#flows(track))
-      this.use.timed(now, sent || object.length, how !== "end");
-    if (object && verdict !== "wait" && how !== "end") this.viewer.playerFetches(object.key);
+      this.use.timed(now, sent || object.length, how === "late" || verdict === "wait");
+    if (how !== "end") this.#atCdn.set(track.name, request);
+    queueMicrotask(this.#look);
     // A whole segment from the CDN cannot be compared with parts.
     if (verdict === "cdn" && this.use.hasFoundNothing(now)) this.viewer.takeParts(false);
-    if (how === "late") this.#rate.fell(now);
-    this.#receive();
+    if (how === "late" && object) {
+      clearTimeout(this.#doubt);
+      this.#doubt = setTimeout(
+        () => {
+          this.#rate.fell(performance.now());
+          this.#receive();
+        },
+        this.#rate.timeFor(object) + object.durationMs / 4,
+      );
+    }
     if (how !== "end") return;
     this.#taken(track, request.url);
     // What the engine has fetched may be in the browser's cache, and has shown the bandwidth.
-    const length = this.#isFedByPeers && !this.has("lacksRanges") ? this.#rate.probe(rung, now) : 0;
-    if (length > 0) this.#probe(track, request, Math.min(sent, length)).catch(() => undefined);
+    const length = this.#isFedByPeers ? this.#rate.probe(rung, now) : 0;
+    if (length > 0 && this.has("lacksRanges")) this.#rate.isOutdated = true;
+    else if (length > 0) this.#probe(track, request, Math.min(sent, length)).catch(() => undefined);
   }
 
   /** Fetches only the rest of a late segment, because the connection has no room for bytes twice. */
@@ -329,22 +347,25 @@ export class Supply {
   }
 
   async #probe(track: MasterTrack, request: PlayerRequest, length: number): Promise<void> {
-    const began = performance.now();
     const answer = await requestRange(
       request,
       [0, length],
       AbortSignal.timeout(this.use.segmentMs),
     );
+    const began = performance.now();
     this.#matcher(track).lacksRanges ||= !answer;
     const bytes = (await answer?.arrayBuffer())?.byteLength ?? 0;
     this.count(bytes);
-    this.#rate.atLeast(bytes, performance.now() - began, performance.now());
+    this.#rate.probed(bytes, performance.now() - began);
   }
 
   /** Records a download of the player that took `ms`, of which `bodyMs` were for the body. */
   downloaded(bytes: number, ms: number, bodyMs: number, isVariant: boolean): void {
     this.count(bytes);
     if (!isVariant) return;
+    clearTimeout(this.#doubt);
+    // Resuming at another moment would bring the segment that the player is loading.
+    this.#isNarrow = false;
     this.#rate[this.#hasParts ? "atLeast" : "downloaded"](bytes, ms, performance.now());
     if (!this.#hasParts) this.viewer.playerMeasured(bytes, Math.max(0, ms - bodyMs), bodyMs);
     this.#receive();
@@ -359,7 +380,16 @@ export class Supply {
   async #request(url: string, init: RequestInit): Promise<Response> {
     const proven = [...this.#matchers.values()].map((matcher) => matcher.ownUrl(url)).find(Boolean);
     const own = proven ?? this.#urls.like(url, this.lastUrl);
+    const began = performance.now();
     const answer = await this.send(own, init);
+    const measure = ({ byteLength }: ArrayBuffer): void => {
+      this.#rate.atLeast(byteLength, performance.now() - began, performance.now());
+    };
+    if (answer.ok && this.#demand.tracks.some((track) => this.tracks.rung(track).better))
+      answer
+        .clone()
+        .arrayBuffer()
+        .then(measure, () => undefined);
     return [401, 403, 404, 410].includes(answer.status) && own !== url
       ? this.send(url, init)
       : answer;
