@@ -4,8 +4,8 @@
 //!   them.
 //! - A [`Descriptor`] contains the properties of an object. Signers publish it as a
 //!   [`SignedStatement`], which others verify with [`TrustedKeys`].
-//! - [`hls`] parses the origin's playlists into the contents of statements, and renders playlists
-//!   from statements.
+//! - [`hls`] parses the origin's playlists into the contents of statements, and replaces
+//!   their URLs for a proxy.
 //! - [`dash`] presents a live MPD as such playlists.
 //! - [`fragment`] splits fragmented MP4, and [`CompletenessCheck`] notices files that are cut off.
 //!

@@ -1,10 +1,8 @@
-//! Tests that a peer's playlist with parts, rendered from descriptors, matches the origin's.
+//! Tests that a peer's playlist with parts matches the origin's.
 
-use espalier_media::hls::{self, MediaPlaylist, Variables, render_low_latency};
-use espalier_media::{Descriptor, ObjectHasher, ObjectKey, TrackHeader, TrackIndex};
+use espalier_media::hls::{self, MediaPlaylist, Variables, Resource};
 
 const BASE: &str = "http://origin.example/live/index.m3u8";
-const TRACK: TrackIndex = TrackIndex(4);
 
 const ORIGIN: &str = "#EXTM3U
 #EXT-X-VERSION:9
@@ -32,30 +30,12 @@ fn media(text: &str) -> MediaPlaylist {
     hls::parse_media_playlist(text.as_bytes(), BASE, &Variables::new()).expect("a media playlist")
 }
 
-/// Returns what a signer makes of a playlist with parts: the header, and the descriptors in the
-/// order of their keys.
-fn describe(playlist: &MediaPlaylist) -> (TrackHeader, Vec<Descriptor>) {
-    let hashed = || ObjectHasher::new().finish();
-    let track = TRACK.parts();
-    let init = playlist.parts.iter().find_map(|part| part.init.clone());
-    let init = init.map(|init| init.descriptor(track, 0, 4, hashed()));
-    let parts = playlist.parts.iter().map(|part| part.descriptor(track, 0, Some(4), hashed()));
-    let closings = playlist.segments.iter().map(|segment| segment.closing(track, 0, Some(4)));
-    let mut all: Vec<_> = init.into_iter().chain(parts).chain(closings).collect();
-    all.sort_by_key(|one| one.key);
-    (playlist.header(track, 0, 4, 6), all)
-}
-
-fn render(header: &TrackHeader, descriptors: &[Descriptor]) -> String {
-    render_low_latency(header, descriptors, ObjectKey::file_name)
-}
-
 #[test]
 fn a_playlist_with_parts_is_the_same_at_a_peer() {
     let origin = media(ORIGIN);
-    let (header, descriptors) = describe(&origin);
-    let text = render(&header, &descriptors);
-    let ours = media(&text);
+    let local = |resource: Resource, _: &str| Some(format!("{resource:?}"));
+let text = hls::rewrite(ORIGIN.as_bytes(), BASE, &Variables::new(), None, local).unwrap();
+let ours = media(&text);
     let parts = |playlist: &MediaPlaylist| {
         let parts = playlist.parts.iter();
         let essence = parts.map(|part| {
@@ -73,99 +53,13 @@ fn a_playlist_with_parts_is_the_same_at_a_peer() {
     assert_eq!(segments(&ours), segments(&origin));
     assert_eq!(ours.part_target, origin.part_target);
     for line in [
-        "#EXT-X-SERVER-CONTROL:CAN-BLOCK-RELOAD=YES,PART-HOLD-BACK=1.5",
+        "#EXT-X-SERVER-CONTROL:CAN-BLOCK-RELOAD=YES,PART-HOLD-BACK=1.5,CAN-SKIP-UNTIL=6",
         "#EXTINF:1.0,a title",
-        "#EXT-X-PART:DURATION=0.5,URI=\"0-5-p1.m4s\"",
-        "#EXT-X-PRELOAD-HINT:TYPE=PART,URI=\"0-6-p1.m4s\"",
+        "#EXT-X-PART:DURATION=0.5,URI=\"Part(5, 1)\"",
+        "#EXT-X-PRELOAD-HINT:TYPE=PART,URI=\"NextPart\"",
     ] {
         assert!(text.lines().any(|one| one == line), "{line} in\n{text}");
     }
     assert!(!text.contains("BYTERANGE"), "parts are files here: {text}");
 }
 
-/// Renders the playlist of an origin that has listed a segment with parts of these lengths, and
-/// only the parts of the next one so far. Returns the part that it hints.
-fn hinted(segment: &[f64], newest: &[f64]) -> Option<String> {
-    let part = |seconds: &f64| format!("#EXT-X-PART:DURATION={seconds},URI=\"part.m4s\"\n");
-    let parts = |lengths: &[f64]| lengths.iter().map(part).collect::<String>();
-    let text = format!(
-        "#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXT-X-PART-INF:PART-TARGET=1.0\n\
-         #EXT-X-MAP:URI=\"init.mp4\"\n{}#EXTINF:{:.2},\n0.m4s\n{}",
-        parts(segment),
-        segment.iter().sum::<f64>(),
-        parts(newest)
-    );
-    let (header, descriptors) = describe(&media(&text));
-    let text = render(&header, &descriptors);
-    let mut lines = text.lines();
-    let hint = lines.find_map(|line| line.strip_prefix("#EXT-X-PRELOAD-HINT:TYPE=PART,URI="));
-    Some(hint?.trim_matches('"').to_owned())
-}
-
-#[test]
-fn no_further_part_is_hinted_for_a_complete_segment() {
-    let table: [(&[f64], &[f64], &str); 5] = [
-        (&[0.5; 4], &[0.5; 3], "0-1-p3.m4s"),
-        (&[0.5; 4], &[0.5; 4], "0-2-p0.m4s"),
-        // Segments differ by a frame.
-        (&[0.52, 0.52, 0.52, 0.48], &[0.5; 4], "0-2-p0.m4s"),
-        // The last part may be a short one.
-        (&[1.0, 1.0, 1.0, 0.4], &[1.0; 3], "0-1-p3.m4s"),
-        (&[1.0, 1.0, 1.0, 0.4], &[1.0, 1.0, 1.0, 0.4], "0-2-p0.m4s"),
-    ];
-    for (segment, newest, expected) in table {
-        let hint = hinted(segment, newest);
-        assert_eq!(hint.as_deref(), Some(expected), "{newest:?}");
-    }
-}
-
-#[test]
-fn the_hold_back_is_always_set() {
-    let origin = |control: &str| {
-        let text = ORIGIN.replace("PART-HOLD-BACK=1.5,CAN-SKIP-UNTIL=6", control);
-        let (header, descriptors) = describe(&media(&text));
-        render(&header, &descriptors)
-    };
-    for (given, expected) in [
-        ("HOLD-BACK=3,PART-HOLD-BACK=1.0", "HOLD-BACK=3,PART-HOLD-BACK=1.0\n"),
-        ("HOLD-BACK=3", "PART-HOLD-BACK=1.500,HOLD-BACK=3\n"),
-        ("PART-HOLD-BACK=0.5", "YES,PART-HOLD-BACK=1.500\n"),
-    ] {
-        let text = origin(given);
-        assert!(text.contains(expected), "{given}: {text}");
-    }
-    // This origin does not say anything about its server.
-    let (mut header, descriptors) = describe(&media(ORIGIN));
-    header.lines.retain(|line| !line.contains("SERVER-CONTROL"));
-    let text = render(&header, &descriptors);
-    let own = "#EXT-X-SERVER-CONTROL:CAN-BLOCK-RELOAD=YES,PART-HOLD-BACK=1.500\n";
-    assert!(text.contains(own), "{text}");
-}
-
-#[test]
-fn parts_after_a_missing_one_are_not_listed() {
-    let (header, mut descriptors) = describe(&media(ORIGIN));
-    let first = ObjectKey::part(TRACK.parts(), 0, 5, 0);
-    descriptors.retain(|one| one.key != first);
-    let text = render(&header, &descriptors);
-    assert_eq!(media(&text).media_sequence, 6, "{text}");
-    let second = ObjectKey::part(TRACK.parts(), 0, 6, 0);
-    descriptors.retain(|one| one.key != second);
-    assert!(!render(&header, &descriptors).contains("#EXT-X-PART:"));
-}
-
-#[test]
-fn a_stream_that_has_ended_has_no_next_part() {
-    let (mut header, mut descriptors) = describe(&media(ORIGIN));
-    descriptors.retain(|one| one.key.sequence < 6);
-    header.end_sequence = Some(5);
-    let text = render(&header, &descriptors);
-    assert!(text.ends_with("#EXT-X-ENDLIST\n"), "{text}");
-    assert!(!text.contains("PRELOAD"), "{text}");
-    // The last segment's parts arrive before the descriptor which states that the segment is
-    // complete.
-    descriptors.retain(|one| one.key != ObjectKey::segment(TRACK.parts(), 0, 5));
-    let text = render(&header, &descriptors);
-    assert!(!text.contains("ENDLIST"), "{text}");
-    assert!(!text.contains("PRELOAD"), "no part follows: {text}");
-}

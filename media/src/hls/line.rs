@@ -136,12 +136,21 @@ impl<'a> Tag<'a> {
 
     /// Returns the line with every URI in its attributes made absolute.
     pub(super) fn with_absolute_uris(&self, base: &Base) -> String {
+        self.with_uris(base, |uri| uri)
+    }
+
+    /// Returns the line with every URI in its attributes made absolute, and then replaced.
+    pub(super) fn with_uris(
+        &self,
+        base: &Base,
+        mut replace: impl FnMut(String) -> String,
+    ) -> String {
         let list = self.text.len() - self.value().len();
         let (mut text, mut copied) = (String::new(), 0);
         for address in attributes(self.value()).filter(Attribute::is_address) {
             if let Some(absolute) = base.resolve_any(address.value) {
                 let (from, quote) = (list + address.at, if address.quoted { "" } else { "\"" });
-                text.extend([&self.text[copied..from], quote, &absolute, quote]);
+                text.extend([&self.text[copied..from], quote, &replace(absolute), quote]);
                 copied = from + address.value.len();
             }
         }

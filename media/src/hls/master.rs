@@ -11,7 +11,7 @@ use self::copies::Copies;
 use super::line::{Attribute, Base, Line, LineKind, Tag};
 use super::{PlaylistError, Variables};
 use crate::limits::{MAX_LABEL_LEN, MAX_MASTER_ENTRIES, MAX_MASTER_LEN, MAX_TRACKS};
-use crate::statement::TrackKind;
+use crate::statement::{MasterHeader, TrackKind};
 
 /// The attributes that distinguish a variant from the others.
 const VARIANT_TRAITS: &[&str] =
@@ -85,6 +85,21 @@ impl MasterPlaylist {
         };
         self.text.iter().map(piece).collect()
     }
+}
+
+/// Renders the master playlist. If the origin has none, the result lists the channel's only track.
+#[must_use]
+pub fn render_master(master: &MasterHeader) -> String {
+    if !master.playlist.is_empty() {
+        return master.playlist.clone();
+    }
+    let mut text = "#EXTM3U\n".to_owned();
+    for track in &master.tracks {
+        // BANDWIDTH is required. With a single variant, players do not use it to choose.
+        let bandwidth = track.bandwidth_bps.max(1);
+        text += &format!("#EXT-X-STREAM-INF:BANDWIDTH={bandwidth}\n{}/index.m3u8\n", track.name);
+    }
+    text
 }
 
 /// Parses the lines of a master playlist.

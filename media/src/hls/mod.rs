@@ -1,4 +1,4 @@
-//! Parses the HLS playlists of an origin, and renders the playlists of a peer from descriptors.
+//! Parses the HLS playlists of an origin, and replaces their URLs for a viewer's proxy.
 //!
 //! Invariant: everything that the origin writes about a segment is kept, except the segment's URI.
 //!
@@ -6,28 +6,24 @@
 //! keeps each line as it was written. It ignores what players ignore: stray commas and spaces, and
 //! bytes that are not UTF-8. The preload hints and rendition reports of low-latency playlists are
 //! not part of the result, because they point to the origin and would let players bypass the tree.
-//! Only [`parse_update`] returns them, for the signer.
+//! Only [`parse_update`] returns them.
 
 pub(crate) mod date;
 mod delivery;
 mod line;
-mod low_latency;
 mod master;
 mod media;
 mod parser;
 mod parts;
-mod render;
 mod rewrite;
 pub mod samples;
 mod variables;
 
 pub use delivery::{Delivery, PreloadHint, RenditionReport};
-pub use low_latency::{are_all_parts, render_low_latency};
-pub use master::{DeclaredTrack, MasterPlaylist};
+pub use master::{DeclaredTrack, MasterPlaylist, render_master};
 pub use media::{DeclaredInit, MediaPlaylist, Segment};
-pub use parts::Part;
-pub use render::{render_master, render_media_playlist};
-pub use rewrite::{Resource, rewrite};
+pub use parts::{Part, are_all_parts};
+pub use rewrite::{Pathway, Renumbering, Resource, pathways, rewrite};
 pub use variables::Variables;
 
 /// The reason why a text is not a playlist that can be relayed.

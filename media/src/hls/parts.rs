@@ -175,6 +175,16 @@ impl Parts {
     }
 }
 
+/// Returns whether these are all parts of a segment. `parts` must be consecutive and begin with the
+/// first part. They are complete if they last as long as the segment, with a tolerance of half a
+/// part.
+#[must_use]
+pub fn are_all_parts(parts: &[&Descriptor], segment: &Descriptor) -> bool {
+    let total: Duration = parts.iter().map(|part| part.duration).sum();
+    let longest = parts.iter().map(|part| part.duration).max();
+    total + longest.unwrap_or_default() / 2 >= segment.duration
+}
+
 fn seconds(text: &str) -> Option<Duration> {
     let seconds = text.trim().parse().ok()?;
     duration(seconds)

@@ -59,8 +59,8 @@ fn a_playlist_that_grows_is_refused_with_the_cause() {
 #[test]
 fn a_proxy_refuses_it_too() {
     let text = HEAD.to_owned() + &SEGMENT.repeat(5_000);
-    let same = |_, uri: &str| uri.to_owned();
-    let rewritten = hls::rewrite(text.as_bytes(), &base(7_000), &Variables::new(), same);
+    let same = |_, uri: &str| Some(uri.to_owned());
+    let rewritten = hls::rewrite(text.as_bytes(), &base(7_000), &Variables::new(), None, same);
     assert!(matches!(rewritten, Err(PlaylistError::Exceeds(_))));
 }
 

@@ -1,9 +1,8 @@
-//! Tests that playlists are parsed, and that a peer's playlist, rendered from descriptors, matches
-//! the origin's.
+//! Tests that playlists are parsed, and that a proxy changes only their URLs.
 
 mod limits;
 mod masters;
 mod parsing;
 mod properties;
-mod rendering;
+mod rewriting;
 mod support;

@@ -1,9 +1,9 @@
 //! Tests with random playlists, well-formed and malformed.
 
-use espalier_media::hls::{self, Playlist, Segment};
+use espalier_media::hls::{self, Playlist};
 use proptest::prelude::*;
 
-use crate::support::{BASE, check_round_trip, describe, media, render};
+use crate::support::{BASE, check_round_trip};
 
 /// Generates lines as origins write them, well-formed and malformed.
 fn line() -> impl Strategy<Value = String> {
@@ -86,31 +86,5 @@ proptest! {
     #[test]
     fn every_playlist_is_the_same_at_a_peer(text in playlist()) {
         check_round_trip(&text);
-    }
-
-    /// A peer lists the same segments as the origin, whatever the size of the window.
-    #[test]
-    fn every_window_lists_the_same_segments(text in playlist(), window in 1u32..8) {
-        let origin = media(&text);
-        let (mut header, descriptors) = describe(&origin);
-        header.window_segments = window;
-        let rendered = media(&render(&header, &descriptors));
-        let skip = origin.segments.len() - rendered.segments.len();
-        prop_assert_eq!(rendered.segments.len(), origin.segments.len().min(window as usize));
-        for (seen, told) in origin.segments[skip..].iter().zip(&rendered.segments) {
-            prop_assert_eq!(seen.sequence, told.sequence);
-            prop_assert_eq!(seen.discontinuity_sequence, told.discontinuity_sequence);
-            let dates = (seen.program_date_time_ms, told.program_date_time_ms);
-            // A date that is derived from a rounded date may differ by the rounding error.
-            prop_assert!(match dates {
-                (Some(seen), Some(told)) => seen.abs_diff(told) <= 1,
-                (seen, told) => seen == told,
-            }, "{dates:?}");
-            prop_assert_eq!(&seen.key_lines, &told.key_lines);
-            prop_assert_eq!(seen.init.is_some(), told.init.is_some());
-            let own = |segment: &Segment| segment.lines.iter()
-                .filter(|line| !line.starts_with("#EXT-X-PROGRAM-DATE-TIME")).cloned().collect::<Vec<_>>();
-            prop_assert_eq!(own(seen), own(told));
-        }
     }
 }

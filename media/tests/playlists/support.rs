@@ -1,76 +1,20 @@
-//! Renders playlists from descriptors, as peers do, and compares them with the origin's.
+//! Passes playlists through a proxy's rewriting, and compares them with the origin's.
 
-use espalier_media::hls::{self, MediaPlaylist, Variables, render_media_playlist};
-use espalier_media::{Descriptor, ObjectHasher, ObjectKey, TrackHeader, TrackIndex};
+use espalier_media::hls::{self, MediaPlaylist, Resource, Variables};
 
 pub(crate) const BASE: &str = "http://origin.example/live/main/index.m3u8?token=1";
-
-pub(crate) const TRACK: TrackIndex = TrackIndex(4);
 
 pub(crate) fn media(text: &str) -> MediaPlaylist {
     hls::parse_media_playlist(text.as_bytes(), BASE, &Variables::new()).expect("a media playlist")
 }
 
-/// Returns what a signer makes of a playlist: the header, and the descriptors in the order of their
-/// keys.
-pub(crate) fn describe(playlist: &MediaPlaylist) -> (TrackHeader, Vec<Descriptor>) {
-    let hashed = || ObjectHasher::new().finish();
-    let window = u32::try_from(playlist.segments.len()).expect("few");
-    let header = playlist.header(TRACK, 3, playlist.media_sequence, window);
-    let mut descriptors: Vec<Descriptor> = Vec::new();
-    let mut run = None;
-    for segment in &playlist.segments {
-        if let Some(init) = &segment.init
-            && run.as_ref().is_none_or(|(held, _)| held != init)
-        {
-            run = Some((init.clone(), segment.sequence));
-            descriptors.push(init.descriptor(TRACK, 3, segment.sequence, hashed()));
-        }
-        let init = run.as_ref().filter(|_| segment.init.is_some()).map(|(_, first)| *first);
-        descriptors.push(segment.descriptor(TRACK, 3, init, hashed()));
-    }
-    (header, descriptors)
-}
-
-pub(crate) fn local(key: &ObjectKey, ext: &str) -> String {
-    format!("http://origin.example/live/main/{}", key.file_name(ext))
-}
-
-pub(crate) fn render(header: &TrackHeader, descriptors: &[Descriptor]) -> String {
-    render_media_playlist(header, descriptors, local)
-}
-
-/// Returns what must be the same in a peer's playlist: everything except URIs and byte ranges. Init
-/// sections are compared by the positions at which they change.
-pub(crate) fn essence(playlist: &MediaPlaylist) -> MediaPlaylist {
-    let mut essence = playlist.clone();
-    // A peer always writes both sequence numbers.
-    (essence.numbered, essence.counts_discontinuities) = (true, true);
-    let mut runs: Vec<String> = Vec::new();
-    for segment in &mut essence.segments {
-        segment.uri.clear();
-        segment.byte_range = None;
-        if let Some(init) = &segment.init {
-            let name = format!("{init:?}");
-            if runs.last() != Some(&name) {
-                runs.push(name);
-            }
-            segment.init = Some(std::sync::Arc::new(hls::DeclaredInit {
-                uri: runs.len().to_string(),
-                byte_range: None,
-                key_lines: init.key_lines.clone(),
-            }));
-        }
-    }
-    essence
-}
-
+/// Checks that a playlist with local URLs for its segments differs in nothing else.
 pub(crate) fn check_round_trip(text: &str) {
-    let origin = media(text);
-    let (header, descriptors) = describe(&origin);
-    let rendered = render(&header, &descriptors);
-    let again = media(&rendered);
-    assert_eq!(essence(&again), essence(&origin), "{rendered}");
+let local = |resource, _: &str| matches!(resource, Resource::Segment(_)).then(|| format!("http://peer/{resource:?}"));
+let rewritten = hls::rewrite(text.as_bytes(), BASE, &Variables::new(), None, local).expect("a playlist");
+let mut expected = media(text);
+for it in &mut expected.segments { (it.uri, it.byte_range) = (format!("http://peer/Segment({})", it.sequence), None); }
+assert_eq!(media(&rewritten), expected, "{rewritten}");
 }
 
 pub(crate) const TS: &str = "#EXTM3U

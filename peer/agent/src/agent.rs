@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::serve::ListenerExt as _;
-use espalier_peer_core::{EngineConfig, Event, PeerId, PeerRole, RelayEngine, Snapshot};
+use espalier_peer_core::{PeerId, PeerRole, Snapshot};
 use espalier_proto::v1;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -15,19 +15,18 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::cdn::{Cdn, CdnClient};
+use crate::cdn::Cdn;
 use crate::config::AgentConfig;
 use crate::endpoint::EndpointError;
 use crate::endpoints::Endpoints;
 use crate::engine_task::{EngineHandle, EngineTask, Inputs, Outputs};
-use crate::entry::Entry;
 use crate::feed::{Feed, FeedPlan};
-use crate::hls::{self, Served, Viewer};
 use crate::links::Links;
 use crate::milestones::Milestones;
+use crate::proxy::{self, Proxy, Tree};
 use crate::session::{Session, SessionEnd, SessionRequest};
-use crate::stats::Identity;
-use crate::store::{CompletedObjects, Store};
+use crate::stats::{self, Identity};
+use crate::store::Store;
 use crate::transport::Transport;
 
 /// How many events, over all links, may wait for the engine's task.
@@ -67,9 +66,9 @@ pub enum StartError {
 #[derive(Debug)]
 pub struct Agent {
     peer: PeerId,
-    channel: String,
+
     local_address: Option<SocketAddr>,
-    pub(crate) served: Arc<Served>,
+    pub(crate) tree: Arc<Tree>,
     attached: watch::Receiver<bool>,
     session: mpsc::Sender<SessionRequest>,
     ended: oneshot::Receiver<SessionEnd>,
@@ -81,8 +80,7 @@ struct Tasks {
     transport: Arc<dyn Transport>,
     session: JoinHandle<()>,
     engine: JoinHandle<()>,
-    feed: JoinHandle<()>,
-    server: Option<JoinHandle<()>>,
+    others: Vec<JoinHandle<()>>,
 }
 
 impl std::fmt::Debug for Tasks {
@@ -92,26 +90,23 @@ impl std::fmt::Debug for Tasks {
 }
 
 impl Tasks {
-    /// Starts the tasks. `serve` starts the local server, if there is one, which must stop when its
-    /// argument is cancelled. The returned receiver gets the reason why the session has ended.
+    /// Starts the engine and the session. The receiver gets the reason why the session has ended.
     fn start(
         transport: Arc<dyn Transport>,
         engine: EngineTask,
-        feed: Feed,
         session: Session,
-        serve: impl FnOnce(CancellationToken) -> Option<JoinHandle<()>>,
+        others: Vec<JoinHandle<()>>,
     ) -> (Self, oneshot::Receiver<SessionEnd>) {
         let end = CancellationToken::new();
         let (report_end, ended) = oneshot::channel();
         let tasks = Self {
             transport,
             engine: tokio::spawn(engine.run(end.clone())),
-            feed: tokio::spawn(feed.run()),
+            others,
             session: tokio::spawn(async move {
                 // The send fails if the agent has been dropped.
                 drop(report_end.send(session.run().await));
             }),
-            server: serve(end.clone()),
             end,
         };
         (tasks, ended)
@@ -121,83 +116,9 @@ impl Tasks {
 impl Drop for Tasks {
     fn drop(&mut self) {
         self.end.cancel();
-        for task in [&self.session, &self.engine, &self.feed].into_iter().chain(&self.server) {
+        for task in [&self.session, &self.engine].into_iter().chain(&self.others) {
             task.abort();
         }
-    }
-}
-
-/// The state that several tasks share.
-struct Shared {
-    started: Instant,
-    milestones: Arc<Milestones>,
-    store: Arc<Store>,
-    viewer: Arc<Viewer>,
-}
-
-impl Shared {
-    fn new() -> Self {
-        Self {
-            started: Instant::now(),
-            milestones: Arc::default(),
-            store: Arc::new(Store::new(CompletedObjects::start())),
-            viewer: Arc::default(),
-        }
-    }
-
-    /// Creates the client of the CDN, and the viewer's own entry to it if the configuration names
-    /// one.
-    fn cdn(
-        &self,
-        config: &AgentConfig,
-        events: mpsc::Sender<Event>,
-    ) -> Result<(Cdn, Option<Arc<Entry>>), StartError> {
-        let mut cdn = Cdn::new(&config.peer.to_string(), events)
-            .map_err(|error| StartError::Http(format!("{error:#}")))?;
-        cdn.client().show_token(config);
-        if let Some(app) = &config.app {
-            cdn.client().add_headers(app.headers.subscribe());
-        }
-        let entry = config.source.clone().map(|uri| {
-            let entry = Entry::new(uri, cdn.client(), Arc::clone(&self.store));
-            let entry = Arc::new(entry);
-            cdn.enter(Arc::clone(&entry));
-            entry
-        });
-        Ok((cdn, entry))
-    }
-
-    fn engine_task(&self, config: &AgentConfig, inputs: Inputs, outputs: Outputs) -> EngineTask {
-        let engine = EngineConfig {
-            role: config.role,
-            upload_is_limited: config.upload_is_limited,
-            ..EngineConfig::new(config.peer, config.channel.clone())
-        };
-        EngineTask {
-            engine: RelayEngine::new(engine),
-            upload_bps: config.upload_bps,
-            started: self.started,
-            inputs,
-            outputs,
-            overflowed: false,
-        }
-    }
-
-    /// Creates what the requests of players share.
-    fn served(
-        &self,
-        config: &AgentConfig,
-        engine: EngineHandle,
-        cdn: (CdnClient, Option<Arc<Entry>>),
-    ) -> Arc<Served> {
-        let identity = Identity {
-            peer: config.peer.to_string(),
-            role: config.role,
-            started: self.started,
-            milestones: Arc::clone(&self.milestones),
-        };
-        let (store, viewer) = (Arc::clone(&self.store), Arc::clone(&self.viewer));
-        Arc::new(Served::new(config.channel.clone(), store, engine, identity, viewer, cdn))
     }
 }
 
@@ -229,7 +150,12 @@ impl Agent {
             None => None,
         };
         let local_address = listener.as_ref().map(|(_, address)| *address);
-        let shared = Shared::new();
+        let proxy = match &config.app {
+            Some(app) => Arc::clone(&app.proxy),
+            None => Proxy::new(&config, false)?,
+        };
+        let (started, milestones) = (Instant::now(), Arc::<Milestones>::default());
+        let (publications, store) = watch::channel(Store::default());
         let (session_events, from_session) = mpsc::channel(SESSION_EVENTS);
         let (session, requests) = mpsc::channel(SESSION_REQUESTS);
         let (link_events, from_links) = mpsc::channel(TRANSPORT_EVENTS);
@@ -237,10 +163,23 @@ impl Agent {
         let (queries, queried) = mpsc::channel(QUERIES);
         let (reports, reported) = watch::channel(v1::Report::default());
         let (feed_plan, plan) = watch::channel(FeedPlan::default());
-        let (cdn, entry) = shared.cdn(&config, events.clone())?;
-        let handle = EngineHandle { events: events.clone(), queries };
-        let served = shared.served(&config, handle, (cdn.client(), entry));
-        let router = hls::router(Arc::clone(&served), config.role != PeerRole::Relay);
+        let cdn = Cdn::new(config.peer, Arc::clone(&proxy), events.clone());
+        let cdn = cdn.map_err(|it| StartError::Http(crate::error_chain(&it)))?;
+        let (peer, channel, role) = (config.peer, config.channel.clone(), config.role);
+        let identity = Identity {
+            peer: peer.to_string(),
+            channel,
+            role,
+            started,
+            milestones: Arc::clone(&milestones),
+        };
+        let tree = Arc::new(Tree {
+            store,
+            engine: EngineHandle { events: events.clone(), queries },
+            identity,
+        });
+        let mut others = serve_players(&proxy, &tree, listener.map(|it| it.0));
+        let earlier_bytes = proxy.state().plain_bytes;
         let inputs = Inputs {
             session: from_session,
             transport: from_links,
@@ -252,12 +191,13 @@ impl Agent {
             links: Links::new(config.peer, Arc::clone(&transport), link_events),
             cdn,
             feed: feed_plan,
-            store: Arc::clone(&shared.store),
-            viewer: Arc::clone(&shared.viewer),
+            store: publications,
+            proxy,
+            earlier_bytes,
             reports,
-            milestones: Arc::clone(&shared.milestones),
+            milestones,
         };
-        let engine = shared.engine_task(&config, inputs, outputs);
+        let engine = EngineTask::new(&config, started, inputs, outputs);
         let feed = Feed {
             channel: config.channel.clone(),
             nodes: attached_to,
@@ -265,22 +205,12 @@ impl Agent {
             plan,
             events,
         };
-        let (peer, channel) = (config.peer, config.channel.clone());
+        others.push(tokio::spawn(feed.run()));
         let nodes = (nodes, attached);
         let session_task = Session::new(config, nodes, session_events, requests, reported);
-        let (tasks, ended) = Tasks::start(transport, engine, feed, session_task, |end| {
-            listener.map(|(listener, _)| serve(listener, router, end))
-        });
-        Ok(Self {
-            peer,
-            channel,
-            local_address,
-            served,
-            attached: shared.milestones.watch_attached(),
-            session,
-            ended,
-            tasks,
-        })
+        let (tasks, ended) = Tasks::start(transport, engine, session_task, others);
+        let attached = tree.identity.milestones.watch_attached();
+        Ok(Self { peer, local_address, tree, attached, session, ended, tasks })
     }
 
     /// Returns this peer's id.
@@ -305,7 +235,7 @@ impl Agent {
                 SocketAddr::V6(_) => std::net::Ipv6Addr::LOCALHOST.into(),
             });
         }
-        Some(format!("http://{address}/{}/master.m3u8", self.channel))
+        Some(format!("http://{address}/{}/master.m3u8", self.tree.identity.channel))
     }
 
     /// Waits until the peer is attached for the first time.
@@ -328,7 +258,7 @@ impl Agent {
 
     /// Returns the engine's current state, or `None` if its task has ended.
     pub async fn snapshot(&self) -> Option<Snapshot> {
-        self.served.engine.snapshot().await
+        self.tree.engine.snapshot().await
     }
 
     /// Leaves the channel: informs the node and the neighbours, then closes the links and stops the
@@ -345,8 +275,7 @@ impl Agent {
         drop(timeout(ENDING, &mut tasks.session).await);
         let has_children = |it: Snapshot| it.links.iter().any(|link| link.up && link.child);
         let until = Instant::now() + handover;
-        while Instant::now() < until
-            && self.served.engine.snapshot().await.is_some_and(has_children)
+        while Instant::now() < until && self.tree.engine.snapshot().await.is_some_and(has_children)
         {
             tokio::time::sleep(handover / 10).await;
         }
@@ -358,6 +287,22 @@ impl Agent {
     }
 }
 
+/// Connects the proxy with a new agent, and starts the local server if there is a `listener`.
+fn serve_players(
+    proxy: &Arc<Proxy>,
+    tree: &Arc<Tree>,
+    listener: Option<TcpListener>,
+) -> Vec<JoinHandle<()>> {
+    proxy.state().tree = Some(Arc::clone(tree));
+    let (mut router, mut tasks) = (stats::router(proxy, tree), Vec::new());
+    if tree.identity.role != PeerRole::Relay {
+        router = router.merge(proxy::router(Arc::clone(proxy)));
+        tasks.push(tokio::spawn(Arc::clone(proxy).follow(Arc::clone(tree))));
+    }
+    tasks.extend(listener.map(|it| serve(it, router)));
+    tasks
+}
+
 pub(crate) async fn listen(address: SocketAddr) -> Result<(TcpListener, SocketAddr), StartError> {
     let refused = |source| StartError::Listen { address, source };
     let listener = TcpListener::bind(address).await.map_err(refused)?;
@@ -365,24 +310,16 @@ pub(crate) async fn listen(address: SocketAddr) -> Result<(TcpListener, SocketAd
     Ok((listener, local))
 }
 
-pub(crate) fn serve(
-    listener: TcpListener,
-    router: axum::Router,
-    end: CancellationToken,
-) -> JoinHandle<()> {
+pub(crate) fn serve(listener: TcpListener, router: axum::Router) -> JoinHandle<()> {
+    let router = router.layer(axum::middleware::from_fn(proxy::allow_all_origins));
     let listener = listener.tap_io(|connection| {
         if let Err(error) = connection.set_nodelay(true) {
             tracing::debug!(%error, "cannot set TCP_NODELAY on a player's connection");
         }
     });
     tokio::spawn(async move {
-        tokio::select! {
-            ended = axum::serve(listener, router).into_future() => {
-                if let Err(error) = ended {
-                    tracing::error!(%error, "the local server ended");
-                }
-            }
-            () = end.cancelled() => {}
+        if let Err(error) = axum::serve(listener, router).await {
+            tracing::error!(%error, "the local server ended");
         }
     })
 }

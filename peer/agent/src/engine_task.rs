@@ -18,9 +18,9 @@ use tokio_util::sync::CancellationToken;
 use crate::alarm::Alarm;
 use crate::cdn::Cdn;
 use crate::feed::FeedPlan;
-use crate::hls::Viewer;
 use crate::links::{Links, Outcome};
 use crate::milestones::Milestones;
+use crate::proxy::Proxy;
 use crate::session::{SessionEvent, SessionRequest};
 use crate::store::Store;
 use crate::translate;
@@ -72,24 +72,40 @@ pub(crate) struct Outputs {
     pub(crate) links: Links,
     pub(crate) cdn: Cdn,
     pub(crate) feed: watch::Sender<FeedPlan>,
-    pub(crate) store: Arc<Store>,
-    pub(crate) viewer: Arc<Viewer>,
+    pub(crate) store: watch::Sender<Store>,
+    pub(crate) proxy: Arc<Proxy>,
+    /// What the proxy had downloaded before this agent started.
+    pub(crate) earlier_bytes: u64,
     pub(crate) reports: watch::Sender<v1::Report>,
     pub(crate) milestones: Arc<Milestones>,
 }
 
 /// The task's state.
 pub(crate) struct EngineTask {
-    pub(crate) engine: RelayEngine,
+    engine: RelayEngine,
     /// The upload limit, in bit/s on the wire.
-    pub(crate) upload_bps: u64,
-    pub(crate) started: Instant,
-    pub(crate) inputs: Inputs,
-    pub(crate) outputs: Outputs,
-    pub(crate) overflowed: bool,
+    upload_bps: u64,
+    started: Instant,
+    inputs: Inputs,
+    outputs: Outputs,
+    overflowed: bool,
 }
 
 impl EngineTask {
+    pub(crate) fn new(
+        config: &crate::AgentConfig,
+        started: Instant,
+        inputs: Inputs,
+        outputs: Outputs,
+    ) -> Self {
+        let engine = RelayEngine::new(core::EngineConfig {
+            role: config.role,
+            upload_is_limited: config.upload_is_limited,
+            ..core::EngineConfig::new(config.peer, config.channel.clone())
+        });
+        Self { engine, upload_bps: config.upload_bps, started, inputs, outputs, overflowed: false }
+    }
+
     /// Runs until `end` is cancelled, then says goodbye to the neighbours.
     pub(crate) async fn run(mut self, end: CancellationToken) {
         let mut refresh = tokio::time::interval(REPORT_REFRESH);
@@ -104,6 +120,8 @@ impl EngineTask {
                 Some(event) = self.inputs.events.recv() => self.io(event),
                 Some(event) = self.inputs.session.recv() => self.session(event),
                 Some(answer) = self.inputs.queries.recv() => {
+                    // An app asks before it leaves, and its last report must be complete.
+                    self.refresh_report();
                     // The task that asked may have ended.
                     drop(answer.send(self.engine.snapshot(self.now())));
                 }
@@ -151,7 +169,7 @@ impl EngineTask {
         if let Event::PlayerWants { object, .. } = &event
             && !self.engine.knows(object)
         {
-            self.outputs.store.forgotten(object);
+            self.publish(Publication::Lost { object: *object });
         }
         self.handle(event);
     }
@@ -181,6 +199,7 @@ impl EngineTask {
     }
 
     fn welcomed(&mut self, welcome: &v1::Welcome) {
+        self.outputs.proxy.welcomed(welcome);
         self.outputs.milestones.attached(self.now());
         match translate::welcome(welcome) {
             Ok(translated) => {
@@ -205,10 +224,7 @@ impl EngineTask {
             Command::SendPing { peer, bytes } => self.outputs.links.ping(peer, bytes),
             Command::Fetch(request) => self.outputs.cdn.fetch(request),
             Command::CancelFetch { id } => self.outputs.cdn.cancel(id),
-            Command::FetchPlaylist { track, uri } => {
-                let variables = self.outputs.store.variables();
-                self.outputs.cdn.fetch_playlist(track, uri, variables);
-            }
+            Command::FetchPlaylist { .. } => {}
             Command::OpenFeed => self.want_feed(true),
             Command::CloseFeed => self.want_feed(false),
             Command::Publish(publication) => self.publish(publication),
@@ -231,16 +247,15 @@ impl EngineTask {
     }
 
     fn publish(&mut self, publication: Publication) {
-        if let Publication::Complete { object, .. } | Publication::Unverified { object, .. } =
-            &publication
+        if let Publication::Complete { object, .. } = &publication
             && object.is_played()
         {
             self.outputs.milestones.playable(self.now());
         }
         if let Publication::Header(statement) | Publication::Listed(statement) = &publication {
-            self.outputs.cdn.client().follow(statement);
+            self.outputs.proxy.observe(statement);
         }
-        self.outputs.store.apply(publication);
+        self.outputs.store.send_modify(|store| store.apply(publication));
     }
 
     fn want_feed(&self, wanted: bool) {
@@ -269,12 +284,14 @@ impl EngineTask {
             self.engine.snapshot(self.now());
         let (backlogged_ms, backlogged_bytes) = self.outputs.links.backlog();
         let whole_ms = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
+        let proxy = self.outputs.proxy.state();
         let report = PeerReport {
-            bytes_from_cdn: counters.bytes_from_cdn + self.outputs.store.plain_bytes(),
+            bytes_from_cdn: counters.bytes_from_cdn + proxy.plain_bytes
+                - self.outputs.earlier_bytes,
             bytes_from_peers: counters.bytes_from_peers,
             bytes_to_peers: counters.bytes_to_peers,
             buffer_ms: whole_ms(playout.buffer),
-            latency_ms: whole_ms(self.outputs.viewer.latency(&playout)),
+            latency_ms: whole_ms(proxy.latency().unwrap_or(playout.latency)),
             stalls: playout.stalls,
             stall_ms: whole_ms(playout.stalled),
             cdn_overrun_bytes: counters.cdn_overrun_bytes,
@@ -282,11 +299,11 @@ impl EngineTask {
             backlogged_ms,
             backlogged_bytes,
             join_ms: self.outputs.milestones.playable_playlist().map_or(0, whole_ms),
-            download_bps: self.outputs.cdn.fastest_bps(),
+            download_bps: proxy.rate.fastest_bps,
             client: ClientKind::Native,
             upload_bps,
             cdn_ignores_ranges,
-            marked_per_viewer: false,
+            marked_per_viewer: proxy.is_marked(),
         };
         let report = convert::report_out(&report);
         self.outputs.reports.send_replace(report);

@@ -1,11 +1,11 @@
 //! The native peer: WebRTC links, the session with the orchestrator, CDN reads, and a local HLS
-//! server.
+//! proxy.
 //!
 //! This crate is a shell around the relay engine of [`espalier_peer_core`]. It does the engine's
 //! I/O and makes none of the engine's decisions.
 //!
 //! ```text
-//!  orchestrator ◄─► session ─┐                   ┌─► store ◄─ local HLS server ◄─ any player
+//!  orchestrator ◄─► session ─┐                   ┌─► store ◄─ proxy ◄─ any player
 //!  signer       ──► feed ────┤                   │
 //!  CDN          ──► cdn ─────┼─► engine task ────┼─► session, feed, cdn
 //!  neighbours   ◄─► links ───┘   (RelayEngine)   └─► links
@@ -23,12 +23,11 @@ mod config;
 mod endpoint;
 mod endpoints;
 mod engine_task;
-mod entry;
 mod feed;
-mod hls;
 mod links;
 mod milestones;
 mod nat;
+mod proxy;
 mod retry_limiter;
 mod session;
 mod stats;
@@ -53,4 +52,8 @@ pub fn error_chain(error: &dyn std::error::Error) -> String {
         source = inner.source();
     }
     text
+}
+
+fn whole_ms(time: std::time::Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }

@@ -3,11 +3,11 @@
 
 use std::fmt::Write as _;
 use std::sync::Arc;
-use std::time::Duration;
 
-use axum::extract::State;
+use axum::Router;
 use axum::http::{StatusCode, header};
-use axum::response::{IntoResponse as _, Response};
+use axum::response::IntoResponse as _;
+use axum::routing::get;
 use espalier_media::ObjectKind;
 use espalier_peer_core::{
     Counters, LinkSnapshot, PeerRole, Snapshot, Source, SourceState, TrackSnapshot,
@@ -15,54 +15,51 @@ use espalier_peer_core::{
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::hls::Served;
 use crate::milestones::Milestones;
-use crate::store::CompletedObject;
+use crate::proxy::{Proxy, Tree};
+use crate::store::{CompletedObject, Store};
+use crate::whole_ms;
 
 /// What the statistics say about the peer itself.
 #[derive(Debug)]
 pub(crate) struct Identity {
     pub(crate) peer: String,
+    pub(crate) channel: String,
     pub(crate) role: PeerRole,
     pub(crate) started: Instant,
     pub(crate) milestones: Arc<Milestones>,
 }
 
-/// `GET /stats`
-pub(crate) async fn stats(State(served): State<Arc<Served>>) -> Response {
-    let render = |snapshot: &Snapshot| document(&served, snapshot).to_string();
-    answer(&served, "application/json", render).await
+/// Creates the routes `/stats`, `/metrics` and `/healthz`.
+pub(crate) fn router(proxy: &Arc<Proxy>, tree: &Arc<Tree>) -> Router {
+    let route = |kind: &'static str, render: fn(&Tree, &Snapshot) -> String| {
+        let (proxy, tree) = (Arc::clone(proxy), Arc::clone(tree));
+        get(move || async move {
+            let Some(mut snapshot) = tree.engine.snapshot().await else {
+                return (StatusCode::SERVICE_UNAVAILABLE, "the engine has ended\n").into_response();
+            };
+            let state = proxy.state();
+            snapshot.counters.bytes_from_cdn += state.plain_bytes;
+            snapshot.counters.bypassed_objects = state.bypassed_objects;
+            snapshot.playout.latency = state.latency().unwrap_or(snapshot.playout.latency);
+            drop(state);
+            ([(header::CONTENT_TYPE, kind)], render(&tree, &snapshot)).into_response()
+        })
+    };
+    Router::new()
+        .route("/stats", route("application/json", |tree, it| document(tree, it).to_string()))
+        .route("/metrics", route("text/plain; version=0.0.4", exposition))
+        .route("/healthz", route("text/plain; charset=utf-8", |_, _| "ok\n".to_owned()))
 }
 
-/// `GET /metrics`
-pub(crate) async fn metrics(State(served): State<Arc<Served>>) -> Response {
-    let render = |snapshot: &Snapshot| exposition(&served, snapshot);
-    answer(&served, "text/plain; version=0.0.4", render).await
-}
-
-/// Answers with a text about the engine's current state.
-pub(crate) async fn answer(
-    served: &Served,
-    kind: &'static str,
-    render: impl FnOnce(&Snapshot) -> String,
-) -> Response {
-    match served.engine.snapshot().await {
-        Some(mut snapshot) => {
-            snapshot.counters.bytes_from_cdn += served.store.plain_bytes();
-            ([(header::CONTENT_TYPE, kind)], render(&snapshot)).into_response()
-        }
-        None => (StatusCode::SERVICE_UNAVAILABLE, "the engine has ended\n").into_response(),
-    }
-}
-
-fn document(served: &Served, snapshot: &Snapshot) -> Value {
-    let Identity { peer, role, started, milestones } = &served.identity;
+fn document(tree: &Tree, snapshot: &Snapshot) -> Value {
+    let Identity { peer, channel, role, started, milestones } = &tree.identity;
     let generation = snapshot.generation;
     let children = snapshot.links.iter().filter(|link| link.child);
-    let completed_objects = served.store.completed_objects().entries();
+    let store = tree.store.borrow();
     json!({
         "peer": peer,
-        "channel": served.channel,
+        "channel": channel,
         "role": match role {
             PeerRole::Contributor => "contributor",
             PeerRole::Consumer => "consumer",
@@ -83,8 +80,8 @@ fn document(served: &Served, snapshot: &Snapshot) -> Value {
             .collect::<serde_json::Map<_, _>>(),
         "playout": {
             "buffer_ms": whole_ms(snapshot.playout.buffer),
-            "behind_live_ms": whole_ms(served.viewer.latency(&snapshot.playout)),
-            "latency_ms": served.store.latency_ms(),
+            "behind_live_ms": whole_ms(snapshot.playout.latency),
+            "latency_ms": store.latency_ms,
             "stalls": snapshot.playout.stalls,
             "stall_ms": whole_ms(snapshot.playout.stalled),
         },
@@ -95,7 +92,7 @@ fn document(served: &Served, snapshot: &Snapshot) -> Value {
             "tree_byte": snapshot.first_tree_byte.map(whole_ms),
             "playable_playlist": milestones.playable_playlist().map(whole_ms),
         },
-        "objects": completed_objects.iter().map(|entry| object(served, entry)).collect::<Vec<_>>(),
+        "objects": store.completed.entries().map(|entry| object(&store, entry)).collect::<Vec<_>>(),
     })
 }
 
@@ -130,12 +127,11 @@ fn link(link: &LinkSnapshot) -> Value {
     })
 }
 
-fn object(served: &Served, entry: &CompletedObject) -> Value {
-    let key = entry.key;
-    let name =
-        served.store.master(|master| master.track(key.track.whole()).map(|t| t.name.clone()));
+fn object(store: &Store, entry: &CompletedObject) -> Value {
+    let key = entry.descriptor.key;
+    let track = store.master.as_ref().and_then(|it| it.track(key.track.whole()));
     json!({
-        "track": name.flatten().unwrap_or_else(|| key.track.0.to_string()),
+        "track": track.map_or_else(|| key.track.0.to_string(), |it| it.name.clone()),
         "epoch": key.epoch,
         "sequence": key.sequence,
         "part": (key.kind == ObjectKind::Part).then_some(key.part),
@@ -144,9 +140,9 @@ fn object(served: &Served, entry: &CompletedObject) -> Value {
             ObjectKind::Init => "init",
             ObjectKind::Part => "part",
         },
-        "length": entry.length,
-        "uri": entry.uri,
-        "sha256": entry.sha256,
+        "length": entry.descriptor.length,
+        "uri": entry.descriptor.uri,
+        "sha256": entry.sha256.get(),
         "first_chunk_unix_ms": entry.first_chunk_unix_ms,
         "completed_unix_ms": entry.completed_unix_ms,
         "from": {
@@ -154,7 +150,7 @@ fn object(served: &Served, entry: &CompletedObject) -> Value {
             "standby": entry.from.standby_bytes,
             "cdn": entry.from.cdn_bytes,
         },
-        "verified": entry.verified,
+        "verified": true,
     })
 }
 
@@ -163,10 +159,6 @@ fn source(source: Source) -> String {
         Source::Peer(peer) => peer.to_string(),
         Source::Cdn => "cdn".to_owned(),
     }
-}
-
-fn whole_ms(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Returns every counter: its name in `/stats`, its name in `/metrics` without the prefix, and its
@@ -198,7 +190,7 @@ fn counters(counters: &Counters) -> [(&'static str, &'static str, u64); 16] {
 }
 
 /// Renders the metrics in the Prometheus text format, version 0.0.4.
-fn exposition(served: &Served, snapshot: &Snapshot) -> String {
+fn exposition(tree: &Tree, snapshot: &Snapshot) -> String {
     let mut text = String::new();
     let mut line = |name: &str, kind: &str, value: f64| {
         let _infallible =
@@ -212,16 +204,16 @@ fn exposition(served: &Served, snapshot: &Snapshot) -> String {
     line("stalls_total", "counter", f64::from(playout.stalls));
     line("stalled_seconds_total", "counter", stalled);
     line("buffer_seconds", "gauge", playout.buffer.as_secs_f64());
-    let latency = float(served.store.latency_ms()) / 1e3;
+    let latency = float(tree.store.borrow().latency_ms) / 1e3;
     line("latency_seconds", "gauge", latency);
-    let behind_live = served.viewer.latency(playout).as_secs_f64();
+    let behind_live = playout.latency.as_secs_f64();
     line("behind_live_seconds", "gauge", behind_live);
     line("ring_bytes", "gauge", float(snapshot.ring_bytes));
     let up = snapshot.links.iter().filter(|link| link.up);
     line("links", "gauge", up.clone().map(|_| 1.0).sum());
     let children = up.filter(|link| link.child).map(|_| 1.0).sum();
     line("children", "gauge", children);
-    let attached = served.identity.milestones.is_attached();
+    let attached = tree.identity.milestones.is_attached();
     line("session_attached", "gauge", f64::from(u8::from(attached)));
     for link in &snapshot.links {
         if let Some(rtt) = link.rtt {

@@ -37,9 +37,12 @@ impl OriginClient {
             return None;
         };
         let found = RefCell::new(Vec::new());
-        let rest = rewrite(&text, &uri, imported, |kind, file| {
-            found.borrow_mut().push((Some(kind), file.to_owned()));
-            String::new()
+        let rest = rewrite(&text, &uri, imported, None, |kind, file| {
+            let kind = if kind == Resource::IFrames { Resource::Playlist } else { kind };
+            (!matches!(kind, Resource::Other | Resource::Steering)).then(|| {
+                found.borrow_mut().push((Some(kind), file.to_owned()));
+                String::new()
+            })
         });
         let (rest, mut files) = (rest.ok()?, found.into_inner());
         let others = rest.split("URI=\"").skip(1).filter_map(|it| it.split('"').next());

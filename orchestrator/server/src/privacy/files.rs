@@ -65,7 +65,7 @@ impl Files {
                 let Some(file) = StreamUrl::parse(file) else { continue };
                 let name = match kind {
                     Some(Resource::Playlist) => file.as_str().to_owned(),
-                    Some(Resource::Media) | None => numbered(file.as_str(), playlist.as_str()),
+                    Some(_) | None => numbered(file.as_str(), playlist.as_str()),
                 };
                 names.insert(name, Listed { at, is_content: kind.is_some() });
             }
@@ -117,7 +117,7 @@ mod tests {
         let kind = |name: &str| match name.rsplit('.').next() {
             Some("m3u8") => Some(Resource::Playlist),
             Some("key") => None,
-            _ => Some(Resource::Media),
+            _ => Some(Resource::Segment(0)),
         };
         let files = names.iter().map(|it| (kind(it), format!("http://tv/hls/{it}"))).collect();
         let listed = ListedFiles { playlist: format!("http://tv/hls/{playlist}"), files };

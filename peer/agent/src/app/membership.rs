@@ -1,4 +1,4 @@
-//! Runs an agent while the terms allow it and [`presence`](super::presence) has a use for it.
+//! Runs an agent while the terms allow it and the player has a use for it.
 //!
 //! Any change of the terms or the network replaces the agent. The peer's id stays, because it decides
 //! the viewer's group in a rollout or an experiment.
@@ -6,20 +6,25 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use espalier_peer_core::{Event, PeerRole};
+use espalier_peer_core::PeerRole;
 use futures::future::OptionFuture;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{broadcast, mpsc, oneshot};
-use tokio::time::{Instant, sleep};
-use tokio_util::sync::CancellationToken;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep, timeout};
 use tonic::Code;
 
-use super::proxy::Server;
-use super::tree::Tree;
 use super::{AppEvent, Consent, Shared, Statistics, Terms};
+use crate::agent::{listen, serve};
+use crate::proxy::router;
 use crate::transport::{TransportConfig, WebRtcTransport};
 use crate::{Agent, AgentConfig, SessionEnd, error_chain};
 
 const TICK: Duration = Duration::from_millis(250);
+/// How long a connection on loopback may take.
+const PROBE: Duration = Duration::from_millis(200);
+const MARKED: &str =
+    "the tree does not deliver this viewer's bytes: the stream is marked per viewer";
 /// If a tick takes longer, the process was suspended, and its neighbours have given it up.
 const SUSPENDED: Duration = Duration::from_secs(8);
 /// How long children are served while they change to other sources.
@@ -50,17 +55,16 @@ impl Membership {
     pub(super) async fn run(
         mut self,
         mut reviews: mpsc::Receiver<oneshot::Sender<()>>,
-        mut server: Server,
+        listener: TcpListener,
     ) {
-        let mut network = self.shared.upstream.client.subscribe();
+        let mut server = Some(serve(listener, router(Arc::clone(&self.shared.proxy))));
+        let mut network = self.shared.proxy.client.subscribe();
         loop {
             // The monotonic clock stops while a device sleeps.
             let before = SystemTime::now();
-            let mut listed = self.agent.as_ref().map(|it| it.served.store.changes());
             self.review().await;
             tokio::select! {
                 () = sleep(TICK) => {}
-                Some(Ok(())) = OptionFuture::from(listed.as_mut().map(|it| it.changed())) => {}
                 Some(end) = OptionFuture::from(self.agent.as_mut().map(Agent::ended)) => self.ended(&end).await,
                 Ok(()) = network.changed() => {
                     self.leave(AppEvent::Outside("the network has changed".to_owned()), Duration::ZERO).await;
@@ -68,24 +72,43 @@ impl Membership {
                 }
                 asked = reviews.recv() => {
                     let Some(done) = asked else { return };
-                    server.restore().await;
+                    self.restore(&mut server).await;
                     self.review().await;
                     drop(done);
                 }
             }
             if before.elapsed().is_ok_and(|it| it > SUSPENDED) {
-                server.restore().await;
-                self.shared.upstream.reconnect();
+                self.restore(&mut server).await;
+                self.shared.proxy.reconnect();
             }
         }
+    }
+
+    /// Listens on the same port again if the socket is lost. iOS takes it from a suspended app.
+    async fn restore(&self, server: &mut Option<JoinHandle<()>>) {
+        let Shared { address, proxy, .. } = &*self.shared;
+        if matches!(timeout(PROBE, TcpStream::connect(address)).await, Ok(Ok(_))) {
+            return;
+        }
+        if let Some(task) = server.take() {
+            task.abort();
+            drop(task.await);
+        }
+        *server = listen(*address).await.ok().map(|it| serve(it.0, router(Arc::clone(proxy))));
     }
 
     async fn review(&mut self) {
         let (terms, now) = (self.shared.state().terms.clone(), Instant::now());
         let is_changed = self.terms.replace(terms.clone()).as_ref() != Some(&terms);
+        let is_playing = self.shared.proxy.state().presence.is_playing(now);
+        self.shared.state().playback.count(is_playing, now);
+        let redirected = self.shared.proxy.state().redirected.take();
+        if let Some(reason) = redirected {
+            self.tell(AppEvent::Outside(reason));
+        }
+        let is_marked = self.shared.proxy.state().is_marked();
         let (stay, may_join) = {
-            let state = &mut *self.shared.state();
-            state.playback.count(state.presence.is_playing(now), now);
+            let state = &mut *self.shared.proxy.state();
             if is_changed {
                 state.presence.bar(now, false);
             }
@@ -94,6 +117,7 @@ impl Membership {
         let reason = match stay {
             _ if terms.consent == Consent::Off => "the viewer has not consented".to_owned(),
             _ if terms.is_paused => "the app has paused sharing".to_owned(),
+            _ if is_marked => MARKED.to_owned(),
             Some(_) if is_changed => "the app has changed its settings".to_owned(),
             Some(Err(unused)) => unused.to_string(),
             Some(Ok(())) => return self.follow().await,
@@ -109,44 +133,30 @@ impl Membership {
         if consent == Consent::Receive {
             (config.role, config.upload_bps) = (PeerRole::Consumer, 0);
         }
-        self.shared.upstream.client.borrow().show_token(&config);
+        self.shared.proxy.client.borrow().show_token(&config);
         let transport = WebRtcTransport::new(TransportConfig::default())
             .expect("invariant: the defaults are valid");
         match Agent::start(config, Arc::new(transport)).await {
             Ok(agent) => {
-                let mut state = self.shared.state();
-                state.tree = Some(Tree {
-                    served: Arc::clone(&agent.served),
-                    left: CancellationToken::new(),
-                });
-                state.presence.taken();
+                self.shared.proxy.state().presence.taken();
                 self.agent = Some(agent);
             }
             Err(error) => {
-                self.shared.state().presence.bar(Instant::now() + TRY_AGAIN, false);
+                self.shared.proxy.state().presence.bar(Instant::now() + TRY_AGAIN, false);
                 self.tell(AppEvent::Outside(error_chain(&error)));
             }
         }
     }
 
-    /// Tells the agent what the player reads, and the app how the agent is doing.
+    /// Tells the app how the agent is doing.
     async fn follow(&mut self) {
-        let Some(served) = self.agent.as_ref().map(|it| Arc::clone(&it.served)) else { return };
-        let tracks = {
-            let state = self.shared.state();
-            served.store.master(|master| state.catalogue.wanted(master)).unwrap_or_default()
-        };
-        let names: Vec<String> = tracks.iter().map(ToString::to_string).collect();
-        if !names.is_empty() && names != self.config.tracks {
-            self.config.tracks = names;
-            served.engine.tell(Event::TracksWanted { tracks });
-        }
+        let Some(tree) = self.agent.as_ref().map(|it| Arc::clone(&it.tree)) else { return };
         self.count().await;
-        if served.identity.milestones.is_attached() {
+        if tree.identity.milestones.is_attached() {
             self.tell(AppEvent::Joined);
-        } else if served.identity.milestones.session_open().is_none() {
+        } else if tree.identity.milestones.session_open().is_none() {
             // The session will say why it cannot be opened.
-            self.shared.state().presence.taken();
+            self.shared.proxy.state().presence.taken();
         }
     }
 
@@ -159,7 +169,7 @@ impl Membership {
             bytes_to_peers: snapshot.counters.bytes_to_peers,
             bytes_in_memory: snapshot.ring_bytes,
             children: snapshot.links.iter().filter(|it| it.up && it.child).count() as u64,
-            is_in_tree: agent.served.identity.milestones.is_attached(),
+            is_in_tree: agent.tree.identity.milestones.is_attached(),
         };
     }
 
@@ -175,7 +185,7 @@ impl Membership {
             }
         };
         let until = Instant::now() + pause.mul_f64(rand::random_range(0.5..1.5));
-        self.shared.state().presence.bar(until, true);
+        self.shared.proxy.state().presence.bar(until, true);
         self.leave(event, Duration::ZERO).await;
     }
 
@@ -185,7 +195,7 @@ impl Membership {
             {
                 let mut state = self.shared.state();
                 (state.earlier, state.present) = (state.statistics(), Statistics::default());
-                state.tree.take().inspect(|tree| tree.left.cancel());
+                self.shared.proxy.state().tree = None;
             }
             agent.leave(handover).await;
         }

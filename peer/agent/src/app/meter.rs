@@ -12,8 +12,8 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{Consent, PlayerState, Shared};
-use crate::AgentConfig;
 use crate::endpoints::Endpoints;
+use crate::{AgentConfig, whole_ms as ms};
 
 const INTERVAL: Duration = Duration::from_secs(60);
 const ANSWER: Duration = Duration::from_secs(10);
@@ -28,10 +28,6 @@ pub(super) struct Meter {
     began: Instant,
     before: Option<v1::PlaybackTotals>,
     waiting: VecDeque<(v1::Measurement, Instant)>,
-}
-
-fn ms(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 impl Meter {
@@ -68,7 +64,7 @@ impl Meter {
             }
             match timeout(ANSWER, self.send()).await.ok().flatten() {
                 Some(answer) if !answer.recording => return,
-                Some(answer) if answer.admitted => self.shared.state().presence.admitted(),
+                Some(answer) if answer.admitted => self.shared.proxy.state().presence.admitted(),
                 Some(_) => {}
                 None => drop(self.nodes.advance()),
             }
@@ -77,8 +73,8 @@ impl Meter {
 
     /// Adds a measurement, unless nothing has happened in its minute.
     fn measure(&mut self, last: bool) {
-        let state = self.shared.state();
-        let (counted, playback) = (state.statistics(), &state.playback);
+        let (counted, state) = (self.shared.statistics(), self.shared.state());
+        let playback = &state.playback;
         let after = v1::PlaybackTotals {
             age_ms: ms(self.began.elapsed()),
             watched_ms: ms(playback.watched),
@@ -108,7 +104,7 @@ impl Meter {
                 last,
                 consent: consent.to_owned(),
                 in_tree: counted.is_in_tree,
-                bitrate_bps: state.catalogue.bitrate_bps(),
+                bitrate_bps: self.shared.proxy.state().bitrate_bps(),
                 ..Default::default()
             };
             self.waiting.truncate(MAX_WAITING - 1);

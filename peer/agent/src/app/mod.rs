@@ -1,46 +1,28 @@
-//! The viewer for apps: a local proxy of the stream that takes segments from a tree while it may.
+//! The viewer for apps: the local proxy, and an agent that runs only while the viewer may share.
 //!
-//! ```text
-//!  player ─► proxy ─┬─► upstream ─► CDN         playlists, and all that the tree lacks
-//!                   └─► tree ─► Agent           started and stopped by `membership`
-//! ```
-//!
-//! Invariant: the player reads the CDN's own playlists. So it needs no node, and notices nothing when
-//! the agent comes or goes.
+//! Invariant: the player needs neither a node nor the viewer's consent.
 
-mod addresses;
-mod catalogue;
 mod membership;
 mod meter;
 mod playback;
-mod presence;
-mod proxy;
-mod tree;
-mod upstream;
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use espalier_media::hls::Resource;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use self::addresses::Addresses;
-use self::catalogue::Catalogue;
 use self::membership::Membership;
 use self::playback::Playback;
 pub use self::playback::PlayerState;
-use self::presence::Presence;
-use self::tree::Tree;
-use self::upstream::Upstream;
 use crate::agent::listen;
-use crate::cdn::PlayerHeaders;
 use crate::endpoints::Endpoints;
+use crate::proxy::Proxy;
 use crate::{AgentConfig, PeerProfile, StartError};
 
 /// How many events wait for the app. It loses the oldest ones.
@@ -101,30 +83,26 @@ pub struct Statistics {
 }
 
 /// What the successive agents of an app share.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct AppSession {
     pub(crate) is_measured: bool,
     /// Proves that the peer's id is its own, if the last agent could not say that it left.
     pub(crate) ticket: watch::Sender<Bytes>,
-    pub(crate) headers: watch::Sender<PlayerHeaders>,
+    pub(crate) proxy: Arc<Proxy>,
 }
 
 /// What the tasks share.
 #[derive(Debug)]
 struct Shared {
-    source: String,
-    addresses: Addresses,
-    upstream: Upstream,
+    address: SocketAddr,
+    proxy: Arc<Proxy>,
     state: Mutex<State>,
 }
 
 #[derive(Debug)]
 struct State {
     terms: Terms,
-    catalogue: Catalogue,
-    presence: Presence,
     playback: Playback,
-    tree: Option<Tree>,
     /// The counters without those of the present agent, and these.
     earlier: Statistics,
     present: Statistics,
@@ -136,22 +114,19 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts media that the player got from the CDN without the engine.
-    fn count_plain(&self, bytes: u64) {
-        let state = &mut *self.state();
-        match &state.tree {
-            Some(tree) => tree.served.store.count_plain(bytes),
-            None => state.earlier.bytes_from_cdn += bytes,
-        }
+    fn statistics(&self) -> Statistics {
+        let mut all = self.state().statistics();
+        all.bytes_from_cdn += self.proxy.state().plain_bytes;
+        all
     }
 }
 
 impl State {
+    /// Returns the counters of all agents.
     fn statistics(&self) -> Statistics {
         let Self { earlier, present, .. } = self;
-        let plain = self.tree.as_ref().map_or(0, |tree| tree.served.store.plain_bytes());
         Statistics {
-            bytes_from_cdn: earlier.bytes_from_cdn + present.bytes_from_cdn + plain,
+            bytes_from_cdn: earlier.bytes_from_cdn + present.bytes_from_cdn,
             bytes_from_peers: earlier.bytes_from_peers + present.bytes_from_peers,
             bytes_to_peers: earlier.bytes_to_peers + present.bytes_to_peers,
             ..*present
@@ -185,21 +160,19 @@ impl AppViewer {
             let nodes = Endpoints::new(&config.orchestrators, config.authorities.clone())?;
             let wanted = config.listen.take().unwrap_or(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
             let (listener, address) = listen(wanted).await?;
-            let session =
-                Arc::new(AppSession { is_measured: player.is_some(), ..AppSession::default() });
+            let proxy = Proxy::new(&config, true)?;
+            let session = Arc::new(AppSession {
+                is_measured: player.is_some(),
+                ticket: watch::Sender::default(),
+                proxy: Arc::clone(&proxy),
+            });
             let (profile, token, now) = (config.profile, config.token.clone(), Instant::now());
-            let upstream = Upstream::new(session.headers.clone())?;
-            upstream.client.borrow().show_token(&config);
             let shared = Arc::new(Shared {
-                source: config.source.clone().unwrap_or_default(),
-                addresses: Addresses::new(address),
-                upstream,
+                address,
+                proxy,
                 state: Mutex::new(State {
                     terms: Terms { consent, is_paused: false, profile, token },
-                    catalogue: Catalogue::default(),
-                    presence: Presence::default(),
                     playback: Playback::new(now),
-                    tree: None,
                     earlier: Statistics::default(),
                     present: Statistics::default(),
                 }),
@@ -212,8 +185,7 @@ impl AppViewer {
                 tokio::spawn(meter.run(stopping.clone()).map(|()| drop(done)));
             }
             let ((reviews, asked), (tell, events)) = (mpsc::channel(1), broadcast::channel(EVENTS));
-            let server = proxy::Server::start(Arc::clone(&shared), listener);
-            tokio::spawn(Membership::new(Arc::clone(&shared), config, tell).run(asked, server));
+            tokio::spawn(Membership::new(Arc::clone(&shared), config, tell).run(asked, listener));
             Ok(Self { shared, reviews, events: events.into(), stopping, measured })
         }
         .boxed()
@@ -222,19 +194,19 @@ impl AppViewer {
     /// Returns the address for the player. It never changes.
     #[must_use]
     pub fn url(&self) -> String {
-        let Shared { addresses, source, .. } = &*self.shared;
-        addresses.local(Resource::Playlist, source)
+        format!("http://{}/{}/master.m3u8", self.shared.address, self.shared.proxy.folder)
     }
 
     /// Records what the player does, and how much it has buffered.
     pub fn set_player_state(&self, state: PlayerState, buffer: Option<Duration>) {
-        self.shared.state().playback.told(state, buffer, Instant::now());
+        self.shared.state().playback.told(state, Instant::now());
+        self.shared.proxy.state().buffer = buffer.map(|it| (it, Instant::now()));
     }
 
     /// Returns the counters. They are up to a quarter of a second old.
     #[must_use]
     pub fn statistics(&self) -> Statistics {
-        self.shared.state().statistics()
+        self.shared.statistics()
     }
 
     /// Waits for the next event; `None` when the viewer stops.
@@ -268,7 +240,7 @@ impl AppViewer {
 
     /// Replaces all connections, because the device has another address.
     pub fn network_changed(&self) {
-        self.shared.upstream.reconnect();
+        self.shared.proxy.reconnect();
     }
 
     /// Leaves the tree, and sends the last measurement.

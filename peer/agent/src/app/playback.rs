@@ -7,8 +7,8 @@ use tokio::time::Instant;
 
 /// Shorter waits are no stalls.
 const LEAST_STALL: Duration = Duration::from_millis(200);
-/// How long a reported buffer counts.
-const FRESH: Duration = Duration::from_secs(2);
+/// The longest step that is counted.
+const MAX_STEP: Duration = Duration::from_secs(2);
 
 /// What a player does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,7 +32,6 @@ pub(super) struct Playback {
     /// How long the state has lasted, up to `counted_at`.
     lasted: Duration,
     counted_at: Instant,
-    buffer: Option<(Duration, Instant)>,
 }
 
 impl Playback {
@@ -46,11 +45,10 @@ impl Playback {
             state: None,
             lasted,
             counted_at: now,
-            buffer: None,
         }
     }
 
-    pub(super) fn told(&mut self, state: PlayerState, buffer: Option<Duration>, now: Instant) {
+    pub(super) fn told(&mut self, state: PlayerState, now: Instant) {
         self.count(false, now);
         if state == PlayerState::Playing {
             let has_waited = self.state == Some(PlayerState::Waiting);
@@ -59,13 +57,12 @@ impl Playback {
         if self.state.replace(state) != Some(state) {
             self.lasted = Duration::ZERO;
         }
-        self.buffer = buffer.map(|it| (it, now));
     }
 
     /// Brings the figures up to date. A player whose state is unknown plays while it `reads`.
     pub(super) fn count(&mut self, reads: bool, now: Instant) {
         // This is called several times a second, unless the process is suspended.
-        let passed = (now - std::mem::replace(&mut self.counted_at, now)).min(FRESH);
+        let passed = (now - std::mem::replace(&mut self.counted_at, now)).min(MAX_STEP);
         let is_new = self.lasted < LEAST_STALL;
         self.lasted += passed;
         if self.state.map_or(reads, |it| it == PlayerState::Playing) {
@@ -77,11 +74,6 @@ impl Playback {
             self.stalls += u64::from(is_new);
             self.stalled += if is_new { self.lasted } else { passed };
         }
-    }
-
-    /// Returns when the buffer will be empty, if the app has said so lately.
-    pub(super) fn empty_at(&self, now: Instant) -> Option<Instant> {
-        self.buffer.filter(|(_, at)| now < *at + FRESH).map(|(buffer, at)| at + buffer)
     }
 }
 
@@ -98,7 +90,7 @@ mod tests {
         for (state, at) in
             states.into_iter().zip([100, 500, 1_500, 1_600, 2_000, 2_300, 2_700, 4_000])
         {
-            playback.told(state, None, zero + ms(at));
+            playback.told(state, zero + ms(at));
         }
         let Playback { first_frame, watched, stalls, stalled, .. } = playback;
         assert_eq!((first_frame, watched, stalls, stalled), (Some(ms(400)), ms(1_400), 1, ms(700)));

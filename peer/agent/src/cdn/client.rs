@@ -1,5 +1,7 @@
-//! Sends all of a peer's requests to the CDN, so that they share one back-off for each server. If the
-//! master playlist names several CDNs, a request that fails goes to the next one.
+//! Sends a viewer's requests to the CDN, with its cookies and its player's headers.
+//!
+//! The engine's downloads share one back-off for each server. If the master playlist names several CDNs,
+//! one that fails goes to the next.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,10 +9,11 @@ use std::time::{Duration, SystemTime};
 
 use espalier_media::dash::Known;
 use espalier_media::{MasterHeader, Statement};
+use espalier_peer_core::PeerId;
 use futures::FutureExt as _;
-use reqwest::header::{HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
-use reqwest::{RequestBuilder, Response, StatusCode, Url};
-use tokio::sync::watch;
+use reqwest::cookie::{CookieStore as _, Jar};
+use reqwest::header::{COOKIE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
+use reqwest::{ClientBuilder, RequestBuilder, Response, StatusCode, Url};
 use tokio::time::Instant;
 
 use crate::AgentConfig;
@@ -19,13 +22,23 @@ use crate::retry_limiter::{RetryLimiter, RetryPermit, server};
 /// How long a CDN that has failed is asked after the others.
 const AVOIDED_FOR: Duration = Duration::from_secs(30);
 
-/// The headers that a player has last sent to each server, such as cookies.
-pub(crate) type PlayerHeaders = HashMap<String, HeaderMap>;
+/// Players have time limits of their own. This one ends what they have forgotten.
+const SILENCE: Duration = Duration::from_secs(60);
+/// The header that tells an origin which peer sent a request.
+pub(super) const PEER_HEADER: &str = "x-peer-id";
+/// For how many servers the player's headers are kept.
+const MAX_SERVERS: usize = 64;
+/// How the names of headers begin that belong to one request or one connection.
+const NOT_REPEATED: &str = "host connection keep-alive proxy- upgrade http2- transfer- content- accept-encoding range if- cookie";
+/// How the names of headers begin that do not say who the viewer is.
+const ANONYMOUS: &str = "accept user-agent origin referer sec- cache-control pragma priority dnt icy- cmcd- x-peer-id x-playback-session-id";
 
 /// An HTTP client that waits for failing servers. Clones share what they know.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub(crate) struct CdnClient {
     http: reqwest::Client,
+    peer: Option<PeerId>,
+    jar: Arc<Jar>,
     retry_limiter: Arc<RetryLimiter>,
     cdns: Arc<Mutex<Cdns>>,
     pub(super) mpd: Arc<super::playlist::Mpd>,
@@ -35,7 +48,10 @@ pub(crate) struct CdnClient {
 struct Cdns {
     master: Option<MasterHeader>,
     signed: Known,
-    headers: Option<watch::Receiver<PlayerHeaders>>,
+    /// The headers that a player has last sent to each server.
+    headers: HashMap<String, HeaderMap>,
+    /// The server whose URL had a user and a password, and the header with them.
+    login: Option<(String, HeaderMap)>,
     /// The servers of the nodes, and the headers with the viewer's token.
     token: (Vec<String>, HeaderMap),
     /// When each server has failed last, if others have the same stream.
@@ -52,13 +68,66 @@ pub(crate) struct Permitted<'a> {
 }
 
 impl CdnClient {
-    pub(crate) fn new(http: reqwest::Client) -> Self {
-        Self { http, retry_limiter: Arc::default(), cdns: Arc::default(), mpd: Arc::default() }
+    /// Creates a client for the requests of players. They name the `peer`, if there is one.
+    pub(crate) fn new(peer: Option<PeerId>) -> reqwest::Result<Self> {
+        let jar = Arc::default();
+        let http = connections(peer, &jar).build()?;
+        Ok(Self {
+            http,
+            peer,
+            jar,
+            retry_limiter: Arc::default(),
+            cdns: Arc::default(),
+            mpd: Arc::default(),
+        })
     }
 
-    /// Adds these headers to all further requests.
-    pub(crate) fn add_headers(&self, headers: watch::Receiver<PlayerHeaders>) {
-        self.cdns().headers = Some(headers);
+    /// Keeps a player's headers for all further requests to a server, also those of the engine.
+    pub(crate) fn remember(&self, uri: &str, headers: Option<&HeaderMap>) {
+        let (Some(headers), Ok(url)) = (headers, Url::parse(uri)) else { return };
+        // A browser's cookies belong to other programs on this host.
+        let cookies = headers.get(COOKIE).filter(|_| !headers.contains_key("sec-fetch-mode"));
+        for pair in cookies.and_then(|it| it.to_str().ok()).into_iter().flat_map(|it| it.split(';'))
+        {
+            self.jar.add_cookie_str(&format!("{pair}; Path=/"), &url);
+        }
+        let kept = headers.iter().filter(|(name, _)| !is_among(name, NOT_REPEATED));
+        let all = &mut self.cdns().headers;
+        if all.len() > MAX_SERVERS {
+            all.clear();
+        }
+        all.insert(
+            server(uri).to_owned(),
+            kept.map(|(name, value)| (name.clone(), value.clone())).collect(),
+        );
+    }
+
+    /// Keeps a URL's user and password for all requests to its server, and returns it without them.
+    pub(crate) fn log_in(&self, uri: &str) -> String {
+        let Ok(request) = self.http.get(uri).build() else { return uri.to_owned() };
+        let (url, headers) = (request.url().to_string(), request.headers());
+        self.cdns().login =
+            (!headers.is_empty()).then(|| (server(&url).to_owned(), headers.clone()));
+        url
+    }
+
+    /// Returns whether a request gets credentials here that the player does not have.
+    pub(crate) fn holds_credentials(&self, uri: &str) -> bool {
+        let has_token = |(nodes, token): &(Vec<String>, HeaderMap)| {
+            !token.is_empty() && nodes.iter().any(|it| it == server(uri))
+        };
+        self.has_session(uri) || has_token(&self.cdns().token)
+    }
+
+    /// Returns whether a request tells the CDN who the viewer is.
+    pub(crate) fn identifies_viewer(&self, uri: &str) -> bool {
+        let is_personal = |headers: &HeaderMap| headers.keys().any(|it| !is_among(it, ANONYMOUS));
+        self.has_session(uri) || self.cdns().headers.get(server(uri)).is_some_and(is_personal)
+    }
+
+    fn has_session(&self, uri: &str) -> bool {
+        uri.starts_with("http") && Url::parse(uri).is_ok_and(|it| self.jar.cookies(&it).is_some())
+            || self.cdns().login.as_ref().is_some_and(|it| it.0 == server(uri))
     }
 
     /// Shows the viewer's token to a stream's server that is a node's too, as after `espalier setup`.
@@ -66,7 +135,7 @@ impl CdnClient {
         let nodes = config.orchestrators.iter().filter_map(|it| Url::parse(it).ok());
         let shown = [
             ("authorization", format!("Bearer {}", config.token)),
-            ("x-peer-id", config.peer.to_string()),
+            (PEER_HEADER, config.peer.to_string()),
         ];
         let shown =
             shown.into_iter().filter(|_| config.token != "public").filter_map(|(name, value)| {
@@ -79,16 +148,30 @@ impl CdnClient {
     }
 
     /// Returns a client that knows the same, and uses other connections.
-    pub(crate) fn with_connections(&self, http: reqwest::Client) -> Self {
-        Self { http, retry_limiter: Arc::default(), ..self.clone() }
+    pub(crate) fn reconnected(&self) -> reqwest::Result<Self> {
+        self.configured(self.peer, |it| it)
+    }
+
+    /// The same, with other settings.
+    pub(super) fn configured(
+        &self,
+        peer: Option<PeerId>,
+        configure: impl FnOnce(ClientBuilder) -> ClientBuilder,
+    ) -> reqwest::Result<Self> {
+        let http = configure(connections(peer, &self.jar)).build()?;
+        Ok(Self { http, retry_limiter: Arc::default(), ..self.clone() })
     }
 
     /// Prepares a request that does not wait for a failing server.
     pub(crate) fn request(&self, uri: &str) -> RequestBuilder {
         let cdns = self.cdns();
-        let headers = cdns.headers.as_ref().and_then(|it| it.borrow().get(server(uri)).cloned());
+        let headers = cdns.headers.get(server(uri)).cloned();
+        let login = cdns.login.clone().filter(|it| it.0 == server(uri)).map(|it| it.1);
         let token = cdns.token.0.iter().any(|it| it == server(uri)).then(|| cdns.token.1.clone());
-        self.http.get(uri).headers(token.unwrap_or_default()).headers(headers.unwrap_or_default())
+        [token, login, headers]
+            .into_iter()
+            .flatten()
+            .fold(self.http.get(uri), RequestBuilder::headers)
     }
 
     /// Learns the channel's CDNs, and the numbers of an MPD's segments.
@@ -156,6 +239,23 @@ impl Permitted<'_> {
         }
         answer
     }
+}
+
+fn connections(peer: Option<PeerId>, jar: &Arc<Jar>) -> ClientBuilder {
+    let id = peer.and_then(|it| HeaderValue::try_from(it.to_string()).ok());
+    reqwest::Client::builder()
+        .user_agent(concat!("espalier-peer/", env!("CARGO_PKG_VERSION")))
+        .default_headers(
+            id.map(|it| (HeaderName::from_static(PEER_HEADER), it)).into_iter().collect(),
+        )
+        .cookie_provider(Arc::clone(jar))
+        .connect_timeout(SILENCE)
+        .read_timeout(SILENCE)
+        .referer(false)
+}
+
+fn is_among(name: &HeaderName, prefixes: &str) -> bool {
+    prefixes.split(' ').any(|it| name.as_str().starts_with(it))
 }
 
 /// Sends a request, and records whether the server answered.

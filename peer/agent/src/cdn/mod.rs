@@ -21,16 +21,15 @@ mod response;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use espalier_media::hls::Variables;
-use espalier_peer_core::{Event, FetchId, FetchRequest, FetchUpdate, TrackName};
+use espalier_peer_core::{Event, FetchId, FetchRequest, FetchUpdate, PeerId};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
-pub(crate) use client::{CdnClient, PlayerHeaders};
-pub(crate) use playlist::{Extent, read_playlist};
-pub(crate) use reader::has_expired;
+pub(crate) use client::CdnClient;
+pub(crate) use playlist::{read_body, read_playlist, read_text};
+pub(crate) use response::CdnError;
 
-use crate::entry::Entry;
+use crate::proxy::Proxy;
 use reader::Reader;
 
 /// Starts and cancels reads.
@@ -42,22 +41,12 @@ pub(crate) struct Cdn {
 
 impl Cdn {
     /// Creates a client that sends `peer` with every request and reports its reads to `events`.
-    ///
-    /// # Errors
-    /// The TLS back end does not start, or `peer` is not a valid header value.
-    pub(crate) fn new(peer: &str, events: mpsc::Sender<Event>) -> anyhow::Result<Self> {
-        Ok(Self { reader: Reader::new(peer, events)?, running: HashMap::new() })
-    }
-
-    /// Returns the HTTP client for other reads from the CDN. They send the same headers and have
-    /// the same time limits and back-off.
-    pub(crate) fn client(&self) -> CdnClient {
-        self.reader.client()
-    }
-
-    /// Makes all later reads use this viewer's own addresses, where it has any.
-    pub(crate) fn enter(&mut self, entry: Arc<Entry>) {
-        self.reader.enter(entry);
+    pub(crate) fn new(
+        peer: PeerId,
+        proxy: Arc<Proxy>,
+        events: mpsc::Sender<Event>,
+    ) -> reqwest::Result<Self> {
+        Ok(Self { reader: Reader::new(peer, proxy, events)?, running: HashMap::new() })
     }
 
     /// Starts to read an object. Its [`Event::Fetch`] events follow.
@@ -82,32 +71,6 @@ impl Cdn {
             reader.tell(Event::Fetch { id, update }).await;
         });
         self.running.insert(id, task.abort_handle());
-    }
-
-    /// Starts to read a media playlist, which may import these variables. One
-    /// [`Event::PlaylistFetched`] follows.
-    pub(crate) fn fetch_playlist(&mut self, track: TrackName, uri: String, variables: Variables) {
-        let reader = self.reader.clone();
-        tokio::spawn(async move {
-            let playlist = match reader.playlist(&track, uri, variables).await {
-                Ok(playlist) => Some(Box::new(playlist)),
-                Err(error) => {
-                    tracing::debug!(
-                        %track,
-                        error = &error as &dyn std::error::Error,
-                        "cannot read a playlist"
-                    );
-                    None
-                }
-            };
-            reader.tell(Event::PlaylistFetched { track, playlist }).await;
-        });
-    }
-
-    /// Returns the highest rate of any read so far, from its request to its end, in bit/s. 0: no
-    /// read was long enough to measure.
-    pub(crate) fn fastest_bps(&self) -> u64 {
-        self.reader.fastest_bps()
     }
 
     /// Cancels a read. Events that were already sent may still arrive.

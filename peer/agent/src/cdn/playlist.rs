@@ -1,44 +1,41 @@
-//! Reads the text of playlists, for the engine and for players. An MPD is loaded once for all tracks.
+//! Reads the text of playlists. An MPD becomes playlists, and is loaded once for all tracks.
 
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use espalier_media::dash::{Answer, Reader, is_mpd, is_track};
 use espalier_media::limits::MAX_PLAYLIST_LEN;
-use reqwest::StatusCode;
 use reqwest::header::{AGE, DATE};
+use reqwest::{RequestBuilder, Response};
 use tokio::time::Instant;
 
 use super::CdnClient;
 use super::response::CdnError;
 
-/// How much of a stream a playlist is needed for.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Extent {
-    Newest,
-    All,
-}
-
 /// The channel's MPD, and when it was loaded.
 pub(super) type Mpd = tokio::sync::Mutex<(Reader, Option<Instant>)>;
 
-/// Reads a playlist. Returns its text, and its URL after redirects.
+/// Reads a playlist. Returns its text, and its URL after redirects. Playlists cannot describe an MPD's
+/// DRM systems, so a caller with an alternative `refuses_drm`.
 pub(crate) async fn read_playlist(
     http: &CdnClient,
     uri: &str,
-    extent: Extent,
+    refuses_drm: bool,
 ) -> Result<(Vec<u8>, String), CdnError> {
-    let (most, timeout) = match extent {
-        Extent::Newest => (64, Duration::from_secs(5)),
-        Extent::All => (usize::MAX, Duration::from_secs(60)),
-    };
-    let get = |uri, timeout| Box::pin(read(http, uri, timeout));
+    let get = |uri: String, timeout| Box::pin(read_text(http.request(&uri).timeout(timeout)));
     let first = match is_track(uri) {
         true => None,
-        false => match get(uri.to_owned(), timeout).await? {
+        false => match read_text(http.request(uri)).await? {
             answer if is_mpd(&answer.body) => Some(answer),
             answer => return Ok((answer.body, answer.url.into())),
         },
     };
+    if refuses_drm
+        && first
+            .as_ref()
+            .is_some_and(|it| String::from_utf8_lossy(&it.body).contains("ContentProtection"))
+    {
+        return Err(CdnError::Unusable("the MPD uses DRM"));
+    }
     let (reader, loaded) = &mut *http.mpd.lock().await;
     if !reader.serves(uri) {
         (*reader, *loaded) = (Reader::new(uri), None);
@@ -50,23 +47,28 @@ pub(crate) async fn read_playlist(
         }
         *loaded = Some(Instant::now());
     }
-    let text = reader.playlist(uri, &http.signed(), most, SystemTime::now())?;
+    let text = reader.playlist(uri, &http.signed(), usize::MAX, SystemTime::now())?;
     Ok((text.into(), uri.to_owned()))
 }
 
-/// Of a text that is too long only the beginning is read, which is still long enough to be refused.
-async fn read(http: &CdnClient, uri: String, timeout: Duration) -> Result<Answer, CdnError> {
-    let (get, sent) = (http.get(&uri, false).await, SystemTime::now());
-    let mut response = get.send(|get| get.timeout(timeout)).await?;
-    if response.status() != StatusCode::OK {
+pub(crate) async fn read_text(request: RequestBuilder) -> Result<Answer, CdnError> {
+    let (sent, response) = (SystemTime::now(), request.send().await?);
+    if !response.status().is_success() {
         return Err(CdnError::Status(response.status()));
     }
-    let (url, received, mut body) = (response.url().clone(), SystemTime::now(), Vec::new());
+    let (url, received) = (response.url().clone(), SystemTime::now());
     let dated = [DATE, AGE].map(|it| Some(response.headers().get(it)?.to_str().ok()?.to_owned()));
-    while body.len() <= MAX_PLAYLIST_LEN
-        && let Some(bytes) = response.chunk().await?
-    {
-        body.extend_from_slice(&bytes);
-    }
+    let body = read_body(response, MAX_PLAYLIST_LEN as u64).await?;
     Ok(Answer { url, body, dated, sent, received })
+}
+
+pub(crate) async fn read_body(mut response: Response, most: u64) -> Result<Vec<u8>, CdnError> {
+    let mut body = Vec::new();
+    while let Some(bytes) = response.chunk().await? {
+        body.extend_from_slice(&bytes);
+        if body.len() as u64 > most {
+            return Err(CdnError::TooLong(most));
+        }
+    }
+    Ok(body)
 }

@@ -19,6 +19,8 @@ pub(crate) enum CdnError {
     TooLong(u64),
     #[error("the response is not a valid playlist")]
     NoPlaylist(#[from] PlaylistError),
+    #[error("{0}")]
+    Unusable(&'static str),
     #[error(transparent)]
     Mpd(#[from] espalier_media::dash::MpdError),
     #[error("the request failed")]
@@ -33,15 +35,17 @@ impl From<reqwest::Error> for CdnError {
 }
 
 impl CdnError {
+    pub(crate) fn status(&self) -> Option<StatusCode> {
+        if let Self::Status(status) = self { Some(*status) } else { None }
+    }
+
+    /// Returns whether the reason may be that the viewer's URL has expired.
+    pub(crate) fn has_expired(&self) -> bool {
+        self.status().is_some_and(|it| matches!(it.as_u16(), 401 | 403 | 404 | 410))
+    }
+
     pub(super) fn into_update(self) -> FetchUpdate {
-        let status = match &self {
-            Self::Status(status) => Some(status.as_u16()),
-            Self::ContentRange(_)
-            | Self::TooLong(_)
-            | Self::NoPlaylist(_)
-            | Self::Mpd(_)
-            | Self::Http(_) => None,
-        };
+        let status = self.status().map(|it| it.as_u16());
         FetchUpdate::Failed { status, reason: error_chain(&self) }
     }
 }

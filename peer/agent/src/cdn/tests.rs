@@ -11,7 +11,7 @@ use espalier_media::{ByteRange, MasterHeader, ObjectKey, Track, TrackIndex, Trac
 use reqwest::StatusCode;
 use reqwest::header::{CONTENT_RANGE, RANGE};
 
-use super::reader::{PEER_HEADER, bits_per_second};
+use super::client::PEER_HEADER;
 use super::*;
 
 const DEADLINE: Duration = Duration::from_secs(20);
@@ -41,13 +41,6 @@ async fn mood(request: Request) -> Response {
             let never = futures::stream::pending::<Result<Bytes, std::io::Error>>();
             Response::new(Body::from_stream(never))
         }
-        ("/imports.m3u8", _) => "#EXTM3U\n#EXT-X-TARGETDURATION:2\n\
-            #EXT-X-DEFINE:IMPORT=\"folder\"\n#EXTINF:2,\n{$folder}/0.ts\n"
-            .into_response(),
-        ("/list.m3u8", _) => "#EXTM3U\n#EXT-X-VERSION:3\n#EXT-X-TARGETDURATION:2\n\
-             #EXT-X-MEDIA-SEQUENCE:7\n#EXTINF:2.0,\nseg7.ts\n"
-            .into_response(),
-        ("/garbage.m3u8", _) => "<html>".into_response(),
         _ => StatusCode::NOT_FOUND.into_response(),
     }
 }
@@ -55,6 +48,7 @@ async fn mood(request: Request) -> Response {
 struct Scene {
     base: String,
     cdn: Cdn,
+    proxy: Arc<Proxy>,
     events: mpsc::Receiver<Event>,
 }
 
@@ -64,7 +58,13 @@ impl Scene {
         let base = format!("http://{}", listener.local_addr().unwrap());
         tokio::spawn(async move { axum::serve(listener, Router::new().fallback(mood)).await });
         let (sender, events) = mpsc::channel(64);
-        Self { base, cdn: Cdn::new("00000000000000aa", sender).unwrap(), events }
+        let proxy = Proxy::new(&crate::AgentConfig::new("", "demo", ""), false).unwrap();
+        Self {
+            base,
+            cdn: Cdn::new(PeerId(0xaa), Arc::clone(&proxy), sender).unwrap(),
+            proxy,
+            events,
+        }
     }
 
     fn fetch(&mut self, path: &str, range: Option<ByteRange>) {
@@ -118,15 +118,14 @@ async fn only_a_long_read_tells_how_fast_the_connection_is() {
     let mut scene = Scene::new().await;
     scene.fetch("/whole", None);
     scene.outcome().await;
-    assert_eq!(scene.cdn.fastest_bps(), 0);
+    assert_eq!(scene.proxy.state().rate.fastest_bps, 0);
     scene.fetch("/long", None);
     scene.outcome().await;
-    let fastest = scene.cdn.fastest_bps();
+    let fastest = scene.proxy.state().rate.fastest_bps;
     assert!(fastest > 0);
     scene.fetch("/long", None);
     scene.outcome().await;
-    assert!(scene.cdn.fastest_bps() >= fastest);
-    assert_eq!(bits_per_second(125_000, Duration::from_millis(500)), 2_000_000);
+    assert!(scene.proxy.state().rate.fastest_bps >= fastest);
 }
 
 #[tokio::test]
@@ -161,26 +160,6 @@ async fn a_cancelled_read_is_not_expected_any_more() {
 }
 
 #[tokio::test]
-async fn only_playlists_are_parsed_as_playlists() {
-    let mut scene = Scene::new().await;
-    let variables: Variables = [("folder".to_owned(), "media".to_owned())].into();
-    for (path, newest) in [
-        ("/list.m3u8", Some(7)),
-        ("/imports.m3u8", Some(0)),
-        ("/garbage.m3u8", None),
-        ("/none", None),
-    ] {
-        let track: TrackName = "v0".parse().unwrap();
-        scene.cdn.fetch_playlist(track.clone(), format!("{}{path}", scene.base), variables.clone());
-        let Event::PlaylistFetched { track: told, playlist } = scene.next().await else {
-            panic!("another event")
-        };
-        assert_eq!(told, track);
-        assert_eq!(playlist.and_then(|p| p.last_sequence()), newest, "{path}");
-    }
-}
-
-#[tokio::test]
 async fn a_read_that_fails_goes_to_the_next_cdn_and_later_ones_begin_there() {
     let mut scene = Scene::new().await;
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -204,11 +183,11 @@ async fn a_read_that_fails_goes_to_the_next_cdn_and_later_ones_begin_there() {
         default_rendition: false,
     };
     let master = MasterHeader { revision: 1, tracks: vec![track], playlist: String::new() };
-    scene.cdn.client().follow(&espalier_media::Statement::Master(master.clone()));
+    scene.proxy.client().follow(&espalier_media::Statement::Master(master));
     scene.base = first;
     scene.fetch("/whole", None);
     assert_eq!(scene.outcome().await.1, BODY);
-    let (_, base) =
-        read_playlist(&scene.cdn.client(), &master.tracks[0].uri, Extent::All).await.unwrap();
-    assert_eq!((&base, asked.load(Ordering::Relaxed)), (&master.tracks[0].backup_uris[0], 1));
+    scene.fetch("/whole", None);
+    assert_eq!(scene.outcome().await.1, BODY);
+    assert_eq!(asked.load(Ordering::Relaxed), 1);
 }

@@ -1,8 +1,8 @@
-//! Tests that a peer's playlist, rendered from descriptors, matches the origin's.
+//! Tests that a peer's playlist matches the origin's.
 
 use espalier_media::{ByteRange, ObjectKey};
 
-use crate::support::{TRACK, TS, check_round_trip, describe, essence, media, render};
+use crate::support::{TS, check_round_trip, media};
 
 #[test]
 fn a_ts_playlist_is_the_same_at_a_peer() {
@@ -54,26 +54,6 @@ fn dates_are_derived_up_to_a_discontinuity() {
 }
 
 #[test]
-fn a_shorter_window_has_the_right_date_init_section_and_numbers() {
-    let (mut header, descriptors) = describe(&media(FMP4));
-    header.window_segments = 3;
-    let rendered = render(&header, &descriptors);
-    let window = media(&rendered);
-    assert_eq!(window.media_sequence, 101);
-    let numbers: Vec<u64> =
-        window.segments.iter().map(|segment| segment.discontinuity_sequence).collect();
-    assert_eq!(numbers, [5, 6, 7]);
-    assert_eq!(window.segments[0].program_date_time_ms, Some(1_795_417_204_250));
-    assert!(rendered.contains("#EXT-X-MAP:URI=\"http://origin.example/live/main/3-100-init.mp4\""));
-    assert!(rendered.contains("/3-101.m4s"), "{rendered}");
-    // If the segment with the discontinuity is the first one, the discontinuity is not counted
-    // twice.
-    header.window_segments = 2;
-    let window = media(&render(&header, &descriptors));
-    assert_eq!(window.segments[0].discontinuity_sequence, 6);
-}
-
-#[test]
 fn each_byte_range_is_an_object() {
     let text = "#EXTM3U
 #EXT-X-TARGETDURATION:2
@@ -94,9 +74,7 @@ all.mp4
     let range = |offset, length| Some(ByteRange { offset, length });
     assert_eq!(ranges, [range(800, 1000), range(1800, 2000), range(3800, 10)]);
     check_round_trip(text);
-    let (header, descriptors) = describe(&playlist);
-    assert!(!render(&header, &descriptors).contains("BYTERANGE"));
-}
+    }
 
 #[test]
 fn cues_date_ranges_gaps_and_unknown_tags_are_kept() {
@@ -140,11 +118,7 @@ fn cues_date_ranges_gaps_and_unknown_tags_are_kept() {
     );
     assert!(playlist.segments[2].gap);
     assert_eq!(playlist.trailing_lines, ["#EXT-X-CUE-IN"]);
-    let mut expected = essence(&playlist);
-    expected.trailing_lines.clear();
-    let (header, descriptors) = describe(&playlist);
-    assert_eq!(essence(&media(&render(&header, &descriptors))), expected);
-}
+    check_round_trip(text);}
 
 const KEYS: &str = "#EXTM3U
 #EXT-X-VERSION:7
@@ -203,59 +177,3 @@ fn only_the_uris_of_keys_are_changed() {
     assert_eq!(encrypted.key_lines.len(), 2);
 }
 
-#[test]
-fn only_the_newest_consecutive_segments_are_listed() {
-    let (header, mut descriptors) = describe(&media(TS));
-    descriptors.remove(1);
-    let rendered = media(&render(&header, &descriptors));
-    assert_eq!((rendered.media_sequence, rendered.segments.len()), (19, 1));
-    let (header, mut descriptors) = describe(&media(FMP4));
-    // Without the init section of the advertisement, only the segments after the advertisement are
-    // listed.
-    descriptors.retain(|descriptor| descriptor.key != ObjectKey::init(TRACK, 3, 102));
-    let rendered = media(&render(&header, &descriptors));
-    assert_eq!((rendered.media_sequence, rendered.segments.len()), (103, 1));
-    assert!(media(&render(&header, &[])).segments.is_empty());
-}
-
-#[test]
-fn a_playlist_that_loses_segments_always_counts_discontinuities() {
-    let (header, descriptors) = describe(&media(TS));
-    let text = render(&header, &descriptors);
-    assert!(text.contains("#EXT-X-DISCONTINUITY-SEQUENCE:0\n"), "{text}");
-    let event = TS.replace("#EXT-X-VERSION:3", "#EXT-X-PLAYLIST-TYPE:EVENT");
-    let (header, descriptors) = describe(&media(&event));
-    let text = render(&header, &descriptors);
-    assert!(!text.contains("DISCONTINUITY"), "{text}");
-}
-
-#[test]
-fn the_end_is_written_when_it_is_reached() {
-    let ended = format!("{TS}#EXT-X-ENDLIST\n");
-    let (header, mut descriptors) = describe(&media(&ended));
-    assert!(media(&render(&header, &descriptors)).ended);
-    descriptors.pop();
-    assert!(!media(&render(&header, &descriptors)).ended);
-}
-
-#[test]
-fn features_of_the_origins_server_are_left_out() {
-    let text = "#EXTM3U
-#EXT-X-TARGETDURATION:2
-#EXT-X-SERVER-CONTROL:CAN-BLOCK-RELOAD=YES,PART-HOLD-BACK=1.0,HOLD-BACK=6.0
-#EXT-X-PART-INF:PART-TARGET=0.33
-#EXT-X-PART:DURATION=0.33,URI=\"1.1.m4s\"
-#EXTINF:2,
-1.m4s
-#EXT-X-PRELOAD-HINT:TYPE=PART,URI=\"2.1.m4s\"
-#EXT-X-RENDITION-REPORT:URI=\"../other.m3u8\",LAST-MSN=1
-";
-    let playlist = media(text);
-    assert_eq!(playlist.lines.len(), 3);
-    let (header, descriptors) = describe(&playlist);
-    let rendered = render(&header, &descriptors);
-    assert!(rendered.contains("#EXT-X-SERVER-CONTROL:HOLD-BACK=6.0\n"), "{rendered}");
-    for left_out in ["PART", "BLOCK", "HINT", "REPORT"] {
-        assert!(!rendered.contains(left_out), "{left_out} in {rendered}");
-    }
-}

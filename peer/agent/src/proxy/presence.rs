@@ -1,8 +1,9 @@
-//! When an app has a use for the tree: while its player takes segments from it, and for a few seconds
+//! When a viewer has a use for the tree: while its player takes segments from it, and for a few seconds
 //! more. Pure.
 
 use std::time::Duration;
 
+use espalier_media::TrackKind;
 use tokio::time::Instant;
 
 /// A player that starts gets the whole line until it has loaded nothing for the first of these times,
@@ -14,10 +15,14 @@ const PATIENCE: (u32, Duration) = (3, Duration::from_secs(4));
 const USELESS_PAUSE: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
-pub(super) struct Presence {
+pub(crate) struct Presence {
     /// The first and the last request for live media, since the player began or resumed.
     requests: Option<(Instant, Instant)>,
     patience: Duration,
+    /// The discontinuity sequence of the last request for a variant.
+    discontinuity: u64,
+    /// Until when the tree counts as useless.
+    useless_until: Option<Instant>,
     loaded_at: Option<Instant>,
     /// The number of requests in a row that the tree has not answered, and the time of the first.
     missed: Option<(u32, Instant)>,
@@ -27,7 +32,7 @@ pub(super) struct Presence {
 
 /// Why the tree is of no use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Unused {
+pub(crate) enum Unused {
     #[error("the player requests no live segments")]
     Idle,
     #[error(
@@ -37,55 +42,75 @@ pub(super) enum Unused {
 }
 
 impl Presence {
-    pub(super) fn requested(&mut self, target: Duration, now: Instant) {
+    pub(crate) fn requested(&mut self, target: Duration, now: Instant) {
         let first = self.requests.filter(|_| self.is_playing(now)).map_or(now, |it| it.0);
         (self.requests, self.patience) = (Some((first, now)), target * PATIENCE.0 + PATIENCE.1);
         self.missed.get_or_insert((0, now)).0 += 1;
     }
 
+    /// Gives the tree another chance after each discontinuity, which may be the end of an ad break.
+    pub(crate) fn entered(&mut self, kind: TrackKind, discontinuity: u64) {
+        if kind == TrackKind::Variant
+            && std::mem::replace(&mut self.discontinuity, discontinuity) != discontinuity
+        {
+            (self.missed, self.useless_until) = (None, None);
+        }
+    }
+
+    /// Returns whether the tree has lately had nothing for the player.
+    pub(crate) fn is_useless(&mut self, now: Instant) -> bool {
+        if self.useless_until.take_if(|until| now >= *until).is_some() {
+            self.missed = None;
+        }
+        if self
+            .missed
+            .is_some_and(|(count, since)| count > PATIENCE.0 && now > since + self.patience)
+        {
+            self.useless_until.get_or_insert(now + USELESS_PAUSE);
+        }
+        self.useless_until.is_some()
+    }
+
     /// Records that media have arrived from the CDN.
-    pub(super) fn loaded(&mut self, now: Instant) {
+    pub(crate) fn loaded(&mut self, now: Instant) {
         self.loaded_at = Some(now);
     }
 
     /// Records that the tree has answered a request, or is new, or costs nothing.
-    pub(super) fn taken(&mut self) {
+    pub(crate) fn taken(&mut self) {
         self.missed = None;
     }
 
-    pub(super) fn is_playing(&self, now: Instant) -> bool {
+    pub(crate) fn is_playing(&self, now: Instant) -> bool {
         self.requests.is_some_and(|(_, last)| now < last + self.patience)
     }
 
-    pub(super) fn may_join(&self, now: Instant) -> bool {
+    pub(crate) fn may_join(&self, now: Instant) -> bool {
         let has_started = self.requests.is_some_and(|(first, last)| {
             now >= first + START.1
                 || self.loaded_at.is_some_and(|at| at >= last && now >= at + START.0)
         });
-        has_started && self.is_playing(now) && self.barred.is_none_or(|(until, _)| now >= until)
+        let until = self.barred.map(|it| it.0).max(self.useless_until);
+        has_started && self.is_playing(now) && Some(now) >= until
     }
 
     /// Decides whether a viewer in the tree stays.
-    pub(super) fn stay(&mut self, now: Instant) -> Result<(), Unused> {
+    pub(crate) fn stay(&mut self, now: Instant) -> Result<(), Unused> {
         if !self.is_playing(now) {
             Err(Unused::Idle)
-        } else if self
-            .missed
-            .is_some_and(|(count, since)| count > PATIENCE.0 && now > since + self.patience)
-        {
-            self.bar(now + USELESS_PAUSE, false);
+        } else if self.is_useless(now) {
             Err(Unused::Useless)
         } else {
             Ok(())
         }
     }
 
-    pub(super) fn bar(&mut self, until: Instant, is_by_node: bool) {
+    pub(crate) fn bar(&mut self, until: Instant, is_by_node: bool) {
         self.barred = Some((until, is_by_node));
     }
 
     /// Records that a node would let the viewer in.
-    pub(super) fn admitted(&mut self) {
+    pub(crate) fn admitted(&mut self) {
         self.barred.take_if(|(_, is_by_node)| *is_by_node);
     }
 }

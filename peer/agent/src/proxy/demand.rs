@@ -1,0 +1,124 @@
+//! Infers from requests which playlists are played, how far behind live, and with how much buffer. Pure.
+//!
+//! A player that begins with a playlist has left the other ones of the same kind. If one of those is
+//! then continued where it stopped, it has a player of its own.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use espalier_media::{ObjectKey, ObjectKind, TrackKind};
+use tokio::time::Instant;
+
+/// A player that is further behind live than this time and so many target durations has been rewound.
+const NEAR_LIVE: (Duration, u32) = (Duration::from_secs(45), 5);
+/// So has one for which more bits would have to stay in memory.
+const MEMORY_BITS: u64 = 8 << 27;
+/// A playlist has no player after so many target durations without a request. Blocking reloads take three.
+const SILENCE: u32 = 4;
+/// Players start at least so many target durations behind live (RFC 8216, section 6.3.3).
+const HOLD_BACK: u32 = 3;
+
+/// A request for a segment or a part.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Position {
+    pub(super) kind: TrackKind,
+    pub(super) key: ObjectKey,
+    pub(super) duration: Duration,
+    /// How far its start is behind live.
+    pub(super) behind: Duration,
+    pub(super) target: Duration,
+    pub(super) bandwidth_bps: u64,
+}
+
+impl Position {
+    pub(super) fn is_near_live(&self, later: Duration) -> bool {
+        let memory = Duration::from_secs(MEMORY_BITS / self.bandwidth_bps.max(1));
+        self.behind + later <= NEAR_LIVE.0.min(memory).max(self.target * NEAR_LIVE.1)
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Playhead {
+    pub(super) last: Position,
+    pub(super) requested_at: Instant,
+    /// When the player will have played everything before its last request.
+    pub(super) needed_at: Instant,
+    /// The longest distance from live since the last jump.
+    pub(super) latency: Duration,
+    is_left: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Demand {
+    pub(super) playheads: BTreeMap<String, Playhead>,
+    /// Until when each playlist has a player, and whether it was requested more than once.
+    active: BTreeMap<String, (Instant, bool)>,
+}
+
+impl Demand {
+    pub(super) fn reloaded(&mut self, name: &str, target: Duration, now: Instant) {
+        self.active.retain(|_, (until, _)| now < *until);
+        self.playheads.retain(|name, _| self.active.contains_key(name));
+        let is_repeated = self.active.contains_key(name);
+        self.active.insert(name.to_owned(), (now + target * SILENCE, is_repeated));
+    }
+
+    /// Records a request for media. Returns when the player needs them.
+    pub(super) fn requested(&mut self, name: &str, position: Position, now: Instant) -> Instant {
+        self.reloaded(name, position.target, now);
+        let known = self.playheads.get(name).copied();
+        let continued =
+            known.filter(|it| position.key.sequence.wrapping_sub(it.last.key.sequence) <= 1);
+        // The playlist stays wanted while another player requests its live media.
+        let is_live = |it: Playhead| {
+            it.last.is_near_live(Duration::ZERO) && now < it.requested_at + position.target * 3 / 2
+        };
+        if !position.is_near_live(Duration::ZERO) && known.is_some_and(is_live) {
+            return now;
+        }
+        let mut before = continued;
+        if continued.is_none() && known.is_none_or(|it| it.is_left) {
+            for other in self
+                .playheads
+                .values_mut()
+                .filter(|it| it.last.kind == position.kind && !it.is_left)
+            {
+                other.is_left = true;
+                before = Some(*other)
+                    .filter(|it| it.last.behind.abs_diff(position.behind) <= position.target * 2);
+            }
+        }
+        let needed_at = match before {
+            Some(it) if it.last.key == position.key => it.needed_at,
+            Some(it) => it.needed_at + it.last.duration,
+            None if position.key.kind == ObjectKind::Part => now,
+            None => now + (position.target * HOLD_BACK).saturating_sub(position.behind),
+        };
+        // The media that have just arrived are still in the buffer, however late they were.
+        let needed_at = needed_at.max(now + before.map_or(Duration::ZERO, |it| it.last.duration));
+        let latency = before.map_or(position.behind, |it| it.latency.max(position.behind));
+        let playhead =
+            Playhead { last: position, requested_at: now, needed_at, latency, is_left: false };
+        self.playheads.insert(name.to_owned(), playhead);
+        needed_at
+    }
+
+    /// Returns the playlists whose media are being played.
+    pub(super) fn played(&self, now: Instant) -> impl Iterator<Item = (&String, &Playhead)> {
+        let is_active = move |name| self.active.get(name).is_some_and(|it| now < it.0);
+        self.playheads.iter().filter(move |(name, it)| !it.is_left && is_active(*name))
+    }
+
+    /// Returns the playlists whose live media are of use, or `None` if there is no player. Until it
+    /// requests media, these are the ones that it reloads.
+    pub(super) fn wanted(&self, now: Instant) -> Option<Vec<&String>> {
+        if self.played(now).next().is_some() {
+            let near =
+                self.played(now).filter(|(_, it)| it.last.is_near_live(now - it.requested_at));
+            return Some(near.map(|it| it.0).collect());
+        }
+        let reloaded =
+            self.active.iter().filter(|(_, (until, is_repeated))| *is_repeated && now < *until);
+        Some(reloaded.map(|it| it.0).collect::<Vec<_>>()).filter(|it| !it.is_empty())
+    }
+}

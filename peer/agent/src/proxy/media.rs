@@ -1,0 +1,367 @@
+//! Answers a player's request for media: with verified bytes from the tree, or from the viewer's CDN.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse as _, Response};
+use bytes::Bytes;
+use espalier_media::{ByteRange, Descriptor, ObjectKey, ObjectKind};
+use espalier_peer_core::Event;
+use espalier_process::{RequestedRange, requested_range};
+use futures::stream::{self, StreamExt as _};
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::demand::Position;
+use super::listing::LOCAL;
+use super::matcher::{Evidence, Requested, Verdict};
+use super::rate::TELLING;
+use super::routes::NOT_FOUND;
+use super::transfer::{Source, Transfer, offset, passed_on};
+use super::urls::with_query;
+use super::{Asked, Proxy, Tree};
+use crate::cdn::{CdnError, read_body};
+
+/// How many bytes are sampled at the start of an object, where its headers are, and at the end.
+const SAMPLES: (usize, usize) = (2_048, 256);
+/// How long a part may take to be signed after it is complete.
+const PART_WAIT: Duration = Duration::from_millis(700);
+/// How long the buffer that an app has reported counts.
+const FRESH: Duration = Duration::from_secs(2);
+/// How long a response waits for all of its bytes. Until it begins, the CDN can still replace it.
+const HEAD_WAIT: Duration = Duration::from_secs(5);
+/// A probe of the CDN's speed has at most this fraction of a segment.
+const PROBE_DIVISOR: u64 = 6;
+
+/// A request for live media.
+#[derive(Debug, Clone)]
+pub(super) struct Wanted {
+    pub(super) playlist: String,
+    pub(super) request: Requested,
+    pub(super) position: Position,
+}
+
+impl Proxy {
+    pub(super) async fn media(
+        self: &Arc<Self>,
+        name: &str,
+        file: &str,
+        asked: &Asked,
+        is_played: bool,
+    ) -> Result<Response, CdnError> {
+        let (key, extension) = ObjectKey::from_file_name(LOCAL, file).ok_or(NOT_FOUND)?;
+        let (own, began) = (self.listed(name, key, asked).await?, Instant::now());
+        self.client().remember(&own.uri, asked.headers.as_ref());
+        let (uri, range) = (with_query(&own.uri, &asked.query), asked.header(&header::RANGE));
+        let wanted = self.wanted(name, &own).filter(|_| is_played);
+        let start = own.byte_range.map_or(0, |it| it.offset);
+        let transfer = |source, bytes: Range<u64>, witness| {
+            let (position, end) =
+                (start.saturating_add(bytes.start), Some(start.saturating_add(bytes.end)));
+            Transfer { proxy: Arc::clone(self), uri: uri.clone(), position, end, source, witness }
+        };
+        if let Some(wanted) = &wanted
+            && let Some((tree, object)) = self.offer(wanted).await
+        {
+            let (status, headers, bytes) = head(range, object.length, extension);
+            let source = tree.read(object.key, bytes.start, wanted.position.target * 2);
+            let source = self.paced(source, wanted, object.length, began);
+            return Ok((status, headers, transfer(source, bytes, None).into_body()).into_response());
+        }
+        // ffmpeg requests whole files like this.
+        let partial = range.filter(|it| *it != "bytes=0-");
+        let (listed, sent) = (own.byte_range.map(|it| it.http_value()), Instant::now());
+        let response = self.fetch(&uri, listed.as_deref().or(partial)).await?;
+        let (status, mut headers) = (response.status(), passed_on(&response));
+        if !status.is_success() {
+            return Ok((status, headers).into_response());
+        }
+        let is_redirected = response.url().as_str() != uri;
+        let witness =
+            wanted.filter(|_| partial.is_none()).map(|it| self.witness(it, is_redirected, sent));
+        let whole = response.content_length().filter(|_| status == StatusCode::OK);
+        if let Some(length) = own.byte_range.map(|it| it.length).or(whole) {
+            let (status, headers, bytes) = head(range, length, extension);
+            let source = self.source(response, start.saturating_add(bytes.start));
+            return Ok(
+                (status, headers, transfer(source, bytes, witness).into_body()).into_response()
+            );
+        }
+        let (position, length) = (offset(&response), response.content_length());
+        headers.extend(length.map(|it| (header::CONTENT_LENGTH, it.into())));
+        let (source, end) =
+            (self.source(response, position), length.map(|it| position.saturating_add(it)));
+        let transfer = Transfer { proxy: Arc::clone(self), uri, position, end, source, witness };
+        Ok((status, headers, transfer.into_body()).into_response())
+    }
+
+    /// Looks an object up in the viewer's playlist, which is reloaded if the object may be new.
+    async fn listed(
+        &self,
+        name: &str,
+        key: ObjectKey,
+        asked: &Asked,
+    ) -> Result<Descriptor, CdnError> {
+        let mut query = String::new();
+        if let Some(listing) = self.state().catalogue.renditions.get(name).map(|it| &it.listing) {
+            if let Some(object) = listing.get(key) {
+                return Ok(object.clone());
+            } else if listing.hint == Some(key) {
+                let sequence = key.sequence.wrapping_add(listing.run.shift);
+                query = format!("_HLS_msn={sequence}&_HLS_part={}", key.part);
+            }
+        }
+        self.refresh(name, &Asked { headers: asked.headers.clone(), query }).await?;
+        self.state()
+            .catalogue
+            .renditions
+            .get(name)
+            .and_then(|it| it.listing.get(key).cloned())
+            .ok_or(NOT_FOUND)
+    }
+
+    /// Init sections never come from the tree, because packagers write new ones under the same name.
+    fn wanted(&self, name: &str, own: &Descriptor) -> Option<Wanted> {
+        let request = Requested {
+            url: own.uri.clone(),
+            range: own.byte_range,
+            has_credentials: self.client().identifies_viewer(&own.uri),
+            date_ms: own.program_date_time_ms,
+            discontinuity: own.discontinuity_sequence,
+        };
+        let state = self.state();
+        let rendition = state.catalogue.renditions.get(name)?;
+        let position = Position {
+            kind: rendition.kind(),
+            key: own.key,
+            duration: own.duration,
+            behind: rendition.listing.behind(own.key),
+            target: rendition.listing.target,
+            bandwidth_bps: rendition.bandwidth_bps,
+        };
+        let is_live = rendition.listing.is_live && own.key.kind != ObjectKind::Init;
+        is_live.then(|| Wanted { playlist: name.to_owned(), request, position })
+    }
+
+    /// Records a request. Returns when the player needs the media, unless it has been rewound.
+    fn note(&self, Wanted { playlist, request, position }: &Wanted) -> Option<Instant> {
+        let (mut state, now) = (self.state(), Instant::now());
+        let estimated = state.demand.requested(playlist, *position, now);
+        self.requests.send_replace(());
+        position.is_near_live(Duration::ZERO).then(|| {
+            state.presence.entered(position.kind, request.discontinuity);
+            state.presence.requested(position.target, now);
+            state
+                .buffer
+                .filter(|(_, at)| now < *at + FRESH)
+                .map_or(estimated, |(buffer, at)| at + buffer)
+        })
+    }
+
+    /// Returns the signed object that a request means, once the tree has begun to deliver it.
+    async fn offer(&self, wanted: &Wanted) -> Option<(Arc<Tree>, Arc<Descriptor>)> {
+        let (needed_at, began) = (self.note(wanted)?, Instant::now());
+        let (tree, Position { key, duration, target, .. }) =
+            (self.state().tree.clone()?, wanted.position);
+        let is_part = key.kind == ObjectKind::Part;
+        // The other half of the buffer is for the download.
+        let patience =
+            if is_part { duration + PART_WAIT } else { ((needed_at - began) / 2).min(HEAD_WAIT) };
+        let verdict = self.verdict(&tree, wanted, patience).await?;
+        let (object, needs_sample) = match verdict {
+            Verdict::Serve(object) => (object, false),
+            Verdict::Sample(object) => (object, true),
+            Verdict::Cdn(object) => return tree.leave_to_player(object?),
+            Verdict::Wait(_) | Verdict::Past => return None,
+        };
+        // Parts are too short for an estimate of the buffer.
+        let within =
+            (!is_part || self.state().buffer.is_some()).then(|| needed_at - Instant::now());
+        tree.want(object.key, within);
+        let is_usable = if object.length == 0 {
+            false
+        } else if needs_sample {
+            timeout(target * 2, self.sample(&tree, wanted, &object)).await == Ok(Some(true))
+        } else {
+            let complete =
+                timeout(HEAD_WAIT.saturating_sub(began.elapsed()), tree.chunks(object.key)).await;
+            // With long segments, the engine may still have time.
+            complete.map_or(true, |it| it.is_some())
+        };
+        if !is_usable {
+            return tree.leave_to_player(object.key);
+        }
+        self.state().presence.taken();
+        Some((tree, object))
+    }
+
+    /// Returns whether both ends of an object, and its length, are the same at the viewer's URL.
+    async fn sample(&self, tree: &Tree, wanted: &Wanted, object: &Arc<Descriptor>) -> Option<bool> {
+        let length = usize::try_from(object.length).ok()?;
+        let (head, tail) = (SAMPLES.0.min(length), length.saturating_sub(SAMPLES.1));
+        // A longer file would answer with one more byte.
+        let end = object.length + u64::from(wanted.request.range.is_none());
+        let (first, last, chunks) = tokio::join!(
+            self.excerpt(wanted, 0..head as u64),
+            self.excerpt(wanted, tail as u64..end),
+            tree.chunks(object.key)
+        );
+        let signed = chunks?.concat();
+        let is_equal =
+            first.as_deref() == signed.get(..head) && last.as_deref() == signed.get(tail..);
+        self.state().matcher(wanted.position.kind).sampled(
+            wanted.request.clone(),
+            Arc::clone(object),
+            is_equal,
+        );
+        Some(is_equal)
+    }
+
+    /// Downloads some bytes of an object from the viewer's URL, and measures how long that takes.
+    async fn excerpt(
+        &self,
+        Wanted { request, position, .. }: &Wanted,
+        bytes: Range<u64>,
+    ) -> Option<Vec<u8>> {
+        let offset = bytes.start.checked_add(request.range.map_or(0, |it| it.offset))?;
+        let range = ByteRange { offset, length: bytes.end - bytes.start };
+        let response = self.fetch(&request.url, Some(&range.http_value())).await.ok()?;
+        let (status, began) = (response.status(), Instant::now());
+        self.state().matcher(position.kind).lacks_ranges |= status == StatusCode::OK;
+        let body = (status == StatusCode::PARTIAL_CONTENT)
+            .then(|| read_body(response, range.length))?
+            .await
+            .ok()?;
+        let mut state = self.state();
+        state.plain_bytes += body.len() as u64;
+        state.rate.measured(body.len() as u64, began.elapsed(), Instant::now());
+        Some(body)
+    }
+
+    /// Slows bytes from the tree down to the CDN's speed, if the player chooses a rendition by it.
+    fn paced(
+        self: &Arc<Self>,
+        source: Source,
+        wanted: &Wanted,
+        length: u64,
+        began: Instant,
+    ) -> Source {
+        let state = &mut *self.state();
+        let Some(top_bps) = state.catalogue.top_bps() else { return source };
+        let may_probe = length >= TELLING
+            && state.is_fed_by_peers()
+            && state.is_programme(&wanted.playlist, &wanted.request.url)
+            && !state.matcher(wanted.position.kind).lacks_ranges;
+        if may_probe && state.rate.takes_probe(top_bps, began) {
+            let (proxy, wanted) = (Arc::clone(self), wanted.clone());
+            tokio::spawn(async move {
+                proxy.excerpt(&wanted, 0..TELLING.max(length / PROBE_DIVISOR)).await
+            });
+        }
+        let Some(bps) = state.rate.bps() else { return source };
+        // Media that are already here must not drain the buffer.
+        let longest = wanted.position.duration;
+        let total = Duration::from_millis(length * 8_000 / bps).min(longest);
+        let paced = stream::unfold((source, 0), move |(mut source, sent)| async move {
+            let bytes = source.next().await?;
+            let sent = sent + bytes.as_ref().map_or(0, Bytes::len) as u64;
+            sleep_until(began + Duration::from_millis(crate::whole_ms(total) * sent / length))
+                .await;
+            Some((bytes, (source, sent)))
+        });
+        paced.boxed()
+    }
+
+    /// Returns what learns from a whole response of the CDN: its speed, and whether it has the signed bytes.
+    fn witness(
+        self: &Arc<Self>,
+        wanted: Wanted,
+        is_redirected: bool,
+        sent: Instant,
+    ) -> Box<dyn FnOnce(Bytes) + Send> {
+        let (proxy, answered) = (Arc::clone(self), Instant::now());
+        Box::new(move |body| {
+            let (mut state, length, transfer) =
+                (proxy.state(), body.len() as u64, answered.elapsed());
+            state.rate.measured(length, transfer, Instant::now());
+            if let Some(tree) = &state.tree {
+                tree.identity.milestones.playable(tree.identity.started.elapsed());
+                if wanted.position.key.kind == ObjectKind::Segment {
+                    tree.engine.tell(Event::PlayerMeasured {
+                        length,
+                        latency: answered - sent,
+                        transfer,
+                    });
+                }
+            }
+            state.matcher(wanted.position.kind).observe(Evidence {
+                request: wanted.request,
+                is_redirected,
+                body,
+            });
+        })
+    }
+
+    /// Holds a playlist back until peers have delivered the segment that the player will request next.
+    /// The player would otherwise take the wait for a slow download.
+    pub(super) async fn await_newest(&self, name: &str) -> Option<()> {
+        let (tree, newest, patience) = {
+            let state = self.state();
+            state.catalogue.top_bps()?;
+            let newest = state.catalogue.renditions.get(name)?.listing.newest()?;
+            let playhead =
+                state.demand.playheads.get(name).filter(|it| it.last.key.behind() == newest.key)?;
+            let patience = (playhead.needed_at - Instant::now()).min(playhead.last.target) / 2;
+            (state.tree.clone()?, newest.clone(), patience)
+        };
+        let arrived = async {
+            let verdict = self.verdict(&tree, &self.wanted(name, &newest)?, Duration::MAX).await?;
+            let (Verdict::Serve(object) | Verdict::Sample(object)) = verdict else { return None };
+            let is_pushed = tree.store.borrow().is_fed_by_peers;
+            is_pushed.then(|| tree.chunks(object.key))?.await
+        };
+        timeout(patience, arrived).await.ok()?.map(drop)
+    }
+}
+
+/// Returns the head of the response to a request with this `Range`, and the bytes that it announces.
+fn head(range: Option<&str>, length: u64, extension: &str) -> (StatusCode, HeaderMap, Range<u64>) {
+    let (status, stated, bytes) = match requested_range(range, length) {
+        RequestedRange::Whole => (StatusCode::OK, None, 0..length),
+        RequestedRange::Part(it) => {
+            (StatusCode::PARTIAL_CONTENT, Some(format!("{}-{}", it.start, it.end - 1)), it)
+        }
+        RequestedRange::Unsatisfiable => {
+            (StatusCode::RANGE_NOT_SATISFIABLE, Some("*".to_owned()), 0..0)
+        }
+    };
+    let fields = [
+        (header::CONTENT_TYPE, content_type(extension).to_owned()),
+        (header::CONTENT_LENGTH, (bytes.end - bytes.start).to_string()),
+        (header::ACCEPT_RANGES, "bytes".to_owned()),
+        // Another session has other bytes at the same URL.
+        (header::CACHE_CONTROL, "no-store".to_owned()),
+    ];
+    let stated = stated.map(|it| (header::CONTENT_RANGE, format!("bytes {it}/{length}")));
+    let headers = fields
+        .into_iter()
+        .chain(stated)
+        .filter_map(|(name, value)| Some((name, value.parse().ok()?)));
+    (status, headers.collect(), bytes)
+}
+
+fn content_type(ext: &str) -> &'static str {
+    match ext {
+        "ts" | "m2ts" | "mts" => "video/mp2t",
+        "mp4" | "m4s" | "m4v" | "cmfv" | "m4f" | "mov" => "video/mp4",
+        "m4a" | "cmfa" => "audio/mp4",
+        "aac" => "audio/aac",
+        "mp3" => "audio/mpeg",
+        "ac3" => "audio/ac3",
+        "ec3" => "audio/eac3",
+        "vtt" | "webvtt" => "text/vtt",
+        "ttml" | "cmft" => "application/mp4",
+        _ => "application/octet-stream",
+    }
+}

@@ -1,0 +1,173 @@
+//! The local proxy, through which the players of `espalier-peer` and of apps get their stream.
+//!
+//! ```text
+//!  player ─► routes ─┬─► playlists ─────────────► the viewer's CDN
+//!                    └─► media ─┬─► transfer ───► the viewer's CDN
+//!                               └─► matcher ────► tree: the store and the engine of an agent
+//! ```
+//!
+//! Invariants:
+//! - The player reads the viewer's own playlists, and notices nothing when an agent comes or goes.
+//! - Only URLs that these playlists name are requested, so the proxy is not an open one.
+
+mod catalogue;
+mod demand;
+mod downloads;
+mod listing;
+mod matcher;
+mod media;
+mod playlists;
+mod presence;
+mod rate;
+mod routes;
+mod steering;
+#[cfg(test)]
+mod tests;
+mod transfer;
+mod tree;
+mod urls;
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use espalier_media::TrackKind;
+use espalier_proto::v1;
+use reqwest::header::HeaderMap;
+use ring::hmac;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use self::matcher::Matcher;
+pub(crate) use self::routes::{allow_all_origins, router};
+pub(crate) use self::tree::Tree;
+use self::urls::Urls;
+use crate::cdn::CdnClient;
+use crate::{AgentConfig, StartError, error_chain};
+
+#[derive(Debug)]
+pub(crate) struct Proxy {
+    /// The first folder of all local URLs: the channel's name, or a secret in an app.
+    pub(crate) folder: String,
+    is_app: bool,
+    /// The viewer's own URL of the stream, and the channel's.
+    source: Option<String>,
+    origin: watch::Sender<Option<String>>,
+    /// Changes with the device's network.
+    pub(crate) client: watch::Sender<CdnClient>,
+    /// Signs the local URLs that contain a remote one.
+    key: hmac::Key,
+    /// Announces each request of a player.
+    requests: watch::Sender<()>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct State {
+    catalogue: catalogue::Catalogue,
+    steering: steering::Steering,
+    demand: demand::Demand,
+    matchers: HashMap<TrackKind, Matcher>,
+    /// When the master playlist was last loaded to get a new session.
+    renewed_at: Option<Instant>,
+    pub(crate) presence: presence::Presence,
+    pub(crate) rate: rate::Rate,
+    pub(crate) tree: Option<Arc<Tree>>,
+    /// The buffer that an app has reported, and when.
+    pub(crate) buffer: Option<(Duration, Instant)>,
+    /// Why the player was redirected to the CDN.
+    pub(crate) redirected: Option<String>,
+    /// Media bytes that came from the CDN without the engine.
+    pub(crate) plain_bytes: u64,
+    /// Objects that came from the CDN because their descriptors were overdue.
+    pub(crate) bypassed_objects: u64,
+}
+
+/// What a player has sent beside the path.
+#[derive(Debug, Default)]
+struct Asked {
+    headers: Option<HeaderMap>,
+    query: String,
+}
+
+impl Proxy {
+    pub(crate) fn new(config: &AgentConfig, is_app: bool) -> Result<Arc<Self>, StartError> {
+        let client = CdnClient::new((!is_app).then_some(config.peer));
+        let client = client.map_err(|it| StartError::Http(error_chain(&it)))?;
+        client.show_token(config);
+        Ok(Arc::new(Self {
+            folder: if is_app {
+                format!("{:032x}", rand::random::<u128>())
+            } else {
+                config.channel.clone()
+            },
+            is_app,
+            source: config.source.as_ref().map(|it| client.log_in(it)),
+            origin: watch::Sender::default(),
+            client: watch::Sender::new(client),
+            key: hmac::Key::new(hmac::HMAC_SHA256, &rand::random::<[u8; 32]>()),
+            requests: watch::Sender::default(),
+            state: Mutex::default(),
+        }))
+    }
+
+    /// After a panic the player must still get the stream, and no field depends on another.
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn client(&self) -> CdnClient {
+        self.client.borrow().clone()
+    }
+
+    /// Replaces all connections to the CDN.
+    pub(crate) fn reconnect(&self) {
+        if let Ok(client) = self.client().reconnected() {
+            self.client.send_replace(client);
+        }
+    }
+
+    pub(crate) fn welcomed(&self, welcome: &v1::Welcome) {
+        if self.source.is_none() {
+            self.origin.send_replace(Some(self.client().log_in(&welcome.origin_uri)));
+        }
+        for kind in [TrackKind::Variant, TrackKind::Audio, TrackKind::Video, TrackKind::Subtitles] {
+            self.state().matcher(kind).urls = Urls::ignoring(&welcome.viewer_address_parts);
+        }
+    }
+
+    /// Does some work, and begins it again whenever the network changes.
+    async fn persist<F: Future>(&self, work: impl Fn(CdnClient) -> F) -> F::Output {
+        let mut clients = self.client.subscribe();
+        loop {
+            let client = clients.borrow_and_update().clone();
+            tokio::select! {
+                done = Box::pin(work(client)) => return done,
+                Ok(()) = clients.changed() => {}
+            }
+        }
+    }
+}
+
+impl State {
+    fn matcher(&mut self, kind: TrackKind) -> &mut Matcher {
+        self.matchers.entry(kind).or_default()
+    }
+
+    /// Returns whether the CDN gives this viewer bytes of its own, as with forensic watermarks.
+    pub(crate) fn is_marked(&self) -> bool {
+        self.matchers.values().any(|it| it.is_marked)
+    }
+
+    /// Returns how far the player is behind live, if there is one.
+    pub(crate) fn latency(&self) -> Option<Duration> {
+        self.demand.played(Instant::now()).map(|(_, it)| it.latency).max()
+    }
+
+    /// Returns the declared bandwidth of the variant that is played, in bit/s.
+    pub(crate) fn bitrate_bps(&self) -> u64 {
+        let variants =
+            self.demand.playheads.values().filter(|it| it.last.kind == TrackKind::Variant);
+        variants.max_by_key(|it| it.requested_at).map_or(0, |it| it.last.bandwidth_bps)
+    }
+}

@@ -1,0 +1,217 @@
+//! Connects the proxy with a running agent: reads its store, and tells its engine what the player uses.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use espalier_media::{ChunkIndex, Descriptor, ObjectKey, Statement, chunk_hash};
+use espalier_peer_core::{Event, TrackName};
+use futures::stream::{self, StreamExt as _};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::matcher::Verdict;
+use super::media::Wanted;
+use super::transfer::Source;
+use super::{Proxy, State};
+use crate::engine_task::EngineHandle;
+use crate::stats::Identity;
+use crate::store::Store;
+
+/// How often demand is reviewed without a request.
+const TICK: Duration = Duration::from_millis(500);
+/// How long a player may take to begin with all of its tracks.
+const STARTING: Duration = Duration::from_secs(3);
+
+/// A running agent, as the local server sees it.
+#[derive(Debug)]
+pub(crate) struct Tree {
+    /// Closes when the agent ends.
+    pub(crate) store: watch::Receiver<Store>,
+    pub(crate) engine: EngineHandle,
+    pub(crate) identity: Identity,
+}
+
+impl Tree {
+    pub(super) fn want(&self, key: ObjectKey, within: Option<Duration>) {
+        for piece in self.store.borrow().pieces(key) {
+            self.engine.tell(Event::PlayerWants { object: piece.descriptor.key, within });
+        }
+    }
+
+    /// Tells the engine that the player gets an object from the CDN. Always returns `None`.
+    pub(super) fn leave_to_player<T>(&self, key: ObjectKey) -> Option<T> {
+        for piece in self.store.borrow().pieces(key) {
+            self.engine.tell(Event::PlayerFetches { object: piece.descriptor.key });
+        }
+        None
+    }
+
+    /// Waits for all chunks of an object. Returns `None` if the engine gives it up.
+    pub(super) async fn chunks(&self, key: ObjectKey) -> Option<Vec<Bytes>> {
+        self.stream(key).collect::<Vec<_>>().await.into_iter().collect()
+    }
+
+    /// Returns an object's bytes from a position on. They end early if none arrive for `patience`.
+    pub(super) fn read(&self, key: ObjectKey, position: u64, patience: Duration) -> Source {
+        let mut skipped = usize::try_from(position).unwrap_or(usize::MAX);
+        let bytes =
+            tokio_stream::StreamExt::timeout(self.stream(key), patience).map(move |chunk| {
+                let chunk = chunk?.ok_or(std::io::ErrorKind::NotFound)?;
+                let surplus = skipped.min(chunk.len());
+                skipped -= surplus;
+                Ok(chunk.slice(surplus..))
+            });
+        bytes.boxed()
+    }
+
+    fn stream(&self, key: ObjectKey) -> stream::BoxStream<'static, Option<Bytes>> {
+        let (store, mut places) = (self.store.clone(), Vec::new());
+        for piece in self.store.borrow().pieces(key) {
+            places.extend(
+                (0..piece.descriptor.chunk_count())
+                    .map(|it| (piece.descriptor.key, ChunkIndex(it))),
+            );
+        }
+        let chunks = stream::iter(places).then(move |(key, index)| {
+            let mut store = store.clone();
+            let is_settled = move |it: &Store| {
+                it.object(key).is_none_or(|it| it.is_lost || it.chunks.contains_key(&index))
+            };
+            async move {
+                store.wait_for(is_settled).await.ok()?.object(key)?.chunks.get(&index).cloned()
+            }
+        });
+        chunks.boxed()
+    }
+}
+
+/// Selects the objects whose signed hashes a body has.
+fn equal(store: &Store, body: &Bytes, objects: &[Arc<Descriptor>]) -> Vec<Arc<Descriptor>> {
+    let mut hashes = HashMap::new();
+    let alike = objects.iter().filter(|it| it.length > 0 && it.length == body.len() as u64);
+    let equal = alike.filter(|object| {
+        let mut start = 0;
+        let is_signed = store.pieces(object.key).iter().map(|it| &it.descriptor).all(|piece| {
+            (0..piece.chunk_count()).map(ChunkIndex).all(|index| {
+                let range = start..start + piece.chunk_len(index).unwrap_or(0);
+                start = range.end;
+                let hash =
+                    hashes.entry(range.clone()).or_insert_with(|| body.get(range).map(chunk_hash));
+                hash.as_ref() == piece.chunk_hashes.get(index)
+            })
+        });
+        is_signed && start == body.len()
+    });
+    equal.cloned().collect()
+}
+
+impl Proxy {
+    /// Learns from a verified statement.
+    pub(crate) fn observe(&self, statement: &Statement) {
+        self.client().follow(statement);
+        if let Statement::Master(master) = statement {
+            self.state().catalogue.follow(master);
+        }
+    }
+
+    /// Asks the matcher, and waits up to `patience` for a descriptor that is still to come.
+    pub(super) async fn verdict(
+        &self,
+        tree: &Tree,
+        wanted: &Wanted,
+        patience: Duration,
+    ) -> Option<Verdict> {
+        let (mut store, began) = (tree.store.clone(), Instant::now());
+        loop {
+            let listed = store.borrow().listed;
+            let verdict = self.state().verdict(tree, wanted)?;
+            let Verdict::Wait(newest) = &verdict else { return Some(verdict) };
+            let is_silent = store.borrow().is_silent(newest.key);
+            let left = patience.saturating_sub(began.elapsed());
+            if is_silent
+                || !timeout(left, store.wait_for(|it| it.listed != listed))
+                    .await
+                    .is_ok_and(|it| it.is_ok())
+            {
+                self.state().bypassed_objects += u64::from(patience < Duration::MAX);
+                return None;
+            }
+        }
+    }
+
+    /// Keeps the engine informed of whether there is a player, and of its tracks. Without one, the peer
+    /// relays the last ones.
+    pub(crate) async fn follow(self: Arc<Self>, tree: Arc<Tree>) {
+        let (mut requests, mut store) = (self.requests.subscribe(), tree.store.clone());
+        let (mut had_player, mut told, mut since) = (false, None, None);
+        loop {
+            let (master, now) = (store.borrow().master.clone(), Instant::now());
+            let mut tracks = self.state().tracks(self.is_app, now);
+            let is_expected = self.source.is_some() && now < tree.identity.started + STARTING;
+            let is_present = self.is_app || is_expected || self.state().latency().is_some();
+            if std::mem::replace(&mut had_player, is_present) != is_present {
+                drop(tree.engine.events.send(Event::Player { is_present }).await);
+            }
+            if let Some((tracks, master)) = tracks.as_mut().zip(master.as_ref()) {
+                // A player starts its tracks one after the other.
+                if !self.is_app && !tracks.is_empty() && now < *since.get_or_insert(now) + STARTING
+                {
+                    let kinds: Vec<_> =
+                        tracks.iter().filter_map(|it| Some(master.track_named(it)?.kind)).collect();
+                    let others =
+                        master.default_tracks().into_iter().filter(|it| !kinds.contains(&it.kind));
+                    tracks.extend(others.map(|it| it.name.clone()));
+                }
+                if told.replace(tracks.clone()).as_ref() != Some(tracks) {
+                    let none = tracks.is_empty().then(TrackName::none);
+                    let tracks =
+                        tracks.iter().filter_map(|it| it.parse().ok()).chain(none).collect();
+                    drop(tree.engine.events.send(Event::TracksWanted { tracks }).await);
+                }
+            }
+            tokio::select! {
+                () = sleep(TICK) => {}
+                _ = requests.changed() => {}
+                true = async { store.wait_for(|it| it.master.is_some()).await.is_ok() }, if master.is_none() => {}
+            }
+        }
+    }
+}
+
+impl State {
+    pub(super) fn is_fed_by_peers(&self) -> bool {
+        self.tree.as_ref().is_some_and(|it| it.store.borrow().is_fed_by_peers)
+    }
+
+    fn verdict(
+        &mut self,
+        tree: &Tree,
+        Wanted { playlist, request, position }: &Wanted,
+    ) -> Option<Verdict> {
+        let (store, run) =
+            (tree.store.borrow(), self.catalogue.renditions.get(playlist)?.listing.run);
+        let track = self.catalogue.track(playlist).filter(|_| position.key.epoch == run.epoch)?;
+        let objects = store.descriptors(track.index, position.key.kind, run.since);
+        let matcher = self.matcher(position.kind);
+        let has_proved = matcher.weigh(&objects, |body, objects| equal(&store, body, objects));
+        let verdict = matcher.decide(request, &objects);
+        let is_free = objects.last().is_none_or(|it| it.is_unread || store.is_silent(it.key));
+        // A player that is behind has yet to reach what the tree delivers.
+        let is_early = matches!(verdict, Verdict::Past)
+            || position.behind > objects.iter().map(|it| it.duration).sum::<Duration>();
+        if has_proved && !matcher.lacks_ranges || is_free || is_early {
+            self.presence.taken();
+        }
+        Some(verdict)
+    }
+
+    /// Returns the names of the tracks that are of use to players, or `None` if there is no player.
+    fn tracks(&mut self, is_app: bool, now: Instant) -> Option<BTreeSet<String>> {
+        // An app ends its session instead.
+        let is_out = self.is_marked() || !is_app && self.presence.is_useless(now);
+        let tracks = self.demand.wanted(now)?.into_iter().filter_map(|it| self.catalogue.track(it));
+        Some(tracks.filter(|_| !is_out).map(|it| it.name.clone()).collect())
+    }
+}

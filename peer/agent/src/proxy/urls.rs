@@ -1,0 +1,122 @@
+//! Splits URLs into fields, and compares them. Pure. `web/client/src/players/urls.ts` does the same.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use regex::Regex;
+
+use crate::retry_limiter::server;
+
+const MAX_PARSED: usize = 1_024;
+
+/// Folders and the words of the file name are counted from the end, so a token that only one of two
+/// URLs has does not move the others. Fields sort in the order of the URL.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Field {
+    Host,
+    Folder(i32),
+    /// A word, or the number at its end.
+    Word {
+        at: i32,
+        is_number: bool,
+    },
+    Parameter(String),
+}
+
+type Fields = BTreeMap<Field, String>;
+
+/// A field in which two URLs differ. A missing field is empty.
+pub(super) struct Difference {
+    pub(super) field: Field,
+    pub(super) own: String,
+    pub(super) other: String,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Urls {
+    /// What is removed before URLs are compared: the policy's `viewer_address_parts`.
+    ignored: Vec<Regex>,
+    parsed: RefCell<HashMap<String, Arc<Fields>>>,
+}
+
+impl Urls {
+    pub(super) fn ignoring(expressions: &[String]) -> Self {
+        let ignored = expressions.iter().filter_map(|it| Regex::new(it).ok()).collect();
+        Self { ignored, ..Self::default() }
+    }
+
+    pub(super) fn differences(&self, own: &str, other: &str) -> Vec<Difference> {
+        let (ours, theirs) = (self.fields(own), self.fields(other));
+        let all = ours.keys().chain(theirs.keys().filter(|it| !ours.contains_key(it)));
+        all.filter_map(|field| {
+            let [own, other] = [&ours, &theirs].map(|it| it.get(field).map_or("", String::as_str));
+            (own != other).then(|| Difference {
+                field: field.clone(),
+                own: own.into(),
+                other: other.into(),
+            })
+        })
+        .collect()
+    }
+
+    fn fields(&self, url: &str) -> Arc<Fields> {
+        let mut parsed = self.parsed.borrow_mut();
+        if parsed.len() >= MAX_PARSED {
+            parsed.clear();
+        }
+        let remove = |text: String, part: &Regex| part.replace_all(&text, "").into_owned();
+        let parse = || Arc::new(fields(&self.ignored.iter().fold(url.to_owned(), remove)));
+        Arc::clone(parsed.entry(url.to_owned()).or_insert_with(parse))
+    }
+}
+
+fn fields(url: &str) -> Fields {
+    let ((path, query), host) = (split(url), server(url));
+    let mut fields = Fields::from([(Field::Host, host.to_owned())]);
+    let mut folders =
+        path.get(host.len()..).unwrap_or_default().rsplit('/').filter(|it| !it.is_empty());
+    let (mut name, mut at) = (folders.next().unwrap_or_default(), 0);
+    fields.extend((1..).zip(folders).map(|(at, it): (i32, _)| (Field::Folder(-at), it.to_owned())));
+    while !name.is_empty() {
+        let (rest, word) = name.split_at(name.rfind(|it| "-_.,;:=~!+@".contains(it)).unwrap_or(0));
+        let digits = word.bytes().rev().take(20).take_while(u8::is_ascii_digit).count();
+        let (text, number) = word.split_at(word.len() - digits);
+        fields.insert(Field::Word { at, is_number: false }, text.to_owned());
+        fields.insert(Field::Word { at, is_number: true }, number.to_owned());
+        (name, at) = (rest, at - 1);
+    }
+    for (name, value) in url::form_urlencoded::parse(query.as_bytes()) {
+        let field = fields.entry(Field::Parameter(name.into()));
+        field.and_modify(|it| it.extend(["&", &value])).or_insert_with(|| value.into());
+    }
+    fields
+}
+
+/// Returns a URL up to its query, and the query without the player's state (CMCD, CTA-5004).
+pub(super) fn split(url: &str) -> (&str, String) {
+    let url = url.split('#').next().unwrap_or(url);
+    let (path, query) = url.split_once('?').unwrap_or((url, ""));
+    (path, query.split('&').filter(|it| !it.starts_with("CMCD=")).collect::<Vec<_>>().join("&"))
+}
+
+/// Appends parameters to a URL's query.
+pub(super) fn with_query(url: &str, query: &str) -> String {
+    if query.is_empty() {
+        return url.to_owned();
+    }
+    let url = url.split('#').next().unwrap_or(url);
+    format!("{url}{}{query}", if url.contains('?') { '&' } else { '?' })
+}
+
+/// Returns the URL that differs from `url` as `to` does from `from`. There is none unless `url` and
+/// `from` differ only in numbers and in the query, because anything else may be an ad.
+pub(super) fn by_analogy(url: &str, from: &str, to: &str) -> Option<String> {
+    let [(path, query), (from, from_query), (to, to_query)] = [url, from, to].map(split);
+    let shared = from.bytes().rev().zip(to.bytes().rev()).take_while(|(a, b)| a == b).count();
+    let rest = path.strip_prefix(from.get(..from.len() - shared)?)?;
+    let own = format!("{}{rest}", to.get(..to.len() - shared)?);
+    let [one, other] = [path, from].map(|it| it.replace(|it: char| it.is_ascii_digit(), ""));
+    (one == other)
+        .then(|| with_query(&own, if from_query == to_query { &query } else { &to_query }))
+}
