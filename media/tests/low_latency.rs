@@ -1,6 +1,6 @@
 //! Tests that a peer's playlist with parts matches the origin's.
 
-use espalier_media::hls::{self, MediaPlaylist, Variables, Resource};
+use espalier_media::hls::{self, MediaPlaylist, Resource, Variables};
 
 const BASE: &str = "http://origin.example/live/index.m3u8";
 
@@ -34,8 +34,8 @@ fn media(text: &str) -> MediaPlaylist {
 fn a_playlist_with_parts_is_the_same_at_a_peer() {
     let origin = media(ORIGIN);
     let local = |resource: Resource, _: &str| Some(format!("{resource:?}"));
-let text = hls::rewrite(ORIGIN.as_bytes(), BASE, &Variables::new(), None, local).unwrap();
-let ours = media(&text);
+    let text = hls::rewrite(ORIGIN.as_bytes(), BASE, &Variables::new(), None, local).unwrap();
+    let ours = media(&text);
     let parts = |playlist: &MediaPlaylist| {
         let parts = playlist.parts.iter();
         let essence = parts.map(|part| {
@@ -62,4 +62,3 @@ let ours = media(&text);
     }
     assert!(!text.contains("BYTERANGE"), "parts are files here: {text}");
 }
-

@@ -11,8 +11,8 @@ pub enum Resource {
     /// The playlist of a variant or a rendition.
     Playlist,
     /// An I-frame playlist.
-IFrames,
-/// The content steering manifest.
+    IFrames,
+    /// The content steering manifest.
     Steering,
     /// A segment.
     Segment(u64),
@@ -119,7 +119,7 @@ impl<'a> Writer<'a> {
             "INF" => return self.line(tag.text),
             "-X-MEDIA" | "-X-RENDITION-REPORT" => Resource::Playlist,
             "-X-I-FRAME-STREAM-INF" => Resource::IFrames,
-"-X-CONTENT-STEERING" => Resource::Steering,
+            "-X-CONTENT-STEERING" => Resource::Steering,
             "-X-MAP" => Resource::Init(self.sequence),
             "-X-PART" => Resource::Part(self.sequence, self.part),
             "-X-PRELOAD-HINT" if tag.attributes().get("TYPE") == Some("PART") => Resource::NextPart,

@@ -74,7 +74,7 @@ all.mp4
     let range = |offset, length| Some(ByteRange { offset, length });
     assert_eq!(ranges, [range(800, 1000), range(1800, 2000), range(3800, 10)]);
     check_round_trip(text);
-    }
+}
 
 #[test]
 fn cues_date_ranges_gaps_and_unknown_tags_are_kept() {
@@ -118,7 +118,8 @@ fn cues_date_ranges_gaps_and_unknown_tags_are_kept() {
     );
     assert!(playlist.segments[2].gap);
     assert_eq!(playlist.trailing_lines, ["#EXT-X-CUE-IN"]);
-    check_round_trip(text);}
+    check_round_trip(text);
+}
 
 const KEYS: &str = "#EXTM3U
 #EXT-X-VERSION:7
@@ -176,4 +177,3 @@ fn only_the_uris_of_keys_are_changed() {
     let encrypted = segments[4].init.as_deref().expect("an init section");
     assert_eq!(encrypted.key_lines.len(), 2);
 }
-

@@ -10,11 +10,16 @@ pub(crate) fn media(text: &str) -> MediaPlaylist {
 
 /// Checks that a playlist with local URLs for its segments differs in nothing else.
 pub(crate) fn check_round_trip(text: &str) {
-let local = |resource, _: &str| matches!(resource, Resource::Segment(_)).then(|| format!("http://peer/{resource:?}"));
-let rewritten = hls::rewrite(text.as_bytes(), BASE, &Variables::new(), None, local).expect("a playlist");
-let mut expected = media(text);
-for it in &mut expected.segments { (it.uri, it.byte_range) = (format!("http://peer/Segment({})", it.sequence), None); }
-assert_eq!(media(&rewritten), expected, "{rewritten}");
+    let local = |resource, _: &str| {
+        matches!(resource, Resource::Segment(_)).then(|| format!("http://peer/{resource:?}"))
+    };
+    let rewritten =
+        hls::rewrite(text.as_bytes(), BASE, &Variables::new(), None, local).expect("a playlist");
+    let mut expected = media(text);
+    for it in &mut expected.segments {
+        (it.uri, it.byte_range) = (format!("http://peer/Segment({})", it.sequence), None);
+    }
+    assert_eq!(media(&rewritten), expected, "{rewritten}");
 }
 
 pub(crate) const TS: &str = "#EXTM3U

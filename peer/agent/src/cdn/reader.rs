@@ -82,6 +82,8 @@ impl Reader {
             return Err(CdnError::TooLong(MAX_BODY));
         }
         self.update(request.id, FetchUpdate::Started { partial, length }).await;
+        // Downloads that run together share the connection.
+        let running = u32::try_from(MAX_CONCURRENT - self.turns.available_permits()).unwrap_or(1);
         let mut read: u64 = 0;
         while let Some(bytes) = response.chunk().await? {
             read = read.saturating_add(u64::try_from(bytes.len()).unwrap_or(u64::MAX));
@@ -90,7 +92,7 @@ impl Reader {
             }
             self.update(request.id, FetchUpdate::Body(bytes)).await;
         }
-        self.proxy.state().rate.measured(read, asked.elapsed(), Instant::now());
+        self.proxy.state().rate.measured(read, asked.elapsed() / running, Instant::now());
         Ok(())
     }
 

@@ -106,7 +106,9 @@ impl Listing {
             }
             Resource::NextPart => self.hint?,
             Resource::Init(sequence) => self.first_of(sequence)?.init_key()?,
-            Resource::Playlist | Resource::IFrames | Resource::Steering | Resource::Other => return None,
+            Resource::Playlist | Resource::IFrames | Resource::Steering | Resource::Other => {
+                return None;
+            }
         };
         Some(key.file_name(self.objects.range(..=key).next_back()?.1.ext()))
     }

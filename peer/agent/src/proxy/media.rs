@@ -235,7 +235,7 @@ impl Proxy {
             .ok()?;
         let mut state = self.state();
         state.plain_bytes += body.len() as u64;
-        state.rate.measured(body.len() as u64, began.elapsed(), Instant::now());
+        state.rate.probed(body.len() as u64, began.elapsed(), Instant::now());
         Some(body)
     }
 

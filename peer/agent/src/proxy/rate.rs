@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The shortest download that is measured, in bytes. The time of a shorter one is mostly latency.
-pub(super) const TELLING: u64 = 64 << 10;
+pub(super) const TELLING: u64 = 48 << 10;
 /// How old the estimate may get while it limits the player's choice, and otherwise.
 const MAX_AGE: (Duration, Duration) = (Duration::from_secs(8), Duration::from_secs(120));
 /// With this multiple of the highest bandwidth, every player chooses that rendition.
@@ -28,6 +28,15 @@ impl Rate {
             let bps = bytes.saturating_mul(1_000 * 8) / crate::whole_ms(time).max(1);
             (self.recent, self.checked_at) = ([self.recent[1], bps], Some(now));
             self.fastest_bps = self.fastest_bps.max(bps);
+        }
+    }
+
+    /// Records a probe. It can only raise the estimate, because it may end before TCP is at full speed.
+    pub(super) fn probed(&mut self, bytes: u64, time: Duration, now: Instant) {
+        let before = self.recent;
+        self.measured(bytes, time, now);
+        if self.recent[1] < before[1] {
+            self.recent = before;
         }
     }
 

@@ -66,8 +66,6 @@ impl Store {
             Publication::Lost { object } => self.change(object, |it| it.is_lost = true),
             Publication::Unverified { object, .. } => self.change(object, |it| it.is_lost = true),
             Publication::Evicted { object } => self.evict(object),
-            Publication::Bypass { track, active: true } => drop(self.bypassed.insert(track)),
-            Publication::Bypass { track, active: false } => drop(self.bypassed.remove(&track)),
         }
     }
 
