@@ -180,7 +180,7 @@ fn the_oldest_of_too_many_date_ranges_are_left_out() {
     let text = format!("{TS}{}\n", ranges.join("\n"));
     let playlist = media(&text);
     assert_eq!(playlist.lines.last(), ranges.last());
-    let header = playlist.header(crate::support::TRACK, 0, 17, 3);
+    let header = playlist.header(espalier_media::TrackIndex(4), 0, 17, 3);
     let key = espalier_media::StatementKey::from_seed(&[1; 32]);
     let signed = SignedStatement::sign(Statement::Track(header), &key);
     assert!(signed.is_ok(), "{:?}", signed.err());

@@ -1,6 +1,6 @@
 //! Tests that a peer's playlist matches the origin's.
 
-use espalier_media::{ByteRange, ObjectKey};
+use espalier_media::ByteRange;
 
 use crate::support::{TS, check_round_trip, media};
 

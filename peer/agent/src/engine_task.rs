@@ -89,6 +89,8 @@ pub(crate) struct EngineTask {
     inputs: Inputs,
     outputs: Outputs,
     overflowed: bool,
+    /// The bytes that the engine counts as downloads, although the player has made these.
+    reused_bytes: u64,
 }
 
 impl EngineTask {
@@ -103,7 +105,15 @@ impl EngineTask {
             upload_is_limited: config.upload_is_limited,
             ..core::EngineConfig::new(config.peer, config.channel.clone())
         });
-        Self { engine, upload_bps: config.upload_bps, started, inputs, outputs, overflowed: false }
+        Self {
+            engine,
+            upload_bps: config.upload_bps,
+            started,
+            inputs,
+            outputs,
+            overflowed: false,
+            reused_bytes: 0,
+        }
     }
 
     /// Runs until `end` is cancelled, then says goodbye to the neighbours.
@@ -123,7 +133,7 @@ impl EngineTask {
                     // An app asks before it leaves, and its last report must be complete.
                     self.refresh_report();
                     // The task that asked may have ended.
-                    drop(answer.send(self.engine.snapshot(self.now())));
+                    drop(answer.send(self.snapshot()));
                 }
                 () = timeout.due() => self.engine.handle(Event::Timeout, self.now()),
                 () = expiry.due() => self.outputs.links.expire(Instant::now()),
@@ -136,6 +146,12 @@ impl EngineTask {
 
     fn now(&self) -> Duration {
         self.started.elapsed()
+    }
+
+    fn snapshot(&self) -> Snapshot {
+        let mut snapshot = self.engine.snapshot(self.now());
+        snapshot.counters.bytes_from_cdn -= self.reused_bytes;
+        snapshot
     }
 
     fn handle(&mut self, event: Event) {
@@ -165,6 +181,14 @@ impl EngineTask {
             && !self.outputs.cdn.expects(*id, update)
         {
             return; // The read was cancelled after this event was sent.
+        }
+        if let Event::Fetch { id, update: core::FetchUpdate::Body(_) } = &event
+            && self.outputs.proxy.state().reused.remove(id)
+        {
+            let before = self.snapshot().counters.bytes_from_cdn;
+            self.handle(event);
+            self.reused_bytes += self.snapshot().counters.bytes_from_cdn - before;
+            return;
         }
         if let Event::PlayerWants { object, .. } = &event
             && !self.engine.knows(object)
@@ -280,8 +304,7 @@ impl EngineTask {
     }
 
     fn refresh_report(&self) {
-        let Snapshot { counters, playout, upload_bps, cdn_ignores_ranges, .. } =
-            self.engine.snapshot(self.now());
+        let Snapshot { counters, playout, upload_bps, cdn_ignores_ranges, .. } = self.snapshot();
         let (backlogged_ms, backlogged_bytes) = self.outputs.links.backlog();
         let whole_ms = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
         let proxy = self.outputs.proxy.state();
@@ -312,7 +335,7 @@ impl EngineTask {
     /// Sends Bye on every link, and gives the transport a moment to transmit it.
     async fn goodbye(mut self) {
         let bye = core::frame::Frame::Bye { reason: "the peer leaves".to_owned() }.encode();
-        let snapshot = self.engine.snapshot(self.now());
+        let snapshot = self.snapshot();
         for link in snapshot.links.iter().filter(|link| link.up) {
             self.outputs.links.send(link.peer, bye.clone());
         }

@@ -34,11 +34,13 @@ async fn a_child_plays_what_the_origin_has_from_its_parent() {
 
     let master = child.get("/demo/master.m3u8").await.text().await.unwrap();
     assert!(master.contains("main/index.m3u8"), "{master}");
-    let media = child.get("/demo/main/index.m3u8").await.text().await.unwrap();
-    let newest = media.lines().rev().find(|line| !line.starts_with('#')).unwrap();
-    let sequence: u64 = newest.trim_start_matches("0-").trim_end_matches(".ts").parse().unwrap();
-    let body = child.get(&format!("/demo/main/{newest}")).await.bytes().await.unwrap();
+    let (sequence, body) = play_newest(&child).await;
     assert_eq!(body, segment(sequence));
+
+    assert!(child.get("/healthz").await.status().is_success());
+    for line in child.get("/metrics").await.text().await.unwrap().lines() {
+        assert!(line.trim_start_matches("# TYPE ").starts_with("espalier_peer_"), "{line}");
+    }
 
     node.hears(&child.id, "the child reports its source", |kind| {
         matches!(kind, Kind::SourceEvent(event) if event.state() == v1::SourceState::Flowing
@@ -112,6 +114,14 @@ async fn a_players_playlist_continues_when_the_packager_is_restarted() {
     assert_eq!(body.unwrap(), segment(sequence.parse().unwrap()));
 }
 
+/// Returns the number and the bytes of the newest segment in a peer's playlist.
+async fn play_newest(peer: &Peer) -> (u64, bytes::Bytes) {
+    let media = peer.get("/demo/main/index.m3u8").await.text().await.unwrap();
+    let newest = media.lines().rev().find(|line| !line.starts_with('#')).unwrap();
+    let sequence = newest.trim_start_matches("0-").trim_end_matches(".ts").parse().unwrap();
+    (sequence, peer.get(&format!("/demo/main/{newest}")).await.bytes().await.unwrap())
+}
+
 /// Waits until the peer has `many` more objects than now.
 async fn more_objects(peer: &Peer, many: u64) {
     let before = peer.newest().await;
@@ -150,12 +160,17 @@ async fn the_tree_continues_without_its_node_and_its_signer() {
     drop(node);
     for peer in [&root, &child] {
         wait_for("bypass", || async {
-            (peer.stats().await["counters"]["bypassed_objects"].as_u64()? >= 3).then_some(())
+            let (sequence, played) = play_newest(peer).await;
+            assert!(played == segment(sequence), "segment {sequence}");
+            let stats = peer.stats().await;
+            (stats["counters"]["bypassed_objects"].as_u64()? >= 3
+                && stats["tracks"][0]["state"] == "bypass")
+                .then_some(())
         })
         .await;
         let stats = peer.stats().await;
         assert_eq!(stats["session"], "detached");
-        assert_eq!(stats["tracks"][0]["state"], "bypass");
+
         assert_eq!(stats["playout"]["stalls"], 0, "{stats}");
         every_object_is_the_origins(&stats);
     }
@@ -215,8 +230,16 @@ async fn a_viewer_with_a_regional_address_gets_its_own_programme() {
         .await;
         let played = child.get(&format!("/demo/main/0-{sequence}.ts")).await.bytes().await.unwrap();
         assert!(played == support::regional(sequence), "segment {sequence}");
-        let taken = origin.segments_taken_by(&child.id);
-        let requests = taken.iter().filter(|path| path.ends_with(&format!("/s{sequence}.ts")));
-        assert!(rest > 0 || requests.count() == 2, "only samples of an equal segment are read");
     }
+}
+
+#[tokio::test]
+async fn a_relay_serves_no_player() {
+    let node = Node::start(&Origin::start().await).await;
+    let relay = Peer::configured(&Handle::current(), &node, |it| {
+        it.role = espalier_peer_core::PeerRole::Relay
+    })
+    .await;
+    assert_eq!(relay.stats().await["role"], "relay");
+    assert_eq!(relay.get("/demo/master.m3u8").await.status(), 404);
 }

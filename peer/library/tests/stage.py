@@ -59,10 +59,10 @@ class Origin(http.server.SimpleHTTPRequestHandler):
             body = path.read_bytes() if (path := Path(self.translate_path(self.path))).exists() else None
         elif folder == "moved":
             status, headers["Location"], body = 302, "/zipped/8913", b""
-        elif folder == "steered":
-            body = b'#EXTM3U\n#EXT-X-CONTENT-STEERING:SERVER-URI="s"\n#EXT-X-STREAM-INF:BANDWIDTH=1\nlive.m3u8\n'
+        elif folder == "protected":
+            body = b'<MPD type="dynamic"><ContentProtection/></MPD>'
         elif name in ("master.m3u8", "8913"):
-            body, headers["Set-Cookie"] = b"#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=600000\nlive.m3u8\n", "key=7; Secure; Domain=cdn"
+            body, headers["Set-Cookie"] = b"#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=600000\nlive.m3u8\n", "key=7"
         elif folder == "locked" and (self.headers["Cookie"], self.headers["X-App"]) != ("key=7", "test"):
             body = None
         elif name == "live.m3u8":

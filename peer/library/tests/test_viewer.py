@@ -103,8 +103,8 @@ class Life(Stage):
 
     def test_redirects_and_gzip_play_and_what_cannot_be_rewritten_is_left_to_the_cdn(self) -> None:
         self.app("moved", consent=Consent.OFF)[1].plays_on(3)
-        with urllib.request.urlopen(self.viewer(self.source("steered")).url) as answer:
-            self.assertEqual(answer.url, self.source("steered"))
+        with urllib.request.urlopen(self.viewer(self.source("protected")).url) as answer:
+            self.assertEqual(answer.url, self.source("protected"))
 
     def test_a_player_that_closes_its_connection_cannot_end_the_app_by_sigpipe(self) -> None:
         self.app()[1].plays_on(1)

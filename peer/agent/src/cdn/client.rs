@@ -29,7 +29,8 @@ pub(super) const PEER_HEADER: &str = "x-peer-id";
 /// For how many servers the player's headers are kept.
 const MAX_SERVERS: usize = 64;
 /// How the names of headers begin that belong to one request or one connection.
-const NOT_REPEATED: &str = "host connection keep-alive proxy- upgrade http2- transfer- content- accept-encoding range if- cookie";
+const NOT_REPEATED: &str =
+    "host connection keep-alive proxy- upgrade http2- transfer- content- accept-encoding range if-";
 /// How the names of headers begin that do not say who the viewer is.
 const ANONYMOUS: &str = "accept user-agent origin referer sec- cache-control pragma priority dnt icy- cmcd- x-peer-id x-playback-session-id";
 
@@ -84,14 +85,12 @@ impl CdnClient {
 
     /// Keeps a player's headers for all further requests to a server, also those of the engine.
     pub(crate) fn remember(&self, uri: &str, headers: Option<&HeaderMap>) {
-        let (Some(headers), Ok(url)) = (headers, Url::parse(uri)) else { return };
+        let Some(headers) = headers else { return };
         // A browser's cookies belong to other programs on this host.
-        let cookies = headers.get(COOKIE).filter(|_| !headers.contains_key("sec-fetch-mode"));
-        for pair in cookies.and_then(|it| it.to_str().ok()).into_iter().flat_map(|it| it.split(';'))
-        {
-            self.jar.add_cookie_str(&format!("{pair}; Path=/"), &url);
-        }
-        let kept = headers.iter().filter(|(name, _)| !is_among(name, NOT_REPEATED));
+        let is_foreign =
+            |name: &HeaderName| name == COOKIE && headers.contains_key("sec-fetch-mode");
+        let kept =
+            headers.iter().filter(|(name, _)| !is_among(name, NOT_REPEATED) && !is_foreign(name));
         let all = &mut self.cdns().headers;
         if all.len() > MAX_SERVERS {
             all.clear();
@@ -125,8 +124,12 @@ impl CdnClient {
         self.has_session(uri) || self.cdns().headers.get(server(uri)).is_some_and(is_personal)
     }
 
+    fn cookies(&self, uri: &str) -> Option<HeaderValue> {
+        self.jar.cookies(&Url::parse(uri).ok().filter(|_| uri.starts_with("http"))?)
+    }
+
     fn has_session(&self, uri: &str) -> bool {
-        uri.starts_with("http") && Url::parse(uri).is_ok_and(|it| self.jar.cookies(&it).is_some())
+        self.cookies(uri).is_some()
             || self.cdns().login.as_ref().is_some_and(|it| it.0 == server(uri))
     }
 
@@ -165,7 +168,14 @@ impl CdnClient {
     /// Prepares a request that does not wait for a failing server.
     pub(crate) fn request(&self, uri: &str) -> RequestBuilder {
         let cdns = self.cdns();
-        let headers = cdns.headers.get(server(uri)).cloned();
+        let mut headers = cdns.headers.get(server(uri)).cloned();
+        // The jar is not consulted for a request that has cookies already.
+        if let Some(own) = headers.as_mut().and_then(|it| it.get_mut(COOKIE))
+            && let Some(kept) = self.cookies(uri)
+            && let Ok(both) = [kept.as_bytes(), b"; ", own.as_bytes()].concat().try_into()
+        {
+            *own = both;
+        }
         let login = cdns.login.clone().filter(|it| it.0 == server(uri)).map(|it| it.1);
         let token = cdns.token.0.iter().any(|it| it == server(uri)).then(|| cdns.token.1.clone());
         [token, login, headers]

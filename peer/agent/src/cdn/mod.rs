@@ -78,6 +78,7 @@ impl Cdn {
         if let Some(task) = self.running.remove(&id) {
             tracing::debug!(read = id.0, "a read from the CDN is cancelled");
             task.abort();
+            self.reader.proxy.state().reused.remove(&id);
         }
     }
 

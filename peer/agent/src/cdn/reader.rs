@@ -33,7 +33,7 @@ pub(super) struct Reader {
     http: CdnClient,
     turns: Arc<Semaphore>,
     events: mpsc::Sender<Event>,
-    proxy: Arc<Proxy>,
+    pub(super) proxy: Arc<Proxy>,
 }
 
 impl Reader {
@@ -53,6 +53,16 @@ impl Reader {
         let uri = self.proxy.own_url(request).await;
         let uri = uri.ok_or(CdnError::Unusable("the viewer's playlist does not list it"))?;
         let own = FetchRequest { uri, ..request.clone() };
+        if let Some(bytes) = self.proxy.copy(&own).await {
+            let started = FetchUpdate::Started {
+                partial: own.range.is_some(),
+                length: Some(bytes.len() as u64),
+            };
+            for update in [FetchUpdate::Sent, started, FetchUpdate::Body(bytes)] {
+                self.update(own.id, update).await;
+            }
+            return Ok(());
+        }
         let outcome = tokio::select! {
             outcome = self.resource(&own) => outcome,
             () = self.proxy.changed_cdn(own.object) => Err(CdnError::Unusable("the player has left this CDN")),

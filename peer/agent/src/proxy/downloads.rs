@@ -9,6 +9,7 @@ use espalier_media::{Descriptor, ObjectKey, ObjectKind};
 use espalier_peer_core::FetchRequest;
 use tokio::time::{Instant, sleep};
 
+use super::demand::Playhead;
 use super::urls::{Field, Urls, by_analogy, split};
 use super::{Asked, Proxy, State};
 use crate::retry_limiter::server;
@@ -48,6 +49,18 @@ impl Proxy {
             }
         }
         (!has_player || request.object.kind == ObjectKind::Init).then(|| request.uri.clone())
+    }
+
+    /// Returns the bytes for one of the engine's downloads, if the player downloads them anyway.
+    pub(crate) async fn copy(&self, request: &FetchRequest) -> Option<bytes::Bytes> {
+        let name = self.state().playlist_of(request.object)?;
+        let playhead = self.state().demand.playheads.get(&name).copied();
+        let Playhead { last, requested_at, .. } =
+            playhead.filter(|it| it.last.key.kind == request.object.kind)?;
+        let patience = requested_at + last.duration * 2 - Instant::now();
+        let bytes = self.copies.take(last.kind, request, patience).await?;
+        self.state().reused.insert(request.id);
+        Some(bytes)
     }
 
     /// Gets new URLs after the CDN has refused one of the engine's downloads.
@@ -107,13 +120,17 @@ impl State {
         let newest = listed().next().or(own.listing.newest())?;
         let path = |url: &str| split(url).0.get(server(url).len()..).unwrap_or_default().to_owned();
         let here = format!("{}{}", server(&newest.uri), &uri[server(uri).len()..]);
-        let guesses = || [Some(uri), learned.as_ref(), Some(&here)].into_iter().flatten();
+        let store = self.tree.as_ref()?.store.borrow();
+        let backups = store.master.as_ref()?.elsewhere(uri);
+        let guesses =
+            || [Some(uri), learned.as_ref(), Some(&here)].into_iter().flatten().chain(&backups);
         // An object that is not listed yet differs from the newest one only where that differs from others.
         let urls = Urls::default();
         let changes = |url: &str| urls.differences(url, &newest.uri).into_iter().map(|it| it.field);
         let counters: BTreeSet<_> = listed()
             .chain(own.listing.segments().rev())
             .take(COMPARED)
+            .filter(|it| it.discontinuity_sequence == newest.discontinuity_sequence)
             .flat_map(|it| changes(&it.uri))
             .collect();
         let is_regular = counters.iter().all(|it| matches!(it, Field::Word { .. }));
@@ -122,7 +139,7 @@ impl State {
         {
             return Some(url.clone());
         }
-        let store = self.tree.as_ref()?.store.borrow();
+
         let date = store.object(*object).and_then(|it| it.descriptor.program_date_time_ms);
         let is_in_place = |it: &Descriptor| match it.program_date_time_ms.zip(date) {
             _ if object.kind == ObjectKind::Init => true,

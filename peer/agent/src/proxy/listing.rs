@@ -65,7 +65,7 @@ impl Listing {
         self.list(update);
         self.target = playlist.target_duration;
         self.is_live |= !playlist.ended;
-        self.has_breaks |= playlist.segments.iter().any(|it| breaks(it) > 0);
+        self.has_breaks |= playlist.segments.iter().any(|it| it.discontinuity_sequence > 0);
         if self.newest().map(|it| it.key) != before {
             (self.grown_at, self.setback) = (Some(now), None);
         }

@@ -69,6 +69,9 @@ impl Proxy {
             let source = self.paced(source, wanted, object.length, began);
             return Ok((status, headers, transfer(source, bytes, None).into_body()).into_response());
         }
+        if let Some(Wanted { position, .. }) = &wanted {
+            self.copies.expect(position.kind, position.behind <= position.target * 3);
+        }
         // ffmpeg requests whole files like this.
         let partial = range.filter(|it| *it != "bytes=0-");
         let (listed, sent) = (own.byte_range.map(|it| it.http_value()), Instant::now());
@@ -168,6 +171,9 @@ impl Proxy {
         // The other half of the buffer is for the download.
         let patience =
             if is_part { duration + PART_WAIT } else { ((needed_at - began) / 2).min(HEAD_WAIT) };
+        if !self.is_app {
+            tree.opened().await;
+        }
         let verdict = self.verdict(&tree, wanted, patience).await?;
         let (object, needs_sample) = match verdict {
             Verdict::Serve(object) => (object, false),
@@ -178,6 +184,7 @@ impl Proxy {
         // Parts are too short for an estimate of the buffer.
         let within =
             (!is_part || self.state().buffer.is_some()).then(|| needed_at - Instant::now());
+        self.copies.expect(wanted.position.kind, false);
         tree.want(object.key, within);
         let is_usable = if object.length == 0 {
             false
@@ -295,6 +302,10 @@ impl Proxy {
                     });
                 }
             }
+            proxy.copies.add(wanted.position.kind, wanted.request.clone(), body.clone());
+            // Without ads, a redirect only chooses a server.
+            let own = state.catalogue.renditions.get(&wanted.playlist);
+            let is_redirected = is_redirected && own.is_none_or(|it| it.listing.has_breaks);
             state.matcher(wanted.position.kind).observe(Evidence {
                 request: wanted.request,
                 is_redirected,

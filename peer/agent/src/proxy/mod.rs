@@ -11,6 +11,7 @@
 //! - Only URLs that these playlists name are requested, so the proxy is not an open one.
 
 mod catalogue;
+mod copies;
 mod demand;
 mod downloads;
 mod listing;
@@ -59,6 +60,7 @@ pub(crate) struct Proxy {
     key: hmac::Key,
     /// Announces each request of a player.
     requests: watch::Sender<()>,
+    copies: copies::Copies,
     state: Mutex<State>,
 }
 
@@ -79,6 +81,8 @@ pub(crate) struct State {
     pub(crate) redirected: Option<String>,
     /// Media bytes that came from the CDN without the engine.
     pub(crate) plain_bytes: u64,
+    /// The engine's downloads that are answered with such bytes, which must not count twice.
+    pub(crate) reused: std::collections::BTreeSet<espalier_peer_core::FetchId>,
     /// Objects that came from the CDN because their descriptors were overdue.
     pub(crate) bypassed_objects: u64,
 }
@@ -107,6 +111,7 @@ impl Proxy {
             client: watch::Sender::new(client),
             key: hmac::Key::new(hmac::HMAC_SHA256, &rand::random::<[u8; 32]>()),
             requests: watch::Sender::default(),
+            copies: copies::Copies::default(),
             state: Mutex::default(),
         }))
     }

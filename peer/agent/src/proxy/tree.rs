@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use espalier_media::{ChunkIndex, Descriptor, ObjectKey, Statement, chunk_hash};
+use espalier_media::{ChunkIndex, Descriptor, ObjectKey, Statement, chunk_hash, dash};
 use espalier_peer_core::{Event, TrackName};
 use futures::stream::{self, StreamExt as _};
 use tokio::sync::watch;
@@ -21,6 +21,8 @@ use crate::store::Store;
 
 /// How often demand is reviewed without a request.
 const TICK: Duration = Duration::from_millis(500);
+/// For how long after a peer's start requests wait for the first descriptors.
+const OPENING: Duration = Duration::from_secs(1);
 /// How long a player may take to begin with all of its tracks.
 const STARTING: Duration = Duration::from_secs(3);
 
@@ -34,6 +36,13 @@ pub(crate) struct Tree {
 }
 
 impl Tree {
+    /// Waits for a new peer's first descriptors. Its player's own downloads could fill a connection that
+    /// it shares with other viewers.
+    pub(super) async fn opened(&self) {
+        let (mut store, until) = (self.store.clone(), self.identity.started + OPENING);
+        drop(tokio::time::timeout_at(until, store.wait_for(|it| !it.is_empty())).await);
+    }
+
     pub(super) fn want(&self, key: ObjectKey, within: Option<Duration>) {
         for piece in self.store.borrow().pieces(key) {
             self.engine.tell(Event::PlayerWants { object: piece.descriptor.key, within });
@@ -126,7 +135,11 @@ impl Proxy {
         let (mut store, began) = (tree.store.clone(), Instant::now());
         loop {
             let listed = store.borrow().listed;
-            let verdict = self.state().verdict(tree, wanted)?;
+            let verdict = self.state().verdict(
+                tree,
+                wanted,
+                !self.copies.is_expected(wanted.position.kind),
+            )?;
             let Verdict::Wait(newest) = &verdict else { return Some(verdict) };
             let is_silent = store.borrow().is_silent(newest.key);
             let left = patience.saturating_sub(began.elapsed());
@@ -189,19 +202,49 @@ impl State {
         &mut self,
         tree: &Tree,
         Wanted { playlist, request, position }: &Wanted,
+        was_served: bool,
     ) -> Option<Verdict> {
         let (store, run) =
             (tree.store.borrow(), self.catalogue.renditions.get(playlist)?.listing.run);
         let track = self.catalogue.track(playlist).filter(|_| position.key.epoch == run.epoch)?;
         let objects = store.descriptors(track.index, position.key.kind, run.since);
+        let (mut request, newest) = (request.clone(), objects.last());
+        // The base URLs of an MPD have the same files, and it is not the player that chooses among them.
+        if let Some((master, newest)) =
+            store.master.as_ref().zip(newest).filter(|_| dash::is_track(&track.uri))
+        {
+            let common = |url: &String| {
+                url.bytes().zip(newest.uri.bytes()).take_while(|(a, b)| a == b).count()
+            };
+            request.url = master
+                .elsewhere(&request.url)
+                .into_iter()
+                .chain([request.url])
+                .max_by_key(common)?;
+        }
+
         let matcher = self.matcher(position.kind);
         let has_proved = matcher.weigh(&objects, |body, objects| equal(&store, body, objects));
-        let verdict = matcher.decide(request, &objects);
+        // The first name of a period or of an ad cannot be foreseen, but it may well be the signer's.
+        let is_before = |it: &&Arc<Descriptor>| {
+            it.program_date_time_ms.is_some_and(|date| {
+                request.date_ms > date.checked_add_unsigned(crate::whole_ms(it.duration) / 2)
+            })
+        };
+        let verdict = match (matcher.decide(&request, &objects), newest.filter(is_before)) {
+            (Verdict::Cdn(None), Some(newest)) if was_served && !newest.is_unread => {
+                Verdict::Wait(Arc::clone(newest))
+            }
+            (verdict, _) => verdict,
+        };
         let is_free = objects.last().is_none_or(|it| it.is_unread || store.is_silent(it.key));
         // A player that is behind has yet to reach what the tree delivers.
         let is_early = matches!(verdict, Verdict::Past)
             || position.behind > objects.iter().map(|it| it.duration).sum::<Duration>();
-        if has_proved && !matcher.lacks_ranges || is_free || is_early {
+        if has_proved && !matcher.lacks_ranges && matcher.proven_url().is_some()
+            || is_free
+            || is_early
+        {
             self.presence.taken();
         }
         Some(verdict)

@@ -24,12 +24,20 @@ impl Peer {
 
     /// Starts an agent on this runtime. It can have its own URL for the stream.
     pub(crate) async fn start_on(runtime: &Handle, node: &Node, source: Option<String>) -> Self {
+        Self::configured(runtime, node, |it| it.source = source).await
+    }
+
+    pub(crate) async fn configured(
+        runtime: &Handle,
+        node: &Node,
+        configure: impl FnOnce(&mut AgentConfig),
+    ) -> Self {
         let transport = WebRtcTransport::new(TransportConfig {
             bind: vec![[127, 0, 0, 1].into()],
             ..TransportConfig::default()
         });
         let mut config = AgentConfig::new(&node.uri, "demo", "token");
-        config.source = source;
+        configure(&mut config);
         config.listen = Some(([127, 0, 0, 1], 0).into());
         let id = config.peer.to_string();
         let start = Agent::start(config, Arc::new(transport.unwrap()));
