@@ -87,6 +87,8 @@ fn fields(url: &str) -> Fields {
         (name, at) = (rest, at - 1);
     }
     for (name, value) in url::form_urlencoded::parse(query.as_bytes()) {
+        // A parameter without a value, such as a bare token, is itself the value.
+        let (name, value) = if value.is_empty() { (value, name) } else { (name, value) };
         let field = fields.entry(Field::Parameter(name.into()));
         field.and_modify(|it| it.extend(["&", &value])).or_insert_with(|| value.into());
     }
