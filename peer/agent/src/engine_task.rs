@@ -248,7 +248,6 @@ impl EngineTask {
             Command::SendPing { peer, bytes } => self.outputs.links.ping(peer, bytes),
             Command::Fetch(request) => self.outputs.cdn.fetch(request),
             Command::CancelFetch { id } => self.outputs.cdn.cancel(id),
-            Command::FetchPlaylist { .. } => {}
             Command::OpenFeed => self.want_feed(true),
             Command::CloseFeed => self.want_feed(false),
             Command::Publish(publication) => self.publish(publication),

@@ -15,21 +15,10 @@ use espalier_protocol::CdnLease;
 
 use crate::pacer::TokenBucket;
 
-/// The purpose of a request, which determines how its bytes are handled.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Purpose {
-    /// The request is for chunks of an object that has a descriptor. Each chunk is verified.
-    Verified,
-    /// The request is for an object that has no descriptor, or none yet. Its bytes are kept but not
-    /// relayed.
-    Unsigned,
-}
-
 /// An active request.
 #[derive(Debug)]
 pub(crate) struct Fetch {
     pub(crate) object: ObjectKey,
-    pub(crate) purpose: Purpose,
     pub(crate) body: Body,
     /// Whether the request asked for a range of the resource.
     pub(crate) ranged: bool,

@@ -45,13 +45,18 @@ impl CdnSpeed {
     pub(crate) fn on_bytes(&mut self, length: u64, now: Duration) {
         let pause = now.saturating_sub(core::mem::replace(&mut self.measured_at, now));
         if pause < SILENT_AFTER {
-            let total = self.time + pause;
-            self.bytes = (self.bytes + length) * micros(MEMORY) / micros(total.max(MEMORY));
-            self.time = total.min(MEMORY);
-            self.has_recovered = false;
-            let bps = self.bps().filter(|_| self.time > MEMORY / 20);
-            self.best_bps = self.best_bps.max(bps.unwrap_or(0));
+            self.on_transfer(length, pause);
         }
+    }
+
+    /// Records bytes that took so long.
+    pub(crate) fn on_transfer(&mut self, length: u64, time: Duration) {
+        let total = self.time + time;
+        self.bytes = (self.bytes + length) * micros(MEMORY) / micros(total.max(MEMORY));
+        self.time = total.min(MEMORY);
+        self.has_recovered = false;
+        let bps = self.bps().filter(|_| self.time > MEMORY / 20);
+        self.best_bps = self.best_bps.max(bps.unwrap_or(0));
     }
 
     /// Records that the peer's own line works during an answer. A pause is then the CDN's, and counts.

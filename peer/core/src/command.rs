@@ -6,7 +6,7 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use espalier_media::{ByteRange, ChunkIndex, Descriptor, ObjectKey, Statement};
+use espalier_media::{ByteRange, ChunkIndex, ObjectKey, Statement};
 use espalier_protocol::{Generation, LinkReport, PeerId, SourceReport, TrackName};
 
 use crate::frame::{OutgoingFrame, PING_LENGTH};
@@ -61,14 +61,6 @@ pub enum Command {
     CancelFetch {
         /// The request.
         id: FetchId,
-    },
-    /// Read a media playlist from the origin once, and report
-    /// [`PlaylistFetched`](crate::Event::PlaylistFetched).
-    FetchPlaylist {
-        /// The playlist's track.
-        track: TrackName,
-        /// The playlist's URI.
-        uri: String,
     },
     /// Open the signer's feed and keep it open until [`Command::CloseFeed`].
     OpenFeed,
@@ -127,9 +119,7 @@ pub struct FetchRequest {
 pub enum Publication {
     /// A verified master or track header that is new or has changed.
     Header(Arc<Statement>),
-    /// A verified descriptor ([`Statement::Object`]). The object is listed from now on, in the
-    /// order of its key. If the object was published unverified before, this replaces only its
-    /// description.
+    /// A verified descriptor ([`Statement::Object`]).
     Listed(Arc<Statement>),
     /// A verified chunk of a listed object.
     Chunk {
@@ -149,25 +139,20 @@ pub enum Publication {
         /// Where the object's bytes came from.
         from: Provenance,
     },
-    /// A whole object that is not verified: either no statement covers it (bypass), or its bytes at
-    /// the CDN differ from the signed ones. The player may play it, but must not mix it with
-    /// verified chunks of the same object.
-    Unverified {
-        /// The object.
-        object: ObjectKey,
-        /// The playlist's description of the object, as a descriptor without hashes; the object is
-        /// listed from now on. `None` if the object was already listed by its signed descriptor.
-        descriptor: Option<Arc<Descriptor>>,
-        /// The object's bytes, in order.
-        body: Vec<Bytes>,
+    /// Statements about a track have stopped or resumed. Without them, the player reads from its CDN.
+    Bypass {
+        /// The track.
+        track: TrackName,
+        /// Whether they are missing.
+        active: bool,
     },
     /// The engine no longer holds this object.
     Evicted {
         /// The object.
         object: ObjectKey,
     },
-    /// The engine gave up this object: nobody delivered it, and the origin no longer lists it. No
-    /// more chunks of it follow.
+    /// The engine gave up this object: nobody delivered it, the CDN has other bytes than the signed
+    /// ones, or the player fetches it itself. Requests that wait for it must go to the player's CDN.
     Lost {
         /// The object.
         object: ObjectKey,

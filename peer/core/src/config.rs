@@ -13,11 +13,11 @@ pub struct EngineConfig {
     pub channel: String,
     /// The peer's role.
     pub role: PeerRole,
-    /// The seed for jitter and ping nonces. The same seed and the same events produce the same
+    /// The seed for ping nonces. The same seed and the same events produce the same
     /// commands.
     pub seed: u64,
     /// The maximum size of the verified objects in the ring, in bytes, for all tracks together.
-    /// Objects from the last four target durations may exceed it, up to twice this size.
+    /// Recent objects and those ahead of the player may exceed it, up to twice this size.
     pub ring_bytes: u64,
     /// The maximum size of the objects that a root has read before they are signed, in bytes.
     pub prefetch_bytes: u64,

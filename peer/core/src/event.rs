@@ -7,7 +7,6 @@
 use core::time::Duration;
 
 use bytes::Bytes;
-use espalier_media::hls::MediaPlaylist;
 use espalier_media::{ByteRange, ObjectKey, TrustedKeys};
 use espalier_protocol::{Assignment, PeerId, TrackName};
 
@@ -80,14 +79,6 @@ pub enum Event {
         id: FetchId,
         /// The progress.
         update: FetchUpdate,
-    },
-    /// The answer to [`Command::FetchPlaylist`](crate::Command::FetchPlaylist).
-    PlaylistFetched {
-        /// The playlist's track.
-        track: TrackName,
-        /// The parsed playlist with absolute URIs; `None` if the request failed or the answer was
-        /// not a playlist.
-        playlist: Option<Box<MediaPlaylist>>,
     },
     /// A player has come or gone. With one, the peer receives only what the player or the children
     /// need. Without one, it receives all of its tracks from the newest segment on.

@@ -15,11 +15,11 @@
 //! [`Duration`](core::time::Duration) since an arbitrary start, which must never decrease.
 //!
 //! Invariant: a chunk is stored, published or relayed only if a statement signed by a trusted key
-//! covers it. Unverified data is published as unverified and is never relayed.
+//! covers it.
 //! Invariant: memory use is bounded, whatever peers, the feed and the CDN send.
 //!
 //! The crate opens no sockets, reads no clock and starts no tasks. Its only source of randomness is
-//! the seed in [`EngineConfig`]. It does not write HLS playlists.
+//! the seed in [`EngineConfig`]. It neither reads nor writes playlists.
 
 mod backlog;
 mod bundle;

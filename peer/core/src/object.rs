@@ -101,9 +101,8 @@ pub(crate) struct Object {
     status: Status,
     /// When the descriptor arrived.
     pub(crate) arrived: Duration,
-    /// Whether the player already has the object in unverified form. Its chunks then go only to the
-    /// children.
-    pub(crate) published_unverified: bool,
+    /// Where the object begins on its track's timeline.
+    pub(crate) position: Duration,
     /// Whether the object was published to the player. Only then may its chunks be published.
     pub(crate) listed: bool,
     /// When the player began to wait for the object; `None` if the ordinary delivery is sufficient.
@@ -118,9 +117,6 @@ pub(crate) struct Object {
     pub(crate) failed_fetches: u32,
     /// When the next request to the CDN may be made after a failure.
     pub(crate) retry_at: Duration,
-    /// Whether the CDN has delivered other bytes than the signed ones, so that the object is read
-    /// once more.
-    pub(crate) is_read_again: bool,
 }
 
 impl Object {
@@ -134,16 +130,14 @@ impl Object {
             earlier: Provenance::default(),
             status: Status::Absent,
             arrived,
-            published_unverified: false,
+            position: Duration::ZERO,
             listed: false,
             player_waits: None,
-
             is_asked_for: false,
             needed_at: None,
             readings: Vec::new(),
             failed_fetches: 0,
             retry_at: Duration::ZERO,
-            is_read_again: false,
         };
         object.restripe(stripes);
         object
@@ -191,12 +185,6 @@ impl Object {
 
     pub(crate) fn chunk(&self, index: ChunkIndex) -> Option<&Bytes> {
         self.chunks.get(index.0 as usize)?.as_ref()
-    }
-
-    /// Returns whether chunks must not be published to the player. This is the case if the player
-    /// does not know the object yet or already has it in unverified form.
-    pub(crate) fn is_silent(&self) -> bool {
-        self.published_unverified || !self.listed
     }
 
     pub(crate) fn chunk_count(&self) -> u32 {

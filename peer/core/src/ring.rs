@@ -21,8 +21,7 @@ pub(crate) const MAX_OBJECTS_PER_TRACK: usize = 1_024;
 /// The number of objects of a segment on a track of parts: its parts, and the descriptor that says
 /// that the segment is complete.
 const OBJECTS_OF_A_SEGMENT: usize = 5;
-/// The number of segments before the start that a new peer lists. Players start with these and the
-/// newest segment.
+/// The number of segments before the start with which a player may begin.
 const LISTED_BEFORE: usize = 2;
 
 /// The result of inserting a descriptor.
@@ -160,15 +159,6 @@ impl Ring {
         true
     }
 
-    /// Gives up an object and drops its chunks.
-    pub(crate) fn lose(&mut self, key: &ObjectKey) {
-        if let Some(object) = self.objects.get_mut(key) {
-            object.set_status(Status::Lost);
-            self.wanted.remove(key);
-            self.drop_chunks(key);
-        }
-    }
-
     /// Stores a verified chunk of an object that is being received. Returns whether the chunk was
     /// missing.
     pub(crate) fn store(&mut self, key: &ObjectKey, index: ChunkIndex, bytes: Bytes) -> bool {
@@ -188,13 +178,6 @@ impl Ring {
         true
     }
 
-    fn drop_chunks(&mut self, key: &ObjectKey) {
-        if let Some(object) = self.objects.get_mut(key) {
-            self.bytes -= object.bytes();
-            object.drop_chunks();
-        }
-    }
-
     /// Drops the chunks of the oldest objects while the ring exceeds its limit, and returns these
     /// objects. Objects that arrived after `keep_since` lose their chunks only if the ring exceeds
     /// twice its limit. Init sections keep theirs.
@@ -211,33 +194,31 @@ impl Ring {
             if arrived >= keep_since && self.bytes <= self.limit.saturating_mul(2) {
                 break;
             }
-            self.evict_one(&key);
+            self.release(&key, Status::Absent);
             evicted.push(key);
         }
         evicted
     }
 
-    /// Drops an object's chunks. It is received again only on request.
-    pub(crate) fn evict_one(&mut self, key: &ObjectKey) {
-        self.drop_chunks(key);
+    /// Drops an object's chunks. If it becomes absent rather than lost, it can be requested again.
+    pub(crate) fn release(&mut self, key: &ObjectKey, status: Status) {
         self.wanted.remove(key);
         if let Some(object) = self.objects.get_mut(key) {
-            object.set_status(Status::Absent);
+            self.bytes -= object.bytes();
+            object.drop_chunks();
+            object.set_status(status);
             object.player_waits = None;
         }
     }
 
     /// Removes the oldest objects of a track if there are too many, except for init sections that
     /// newer objects need. Returns the removed objects that had chunks.
-    pub(crate) fn prune(&mut self, track: TrackIndex) -> Vec<ObjectKey> {
+    pub(crate) fn prune(&mut self, track: TrackIndex, segments: usize) -> Vec<ObjectKey> {
         if !self.grown.remove(&track) {
             return Vec::new();
         }
         let range = first_key(track)..=last_key(track);
-        let most = match track.is_parts() {
-            true => MAX_OBJECTS_PER_TRACK * OBJECTS_OF_A_SEGMENT,
-            false => MAX_OBJECTS_PER_TRACK,
-        };
+        let most = if track.is_parts() { segments * OBJECTS_OF_A_SEGMENT } else { segments };
         let objects = self.objects.range(range.clone()).count();
         let surplus = objects.saturating_sub(most);
         if surplus == 0 {

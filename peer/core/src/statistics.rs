@@ -34,7 +34,7 @@ pub struct Counters {
     pub cdn_overrun_bytes: u64,
     /// Objects whose bytes at the CDN differ from the signed ones.
     pub origin_mismatches: u64,
-    /// Objects that were played unverified because no statements arrived.
+    /// Objects that the player has fetched by itself. The front end counts them.
     pub bypassed_objects: u64,
     /// Objects that were received completely and verified.
     pub objects_completed: u64,
@@ -44,7 +44,7 @@ pub struct Counters {
     pub repair_requests: u64,
 }
 
-/// The state of the virtual player. With several tracks, each value is the worst of them.
+/// The state of the playhead. With several tracks, each value is the worst of them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct PlayoutStatistics {
     /// How much media is available after the playhead.
@@ -100,7 +100,7 @@ pub struct Snapshot {
     pub generation: Generation,
     /// The totals.
     pub counters: Counters,
-    /// The state of the virtual player.
+    /// The state of the playhead.
     pub playout: PlayoutStatistics,
     /// The tracks in the order of their names, with one entry for each stripe.
     pub tracks: Vec<TrackSnapshot>,

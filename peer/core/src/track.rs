@@ -6,13 +6,12 @@
 //! belong to its stripes.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use espalier_media::{
-    ByteRange, ChunkIndex, Descriptor, MasterHeader, ObjectKey, SignedStatement, Statement,
-    TrackHeader, TrackIndex, whole_name,
+    ChunkIndex, MasterHeader, ObjectKey, SignedStatement, Statement, TrackHeader, TrackIndex,
+    whole_name,
 };
 
 use espalier_protocol::{PeerId, SourceState, TrackName};
@@ -20,10 +19,12 @@ use espalier_protocol::{PeerId, SourceState, TrackName};
 use crate::ids::FetchId;
 use crate::liveness::SILENT_AFTER;
 use crate::log::StatementLog;
-use crate::playout::{Playout, TARGETS_BEHIND};
+use crate::playout::Playout;
 use crate::rhythm::Rhythm;
 use crate::stripe::{Assigned, Stale, Stripe};
 
+/// The number of target durations between a player and the live edge.
+const TARGETS_BEHIND: u32 = 3;
 /// The target duration that applies until a header defines it.
 const DEFAULT_TARGET: Duration = Duration::from_secs(4);
 
@@ -34,48 +35,12 @@ const PARTS_GRACE: Duration = Duration::from_millis(1_500);
 /// How long a player may need from the arrival of an object until it can show it.
 const HANDOVER: Duration = Duration::from_millis(200);
 
-/// An object that is read from the CDN without a descriptor.
-#[derive(Debug, Default)]
+/// An object that a root reads from the CDN before its descriptor arrives.
+#[derive(Debug)]
 pub(crate) struct Unsigned {
-    pub(crate) uri: String,
-    pub(crate) byte_range: Option<ByteRange>,
-    /// The chunks with their hashes, in order.
-    pub(crate) chunks: Vec<(Bytes, [u8; 32])>,
+    pub(crate) chunks: Vec<Bytes>,
+    /// `None` once the object is whole.
     pub(crate) fetch: Option<FetchId>,
-    pub(crate) whole: bool,
-    pub(crate) failures: u32,
-    pub(crate) retry_at: Duration,
-    /// The playlist's description of the object, if it may be played without a signature.
-    pub(crate) bypass: Option<Arc<Descriptor>>,
-    /// Whether the object's bytes differ from the signed ones.
-    pub(crate) mismatched: bool,
-    pub(crate) published: bool,
-}
-
-impl Unsigned {
-    pub(crate) fn new(uri: String, byte_range: Option<ByteRange>) -> Self {
-        Self { uri, byte_range, ..Self::default() }
-    }
-
-    pub(crate) fn bytes(&self) -> u64 {
-        self.chunks.iter().map(|(bytes, _)| bytes.len() as u64).sum()
-    }
-}
-
-/// The state of bypass: playing without statements.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Bypass {
-    pub(crate) active: bool,
-    /// When to request the next playlist.
-    pub(crate) poll_at: Duration,
-    pub(crate) asked: bool,
-    /// Whether a playlist contained new media. If the origin itself has stopped, this remains
-    /// false.
-    pub(crate) plays: bool,
-    /// The number of consecutive playlists without new media.
-    pub(crate) idle: u32,
-    /// Whether the origin's playlist had nothing new either when the bypass began.
-    pub(crate) is_origin_late: bool,
 }
 
 /// The state of one track.
@@ -84,7 +49,6 @@ pub(crate) struct Track {
     pub(crate) name: TrackName,
     /// The track's index; `None` until the master header has arrived.
     pub(crate) index: Option<TrackIndex>,
-    pub(crate) uri: String,
     /// At least one stripe.
     pub(crate) stripes: Vec<Stripe>,
     /// Subscriptions from before the number of stripes changed. They are ended unless new ones
@@ -94,22 +58,22 @@ pub(crate) struct Track {
     pub(crate) log: StatementLog,
     /// The first object that the peer wants to receive. It also wants all later ones.
     pub(crate) start: Option<ObjectKey>,
-    /// The newest segment that was signed or played in bypass.
-    pub(crate) newest: Option<ObjectKey>,
     /// The newest segment that was signed.
-    pub(crate) signed: Option<ObjectKey>,
-    /// The segments that were played in bypass.
-    pub(crate) bypassed: BTreeSet<ObjectKey>,
+    pub(crate) newest: Option<ObjectKey>,
     pub(crate) rhythm: Rhythm,
     pub(crate) unsigned: BTreeMap<ObjectKey, Unsigned>,
-    pub(crate) bypass: Bypass,
+    pub(crate) bypass: bool,
+    /// With which object the bypass ends and when, unless a newer descriptor arrives first.
+    pub(crate) resumes_at: Option<(ObjectKey, Duration)>,
+    /// Until when the CDN is expected to have other bytes than the signed ones.
+    pub(crate) mismatches_until: Duration,
     pub(crate) playout: Playout,
     /// When this peer was assigned the track.
-    since: Duration,
+    pub(crate) since: Duration,
     /// The object that the player has asked for last.
     pub(crate) asked: Option<ObjectKey>,
-    /// When a new peer has listed enough segments for its player to start before the newest one.
-    pub(crate) offered_at: Option<Duration>,
+    /// Whether it has asked the engine for that object, rather than its CDN.
+    pub(crate) is_served: bool,
     /// While an object from the CDN needs the whole line: the last one that the parents hold back.
     pub(crate) held_up_to: Option<ObjectKey>,
     /// Whether any chunk ever arrived from a peer.
@@ -127,22 +91,21 @@ impl Track {
         Self {
             name,
             index: None,
-            uri: String::new(),
             stripes: stripes.map(|assigned| Stripe::new(assigned, now)).collect(),
             stale: Vec::new(),
             header: None,
             log: StatementLog::default(),
             start: None,
             newest: None,
-            signed: None,
-            bypassed: BTreeSet::new(),
             rhythm: Rhythm::default(),
             unsigned: BTreeMap::new(),
-            bypass: Bypass::default(),
+            bypass: false,
+            resumes_at: None,
+            mismatches_until: Duration::ZERO,
             playout: Playout::default(),
             since: now,
             asked: None,
-            offered_at: None,
+            is_served: false,
             held_up_to: None,
             tree_flowed: false,
             differs: false,
@@ -165,14 +128,13 @@ impl Track {
         self.stripes.iter().all(|stripe| stripe.root_since.is_some())
     }
 
-    /// Takes the track's index and URI from the master header.
+    /// Takes the track's index from the master header.
     pub(crate) fn resolve(&mut self, master: &MasterHeader) {
         let name = self.name.as_str();
         let whole = whole_name(name);
         if let Some(found) = master.track_named(whole.unwrap_or(name)) {
             let index = found.index;
             self.index = Some(whole.map_or(index, |_| index.parts()));
-            self.uri.clone_from(&found.uri);
         }
     }
 
@@ -262,7 +224,7 @@ impl Track {
 
     /// Returns the state of a stripe for reports to the orchestrator.
     pub(crate) fn state(&self, stripe: &Stripe) -> Option<SourceState> {
-        if self.bypass.active && self.bypass.plays {
+        if self.bypass {
             Some(SourceState::Bypass)
         } else if stripe.decision.repairing || stripe.decision.interim {
             Some(SourceState::Repairing)
@@ -271,22 +233,13 @@ impl Track {
         }
     }
 
-    /// Returns the oldest object that is to be played without a signature and has not been played
-    /// yet.
-    pub(crate) fn unplayed(&self) -> Option<ObjectKey> {
-        let mut unsigned = self.unsigned.iter();
-        let unplayed = unsigned.find(|(_, u)| u.bypass.is_some() && !u.published);
-        unplayed.map(|(key, _)| *key)
-    }
-
     /// Returns whether the player may still be filling its first buffer.
     pub(crate) fn is_new(&self, now: Duration) -> bool {
         now < self.since + self.hold_back() * 2
     }
 
-    /// Returns whether a new peer's player may be about to say with which object it starts.
-    pub(crate) fn awaits_player(&self, now: Duration) -> bool {
-        self.asked.is_none() && self.offered_at.is_some_and(|at| now < at + HANDOVER)
+    pub(crate) fn forwards(&self) -> bool {
+        self.stripes.iter().any(Stripe::forwards)
     }
 
     /// Returns whether an object is still in the origin's playlist; `None` if that is not known.

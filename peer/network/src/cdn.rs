@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use espalier_peer_core::{Event, FetchId, FetchRequest, FetchUpdate, PeerId, TrackName};
+use espalier_peer_core::{Event, FetchId, FetchRequest, FetchUpdate, PeerId};
 
 use crate::action::Action;
-use crate::lines::{Lines, PLAYLIST, SHORT};
 use crate::network::Network;
 
 /// The length of the pieces in which an answer arrives, in bytes.
@@ -29,24 +28,6 @@ pub enum CdnFault {
 }
 
 impl Network {
-    pub(crate) fn fetch_playlist(&mut self, from: PeerId, track: TrackName) {
-        let now = self.now;
-        let node = self.node_mut(from);
-        node.playlists.push(now);
-        let playlist = Some(Box::new(self.origin.playlist(track.as_str())));
-        let event = Event::PlaylistFetched { track, playlist };
-        let answer = Action::tell(from, event);
-        match &mut self.lines {
-            Some(lines) => lines.request(
-                from,
-                PLAYLIST,
-                vec![(SHORT, answer), (0, Lines::loaded(from, PLAYLIST))],
-                now,
-            ),
-            None => self.at(now + FIRST_BYTE, answer),
-        }
-    }
-
     pub(crate) fn fetch(&mut self, from: PeerId, request: FetchRequest) {
         let now = self.now;
         let node = self.node_mut(from);
@@ -83,9 +64,7 @@ impl Network {
     fn answer(&self, request: &FetchRequest) -> Vec<FetchUpdate> {
         let fault = self.cdn_fault;
         let body = self.origin.resource(&request.uri);
-        let lacks =
-            fault == CdnFault::NotFound || self.cdn_lacks.contains(&request.object.sequence);
-        let Some(mut body) = body.filter(|_| !lacks) else {
+        let Some(mut body) = body.filter(|_| fault != CdnFault::NotFound) else {
             let (status, reason) = (Some(404), "not found".into());
             return vec![FetchUpdate::Failed { status, reason }];
         };

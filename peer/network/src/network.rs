@@ -48,8 +48,6 @@ pub struct Network {
     pub cdn_bps: u64,
     /// The CDN's current fault.
     pub cdn_fault: CdnFault,
-    /// The sequence numbers of segments that the origin lists but the CDN does not have.
-    pub cdn_lacks: BTreeSet<u64>,
     /// Whether players read each segment as soon as it is listed, as they do at the live edge.
     pub eager_players: bool,
     /// Whether the signer is running.
@@ -73,7 +71,7 @@ pub struct Network {
     pub(crate) lines: Option<Lines>,
     /// The messages that have passed the lines to the node.
     pub(crate) at_node: Vec<CellEvent>,
-    /// The answers that have passed them to players without Espalier.
+    /// The answers that have passed them to players themselves.
     pub(crate) loaded: BTreeSet<(PeerId, FetchId)>,
 }
 
@@ -88,7 +86,6 @@ impl Network {
             ways: Ways { latency: 5 * MS, visits: BTreeMap::new() },
             cdn_bps: 50_000_000,
             cdn_fault: CdnFault::None,
-            cdn_lacks: BTreeSet::new(),
             eager_players: false,
             signing: true,
             publishing: true,
@@ -189,7 +186,6 @@ impl Network {
                     lines.cancel(from, |it| it == id);
                 }
             }
-            Command::FetchPlaylist { track, uri: _ } => self.fetch_playlist(from, track),
             Command::OpenFeed if node.feed_wanted => {}
             Command::OpenFeed => {
                 node.feed_wanted = true;
@@ -233,7 +229,7 @@ impl Network {
             Publication::Header(_)
             | Publication::Chunk { .. }
             | Publication::Complete { .. }
-            | Publication::Unverified { .. }
+            | Publication::Bypass { .. }
             | Publication::Evicted { .. }
             | Publication::Lost { .. } => None,
         };

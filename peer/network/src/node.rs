@@ -32,8 +32,6 @@ pub struct Node {
     pub fetched: BTreeSet<String>,
     /// The peer's requests to the CDN.
     pub requests: Vec<(Duration, FetchRequest)>,
-    /// When the peer requested playlists.
-    pub playlists: Vec<Duration>,
     /// The peer's reports about its sources.
     pub reports: Vec<(Duration, SourceReport)>,
     /// The peer's reports about its links.
@@ -64,7 +62,6 @@ impl Node {
             feed_opened: 0,
             fetched: BTreeSet::new(),
             requests: Vec::new(),
-            playlists: Vec::new(),
             reports: Vec::new(),
             link_reports: Vec::new(),
             acknowledged: Generation::default(),

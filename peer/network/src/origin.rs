@@ -5,7 +5,6 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use espalier_media::hls::{DeclaredInit, MediaPlaylist, Segment};
 use espalier_media::{
     Descriptor, MasterHeader, ObjectHasher, ObjectKey, ObjectKind, SignedStatement, Statement,
     StatementKey, Track, TrackHeader, TrackIndex, TrackKind, TrustedKeys,
@@ -339,44 +338,5 @@ impl Origin {
         }
         statements.extend(self.signed.range(first..).flat_map(|(_, (_, s))| s.clone()));
         statements
-    }
-
-    pub(crate) fn playlist(&self, track: &str) -> MediaPlaylist {
-        let names = self.track_names();
-        let track = (0..).zip(&names).find(|(_, name)| *name == track).map_or(0, |(i, _)| i);
-        let next = self.next_sequence();
-        let first = next.saturating_sub(WINDOW);
-        let init = DeclaredInit {
-            uri: Self::uri(&Self::first_init(track)),
-            byte_range: None,
-            key_lines: [].into(),
-        };
-        let segment = |sequence| Segment {
-            sequence,
-            discontinuity_sequence: 0,
-            duration: TARGET,
-            program_date_time_ms: None,
-            lines: vec!["#EXTINF:2.0,".into()],
-            key_lines: [].into(),
-            init: self.init.then(|| init.clone().into()),
-            uri: Self::uri(&self.segment(track, sequence)),
-            byte_range: None,
-            gap: false,
-        };
-        MediaPlaylist {
-            part_target: None,
-            parts: Vec::new(),
-            target_duration: TARGET,
-            media_sequence: first,
-            lines: Vec::new(),
-            numbered: true,
-            counts_discontinuities: true,
-            lists_all: false,
-            window_segments: 0,
-            blocks_reload: false,
-            ended: false,
-            segments: (first..next).map(segment).collect(),
-            trailing_lines: Vec::new(),
-        }
     }
 }

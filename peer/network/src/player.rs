@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use espalier_media::{ObjectKey, ObjectKind, Statement};
+use espalier_media::{ObjectKey, Statement};
 use espalier_peer_core::{Provenance, Publication};
 
 use crate::origin::Origin;
@@ -20,15 +20,15 @@ pub struct Player {
     pub begun: BTreeMap<u64, Duration>,
     /// When each segment was complete and verified.
     pub completed: BTreeMap<u64, Duration>,
-    /// When each unverified segment arrived.
-    pub unverified: BTreeMap<u64, Duration>,
+    /// The segments that the player has fetched by itself during a bypass.
+    pub bypassed: BTreeSet<u64>,
+    /// Whether a bypass lasts.
+    pub is_bypassing: bool,
+    bypassed_from: u64,
     /// The segments that the engine has given up.
-    pub(crate) lost: BTreeSet<u64>,
+    pub lost: BTreeSet<u64>,
     /// Where the bytes of each segment came from.
     pub from: BTreeMap<u64, Provenance>,
-    /// Whether unverified objects may have other bytes than at the origin.
-    pub tolerates_other_bytes: bool,
-    newest_listed: BTreeMap<u32, ObjectKey>,
     /// The playable segments of all tracks except for the first.
     others: BTreeSet<(u32, u64)>,
 }
@@ -41,10 +41,7 @@ impl Player {
             Publication::Lost { object } => self.lost.extend(origin.numbers(&object)),
             Publication::Listed(statement) => match &*statement {
                 Statement::Object(descriptor) => {
-                    let init = descriptor.init_key();
-                    let is_listed = init.is_none_or(|init| self.listed.contains(&init));
-                    assert!(is_listed, "{} comes before its init section", descriptor.key);
-                    self.list(descriptor.key);
+                    self.listed.insert(descriptor.key);
                 }
                 Statement::Master(_) | Statement::Track(_) => panic!("no descriptor is listed"),
             },
@@ -86,40 +83,26 @@ impl Player {
                     self.from.insert(number, from);
                 }
             }
-            Publication::Unverified { object, descriptor, body } => {
-                let body = body.concat();
-                let right = body[..] == origin.bytes(&object)[..];
-                assert!(right || self.tolerates_other_bytes, "{object} unverified and wrong");
-                assert!(descriptor.is_some() || self.listed.contains(&object));
-                self.list(object);
-                if object.track.0 > 0 {
-                    self.others.insert((object.track.0, object.sequence));
-                } else if object.kind == ObjectKind::Segment {
-                    let twice = self.unverified.insert(object.sequence, now);
-                    assert!(twice.is_none(), "{object} unverified twice");
+            Publication::Bypass { active, .. } => {
+                self.is_bypassing = active;
+                let next = origin.next_sequence();
+                if active {
+                    self.bypassed_from = self.listed.last().map_or(next, |it| it.sequence + 1);
+                } else {
+                    self.bypassed.extend(self.bypassed_from..next - 1);
                 }
             }
         }
     }
 
-    /// Lists an object. Segments must be listed in order, because players notice only segments at
-    /// the end of a playlist.
-    fn list(&mut self, key: ObjectKey) {
-        if self.listed.insert(key) && key.kind == ObjectKind::Segment {
-            let newest = self.newest_listed.entry(key.track.0).or_insert(key);
-            assert!(key >= *newest, "{key} is listed behind {newest}");
-            *newest = key;
-        }
-    }
-
     /// Returns whether a segment of a track other than the first is playable.
     pub fn has_other(&self, track: u32, sequence: u64) -> bool {
-        self.others.contains(&(track, sequence))
+        self.others.contains(&(track, sequence)) || self.bypassed.contains(&sequence)
     }
 
     /// Returns the playable segments of the first track.
     #[must_use]
     pub fn had(&self) -> BTreeSet<u64> {
-        self.completed.keys().chain(self.unverified.keys()).copied().collect()
+        self.completed.keys().chain(&self.bypassed).copied().collect()
     }
 }

@@ -157,7 +157,7 @@ export class Espalier {
   /**
    * Requests an object for the player. If it is not held, it is fetched and verified. Returns false
    * if nothing is known about it. With `withinMs`, what peers do not send in time for that is read
-   * from the CDN. Otherwise the player is assumed to be three target durations behind live.
+   * from the CDN. Otherwise the deadline is estimated from the player's earlier requests.
    */
   want(object: ObjectKey, withinMs?: number): boolean {
     return this.running?.playerWants(object, withinMs) ?? false;
@@ -189,7 +189,7 @@ export class Espalier {
 
   /** Whether an object could not be read from the CDN, so that the player may try by itself. */
   isUnreadable(object: ObjectKey): boolean {
-    return this.running?.failedReads.has(object) ?? false;
+    return this.running?.isUnreadable(object) ?? false;
   }
 
   /**

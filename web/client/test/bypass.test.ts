@@ -72,7 +72,9 @@ test("after a bypass, only objects that the player lacks and new ones are read",
   }
   expect(tick(22_000)).toEqual([]);
   expect(tick(22_300)).toEqual([false, 5]);
-  expect(happens({ type: "player_wants", object: segmentKey(0, 0, 4n) }, 22_400)).toEqual([4]);
+  expect(
+    happens({ type: "player_wants", object: segmentKey(0, 0, 4n), within: 0 }, 22_400),
+  ).toEqual([4]);
   // The segment that the player waits for gets the line first.
   expect(happens(statement("s6"), 23_210)).toEqual([]);
   happens({ type: "fetch", id: 3, update: { type: "started", partial: false } }, 23_220);

@@ -113,9 +113,8 @@ function eventOf(event: any): Event {
       return { type, id: event.id, update: fetchUpdate(event) };
     case "player_wants":
       return { type, object: key(event.object), within: event.within ?? undefined };
-    case "playlist":
-      // During a bypass, the player reads the playlist by itself.
-      return { type: "timeout" };
+    case "player_fetches":
+      return { type, object: key(event.object) };
     default:
       return event;
   }
@@ -151,10 +150,7 @@ function shownPublication(publication: Publication): string {
       const { object, at, from } = publication;
       return `complete ${keyText(object)} ${at} ${from.parentBytes} ${from.standbyBytes} ${from.cdnBytes}`;
     }
-    case "unverified": {
-      const length = publication.body.reduce((sum, bytes) => sum + bytes.length, 0);
-      return `unverified ${keyText(publication.object)} ${length}`;
-    }
+    case "unverified":
     case "evicted":
     case "lost":
       return `${publication.type} ${keyText(publication.object)}`;
@@ -220,10 +216,7 @@ test.each(suite.cases.map((one: any) => [one.name, one]))("%s", (_, one: any) =>
   for (const [place, step] of one.steps.entries()) {
     for (let times = step.times ?? 1; times > 0; times--)
       engine.handle(eventOf(step.event), step.at);
-    // If a case is about one neighbour, it defines only the frames for this one.
-    const watched = one.watched ? `frame ${one.watched} ` : "";
-    const lines = engine.commands.splice(0).map(shown);
-    const outputs = lines.filter((line) => line.startsWith(watched));
+    const outputs = engine.commands.splice(0).map(shown);
     expect(outputs, `step ${place} at ${step.at}: ${JSON.stringify(step.event)}`).toEqual(
       step.expect,
     );

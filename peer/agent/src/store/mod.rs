@@ -63,8 +63,9 @@ impl Store {
                 it.is_lost = false;
             }),
             Publication::Complete { object, from, .. } => self.complete(object, from),
-            Publication::Lost { object } => self.change(object, |it| it.is_lost = true),
-            Publication::Unverified { object, .. } => self.change(object, |it| it.is_lost = true),
+            Publication::Lost { object } => self.lose(object),
+            Publication::Bypass { track, active: true } => drop(self.bypassed.insert(track)),
+            Publication::Bypass { track, active: false } => drop(self.bypassed.remove(&track)),
             Publication::Evicted { object } => self.evict(object),
         }
     }
@@ -119,8 +120,12 @@ impl Store {
         }
     }
 
-    fn evict(&mut self, key: ObjectKey) {
+    fn lose(&mut self, key: ObjectKey) {
         self.change(key, |it| (it.chunks, it.is_lost) = (BTreeMap::new(), true));
+    }
+
+    fn evict(&mut self, key: ObjectKey) {
+        self.lose(key);
         if self.tracks.get(&key.track).and_then(|it| it.keys().rfind(|it| it.is_played()))
             == Some(&key)
         {

@@ -1,7 +1,8 @@
-//! Handles the orchestrator's messages: session openings and assignments.
+//! Handles what changes the peer's tracks: session openings, assignments, and the player's choice.
 
 use std::collections::BTreeMap;
 
+use espalier_media::whole_name;
 use espalier_protocol::{Assignment, Generation, Source, TrackAssignment, TrackName};
 
 use crate::command::Command;
@@ -31,15 +32,12 @@ impl RelayEngine {
 
     /// Drops all media, because the name now belongs to another channel with other signing keys.
     fn forget_media(&mut self) {
-        let assigned = |track: &Track| track.stripes.iter().map(|stripe| stripe.assigned).collect();
-        let assignments: Vec<(TrackName, Vec<Assigned>)> =
-            self.tracks.iter().map(|track| (track.name.clone(), assigned(track))).collect();
         while !self.tracks.is_empty() {
             self.drop_track(0);
         }
         self.master = None;
-        self.spare.clear();
-        assignments.into_iter().for_each(|(name, stripes)| self.add_track(name, stripes));
+        self.clear_spare();
+        self.take_tracks();
     }
 
     pub(super) fn on_assignment(&mut self, assignment: Assignment, upload_bps: u64) {
@@ -67,7 +65,26 @@ impl RelayEngine {
             .filter(|child| !child.standby)
             .map(|child| (child.track, child.stripe, child.peer))
             .collect();
-        let wanted = by_track(&assignment.tracks);
+        self.assigned = assignment.tracks;
+        self.left.clear();
+        self.take_tracks();
+    }
+
+    /// Stops the tracks that the player has left, without waiting for the next assignment.
+    pub(super) fn on_tracks_wanted(&mut self, tracks: Vec<TrackName>) {
+        self.left.extend(core::mem::replace(&mut self.wanted, tracks.clone()));
+        self.left.retain(|name| !tracks.contains(name));
+        self.commands.push_back(Command::ReportTracksWanted { tracks });
+        self.take_tracks();
+        self.dirty = true;
+    }
+
+    fn take_tracks(&mut self) {
+        let mut wanted = by_track(&self.assigned);
+        for left in &self.left {
+            wanted
+                .retain(|name, _| name != left && whole_name(name.as_str()) != Some(left.as_str()));
+        }
         while let Some(t) = self.tracks.iter().position(|track| !wanted.contains_key(&track.name)) {
             self.drop_track(t);
         }
@@ -146,6 +163,13 @@ impl RelayEngine {
     }
 
     fn drop_track(&mut self, t: usize) {
+        if self.tracks[t].bypass {
+            self.set_bypass(t, false);
+        }
+        let missing = self.tracks[t].index.into_iter().flat_map(|it| self.ring.wanted_of(it));
+        for key in missing.copied().collect::<Vec<_>>() {
+            self.withdraw_all(t, key);
+        }
         let track = self.tracks.remove(t);
         self.keep_statements_of(&track);
         // The track's statements are gone. Forget their hashes too, so that they are accepted again

@@ -73,7 +73,7 @@ impl RelayEngine {
         let usual = Descriptor { length: self.usual_length(descriptor), ..descriptor.clone() };
         let is_deep = stripe.depth().get() >= Some(DEEP) && !track.is_in_parts();
         // A slow second of Wi-Fi looks like a crowded CDN, but seldom has these effects.
-        let is_serious = track.playout.stalls(self.now).0 > 0
+        let is_serious = track.playout.stalls > 0
             || object.needed_at.is_some_and(|at| at <= self.now)
             || speed.remembered_time(&usual, LONG_PATIENCE, self.now) > usual.duration;
         speed.is_slower_than(&usual, self.now)
@@ -100,10 +100,15 @@ impl RelayEngine {
     /// than what the CDN is sending, and would take a part of the line.
     pub(super) fn is_starting(&self, t: usize) -> bool {
         let track = &self.tracks[t];
+        // Without a start, the parent would send a segment that the player may have.
+        if self.has_player && track.start.is_none() {
+            return self.now < track.since + SILENT_AFTER;
+        }
         let first =
             track.index.and_then(|index| self.ring.wanted_of(index).find(|it| it.is_played()));
         first.and_then(|key| self.ring.get(key)).is_some_and(|object| {
             !track.tree_flowed
+                && self.is_needed(t, &object.descriptor().key)
                 && object.failed_fetches == 0
                 && self.starts_with(t, object)
                 && !(0..track.stripes.len()).any(|number| self.leaves_to_parent(t, number, object))
@@ -113,9 +118,6 @@ impl RelayEngine {
     /// Returns whether an object may be read from the CDN now. Requests share the line, so each of them
     /// may last as long as all together. The object with which a player starts gets the whole line.
     pub(super) fn take_turn(&mut self, t: usize, key: ObjectKey) -> bool {
-        if key.is_played() && self.tracks[t].awaits_player(self.now) {
-            return false;
-        }
         let competes = |it: &ObjectKey| {
             it.track == key.track && *it != key && it.is_played() && key.is_played()
         };

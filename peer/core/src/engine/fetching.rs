@@ -5,11 +5,12 @@ use core::time::Duration;
 use bytes::Bytes;
 use espalier_media::{ByteRange, ChunkIndex, ObjectKey, ObjectKind, TrackIndex};
 
-use crate::cdn::{Body, Fetch, Purpose, TooLong};
-use crate::command::{Command, FetchRequest, Publication};
+use crate::cdn::{Body, Fetch, TooLong};
+use crate::command::{Command, FetchRequest};
 use crate::event::FetchUpdate;
 use crate::ids::FetchId;
 use crate::liveness::SILENT_AFTER;
+use crate::ring::Status;
 use crate::stripe::Stripe;
 use crate::track::Unsigned;
 
@@ -27,8 +28,8 @@ const MAX_FETCHES_FOR_CHILDREN: usize = 2;
 const FETCH_SILENCE: Duration = Duration::from_secs(3);
 /// The first and the longest pause after a failed request. The pause doubles with each failure.
 const RETRY: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(2));
-
-type HashedChunks = Vec<(Bytes, [u8; 32])>;
+/// How long further mismatches are expected after one, as with two encoders behind one CDN.
+const MISMATCHES_LAST: Duration = Duration::from_secs(60);
 
 impl RelayEngine {
     /// Returns whether there may be another request for an object of this track.
@@ -59,22 +60,9 @@ impl RelayEngine {
         };
         let body = Body::run(key.kind, (descriptor.byte_range, descriptor.length), (first, count));
         let uri = descriptor.uri.clone();
-        let id = self.fetch(key, uri, range, Purpose::Verified, body);
+        let id = self.fetch(key, uri, range, body);
         if let Some(object) = self.ring.get_mut(&key) {
             object.begin_reading(id, first, count);
-        }
-    }
-
-    /// Requests an object without a descriptor from the CDN.
-    pub(super) fn fetch_unsigned(&mut self, t: usize, key: ObjectKey) {
-        let Some(unsigned) = self.tracks[t].unsigned.get_mut(&key) else {
-            return;
-        };
-        unsigned.chunks.clear();
-        let (uri, range) = (unsigned.uri.clone(), unsigned.byte_range);
-        let id = self.fetch(key, uri, range, Purpose::Unsigned, Body::whole(key.kind, range, None));
-        if let Some(unsigned) = self.tracks[t].unsigned.get_mut(&key) {
-            unsigned.fetch = Some(id);
         }
     }
 
@@ -83,13 +71,11 @@ impl RelayEngine {
         object: ObjectKey,
         uri: String,
         range: Option<ByteRange>,
-        purpose: Purpose,
         body: Body,
     ) -> FetchId {
         self.next_fetch += 1;
         let id = FetchId(self.next_fetch);
-        self.fetches
-            .insert(id, Fetch { object, purpose, body, ranged: range.is_some(), active: None });
+        self.fetches.insert(id, Fetch { object, body, ranged: range.is_some(), active: None });
         self.counters.cdn_requests += 1;
         self.commands.push_back(Command::Fetch(FetchRequest { id, object, uri, range }));
         id
@@ -106,16 +92,37 @@ impl RelayEngine {
         let behind = track.start.is_some_and(|start| key < start);
         // Only a root of all stripes can do this. A request for the chunks of a single stripe needs
         // the object's length, which is unknown until the descriptor arrives.
-        let reads = track.is_root() && !self.comes_in_parts(&key);
+        let reads = track.is_root()
+            && !self.comes_in_parts(&key)
+            && self.is_needed(t, &key)
+            && self.now >= track.mismatches_until;
         // `schedule` decides whether a peer without children waits for its parent.
         let may_wait = |it: &Stripe| !it.forwards() && (it.previous_root || it.decision.interim);
         let reads = reads && (track.is_in_parts() || !track.stripes.iter().any(may_wait));
         if !reads || !new || behind || !self.can_fetch(key.track) || !self.take_turn(t, key) {
             return;
         }
-        self.tracks[t].unsigned.insert(key, Unsigned::new(uri, range));
-        self.fetch_unsigned(t, key);
-        self.bound_unsigned(t);
+        let fetch = Some(self.fetch(key, uri, range, Body::whole(key.kind, range, None)));
+        self.tracks[t].unsigned.insert(key, Unsigned { chunks: Vec::new(), fetch });
+    }
+
+    /// Verifies what was read before the object's descriptor arrived.
+    pub(super) fn absorb_unsigned(&mut self, t: usize, key: ObjectKey) {
+        let Some(Unsigned { chunks, fetch }) = self.tracks[t].unsigned.remove(&key) else { return };
+        self.begin(t, key);
+        let Some(object) = self.ring.get_mut(&key) else { return };
+        let length = object.descriptor().length;
+        if let Some((id, fetch)) = fetch.and_then(|id| Some((id, self.fetches.get_mut(&id)?))) {
+            object.begin_reading(id, 0, object.chunk_count());
+            fetch.body.limit(length);
+        }
+        // The origin may still have been writing the object, so a short last chunk is read again.
+        let is_cut =
+            fetch.is_none() && chunks.iter().map(|it| it.len() as u64).sum::<u64>() < length;
+        let count = chunks.len().saturating_sub(is_cut.into());
+        for (index, bytes) in (0..).zip(chunks).take(count) {
+            self.verify_fetched(t, key, ChunkIndex(index), bytes);
+        }
     }
 
     pub(super) fn on_fetch(&mut self, id: FetchId, update: FetchUpdate) {
@@ -151,7 +158,7 @@ impl RelayEngine {
         if ranged {
             self.ignores_ranges = !partial;
         }
-        if partial || fetch.purpose == Purpose::Unsigned {
+        if partial {
             return;
         }
         let object = self.ring.get_mut(&key);
@@ -184,25 +191,20 @@ impl RelayEngine {
             let Some(fetch) = self.fetches.get(&id) else {
                 return;
             };
-            let (key, purpose) = (fetch.object, fetch.purpose);
+            let key = fetch.object;
             let Some(t) = self.track_of(key.track) else {
                 return;
             };
-            match purpose {
-                Purpose::Verified => self.verify_fetched(t, key, index, bytes),
-                Purpose::Unsigned => {
-                    let hash = espalier_media::chunk_hash(&bytes);
-                    if let Some(unsigned) = self.tracks[t].unsigned.get_mut(&key) {
-                        unsigned.chunks.push((bytes, hash));
-                    }
-                    self.bound_unsigned(t);
-                }
+            match self.tracks[t].unsigned.get_mut(&key) {
+                Some(unsigned) => unsigned.chunks.push(bytes),
+                None => self.verify_fetched(t, key, index, bytes),
             }
+            self.tend_unsigned(t);
         }
     }
 
     fn verify_fetched(&mut self, t: usize, key: ObjectKey, index: ChunkIndex, bytes: Bytes) {
-        let Some(object) = self.ring.get(&key) else {
+        let Some(object) = self.ring.get(&key).filter(|it| it.status() != Status::Lost) else {
             return;
         };
         if object.chunk(index).is_some() {
@@ -210,7 +212,9 @@ impl RelayEngine {
         } else if object.descriptor().verify_chunk(index, &bytes).is_ok() {
             self.accept(t, key, index, bytes, Via::Cdn);
         } else {
-            self.on_mismatch(t, key, None);
+            self.counters.origin_mismatches += 1;
+            self.tracks[t].mismatches_until = self.now + MISMATCHES_LAST;
+            self.give_up(key, Status::Lost);
         }
     }
 
@@ -220,7 +224,7 @@ impl RelayEngine {
         };
         let mut last = Vec::new();
         let whole = fetch.body.end(|index, bytes| last.push((index, bytes)));
-        let (key, purpose) = (fetch.object, fetch.purpose);
+        let key = fetch.object;
         if !whole {
             self.on_fetch_failed(id);
             return;
@@ -231,19 +235,10 @@ impl RelayEngine {
             return;
         };
         self.dirty = true;
-        match purpose {
-            Purpose::Verified => {
-                if let Some(object) = self.ring.get_mut(&key) {
-                    object.end_reading(id);
-                }
-            }
-            Purpose::Unsigned => {
-                if let Some(unsigned) = self.tracks[t].unsigned.get_mut(&key) {
-                    unsigned.fetch = None;
-                    unsigned.whole = true;
-                }
-                self.play_unsigned(t);
-            }
+        if let Some(object) = self.ring.get_mut(&key) {
+            object.end_reading(id);
+        } else if let Some(unsigned) = self.tracks[t].unsigned.get_mut(&key) {
+            unsigned.fetch = None;
         }
     }
 
@@ -262,16 +257,7 @@ impl RelayEngine {
             object.retry_at = now + pause(object.failed_fetches);
         }
         self.return_to_parents(fetch.object);
-        let Some(t) = self.track_of(fetch.object.track) else {
-            return;
-        };
-        if let Some(unsigned) = self.tracks[t].unsigned.get_mut(&fetch.object)
-            && unsigned.fetch == Some(id)
-        {
-            unsigned.fetch = None;
-            unsigned.failures += 1;
-            unsigned.retry_at = now + pause(unsigned.failures);
-        }
+        self.tracks.iter_mut().for_each(|track| drop(track.unsigned.remove(&fetch.object)));
     }
 
     /// Cancels a request that is no longer needed, without counting it as a failure. If all of its
@@ -281,114 +267,6 @@ impl RelayEngine {
             self.fetches.remove(&id);
             self.commands.push_back(Command::CancelFetch { id });
         }
-    }
-
-    /// Handles an object whose bytes at the CDN differ from the signed ones. It is read again, because
-    /// the origin may still have been writing it. If the bytes differ again, they are played but not
-    /// relayed.
-    pub(super) fn on_mismatch(&mut self, t: usize, key: ObjectKey, body: Option<HashedChunks>) {
-        let Some(object) = self.ring.get_mut(&key) else {
-            return;
-        };
-        let readings = object.take_readings();
-        if !core::mem::replace(&mut object.is_read_again, true) {
-            object.failed_fetches += 1;
-            object.retry_at = self.now + pause(object.failed_fetches);
-            self.drop_fetches(readings);
-            self.return_to_parents(key);
-            return;
-        }
-        self.counters.origin_mismatches += 1;
-        let descriptor = object.descriptor();
-        let (uri, byte_range) = (descriptor.uri.clone(), descriptor.byte_range);
-        let published = object.published_unverified;
-        let plays = !published && self.parts_of(key.track).is_none();
-        self.drop_fetches(readings);
-        self.ring.lose(&key);
-        if !plays {
-            return;
-        }
-        let mut unsigned = Unsigned::new(uri, byte_range);
-        unsigned.mismatched = true;
-        unsigned.whole = body.is_some();
-        unsigned.chunks = body.unwrap_or_default();
-        self.tracks[t].unsigned.insert(key, unsigned);
-        self.play_unsigned(t);
-    }
-
-    fn drop_fetches(&mut self, ids: Vec<FetchId>) {
-        for id in ids {
-            if self.fetches.remove(&id).is_some() {
-                self.commands.push_back(Command::CancelFetch { id });
-            }
-        }
-        self.dirty = true;
-    }
-
-    /// Publishes objects that were read without a signature. Players notice only segments that are
-    /// added at the end of the playlist. The objects of a bypass are therefore published in the
-    /// playlist's order, and an object that is still being read delays the later ones.
-    pub(super) fn play_unsigned(&mut self, t: usize) {
-        let unsigned = self.tracks[t].unsigned.iter();
-        let unplayed: Vec<(ObjectKey, bool, bool)> = unsigned
-            .filter(|(_, u)| !u.published && (u.bypass.is_some() || u.mismatched))
-            .map(|(key, u)| (*key, u.whole, u.mismatched))
-            .collect();
-        let newest_whole = unplayed.iter().rfind(|(_, whole, _)| *whole).map(|(key, _, _)| *key);
-        let mut held_up = false;
-        for (key, whole, listed) in unplayed {
-            if whole && (listed || !held_up) {
-                self.publish_unsigned(t, key);
-            } else if !whole && !listed {
-                let skipped = newest_whole > Some(key) && self.is_too_late(t, key);
-                if skipped {
-                    self.skip_unsigned(t, key);
-                }
-                held_up |= !skipped;
-            }
-        }
-    }
-
-    /// Returns whether the player already waits for a segment that the CDN failed to deliver.
-    fn is_too_late(&self, t: usize, key: ObjectKey) -> bool {
-        let unsigned = self.tracks[t].unsigned.get(&key);
-        key.is_played()
-            && unsigned.is_some_and(|unsigned| unsigned.failures > 0)
-            && self.time_left(t, &key).is_zero()
-    }
-
-    /// Skips a segment that is not available.
-    fn skip_unsigned(&mut self, t: usize, key: ObjectKey) {
-        self.drop_unsigned(t, key);
-        self.counters.objects_missed += 1;
-        let track = &mut self.tracks[t];
-        track.playout.make_available(&key, self.now);
-        track.start = track.start.max(Some(key.behind()));
-    }
-
-    fn publish_unsigned(&mut self, t: usize, key: ObjectKey) {
-        let track = &mut self.tracks[t];
-        let Some(unsigned) = track.unsigned.get_mut(&key) else {
-            return;
-        };
-        unsigned.published = true;
-        let chunks = unsigned.chunks.iter();
-        let body = chunks.map(|(bytes, _)| bytes.clone()).collect();
-        let mut descriptor = unsigned.bypass.clone();
-        if let Some(described) = &mut descriptor {
-            std::sync::Arc::make_mut(described).length = unsigned.bytes();
-        }
-        if unsigned.mismatched {
-            track.unsigned.remove(&key);
-        } else {
-            track.bypassed.insert(key);
-            if track.bypassed.len() > 64 {
-                track.bypassed.pop_first();
-            }
-            self.counters.bypassed_objects += 1;
-        }
-        track.playout.make_available(&key, self.now);
-        self.publish(Publication::Unverified { object: key, descriptor, body });
     }
 
     /// Ends the requests that have been silent for so long, because the line works again after an
@@ -407,18 +285,18 @@ impl RelayEngine {
             .map(|(id, it)| (*id, it.object))
             .collect();
         for (id, key) in old {
-            self.drop_fetches(vec![id]);
+            self.fetches.remove(&id);
+            self.commands.push_back(Command::CancelFetch { id });
+            self.dirty = true;
             if let Some(object) = self.ring.get_mut(&key) {
                 object.end_reading(id);
             }
             self.return_to_parents(key);
-            let unsigned = self.tracks.iter_mut().filter_map(|track| track.unsigned.get_mut(&key));
-            unsigned.for_each(|it| it.fetch = None);
+            self.tracks.iter_mut().for_each(|track| drop(track.unsigned.remove(&key)));
         }
     }
 
-    /// Cancels requests without progress, repeats failed requests for unsigned objects, and drops
-    /// old ones.
+    /// Cancels requests without progress, and drops old unsigned objects.
     pub(super) fn tend_fetches(&mut self) {
         let now = self.now;
         // An engine that runs late has been suspended. Answers may be waiting for it, so this time
@@ -447,55 +325,17 @@ impl RelayEngine {
         }
     }
 
+    /// Drops the oldest unsigned object if it will not be signed any more, or if they exceed their limit.
     fn tend_unsigned(&mut self, t: usize) {
-        let now = self.now;
-        let needed = self.tracks[t].is_root() || self.tracks[t].bypass.active;
-        let due: Vec<ObjectKey> = self.tracks[t]
-            .unsigned
-            .iter()
-            .filter(|(_, unsigned)| !unsigned.whole && unsigned.fetch.is_none())
-            .filter(|(_, unsigned)| now >= unsigned.retry_at)
-            .filter(|(_, unsigned)| needed || unsigned.mismatched)
-            .map(|(key, _)| *key)
-            .collect();
-        for key in due {
-            if self.can_fetch(key.track) && self.take_turn(t, key) {
-                self.fetch_unsigned(t, key);
-            }
-        }
-        self.play_unsigned(t);
-        // Drop objects that are far behind the newest segment, because they will not be signed any
-        // more.
-        let Some(newest) = self.tracks[t].newest else {
-            return;
-        };
-        let old: Vec<ObjectKey> = self.tracks[t]
-            .unsigned
-            .keys()
-            .filter(|key| (key.epoch, key.sequence + 8) < (newest.epoch, newest.sequence))
-            .copied()
-            .collect();
-        old.into_iter().for_each(|key| self.drop_unsigned(t, key));
-    }
-
-    /// Drops the oldest unsigned object if the unsigned objects exceed their size limit.
-    fn bound_unsigned(&mut self, t: usize) {
-        let limit = self.config.prefetch_bytes;
-        let track = &self.tracks[t];
-        let bytes: u64 = track.unsigned.values().map(Unsigned::bytes).sum();
-        if bytes > limit
-            && let Some(key) = track.unsigned.keys().next().copied()
+        let track = &mut self.tracks[t];
+        let bytes: usize = track.unsigned.values().flat_map(|it| &it.chunks).map(Bytes::len).sum();
+        let Some(oldest) = track.unsigned.first_entry() else { return };
+        let place = (oldest.key().epoch, oldest.key().sequence + 8);
+        let is_old = track.newest.is_some_and(|it| place < (it.epoch, it.sequence));
+        if (is_old || bytes as u64 > self.config.prefetch_bytes)
+            && let Some(id) = oldest.remove().fetch
         {
-            self.drop_unsigned(t, key);
-        }
-    }
-
-    fn drop_unsigned(&mut self, t: usize, key: ObjectKey) {
-        let removed = self.tracks[t].unsigned.remove(&key);
-        if let Some(id) = removed.and_then(|unsigned| unsigned.fetch)
-            && self.fetches.remove(&id).is_some()
-        {
-            self.commands.push_back(Command::CancelFetch { id });
+            self.cancel_fetch(id);
         }
     }
 }

@@ -8,7 +8,8 @@
 //! fetching    verified chunks from the CDN      │        └────────► publications, reports
 //! parts       whole segments from their parts  ─┘
 //! reflex      the source of each stripe; schedule: the source of each missing chunk
-//! repair      requests to peers; ranges: requests to the CDN; bypass: playing without statements
+//! repair      requests to peers; ranges: requests to the CDN; bypass: missing statements
+//! player      what the player needs, and when
 //! ```
 //!
 //! Frequent events, such as a chunk or an acknowledgement, update only the state that they affect.
@@ -22,6 +23,7 @@ mod fetching;
 mod links;
 mod neighbours;
 mod parts;
+mod player;
 mod ranges;
 mod receive;
 mod reflex;
@@ -36,7 +38,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use espalier_media::{ObjectKey, SignedStatement, TrackIndex, TrustedKeys};
 
-use espalier_protocol::{Generation, HeldEdge, PeerId, PeerRole, SourceState, TrackName};
+use espalier_protocol::{
+    Generation, HeldEdge, PeerId, PeerRole, SourceState, TrackAssignment, TrackName,
+};
 
 use crate::cdn::{Fetch, Lease};
 use crate::cdn_speed::CdnSpeed;
@@ -47,7 +51,7 @@ use crate::ids::FetchId;
 use crate::link::{Link, Phase};
 use crate::liveness::Health;
 use crate::overload::Overload;
-use crate::ring::Ring;
+use crate::ring::{MAX_OBJECTS_PER_TRACK, Ring};
 use crate::statistics::{Counters, Held, LinkSnapshot, PlayoutStatistics, Snapshot, TrackSnapshot};
 use crate::stripe::Stripe;
 use crate::track::Track;
@@ -90,9 +94,15 @@ pub struct RelayEngine {
     /// The hashes of recently verified statements, so that copies need no second verification, and
     /// the objects that they describe.
     verified: VecDeque<(u64, Option<ObjectKey>)>,
-    /// Statements from the open feed about tracks that the peer does not receive.
-    spare: VecDeque<SignedStatement>,
+    /// Descriptors from the open feed about tracks that the peer does not receive.
+    spare: Ring,
+    spare_headers: BTreeMap<TrackIndex, SignedStatement>,
 
+    has_player: bool,
+    /// The tracks that the player reads, and those that it has left since the last assignment.
+    wanted: Vec<TrackName>,
+    left: BTreeSet<TrackName>,
+    assigned: Vec<TrackAssignment>,
     tracks: Vec<Track>,
     ring: Ring,
     links: BTreeMap<PeerId, Link>,
@@ -147,7 +157,12 @@ impl RelayEngine {
             feed: Feed::default(),
             master: None,
             verified: VecDeque::new(),
-            spare: VecDeque::new(),
+            spare: Ring::new(0),
+            spare_headers: BTreeMap::new(),
+            has_player: false,
+            wanted: Vec::new(),
+            left: BTreeSet::new(),
+            assigned: Vec::new(),
             tracks: Vec::new(),
             ring: Ring::new(config.ring_bytes),
             links: BTreeMap::new(),
@@ -184,17 +199,15 @@ impl RelayEngine {
             Event::Buffered { peer, bytes } => self.on_buffered(peer, bytes),
             Event::Feed(event) => self.on_feed(event),
             Event::Fetch { id, update } => self.on_fetch(id, update),
-            Event::PlaylistFetched { track, playlist } => {
-                self.on_playlist(&track, playlist.as_deref());
-            }
+            Event::Player { is_present } => self.has_player = is_present,
             Event::PlayerWants { object, within } => self.on_player_wants(object, within),
-            Event::TracksWanted { tracks } => {
-                self.commands.push_back(Command::ReportTracksWanted { tracks });
+            Event::PlayerFetches { object } => self.on_player_fetches(object),
+            Event::PlayerMeasured { length, latency, transfer } => {
+                self.cdn_speed.on_head(latency, true, self.now);
+                self.cdn_speed.on_transfer(length, transfer);
             }
-            Event::Player { .. }
-            | Event::PlayerFetches { .. }
-            | Event::PlayerMeasured { .. }
-            | Event::Timeout => {}
+            Event::TracksWanted { tracks } => self.on_tracks_wanted(tracks),
+            Event::Timeout => {}
         }
         if self.dirty || self.now >= self.next_tick.min(self.last_tick + TICK_AGAIN) {
             self.tick();
@@ -218,6 +231,7 @@ impl RelayEngine {
     /// Makes all decisions that depend on time or on changed conditions.
     fn tick(&mut self) {
         self.dirty = false;
+        (0..self.tracks.len()).for_each(|t| self.play(t));
         self.tend_overload();
         if self.now.as_secs() > self.last_tick.as_secs() {
             self.update_needed_upload();
@@ -227,7 +241,6 @@ impl RelayEngine {
         self.tend_links();
         self.sync_links();
         for t in 0..self.tracks.len() {
-            self.tracks[t].playout.advance(self.now);
             self.reflect(t);
             self.tend_bypass(t);
         }
@@ -248,7 +261,9 @@ impl RelayEngine {
         // Without links, relaying is not the cause. Pages are often busy while they load.
         let late = if self.links.is_empty() { Duration::ZERO } else { since(self.next_tick) };
         self.overload.on_tick(late, since(self.last_tick), self.now);
-        let is_low = |it: &Track| it.tree_flowed && it.playout.buffer(self.now) < it.margin() * 2;
+        let is_low = |it: &Track| {
+            it.tree_flowed && !it.bypass && it.playout.buffer(self.now) < it.margin() * 2
+        };
         // Alone, a viewer would take a shared line away from its neighbours in the LAN.
         let may_leave =
             self.overload.is_busy() || !self.links.values().any(|link| self.is_in_lan(link));
@@ -282,10 +297,11 @@ impl RelayEngine {
 
     /// Evicts old objects.
     fn make_room(&mut self) {
-        let target = self.tracks.iter().map(Track::target).max().unwrap_or_default();
-        let mut evicted = self.ring.evict(self.now.saturating_sub(target * 4));
+        let kept =
+            self.tracks.iter().map(|it| it.target() * 4 + it.playout.lag).max().unwrap_or_default();
+        let mut evicted = self.ring.evict(self.now.saturating_sub(kept));
         for track in self.tracks.iter().filter_map(|track| track.index) {
-            evicted.extend(self.ring.prune(track));
+            evicted.extend(self.ring.prune(track, MAX_OBJECTS_PER_TRACK));
         }
         for object in evicted {
             self.publish(crate::Publication::Evicted { object });
@@ -301,7 +317,7 @@ impl RelayEngine {
         self.tracks.iter().position(|track| track.index == Some(index))
     }
 
-    /// Returns a pseudo-random number for jitter and nonces, which depends only on the seed. It is
+    /// Returns a pseudo-random number for nonces, which depends only on the seed. It is
     /// not suitable for secrets.
     fn random(&mut self) -> u64 {
         // xorshift64*, Vigna 2016.
@@ -309,12 +325,6 @@ impl RelayEngine {
         self.random ^= self.random << 25;
         self.random ^= self.random >> 27;
         self.random.wrapping_mul(0x2545_f491_4f6c_dd1d)
-    }
-
-    /// Returns a random duration between zero and `most`.
-    fn jitter(&mut self, most: Duration) -> Duration {
-        let share = u32::try_from(self.random() >> 48).unwrap_or(0);
-        most * share / 65_536
     }
 
     /// Returns whether the engine has the descriptor of an object. Without it, the engine cannot
@@ -385,7 +395,8 @@ impl RelayEngine {
             let played = self.tracks.iter().filter(is_played);
             played.map(|track| &track.playout)
         };
-        let worst = players().map(|playout| playout.stalls(now)).max().unwrap_or_default();
+        let worst =
+            players().map(|playout| (playout.stalls, playout.stalled)).max().unwrap_or_default();
         let (stalls, stalled) = match self.config.role {
             PeerRole::Relay => (0, Duration::ZERO),
             PeerRole::Contributor | PeerRole::Consumer => worst,

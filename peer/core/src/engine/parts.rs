@@ -12,7 +12,6 @@ use core::time::Duration;
 use bytes::{Bytes, BytesMut};
 use espalier_media::{ChunkIndex, Descriptor, ObjectKey, ObjectKind, TrackIndex};
 
-use crate::playout::Playout;
 use crate::ring::{Object, Status};
 
 use super::RelayEngine;
@@ -111,7 +110,7 @@ impl RelayEngine {
 
     /// Lets the player have a track's whole segments, because the track of parts is gone.
     pub(super) fn show(&mut self, t: usize) {
-        self.tracks[t].playout = Playout::default();
+        self.tracks[t].playout.stop();
         if let Some(newest) = self.tracks[t].newest {
             self.start_at(t, newest);
         }

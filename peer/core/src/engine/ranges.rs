@@ -60,6 +60,11 @@ impl RelayEngine {
         peers.into_iter().for_each(|peer| self.send_cancel(peer, key, (first, count).into()));
     }
 
+    /// Tells all peers that would send anything of an object to omit it.
+    pub(super) fn withdraw_all(&mut self, t: usize, key: ObjectKey) {
+        self.withdraw(t, key, 0, self.ring.get(&key).map_or(0, Object::chunk_count));
+    }
+
     /// Tells the parents to omit what follows an object that needs the whole line, up to the next one to be
     /// published. If there is no such object, lets them send all that this peer needs from them again.
     pub(super) fn hold_parents(&mut self, t: usize, pressed: Option<ObjectKey>) {

@@ -232,7 +232,7 @@ impl RelayEngine {
             // These bytes were counted when the parts arrived.
             Via::Parts => {}
         }
-        let (complete, silent) = (object.status() == Status::Complete, object.is_silent());
+        let (complete, silent) = (object.status() == Status::Complete, !object.listed);
         let share_complete = object.share(number).missing() == 0;
         let stripe = &mut self.tracks[t].stripes[number];
         if matches!(via, Via::Parent(_) | Via::Standby(_)) {
@@ -311,7 +311,7 @@ impl RelayEngine {
         let Some(object) = self.ring.get_mut(&key) else {
             return;
         };
-        let (from, silent) = (object.from(), object.is_silent());
+        let (from, silent) = (object.from(), !object.listed);
         object.player_waits = None;
         let readings = object.take_readings();
         if object.descriptor().is_unread {
@@ -328,12 +328,9 @@ impl RelayEngine {
         if !silent {
             self.publish(Publication::Complete { object: key, at: now, from });
         }
-        if key.is_played() {
-            let track = &self.tracks[t];
-            if track.newest == Some(key) && self.time_left(t, &key) > track.reserve() / 2 {
-                self.cdn_speed.on_recovery();
-            }
-            self.tracks[t].playout.make_available(&key, now);
+        let track = &self.tracks[t];
+        if track.newest == Some(key) && self.time_left(t, &key) > track.reserve() / 2 {
+            self.cdn_speed.on_recovery();
         }
         self.dirty = true;
     }

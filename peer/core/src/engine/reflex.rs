@@ -39,6 +39,12 @@ impl RelayEngine {
         let now = self.now;
         let refused = &mut self.tracks[t].stripes[number].refused;
         refused.retain(|_, until| now < *until);
+        let track = &mut self.tracks[t];
+        // A root whose player fetches by itself reads nothing until it has a child, so it must count as fed.
+        track.stripes[number].cdn_flowed |= self.has_player
+            && !track.is_served
+            && track.start.is_some()
+            && track.stripes[number].root_since.is_some();
         let decision = upstream::decide(&self.facts(t, number));
         let stripe = &mut self.tracks[t].stripes[number];
         stripe.decision = decision;
@@ -259,10 +265,7 @@ impl RelayEngine {
         if let Some((object, chunk)) = missing {
             return Some(Cursor { object, chunk });
         }
-        // Children need the statements of what this peer has played in bypass, and the peer itself that
-        // of an object which it has not finished.
-        let next = self.tracks[t].signed.or(self.tracks[t].newest)?.behind();
-        Some(Cursor::at(self.tracks[t].unplayed().map_or(next, |unfinished| unfinished.min(next))))
+        Some(Cursor::at(self.tracks[t].newest?.behind()))
     }
 
     /// Returns the chunks of a stripe at or after the cursor's object that this peer holds or reads
@@ -348,7 +351,7 @@ impl RelayEngine {
             let patient = decisions().all(|decision| decision.patient);
             let unheard =
                 track.is_overdue(now) || !track.stripes.iter().any(Stripe::delivers_statements);
-            decisions().any(|decision| decision.root) || track.bypass.active || unheard && !patient
+            decisions().any(|decision| decision.root) || track.bypass || unheard && !patient
         };
         // On a slow line, the first of the feed's statements would end the need for the newer ones.
         let is_catching_up = self.feed.open && !self.feed.caught_up;
@@ -361,7 +364,7 @@ impl RelayEngine {
         if wanted {
             self.commands.push_back(Command::OpenFeed);
         } else {
-            self.spare.clear();
+            self.clear_spare();
             self.commands.push_back(Command::CloseFeed);
         }
     }

@@ -25,7 +25,7 @@ const CHUNKS_UNDER_WAY: u32 = 3;
 const UNLISTED_AFTER: u32 = 8;
 /// The number of failed requests after which an object is given up, if its play-out deadline has
 /// passed and the origin no longer lists it.
-const MAX_FAILURES: u32 = 5;
+pub(super) const MAX_FAILURES: u32 = 5;
 
 /// Removes the first missing chunks from a request because they are already in flight.
 fn leave_under_way(runs: &mut Vec<ChunkRun>, mut under_way: u32) {
@@ -251,7 +251,7 @@ impl RelayEngine {
         }
     }
 
-    /// Returns whether an object is no longer listed and nobody delivers it, or overdue and skipped by the player.
+    /// Returns whether an object is no longer listed and nobody delivers it, or overdue and not requested by the player.
     pub(super) fn is_hopeless(&self, t: usize, key: ObjectKey, object: &Object) -> bool {
         let track = &self.tracks[t];
         let is_old = self.now >= object.arrived + track.target() * UNLISTED_AFTER;
@@ -261,25 +261,22 @@ impl RelayEngine {
         let has_failed = (object.failed_fetches >= MAX_FAILURES || is_old && key.is_played())
             && !object.is_being_read();
         let is_skipped = key.is_played() && track.asked > Some(key) && !object.is_asked_for;
+        // A child that arrives later must not make a root fetch all that its player has left out.
+        if !self.is_needed(t, &key) && (is_old || track.is_root()) {
+            return self.now > object.arrived + track.hold_back();
+        }
         let is_gone = has_failed && !listed && self.time_left(t, &key).is_zero();
         !waits && (is_gone || is_skipped && self.now > object.arrived + track.hold_back())
     }
 
-    /// Stops receiving an object. One that the player has only skipped can be requested again.
-    pub(super) fn give_up(&mut self, t: usize, key: ObjectKey) {
-        let is_skipped = self.tracks[t].asked > Some(key)
-            && self.ring.get(&key).is_some_and(|it| it.failed_fetches < MAX_FAILURES);
-        let publication = if is_skipped {
-            self.ring.evict_one(&key);
-            self.tracks[t].playout.skip(&key, self.now);
-            Publication::Evicted { object: key }
-        } else {
-            self.ring.lose(&key);
-            Publication::Lost { object: key }
-        };
-        self.stop_reading(key);
-        self.counters.objects_missed += 1;
-        self.tracks[t].playout.make_available(&key, self.now);
-        self.publish(publication);
+    /// Stops receiving an object. An absent one can be requested again.
+    pub(super) fn give_up(&mut self, object: ObjectKey, status: Status) {
+        self.ring.release(&object, status);
+        self.stop_reading(object);
+        self.dirty = true;
+        self.publish(match status == Status::Lost {
+            true => Publication::Lost { object },
+            false => Publication::Evicted { object },
+        });
     }
 }

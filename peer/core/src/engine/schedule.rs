@@ -25,6 +25,7 @@ use espalier_media::ObjectKey;
 use espalier_protocol::{PeerId, Source};
 
 use super::RelayEngine;
+use super::repair::MAX_FAILURES;
 use crate::cdn_speed::micros;
 use crate::frame::MAX_STRIPES;
 use crate::ring::{Object, Status};
@@ -76,7 +77,11 @@ impl RelayEngine {
                 continue;
             };
             if self.is_hopeless(t, key, object) {
-                self.give_up(t, key);
+                let is_needed = self.is_needed(t, &key);
+                let is_skipped = !is_needed
+                    || self.tracks[t].asked > Some(key) && object.failed_fetches < MAX_FAILURES;
+                self.counters.objects_missed += u64::from(is_needed);
+                self.give_up(key, if is_skipped { Status::Absent } else { Status::Lost });
                 continue;
             }
             transfer += self.transfer_time(object);
@@ -120,7 +125,11 @@ impl RelayEngine {
             backlogs[number] +=
                 if object.share(number).asked.is_some() { left.min(1) } else { left };
         }
-        let reads = self.now >= object.retry_at && cdn != Counts::default();
+        let reads =
+            self.now >= object.retry_at && cdn != Counts::default() && self.is_needed(t, &key);
+        if reads && self.leaves_to_player(t, object) {
+            return self.give_up(key, Status::Lost);
+        }
         let ahead = std::array::from_fn(|it| {
             if cdn[it] > 0 && self.reads_ahead(t, it, object) { cdn[it] } else { 0 }
         });
@@ -129,6 +138,15 @@ impl RelayEngine {
             let counts = if self.take_turn(t, key) { cdn } else { ahead };
             self.take_from_cdn(t, key, &counts);
         }
+    }
+
+    /// Returns whether the CDN's bytes may differ again, so that the player would download them a second time.
+    fn leaves_to_player(&self, t: usize, object: &Object) -> bool {
+        let track = &self.tracks[t];
+        self.has_player
+            && self.now < track.mismatches_until
+            && !object.holds_any()
+            && !track.stripes.iter().any(Stripe::feeds_tree)
     }
 
     /// Chooses the source of a stripe's chunks in an object. They follow a `backlog` of earlier ones.
@@ -278,21 +296,18 @@ impl RelayEngine {
         self.tracks[t].margin() + self.cdn_speed.latency
     }
 
-    /// Returns how long it takes until the usual player has too little buffered for another outage of
+    /// Returns how long it takes until the player has too little buffered for another outage of
     /// its line. Players of parts never have enough.
     fn time_to_low_buffer(&self, t: usize, key: &ObjectKey) -> Duration {
         let track = &self.tracks[t];
-        let modelled = track
-            .playout
-            .time_to(key, self.now)
-            .filter(|_| self.had_outage && !track.is_in_parts());
-        modelled.map_or(Duration::MAX, |time| time.saturating_sub(track.reserve() / 4))
+        let modelled = self.time_to(t, key).filter(|_| self.had_outage && !track.is_in_parts());
+        modelled.map_or(Duration::MAX, |time| time.saturating_sub(track.reserve() * 3 / 8))
     }
 
     /// Returns how long it takes until the player needs an object.
     pub(super) fn time_left(&self, t: usize, key: &ObjectKey) -> Duration {
         let track = &self.tracks[t];
-        let modelled = track.playout.time_to(key, self.now).unwrap_or(track.target() * 2);
+        let modelled = self.time_to(t, key).unwrap_or(track.target() * 2);
         let told = self.ring.get(key).and_then(|object| object.needed_at);
         told.map_or(modelled, |at| at.saturating_sub(self.now).min(modelled))
     }

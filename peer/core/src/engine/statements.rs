@@ -1,14 +1,11 @@
 //! Handles statements: verifies each one once, stores it, publishes it and relays it.
 
 use core::hash::{Hash as _, Hasher as _};
-use core::time::Duration;
-use std::collections::BTreeSet;
 use std::hash::DefaultHasher;
 
 use bytes::Bytes;
 use espalier_media::{
-    Descriptor, MasterHeader, ObjectKey, ObjectKind, SignedStatement, Statement, StatementError,
-    TrackIndex,
+    ChunkIndex, MasterHeader, ObjectKey, SignedStatement, Statement, StatementError,
 };
 
 use espalier_protocol::{LinkState, PeerId};
@@ -16,34 +13,15 @@ use espalier_protocol::{LinkState, PeerId};
 use crate::command::Publication;
 use crate::event::FeedEvent;
 use crate::link::Phase;
-use crate::ring::{Inserted, Object, Status};
-use crate::track::{Bypass, Track};
+use crate::ring::{Inserted, Object, Ring, Status};
+use crate::track::Track;
 
 use super::RelayEngine;
 
 /// The maximum number of verified statements whose hashes are kept to recognise copies.
 const MAX_VERIFIED: usize = 4_096;
-/// The maximum number of statements from the feed that are kept for tracks that the peer does not
-/// receive.
-const MAX_SPARE: usize = 1_024;
-
-/// What a statement about a track says.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Topic {
-    Header,
-    Init,
-    Media,
-}
-
-fn topic_of(statement: &SignedStatement) -> (Option<TrackIndex>, Topic) {
-    let statement = statement.statement();
-    let topic = match statement.as_object().map(|object| object.key.kind) {
-        None => Topic::Header,
-        Some(ObjectKind::Init) => Topic::Init,
-        Some(ObjectKind::Part | ObjectKind::Segment) => Topic::Media,
-    };
-    (statement.track(), topic)
-}
+/// The number of segments whose descriptors are kept for a track that the peer does not receive.
+const MAX_SPARE: usize = 64;
 
 impl RelayEngine {
     pub(super) fn on_feed(&mut self, event: FeedEvent) {
@@ -52,7 +30,7 @@ impl RelayEngine {
             FeedEvent::Opened => {
                 self.feed.open = true;
                 self.feed.caught_up = false;
-                self.spare.clear();
+                self.clear_spare();
             }
             FeedEvent::Lost => {
                 self.feed.open = false;
@@ -86,6 +64,8 @@ impl RelayEngine {
                 let about = statement.statement().as_object().map(|object| object.key);
                 if taken {
                     self.remember(hash, about);
+                } else if from.is_some() {
+                    return;
                 }
                 self.take_statement(statement);
                 self.hear_of(about, from);
@@ -193,46 +173,26 @@ impl RelayEngine {
     }
 
     fn keep_spare(&mut self, statement: SignedStatement) {
-        // Such statements come from the feed, which serves all tracks. Peers send only subscribed
-        // tracks.
-        self.spare.push_back(statement);
-        if self.spare.len() > MAX_SPARE {
-            let replaced = (0..MAX_SPARE).find(|at| self.is_replaced(*at));
-            self.spare.remove(replaced.unwrap_or_default());
+        if let Some(key) = statement.statement().as_object().map(|it| it.key) {
+            self.spare.insert(key, statement, 1, self.now);
+            self.spare.prune(key.track, MAX_SPARE);
+        } else if let Some(track) = statement.statement().track() {
+            self.spare_headers.insert(track, statement);
         }
+    }
+
+    pub(super) fn clear_spare(&mut self) {
+        self.spare = Ring::new(0);
+        self.spare_headers.clear();
     }
 
     /// Keeps the newest statements about a track that the peer leaves, in case it returns to it. The
     /// feed does not repeat them while it is open.
     pub(super) fn keep_statements_of(&mut self, track: &Track) {
-        if !self.feed.open {
-            return;
-        }
-        let mut kept: Vec<SignedStatement> = track.header.iter().cloned().collect();
-        if let Some(newest) = track.signed {
-            let first = self.ring.first_listed(&newest.beginning());
-            let objects = self.ring.of_track(newest.track);
-            let recent: Vec<&Object> = objects
-                .filter(|(key, _)| key.kind != ObjectKind::Init && **key >= first)
-                .map(|(_, object)| object)
-                .collect();
-            let inits: BTreeSet<ObjectKey> =
-                recent.iter().filter_map(|it| it.descriptor().init_key()).collect();
-            let inits = inits.iter().filter_map(|init| self.ring.get(init));
-            let objects = inits.chain(recent.iter().copied());
-            kept.extend(objects.map(|object| object.statement().clone()));
-        }
+        let Some(index) = track.index.filter(|_| self.feed.open) else { return };
+        let descriptors = self.ring.of_track(index).map(|(_, it)| it.statement());
+        let kept: Vec<_> = track.header.iter().chain(descriptors).cloned().collect();
         kept.into_iter().for_each(|statement| self.keep_spare(statement));
-    }
-
-    /// Returns whether a kept statement is no longer needed, because a later one says the same
-    /// about newer media. A header or an init section is needed until another one follows directly:
-    /// later segments depend on it.
-    fn is_replaced(&self, at: usize) -> bool {
-        let (track, topic) = topic_of(&self.spare[at]);
-        let mut later = self.spare.range(at + 1..).map(topic_of);
-        let next = later.find(|(of, next)| *of == track && [topic, Topic::Media].contains(next));
-        next.is_some_and(|(_, next)| next == topic)
     }
 
     /// Processes the stored statements from the feed again, after a track was added or found its
@@ -241,9 +201,13 @@ impl RelayEngine {
         // These statements are old. Clear `caught_up`, so that playback starts only when the newest
         // of them is known.
         let caught_up = core::mem::take(&mut self.feed.caught_up);
-        for statement in core::mem::take(&mut self.spare) {
-            self.take_statement(statement);
+        let mut kept = Vec::new();
+        for index in self.tracks.iter().filter_map(|track| track.index) {
+            kept.extend(self.spare_headers.remove(&index));
+            kept.extend(self.spare.of_track(index).map(|(_, it)| it.statement().clone()));
+            self.spare.forget_track(index);
         }
+        kept.into_iter().for_each(|statement| self.take_statement(statement));
         self.feed.caught_up = caught_up;
         if caught_up {
             (0..self.tracks.len()).for_each(|t| self.start_at_newest(t));
@@ -274,28 +238,14 @@ impl RelayEngine {
             }
             Inserted::New => {}
         }
-        let was_ahead = self.tracks[t].signed < self.tracks[t].newest;
-        let now = self.now;
-        let track = &mut self.tracks[t];
-        track.log.push(statement);
-        if key.is_played() && track.signed.is_none_or(|signed| key > signed) {
-            track.signed = Some(key);
-            track.newest = track.newest.max(Some(key));
-            track.bypass = Bypass::default();
-            if was_ahead {
-                // The peer has read this object in bypass, which is not the fault of its parents.
-                let stripes = track.stripes.iter_mut();
-                for subscribed in stripes.flat_map(|stripe| stripe.subscribed.values_mut()) {
-                    subscribed.resumed = now;
-                }
-            }
-            let duration = self.ring.get(&key).map(|object| object.descriptor().duration);
-            track.rhythm.note(duration.unwrap_or_default(), now);
+        self.tracks[t].log.push(statement);
+        self.place(t, key);
+        if self.tracks[t].start.is_some() || self.tracks[t].bypass {
+            self.list(key);
         }
         // A parent may fill a gap that the feed has left, long after the player has passed it.
         let track = &self.tracks[t];
-        let is_past =
-            key.is_played() && track.signed > Some(key) && track.is_listed(&key) == Some(false);
+        let is_past = key.is_played() && track.is_listed(&key) == Some(false);
         if track.is_wanted(&key) && !is_past {
             self.admit(t, key);
         } else if self.feed.caught_up {
@@ -304,53 +254,40 @@ impl RelayEngine {
             self.start_at_newest(t);
         }
         self.absorb_unsigned(t, key);
-        // Children need the statements of all that was played in bypass, so they are awaited first.
-        if was_ahead && self.tracks[t].signed == self.tracks[t].newest {
-            self.move_on(t);
+    }
+
+    /// Puts a new object on its track's timeline.
+    fn place(&mut self, t: usize, key: ObjectKey) {
+        let (track, now) = (&mut self.tracks[t], self.now);
+        let next = self.ring.after(&key).map_or(track.playout.end(), |(_, it)| it.position);
+        let Some(object) = self.ring.get_mut(&key) else { return };
+        let duration = object.descriptor().duration;
+        object.position = next;
+        if !key.is_played() {
+            return;
+        }
+        if track.newest > Some(key) {
+            object.position = next.saturating_sub(duration);
+            return;
+        }
+        track.newest = Some(key);
+        track.rhythm.note(duration, now);
+        track.playout.append(duration, track.hold_back(), now);
+        if track.is_in_parts() {
+            track.playout.catch_up(next, track.hold_back(), now);
+        }
+        if track.bypass && track.playout.position(now).is_some() {
+            self.set_bypass(t, false);
+        } else if track.bypass {
+            (track.start, track.resumes_at) = (Some(key.behind()), Some((key, now + duration / 2)));
         }
     }
 
-    /// Lists a wanted object and starts to receive it.
+    /// Starts to receive an object. A player asks for the init section if it lacks it.
     fn admit(&mut self, t: usize, key: ObjectKey) {
-        let Some(object) = self.ring.get_mut(&key) else {
-            return;
-        };
-        let descriptor = object.descriptor();
-        let (duration, init) = (descriptor.duration, descriptor.init_key());
-        object.published_unverified = self.tracks[t].bypassed.contains(&key);
-        let bypassed = object.published_unverified;
-        if let Some(init) = init {
-            self.list_init(init);
-        }
-        self.list(key);
-        if key.is_played() {
-            let track = &mut self.tracks[t];
-            track.playout.resume(track.hold_back() / 2, self.now);
-            track.playout.append(key, duration);
-            if track.is_in_parts() {
-                let behind = track.hold_back();
-                track.playout.catch_up(behind, self.now);
-            }
-        }
-        if bypassed && !self.tracks[t].unsigned.contains_key(&key) {
-            return;
-        }
         self.begin(t, key);
-        let comes = self.ring.get(&key).map(Object::status) == Some(Status::Wanted);
-        if !comes && key.is_played() && !self.tracks[t].unsigned.contains_key(&key) {
-            // The object may already be complete because it was read before it was signed.
-            self.tracks[t].playout.make_available(&key, self.now);
-        }
-        if let Some(init) = init {
+        if let Some(init) = self.ring.init_of(&key).filter(|_| !self.has_player) {
             self.begin(t, init);
-        }
-    }
-
-    /// Lists the init section that a segment needs, unless it has been listed. It precedes the
-    /// segments with which a track starts if the track started in bypass.
-    pub(super) fn list_init(&mut self, init: ObjectKey) {
-        if self.ring.get(&init).is_some_and(|object| !object.listed) {
-            self.list(init);
         }
     }
 
@@ -362,18 +299,19 @@ impl RelayEngine {
         }
     }
 
-    /// Starts the track at the newest segment, unless it has already started.
+    /// Starts the track at the newest segment, unless it has already started. A player may have that
+    /// segment, so its track starts with the next one.
     pub(super) fn start_at_newest(&mut self, t: usize) {
         let Some(newest) = self.tracks[t].newest.filter(|_| self.tracks[t].start.is_none()) else {
             return;
         };
+        if self.has_player {
+            return self.start_at(t, newest.behind());
+        }
         // A player cannot start with a part in the middle of a segment.
         let start = newest.beginning();
         self.start_at(t, start);
         let now = self.now;
-        let has_earlier = self.ring.first_listed(&start).sequence + 1 < start.sequence;
-        self.tracks[t].offered_at =
-            (has_earlier && self.counters.objects_completed == 0).then_some(now);
         let init = self.ring.init_of(&newest);
         let first: Vec<ObjectKey> = self
             .ring
@@ -390,29 +328,19 @@ impl RelayEngine {
         }
     }
 
-    /// Starts to receive everything from a segment on, and also lists a few earlier segments.
+    /// Starts to receive everything from a segment on, and lists all known objects.
     pub(super) fn start_at(&mut self, t: usize, start: ObjectKey) {
         self.tracks[t].start = Some(start);
-
-        let segments: Vec<ObjectKey> = self
-            .ring
-            .of_track(start.track)
-            .map(|(key, _)| *key)
-            .filter(|key| key.kind != ObjectKind::Init)
-            .collect();
-        let first = self.ring.first_listed(&start);
-        for key in segments.iter().filter(|key| **key >= first) {
-            if let Some(init) = self.ring.init_of(key) {
-                self.list(init);
-            }
-            if *key >= start {
-                self.admit(t, *key);
-            } else {
-                self.list(*key);
+        let known: Vec<ObjectKey> = self.ring.of_track(start.track).map(|(key, _)| *key).collect();
+        for key in known {
+            self.list(key);
+            if key >= start {
+                self.admit(t, key);
             }
         }
         let behind = self.tracks[t].hold_back();
         self.tracks[t].playout.start(behind, self.now);
+        self.play(t);
         self.align(t);
     }
 
@@ -422,107 +350,21 @@ impl RelayEngine {
         if self.parts_of(key.track).is_some() {
             return;
         }
-        let Some(object) = self.ring.get_mut(&key) else {
+        let Some(object) = self.ring.get_mut(&key).filter(|it| !it.listed) else {
             return;
         };
         let statement = object.statement().shared_statement();
-        let is_new = !core::mem::replace(&mut object.listed, true);
-        let mut held = Vec::new();
-        if is_new && !object.is_silent() {
-            let chunks = (0..object.chunk_count())
-                .map(espalier_media::ChunkIndex)
-                .filter_map(|index| Some((index, object.chunk(index)?.clone())));
-            held.extend(chunks.map(|(index, bytes)| Publication::Chunk {
-                object: key,
-                index,
-                bytes,
-            }));
-            if object.status() == Status::Complete {
-                held.push(Publication::Complete { object: key, at: self.now, from: object.from() });
-            }
+        object.listed = true;
+        let chunk = |index| {
+            Some(Publication::Chunk { object: key, index, bytes: object.chunk(index)?.clone() })
+        };
+        let mut held: Vec<_> =
+            (0..object.chunk_count()).map(ChunkIndex).filter_map(chunk).collect();
+        if object.status() == Status::Complete {
+            held.push(Publication::Complete { object: key, at: self.now, from: object.from() });
         }
         self.publish(Publication::Listed(statement));
         held.into_iter().for_each(|publication| self.publish(publication));
-    }
-
-    pub(super) fn on_player_wants(&mut self, key: ObjectKey, within: Option<Duration>) {
-        let Some(t) = self.track_of(key.track) else {
-            return;
-        };
-        let init = self.ring.init_of(&key);
-        let now = self.now;
-        if let Some(object) = self.ring.get_mut(&key) {
-            (object.is_asked_for, object.needed_at) = (true, within.map(|time| now + time));
-        }
-        let following = self.start_with_player(t, key);
-        for key in init.into_iter().chain([key]).chain(following) {
-            // An object that is being received needs no extra request. Players read each object as
-            // soon as it is listed, and wait for its bytes.
-            let absent = self.ring.get(&key).map(|object| object.status()) == Some(Status::Absent);
-            self.begin(t, key);
-            if let Some(object) = self.ring.get_mut(&key).filter(|_| absent) {
-                object.player_waits.get_or_insert(now);
-            }
-        }
-        self.dirty = true;
-    }
-
-    /// Moves the start of a new peer back to the segment with which its player starts. Returns the
-    /// segments that this adds.
-    fn start_with_player(&mut self, t: usize, key: ObjectKey) -> Vec<ObjectKey> {
-        let track = &mut self.tracks[t];
-        let is_first = key.is_played() && track.asked.replace(key).is_none() && !track.tree_flowed;
-        let is_near = |newest: ObjectKey| key >= self.ring.first_listed(&newest.beginning());
-        let Some(start) = track.start.filter(|_| is_first && track.newest.is_some_and(is_near))
-        else {
-            return Vec::new();
-        };
-        let objects = self
-            .ring
-            .of_track(key.track)
-            .filter(|(it, _)| it.is_played() && (key..start).contains(it));
-        let earlier: Vec<_> =
-            objects.map(|(it, object)| (*it, object.descriptor().duration)).collect();
-        track.start = Some(start.min(key));
-        for stripe in &mut track.stripes {
-            stripe.needs_renewal |= key < start;
-        }
-        track.playout.start_earlier(&earlier, self.now);
-        earlier.into_iter().map(|(key, _)| key).collect()
-    }
-
-    /// Uses the data that was read before the object's descriptor arrived.
-    fn absorb_unsigned(&mut self, t: usize, key: ObjectKey) {
-        let Some(mut unsigned) = self.tracks[t].unsigned.remove(&key) else {
-            return;
-        };
-        self.begin(t, key);
-        let Some(object) = self.ring.get_mut(&key) else {
-            return;
-        };
-        object.published_unverified = unsigned.published;
-        if let Some(id) = unsigned.fetch {
-            object.begin_reading(id, 0, object.chunk_count());
-        }
-        let descriptor = object.descriptor();
-        let length = descriptor.length;
-        let agrees = unsigned
-            .chunks
-            .iter()
-            .enumerate()
-            .all(|(index, (bytes, hash))| agrees(descriptor, index, bytes, hash));
-        let count = unsigned.chunks.len();
-        if !agrees || (unsigned.whole && count != descriptor.chunk_count() as usize) {
-            self.on_mismatch(t, key, unsigned.whole.then(|| core::mem::take(&mut unsigned.chunks)));
-            return;
-        }
-        if let Some(fetch) = unsigned.fetch.and_then(|id| self.fetches.get_mut(&id)) {
-            fetch.purpose = crate::cdn::Purpose::Verified;
-            fetch.body.limit(length);
-        }
-        for (index, (bytes, _)) in (0_u32..).zip(unsigned.chunks) {
-            self.accept(t, key, espalier_media::ChunkIndex(index), bytes, super::receive::Via::Cdn);
-        }
     }
 }
 
@@ -533,12 +375,4 @@ fn lacks_nothing(object: &Object, stripe: usize) -> bool {
     // its parts have arrived.
     let is_complete = object.status() == Status::Complete && object.chunk_count() > 0;
     is_complete || key.is_played() && object.share(stripe).missing() == 0
-}
-
-fn agrees(descriptor: &Descriptor, index: usize, bytes: &Bytes, hash: &[u8; 32]) -> bool {
-    let Ok(index) = u32::try_from(index).map(espalier_media::ChunkIndex) else {
-        return false;
-    };
-    descriptor.chunk_len(index) == Some(bytes.len())
-        && descriptor.chunk_hashes.get(index) == Some(hash)
 }

@@ -100,7 +100,7 @@ fn descriptors_are_bounded_in_number() {
     for sequence in 0..count {
         ring.insert(key(sequence), statement(sequence, 0), 1, Duration::ZERO);
     }
-    ring.prune(TrackIndex(1));
+    ring.prune(TrackIndex(1), MAX_OBJECTS_PER_TRACK);
     assert_eq!(ring.of_track(TrackIndex(1)).count(), MAX_OBJECTS_PER_TRACK);
     assert!(ring.get(&key(9)).is_none() && ring.get(&key(10)).is_some());
 }
@@ -146,7 +146,7 @@ proptest! {
                     }
                 }
                 Step::Lose(sequence) => {
-                    ring.lose(&key(sequence));
+                    ring.release(&key(sequence), Status::Lost);
                     model.retain(|(held, _)| *held != sequence);
                 }
                 Step::Evict(keep_since) => {

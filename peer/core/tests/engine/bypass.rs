@@ -1,4 +1,4 @@
-//! Tests without a signer: all peers play the CDN's objects in order, and return to the tree
+//! Tests without a signer: all players read from the CDN, and their peers return to the tree
 //! afterwards.
 
 use std::time::Duration;
@@ -18,7 +18,7 @@ fn without_a_signer_all_peers_use_bypass_until_it_returns() {
         let node = network.node(peer(id));
         let state = node.reports.last().map(|(_, report)| report.state);
         assert_eq!(state, Some(SourceState::Bypass), "peer {id}");
-        assert!(node.player.unverified.len() > 8, "peer {id}");
+        assert!(node.player.is_bypassing, "peer {id}");
     }
     let duplicates = |network: &Network, id| {
         network.node(peer(id)).engine.snapshot(network.now).counters.duplicate_bytes
@@ -53,7 +53,7 @@ fn without_a_signer_all_peers_use_bypass_until_it_returns() {
 }
 
 #[test]
-fn a_bypass_may_end_while_segments_are_being_read() {
+fn a_bypass_may_end_at_any_moment() {
     for fortieth in 0..40 {
         let mut network = chain(3, 30 * MBIT, 150_000);
         // The CDN needs half of a segment's duration to deliver it.
@@ -69,26 +69,4 @@ fn a_bypass_may_end_while_segments_are_being_read() {
         network.run_for(TARGET * 5);
         network.assert_gapless(2);
     }
-}
-
-#[test]
-fn a_bypass_goes_on_behind_a_segment_that_the_cdn_does_not_have() {
-    let mut network = chain(2, 30 * MBIT, 150_000);
-    network.run_for(TARGET * 6);
-    network.stop_signing();
-    network.run_for(TARGET * 5);
-    let lost = network.origin.next_sequence();
-    network.cdn_lacks.insert(lost);
-    network.run_for(TARGET * 12);
-    for id in [1, 2] {
-        let node = network.node(peer(id));
-        let had = node.player.had();
-        let newest = network.origin.next_sequence() - 1;
-        let missed: Vec<u64> = (lost - 4..newest - 1).filter(|n| !had.contains(n)).collect();
-        assert_eq!(missed, [lost], "peer {id}");
-        assert_eq!(node.engine.snapshot(network.now).counters.objects_missed, 1);
-    }
-    network.resume_signing();
-    network.run_for(TARGET * 5);
-    network.assert_gapless_from(peer(2), lost + 1, 1);
 }

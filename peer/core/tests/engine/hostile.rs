@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use espalier_media::hls::{Playlist, parse};
 use espalier_media::{
     ChunkIndex, Descriptor, MasterHeader, ObjectHasher, ObjectKey, SignedStatement, Statement,
     StatementKey, Track, TrackHeader, TrackIndex, TrackKind, TrustedKeys,
@@ -347,22 +346,12 @@ fn a_player_that_started_without_statements_gets_the_signed_init_section() {
     peer.tell(signed(header()));
     let asks = |commands: &[Command]| {
         let mut commands = commands.iter();
-        commands.any(|command| matches!(command, Command::FetchPlaylist { .. }))
+        commands.any(|command| matches!(command, Command::Publish(Publication::Bypass { .. })))
     };
     while !asks(&peer.tell(Event::Timeout)) {
         peer.now += 100 * MS;
-        assert!(peer.now < Duration::from_secs(60), "the peer never reads the playlist");
+        assert!(peer.now < Duration::from_secs(60), "the peer never enters bypass");
     }
-    let text = "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:1\n#EXT-X-MAP:URI=\"i\"\n";
-    let segments: String = (1..=5).map(|n| format!("#EXTINF:2,\n{n}.ts\n")).collect();
-    let text = format!("{text}{segments}");
-    let Ok(Playlist::Media(playlist)) = parse(text.as_bytes(), "http://cdn/main.m3u8") else {
-        panic!("not a media playlist");
-    };
-    peer.tell(Event::PlaylistFetched {
-        track: track_name("main"),
-        playlist: Some(Box::new(playlist)),
-    });
 
     // The origin has had the same init section since segment 1.
     let init = ObjectKey::init(TRACK, 0, 1);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use espalier_media::ObjectKey;
-use espalier_peer_core::{Event, Source, SourceState};
+use espalier_peer_core::{Event, Source};
 use espalier_peer_network::{MS, Network, Origin, TARGET, peer};
 
 const MBIT: u64 = 1_000_000;
@@ -26,6 +26,7 @@ fn a_newcomer_plays_before_any_link_is_up_and_takes_little_from_the_cdn() {
         let mut network = pair_of_peers(Origin::new(375_000, false));
         network.run_for(TARGET * 3 + 97 * MS * moment);
         let (joined, id) = (network.now, network.add(3, 20 * MBIT));
+        network.tell(id, Event::Player { is_present: true });
         network.assign(peer(2), Source::Peer(peer(1)), Some(Source::Cdn), &[(id, false)], false);
         network.assign(id, Source::Peer(peer(2)), Some(Source::Peer(peer(1))), &[], false);
         network.run_for(20 * MS);
@@ -102,10 +103,7 @@ fn an_origin_that_stands_still_is_not_stormed_and_goes_on_without_a_gap() {
     let since = network.now;
     network.run_for(TARGET * 30);
     for id in 1..=2 {
-        let node = network.node(peer(id));
-        assert!(node.playlists.iter().filter(|at| **at >= since).count() <= 15, "peer {id}");
         assert_eq!(network.requests_since(peer(id), since), 0, "peer {id}");
-        assert!(node.reports.iter().all(|(_, report)| report.state != SourceState::Bypass));
     }
     network.publishing = true;
     network.run_for(TARGET * 6);

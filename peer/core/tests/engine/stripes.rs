@@ -209,7 +209,7 @@ fn descriptors_arrive_while_one_parent_is_left() {
         assert!(network.worst_delay(peer(5), next + 1) < Duration::from_millis(900));
     }
     let node = network.node(peer(5));
-    assert!(node.player.unverified.is_empty(), "nothing was played unverified");
+    assert!(node.player.bypassed.is_empty(), "nothing was played unverified");
     assert!(node.feed_opened > opened, "who reads from the CDN hears the signer as well");
 }
 

@@ -429,23 +429,23 @@ fn playback_recovers_with_the_cdn() {
 }
 
 #[test]
-fn unsigned_bytes_of_the_cdn_are_played_and_not_relayed() {
+fn other_bytes_than_the_signed_ones_are_requested_once_and_left_to_the_player() {
     let mut network = chain(2, 30 * MBIT, 150_000);
     network.run_for(TARGET * 6);
-    for id in 1..=2 {
-        network.node_mut(peer(id)).player.tolerates_other_bytes = true;
-    }
+    let (since, first) = (network.now, network.origin.next_sequence());
     network.cdn_fault = CdnFault::OtherBytes;
     network.run_for(TARGET * 3);
+    for id in [peer(1), peer(2)] {
+        assert!(network.node(id).player.lost.iter().copied().eq(first..first + 3), "{id}");
+        assert_eq!(network.requests_since(id, since), 3, "{id}");
+    }
     network.cdn_fault = CdnFault::None;
     network.run_for(TARGET * 5);
-    network.assert_gapless(1);
-    let snapshot = network.node(peer(1)).engine.snapshot(network.now);
-    assert!(snapshot.counters.origin_mismatches >= 2, "{:?}", snapshot.counters);
-    for id in 1..=2 {
-        let node = network.node(peer(id));
-        assert!(node.player.unverified.len() >= 2, "peer {id}");
-        assert_eq!(node.engine.snapshot(network.now).counters.corrupt_chunks, 0);
+    for id in [peer(1), peer(2)] {
+        network.assert_gapless_from(id, first + 3, 1);
+        let node = network.node(id);
+        let counters = node.engine.snapshot(network.now).counters;
+        assert_eq!((counters.origin_mismatches, counters.corrupt_chunks), (3, 0));
         assert!(node.link_reports.iter().all(|(_, _, state)| *state == LinkState::Up));
     }
 }

@@ -35,9 +35,9 @@ impl Screen {
         Self { interval, ..Self::default() }
     }
 
-    /// Returns whether to load the playlist.
-    pub(super) fn reloads(&self, now: Duration) -> bool {
-        self.interval < TARGET || now >= self.reload_at
+    /// Returns whether to load the playlist, in which the origin lists this segment last.
+    pub(super) fn reloads(&self, listed: u64, now: Duration) -> bool {
+        if self.interval < TARGET { self.newest < Some(listed) } else { now >= self.reload_at }
     }
 
     /// Takes the newest segment of a playlist that was requested at this time.
@@ -55,6 +55,11 @@ impl Screen {
         let next = next.unwrap_or(newest - 2 - u64::from(in_parts));
         self.loading = Some(next).filter(|_| next <= newest);
         self.loading
+    }
+
+    /// Returns how long the buffer lasts.
+    pub(super) fn buffer(&self, now: Duration) -> Duration {
+        self.dry_at.unwrap_or(now).saturating_sub(now)
     }
 
     /// Plays the segment that was being loaded.

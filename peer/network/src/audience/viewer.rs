@@ -26,8 +26,19 @@ const SECOND: Duration = Duration::from_secs(1);
 const OFFER: u64 = 20_000_000;
 /// The most media that all viewers keep together, in bytes. In `thousand`, each then keeps half a minute.
 const ALL_RINGS: u64 = 8 << 30;
-/// The id of a player's request for the master playlist. Those for segments have their numbers.
-const MASTER: FetchId = FetchId(1);
+/// The id of a player's request for the master playlist. Those for segments add their numbers to it, and
+/// the engine's are below it.
+const MASTER: FetchId = FetchId(1 << 40);
+
+/// Where the player's request for a segment is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Request {
+    /// It waits for the descriptor until this time.
+    Unmatched(Duration),
+    Engine,
+    /// It went to the CDN at this time.
+    Cdn(Duration),
+}
 
 #[derive(Debug)]
 pub(super) struct Viewer {
@@ -42,6 +53,9 @@ pub(super) struct Viewer {
     radio_until: Duration,
     /// When the player requested the playlist that it waits for.
     reloading: Option<Duration>,
+    /// How long the last playlist took.
+    latency: Duration,
+    request: Request,
     /// The peers from which it got the stream at the last count; `None` before any has sent something.
     parents: Option<BTreeSet<PeerId>>,
 }
@@ -68,11 +82,13 @@ impl Viewer {
             arrived: now,
             radio_until: now,
             reloading: None,
+            latency: Duration::ZERO,
+            request: Request::Engine,
             parents: None,
         };
         network.lines().attach(id, line);
+        viewer.load(MASTER, SHORT, network);
         if delivery == Delivery::Cdn {
-            viewer.load(MASTER, SHORT, network);
             return viewer;
         }
         let memory = ALL_RINGS / network.ways.visits.len() as u64;
@@ -80,6 +96,7 @@ impl Viewer {
             config.upload_is_limited = false;
             config.ring_bytes = config.ring_bytes.min(memory);
         });
+        network.tell(id, Event::Player { is_present: true });
         if let Some((_, fault)) = visit.faulty {
             fault.begin(id, world);
         }
@@ -129,27 +146,24 @@ impl Viewer {
                 (3 * MS).mul_f64((1.48 * self.rng.normal()).exp()).min(250 * MS) / 2,
             );
         }
-        match self.delivery {
-            Delivery::Cdn => self.play_from_cdn(&mut world.network, figures),
-            Delivery::Espalier => {
-                let is_overloaded = scene.has(Ingredient::BusyProcessor)
-                    && self.id == PeerId(1)
-                    && (now - BEGIN).as_secs() >= scene.steady;
-                match age_ms % 750 {
-                    140 if is_overloaded => world.network.freeze(self.id),
-                    590 if scene.has(Ingredient::BusyPage) => world.network.freeze(self.id),
-                    740 if is_overloaded || scene.has(Ingredient::BusyPage) => {
-                        world.network.thaw(self.id)
-                    }
-                    _ => {}
+        if self.delivery == Delivery::Espalier {
+            let is_overloaded = scene.has(Ingredient::BusyProcessor)
+                && self.id == PeerId(1)
+                && (now - BEGIN).as_secs() >= scene.steady;
+            match age_ms % 750 {
+                140 if is_overloaded => world.network.freeze(self.id),
+                590 if scene.has(Ingredient::BusyPage) => world.network.freeze(self.id),
+                740 if is_overloaded || scene.has(Ingredient::BusyPage) => {
+                    world.network.thaw(self.id)
                 }
-                self.report(age_ms, world);
-                if age_ms.is_multiple_of(500) {
-                    self.count_parents(&world.network, figures);
-                }
-                self.play_from_engine(&mut world.network, figures);
+                _ => {}
+            }
+            self.report(age_ms, world);
+            if age_ms.is_multiple_of(500) {
+                self.count_parents(&world.network, figures);
             }
         }
+        self.play(&mut world.network, figures);
     }
 
     fn report(&self, age_ms: u128, world: &mut Planned) {
@@ -199,40 +213,66 @@ impl Viewer {
         self.parents = Some(parents);
     }
 
-    fn play_from_engine(&mut self, network: &mut Network, figures: &mut Figures) {
-        let store = &network.node(self.id).player;
-        let has = |it: &u64| store.completed.contains_key(it) || store.unverified.contains_key(it);
-        if let Some(number) = self.screen.loading.filter(has) {
-            self.play(number, network, figures);
+    /// Passes the player's request to the engine or to the CDN, as a front end does. Returns whether it has
+    /// been answered.
+    fn pass(&mut self, number: u64, network: &mut Network) -> bool {
+        let (now, id) = (network.now, FetchId(MASTER.0 + number));
+        let (object, length) = (network.origin.segment(0, number), network.origin.length(number));
+        let store = network.nodes.get(&self.id).map(|node| &node.player);
+        let serves = store.filter(|it| !it.lost.contains(&number));
+        let event = match (self.request, serves) {
+            (Request::Cdn(since), _) => {
+                let is_loaded = network.loaded.remove(&(self.id, id));
+                if is_loaded && store.is_some() {
+                    let (latency, transfer) =
+                        (self.latency, (now - since).saturating_sub(self.latency));
+                    network.at(
+                        now,
+                        Action::tell(self.id, Event::PlayerMeasured { length, latency, transfer }),
+                    );
+                }
+                return is_loaded;
+            }
+            (Request::Engine, Some(store)) => return store.completed.contains_key(&number),
+            (Request::Unmatched(_), Some(store)) if store.listed.contains(&object) => {
+                self.request = Request::Engine;
+                Event::PlayerWants { object, within: Some(self.screen.buffer(now)) }
+            }
+            (Request::Unmatched(until), Some(store)) if now < until && !store.is_bypassing => {
+                return false;
+            }
+            (Request::Unmatched(_) | Request::Engine, _) => {
+                self.request = Request::Cdn(now);
+                self.load(id, length, network);
+                Event::PlayerFetches { object }
+            }
+        };
+        if self.delivery == Delivery::Espalier {
+            network.at(now, Action::tell(self.id, event));
         }
-        // The player repeats a failed request until the segment has left its playlist.
-        self.screen.loading.take_if(|it| store.lost.contains(it));
-        let listed = store.listed.last().map(|key| network.origin.numbers(key).start);
-        if let Some(newest) = listed.filter(|_| self.screen.reloads(network.now)) {
-            self.screen.on_playlist(newest, network.now);
-        }
-        if let Some(number) = self.screen.poll().filter(|it| !has(it)) {
-            let wants =
-                Event::PlayerWants { object: network.origin.segment(0, number), within: None };
-            network.at(network.now, Action::tell(self.id, wants));
-        }
+        false
     }
 
-    fn play_from_cdn(&mut self, network: &mut Network, figures: &mut Figures) {
+    fn play(&mut self, network: &mut Network, figures: &mut Figures) {
+        let now = network.now;
         if let Some(requested) =
             self.reloading.take_if(|_| network.loaded.remove(&(self.id, PLAYLIST)))
         {
+            self.latency = now - requested;
             self.screen.on_playlist(network.origin.next_sequence() - 1, requested);
         }
-        let has = |number: &u64| network.loaded.remove(&(self.id, FetchId(*number)));
-        if let Some(number) = self.screen.loading.filter(has) {
-            self.play(number, network, figures);
+        if let Some(number) = self.screen.loading.filter(|it| self.pass(*it, network)) {
+            self.screen.on_loaded(now);
+            figures.played_bytes += network.origin.length(number);
         }
         if let Some(number) = self.screen.poll() {
-            self.load(FetchId(number), network.origin.length(number), network);
+            // The first request waits for the session, or newcomers would fill the connection of an office.
+            self.request =
+                Request::Unmatched((now + self.screen.buffer(now) / 2).max(self.arrived + SECOND));
+            self.pass(number, network);
         }
         let may_reload = self.reloading.is_none() && network.loaded.contains(&(self.id, MASTER));
-        if may_reload && self.screen.reloads(network.now) {
+        if may_reload && self.screen.reloads(network.origin.next_sequence() - 1, now) {
             self.reloading = Some(network.now);
             self.load(PLAYLIST, SHORT, network);
         }
@@ -241,11 +281,6 @@ impl Viewer {
     fn load(&self, id: FetchId, length: u64, network: &mut Network) {
         let now = network.now;
         network.lines().request(self.id, id, vec![(length, Lines::loaded(self.id, id))], now);
-    }
-
-    fn play(&mut self, number: u64, network: &Network, figures: &mut Figures) {
-        self.screen.on_loaded(network.now);
-        figures.played_bytes += network.origin.length(number);
     }
 
     /// Ends the visit, and counts what the viewer has seen.

@@ -1,13 +1,14 @@
-/** Applies what the orchestrator sends: the welcome of a new session, and assignments. */
+/** Applies what changes the peer's tracks: session openings, assignments, and the player's choice. */
 import { PARTS_INDEX } from "../media/limits.js";
 import type { TrustedKeys } from "../media/statement.js";
+import { setBypass } from "./bypass.js";
 import { cancelFetch } from "./fetching.js";
 import { MAX_STRIPES } from "./frame.js";
-import { Playout } from "./playout.js";
+import { withdraw } from "./ranges.js";
 import { sendUnsubscribe } from "./reflex.js";
 import { childName, type RelayEngine } from "./relay_engine.js";
 import { unite } from "./repair.js";
-import { keepStatementsOf, startAt, takeSpare } from "./statements.js";
+import { clearSpare, keepStatementsOf, startAt, takeSpare } from "./statements.js";
 import { Stripe, Track, type Assigned } from "./track.js";
 import {
   compareGenerations,
@@ -34,14 +35,10 @@ export function onWelcome(e: RelayEngine, incarnation: bigint, keys: TrustedKeys
 }
 
 function forgetMedia(e: RelayEngine): void {
-  const assigned = e.tracks.map((track) => ({
-    name: track.name,
-    stripes: track.stripes.map((stripe) => stripe.assigned),
-  }));
   for (const track of [...e.tracks]) dropTrack(e, track);
   e.master = undefined;
-  e.spare = [];
-  for (const { name, stripes } of assigned) addTrack(e, name, stripes);
+  clearSpare(e);
+  takeTracks(e);
 }
 
 export function onAssignment(e: RelayEngine, assignment: Assignment): void {
@@ -66,7 +63,22 @@ function adopt(e: RelayEngine, assignment: Assignment): void {
       .filter((child) => !child.standby)
       .map((child) => [childName(child.track, child.stripe, child.peer), child.peer]),
   );
-  const wanted = byTrack(assignment.tracks);
+  [e.assigned, e.left] = [assignment.tracks, []];
+  takeTracks(e);
+}
+
+/** Stops the tracks that the player has left, without waiting for the next assignment. */
+export function onTracksWanted(e: RelayEngine, tracks: readonly string[]): void {
+  e.left = [...e.left, ...e.wanted].filter((name) => !tracks.includes(name));
+  e.wanted = tracks;
+  e.commands.push({ type: "report_tracks_wanted", tracks });
+  takeTracks(e);
+  e.dirty = true;
+}
+
+function takeTracks(e: RelayEngine): void {
+  const wanted = byTrack(e.assigned);
+  for (const name of e.left.flatMap((it) => [it, `${it}-parts`])) wanted.delete(name);
   for (const track of [...e.tracks]) if (!wanted.has(track.name)) dropTrack(e, track);
   for (const [name, stripes] of [...wanted].sort(([a], [b]) => (a < b ? -1 : 1))) {
     const track = e.tracks.find((known) => known.name === name);
@@ -76,8 +88,8 @@ function adopt(e: RelayEngine, assignment: Assignment): void {
   for (const { name, stripes } of e.tracks)
     for (const [number, stripe] of stripes.entries()) {
       const forwarded = stripe.forwards;
-      stripe.children = assignment.children.filter(
-        (child) => !child.standby && child.track === name && child.stripe === number,
+      stripe.children = [...e.activeChildren].filter(
+        ([key, peer]) => key === childName(name, number, peer),
       ).length;
       stripe.needsRenewal ||= forwarded !== stripe.forwards && stripe.subscribed.size > 0;
     }
@@ -122,11 +134,13 @@ function addTrack(e: RelayEngine, name: string, stripes: readonly Assigned[]): v
 }
 
 function dropTrack(e: RelayEngine, track: Track): void {
+  if (track.bypass) setBypass(e, track, false);
+  for (const object of e.ring.ofTrack(track.index ?? -1))
+    if (object.status === "wanted") withdraw(e, track, object);
   e.tracks = e.tracks.filter((known) => known !== track);
   keepStatementsOf(e, track);
   // The track's statements are dropped. If it is assigned again, they must not be skipped as known.
   e.verified.clear();
-  if (track.bypass) e.publish({ type: "bypass", track: track.name, active: false });
   const { index } = track;
   if (index === undefined) return;
   for (const [number, stripe] of track.stripes.entries())
@@ -138,7 +152,7 @@ function dropTrack(e: RelayEngine, track: Track): void {
   // Without the parts, the player gets the whole segments.
   const whole = e.trackOf(index - PARTS_INDEX);
   if (!whole) return;
-  whole.playout = new Playout();
+  whole.playout.stop();
   if (whole.newest) startAt(e, whole, whole.newest);
 }
 

@@ -7,7 +7,6 @@ import type { CdnLease } from "./types.js";
 
 export interface Fetch {
   readonly object: ObjectKey;
-  purpose: "verified" | "unsigned";
   readonly body: Body;
   readonly ranged: boolean;
   /** When the last update arrived, or undefined until the request is sent. */

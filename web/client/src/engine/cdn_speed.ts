@@ -37,8 +37,12 @@ export class CdnSpeed {
   onBytes(length: number, now: number): void {
     const pause = now - this.#measuredAt;
     this.#measuredAt = now;
-    if (pause >= SILENT_AFTER) return;
-    const total = this.#time + pause;
+    if (pause < SILENT_AFTER) this.onTransfer(length, pause);
+  }
+
+  /** Records bytes that took so long. */
+  onTransfer(length: number, time: number): void {
+    const total = this.#time + time;
     this.#bytes = Math.floor(((this.#bytes + length) * MEMORY) / Math.max(total, MEMORY));
     this.#time = Math.min(total, MEMORY);
     this.#hasRecovered = false;

@@ -8,11 +8,13 @@ import { Body } from "./cdn.js";
 import { hasLiveLink } from "./links.js";
 import { SILENT_AFTER } from "./liveness.js";
 import { comesInParts } from "./parts.js";
+import { isNeeded } from "./player.js";
 import { returnToParents } from "./ranges.js";
 import { accept, FROM_CDN } from "./receive.js";
 import type { RelayEngine } from "./relay_engine.js";
+import { giveUp } from "./repair.js";
 import { takeTurn } from "./schedule.js";
-import { unsignedAt, type Track, type Unsigned } from "./track.js";
+import type { Track } from "./track.js";
 import type { FetchUpdate } from "./types.js";
 
 const MAX_FETCHES = 6;
@@ -22,6 +24,7 @@ const MAX_FETCHES = 6;
  */
 const MAX_FETCHES_FOR_CHILDREN = 2;
 const FETCH_SILENCE = 3_000;
+const MISMATCHES_LAST = 60_000;
 const RETRY = { first: 200, most: 2_000 };
 
 /** Whether there may be another request for an object of this track. */
@@ -39,13 +42,7 @@ export function fetchChunks(e: RelayEngine, key: ObjectKey, first: number, count
   const all = first === 0 && count >= chunkCount(descriptor);
   const range = all ? descriptor.byteRange : resourceRange(descriptor, first, count);
   const body = Body.run(descriptor, first, count);
-  object.beginReading(fetch(e, key, descriptor.uri, range, "verified", body), first, count);
-}
-
-function fetchUnsigned(e: RelayEngine, key: ObjectKey, unsigned: Unsigned): void {
-  const { uri, byteRange } = unsigned;
-  unsigned.chunks = [];
-  unsigned.fetch = fetch(e, key, uri, byteRange, "unsigned", Body.whole(key.kind, byteRange));
+  object.beginReading(fetch(e, key, descriptor.uri, range, body), first, count);
 }
 
 function fetch(
@@ -53,12 +50,11 @@ function fetch(
   object: ObjectKey,
   uri: string,
   range: ByteRange | undefined,
-  purpose: "verified" | "unsigned",
   body: Body,
 ): number {
   e.nextFetch += 1;
   const id = e.nextFetch;
-  e.fetches.set(id, { object, purpose, body, ranged: range !== undefined });
+  e.fetches.set(id, { object, body, ranged: range !== undefined });
   e.counters.cdnRequests += 1;
   e.commands.push({ type: "fetch", id, object, uri, range });
   return id;
@@ -75,7 +71,7 @@ export function onAnnounce(
   range: ByteRange | undefined,
 ): void {
   const track = e.trackOf(key.track);
-  if (!track) return;
+  if (!track || !isNeeded(e, track, key) || e.now < track.mismatchesUntil) return;
   const known = e.ring.get(key) ?? track.unsigned.get(key);
   const behind = track.start !== undefined && compareKeys(key, track.start) < 0;
   // Only a peer that reads all stripes from the CDN does this. The chunks of a single stripe cannot
@@ -86,10 +82,8 @@ export function onAnnounce(
     (it) => !it.forwards && (it.previousRoot || it.decision.interim),
   );
   if ((mayWait && !track.isInParts) || !takeTurn(e, track, key)) return;
-  const unsigned = unsignedAt(uri, range);
-  track.unsigned.set(key, unsigned);
-  fetchUnsigned(e, key, unsigned);
-  boundUnsigned(e, track);
+  const id = fetch(e, key, uri, range, Body.whole(key.kind, range));
+  track.unsigned.set(key, { chunks: [], fetch: id });
 }
 
 export function onFetch(e: RelayEngine, id: number, update: FetchUpdate): void {
@@ -122,7 +116,7 @@ function onStarted(e: RelayEngine, id: number, partial: boolean): void {
   const found = e.fetches.get(id);
   if (!found) return;
   if (found.ranged) e.ignoresRanges = !partial;
-  if (partial || found.purpose === "unsigned") return;
+  if (partial) return;
   for (const other of e.ring.get(found.object)?.readsAll(id) ?? []) cancelFetch(e, other);
 }
 
@@ -149,12 +143,10 @@ function takeChunks(e: RelayEngine, id: number, chunks: readonly IndexedChunk[])
     const found = e.fetches.get(id);
     const track = found && e.trackOf(found.object.track);
     if (!track) return;
-    if (found.purpose === "verified") {
-      verifyFetched(e, track, found.object, index, bytes);
-    } else {
-      track.unsigned.get(found.object)?.chunks.push(bytes);
-      boundUnsigned(e, track);
-    }
+    const unsigned = track.unsigned.get(found.object);
+    if (unsigned) unsigned.chunks.push(bytes);
+    else verifyFetched(e, track, found.object, index, bytes);
+    tendUnsigned(e, track);
   }
 }
 
@@ -166,11 +158,15 @@ function verifyFetched(
   bytes: Uint8Array,
 ): void {
   const object = e.ring.get(key);
-  if (!object) return;
+  if (!object || object.status === "lost") return;
   if (object.chunk(index)) e.counters.duplicateBytes += bytes.length;
   else if (chunkFault(object.descriptor, index, bytes) === undefined)
     accept(e, track, key, index, bytes, FROM_CDN);
-  else onMismatch(e, track, key, undefined);
+  else {
+    e.counters.originMismatches += 1;
+    track.mismatchesUntil = e.now + MISMATCHES_LAST;
+    giveUp(e, object, "lost");
+  }
 }
 
 function onEnd(e: RelayEngine, id: number): void {
@@ -181,18 +177,14 @@ function onEnd(e: RelayEngine, id: number): void {
     onFailed(e, id);
     return;
   }
-  const { object: key, purpose } = found;
+  const key = found.object;
   takeChunks(e, id, last);
   const track = e.trackOf(key.track);
   if (!track || !e.fetches.delete(id)) return;
   e.dirty = true;
-  if (purpose === "verified") {
-    e.ring.get(key)?.endReading(id);
-    return;
-  }
+  e.ring.get(key)?.endReading(id);
   const unsigned = track.unsigned.get(key);
-  if (unsigned) [unsigned.fetch, unsigned.whole] = [undefined, true];
-  playUnsigned(e, track, key);
+  if (unsigned) unsigned.fetch = undefined;
 }
 
 function onFailed(e: RelayEngine, id: number): void {
@@ -207,11 +199,7 @@ function onFailed(e: RelayEngine, id: number): void {
     object.retryAt = e.now + pause(object.failedFetches);
   }
   returnToParents(e, found.object);
-  const unsigned = e.trackOf(found.object.track)?.unsigned.get(found.object);
-  if (unsigned?.fetch !== id) return;
-  unsigned.fetch = undefined;
-  unsigned.failures += 1;
-  unsigned.retryAt = e.now + pause(unsigned.failures);
+  e.trackOf(found.object.track)?.unsigned.delete(found.object);
 }
 
 /** Cancels a request, unless its whole body has arrived and only the end event is missing. */
@@ -222,71 +210,21 @@ export function cancelFetch(e: RelayEngine, id: number): void {
   e.commands.push({ type: "cancel_fetch", id });
 }
 
-/**
- * Handles an object whose bytes at the CDN differ from those that were signed. It is read again,
- * because the origin may still have been writing it. If the bytes differ again, they are published
- * for playing, but never relayed.
- */
-export function onMismatch(
-  e: RelayEngine,
-  track: Track,
-  key: ObjectKey,
-  body: Unsigned["chunks"] | undefined,
-): void {
-  const object = e.ring.get(key);
-  if (!object) return;
-  for (const id of object.takeReadings())
-    if (e.fetches.delete(id)) e.commands.push({ type: "cancel_fetch", id });
-  e.dirty = true;
-  if (!object.isReadAgain) {
-    object.isReadAgain = true;
-    object.failedFetches += 1;
-    object.retryAt = e.now + pause(object.failedFetches);
-    returnToParents(e, key);
-    return;
-  }
-  e.counters.originMismatches += 1;
-  e.ring.lose(key);
-  if (object.publishedUnverified || e.partsOf(key.track)) return;
-  const unsigned = unsignedAt(object.descriptor.uri, object.descriptor.byteRange);
-  unsigned.mismatched = true;
-  unsigned.whole = body !== undefined;
-  unsigned.chunks = body ?? [];
-  track.unsigned.set(key, unsigned);
-  playUnsigned(e, track, key);
-}
-
-function playUnsigned(e: RelayEngine, track: Track, key: ObjectKey): void {
-  const unsigned = track.unsigned.get(key);
-  if (!unsigned?.whole || unsigned.published || !unsigned.mismatched) return;
-  unsigned.published = true;
-  track.unsigned.delete(key);
-  track.playout.makeAvailable(key, e.now);
-  e.publish({ type: "unverified", object: key, body: unsigned.chunks });
-}
-
 /** Verifies bytes that were read before the object was signed, and stores them if they match. */
 export function absorbUnsigned(e: RelayEngine, track: Track, key: ObjectKey): void {
   const unsigned = track.unsigned.get(key);
   const object = e.ring.get(key);
   if (!unsigned || !object) return;
   track.unsigned.delete(key);
-  object.publishedUnverified = unsigned.published;
-  if (unsigned.fetch !== undefined) object.beginReading(unsigned.fetch, 0, object.chunkCount);
-  const agrees = unsigned.chunks.every(
-    (bytes, index) => chunkFault(object.descriptor, index, bytes) === undefined,
-  );
-  if (!agrees || (unsigned.whole && unsigned.chunks.length !== object.chunkCount)) {
-    onMismatch(e, track, key, unsigned.whole ? unsigned.chunks : undefined);
-    return;
+  const { chunks, fetch: id } = unsigned;
+  const { length } = object.descriptor;
+  if (id !== undefined) {
+    object.beginReading(id, 0, object.chunkCount);
+    e.fetches.get(id)?.body.limit(length);
   }
-  const found = unsigned.fetch === undefined ? undefined : e.fetches.get(unsigned.fetch);
-  if (found) {
-    found.purpose = "verified";
-    found.body.limit(object.descriptor.length);
-  }
-  for (const [index, bytes] of unsigned.chunks.entries())
-    accept(e, track, key, index, bytes, FROM_CDN);
+  // The origin may still have been writing the object, so a short last chunk is read again.
+  if (id === undefined && lengthOf(chunks) < length) chunks.pop();
+  for (const [index, bytes] of chunks.entries()) verifyFetched(e, track, key, index, bytes);
 }
 
 /** Whether an answer of the CDN is arriving. */
@@ -304,8 +242,7 @@ export function renewFetches(e: RelayEngine, silence: number): void {
     e.dirty = true;
     e.ring.get(object)?.endReading(id);
     returnToParents(e, object);
-    const unsigned = e.trackOf(object.track)?.unsigned.get(object);
-    if (unsigned) unsigned.fetch = undefined;
+    e.trackOf(object.track)?.unsigned.delete(object);
   }
 }
 
@@ -325,40 +262,20 @@ export function tendFetches(e: RelayEngine): void {
   for (const track of e.tracks) tendUnsigned(e, track);
 }
 
+/** Drops the oldest unsigned object if it will not be signed any more, or if they exceed their limit. */
 function tendUnsigned(e: RelayEngine, track: Track): void {
-  for (const [key, unsigned] of track.unsigned.entries()) {
-    const due = !unsigned.whole && unsigned.fetch === undefined && e.now >= unsigned.retryAt;
-    if (
-      due &&
-      (track.isRoot || unsigned.mismatched) &&
-      canFetch(e, key.track) &&
-      takeTurn(e, track, key)
-    )
-      fetchUnsigned(e, key, unsigned);
-  }
-  // Drop objects that were never signed and are more than eight segments behind the newest.
-  const { newest } = track;
-  if (!newest) return;
-  for (const [key] of track.unsigned.entries()) {
-    const isBehind = key.epoch === newest.epoch && key.sequence + 8n < newest.sequence;
-    if (key.epoch < newest.epoch || isBehind) dropUnsigned(e, track, key);
-  }
-}
-
-function boundUnsigned(e: RelayEngine, track: Track): void {
   const entries = track.unsigned.entries();
-  const bytes = entries
-    .flatMap(([, unsigned]) => unsigned.chunks)
-    .reduce((sum, chunk) => sum + chunk.length, 0);
-  const oldest = entries[0]?.[0];
-  if (bytes > e.config.prefetchBytes && oldest) dropUnsigned(e, track, oldest);
+  if (!entries[0]) return;
+  const [key, { fetch: id }] = entries[0];
+  const { epoch, sequence } = track.newest ?? key;
+  const isOld = key.epoch < epoch || (key.epoch === epoch && key.sequence + 8n < sequence);
+  if (!isOld && lengthOf(entries.flatMap(([, it]) => it.chunks)) <= e.config.prefetchBytes) return;
+  track.unsigned.delete(key);
+  if (id !== undefined) cancelFetch(e, id);
 }
 
-function dropUnsigned(e: RelayEngine, track: Track, key: ObjectKey): void {
-  const id = track.unsigned.get(key)?.fetch;
-  track.unsigned.delete(key);
-  if (id !== undefined && e.fetches.delete(id)) e.commands.push({ type: "cancel_fetch", id });
-}
+const lengthOf = (chunks: readonly Uint8Array[]): number =>
+  chunks.reduce((sum, chunk) => sum + chunk.length, 0);
 
 function pause(failures: number): number {
   return Math.min(RETRY.first * 2 ** Math.min(Math.max(0, failures - 1), 8), RETRY.most);

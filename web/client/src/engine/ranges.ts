@@ -1,7 +1,7 @@
 /** Selects which byte ranges of a signed object to read from the CDN, and checks the CDN lease. */
 import { CHUNK_SIZE } from "../media/limits.js";
 import { behind, compareKeys, type ObjectKey } from "../media/object.js";
-import { chunkCount, chunkLength } from "../media/statement.js";
+import { chunkLength } from "../media/statement.js";
 import { cancelFetch, canFetch, fetchChunks } from "./fetching.js";
 import { send } from "./links.js";
 import { subscribeAnew } from "./reflex.js";
@@ -29,18 +29,18 @@ export function takeFromCdn(
     const beyond = beyondAssignment(e, track, key, first, count);
     if (!canFetch(e, key.track) || !mayTake(e, track, beyond)) return;
     fetchChunks(e, key, first, count);
-    if (e.ignoresRanges) withdraw(e, track, object, 0, chunkCount(object.descriptor));
+    if (e.ignoresRanges) withdraw(e, track, object);
     else withdraw(e, track, object, first, count);
   }
 }
 
 /** Tells the peers that would send a run of chunks to omit it, unless the CDN has failed before. */
-function withdraw(
+export function withdraw(
   e: RelayEngine,
   track: Track,
   object: RingObject,
-  first: number,
-  count: number,
+  first = 0,
+  count = object.chunkCount,
 ): void {
   if (object.failedFetches > 0) return;
   const peers = new Set<string>();

@@ -212,7 +212,7 @@ export function accept(
     stripe.cdnFlowed = true;
     e.dirty = true;
   }
-  if (!object.isSilent) e.publish({ type: "chunk", object: key, index, bytes });
+  if (object.listed) e.publish({ type: "chunk", object: key, index, bytes });
   cancelElsewhere(e, track, key, index, via);
   if (share.missing === 0) completeShare(e, track, number, key);
   if (complete) completeObject(e, track, key);
@@ -261,10 +261,8 @@ export function completeObject(e: RelayEngine, track: Track, key: ObjectKey): vo
     for (const stripe of track.stripes) stripe.cdnFlowed ||= stripe.rootSince !== undefined;
   e.counters.objectsCompleted += 1;
   for (const id of object.takeReadings()) cancelFetch(e, id);
-  if (!object.isSilent)
-    e.publish({ type: "complete", object: key, at: e.now, from: object.from() });
+  if (object.listed) e.publish({ type: "complete", object: key, at: e.now, from: object.from() });
   if (track.newest && sameKey(track.newest, key) && timeLeft(e, track, key) > track.reserve / 2)
     e.cdnSpeed.onRecovery();
-  if (isPlayed(key)) track.playout.makeAvailable(key, e.now);
   e.dirty = true;
 }

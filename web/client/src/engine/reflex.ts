@@ -4,6 +4,7 @@ import type { Cursor } from "./frame.js";
 import { send } from "./links.js";
 import type { RelayEngine } from "./relay_engine.js";
 import { isStarting } from "./schedule.js";
+import { clearSpare } from "./statements.js";
 import type { Stripe, Subscribed, SentUpstream, Track } from "./track.js";
 import { inOrder, peerOf, type Source } from "./types.js";
 import { decide, type Candidate, type Condition, type Facts } from "./upstream.js";
@@ -24,6 +25,9 @@ export function reflect(e: RelayEngine, track: Track): void {
 function reflectStripe(e: RelayEngine, track: Track, number: number): void {
   const stripe = track.stripe(number);
   for (const [peer, until] of [...stripe.refused]) if (e.now >= until) stripe.refused.delete(peer);
+  // A root whose player fetches by itself reads nothing until it has a child, so it must count as fed.
+  if (e.hasPlayer && !track.isServed && track.start)
+    stripe.cdnFlowed ||= stripe.rootSince !== undefined;
   const decision = decide(factsOf(e, track, number));
   stripe.decision = decision;
   if (!decision.keepPrevious) stripe.previous = undefined;
@@ -247,6 +251,6 @@ export function tendFeed(e: RelayEngine): void {
     e.incarnation !== undefined && (isCatchingUp || e.tracks.length === 0 || e.tracks.some(needs));
   if (wanted === e.feed.wanted) return;
   Object.assign(e.feed, { wanted, open: false, caughtUp: false });
-  if (!wanted) e.spare = [];
+  if (!wanted) clearSpare(e);
   e.commands.push({ type: wanted ? "open_feed" : "close_feed" });
 }

@@ -16,7 +16,7 @@
 import { PARTS_INDEX } from "../media/limits.js";
 import type { ObjectKey } from "../media/object.js";
 import type { SignedStatement, TrustedKeys } from "../media/statement.js";
-import { onAssignment, onWelcome } from "./assignment.js";
+import { onAssignment, onTracksWanted, onWelcome } from "./assignment.js";
 import { tendBypass } from "./bypass.js";
 import { Lease, type Fetch } from "./cdn.js";
 import { CdnSpeed } from "./cdn_speed.js";
@@ -34,13 +34,14 @@ import {
 } from "./links.js";
 import { Overload } from "./overload.js";
 import type { TokenBucket } from "./pacer.js";
+import { onPlayerFetches, onPlayerWants, play } from "./player.js";
 import { onFrame } from "./receive.js";
 import { reflect, tendFeed } from "./reflex.js";
 import { reportSources } from "./reports.js";
 import { Ring } from "./ring.js";
 import { scheduleChunks } from "./schedule.js";
 import { updateNeededUpload, pump } from "./serving.js";
-import { onFeed, onPlayerWants } from "./statements.js";
+import { onFeed } from "./statements.js";
 import type { Track } from "./track.js";
 import { Uplink } from "./uplink.js";
 import {
@@ -52,6 +53,7 @@ import {
   type Generation,
   type HeldEdge,
   type Publication,
+  type TrackAssignment,
 } from "./types.js";
 
 const BUSY_TICK = 50;
@@ -87,7 +89,14 @@ export class RelayEngine {
   /** The latest verified statements: hashes of their bytes, and the objects that they describe. */
   readonly verified = new Map<string, ObjectKey | undefined>();
   /** Statements about tracks that are not assigned to this peer, in case they will be. */
-  spare: SignedStatement[] = [];
+  spare = new Ring(0);
+  readonly spareHeaders = new Map<number, SignedStatement>();
+
+  hasPlayer = false;
+  /** The tracks that the player reads, and those that it has left since the last assignment. */
+  wanted: readonly string[] = [];
+  left: readonly string[] = [];
+  assigned: readonly TrackAssignment[] = [];
 
   tracks: Track[] = [];
   readonly ring: Ring;
@@ -178,11 +187,18 @@ export class RelayEngine {
         onPlayerWants(this, event.object, event.within);
         break;
       case "tracks_wanted":
-        this.commands.push({ type: "report_tracks_wanted", tracks: event.tracks });
+        onTracksWanted(this, event.tracks);
         break;
       case "player":
+        this.hasPlayer = event.isPresent;
+        break;
       case "player_fetches":
+        onPlayerFetches(this, event.object);
+        break;
       case "player_measured":
+        this.cdnSpeed.onHead(event.latency, true, this.now);
+        this.cdnSpeed.onTransfer(event.length, event.transfer);
+        break;
       case "timeout":
         break;
     }
@@ -195,6 +211,7 @@ export class RelayEngine {
 
   #tick(): void {
     this.dirty = false;
+    for (const track of this.tracks) play(this, track);
     if (this.config.role !== "relay") this.#tendOverload();
     if (Math.floor(this.now / 1_000) > Math.floor(this.#lastTick / 1_000)) updateNeededUpload(this);
     this.#lastTick = this.now;
@@ -202,7 +219,6 @@ export class RelayEngine {
     tendLinks(this);
     syncLinks(this);
     for (const track of this.tracks) {
-      track.playout.advance(this.now);
       reflect(this, track);
       tendBypass(this, track);
     }
@@ -220,7 +236,7 @@ export class RelayEngine {
     const late = this.links.size === 0 ? 0 : Math.max(0, now - this.nextTick);
     overload.onTick(late, now - this.#lastTick, now);
     const isLow = (one: Track): boolean =>
-      one.treeFlowed && one.playout.buffer(now) < one.margin * 2;
+      one.treeFlowed && !one.bypass && one.playout.buffer(now) < one.margin * 2;
     if (this.links.size === 0 || !this.tracks.some(isLow)) return;
     // Alone, a viewer would take a shared line away from its neighbours in the LAN.
     if (overload.isBusy || ![...this.links.keys()].some((peer) => isInLan(this, peer)))
@@ -250,8 +266,8 @@ export class RelayEngine {
   }
 
   #makeRoom(): void {
-    const target = Math.max(0, ...this.tracks.map((track) => track.target));
-    const evicted = this.ring.evict(Math.max(0, this.now - target * 4));
+    const kept = Math.max(0, ...this.tracks.map((track) => track.target * 4 + track.playout.lag));
+    const evicted = this.ring.evict(Math.max(0, this.now - kept));
     for (const { index } of this.tracks)
       if (index !== undefined) evicted.push(...this.ring.prune(index));
     for (const object of evicted) this.publish({ type: "evicted", object });
@@ -311,12 +327,11 @@ export class RelayEngine {
   /** Returns the modelled state of the player. Each value is that of the worst track. */
   playout(now: number): { buffer: number; latency: number; stalls: number; stalledMs: number } {
     const players = this.played.map((track) => track.playout);
-    const stalls = players.map((playout) => playout.stalls(now));
     return {
       buffer: players.length ? Math.min(...players.map((playout) => playout.buffer(now))) : 0,
       latency: Math.max(0, ...players.map((playout) => playout.latency(now))),
-      stalls: Math.max(0, ...stalls.map(({ count }) => count)),
-      stalledMs: Math.max(0, ...stalls.map(({ ms }) => ms)),
+      stalls: Math.max(0, ...players.map(({ stalls }) => stalls)),
+      stalledMs: Math.max(0, ...players.map(({ stalledMs }) => stalledMs)),
     };
   }
 }

@@ -6,6 +6,7 @@ import { compareKeys, isPlayed, sameKey, type ObjectKey } from "../media/object.
 import { MAX_RANGES, type ChunkRun } from "./frame.js";
 import { send } from "./links.js";
 import { SILENT_AFTER } from "./liveness.js";
+import { isNeeded } from "./player.js";
 import { stopReading } from "./ranges.js";
 import { subscribeAnew } from "./reflex.js";
 import type { RelayEngine } from "./relay_engine.js";
@@ -16,7 +17,7 @@ import { peerOf } from "./types.js";
 
 const CHUNKS_UNDER_WAY = 3;
 const UNLISTED_AFTER = 8;
-const MAX_FAILURES = 5;
+export const MAX_FAILURES = 5;
 
 /** Returns the peer to ask now for a stripe's missing chunks: the standby, or another parent. */
 export function helperOf(
@@ -218,20 +219,17 @@ export function isHopeless(e: RelayEngine, track: Track, object: RingObject): bo
   const hasFailed =
     (object.failedFetches >= MAX_FAILURES || (isOld && isPlayed(key))) && !object.isBeingRead;
   const isSkipped = isPlayed(key) && compareKeys(track.asked ?? key, key) > 0 && !object.isAskedFor;
+  // A child that arrives later must not make a root fetch all that its player has left out.
+  if (!isNeeded(e, track, key) && (isOld || track.isRoot))
+    return e.now > object.arrived + track.holdBack;
   const isGone = hasFailed && !listed && timeLeft(e, track, key) === 0;
   return !waits && (isGone || (isSkipped && e.now > object.arrived + track.holdBack));
 }
 
-/** Stops receiving an object. One that the player has only skipped can be requested again. */
-export function giveUp(e: RelayEngine, track: Track, object: RingObject): void {
-  const { key } = object;
-  const isSkipped = compareKeys(track.asked ?? key, key) > 0 && object.failedFetches < MAX_FAILURES;
-  if (isSkipped) {
-    e.ring.evictOne(object);
-    track.playout.skip(key, e.now);
-  } else e.ring.lose(key);
-  stopReading(e, key);
-  e.counters.objectsMissed += 1;
-  track.playout.makeAvailable(key, e.now);
-  e.publish({ type: isSkipped ? "evicted" : "lost", object: key });
+/** Stops receiving an object. An absent one can be requested again. */
+export function giveUp(e: RelayEngine, object: RingObject, status: "absent" | "lost"): void {
+  e.ring.release(object, status);
+  stopReading(e, object.key);
+  e.dirty = true;
+  e.publish({ type: status === "lost" ? "lost" : "evicted", object: object.key });
 }

@@ -14,7 +14,7 @@ const MAX_OBJECTS_PER_TRACK = 1_024;
  * that the segment is complete.
  */
 const OBJECTS_OF_A_SEGMENT = 5;
-/** How many segments before the start are listed, for players that want to begin earlier. */
+/** The number of segments before the start with which a player may begin. */
 const LISTED_BEFORE = 2;
 
 export class Ring {
@@ -83,14 +83,6 @@ export class Ring {
     return true;
   }
 
-  lose(key: ObjectKey): void {
-    const object = this.#objects.get(key);
-    if (!object) return;
-    object.status = "lost";
-    this.#wanted.delete(key);
-    this.#dropChunks(object);
-  }
-
   store(key: ObjectKey, index: number, bytes: Uint8Array): boolean {
     const object = this.#objects.get(key);
     if (object?.status !== "wanted" || !object.put(index, bytes)) return false;
@@ -100,11 +92,6 @@ export class Ring {
       this.#wanted.delete(key);
     }
     return true;
-  }
-
-  #dropChunks(object: RingObject): void {
-    this.bytes -= object.bytes;
-    object.dropChunks();
   }
 
   /**
@@ -121,17 +108,18 @@ export class Ring {
         if (!oldest || object.arrived < oldest.arrived) oldest = object;
       }
       if (!oldest || (oldest.arrived >= keepSince && this.bytes <= this.limit * 2)) break;
-      this.evictOne(oldest);
+      this.release(oldest, "absent");
       evicted.push(oldest.key);
     }
     return evicted;
   }
 
-  /** Drops an object's chunks. It is received again only on request. */
-  evictOne(object: RingObject): void {
-    this.#dropChunks(object);
+  /** Drops an object's chunks. If it becomes absent rather than lost, it can be requested again. */
+  release(object: RingObject, status: "absent" | "lost"): void {
+    this.bytes -= object.bytes;
+    object.dropChunks();
     this.#wanted.delete(object.key);
-    object.status = "absent";
+    object.status = status;
     object.playerWaits = undefined;
   }
 
@@ -139,9 +127,9 @@ export class Ring {
    * Removes the oldest objects of a track if there are too many, except for init sections that
    * newer objects need. Returns the keys of the removed objects that had chunks.
    */
-  prune(track: number): ObjectKey[] {
+  prune(track: number, segments = MAX_OBJECTS_PER_TRACK): ObjectKey[] {
     const each = track < PARTS_INDEX ? 1 : OBJECTS_OF_A_SEGMENT;
-    const surplus = this.#objects.countOf(track) - MAX_OBJECTS_PER_TRACK * each;
+    const surplus = this.#objects.countOf(track) - segments * each;
     if (surplus <= 0) return [];
     // This runs in each tick. Usually the first of the newer objects needs the same init section as
     // the others, so the search for it ends at once.

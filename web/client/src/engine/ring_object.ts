@@ -35,7 +35,8 @@ export class RingObject {
   #readings: { id: number; first: number; count: number }[] = [];
   missing: number;
   status: Status = "absent";
-  publishedUnverified = false;
+  /** Where the object begins on its track's timeline, in ms. */
+  position = 0;
   /** Whether the player knows the object, so that its chunks can be published. */
   listed = false;
   playerWaits: number | undefined;
@@ -44,8 +45,6 @@ export class RingObject {
   isAskedFor = false;
   failedFetches = 0;
   retryAt = 0;
-  /** Whether the CDN has delivered other bytes than the signed ones, so that it is read once more. */
-  isReadAgain = false;
 
   constructor(
     readonly signed: SignedStatement,
@@ -83,14 +82,6 @@ export class RingObject {
       this.missing += 1;
       this.share(this.stripeOf(index)).missing += 1;
     }
-  }
-
-  /**
-   * Whether the object's bytes are not published, because the player does not know the object or
-   * has already played it unverified.
-   */
-  get isSilent(): boolean {
-    return this.publishedUnverified || !this.listed;
   }
 
   /** Whether this peer has the object or receives it. */

@@ -8,9 +8,19 @@ import type { Link } from "./link.js";
 import { hasLiveLink, isInLan } from "./links.js";
 import { OUTAGE, SILENT_AFTER } from "./liveness.js";
 import { takeFromParts } from "./parts.js";
+import { isNeeded, timeTo } from "./player.js";
 import { holdParents, stopReading, takeFromCdn } from "./ranges.js";
 import type { RelayEngine } from "./relay_engine.js";
-import { askEach, awaited, canAsk, giveUp, helperOf, isArriving, isHopeless } from "./repair.js";
+import {
+  askEach,
+  awaited,
+  canAsk,
+  giveUp,
+  helperOf,
+  isArriving,
+  isHopeless,
+  MAX_FAILURES,
+} from "./repair.js";
 import { usualLength } from "./reports.js";
 import type { RingObject } from "./ring_object.js";
 import type { Stripe, Track } from "./track.js";
@@ -50,7 +60,11 @@ export function scheduleChunks(e: RelayEngine): void {
     const object = e.ring.get(key);
     if (object?.status !== "wanted") continue;
     if (isHopeless(e, track, object)) {
-      giveUp(e, track, object);
+      const isMissed = isNeeded(e, track, key);
+      const isSkipped =
+        compareKeys(track.asked ?? key, key) > 0 && object.failedFetches < MAX_FAILURES;
+      if (isMissed) e.counters.objectsMissed += 1;
+      giveUp(e, object, isMissed && !isSkipped ? "lost" : "absent");
       continue;
     }
     transfer += transferTime(e, object);
@@ -115,8 +129,14 @@ function scheduleObject(e: RelayEngine, track: Track, object: RingObject, outloo
     const more = object.share(number).asked ? Math.min(left, 1) : left;
     outlook.backlogs[number] = (outlook.backlogs[number] ?? 0) + more;
   }
+  const reads = e.now >= object.retryAt && cdn.some(Boolean) && isNeeded(e, track, object.key);
+  // If the CDN's bytes differ again, the player would download them a second time.
+  const mayDiffer = e.hasPlayer && e.now < track.mismatchesUntil && !object.holdsAny;
+  if (reads && mayDiffer && !track.stripes.some(feedsTree)) {
+    giveUp(e, object, "lost");
+    return;
+  }
   askEach(e, track, object.key, asks);
-  const reads = e.now >= object.retryAt && cdn.some(Boolean);
   if (!reads || takeFromParts(e, track, object, cdn)) return;
   const ahead = cdn.map((count, number) => (readsAhead(e, track, number, object) ? count : 0));
   takeFromCdn(e, track, object, takeTurn(e, track, object.key) ? cdn : ahead);
@@ -286,7 +306,7 @@ function isCdnFull(e: RelayEngine, track: Track, depth: number, object: RingObje
     return false;
   const usual = { ...object.descriptor, length: usualLength(e, object) };
   const isSerious =
-    track.playout.stalls(e.now).count > 0 ||
+    track.playout.stalls > 0 ||
     object.neededAt <= e.now ||
     e.cdnSpeed.transferTime(usual, e.now, LONG_PATIENCE) > usual.durationMs;
   return (
@@ -313,10 +333,13 @@ function startsWith(e: RelayEngine, track: Track, object: RingObject): boolean {
 
 /** Whether a new peer must not subscribe yet, because what the CDN is sending needs the line. */
 export function isStarting(e: RelayEngine, track: Track): boolean {
+  // Without a start, the parent would send a segment that the player may have.
+  if (e.hasPlayer && !track.start) return e.now < track.since + SILENT_AFTER;
   const first = track.treeFlowed ? undefined : wantedOf(e, track).find(isPlayed);
   const object = first && e.ring.get(first);
   return (
     object?.failedFetches === 0 &&
+    isNeeded(e, track, object.key) &&
     startsWith(e, track, object) &&
     !track.stripes.some((_, number) => leavesToParent(e, track, number, object))
   );
@@ -324,7 +347,6 @@ export function isStarting(e: RelayEngine, track: Track): boolean {
 
 /** Returns whether an object may be read from the CDN now. It may cancel later requests for that. */
 export function takeTurn(e: RelayEngine, track: Track, key: ObjectKey): boolean {
-  if (isPlayed(key) && track.awaitsPlayer(e.now)) return false;
   const others = activeReads(e)
     .filter((one, at, all) => all.findIndex((other) => sameKey(other, one)) === at)
     .sort(compareKeys)
@@ -349,19 +371,19 @@ export function takeTurn(e: RelayEngine, track: Track, key: ObjectKey): boolean 
   return timeLeft(e, track, first) >= together + lead(e, track);
 }
 
-/** Returns how long it takes until the usual player has too little buffered for another outage. */
+/** Returns how long it takes until the player has too little buffered for another outage. */
 function timeToLowBuffer(e: RelayEngine, track: Track, key: ObjectKey): number {
-  const modelled = track.isInParts || !e.hadOutage ? undefined : track.playout.timeTo(key, e.now);
-  return (modelled ?? Infinity) - track.reserve / 4;
+  const modelled = track.isInParts || !e.hadOutage ? undefined : timeTo(e, track, key);
+  return (modelled ?? Infinity) - (track.reserve * 3) / 8;
 }
 
 /** Returns how long it takes until the player needs an object, in ms. */
 export function timeLeft(e: RelayEngine, track: Track, key: ObjectKey): number {
   const told = Math.max(0, (e.ring.get(key)?.neededAt ?? Infinity) - e.now);
-  return Math.min(track.playout.timeTo(key, e.now) ?? track.target * 2, told);
+  return Math.min(timeTo(e, track, key) ?? track.target * 2, told);
 }
 
-const wantedOf = (e: RelayEngine, { index }: Track): ObjectKey[] =>
+export const wantedOf = (e: RelayEngine, { index }: Track): ObjectKey[] =>
   index === undefined ? [] : e.ring.wantedOf(index);
 
 /** Returns how long the CDN would send an object, and what it lacks, in ms. */

@@ -1,5 +1,5 @@
 /** Handles headers and descriptors, which the feed and other peers send. */
-import { compareKeys, isPlayed, type ObjectKey } from "../media/object.js";
+import { behind, compareKeys, isPlayed, type ObjectKey } from "../media/object.js";
 import {
   decodeSigned,
   hashOf,
@@ -9,26 +9,29 @@ import {
   type Descriptor,
   type SignedStatement,
 } from "../media/statement.js";
-import { endBypass } from "./bypass.js";
+import { setBypass } from "./bypass.js";
 import { absorbUnsigned, onAnnounce } from "./fetching.js";
 import { failLink } from "./links.js";
+import { play } from "./player.js";
 import { completeObject } from "./receive.js";
 import { align } from "./reflex.js";
 import type { RelayEngine } from "./relay_engine.js";
+import { Ring } from "./ring.js";
 import type { RingObject } from "./ring_object.js";
 import { sendStatement } from "./serving.js";
 import type { Track } from "./track.js";
 import { inOrder, type FeedEvent } from "./types.js";
 
 const MAX_VERIFIED = 4_096;
-const MAX_SPARE = 1_024;
+/** The number of segments whose descriptors are kept for a track that the peer does not receive. */
+const MAX_SPARE = 64;
 
 export function onFeed(e: RelayEngine, event: FeedEvent): void {
   e.dirty = true;
   switch (event.type) {
     case "opened":
       Object.assign(e.feed, { open: true, caughtUp: false });
-      e.spare = [];
+      clearSpare(e);
       break;
     case "lost":
       Object.assign(e.feed, { open: false, caughtUp: false });
@@ -69,6 +72,7 @@ export function onStatement(e: RelayEngine, encoded: Uint8Array, from: string | 
         : undefined;
   const about = statement.type === "object" ? statement.key : undefined;
   if (index === undefined || e.trackOf(index)) remember(e, hash, about);
+  else if (from !== undefined) return;
   takeStatement(e, signed);
   hearOf(e, about, from);
 }
@@ -136,16 +140,16 @@ function takeMaster(e: RelayEngine, signed: SignedStatement): void {
 }
 
 function keepSpare(e: RelayEngine, signed: SignedStatement): void {
-  e.spare.push(signed);
-  if (e.spare.length <= MAX_SPARE) return;
-  const topics = e.spare.map(topicOf);
-  // A header or an init section is needed until another one follows without media between them.
-  const replaced = topics.findIndex((topic, place) => {
-    const isNext = (other: number, at: number) =>
-      at > place && (other === topic || other === (topic | 3));
-    return topics.find(isNext) === topic;
-  });
-  e.spare.splice(Math.max(0, replaced), 1);
+  const { statement } = signed;
+  if (statement.type === "track") e.spareHeaders.set(statement.track, signed);
+  if (statement.type !== "object") return;
+  e.spare.insert(statement, signed, 1, e.now);
+  e.spare.prune(statement.key.track, MAX_SPARE);
+}
+
+export function clearSpare(e: RelayEngine): void {
+  e.spare = new Ring(0);
+  e.spareHeaders.clear();
 }
 
 /**
@@ -155,35 +159,19 @@ function keepSpare(e: RelayEngine, signed: SignedStatement): void {
 export function keepStatementsOf(e: RelayEngine, track: Track): void {
   if (!e.feed.open) return;
   if (track.header) keepSpare(e, track.header);
-  const { newest } = track;
-  if (!newest) return;
-  const first = e.ring.firstListed({ ...newest, part: 0 });
-  const recent = e.ring
-    .ofTrack(newest.track)
-    .filter(({ key }) => key.kind !== "init" && compareKeys(key, first) >= 0);
-  const inits = new Set(
-    recent.map(({ descriptor }) => {
-      const init = initOf(descriptor);
-      return init && e.ring.get(init);
-    }),
-  );
-  for (const object of [...inits, ...recent]) if (object) keepSpare(e, object.signed);
-}
-
-/** Returns a number for the header, the init sections or the media of a statement's track. */
-function topicOf({ statement }: SignedStatement): number {
-  if (statement.type === "object")
-    return statement.key.track * 4 + (statement.key.kind === "init" ? 1 : 3);
-  return statement.type === "track" ? statement.track * 4 : -1;
+  for (const { signed } of e.ring.ofTrack(track.index ?? -1)) keepSpare(e, signed);
 }
 
 export function takeSpare(e: RelayEngine): void {
-  const { spare } = e;
   const { caughtUp } = e.feed;
   // These statements are old. No track may start before the newest of them is known.
   e.feed.caughtUp = false;
-  e.spare = [];
-  for (const signed of spare) takeStatement(e, signed);
+  for (const { index = -1 } of e.tracks) {
+    const kept = [e.spareHeaders.get(index), ...e.spare.ofTrack(index).map((it) => it.signed)];
+    e.spareHeaders.delete(index);
+    e.spare.forgetTrack(index);
+    for (const signed of kept) if (signed) takeStatement(e, signed);
+  }
   e.feed.caughtUp = caughtUp;
   if (caughtUp) for (const track of e.tracks) startAtNewest(e, track);
 }
@@ -215,16 +203,14 @@ function takeDescriptor(
   const { key } = descriptor;
   const inserted = e.ring.insert(descriptor, signed, track.stripes.length, e.now);
   if (inserted === "conflict") e.counters.conflictingStatements += 1;
-  if (inserted !== "new") return;
+  const object = e.ring.get(key);
+  if (inserted !== "new" || !object) return;
   track.log.push(signed);
-  if (isPlayed(key) && (!track.newest || compareKeys(key, track.newest) > 0)) {
-    track.newest = key;
-    endBypass(e, track, key, descriptor.durationMs);
-    track.rhythm.note(descriptor.durationMs, e.now);
-  }
+  place(e, track, object);
+  if (track.start || track.bypass) list(e, object);
   // A parent may fill a gap that the feed has left, long after the player has passed it.
   const isPast = isPlayed(key) && track.isListed(key) === false;
-  if (track.isWanted(key) && !isPast) admit(e, track, key);
+  if (track.isWanted(key) && !isPast) admit(e, track, object);
   // On a new channel the feed catches up before any object exists. The first one starts the track.
   else if (e.feed.caughtUp) startAtNewest(e, track);
   if (track.unsigned.get(key)) {
@@ -233,37 +219,41 @@ function takeDescriptor(
   }
 }
 
-/** Lists an object that the player will need, and requests it together with its init section. */
-function admit(e: RelayEngine, track: Track, key: ObjectKey): void {
-  const object = e.ring.get(key);
-  if (!object) return;
-  const { descriptor } = object;
-  list(e, object);
-  if (isPlayed(key)) {
-    track.playout.resume(track.holdBack / 2, e.now);
-    track.playout.append(key, descriptor.durationMs);
-    if (track.isInParts) track.playout.catchUp(track.holdBack, e.now);
+/** Puts a new object on its track's timeline. */
+function place(e: RelayEngine, track: Track, object: RingObject): void {
+  const { key, durationMs } = object.descriptor;
+  object.position = e.ring.after(key)?.position ?? track.playout.end;
+  if (!isPlayed(key)) return;
+  if (compareKeys(track.newest ?? key, key) > 0) {
+    object.position -= durationMs;
+    return;
   }
-  begin(e, track, key);
-  // The object may already be complete, if it was read before it was signed.
-  if (object.status !== "wanted" && isPlayed(key) && !track.unsigned.get(key))
-    track.playout.makeAvailable(key, e.now);
-  const init = initOf(descriptor);
-  if (init) begin(e, track, init);
+  track.newest = key;
+  track.rhythm.note(durationMs, e.now);
+  track.playout.append(durationMs, track.holdBack, e.now);
+  if (track.isInParts) track.playout.catchUp(object.position, track.holdBack, e.now);
+  if (track.bypass && track.playout.position(e.now) !== undefined) setBypass(e, track, false);
+  if (track.bypass) [track.start, track.resumesAt] = [behind(key), e.now + durationMs / 2];
 }
 
-function begin(e: RelayEngine, track: Track, key: ObjectKey): void {
+/** Starts to receive an object. A player asks for the init section if it lacks it. */
+function admit(e: RelayEngine, track: Track, { key, descriptor }: RingObject): void {
+  begin(e, track, key);
+  const init = initOf(descriptor);
+  if (init && !e.hasPlayer) begin(e, track, init);
+}
+
+export function begin(e: RelayEngine, track: Track, key: ObjectKey): void {
   if (e.ring.want(key) && e.ring.get(key)?.status === "complete") completeObject(e, track, key);
 }
 
 export function startAtNewest(e: RelayEngine, track: Track): void {
   const { newest } = track;
   if (!newest || track.start) return;
-  // Start at the first part of a segment: a part in the middle is of no use on its own.
-  const start = { ...newest, part: 0 };
+  // A player may have the newest object. Without one, a part in the middle of a segment is of no use.
+  const start = e.hasPlayer ? behind(newest) : { ...newest, part: 0 };
   startAt(e, track, start);
-  const hasEarlier = e.ring.firstListed(start).sequence + 1n < start.sequence;
-  if (hasEarlier && e.counters.objectsCompleted === 0) track.offeredAt = e.now;
+  if (e.hasPlayer) return;
   const object = e.ring.get(newest);
   const init = object && initOf(object.descriptor);
   const first = e.ring
@@ -276,16 +266,12 @@ export function startAtNewest(e: RelayEngine, track: Track): void {
 
 export function startAt(e: RelayEngine, track: Track, start: ObjectKey): void {
   track.start = start;
-  const segments = e.ring.ofTrack(start.track).filter((object) => object.key.kind !== "init");
-  const first = e.ring.firstListed(start);
-  for (const object of segments.filter(({ key }) => compareKeys(key, first) >= 0)) {
-    const init = initOf(object.descriptor);
-    const held = init && e.ring.get(init);
-    if (held) list(e, held);
-    if (compareKeys(object.key, start) >= 0) admit(e, track, object.key);
-    else list(e, object);
+  for (const object of e.ring.ofTrack(start.track)) {
+    list(e, object);
+    if (track.isWanted(object.key)) admit(e, track, object);
   }
   track.playout.start(track.holdBack, e.now);
+  play(e, track);
   align(e, track);
 }
 
@@ -294,57 +280,13 @@ export function startAt(e: RelayEngine, track: Track, start: ObjectKey): void {
  * if the player gets the object in parts.
  */
 function list(e: RelayEngine, object: RingObject): void {
-  if (e.partsOf(object.key.track)) return;
-  const isNew = !object.listed;
+  if (e.partsOf(object.key.track) || object.listed) return;
   object.listed = true;
   e.publish({ type: "listed", descriptor: object.descriptor });
-  if (!isNew || object.isSilent) return;
   for (let index = 0; index < object.chunkCount; index++) {
     const bytes = object.chunk(index);
     if (bytes) e.publish({ type: "chunk", object: object.key, index, bytes });
   }
   if (object.status === "complete")
     e.publish({ type: "complete", object: object.key, at: e.now, from: object.from() });
-}
-
-/**
- * Handles a request of the player for a listed object. If it is not held, it is
- * fetched, verified and published.
- */
-export function onPlayerWants(e: RelayEngine, key: ObjectKey, within = Infinity): void {
-  const track = e.trackOf(key.track);
-  if (!track) return;
-  const object = e.ring.get(key);
-  if (object) [object.isAskedFor, object.neededAt] = [true, e.now + within];
-  const init = object && initOf(object.descriptor);
-  for (const one of [init && e.ring.get(init), object, ...startWithPlayer(e, track, key)]) {
-    if (!one) continue;
-    // An object that is already being received arrives in time without further measures.
-    const absent = one.status === "absent";
-    begin(e, track, one.key);
-    if (absent) one.playerWaits ??= e.now;
-  }
-  e.dirty = true;
-}
-
-/**
- * Moves the start of a new peer back to the segment with which its player starts. Returns the
- * segments that this adds.
- */
-function startWithPlayer(e: RelayEngine, track: Track, key: ObjectKey): RingObject[] {
-  if (!isPlayed(key)) return [];
-  const { asked, start, newest } = track;
-  track.asked = key;
-  if (asked || track.treeFlowed || !start || !newest || compareKeys(key, start) >= 0) return [];
-  if (compareKeys(key, e.ring.firstListed({ ...newest, part: 0 })) < 0) return [];
-  const earlier = e.ring
-    .ofTrack(key.track)
-    .filter(
-      ({ key: one }) => isPlayed(one) && compareKeys(one, key) >= 0 && compareKeys(one, start) < 0,
-    );
-  track.start = key;
-  for (const stripe of track.stripes) stripe.needsRenewal = true;
-  for (const { descriptor } of [...earlier].reverse())
-    track.playout.startEarlier(descriptor.key, descriptor.durationMs, e.now);
-  return earlier;
 }

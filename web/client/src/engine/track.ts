@@ -1,5 +1,5 @@
 /** A track that this peer receives, and its stripes. */
-import { compareKeys, isInParts, type ByteRange, type ObjectKey } from "../media/object.js";
+import { compareKeys, isInParts, type ObjectKey } from "../media/object.js";
 import { MAX_DEPTH, PARTS_INDEX } from "../media/limits.js";
 import type { MasterHeader, SignedStatement, TrackHeader } from "../media/statement.js";
 import { KeyMap } from "./key_map.js";
@@ -158,39 +158,15 @@ export class Stripe {
   }
 }
 
-/**
- * Data of an object that was read from the CDN before it was signed, or that
- * differs from what was signed.
- */
+/** An object that a root reads from the CDN before its descriptor arrives. */
 export interface Unsigned {
-  readonly uri: string;
-  readonly byteRange: ByteRange | undefined;
-  chunks: Uint8Array[];
+  readonly chunks: Uint8Array[];
+  /** Undefined once the object is whole. */
   fetch: number | undefined;
-  whole: boolean;
-  failures: number;
-  retryAt: number;
-  mismatched: boolean;
-  published: boolean;
-}
-
-export function unsignedAt(uri: string, byteRange: ByteRange | undefined): Unsigned {
-  return {
-    uri,
-    byteRange,
-    chunks: [],
-    fetch: undefined,
-    whole: false,
-    failures: 0,
-    retryAt: 0,
-    mismatched: false,
-    published: false,
-  };
 }
 
 export class Track {
   index: number | undefined;
-  uri = "";
   stripes: Stripe[];
   /** Subscriptions from before the track's number of stripes changed. They must be ended. */
   stale: Stale[] = [];
@@ -203,11 +179,13 @@ export class Track {
   bypass = false;
   /** When the bypass ends, unless a newer descriptor arrives first. */
   resumesAt: number | undefined;
-  playout = new Playout();
+  readonly playout = new Playout();
   /** The object that the player has asked for last. */
   asked: ObjectKey | undefined;
-  /** When a new peer has listed enough segments for its player to start before the newest one. */
-  offeredAt = -Infinity;
+  /** Whether it has asked the engine for that object, rather than its CDN. */
+  isServed = false;
+  /** Until when the CDN is expected to have other bytes than the signed ones. */
+  mismatchesUntil = 0;
   /** While an object from the CDN needs the whole line: the last one that the parents hold back. */
   heldUpTo: ObjectKey | undefined;
   treeFlowed = false;
@@ -229,9 +207,8 @@ export class Track {
     this.stripes = assigned.map((one) => new Stripe(one, since));
   }
 
-  /** Whether a new peer's player may be about to say with which object it starts. */
-  awaitsPlayer(now: number): boolean {
-    return !this.asked && now < this.offeredAt + HANDOVER;
+  get forwards(): boolean {
+    return this.stripes.some((stripe) => stripe.forwards);
   }
 
   get isRoot(): boolean {
@@ -253,7 +230,6 @@ export class Track {
     const found = master.tracks.find((track) => track.name === whole);
     if (!found) return;
     this.index = whole === this.name ? found.index : found.index + PARTS_INDEX;
-    this.uri = found.uri;
   }
 
   get isInParts(): boolean {

@@ -160,14 +160,14 @@ export type Publication =
       readonly at: number;
       readonly from: Provenance;
     }
-  /** Bytes from the CDN that differ from what was signed. They are played, but never relayed. */
+  /** Not published: an object whose bytes at the CDN differ from the signed ones is `lost`. */
   | {
       readonly type: "unverified";
       readonly object: ObjectKey;
       readonly body: readonly Uint8Array[];
     }
   | { readonly type: "evicted"; readonly object: ObjectKey }
-  /** The engine has given up on an object that no source delivers any more. */
+  /** No source delivers the signed bytes of an object, so the player must ask its own CDN. */
   | { readonly type: "lost"; readonly object: ObjectKey }
   /** Whether statements of a track are missing, so that the player must read from the CDN. */
   | { readonly type: "bypass"; readonly track: string; readonly active: boolean };

@@ -18,7 +18,6 @@ import type { Consent, EspalierOptions, Statistics } from "../options.js";
 import { clientKind, isIos } from "./browser.js";
 import { Clock } from "./clock.js";
 import { Device } from "./device.js";
-import { FailedReads } from "./failed_reads.js";
 import { Feed } from "./feed.js";
 import { Fetcher } from "./fetcher.js";
 import { Links } from "./links.js";
@@ -35,7 +34,6 @@ export class EngineShell {
   /** Vue wraps only plain objects in proxies, through which private members cannot be read. */
   readonly [Symbol.toStringTag] = "EngineShell";
   readonly media: Media;
-  readonly failedReads = new FailedReads();
   readonly #engine: RelayEngine;
   readonly #session: Session;
   readonly #links: Links;
@@ -90,6 +88,7 @@ export class EngineShell {
       ignoresUnread: !options.unread,
       leastHoldBack: LEAST_HOLD_BACK,
     });
+    this.#engine.wanted = wanted.tracks;
     this.media = new Media(this.#engine);
     this.#links = new Links(
       peer,
@@ -102,7 +101,6 @@ export class EngineShell {
     );
     this.#fetcher = new Fetcher(
       (id, update) => {
-        if (update.type === "failed") this.failedReads.fail(id);
         this.handle({ type: "fetch", id, update });
       },
       options.resolve ?? ((uri) => uri),
@@ -210,7 +208,6 @@ export class EngineShell {
         this.#links.ping(command.peer, command.bytes);
         break;
       case "fetch":
-        this.failedReads.start(command.id, command.object);
         this.#fetcher.start(command.id, command.uri, command.range, command.object);
         break;
       case "cancel_fetch":
@@ -247,8 +244,8 @@ export class EngineShell {
   #notice(publication: Publication): void {
     if (publication.type === "header" && publication.header.type === "master")
       this.#fetcher.tracks = publication.header.tracks;
-    const whole = publication.type === "complete" || publication.type === "unverified";
-    if (whole && isPlayed(publication.object)) this.#joinMs ||= Math.ceil(this.#now());
+    if (publication.type === "complete" && isPlayed(publication.object))
+      this.#joinMs ||= Math.ceil(this.#now());
   }
 
   #onMessage(message: NodeMessage): void {
@@ -325,11 +322,17 @@ export class EngineShell {
 
   want(wanted: Wanted): void {
     this.#session.want(wanted);
+    this.handle({ type: "tracks_wanted", tracks: wanted.tracks });
   }
 
   playerWants(object: ObjectKey, within?: number): boolean {
     this.handle({ type: "player_wants", object, within });
     return this.#engine.ring.get(object) !== undefined;
+  }
+
+  isUnreadable(key: ObjectKey): boolean {
+    const object = this.#engine.ring.get(key);
+    return object !== undefined && (object.status === "lost" || object.failedFetches > 0);
   }
 
   statistics(): Statistics {

@@ -18,8 +18,8 @@ export class Media {
   descriptors(track: number): readonly Descriptor[] {
     // A player that gets a track in parts does not get its whole segments too.
     if (this.engine.partsOf(track)) return [];
-    const known =
-      this.#known.get(track) ?? this.engine.ring.ofTrack(track).map((object) => object.descriptor);
+    const ring = this.engine.trackOf(track) ? this.engine.ring : this.engine.spare;
+    const known = this.#known.get(track) ?? ring.ofTrack(track).map((object) => object.descriptor);
     this.#known.set(track, known);
     return known;
   }

@@ -10,7 +10,9 @@ use super::replay::{hex, key_text};
 use super::script::{
     CHILD, CHUNK, LENGTH, PARENT, SECOND, STANDBY, Script, id, segment, statements,
 };
-use super::{bypass, epochs, helpers, joins, late, limits, parts, reads, schedule, stripes, whole};
+use super::{
+    bypass, epochs, helpers, joins, late, limits, parts, player, reads, schedule, stripes, whole,
+};
 
 pub(crate) fn all() -> Value {
     let cases: &[Value] = &[
@@ -35,6 +37,12 @@ pub(crate) fn all() -> Value {
         read_before_begun(),
         half_written(),
         mismatch(),
+        player::idle_root(),
+        player::own_fetch(),
+        player::leaves(),
+        player::far_behind(&[]),
+        player::far_behind(&[CHILD]),
+        player::other_bytes(),
         ranges_ignored(),
         requests_and_cancels(),
         parent_repairs(),
@@ -333,13 +341,11 @@ fn half_written() -> Value {
 }
 
 fn mismatch() -> Value {
-    let name = "other bytes at the CDN than were signed are played and relayed to nobody";
+    let name = "other bytes at the CDN than were signed are requested once, and relayed to nobody";
     let mut script = Script::root(name, &[CHILD]);
     script.link(CHILD).subscribed(CHILD, Some((3, 0)), 0, 1).wait(1_500);
     // The CDN delivers the bytes of another segment.
     script.said("s3").started(2, false).body(2, 4, 0, LENGTH).idle(250);
-    script.started(3, false).body(3, 4, 0, LENGTH).idle(50);
-    script.started(4, false).body(4, 4, 0, LENGTH).fetch(4, "end").idle(200);
     script.done()
 }
 

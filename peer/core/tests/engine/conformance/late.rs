@@ -126,5 +126,5 @@ fn a_chunk_is_read_early_only_for_several_children_and_is_sent_at_once() {
 
 #[test]
 fn a_silent_parent_has_until_the_deadline_unless_the_own_line_may_be_out() {
-    assert_eq!([true, false].map(|it| times(&silence(it), " fetch ")), [[4_420], [2_220]]);
+    assert_eq!([true, false].map(|it| times(&silence(it), " fetch ")), [[3_920], [2_220]]);
 }

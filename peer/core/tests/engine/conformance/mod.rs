@@ -15,6 +15,7 @@ mod limits;
 mod noise;
 mod overdue;
 mod parts;
+mod player;
 mod reads;
 mod replay;
 mod schedule;

@@ -51,9 +51,11 @@ fn refused(is_overdue: bool) -> Value {
 }
 
 fn filled_gap() -> Value {
-    let name = "a descriptor that arrives after its segment has left the playlist is not listed";
+    let name =
+        "a descriptor that arrives after its segment has left the playlist starts no download";
     let mut script = Script::under_parent(name, Value::Null, &[]);
-    script.whole(PARENT, 10).statement(PARENT, "s4").statement(PARENT, "s5").done()
+    script.whole(PARENT, 10).statement(PARENT, "s4").statement(PARENT, "s5");
+    script.data(PARENT, 4, 0).data(PARENT, 5, 0).done()
 }
 
 fn read_again() -> Value {
@@ -74,8 +76,8 @@ fn the_cases_show_the_rules() {
         (refused(false), " fetch ", vec![0, 1_000]),
         (refused(true), " fetch ", vec![0, 12_500]),
         (refused(true), "lost", vec![16_000]),
-        (filled_gap(), "listed 0/0/segment/4/", vec![]),
-        (filled_gap(), "listed 0/0/segment/5/", vec![1_280]),
+        (filled_gap(), "chunk 0/0/segment/4/", vec![]),
+        (filled_gap(), "chunk 0/0/segment/5/", vec![1_280]),
         (read_again(), &format!(" 0 0 {LENGTH}"), vec![14_640]),
     ] {
         assert_eq!(times(&case, command), expected, "{}", case["name"]);

@@ -42,7 +42,7 @@ pub(super) fn silent() -> Value {
 
 pub(super) fn suspended() -> Value {
     let name = "a read goes on if the engine did not run, and ends if the server is silent";
-    let mut script = Script::root(name, &[]);
+    let mut script = Script::root(name, &[CHILD]);
     let wanted = |it| json!({ "type": "player_wants", "object": key_text(&segment(it)) });
     script.said("s3").step(wanted(3)).step(wanted(1));
     script.fetch(2, "sent").fetch(3, "sent").wait(3_500);

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use espalier_media::hls::{self, MediaPlaylist};
 use espalier_media::{ObjectKey, ObjectKind, Statement, TrackIndex, TrustedKeys};
 use espalier_peer_core::frame::{DataHeader, Frame};
 use espalier_peer_core::{
@@ -176,11 +175,6 @@ fn fetch(event: &Value) -> FetchUpdate {
     }
 }
 
-fn playlist(text: &str) -> MediaPlaylist {
-    let base = "http://cdn/main.m3u8";
-    hls::parse_media_playlist(text.as_bytes(), base, &hls::Variables::new()).expect("a playlist")
-}
-
 fn event(suite: &Value, event: &Value) -> Event {
     match text(event, "type") {
         "welcome" => Event::SessionWelcomed(Welcome {
@@ -213,9 +207,15 @@ fn event(suite: &Value, event: &Value) -> Event {
             object: key(text(event, "object")),
             within: event["within"].as_u64().map(Duration::from_millis),
         },
-        "playlist" => Event::PlaylistFetched {
-            track: track_name(text(event, "track")),
-            playlist: Some(Box::new(playlist(text(event, "text")))),
+        "player" => Event::Player { is_present: event["isPresent"] == true },
+        "player_fetches" => Event::PlayerFetches { object: key(text(event, "object")) },
+        "player_measured" => Event::PlayerMeasured {
+            length: number(event, "length"),
+            latency: Duration::from_millis(number(event, "latency")),
+            transfer: Duration::from_millis(number(event, "transfer")),
+        },
+        "tracks_wanted" => Event::TracksWanted {
+            tracks: serde_json::from_value(event["tracks"].clone()).expect("names"),
         },
         "timeout" => Event::Timeout,
         other => panic!("event {other}"),
@@ -266,10 +266,7 @@ fn shown_publication(publication: &Publication) -> String {
             let object = key_text(object);
             format!("complete {object} {} {parent} {standby} {cdn}", at.as_millis())
         }
-        Publication::Unverified { object, body, .. } => {
-            let length: usize = body.iter().map(Bytes::len).sum();
-            format!("unverified {} {length}", key_text(object))
-        }
+        Publication::Bypass { track, active } => format!("bypass {track} {active}"),
         Publication::Evicted { object } => format!("evicted {}", key_text(object)),
         Publication::Lost { object } => format!("lost {}", key_text(object)),
     }
@@ -293,8 +290,6 @@ fn shown(command: Command) -> String {
             format!("fetch {id} {object} {} {range}", request.uri)
         }
         Command::CancelFetch { id } => format!("cancel_fetch {}", id.0),
-        // The engine for browsers has no such command, so only cases with `watched` may cause it.
-        Command::FetchPlaylist { track, .. } => format!("fetch_playlist {track}"),
         Command::OpenFeed => "open_feed".into(),
         Command::CloseFeed => "close_feed".into(),
         Command::Publish(publication) => format!("publish {}", shown_publication(&publication)),
@@ -308,7 +303,9 @@ fn shown(command: Command) -> String {
             let state = format!("{:?}", report.state).to_lowercase();
             format!("source {track} {} {source} {state}", report.stripe)
         }
-        Command::ReportTracksWanted { tracks } => format!("wants {tracks:?}"),
+        Command::ReportTracksWanted { tracks } => {
+            format!("wants {}", tracks.iter().map(|it| it.as_str()).collect::<Vec<_>>().join(","))
+        }
     }
 }
 
@@ -327,8 +324,7 @@ fn figures(engine: &RelayEngine, now: Duration) -> Value {
     })
 }
 
-/// Returns the engine's commands for each step of a case, and its figures after the last one. If
-/// the case is about one neighbour, returns only the frames for this one.
+/// Returns the engine's commands for each step of a case, and its figures after the last one.
 pub(crate) fn play(suite: &Value, case: &Value) -> (Vec<Vec<String>>, Value) {
     let mut config = EngineConfig::new(text(case, "peer").parse().expect("a peer"), "demo");
     config.ring_bytes = case["ring_bytes"].as_u64().unwrap_or(32 << 20);
@@ -338,16 +334,12 @@ pub(crate) fn play(suite: &Value, case: &Value) -> (Vec<Vec<String>>, Value) {
         CdnLease { rate_bps: 8_000_000, burst_bytes: 8 << 20, lifetime: Duration::MAX };
     let mut engine = RelayEngine::new(config);
     let steps = case["steps"].as_array().expect("steps");
-    let watched = case["watched"].as_str().map_or(String::new(), |peer| format!("frame {peer} "));
     let step = |step: &Value| {
         let now = Duration::from_millis(number(step, "at"));
         for _ in 0..step["times"].as_u64().unwrap_or(1) {
             engine.handle(event(suite, &step["event"]), now);
         }
-        core::iter::from_fn(|| engine.poll_command())
-            .map(shown)
-            .filter(|line| line.starts_with(&watched))
-            .collect()
+        core::iter::from_fn(|| engine.poll_command()).map(shown).collect()
     };
     let outputs = steps.iter().map(step).collect();
     let last = steps.last().expect("a step");

@@ -30,13 +30,10 @@ fn newcomer(name: &'static str) -> Script {
 }
 
 pub(super) fn newcomer_at(name: &'static str, first: &str) -> Script {
-    let mut script = Script::new(name);
-    script.step(json!({ "type": "welcome" }));
-    script.assign(json!(id(PARENT)), Value::Null, &[]).feed("opened");
-    for statement in ["master", "header", first, "s2", "s3"] {
-        script.said(statement);
-    }
-    wants(script.feed("caught_up"), 1, None);
+    let mut script = super::player::joined(name, json!(id(PARENT)), first);
+    wants(&mut script, 1, None);
+    // From here on, the peer needs all segments, as if the player asked for each at once.
+    script.step(json!({ "type": "player", "isPresent": false }));
     script.link(PARENT);
     script
 }
@@ -144,7 +141,7 @@ pub(super) fn forwarding_child() -> Value {
 }
 
 pub(super) fn second_outage() -> Value {
-    let name = "after an outage, the CDN is asked a second earlier";
+    let name = "after an outage, the CDN is asked earlier";
     let mut script = Script::under_parent(name, Value::Null, &[]);
     script.idle(1_000).statement(PARENT, "s3").idle_with(PARENT, 3_500);
     script.done()
@@ -368,7 +365,7 @@ pub(super) fn idle_downlink() -> Value {
 const PROBE: &str = "1074696d650000";
 
 /// Returns the times and the commands of a case that contain a text.
-fn lines(case: &Value, text: &str) -> Vec<String> {
+pub(super) fn lines(case: &Value, text: &str) -> Vec<String> {
     static SUITE: std::sync::LazyLock<Value> = std::sync::LazyLock::new(
         || json!({ "public_key": super::cases::public_key(), "statements": statements() }),
     );
@@ -417,9 +414,9 @@ fn the_cases_show_the_rule() {
         (super::stripes::other_count(), &format!("frame {} 09", id(CHILD)), vec![1_220, 1_220]),
         // The player needs the segment at 3,620, and the CDN is taken to need a second for it.
         (deadline(), " fetch ", vec![1_920, 2_270]),
-        (outage(), " fetch ", vec![2_220, 5_420]),
+        (outage(), " fetch ", vec![2_220, 4_920]),
         (outage(), &subscribes, vec![100, 4_570]),
-        (second_outage(), " fetch ", vec![5_420]),
+        (second_outage(), " fetch ", vec![4_920]),
         (outage(), "disconnect", vec![]),
         (low_buffer(), &format!("{} data", id(CHILD)), vec![350]),
         (idle_downlink(), &format!("{} data", id(CHILD)), vec![3_750]),

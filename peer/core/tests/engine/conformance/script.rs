@@ -113,8 +113,6 @@ pub(super) struct Script {
     pub(super) ring_bytes: Option<u64>,
     /// The CDN lease in later assignments; null if they contain none.
     pub(super) lease: Value,
-    /// The peer whose frames are the only commands that the case defines; all commands if `None`.
-    pub(super) watched: Option<u64>,
     /// Whether the case also defines the engine's figures after the last step.
     pub(super) has_figures: bool,
 }
@@ -128,7 +126,6 @@ impl Script {
             steps: Vec::new(),
             ring_bytes: None,
             lease: Value::Null,
-            watched: None,
             has_figures: false,
         }
     }
@@ -347,9 +344,6 @@ impl Script {
 
     pub(super) fn done(&self) -> Value {
         let mut case = json!({ "name": self.name, "peer": id(SELF), "ring_bytes": self.ring_bytes, "steps": self.steps });
-        if let Some(peer) = self.watched {
-            case["watched"] = id(peer).into();
-        }
         if self.has_figures {
             case["figures"] = Value::Null;
         }

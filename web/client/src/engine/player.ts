@@ -1,0 +1,94 @@
+/** Follows the player, as `peer/core/src/engine/player.rs` describes. */
+import { compareKeys, isPlayed, type ObjectKey } from "../media/object.js";
+import { initOf } from "../media/statement.js";
+import { stopReading, withdraw } from "./ranges.js";
+import type { RelayEngine } from "./relay_engine.js";
+import type { RingObject } from "./ring_object.js";
+import { wantedOf } from "./schedule.js";
+import { begin } from "./statements.js";
+import type { Track } from "./track.js";
+
+export function onPlayerWants(e: RelayEngine, key: ObjectKey, within = Infinity): void {
+  const [track, object] = [e.trackOf(key.track), e.ring.get(key)];
+  if (!track || !object) return;
+  [object.isAskedFor, object.neededAt] = [true, e.now + within];
+  followPlayer(e, track, object, within, true);
+  const init = !e.hasPlayer && initOf(object.descriptor);
+  for (const one of [init && e.ring.get(init), object, ...startWithPlayer(e, track, key)]) {
+    // An object that is being received needs no extra request.
+    if (!one || one.status !== "absent") continue;
+    one.playerWaits = e.now;
+    begin(e, track, one.key);
+  }
+}
+
+export function onPlayerFetches(e: RelayEngine, key: ObjectKey): void {
+  const [track, object] = [e.trackOf(key.track), e.ring.get(key)];
+  if (!track || !object) return;
+  followPlayer(e, track, object, Infinity, false);
+  if (object.status !== "wanted" || track.forwards) return;
+  withdraw(e, track, object);
+  e.ring.release(object, "absent");
+  stopReading(e, key);
+  e.publish({ type: "lost", object: key });
+}
+
+function followPlayer(
+  e: RelayEngine,
+  track: Track,
+  { key, position }: RingObject,
+  within: number,
+  isServed: boolean,
+): void {
+  e.dirty = true;
+  if (!isPlayed(key)) return;
+  const goesOn = track.asked && key.sequence <= track.asked.sequence + 1n;
+  [track.asked, track.isServed] = [key, isServed];
+  if (within < Infinity)
+    track.playout.follow(position - Math.max(0, within), track.holdBack, e.now);
+  // Without a time, only a jump shows that the player has moved forward.
+  else track.playout.follow(position, goesOn ? Infinity : track.holdBack, e.now);
+}
+
+/** Moves the start of a new peer back to a recent segment. Returns the segments that this adds. */
+function startWithPlayer(e: RelayEngine, track: Track, key: ObjectKey): RingObject[] {
+  const { start, newest } = track;
+  if (!isPlayed(key) || track.treeFlowed || !start || !newest || track.isWanted(key)) return [];
+  if (compareKeys(key, e.ring.firstListed({ ...newest, part: 0 })) < 0) return [];
+  track.start = key;
+  for (const stripe of track.stripes) stripe.needsRenewal = true;
+  return e.ring
+    .ofTrack(key.track)
+    .filter((it) => isPlayed(it.key) && track.isWanted(it.key) && compareKeys(it.key, start) < 0);
+}
+
+/** Whether an object is worth a request to the CDN. */
+export function isNeeded(e: RelayEngine, track: Track, key: ObjectKey): boolean {
+  const isAskedFor = e.ring.get(key)?.isAskedFor ?? false;
+  return (
+    !e.hasPlayer ||
+    track.forwards ||
+    (track.isServed && (track.isInParts || !track.isRoot)) ||
+    isAskedFor
+  );
+}
+
+/** Lets the playhead advance as far as the first object that it lacks. */
+export function play(e: RelayEngine, track: Track): void {
+  const at = track.playout.position(e.now) ?? -Infinity;
+  const missing = wantedOf(e, track)
+    .filter((key) => isPlayed(key) && isNeeded(e, track, key))
+    .map((key) => e.ring.get(key))
+    .find((it) => it && it.position + it.descriptor.durationMs > at);
+  track.playout.advance(missing?.position ?? track.playout.end, e.now);
+}
+
+/** Returns how long it takes until this peer's player, or that of a child, reaches an object. */
+export function timeTo(e: RelayEngine, track: Track, key: ObjectKey): number | undefined {
+  const { playout, start = key } = track;
+  const at = playout.position(e.now);
+  if (at === undefined) return undefined;
+  // An init section is needed with the first segment after the start.
+  const next = e.ring.atOrAfter(isPlayed(key) || track.isWanted(key) ? key : start);
+  return Math.max(0, (next?.position ?? playout.end) - at - (track.forwards ? playout.lag : 0));
+}
