@@ -14,6 +14,9 @@ use crate::watcher::{Command, OriginWatcher};
 const ORIGIN: &str = "http://origin.example/master.m3u8";
 const MASTER: &str = "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=9\nhttp://a.example/v.m3u8\n\
                       #EXT-X-STREAM-INF:BANDWIDTH=9\nhttp://b.example/v.m3u8\n";
+const STEERED: &str = "#EXTM3U\n#EXT-X-CONTENT-STEERING:SERVER-URI=\"/steer\"\n\
+                       #EXT-X-STREAM-INF:BANDWIDTH=9\nhttp://a.example/v.m3u8\n";
+const CLONES: &str = r#"{"PATHWAY-CLONES": [{"URI-REPLACEMENT": {"HOST": "b.example"}}]}"#;
 /// The seconds in which the first CDN has its fault.
 const FAULTY: Range<u64> = 20..60;
 
@@ -22,12 +25,16 @@ enum Fault {
     Everything,
     Segments,
     Frozen,
+    /// Segments trickle in without end.
+    Slow,
 }
 
 /// The numbers of the backup's segments, or its fault.
 #[derive(Debug, Clone, Copy)]
 enum Backup {
     Same,
+    /// The same, but only the steering server knows it.
+    Cloned,
     Other,
     Stopped,
     FailsAfter(u64),
@@ -69,15 +76,22 @@ fn signed(fault: Fault, faulty: Range<u64>, backup: Backup) -> Vec<(u64, Descrip
             if let Command::FetchPlaylist { request, uri, .. } = command {
                 let answer = match (fault_at(&uri), uri.starts_with("http://b.").then_some(backup))
                 {
+                    _ if uri == "http://origin.example/steer" => body(&uri, CLONES.to_owned()),
+                    _ if uri == ORIGIN && matches!(backup, Backup::Cloned) => {
+                        body(&uri, STEERED.to_owned())
+                    }
                     _ if uri == ORIGIN => body(&uri, MASTER.to_owned()),
                     (Some(Fault::Everything), _) => Err(FetchError::Status(503)),
                     (Some(Fault::Frozen), _) => playlist(&uri, 100 + faulty.start / 2),
                     (_, Some(Backup::Other)) => playlist(&uri, newest - 70),
                     (_, Some(Backup::Stopped)) => playlist(&uri, 30),
-                    (Some(Fault::Segments) | None, _) => playlist(&uri, newest),
+                    (Some(Fault::Segments | Fault::Slow) | None, _) => playlist(&uri, newest),
                 };
                 watcher.handle_playlist(request, answer, now);
             } else if let Command::FetchObject { request, uri, .. } = command {
+                if fault_at(&uri) == Some(Fault::Slow) {
+                    continue;
+                }
                 let fails = fault_at(&uri).is_some_and(|fault| fault != Fault::Frozen);
                 let answer = if fails { Err(FetchError::Status(503)) } else { Ok(segment(&uri)) };
                 watcher.handle_object(request, answer, now);
@@ -131,4 +145,17 @@ fn a_backup_that_has_stopped_is_not_played() {
     let signed = signed(Fault::Everything, FAULTY, Backup::Stopped);
     assert!(signed.iter().all(|(_, it)| it.uri.starts_with("http://a.") && it.key.epoch == 0));
     assert_eq!(signed.last().unwrap().1.key.sequence, 159);
+}
+
+#[test]
+fn the_signer_leaves_a_slow_cdn_and_finds_a_clone() {
+    for (fault, backup, limit) in [
+        (Fault::Slow, Backup::Same, 7),
+        (Fault::Everything, Backup::Cloned, 3),
+        (Fault::Slow, Backup::Cloned, 7),
+    ] {
+        let signed = signed(fault, 20..120, backup);
+        assert!(signed.iter().map(|(_, it)| it.key.sequence).eq(95..160), "{fault:?}, {backup:?}");
+        assert!(longest_pause(&signed) <= limit, "{fault:?}: {}", longest_pause(&signed));
+    }
 }

@@ -5,6 +5,7 @@
 //! which hops receive the channel's headers. No request has a `Referer`, because the origin's query
 //! may be secret. Objects are hashed while they arrive, and their bytes are not kept.
 
+mod cookies;
 mod error;
 mod files;
 mod mpd;
@@ -26,8 +27,10 @@ use reqwest::header::{
     ETAG, HeaderMap, HeaderName, HeaderValue, IF_NONE_MATCH, RANGE, RETRY_AFTER,
 };
 use reqwest::{Client, Response, StatusCode, redirect};
+use url::Position::{AfterPath, BeforeHost};
 use url::Url;
 
+use self::cookies::Cookies;
 pub(crate) use self::error::FetchError;
 use self::error::describe;
 pub use self::files::ListedFiles;
@@ -59,11 +62,13 @@ pub(crate) struct Fetched {
     pub(crate) completeness: Completeness,
     /// Whether the origin allows only few requests.
     pub(crate) is_limited: bool,
+    /// Where the request was redirected to. The listed URL may count each request, as those of ads do.
+    pub(crate) location: Option<String>,
 }
 
 impl From<HashedObject> for Fetched {
     fn from(hashed: HashedObject) -> Self {
-        Self { hashed, completeness: Completeness::Complete, is_limited: false }
+        Self { hashed, completeness: Completeness::Complete, is_limited: false, location: None }
     }
 }
 
@@ -103,6 +108,8 @@ pub struct OriginClient {
     previous_headers: Option<Arc<Shown>>,
     /// The headers for the operator's own web server, whichever channel is read.
     site_headers: Option<Arc<Shown>>,
+    /// `None` unless the client belongs to one channel.
+    cookies: Option<Arc<Cookies>>,
     cuts_segments: bool,
     throttle: Arc<Throttle>,
     media_bytes: Arc<AtomicU64>,
@@ -137,6 +144,7 @@ impl OriginClient {
             headers: None,
             previous_headers: None,
             site_headers: None,
+            cookies: None,
             cuts_segments: false,
             mpd: None,
             media_bytes: Arc::default(),
@@ -185,6 +193,7 @@ impl OriginClient {
         Self {
             headers: Shown::new(origin).map(Arc::new),
             previous_headers: previous.filter(|previous| !previous.is_for(&origin.uri)),
+            cookies: Some(Arc::default()),
             throttle: Arc::default(),
             ..self.clone()
         }
@@ -266,16 +275,19 @@ impl OriginClient {
         for _ in 0..=MAX_REDIRECTS {
             let checked = self.guard.check_literal(&url);
             checked.map_err(|forbidden| FetchError::Connection(forbidden.to_string()))?;
-            let mut request = self.client.get(url.clone()).timeout(timeout);
+            let mut shown = HeaderMap::new();
             let mut headers = self.headers.iter().chain(&self.previous_headers);
             let of_site = self.site_headers.as_ref().and_then(|headers| headers.at(&url));
             for headers in headers.find_map(|headers| headers.at(&url)).into_iter().chain(of_site) {
-                request = request.headers(headers);
+                shown.extend(headers);
             }
+            self.cookies.iter().for_each(|cookies| cookies.add(&url, &mut shown));
+            let mut request = self.client.get(url.clone()).timeout(timeout).headers(shown);
             if let Some((name, value)) = asking {
                 request = request.header(name, value);
             }
             let response = request.send().await.map_err(|error| describe(&error))?;
+            self.cookies.iter().for_each(|cookies| cookies.keep(&response));
             match redirected(&response)? {
                 Some(next) => url = with_directives(next, &url),
                 None => return Ok(response),
@@ -339,13 +351,18 @@ impl OriginClient {
             check.push(bytes);
             hasher.push(bytes).is_ok()
         };
-        self.read(uri, byte_range, take).await?;
+        let response = self.request_object(uri, byte_range).await?;
+        let is_redirected = Url::parse(uri)
+            .is_ok_and(|it| it[BeforeHost..AfterPath] != response.url()[BeforeHost..AfterPath]);
+        let location = is_redirected.then(|| response.url().to_string());
+        object_body(response, byte_range, self.counted(take)).await?;
         match (kind, check.finish(kind)) {
             (ObjectKind::Init, Completeness::CutOff) => Err(FetchError::Incomplete),
             (_, completeness) => Ok(Fetched {
                 hashed: hasher.finish(),
                 completeness,
                 is_limited: self.throttle.has_refused(),
+                location,
             }),
         }
     }

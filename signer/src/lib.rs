@@ -45,6 +45,7 @@ mod signer;
 mod skipping_tests;
 mod state;
 mod status;
+mod steering;
 pub mod store;
 mod throttle;
 mod timing;

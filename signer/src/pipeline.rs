@@ -102,6 +102,11 @@ struct Pending {
     failures: u32,
     reads: Reads,
     first_try: Option<Duration>,
+    /// When the download in flight began, and whether the object has counted as late.
+    started: Duration,
+    is_late: bool,
+    /// Where the next read goes instead of the listed URL.
+    location: Option<String>,
     /// The error of the last attempt.
     error: Option<FetchError>,
     /// Whether the origin has answered several times that the object does not exist.
@@ -143,6 +148,10 @@ pub(crate) struct Pipeline {
     pub(crate) reading: Reading,
     /// Whether any segment or part has been read.
     has_sample: bool,
+    /// The number of objects in a row whose download took too long.
+    pub(crate) late: u32,
+    /// Whether the next playlist comes from another CDN, because this one is too slow.
+    pub(crate) leaves_slow_cdn: bool,
 }
 
 /// A download to start.
@@ -212,6 +221,9 @@ impl Pipeline {
             failures: 0,
             reads: Reads::default(),
             first_try: None,
+            started: Duration::ZERO,
+            is_late: false,
+            location: None,
             error: None,
             is_missing: false,
             is_unread: false,
@@ -246,6 +258,7 @@ impl Pipeline {
             inits.extend(init_sequence.zip(now.init.clone()));
         }
         self.relocate_inits(inits);
+        self.restart_if_moved();
         self.drop_unlisted(listed.first().map(|first| first.sequence));
     }
 
@@ -265,7 +278,36 @@ impl Pipeline {
             }
         }
         self.relocate_inits(inits);
+        self.restart_if_moved();
         self.drop_unlisted(listed.first().map(|first| first.sequence));
+    }
+
+    fn restart_if_moved(&mut self) {
+        if !std::mem::take(&mut self.leaves_slow_cdn) {
+            return;
+        }
+        for pending in self.items.iter_mut().filter_map(Item::pending_mut) {
+            if let Some(request) = pending.download() {
+                self.abandoned.push(request);
+                pending.location = None;
+                pending.progress = Progress::Waiting { until: Duration::ZERO };
+            }
+        }
+    }
+
+    /// Returns when the next download will have taken longer than this target duration allows.
+    pub(crate) fn next_late(&self, target: Duration) -> Option<Duration> {
+        self.pending().filter_map(|it| it.late_at(target)).min()
+    }
+
+    /// Counts the downloads that have become late.
+    pub(crate) fn count_late(&mut self, target: Duration, now: Duration) {
+        for pending in self.items.iter_mut().filter_map(Item::pending_mut) {
+            if pending.late_at(target).is_some_and(|at| at <= now) {
+                pending.is_late = true;
+                self.late = self.late.saturating_add(1);
+            }
+        }
     }
 
     fn relocate_inits(&mut self, mut inits: BTreeMap<u64, Arc<DeclaredInit>>) {
@@ -331,11 +373,12 @@ impl Pipeline {
         ready.progress = Progress::Fetching(request);
         let is_first = ready.first_try.is_none();
         ready.first_try.get_or_insert(now);
+        ready.started = now;
         let (uri, byte_range) = (ready.listed.uri().to_owned(), ready.listed.byte_range());
         let announcement =
             is_first.then(|| Announcement { key: ready.key, uri: uri.clone(), byte_range });
         let kind = ready.key.kind;
-        let download = Download { uri, byte_range, kind };
+        let download = Download { uri: ready.location.clone().unwrap_or(uri), byte_range, kind };
         Some((download, announcement))
     }
 
@@ -374,6 +417,11 @@ impl Pipeline {
         let error = match result {
             Ok(fetched) => {
                 self.has_sample |= key.is_played();
+                if !pending.is_late {
+                    self.late = 0;
+                }
+                pending.location = fetched.location.clone().or(pending.location.take());
+                self.timing.trials.is_redirected = pending.location.is_some();
                 match self.timing.judge(&mut pending.reads, key.kind, fetched, now) {
                     Verdict::Sign => pending.progress = Progress::Done(fetched.hashed.clone()),
                     Verdict::ReadAgain { at } => pending.progress = Progress::Waiting { until: at },
@@ -389,6 +437,7 @@ impl Pipeline {
         if error.is_wrong_address() || *error == FetchError::Range {
             self.timing.missing(&mut pending.reads, now);
         }
+        pending.location = None;
         pending.failures += 1;
         pending.error = Some(error.clone());
         let tries = pending.failures;
@@ -520,6 +569,10 @@ impl Pipeline {
 }
 
 impl Pending {
+    fn late_at(&self, target: Duration) -> Option<Duration> {
+        self.download().filter(|_| !self.is_late).map(|_| self.started + target.max(PART_TIMEOUT))
+    }
+
     fn is_read(&self) -> bool {
         matches!(self.progress, Progress::Done(_))
     }

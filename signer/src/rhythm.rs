@@ -372,7 +372,7 @@ mod tests {
             }
         }
         let most = polls.iter().map(|start| {
-            polls.iter().filter(|poll| (*start..*start + target).contains(poll)).count()
+            polls.iter().filter(|poll| (*start..*start + target).contains(*poll)).count()
         });
         (late, most.max().unwrap_or(0))
     }

@@ -77,7 +77,12 @@ impl Habits {
             (true, true) => Completeness::CutOff,
             (true, false) => Completeness::Complete,
         };
-        Ok(Fetched { hashed: hashed(number, length), completeness, is_limited: false })
+        Ok(Fetched {
+            hashed: hashed(number, length),
+            completeness,
+            is_limited: false,
+            location: None,
+        })
     }
 
     fn watch(&self, work: Work) -> Record {

@@ -213,11 +213,12 @@ impl TrackWatcher {
     pub(crate) fn next_give_up(&self) -> Option<Duration> {
         let pipelines = [&self.parts.pipeline, &self.pipeline];
         let times = pipelines.into_iter().filter_map(Pipeline::next_give_up);
-        times.min()
+        times.chain(self.next_late()).min()
     }
 
     /// Gives up the objects that hold back later ones for too long.
     pub(crate) fn give_up_late(&mut self, now: Duration) {
+        self.count_late(now);
         while let Some((key, problem)) = {
             let part = self.parts.pipeline.give_up_late(now);
             part.or_else(|| self.pipeline.give_up_late(now))
@@ -364,7 +365,7 @@ impl TrackWatcher {
         if self.work == Work::Sign {
             self.update_header(playlist, new.first().map(|segment| segment.sequence));
             self.list_all(new, before, playlist.target_duration, now);
-            self.offer_trial(new, if was_held { now } else { self.last_seen }..now);
+            self.offer_trial(new, before, if was_held { now } else { self.last_seen }..now);
         }
         self.last_seen = sent;
         self.newest = new.last().map(|last| last.sequence).or(self.newest);
@@ -450,9 +451,11 @@ impl TrackWatcher {
     }
 
     /// Offers a single new segment for a trial. It was listed at some time in this span.
-    fn offer_trial(&mut self, new: &[Segment], when: Range<Duration>) {
+    fn offer_trial(&mut self, new: &[Segment], before: u64, when: Range<Duration>) {
         if let ([segment], Some(_)) = (new, self.newest)
             && !segment.gap
+            && self.pipeline.timing.trials.programme
+                == segment.discontinuity_sequence.checked_add(before)
         {
             let download = Download {
                 uri: segment.uri.clone(),

@@ -36,6 +36,11 @@ pub(crate) struct Trials {
     passed: u32,
     has_failed: bool,
     pub(crate) is_paused: bool,
+    /// Whether the last object was read through a redirect.
+    pub(crate) is_redirected: bool,
+    /// The discontinuity sequence number of the last signed segment, unless that was redirected. Only
+    /// segments with this number are tried: the others may be ads, whose URLs count each request.
+    pub(crate) programme: Option<u64>,
     /// The shortest time after its listing at which a new segment is known to have been there.
     soonest: Option<Duration>,
     /// The trial that has the newest signed segment for its subject.
@@ -122,7 +127,8 @@ impl Trials {
     /// Handles the descriptor of a segment.
     pub(crate) fn signed(&mut self, descriptor: &Descriptor) {
         let (sequence, digest) = (descriptor.key.sequence, digest_of(&descriptor.chunk_hashes));
-        if self.passed == 0 && !self.has_failed && descriptor.length > 0 {
+        self.programme = (!self.is_redirected).then_some(descriptor.discontinuity_sequence);
+        if self.passed == 0 && !self.has_failed && !self.is_redirected && descriptor.length > 0 {
             let download = Download {
                 uri: descriptor.uri.clone(),
                 byte_range: descriptor.byte_range,

@@ -36,6 +36,7 @@ use crate::selection::Selection;
 use crate::shared::Work;
 use crate::state::SignerState;
 use crate::status::{Announcement, OriginState, OriginStatus};
+use crate::steering::{Replacement, Steering};
 use crate::track::{Poll, Polled, Read, TrackWatcher};
 
 /// The interval at which the state is published if only the newest segments have changed.
@@ -81,6 +82,7 @@ pub(crate) enum Command {
 #[derive(Debug, Clone, Copy)]
 enum Purpose {
     Master,
+    Steering,
     Poll(TrackIndex),
     /// The playlist at another CDN.
     Probe(TrackIndex),
@@ -117,6 +119,7 @@ pub(crate) struct OriginWatcher {
     requests: BTreeMap<RequestId, Purpose>,
     commands: VecDeque<Command>,
     master: MasterPoll,
+    steering: Steering,
     status: OriginStatus,
     /// Whether the origin has a new URI, or another type of playlist, from which the tracks have not
     /// been read yet.
@@ -145,6 +148,7 @@ impl OriginWatcher {
             requests: BTreeMap::new(),
             commands: VecDeque::new(),
             master: MasterPoll::new(now),
+            steering: Steering::default(),
             status: OriginStatus::default(),
             has_moved: false,
             work,
@@ -202,6 +206,13 @@ impl OriginWatcher {
     ) {
         match self.requests.remove(&request) {
             Some(Purpose::Master) => self.master_answered(answer, now),
+            Some(Purpose::Steering) => {
+                if let Ok(PlaylistAnswer::Body { text, .. }) = answer
+                    && let Some(clones) = Replacement::all_in(&text)
+                {
+                    self.tracks.iter_mut().for_each(|track| track.set_clones(&clones));
+                }
+            }
             Some(Purpose::Probe(index)) => {
                 if let Some(track) = self.track_mut(index) {
                     track.probed(answer, now);
@@ -341,6 +352,12 @@ impl OriginWatcher {
             self.start_downloads(at, now);
             self.follow_hints(at, now);
             self.leave(at);
+        }
+        if self.tracks.iter().any(TrackWatcher::is_failing)
+            && let Some(uri) = self.steering.start(now)
+        {
+            let request = self.request(Purpose::Steering);
+            self.commands.push_back(Command::FetchPlaylist { request, uri, etag: None });
         }
         self.update_status(now);
         self.publish_state(now);

@@ -139,14 +139,14 @@ impl Mpd {
         Ok(stretch)
     }
 
-    /// Whether a timeline reaches further ahead than the MPD is valid, although it is no longer than the
-    /// past that the origin keeps.
+    /// Whether a timeline reaches further ahead than the MPD is valid, although it begins in the future
+    /// or is no longer than the past that the origin keeps.
     fn ignores_clock(&self, stretch: &Stretch<'_>) -> Option<bool> {
         let Stretch { period, of, span, due } = stretch;
         let (first, last) = (of.timeline.within(span, NEVER).next()?, stretch.last(NEVER)?);
         let length = of.timeline.measure(span, NEVER).1;
-        let is_past =
-            self.depth.map_or(first.start > *due, |depth| length <= depth + 2 * last.duration);
+        let is_past = first.start > *due
+            || self.depth.is_some_and(|depth| length <= depth + 2 * last.duration);
         let has_moved = first.start > period.start + first.duration / 2;
         let lead =
             if first.start > *due { 0 } else { self.validity.unwrap_or(NEVER) + last.duration };

@@ -7,7 +7,7 @@ use espalier_media::dash::MpdError;
 use futures::executor::block_on;
 
 use crate::support::{
-    BY_NUMBER, BY_TIME, LIVE, ORIGIN, Signer, answer, at, files, mpd, period, template,
+    BY_NUMBER, BY_TIME, FIXED, LIVE, ORIGIN, Signer, answer, at, files, mpd, period, template,
 };
 
 #[test]
@@ -68,4 +68,12 @@ fn numbers_go_on_when_the_start_drifts_and_after_a_restart() {
     assert_eq!(last("00:00Z", r#"<S t="40000" d="2000" r="2"/>"#), (22, 0, 44_000));
     assert_eq!(last("00:02Z", r#"<S t="42000" d="2000" r="2"/>"#), (23, 0, 46_000));
     assert_eq!(last("02:00Z", r#"<S t="0" d="2000"/>"#), (24, 1, 120_000));
+}
+
+#[test]
+fn a_timeline_far_ahead_of_the_clock_goes_on_after_a_short_segment() {
+    let head = format!(r#"{FIXED} minimumUpdatePeriod="PT5S" timeShiftBufferDepth="PT20S""#);
+    let timeline = r#"<S t="600000" d="8000" r="3"/><S d="5000"/>"#;
+    let text = mpd(&head, &period("", &template(BY_TIME, timeline)));
+    assert_eq!(files(&Signer::new().read(&text, 38_000).unwrap()).pop(), Some("632000"));
 }

@@ -3,20 +3,26 @@
 //! Invariant: the signer changes to another address only after that has listed a live playlist. A
 //! backup that stopped long ago would otherwise look like a restart of the stream.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use espalier_media::hls::parse_media_playlist;
 
 use super::TrackWatcher;
 use crate::fetch::{FetchError, PlaylistAnswer};
+use crate::steering::Replacement;
 
-/// The number of failures in a row after which other addresses are tried.
+/// The number of failures or late answers in a row after which other addresses are tried.
 const FAILURES: u32 = 2;
 /// The pause between two questions to other addresses while the current one fails.
 const PAUSE: Duration = Duration::from_millis(500);
 /// How long a backup is used before the first address is tried again.
 const RETURN_AFTER: Duration = Duration::from_millis(30_300);
+/// The same if the first CDN was slow, which its playlist does not show.
+const RETURN_TO_SLOW_AFTER: Duration = Duration::from_mins(10);
+/// How long the next CDN may be slow too. The signer's own connection may be the cause, and each change
+/// repeats the downloads in flight.
+const STAY: Duration = Duration::from_secs(30);
 
 /// A kind of request that can fail while the other kind works.
 #[derive(Debug, Clone, Copy)]
@@ -25,7 +31,7 @@ pub(crate) enum Read {
     Object,
 }
 
-/// The choice among a track's addresses. 0 is its first address, and the others are its backups.
+/// The choice among a track's addresses. 0 is its first address, and its backups and clones follow.
 #[derive(Debug, Default)]
 pub(super) struct Backups {
     current: usize,
@@ -40,6 +46,14 @@ pub(super) struct Backups {
     is_frozen: bool,
     /// The last segment that each address has listed when it was asked.
     listed: BTreeMap<usize, u64>,
+    /// The number of playlists in a row that came late.
+    late_polls: u32,
+    /// When the previous CDN was left because it was slow.
+    left_slow: Option<Duration>,
+    /// Whether the current one was slow at the last look.
+    is_slow: bool,
+    /// The addresses that the steering server has added.
+    clones: Vec<String>,
 }
 
 impl TrackWatcher {
@@ -49,8 +63,51 @@ impl TrackWatcher {
     }
 
     fn address_at(&self, place: usize) -> &str {
-        let backup = place.checked_sub(1).and_then(|at| self.track.backup_uris.get(at));
-        backup.unwrap_or(&self.track.uri)
+        self.addresses().nth(place).unwrap_or(&self.track.uri)
+    }
+
+    fn addresses(&self) -> impl Iterator<Item = &String> {
+        std::iter::once(&self.track.uri).chain(&self.track.backup_uris).chain(&self.backups.clones)
+    }
+
+    /// Replaces the track's clones, except for the one that is being read.
+    pub(crate) fn set_clones(&mut self, clones: &[Replacement]) {
+        let declared = self.track.backup_uris.len() + 1;
+        let current = (self.backups.current >= declared).then(|| self.address().to_owned());
+        let cloned = |clone| {
+            self.addresses().take(declared).filter_map(move |uri| Replacement::apply(clone, uri))
+        };
+        let new: BTreeSet<String> =
+            clones.iter().flat_map(cloned).filter(|it| it != self.address()).collect();
+        let all: Vec<String> = current.into_iter().chain(new).collect();
+        if all != self.backups.clones {
+            let backups = &mut self.backups;
+            (backups.clones, backups.current) = (all, backups.current.min(declared));
+            // An answer that is still to come may be about a clone that is gone.
+            backups.asked = if backups.asked < declared { backups.asked } else { backups.current };
+            backups.listed.retain(|place, _| *place < declared);
+        }
+    }
+
+    pub(super) fn note_poll_time(&mut self, time: Duration) {
+        // Blocking reloads and reads of an MPD wait on purpose.
+        let is_late =
+            time > self.schedule.target() && !self.reload.holds() && !self.has_base_urls();
+        self.backups.late_polls =
+            if is_late { self.backups.late_polls.saturating_add(1) } else { 0 };
+    }
+
+    pub(super) fn next_late(&self) -> Option<Duration> {
+        let part = self.parts.pipeline.next_late(self.parts.target());
+        self.pipeline.next_late(self.schedule.target()).into_iter().chain(part).min()
+    }
+
+    pub(super) fn count_late(&mut self, now: Duration) {
+        self.pipeline.count_late(self.schedule.target(), now);
+        self.parts.pipeline.count_late(self.parts.target(), now);
+        let late = self.pipeline.late.max(self.parts.pipeline.late).max(self.backups.late_polls);
+        self.backups.is_slow =
+            late >= FAILURES && self.backups.left_slow.is_none_or(|at| now >= at + STAY);
     }
 
     /// Whether the addresses are an MPD's base URLs. The MPD does not show whether one of them works, so
@@ -63,7 +120,8 @@ impl TrackWatcher {
     pub(super) fn backup_note(&self) -> Option<String> {
         let place =
             Some(self.backups.current).filter(|place| *place > 0 && !self.has_base_urls())?;
-        Some(format!("the first CDN has failed, so the stream is read from backup {place}"))
+        let fault = self.backups.left_slow.map_or("has failed", |_| "is too slow");
+        Some(format!("the first CDN {fault}, so the stream is read from backup {place}"))
     }
 
     /// Records the outcome of a request at the current address.
@@ -72,20 +130,24 @@ impl TrackWatcher {
         *failures = if has_failed { failures.saturating_add(1) } else { 0 };
     }
 
-    fn is_failing(&self) -> bool {
-        self.backups.is_frozen || self.backups.failures.iter().any(|count| *count >= FAILURES)
+    pub(crate) fn is_failing(&self) -> bool {
+        self.backups.is_frozen
+            || self.backups.is_slow
+            || self.backups.failures.iter().any(|count| *count >= FAILURES)
     }
 
     /// Returns when to ask another address for the playlist.
     pub(crate) fn next_probe(&self) -> Option<Duration> {
         let backups = &self.backups;
-        if self.track.backup_uris.is_empty() || backups.is_asking {
+        if self.addresses().count() == 1 || backups.is_asking {
             return None;
         }
+        let stay = backups.left_slow.map_or(RETURN_AFTER, |_| RETURN_TO_SLOW_AFTER);
         match self.is_failing() {
             true => Some(backups.answered + PAUSE.max(self.schedule.target() / 4)),
-            false => (backups.current > 0 && !self.has_base_urls())
-                .then(|| backups.answered + RETURN_AFTER),
+            false => {
+                (backups.current > 0 && !self.has_base_urls()).then(|| backups.answered + stay)
+            }
         }
     }
 
@@ -93,7 +155,7 @@ impl TrackWatcher {
     pub(crate) fn start_probe(&mut self, now: Duration) -> Option<String> {
         self.backups.is_frozen = self.schedule.is_frozen(now);
         self.next_probe().filter(|due| *due <= now)?;
-        let count = self.track.backup_uris.len() + 1;
+        let count = self.addresses().count();
         let mut others = (1..=count).map(|step| (self.backups.asked + step) % count);
         self.backups.asked = match self.is_failing() {
             true => others.find(|place| *place != self.backups.current)?,
@@ -119,9 +181,22 @@ impl TrackWatcher {
         });
         // Another numbering costs the viewers a discontinuity, so it is only used in need.
         let is_wanted = self.is_failing() || place == 0;
-        if is_wanted && continues || self.is_failing() && has_grown {
-            self.backups =
-                Backups { current: place, asked: place, answered: now, ..Backups::default() };
+        if place != self.backups.current
+            && (is_wanted && continues || self.is_failing() && has_grown)
+        {
+            let left_slow = self.backups.is_slow.then_some(now);
+            for pipeline in [&mut self.pipeline, &mut self.parts.pipeline] {
+                (pipeline.late, pipeline.leaves_slow_cdn) = (0, left_slow.is_some());
+            }
+            let clones = std::mem::take(&mut self.backups.clones);
+            self.backups = Backups {
+                current: place,
+                asked: place,
+                answered: now,
+                left_slow,
+                clones,
+                ..Backups::default()
+            };
             self.forget_poll();
             self.poll_plainly();
             self.schedule.at_once(now);

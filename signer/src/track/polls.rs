@@ -93,6 +93,7 @@ impl TrackWatcher {
         let Some((_, sent)) = self.poll.take_if(|(waiting, _)| *waiting == request) else {
             return Polled::Fine;
         };
+        self.note_poll_time(now.saturating_sub(sent));
         match answer {
             Ok(PlaylistAnswer::NotModified) => {
                 self.reload.unchanged(now);

@@ -102,6 +102,7 @@ impl OriginWatcher {
             .ok_or_else(no_indices)?;
         let names: Vec<&str> = tracks.iter().map(|track| track.name.as_str()).collect();
         let playlist = master.playlist(&names);
+        self.steering.read(&playlist);
         self.tell_master(tracks.clone(), playlist)?;
         self.shape = Shape::Master;
         self.watch(tracks, &master.variables, now);

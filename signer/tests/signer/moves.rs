@@ -125,3 +125,35 @@ async fn until_a_new_host_answers_the_old_one_is_shown_its_own_headers() {
     assert!(old.log().iter().all(|hit| hit.key == "old"));
     assert!(new.log().iter().all(|hit| hit.key == "new"));
 }
+
+#[tokio::test]
+async fn cookies_that_the_origin_sets_replace_the_configured_ones_within_their_path() {
+    let origin = Origin::start().await;
+    let mut live = Live::new(&origin, "/live/");
+    live.publish(10..14);
+    origin.put("/login", Resource::Login(live.url(), "pass=new; Path=/live"));
+    let headers = OriginHeaders::new([("Cookie", "pass=old; other=1")]).expect("headers");
+    let channel = start(espalier_signer::Origin { uri: origin.url("/login"), headers });
+    Reader::new(&channel.signer).until_segment(0, 13).await;
+    for hit in origin.log() {
+        let pass = if hit.path == "/login" { "old" } else { "new" };
+        assert_eq!(hit.cookie, format!("pass={pass}; other=1"), "{}", hit.path);
+    }
+}
+
+#[tokio::test]
+async fn a_url_that_reports_an_ad_and_redirects_is_requested_once() {
+    let origin = Origin::start().await;
+    let mut live = Live::new(&origin, "/live/");
+    origin.put("/ad.ts", Resource::Bytes(live.segment_bytes(0)));
+    for number in [10, 11] {
+        origin.put(&live.segment_path(number), Resource::Redirect(origin.url("/ad.ts")));
+    }
+    live.list(10, "");
+    let channel = start(espalier_signer::Origin::open(live.url()));
+    let mut reader = Reader::new(&channel.signer);
+    reader.until_segment(0, 10).await;
+    live.list(11, "");
+    reader.until_segment(0, 11).await;
+    assert_eq!([10, 11].map(|it| origin.hits(&live.segment_path(it))), [1, 1]);
+}

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use espalier_protocol::{PeerId, Source, TrackIndex};
 
 /// How long a rendition is read after it was last shared, or has got a further viewer. In this time
-/// the planner learns its rate, and links open.
+/// the planner learns its rate, and links open. It ends at once if only one viewer remains.
 const LINGER: Duration = Duration::from_secs(12);
 
 /// What the signers read.
@@ -70,7 +70,8 @@ impl Sharing {
             }
             self.viewers.insert(index, viewers.len());
         }
-        self.read_until.retain(|_, until| now < *until);
+        self.read_until
+            .retain(|track, until| now < *until && self.viewers.get(&track.whole()) > Some(&1));
         Shared { tracks: self.read_until.keys().copied().collect(), twice: now < self.twice_until }
     }
 }
@@ -109,6 +110,13 @@ mod tests {
             after(&mut sharing, 0, &edges);
             assert_eq!(after(&mut sharing, 60, &edges), (tracks, twice), "{edges:?}");
         }
+    }
+
+    #[test]
+    fn a_rendition_is_not_read_for_its_last_viewer() {
+        let (mut sharing, root) = (Sharing::default(), (HIGH, Source::Cdn));
+        assert_eq!(after(&mut sharing, 0, &[root, (HIGH, PEER)]).0, [HIGH]);
+        assert_eq!(after(&mut sharing, 1, &[root, (LOW, Source::Cdn)]).0, []);
     }
 
     #[test]

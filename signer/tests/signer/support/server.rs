@@ -27,6 +27,8 @@ pub(crate) enum Resource {
     Gzip(Bytes),
     /// A redirect to this URL.
     Redirect(String),
+    /// A redirect to this URL, which sets a cookie.
+    Login(String, &'static str),
     /// A response with this status.
     Status(u16),
     /// A refusal that asks to wait for so many seconds.
@@ -50,6 +52,8 @@ pub(crate) struct Hit {
     pub(crate) peer: String,
     /// The `X-Key` header.
     pub(crate) key: String,
+    /// The `Cookie` header.
+    pub(crate) cookie: String,
     /// The value of `_HLS_msn`: the segment that the playlist must list.
     pub(crate) waits_for: Option<u64>,
     /// Whether the request has `_HLS_skip`, which permits a delta update.
@@ -169,6 +173,7 @@ async fn answer(State(shared): State<Arc<Shared>>, request: Request) -> Response
         path,
         peer: text("x-peer-id").unwrap_or_default(),
         key: text("x-key").unwrap_or_default(),
+        cookie: text("cookie").unwrap_or_default(),
         waits_for,
         skips,
         at: Instant::now(),
@@ -208,6 +213,10 @@ async fn respond(resource: Option<Resource>, headers: &HeaderMap) -> Response {
         None => StatusCode::NOT_FOUND.into_response(),
         Some(Resource::Status(status)) => {
             StatusCode::from_u16(status).expect("a status").into_response()
+        }
+        Some(Resource::Login(to, cookie)) => {
+            (StatusCode::FOUND, [(header::LOCATION, to.as_str()), (header::SET_COOKIE, cookie)])
+                .into_response()
         }
         Some(Resource::TooMany { retry_after }) => {
             let wait = [(header::RETRY_AFTER, retry_after.to_string())];
