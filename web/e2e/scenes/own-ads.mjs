@@ -15,7 +15,8 @@ export default async function ownAds(stage, say) {
     const fed = tabs.length > 0 ? "by a peer" : "by the CDN";
     tabs.push(await player(stage, { source: origin.playlist("inserted-ads", viewer), fed }));
   }
-  await playOn(tabs, 1);
+  // A break of three segments, and six that show that the programme is the same for all.
+  await playOn(tabs, 9);
   const fragments = () => Promise.all(tabs.map((tab) => tab.evaluate("window.state.fragments")));
   const before = (await fragments()).map((all) => all.length);
   const carried = () => origin.programme.get("inserted-ads");
@@ -25,6 +26,7 @@ export default async function ownAds(stage, say) {
   await until("everybody has seen an advertisement", async () =>
     (await since()).every((all) => all.filter(isAd).length >= 3),
   );
+  await playOn(tabs, 5);
   const programme = (await since()).flat().filter((one) => !isAd(one));
   const bytes = programme.reduce((sum, one) => sum + one.bytes, 0);
   const offload = 100 * (1 - (carried() - from) / bytes);

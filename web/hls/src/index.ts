@@ -8,6 +8,7 @@ import { agreed, type Consent, type Espalier, type EspalierOptions } from "@espa
 import {
   Meter,
   Supply,
+  lookUp,
   placeOf,
   totalsOf,
   type PlayerState,
@@ -183,7 +184,15 @@ export class EspalierPlayer {
     // The last measurement may be made when the player no longer exists.
     if (this.meter) hls.on(classOf(hls).Events.FRAG_BUFFERED, this.state);
     const ours = () => (presence.isOurs ? supply : undefined);
-    followRestarts(hls, () => (this.isDestroyed ? undefined : ours()?.origin), presence.moves);
+    followRestarts(hls, {
+      origin: () => (this.isDestroyed ? undefined : ours()?.origin),
+      moves: presence.moves,
+      async lookUp() {
+        const { endpoints, channel, token } = options;
+        const given = typeof token === "function" ? await token() : token;
+        return (await lookUp(endpoints[0] ?? "", { channel }, given)).source;
+      },
+    });
     let discontinuity = 0;
     hls.on(classOf(hls).Events.FRAG_LOADED, (_, { frag, part }) => {
       if (!supply || !presence.isOurs || (frag.type as string) !== "main") return;

@@ -9,15 +9,19 @@ import { classOf } from "./presence.js";
 /** The least time between two reloads, in ms. */
 const PAUSE_MS = 5_000;
 
-/** `origin` returns the channel's URL while the player shows the channel, and a node has named it. */
-export function followRestarts(
-  hls: Hls,
-  origin: () => string | undefined,
-  moves: (url: string) => void,
-): void {
+export interface Channel {
+  /** Returns its URL as of the session's start, while the player shows it. */
+  readonly origin: () => string | undefined;
+  /** Asks a node for its present URL. */
+  readonly lookUp: () => Promise<string>;
+  /** Called with the URL that is about to be loaded. */
+  readonly moves: (url: string) => void;
+}
+
+export function followRestarts(hls: Hls, { origin, lookUp, moves }: Channel): void {
   const { Events } = classOf(hls);
   const newest = new WeakMap<object, LevelDetails>();
-  let [reloadedAt, wasAtOrigin] = [-Infinity, false];
+  let [reloadedAt, wasAtOrigin, mayLookUp] = [-Infinity, false, false];
   const reload = (url: string | null): void => {
     if (!url || !origin() || performance.now() < reloadedAt + PAUSE_MS) return;
     reloadedAt = performance.now();
@@ -35,6 +39,7 @@ export function followRestarts(
   const loaded = (playlist: object, details: LevelDetails): void => {
     const before = newest.get(playlist);
     wasAtOrigin ||= hls.url === origin();
+    mayLookUp = true;
     if (before?.live && beginsAgain(before, details)) reload(hls.url);
     else if (!before || details.endSN > before.endSN) newest.set(playlist, details);
   };
@@ -46,9 +51,14 @@ export function followRestarts(
   });
   hls.on(Events.ERROR, (_, { details, context, response, fatal }) => {
     if (!/^(level|audioTrack)(Load|Parsing)/.test(details)) return;
-    if (wasAtOrigin && origin() !== hls.url) reload(origin() ?? null);
+    const follow = (url: string): void => {
+      if (url !== hls.url) reload(url);
+    };
+    // Each playlist that loads allows one lookup, so a failing CDN does not flood the nodes.
+    if (wasAtOrigin && mayLookUp) lookUp().then(follow, () => undefined);
+    mayLookUp = false;
     // A restarted packager refuses to wait for a segment far ahead, and may list other names.
-    else if (context?.deliveryDirectives && response?.code === 400) reload(hls.url);
+    if (context?.deliveryDirectives && response?.code === 400) reload(hls.url);
     else if (fatal && details.includes("Parsing")) reload(hls.url);
   });
 }

@@ -97,6 +97,11 @@ export class Matcher {
     return canSample ? { verdict: "sample", object } : { verdict: "cdn" };
   }
 
+  /** Whether segments were equal, but not enough of them yet. */
+  get isProving(): boolean {
+    return this.#pair !== undefined && !this.#isProven(this.#pair.request, this.#pair.object);
+  }
+
   /** Returns the object at the request's position, even if the viewer may not get it. */
   locate(request: Requested, track: readonly Descriptor[]): Descriptor | undefined {
     return this.#find(request, current(track));

@@ -24,7 +24,7 @@ const GLANCE_MS = 100;
 /** A player that requests segments further behind live, in ms, is not served from memory. */
 const REACH_MS = 45_000;
 /** How many requests from before the viewer joined show what the player plays. */
-const RECENT = 4;
+const RECENT = 16;
 
 /** Finds a request's track, for a front end that knows the player's playlists. */
 export type Rendition = (master: MasterHeader) => MasterTrack | undefined;
@@ -223,7 +223,10 @@ export class Supply {
     // Downloads of parts take as long as the encoder does, so they do not show the bandwidth.
     const hasRoom = (track: MasterTrack): boolean =>
       this.#hasParts || this.#rate.hasRoom(this.tracks.rung(track), performance.now());
-    this.#isNarrow ||= !tracks.every(hasRoom);
+    // Until its bytes are proven equal, a viewer in the tree gets each segment twice.
+    const isProving = tracks.some((track) => this.#matcher(track).isProving);
+    const fitsTwice = (one: Descriptor): boolean => this.#rate.timeFor(one) < one.durationMs / 3;
+    this.#isNarrow ||= !tracks.every(hasRoom) || (isProving && !this.#newest.every(fitsTwice));
     this.pause = this.#isBehind ? "behind" : this.#isNarrow ? "narrow" : undefined;
     const names = this.pause || tracks.length === 0 ? [NO_TRACK] : tracks.map(({ name }) => name);
     if (names.sort().join() !== this.#received.join())
@@ -292,7 +295,8 @@ export class Supply {
     const found = match.object ?? this.#matcher(track).locate(request, this.tracks.objects(track));
     const behind = this.tracks.behindMs(track, request, found);
     const reach = Math.min(REACH_MS, (this.viewer.memoryBytes * 8_000) / track.bandwidthBps);
-    if (behind <= reach || found || match.verdict === "past") this.#isBehind = behind > reach;
+    if (behind <= reach || found || match.verdict === "past" || request.dateMs)
+      this.#isBehind = behind > reach;
     // The player will reach what the viewer receives now.
     if (found?.isUnread || (match.verdict === "past" && behind > 0))
       this.use.begin(performance.now());

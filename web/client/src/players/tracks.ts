@@ -37,7 +37,7 @@ export class Tracks {
     return this.master?.tracks ?? [];
   }
 
-  /** Returns a track's descriptors: those of its parts, or of its whole segments if they are newer. */
+  /** Returns a track's descriptors: those of its whole segments, or else of its parts. */
   objects({ index }: MasterTrack): readonly Descriptor[] {
     const [whole, parts] = [this.descriptors(index), this.descriptors(index + PARTS_INDEX)];
     return whole.length > 0 ? whole : parts;
@@ -60,7 +60,9 @@ export class Tracks {
       return last ? Number(last.other) - Number(last.own) : 0;
     };
     const byName = (steps(url) / steps(before.uri)) * before.durationMs;
-    return Number.isFinite(byName) ? byName : (newest.programDateTimeMs ?? NaN) - dateMs;
+    // An ad has numbers of its own, and a session may have dates of its own.
+    const both = [byName, (newest.programDateTimeMs ?? NaN) - dateMs].filter(Number.isFinite);
+    return both.length > 0 ? Math.min(...both) : NaN;
   }
 
   /** Records that a URL of the player had the bytes of a track's object. */
