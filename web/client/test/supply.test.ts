@@ -88,6 +88,7 @@ test("when the connection collapses, the tree stops and the CDN sends only the r
   expect(Buffer.from(body).equals(bytesOf(36))).toBe(true);
   expect(received()).toBe("*none");
   measure(FAST);
+  await pass(0);
   expect(received()).toBe("v1");
 });
 

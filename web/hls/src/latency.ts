@@ -77,6 +77,9 @@ class Distance {
       this.#media = undefined;
     });
     hls.on(LEVEL_LOADED, (_, { details }) => {
+      // hls.js loads no segment without parts, such as an ad, while it knows of older parts.
+      const newest = details.partList?.at(-1)?.fragment.sn ?? Infinity;
+      if (newest < details.endSN && isInTree()) details.partList = null;
       this.#skipToParts(details);
       this.#stay(details);
       this.#skipOutage(details);

@@ -259,8 +259,9 @@ export class AnyPlayer extends EventTarget {
       return `Espalier takes no part: ${reason}${reason.endsWith("?") ? "" : "."}`;
     if (placeOf(this.viewer).isAlone)
       return "Espalier has joined, but no link to another viewer opens.";
-    if (this.supply.pause) return `Espalier has joined, but ${PAUSES[this.supply.pause]}.`;
-    if (this.supply.isUnread) return "Espalier has joined, but has nobody to share with.";
+    const { pause, isUnread } = this.supply.reception;
+    if (pause) return `Espalier has joined, but ${PAUSES[pause]}.`;
+    if (isUnread) return "Espalier has joined, but has nobody to share with.";
     return this.supply.use.hasTaken
       ? "Espalier takes part."
       : "Espalier has joined, but the player has taken nothing from it yet.";

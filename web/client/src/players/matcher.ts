@@ -158,8 +158,13 @@ export class Matcher {
 
   /** Returns the object with the request's name. Only the date can choose among several. */
   #find(request: Requested, objects: Descriptor[], ignoresQuery = false): Descriptor | undefined {
+    // The last numbers in the name rule out most objects quickly.
+    const numbers = [".2#", ".3#"].filter((field) => !this.#pair?.fields.has(field));
     const named = objects.filter(
       (object) =>
+        numbers.every(
+          (at) => this.urls.field(object.uri, at) === this.urls.field(request.url, at),
+        ) &&
         hasRange(object, request.range) &&
         this.#unexplained(request, object).every(({ field }) => ignoresQuery && isQuery(field)),
     );

@@ -37,6 +37,10 @@ export class Tracks {
     return this.master?.tracks ?? [];
   }
 
+  get hasParts(): boolean {
+    return this.all.some(({ index }) => this.descriptors(index + PARTS_INDEX).length > 0);
+  }
+
   /** Returns a track's descriptors: those of its whole segments, or else of its parts. */
   objects({ index }: MasterTrack): readonly Descriptor[] {
     const [whole, parts] = [this.descriptors(index), this.descriptors(index + PARTS_INDEX)];

@@ -48,6 +48,11 @@ export class Urls {
     return found;
   }
 
+  /** Returns one field of a URL. */
+  field(url: string, name: string): string {
+    return this.#fields(url).get(name) ?? "";
+  }
+
   /** Returns a URL with the ignored parts of an example, such as the viewer's session. */
   like(url: string, example: string): string {
     const exchanged = (text: string, part: RegExp): string =>
@@ -75,7 +80,9 @@ function fieldsOf(url: string): Fields {
     const [field, number] = [`.${words.length - at}`, word.search(/\d{0,20}$/)];
     fields.set(field, word.slice(0, number)).set(`${field}#`, word.slice(number));
   }
-  for (const [name, value] of new URLSearchParams(query)) {
+  for (const pair of new URLSearchParams(query)) {
+    // A parameter without a value may be a token.
+    const [name, value] = pair[1] ? pair : ["", pair[0]];
     const before = fields.get(`?${name}`);
     fields.set(`?${name}`, before === undefined ? value : `${before}&${value}`);
   }

@@ -1,0 +1,119 @@
+/**
+ * Decides what the viewer receives: the tracks that its player requests, unless the player is too far
+ * behind live or the connection has no bandwidth to spare. The session stays in both cases.
+ */
+import { NO_TRACK } from "../engine/types.js";
+import type { Espalier } from "../espalier.js";
+import type { Descriptor, MasterHeader, MasterTrack } from "../media/statement.js";
+import { Demand } from "./demand.js";
+import type { Rate } from "./rate.js";
+import type { Tracks } from "./tracks.js";
+import type { Use } from "./use.js";
+
+/** A player that requests segments further behind live, in ms, is not served from memory. */
+const REACH_MS = 45_000;
+
+/** Finds a request's track, for a front end that knows the player's playlists. */
+export type Rendition = (master: MasterHeader) => MasterTrack | undefined;
+
+export class Reception {
+  readonly demand = new Demand();
+  /** The tracks whose statements are missing. */
+  readonly bypassed = new Set<string>();
+  #received: string[] = [];
+  #isBehind = false;
+  #isNarrow = false;
+  #doubt: ReturnType<typeof setTimeout> | undefined;
+
+  constructor(
+    private readonly viewer: Espalier,
+    readonly tracks: Tracks,
+    private readonly rate: Rate,
+  ) {
+    this.#update();
+  }
+
+  /** Why the viewer receives nothing for now. */
+  get pause(): "behind" | "narrow" | undefined {
+    return this.#isBehind ? "behind" : this.#isNarrow ? "narrow" : undefined;
+  }
+
+  /** The newest object of each of the player's tracks. */
+  get newest(): Descriptor[] {
+    return this.demand.tracks.flatMap((track) => this.tracks.objects(track).slice(-1));
+  }
+
+  /** Whether the signer reads none of the player's tracks, because nobody shares them. */
+  get isUnread(): boolean {
+    return this.newest.length > 0 && this.newest.every(({ isUnread }) => isUnread);
+  }
+
+  flows({ name }: MasterTrack): boolean {
+    return !!this.viewer.counters && this.#received.includes(name) && !this.bypassed.has(name);
+  }
+
+  /** Follows the track of a request, and returns it if it is known by now. */
+  follow(use: Use, url: string, rendition?: Rendition): MasterTrack | undefined {
+    const [{ tracks, demand }, now] = [this, performance.now()];
+    const choose = (track: MasterTrack | undefined): MasterTrack | undefined => {
+      if (track && demand.requested(track, use.segmentMs, now)) this.rate.fell(now);
+      this.#update();
+      return track;
+    };
+    const known = tracks.known(url);
+    if (known?.isExact) use.matched(now);
+    if (rendition) return choose(tracks.master && rendition(tracks.master));
+    if (known?.isExact) return choose(known.track);
+    if (!this.viewer.counters) return undefined;
+    // While the player requests known names, similar ones belong to something else, such as a preview.
+    const [isLost, followed] = [use.isLongAgo(use.matchedAt, now), demand.tracks];
+    void tracks.search(url).then((found) => {
+      const isNew = followed.every(({ kind }) => kind !== found?.track.kind);
+      if (found?.isExact || isLost || isNew) choose(found?.track);
+    });
+    return followed.find(({ name }) => name === known?.track.name);
+  }
+
+  /** Records how far behind live a request is, in ms. A guess can only bring the viewer back. */
+  locate({ bandwidthBps }: MasterTrack, behind: number, isGuess: boolean): void {
+    const reach = Math.min(REACH_MS, (this.viewer.memoryBytes * 8_000) / bandwidthBps);
+    if (behind <= reach || !isGuess) this.#isBehind = behind > reach;
+    this.#update();
+  }
+
+  /** Records that a late segment has gone to the CDN. If that is slow too, the connection is. */
+  doubt(object: Descriptor): void {
+    const ms = this.rate.timeFor(object) + object.durationMs / 4;
+    clearTimeout(this.#doubt);
+    this.#doubt = setTimeout(() => {
+      this.rate.fell(performance.now());
+      this.#update();
+    }, ms);
+  }
+
+  /**
+   * Decides anew after a download of the player. Resuming at another moment would bring the segment that
+   * it is loading. A viewer that `isProving` its bytes would get each segment twice.
+   */
+  measured(isProving: boolean): void {
+    clearTimeout(this.#doubt);
+    const fitsTwice = (one: Descriptor): boolean => this.rate.timeFor(one) < one.durationMs / 3;
+    this.#isNarrow = isProving && !this.newest.every(fitsTwice);
+    this.#update();
+  }
+
+  #update(): void {
+    const wanted = this.demand.tracks;
+    const hasRoom = (track: MasterTrack): boolean =>
+      this.rate.hasRoom(this.tracks.rung(track), performance.now());
+    // Downloads of parts take as long as the encoder does, so they do not show the bandwidth.
+    this.#isNarrow ||= !wanted.every(hasRoom) && !this.tracks.hasParts;
+    const names = this.pause || wanted.length === 0 ? [NO_TRACK] : wanted.map(({ name }) => name);
+    if (names.sort().join() === this.#received.join()) return;
+    this.#received = names;
+    // Several requests in a row cause one message to the node.
+    queueMicrotask(() => {
+      if (this.#received === names) this.viewer.wantTracks(names);
+    });
+  }
+}
