@@ -202,10 +202,16 @@ export class Stage {
    * Starts a native peer. It serves the stream to players at its `url`. `program` may be the path of
    * an older one.
    */
-  async native({ program = "espalier-peer", upload = "20mbit", consumer = false } = {}) {
+  async native({
+    program = "espalier-peer",
+    upload = "20mbit",
+    consumer = false,
+    tracks = [],
+  } = {}) {
     const args = ["play", "--orchestrator", this.endpoint, "--channel", this.watched];
     args.push("--token", this.token, "--listen", "127.0.0.1:0", "--bind", HUB);
     args.push(...(consumer ? ["--consumer"] : ["--upload", upload]));
+    args.push(...tracks.flatMap((track) => ["--track", track]));
     const peer = new Program(resolve(PROGRAMS, program), args);
     this.peers.push(peer);
     peer.id = await peer.announced("ESPALIER_PEER");

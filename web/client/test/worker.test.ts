@@ -81,7 +81,7 @@ test.each([
   [[{ type: "cdn" }], 404],
   [[{ type: "cdn", isUnrelated: true }], 200],
 ])("the port is closed after %j and status %i", async (replies, status) => {
-  const close = vi.spyOn(MessagePort.prototype, "close").mockClear();
+  const close = vi.spyOn(globalThis.MessagePort.prototype, "close").mockClear();
   vi.stubGlobal("fetch", async () => new Response("abc", { status }));
   await answered(replies);
   expect(close).toHaveBeenCalled();

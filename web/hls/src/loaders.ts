@@ -148,7 +148,7 @@ function timeUntil(position: number, media: HTMLMediaElement | null): number {
 /** Returns the loaders of one player. `plain` are those that it had before. */
 export function loaders(player: Player, plain: Plain): Pick<HlsConfig, "pLoader" | "fLoader"> {
   const own = (name: keyof Plain, config: HlsConfig): Loader<LoaderContext> =>
-    new ((plain[name] ?? plain.loader) as Plain["loader"])(config);
+    new (plain[name] ?? plain.loader)(config);
   const { resolve } = player;
   const fLoader = class extends FragmentLoader {
     constructor(config: HlsConfig) {
@@ -161,7 +161,7 @@ export function loaders(player: Player, plain: Plain): Pick<HlsConfig, "pLoader"
     }
   };
   return { fLoader, pLoader: resolve ? pLoader : plain.pLoader } as Pick<
-    HlsConfig,
+    Plain,
     "pLoader" | "fLoader"
   >;
 }

@@ -1,0 +1,104 @@
+// Compares adaptive players with and without Espalier, each behind a connection that narrows and
+// recovers. A native peer has all renditions. RUNS sets the number of runs.
+import { setTimeout as sleep } from "node:timers/promises";
+import { anyPlayer, mpdOf, ownOrigin, threeSegments } from "../any_player.mjs";
+import { player } from "../players.mjs";
+
+/** The bitrates in kbit/s, by the height of the video. */
+const LADDER = { 54: 365, 72: 730, 90: 1100, 108: 2000 };
+/** The connection's Mbit/s and the seconds of each phase. */
+const PHASES = { wide: [20, 20], narrow: [1.2, 60], recovered: [20, 50] };
+/** Two cores carry five browsers. */
+const GROUPS = [
+  ["hlsjs alone", "hlsjs script", "hlsjs adapter", "dashjs alone", "dashjs script"],
+  ["videojs alone", "videojs script", "shaka alone", "shaka script"],
+];
+/** By default, Video.js takes Chromium's rough estimate, which ignores the emulated connection. */
+const VIDEOJS = { html5: { vhs: { useNetworkInformationApi: false } } };
+
+const renditions = Object.entries(LADDER).map(([height, kbps], n) => {
+  const rates = ["b", "minrate", "maxrate", "bufsize"].map((name) => `-${name}:v:${n} ${kbps}k`);
+  return `-map 0:v -s:v:${n} ${(height * 16) / 9}x${height} ${rates.join(" ")}`;
+});
+const STREAM = {
+  playlist: "master.m3u8",
+  watched: "media_0.m3u8",
+  rewrite: threeSegments,
+  words:
+    `-re -f lavfi -i color=red:192x108:10 ${renditions.join(" ")} -c:v libx264 -preset ultrafast ` +
+    "-tune zerolatency -g 20 -x264-params nal-hrd=cbr -f dash -adaptation_sets id=0,streams=v " +
+    "-seg_duration 2 -window_size 15 -hls_playlist 1 live.mpd",
+};
+
+/** Runs in the page. Returns the mean bitrate that it shows, and for how long the video stands still. */
+async function watch([ladder, seconds]) {
+  const video = document.querySelector("video");
+  let [kbps, stalled] = [0, 0];
+  for (let look = 0; look < seconds * 4; look++) {
+    const before = video.currentTime;
+    await new Promise((resolve) => setTimeout(resolve, 250));
+    if (video.currentTime === before) stalled += 0.25;
+    else kbps += ladder[video.videoHeight] / (seconds * 4);
+  }
+  return { kbps, stalled };
+}
+
+async function open(stage, name) {
+  const [library, way] = name.split(" ");
+  const { line, browser } = await stage.onLine(PHASES.wide[0]);
+  const source = library === "dashjs" ? mpdOf(stage.source) : stage.source;
+  const settings = JSON.stringify(
+    { videojs: VIDEOJS, hlsjs: { maxLiveSyncPlaybackRate: 1 } }[library] ?? {},
+  );
+  const options = { browser, source, settings, consent: "receive", fed: "by anyone", [way]: "" };
+  const tab = await (way === "adapter"
+    ? player(stage, options)
+    : anyPlayer(stage, library, options));
+  return { name, line, tab };
+}
+
+export default async function abr(stage, say) {
+  const [runs, rows] = [Number(process.env.RUNS ?? 3), new Map()];
+  for (const [run, group] of Array(runs).fill(GROUPS).flat().entries()) {
+    await stage.channel(`ladder-${run}`, await ownOrigin(stage, STREAM));
+    await stage.native({ upload: "200mbit", tracks: ["v0", "v1", "v2", "v3"] });
+    const viewers = [];
+    for (const name of group) viewers.push(await open(stage, name));
+    await sleep(20_000);
+    const measure = async ({ name, line, tab }) => {
+      const phases = [];
+      for (const [mbps, seconds] of Object.values(PHASES)) {
+        await line.carry(mbps);
+        phases.push(await tab.evaluate(watch, [LADDER, seconds]));
+      }
+      const { fromPeers = 0, fromCdn = 1 } = await tab.evaluate(
+        "(window.player ?? window.espalier)?.totals ?? {}",
+      );
+      const stalled = phases.reduce((sum, phase) => sum + phase.stalled, 0);
+      const row = [
+        ...phases.map(({ kbps }) => kbps),
+        stalled,
+        (100 * fromPeers) / (fromPeers + fromCdn),
+      ];
+      say(name, row.map((value) => value.toFixed(1)).join(" "));
+      rows.set(
+        name,
+        row.map((value, at) => value / runs + (rows.get(name)?.[at] ?? 0)),
+      );
+    };
+    await Promise.all(viewers.map(measure));
+    await stage.tidy();
+  }
+  const head = [
+    "player",
+    ...Object.keys(PHASES).map((name) => `${name}, kbit/s`),
+    "stalled, s",
+    "from peers, %",
+  ];
+  const body = GROUPS.flat().map((name) => [
+    name,
+    ...rows.get(name).map((value, at) => value.toFixed(Number(at === 3))),
+  ]);
+  for (const cells of [head, head.map(() => "---"), ...body])
+    console.log(`| ${cells.join(" | ")} |`);
+}
