@@ -11,6 +11,9 @@ use espalier_media::hls::{DeclaredInit, MediaPlaylist, Renumbering, Resource, Se
 use espalier_media::{Descriptor, ObjectHasher, ObjectKey, ObjectKind, TrackIndex};
 use tokio::time::Instant;
 
+use super::urls::split;
+use crate::whole_ms;
+
 /// The keys of a listing belong to no track of the tree.
 pub(super) const LOCAL: TrackIndex = TrackIndex(0);
 /// How many objects can still be requested after they have left the playlist.
@@ -45,11 +48,22 @@ pub(super) struct Listing {
     pub(super) grown_at: Option<Instant>,
     /// The last number of the first playlist that has gone back.
     setback: Option<u64>,
+    /// The playlist's URL, and whether a segment has kept its file name from one reload there to the next.
+    base: String,
+    keeps_names: bool,
 }
 
 impl Listing {
     /// Takes a playlist, unless it is an outdated copy. `latest` is the newest run of any rendition.
-    pub(super) fn update(&mut self, update: &Update, latest: Run, now: Instant) -> bool {
+    pub(super) fn update(
+        &mut self,
+        update: &Update,
+        base: &str,
+        latest: Run,
+        now: Instant,
+    ) -> bool {
+        let base = base.split("_HLS_").next().unwrap_or(base).trim_end_matches(['?', '&']);
+        self.keeps_names &= std::mem::replace(&mut self.base, base.to_owned()) == base;
         let (playlist, before) = (&update.playlist, self.newest().map(|it| it.key));
         // Renditions need the same numbers, so that a player can switch between them.
         if latest.epoch > self.run.epoch
@@ -132,15 +146,25 @@ impl Listing {
             return true;
         };
         let (newest, waited) = (known.key.sequence, now - grown_at);
-        let due = waited.as_secs() / self.target.as_secs().max(1);
+        let due = whole_ms(waited) / whole_ms(known.duration.min(last.duration)).max(1);
+        let same = self.objects.get(&ObjectKey::segment(LOCAL, self.run.epoch, first.sequence));
+        let file = |uri: &str| split(uri).0.rsplit('/').next().map(str::to_owned);
+        let is_renamed = same.map(|it| file(&it.uri) != file(&first.uri));
+        let is_redated = same
+            .and_then(|it| it.program_date_time_ms.zip(first.program_date_time_ms))
+            .map(|(old, new)| old.abs_diff(new) > whole_ms(self.target));
+        let is_replaced = self.keeps_names && is_renamed == Some(true) && is_redated != Some(false);
+        self.keeps_names |= is_renamed == Some(false);
+        let has_leapt =
+            first.sequence.saturating_sub(newest) > 1 && last.sequence - newest > (due + LAG) * 2;
         if last.sequence < newest {
             let grows = last.sequence > *self.setback.get_or_insert(last.sequence);
             let is_later =
                 known.program_date_time_ms.is_some_and(|it| last.program_date_time_ms > Some(it));
-            if !(is_later || grows && (newest - last.sequence > LAG || due > LAG)) {
+            if !(is_replaced || is_later || grows && (newest - last.sequence > LAG || due > LAG)) {
                 return false;
             }
-        } else if first.sequence.saturating_sub(newest) <= (due + LAG) * 10 {
+        } else if !is_replaced && !has_leapt {
             return true;
         }
         let next = |known: u64, shift: u64, first| {

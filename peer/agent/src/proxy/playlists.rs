@@ -123,7 +123,8 @@ impl Proxy {
             let grace = |error: &CdnError| match error.status().map(|it| it.as_u16()) {
                 _ if rendition.has_backup => Duration::ZERO,
                 Some(400) => Duration::ZERO,
-                Some(401 | 403) => target * PATIENCE,
+                // An app may be able to get another URL.
+                Some(401 | 403) if self.is_app => target * PATIENCE,
                 _ => STALE,
             };
             if let Some(error) = failure.filter(|it| !rendition.is_fresh(grace(it), now)) {
@@ -247,7 +248,7 @@ impl Proxy {
         let latest = renditions.values().map(|it| it.listing.run).max_by_key(|it| it.epoch);
         let own = renditions.get_mut(name).ok_or(NOT_FOUND)?;
         let is_empty = playlist.segments.is_empty() && own.loaded.is_some();
-        if is_empty || !own.listing.update(&update, latest.unwrap_or_default(), now) {
+        if is_empty || !own.listing.update(&update, base, latest.unwrap_or_default(), now) {
             return Ok(());
         }
         let listing = &renditions[name].listing;

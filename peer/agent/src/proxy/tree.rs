@@ -239,8 +239,12 @@ impl State {
         };
         let is_free = objects.last().is_none_or(|it| it.is_unread || store.is_silent(it.key));
         // A player that is behind has yet to reach what the tree delivers.
-        let is_early = matches!(verdict, Verdict::Past)
-            || position.behind > objects.iter().map(|it| it.duration).sum::<Duration>();
+        let received = objects
+            .iter()
+            .rev()
+            .take_while(|it| !it.is_unread)
+            .filter(|it| store.has_received(it.key));
+        let is_early = position.behind > received.map(|it| it.duration).sum::<Duration>();
         if has_proved && !matcher.lacks_ranges && matcher.proven_url().is_some()
             || is_free
             || is_early

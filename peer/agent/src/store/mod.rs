@@ -104,6 +104,11 @@ impl Store {
             .collect()
     }
 
+    /// Returns whether any of an object's bytes have ever arrived.
+    pub(crate) fn has_received(&self, key: ObjectKey) -> bool {
+        self.pieces(key).iter().any(|it| it.first_chunk_unix_ms.is_some())
+    }
+
     /// Returns the objects that hold an object's bytes: its parts, or the object itself.
     pub(crate) fn pieces(&self, key: ObjectKey) -> Vec<&Object> {
         if key.is_played() {
