@@ -68,7 +68,7 @@ async fn a_root_reads_the_cdn_at_addresses_of_its_own_though_they_expire() {
     let entry = origin.uri.replace("live.m3u8", "entry");
     let root = Peer::start_on(&Handle::current(), &node, Some(entry)).await;
     node.assign(&root.id, None, &[]);
-    more_objects(&root, 10).await;
+    wait_for("ten objects", || async { root.stats().await["objects"].get(9).map(drop) }).await;
     every_object_is_the_origins(&root.stats().await);
     let taken = origin.segments_taken_by(&root.id);
     let own = |path: &&String| path.starts_with("/own/");
@@ -222,14 +222,17 @@ async fn a_viewer_with_a_regional_address_gets_its_own_programme() {
         (Peer::start(&node).await, Peer::start_on(&Handle::current(), &node, Some(own)).await);
     node.assign(&root.id, None, &[&child.id]);
     node.assign(&child.id, Some(&root.id), &[]);
-    for rest in 0..4 {
-        let sequence = wait_for("a segment comes from the parent", || async {
-            let taken = child.taken_from_parent().await;
-            taken.iter().filter_map(|it| it["sequence"].as_u64()).max().filter(|it| it % 4 == rest)
-        })
+    wait_for("a segment comes from the parent", || async { child.taken_from_parent().await.pop() })
         .await;
-        let played = child.get(&format!("/demo/main/0-{sequence}.ts")).await.bytes().await.unwrap();
+    let player = wait_for("the viewer is marked", || async {
+        let (sequence, played) = play_newest(&child).await;
         assert!(played == support::regional(sequence), "segment {sequence}");
+        None::<()>
+    });
+    let is_marked = |kind: &Kind| matches!(kind, Kind::Report(it) if it.marked_per_viewer);
+    tokio::select! {
+        () = player => {}
+        () = node.hears(&child.id, "the viewer reports its marks", is_marked) => {}
     }
 }
 
