@@ -121,7 +121,7 @@ export default async function broadcaster(stage, say) {
     );
     await until("the adapter leaves", () => tabs[0].evaluate("!espalier.hasSession"));
     await until("the status says so", async () =>
-      /marked per viewer/.test(await stage.cli("status")),
+      /marked per viewer/.test(await stage.cli("status").catch(({ stdout }) => stdout)),
     );
     await playOn(tabs, 3);
   });
