@@ -92,7 +92,7 @@ fn document(tree: &Tree, snapshot: &Snapshot) -> Value {
             "tree_byte": snapshot.first_tree_byte.map(whole_ms),
             "playable_playlist": milestones.playable_playlist().map(whole_ms),
         },
-        "objects": store.completed.entries().map(|entry| object(&store, entry)).collect::<Vec<_>>(),
+        "objects": store.completed.entries().iter().map(|entry| object(&store, entry)).collect::<Vec<_>>(),
     })
 }
 
@@ -150,7 +150,7 @@ fn object(store: &Store, entry: &CompletedObject) -> Value {
             "standby": entry.from.standby_bytes,
             "cdn": entry.from.cdn_bytes,
         },
-        "verified": true,
+        "verified": !entry.descriptor.is_unread,
     })
 }
 

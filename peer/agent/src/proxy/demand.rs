@@ -1,7 +1,8 @@
 //! Infers from requests which playlists are played, how far behind live, and with how much buffer. Pure.
 //!
-//! A player that begins with a playlist has left the other ones of the same kind. If one of those is
-//! then continued where it stopped, it has a player of its own.
+//! A request that continues one playlist's position in another is a switch, and takes effect at once. Any
+//! other start may be a second player, or one that looks into every rendition as ffmpeg does. The next
+//! requests then show which playlists are in use.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -45,7 +46,16 @@ pub(super) struct Playhead {
     pub(super) needed_at: Instant,
     /// The longest distance from live since the last jump.
     pub(super) latency: Duration,
-    is_left: bool,
+    /// When the player began here, or last jumped.
+    began_at: Instant,
+    /// When the playlist counts as left, unless it is continued.
+    left_at: Option<Instant>,
+}
+
+impl Playhead {
+    fn is_left(&self, now: Instant) -> bool {
+        self.left_at.is_some_and(|at| now >= at)
+    }
 }
 
 #[derive(Debug, Default)]
@@ -77,15 +87,20 @@ impl Demand {
             return now;
         }
         let mut before = continued;
-        if continued.is_none() && known.is_none_or(|it| it.is_left) {
-            for other in self
+        let mut is_glance =
+            continued.is_some_and(|it| it.is_left(now) && now < it.began_at + position.target / 2);
+        if continued.is_none() && known.is_none_or(|it| it.is_left(now)) {
+            let others = self
                 .playheads
                 .values_mut()
-                .filter(|it| it.last.kind == position.kind && !it.is_left)
-            {
-                other.is_left = true;
-                before = Some(*other)
-                    .filter(|it| it.last.behind.abs_diff(position.behind) <= position.target * 2);
+                .filter(|it| it.last.kind == position.kind && !it.is_left(now));
+            for other in others {
+                let is_switch = now >= other.began_at + position.target
+                    && position.behind
+                        <= other.last.behind + (now - other.requested_at) + position.duration / 2;
+                other.left_at = Some(if is_switch { now } else { now + position.target * 2 });
+                before = before.or(is_switch.then_some(*other));
+                is_glance = before.is_none();
             }
         }
         let needed_at = match before {
@@ -97,8 +112,14 @@ impl Demand {
         // The media that have just arrived are still in the buffer, however late they were.
         let needed_at = needed_at.max(now + before.map_or(Duration::ZERO, |it| it.last.duration));
         let latency = before.map_or(position.behind, |it| it.latency.max(position.behind));
-        let playhead =
-            Playhead { last: position, requested_at: now, needed_at, latency, is_left: false };
+        let playhead = Playhead {
+            last: position,
+            requested_at: now,
+            needed_at,
+            latency,
+            began_at: before.map_or(now, |it| it.began_at),
+            left_at: is_glance.then_some(now),
+        };
         self.playheads.insert(name.to_owned(), playhead);
         needed_at
     }
@@ -106,7 +127,7 @@ impl Demand {
     /// Returns the playlists whose media are being played.
     pub(super) fn played(&self, now: Instant) -> impl Iterator<Item = (&String, &Playhead)> {
         let is_active = move |name| self.active.get(name).is_some_and(|it| now < it.0);
-        self.playheads.iter().filter(move |(name, it)| !it.is_left && is_active(*name))
+        self.playheads.iter().filter(move |(name, it)| !it.is_left(now) && is_active(*name))
     }
 
     /// Returns the playlists whose live media are of use, or `None` if there is no player. Until it

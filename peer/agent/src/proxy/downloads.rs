@@ -24,6 +24,8 @@ impl Proxy {
     /// has something else in that place.
     pub(crate) async fn own_url(&self, request: &FetchRequest) -> Option<String> {
         let has_player = self.is_app || self.state().latency().is_some();
+        // Without a player, nothing proves which URLs are not ads. The signer's is then the last resort.
+        let mut may_borrow = !has_player;
         if has_player || self.source.is_some() {
             if self.state().catalogue.master.is_none() {
                 drop(self.enter(&Asked::default(), false).await);
@@ -46,9 +48,10 @@ impl Proxy {
                 if let Some(url) = self.state().locate(&name, request) {
                     return Some(url);
                 }
+                may_borrow &= !(is_fresh(None) && self.state().is_programme(&name, &request.uri));
             }
         }
-        (!has_player || request.object.kind == ObjectKind::Init).then(|| request.uri.clone())
+        (may_borrow || request.object.kind == ObjectKind::Init).then(|| request.uri.clone())
     }
 
     /// Returns the bytes for one of the engine's downloads, if the player downloads them anyway.

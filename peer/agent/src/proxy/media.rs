@@ -40,6 +40,8 @@ pub(super) struct Wanted {
     pub(super) playlist: String,
     pub(super) request: Requested,
     pub(super) position: Position,
+    /// The newest descriptor, if the request has waited in vain for its own.
+    pub(super) overdue: Option<Arc<Descriptor>>,
 }
 
 impl Proxy {
@@ -54,14 +56,14 @@ impl Proxy {
         let (own, began) = (self.listed(name, key, asked).await?, Instant::now());
         self.client().remember(&own.uri, asked.headers.as_ref());
         let (uri, range) = (with_query(&own.uri, &asked.query), asked.header(&header::RANGE));
-        let wanted = self.wanted(name, &own).filter(|_| is_played);
+        let mut wanted = self.wanted(name, &own).filter(|_| is_played);
         let start = own.byte_range.map_or(0, |it| it.offset);
         let transfer = |source, bytes: Range<u64>, witness| {
             let (position, end) =
                 (start.saturating_add(bytes.start), Some(start.saturating_add(bytes.end)));
             Transfer { proxy: Arc::clone(self), uri: uri.clone(), position, end, source, witness }
         };
-        if let Some(wanted) = &wanted
+        if let Some(wanted) = &mut wanted
             && let Some((tree, object)) = self.offer(wanted).await
         {
             let (status, headers, bytes) = head(range, object.length, extension);
@@ -144,11 +146,11 @@ impl Proxy {
             bandwidth_bps: rendition.bandwidth_bps,
         };
         let is_live = rendition.listing.is_live && own.key.kind != ObjectKind::Init;
-        is_live.then(|| Wanted { playlist: name.to_owned(), request, position })
+        is_live.then(|| Wanted { playlist: name.to_owned(), request, position, overdue: None })
     }
 
     /// Records a request. Returns when the player needs the media, unless it has been rewound.
-    fn note(&self, Wanted { playlist, request, position }: &Wanted) -> Option<Instant> {
+    fn note(&self, Wanted { playlist, request, position, .. }: &Wanted) -> Option<Instant> {
         let (mut state, now) = (self.state(), Instant::now());
         let estimated = state.demand.requested(playlist, *position, now);
         self.requests.send_replace(());
@@ -163,7 +165,7 @@ impl Proxy {
     }
 
     /// Returns the signed object that a request means, once the tree has begun to deliver it.
-    async fn offer(&self, wanted: &Wanted) -> Option<(Arc<Tree>, Arc<Descriptor>)> {
+    async fn offer(&self, wanted: &mut Wanted) -> Option<(Arc<Tree>, Arc<Descriptor>)> {
         let (needed_at, began) = (self.note(wanted)?, Instant::now());
         let (tree, Position { key, duration, target, .. }) =
             (self.state().tree.clone()?, wanted.position);
@@ -179,7 +181,11 @@ impl Proxy {
             Verdict::Serve(object) => (object, false),
             Verdict::Sample(object) => (object, true),
             Verdict::Cdn(object) => return tree.leave_to_player(object?),
-            Verdict::Wait(_) | Verdict::Past => return None,
+            Verdict::Wait(newest) => {
+                wanted.overdue = Some(newest);
+                return None;
+            }
+            Verdict::Past => return None,
         };
         // Parts are too short for an estimate of the buffer.
         let within =
@@ -292,7 +298,9 @@ impl Proxy {
             let (mut state, length, transfer) =
                 (proxy.state(), body.len() as u64, answered.elapsed());
             state.rate.measured(length, transfer, Instant::now());
+            state.bypassed_objects += u64::from(wanted.overdue.is_some());
             if let Some(tree) = &state.tree {
+                tree.record_bypass(&wanted, &body);
                 tree.identity.milestones.playable(tree.identity.started.elapsed());
                 if wanted.position.key.kind == ObjectKind::Segment {
                     tree.engine.tell(Event::PlayerMeasured {

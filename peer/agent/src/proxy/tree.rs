@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use espalier_media::{ChunkIndex, Descriptor, ObjectKey, Statement, chunk_hash, dash};
-use espalier_peer_core::{Event, TrackName};
+use espalier_peer_core::{Event, Provenance, TrackName};
 use futures::stream::{self, StreamExt as _};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -55,6 +55,18 @@ impl Tree {
             self.engine.tell(Event::PlayerFetches { object: piece.descriptor.key });
         }
         None
+    }
+
+    /// Lists a response of the CDN in `/stats`, if its descriptor was overdue.
+    pub(super) fn record_bypass(&self, wanted: &Wanted, body: &Bytes) {
+        let Some(newest) = wanted.overdue.as_deref() else { return };
+        let key =
+            ObjectKey { track: newest.key.track, epoch: newest.key.epoch, ..wanted.position.key };
+        let (uri, length) =
+            (super::urls::split(&wanted.request.url).0.to_owned(), body.len() as u64);
+        let object = Descriptor { key, uri, length, is_unread: true, ..newest.clone() };
+        let from = Provenance { cdn_bytes: length, ..Provenance::default() };
+        self.store.borrow().completed.record(object.into(), vec![body.clone()], None, from);
     }
 
     /// Waits for all chunks of an object. Returns `None` if the engine gives it up.
@@ -141,6 +153,10 @@ impl Proxy {
                 !self.copies.is_expected(wanted.position.kind),
             )?;
             let Verdict::Wait(newest) = &verdict else { return Some(verdict) };
+            // The peer is returning to this track, so the descriptor is not overdue.
+            if store.borrow().left.contains(&newest.key.track) {
+                return None;
+            }
             let is_silent = store.borrow().is_silent(newest.key);
             let left = patience.saturating_sub(began.elapsed());
             if is_silent
@@ -148,8 +164,7 @@ impl Proxy {
                     .await
                     .is_ok_and(|it| it.is_ok())
             {
-                self.state().bypassed_objects += u64::from(patience < Duration::MAX);
-                return None;
+                return Some(verdict);
             }
         }
     }
@@ -201,7 +216,7 @@ impl State {
     fn verdict(
         &mut self,
         tree: &Tree,
-        Wanted { playlist, request, position }: &Wanted,
+        Wanted { playlist, request, position, .. }: &Wanted,
         was_served: bool,
     ) -> Option<Verdict> {
         let (store, run) =

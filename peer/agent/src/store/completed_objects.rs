@@ -1,19 +1,21 @@
 //! The last completed objects for `/stats`, each with the hash of the bytes that this peer serves.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
+use bytes::Bytes;
 use espalier_media::Descriptor;
 use espalier_peer_core::Provenance;
 use ring::digest::{Context, SHA256};
 
-use super::{Object, unix_ms};
+use super::unix_ms;
 
 /// How many objects are kept.
 const REMEMBERED: usize = 64;
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct CompletedObject {
+    /// An object that the player got in bypass has no signed one, and counts as unread.
     pub(crate) descriptor: Arc<Descriptor>,
     /// In hexadecimal digits. A separate task sets it, so that the engine does not wait.
     pub(crate) sha256: Arc<OnceLock<String>>,
@@ -23,22 +25,29 @@ pub(crate) struct CompletedObject {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct CompletedObjects(VecDeque<CompletedObject>);
+pub(crate) struct CompletedObjects(Mutex<VecDeque<CompletedObject>>);
 
 impl CompletedObjects {
-    pub(super) fn record(&mut self, object: &Object, from: Provenance) {
-        let (chunks, sha256, now) = (object.chunks.clone(), Arc::default(), unix_ms());
-        self.0.truncate(REMEMBERED - 1);
-        self.0.push_front(CompletedObject {
-            descriptor: Arc::clone(&object.descriptor),
+    pub(crate) fn record(
+        &self,
+        descriptor: Arc<Descriptor>,
+        chunks: Vec<Bytes>,
+        first_chunk_unix_ms: Option<u64>,
+        from: Provenance,
+    ) {
+        let (sha256, now) = (Arc::default(), unix_ms());
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.truncate(REMEMBERED - 1);
+        all.push_front(CompletedObject {
+            descriptor,
             sha256: Arc::clone(&sha256),
-            first_chunk_unix_ms: object.first_chunk_unix_ms.unwrap_or(now),
+            first_chunk_unix_ms: first_chunk_unix_ms.unwrap_or(now),
             completed_unix_ms: now,
             from,
         });
         tokio::spawn(async move {
             let mut hasher = Context::new(&SHA256);
-            for chunk in chunks.into_values() {
+            for chunk in chunks {
                 hasher.update(&chunk);
                 tokio::task::yield_now().await;
             }
@@ -47,7 +56,8 @@ impl CompletedObjects {
     }
 
     /// Returns the objects that have their hashes, oldest first.
-    pub(crate) fn entries(&self) -> impl Iterator<Item = &CompletedObject> {
-        self.0.iter().rev().filter(|it| it.sha256.get().is_some())
+    pub(crate) fn entries(&self) -> Vec<CompletedObject> {
+        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.iter().rev().filter(|it| it.sha256.get().is_some()).cloned().collect()
     }
 }

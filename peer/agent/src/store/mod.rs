@@ -28,7 +28,7 @@ pub(crate) struct Store {
     /// The tracks whose descriptors are overdue.
     bypassed: BTreeSet<TrackName>,
     /// The tracks whose newest object the engine has evicted, as it does when it leaves them.
-    left: BTreeSet<TrackIndex>,
+    pub(crate) left: BTreeSet<TrackIndex>,
     /// The number of descriptors so far.
     pub(crate) listed: u64,
     pub(crate) completed: CompletedObjects,
@@ -174,7 +174,9 @@ impl Store {
     fn complete(&mut self, key: ObjectKey, from: Provenance) {
         let Some(object) = self.tracks.get(&key.track).and_then(|it| it.get(&key)) else { return };
         if !object.descriptor.is_unread {
-            self.completed.record(object, from);
+            let (descriptor, chunks) =
+                (Arc::clone(&object.descriptor), object.chunks.values().cloned());
+            self.completed.record(descriptor, chunks.collect(), object.first_chunk_unix_ms, from);
         }
         let place = (key.epoch, key.sequence, key.part);
         if key.is_played() && place >= self.newest {
