@@ -266,3 +266,18 @@ test("a viewer that has reached a voting node returns to the gateways, and stays
   expect(asked.slice(3)).toEqual(["voter.example", "gateways.example"]);
   session.close();
 });
+
+test("the stream stays open while the Leave is on its way, but not for long", async () => {
+  answers = { stream: true, calls: true };
+  const fetched = vi.fn(node);
+  vi.stubGlobal("fetch", fetched);
+  const session = open({});
+  await vi.advanceTimersByTimeAsync(100);
+  const { signal } = fetched.mock.calls[0]![1];
+  fetched.mockReturnValue(new Promise(() => undefined));
+  session.close();
+  await vi.advanceTimersByTimeAsync(500);
+  expect(signal.aborted).toBe(false);
+  await vi.advanceTimersByTimeAsync(10_000);
+  expect([signal.aborted, fetched.mock.calls.length]).toEqual([true, 2]);
+});

@@ -52,8 +52,6 @@ test("a viewer leaves if most bytes of its last twenty segments came too late", 
 
 test("the first segments after a laptop's sleep do not make the viewer leave", () => {
   const use = Object.assign(new Use(), { segmentMs: 2_000 });
-  use.asked(0);
-  use.taken(0);
-  use.asked(600_000);
-  expect([601_000, 611_000].map((now) => use.isNeeded(now, true))).toEqual([true, false]);
+  const times = [0, 600_000, 606_000, 612_000];
+  expect(times.map((now) => use.isNeeded(now, true))).toEqual([true, true, true, false]);
 });

@@ -164,7 +164,7 @@ export class Supply {
   /** Notes a request for a segment, and follows its track. Returns it if the tree may have the bytes. */
   requested(url: string, rendition?: Rendition): MasterTrack | undefined {
     this.#recent = [...this.#recent.slice(1 - RECENT), [url, rendition]];
-    this.use.asked(performance.now());
+    this.use.askedAt = performance.now();
     const track = this.reception.follow(this.use, url, rendition);
     return this.viewer.counters && track;
   }

@@ -19,6 +19,7 @@ export class Use {
   /** Whether the player has ever taken a segment of this stream. */
   hasTaken = false;
   private takenAt = 0;
+  private checkedAt = Infinity;
   /** How many segments with the channel's names it has requested since. */
   private missed = 0;
   /** When the viewer left, the time until its next try, and whether a request brings it back sooner. */
@@ -34,16 +35,6 @@ export class Use {
 
   taken(now: number): void {
     [this.takenAt, this.missed, this.hasTaken] = [now, 0, true];
-  }
-
-  /** Records a request. The time in which the player made none, as while a laptop sleeps, is no miss. */
-  asked(now: number): void {
-    if (!this.left && this.missed === 0 && now - this.askedAt > this.patience) this.takenAt = now;
-    this.askedAt = now;
-  }
-
-  private get patience(): number {
-    return this.segmentMs * PATIENCE.segments + PATIENCE.ms;
   }
 
   matched(now: number): void {
@@ -84,7 +75,11 @@ export class Use {
    * first request for it. If the tree had other bytes under the same names, only another try can tell.
    */
   isNeeded(now: number, isInTree: boolean): boolean {
-    if (isInTree && now - this.takenAt > this.patience)
+    const patience = this.segmentMs * PATIENCE.segments + PATIENCE.ms;
+    // The time in which a laptop sleeps does not count.
+    if (now - this.checkedAt > patience) this.takenAt = now;
+    this.checkedAt = now;
+    if (isInTree && now - this.takenAt > patience)
       this.left ??= {
         at: now,
         pause: this.hasTaken ? TRY_AGAIN_MS.short : TRY_AGAIN_MS.long,

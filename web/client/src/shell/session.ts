@@ -70,6 +70,9 @@ export interface SessionEvents {
   turnedAway(problem: string): void;
 }
 
+/** How long the stream stays open for a `Leave` that may need its connection, in ms. */
+const LEAVE_MS = 1_000;
+
 const ROLES = { contributor: 1, consumer: 2, relay: 3 };
 
 /** The first and the longest time that a viewer from a gateway stays at a voting node, in ms. */
@@ -170,7 +173,7 @@ export class Session {
     if (!this.endpoint) throw new CallError("the page names no node in `endpoints`");
     const ending = new AbortController();
     this.#ending = ending;
-    const signal = AbortSignal.any([ending.signal, this.#stop.signal]);
+    const { signal } = ending;
     const token = await this.tokens.next();
     // The page may have closed the viewer meanwhile.
     signal.throwIfAborted();
@@ -183,6 +186,7 @@ export class Session {
     const { attach } = PeerService;
     const request = { open: this.#open() };
     for await (const message of stream(this.endpoint, attach, request, { token, signal })) {
+      if (this.#isStopped()) continue;
       if (message.kind.case === "welcome") {
         clearTimeout(silent);
         this.#welcomed(message.kind.value);
@@ -313,12 +317,15 @@ export class Session {
   close(): void {
     const session = this.#name;
     this.#name = undefined;
+    const hangUp = (): void => this.#ending?.abort();
     if (session) {
       const leave: PeerMessage = { kind: { case: "leave", value: {} } };
       const messages = [...this.#waiting.slice(0, MAX_MESSAGES - 1), leave];
       const request = { session, sequence: this.#sequence, messages };
-      call(this.endpoint, PeerService.send, request, { keepalive: true }).catch(() => undefined);
-    }
+      // If the stream ended first, the node would keep the viewer's place for its return.
+      call(this.endpoint, PeerService.send, request, { keepalive: true }).then(hangUp, hangUp);
+      setTimeout(hangUp, LEAVE_MS);
+    } else hangUp();
     this.#stop.abort();
     this.#release();
   }
