@@ -162,11 +162,17 @@ impl TrackWatcher {
         self.variables.clone_from(variables);
     }
 
-    /// Sets whether segments and parts are read, and passes over those that are not.
-    pub(crate) fn select(&mut self, selection: &Selection, now: Duration) {
+    /// Sets whether segments and parts are read, and passes over those that are not. For a small
+    /// audience, a further rendition gets its trials only if viewers stay with it.
+    pub(crate) fn select(&mut self, selection: &Selection, is_any_proven: bool, now: Duration) {
         let index = self.track.index;
-        self.pipeline.timing.trials.is_paused = selection.of(index) != Reading::All
-            || matches!(selection, Selection::Only { trials: false, .. });
+        let trials = &mut self.pipeline.timing.trials;
+        if selection.of(index) != Reading::All {
+            trials.streak = 0;
+        }
+        let is_passing = is_any_proven && !trials.is_settled();
+        trials.is_paused = selection.of(index) != Reading::All
+            || matches!(selection, Selection::Only { trials, .. } if !trials || is_passing);
         for (pipeline, index) in
             [(&mut self.pipeline, index), (&mut self.parts.pipeline, index.parts())]
         {

@@ -26,6 +26,8 @@ const TRIALS: u32 = 2;
 const MOST: u32 = 8;
 /// A segment that was there within this time was there when it was listed.
 const AT_ONCE: Duration = Duration::from_millis(150);
+/// A track that viewers only pass through is read for fewer segments in a row.
+const SETTLED: u64 = 10;
 /// A trial without a result is abandoned after so many segments.
 const LONGEST: u64 = 8;
 
@@ -36,6 +38,8 @@ pub(crate) struct Trials {
     passed: u32,
     has_failed: bool,
     pub(crate) is_paused: bool,
+    /// The number of segments in a row that were read.
+    pub(crate) streak: u64,
     /// Whether the last object was read through a redirect.
     pub(crate) is_redirected: bool,
     /// The discontinuity sequence number of the last signed segment, unless that was redirected. Only
@@ -85,6 +89,11 @@ impl Trials {
         Some(if soonest <= AT_ONCE { Duration::ZERO } else { soonest })
     }
 
+    /// Returns whether trials have begun, or the track has been read for so long that they are likely to pay off.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.passed > 0 || self.streak >= SETTLED
+    }
+
     /// Handles a segment that was listed at some time in this span, which ends now.
     pub(crate) fn listed(&mut self, sequence: u64, download: Download, when: Range<Duration>) {
         // Its segment may have been given up.
@@ -127,6 +136,7 @@ impl Trials {
     /// Handles the descriptor of a segment.
     pub(crate) fn signed(&mut self, descriptor: &Descriptor) {
         let (sequence, digest) = (descriptor.key.sequence, digest_of(&descriptor.chunk_hashes));
+        self.streak += 1;
         self.programme = (!self.is_redirected).then_some(descriptor.discontinuity_sequence);
         if self.passed == 0 && !self.has_failed && !self.is_redirected && descriptor.length > 0 {
             let download = Download {

@@ -343,10 +343,12 @@ impl OriginWatcher {
     /// Issues all commands that are due.
     fn advance(&mut self, now: Duration) {
         self.start_master(now);
+        let is_any_proven =
+            self.tracks.iter().any(|it| it.pipeline.timing.trials.proven_wait().is_some());
         for at in 0..self.tracks.len() {
             self.start_poll(at, now);
             self.start_probe(at, now);
-            self.tracks[at].select(&self.selection, now);
+            self.tracks[at].select(&self.selection, is_any_proven, now);
             self.tracks[at].give_up_late(now);
             self.cancel_downloads(at);
             self.start_downloads(at, now);
