@@ -15,10 +15,15 @@ use crate::rng::SimRng;
 pub(crate) const SHORT: u64 = 200;
 /// The id of a request for a media playlist.
 pub(crate) const PLAYLIST: FetchId = FetchId(0);
+/// The id of a player's request for the master playlist. Those for segments add their numbers to it, and
+/// the engine's are below it.
+pub(crate) const MASTER: FetchId = FetchId(1 << 40);
 
 /// A connection to the CDN, with HTTP/1.1.
 #[derive(Debug)]
 struct Connection {
+    /// The player and the engine have separate connections, as in the native peer.
+    is_for_player: bool,
     flows: [FlowId; 2],
     request: Option<FetchId>,
 }
@@ -105,12 +110,16 @@ impl Lines {
         now: Duration,
     ) {
         let Some(device) = self.devices.get_mut(&peer) else { return };
-        let idle = device.connections.iter().rposition(|it| it.request.is_none());
+        let is_for_player = id == PLAYLIST || id >= MASTER;
+        let idle = device
+            .connections
+            .iter()
+            .rposition(|it| it.request.is_none() && it.is_for_player == is_for_player);
         let (flows, messages) = match idle {
             Some(at) => (device.connections.remove(at).flows, 1),
             None => (self.internet.open(device.line, self.server, self.tcp), 3),
         };
-        device.connections.push(Connection { flows, request: Some(id) });
+        device.connections.push(Connection { flows, request: Some(id), is_for_player });
         let answer = Action::new(move |network| {
             let now = network.now;
             for (length, piece) in answer {

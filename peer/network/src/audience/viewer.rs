@@ -16,7 +16,7 @@ use super::screen::Screen;
 use super::whole;
 use crate::action::Action;
 use crate::internet::LineId;
-use crate::lines::{Lines, PLAYLIST, SHORT};
+use crate::lines::{Lines, MASTER, PLAYLIST, SHORT};
 use crate::network::{MS, Network};
 use crate::planned::Planned;
 use crate::rng::SimRng;
@@ -26,9 +26,6 @@ const SECOND: Duration = Duration::from_secs(1);
 const OFFER: u64 = 20_000_000;
 /// The most media that all viewers keep together, in bytes. In `thousand`, each then keeps half a minute.
 const ALL_RINGS: u64 = 8 << 30;
-/// The id of a player's request for the master playlist. Those for segments add their numbers to it, and
-/// the engine's are below it.
-const MASTER: FetchId = FetchId(1 << 40);
 
 /// Where the player's request for a segment is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
