@@ -26,7 +26,7 @@ pub enum Resource {
     Other,
 }
 
-/// The numbers that a media playlist gets in place of its own, after its packager has restarted.
+/// The numbers that a media playlist gets in place of its own, as after its packager has restarted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Renumbering {
     /// `EXT-X-MEDIA-SEQUENCE`
@@ -59,11 +59,13 @@ pub fn rewrite(
         replace: &replace,
         numbers,
         sequence: first.and_then(|tag| line::digits(tag.value())).unwrap_or(0),
+        is_shifted: false,
         part: 0,
         byte_range: None,
         key: None,
     };
     if let Some(numbers) = numbers {
+        writer.is_shifted = numbers.media_sequence != writer.sequence;
         writer.line(&format!("#EXT-X-MEDIA-SEQUENCE:{}", numbers.media_sequence));
         writer.line(&format!("#EXT-X-DISCONTINUITY-SEQUENCE:{}", numbers.discontinuity_sequence));
     }
@@ -84,6 +86,8 @@ struct Writer<'a> {
     base: &'a Base,
     replace: &'a dyn Fn(Resource, &str) -> Option<String>,
     numbers: Option<Renumbering>,
+    /// Whether the media sequence numbers change.
+    is_shifted: bool,
     /// The next segment's number, that of its next part, and its `EXT-X-BYTERANGE`.
     sequence: u64,
     part: u32,
@@ -152,10 +156,9 @@ impl<'a> Writer<'a> {
         }
         let get = |name| tag.attributes().get(name);
         match tag.name {
-            "-X-MEDIA-SEQUENCE"
-            | "-X-DISCONTINUITY-SEQUENCE"
-            | "-X-PLAYLIST-TYPE"
-            | "-X-RENDITION-REPORT" => return false,
+            "-X-MEDIA-SEQUENCE" | "-X-DISCONTINUITY-SEQUENCE" => return false,
+            _ if !self.is_shifted => {}
+            "-X-PLAYLIST-TYPE" | "-X-RENDITION-REPORT" => return false,
             "-X-KEY" if get("KEYFORMAT").is_none_or(|it| it == "identity") => {
                 let is_implied =
                     get("IV").is_none() && matches!(get("METHOD"), Some("AES-128" | "SAMPLE-AES"));

@@ -115,6 +115,7 @@ async fn a_players_playlist_continues_when_the_packager_is_restarted() {
 }
 
 /// Returns the number and the bytes of the newest segment in a peer's playlist.
+#[cfg(test)]
 async fn play_newest(peer: &Peer) -> (u64, bytes::Bytes) {
     let media = peer.get("/demo/main/index.m3u8").await.text().await.unwrap();
     let newest = media.lines().rev().find(|line| !line.starts_with('#')).unwrap();

@@ -161,6 +161,7 @@ impl AppViewer {
             let wanted = config.listen.take().unwrap_or(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
             let (listener, address) = listen(wanted).await?;
             let proxy = Proxy::new(&config, true)?;
+            proxy.root.get_or_init(|| format!("http://{address}/{}/", proxy.folder));
             let session = Arc::new(AppSession {
                 is_measured: player.is_some(),
                 ticket: watch::Sender::default(),

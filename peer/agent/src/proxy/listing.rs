@@ -86,6 +86,26 @@ impl Listing {
         true
     }
 
+    /// Adds the discontinuities that have left a playlist which does not count them, such as nginx-rtmp's.
+    pub(super) fn count_discontinuities(&self, playlist: &mut MediaPlaylist) {
+        let Some(first) = playlist.segments.first().filter(|_| !playlist.counts_discontinuities)
+        else {
+            return;
+        };
+        let gone = match self.first_of(first.sequence) {
+            Some(known) => {
+                known.discontinuity_sequence.saturating_sub(first.discontinuity_sequence)
+            }
+            None => self.newest().map_or(0, |it| it.discontinuity_sequence),
+        };
+        let segments = playlist.segments.iter_mut().map(|it| &mut it.discontinuity_sequence);
+        for number in
+            segments.chain(playlist.parts.iter_mut().map(|it| &mut it.discontinuity_sequence))
+        {
+            *number = number.saturating_add(gone);
+        }
+    }
+
     pub(super) fn segments(&self) -> impl DoubleEndedIterator<Item = &Descriptor> {
         self.objects.values().filter(|it| it.key.kind == ObjectKind::Segment)
     }
@@ -128,8 +148,13 @@ impl Listing {
     }
 
     pub(super) fn renumbering(&self, playlist: &MediaPlaylist) -> Option<Renumbering> {
-        let first = playlist.segments.first().filter(|_| self.run.epoch > 0)?;
-        let begins_run = first.sequence == self.run.first && breaks(first) == 0;
+        let is_recounted = |it: &Segment| {
+            !playlist.counts_discontinuities && it.discontinuity_sequence > breaks(it)
+        };
+        let first =
+            playlist.segments.first().filter(|it| self.run.epoch > 0 || is_recounted(it))?;
+        let begins_run =
+            self.run.epoch > 0 && first.sequence == self.run.first && breaks(first) == 0;
         let discontinuity = first.discontinuity_sequence.wrapping_add(self.run.discontinuities);
         Some(Renumbering {
             media_sequence: first.sequence.wrapping_add(self.run.shift),

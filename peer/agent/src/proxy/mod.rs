@@ -29,7 +29,7 @@ mod tree;
 mod urls;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use espalier_media::TrackKind;
@@ -50,6 +50,8 @@ use crate::{AgentConfig, StartError, error_chain};
 pub(crate) struct Proxy {
     /// The first folder of all local URLs: the channel's name, or a secret in an app.
     pub(crate) folder: String,
+    /// That folder's URL in an app. Other hosts may use `espalier-peer`, so its URLs are relative.
+    pub(crate) root: OnceLock<String>,
     is_app: bool,
     /// The viewer's own URL of the stream, and the channel's.
     source: Option<String>,
@@ -105,6 +107,7 @@ impl Proxy {
             } else {
                 config.channel.clone()
             },
+            root: OnceLock::new(),
             is_app,
             source: config.source.as_ref().map(|it| client.log_in(it)),
             origin: watch::Sender::default(),

@@ -64,6 +64,7 @@ impl Proxy {
             (catalogue.is_bare, catalogue.variables) = (is_bare, master.variables);
             catalogue.enter(&master.tracks, expired, Instant::now())
         };
+        let root = self.root.get().map_or("", String::as_str);
         let (mut text, steering) = {
             let steering = Cell::new(None);
             let text =
@@ -73,7 +74,7 @@ impl Proxy {
                         return Some(uri.to_owned());
                     }
                     let name = names.get(uri).filter(|_| resource == Resource::Playlist);
-                    name.map(|it| format!("{it}/index.m3u8"))
+                    name.map(|it| format!("{root}{it}/index.m3u8"))
                         .or_else(|| self.forwarded(resource, uri))
                 })?;
             (text, steering.take())
@@ -85,7 +86,8 @@ impl Proxy {
         }
         let (catalogue, mut pathways) = (&mut self.state().catalogue, hls::pathways(&text));
         for (name, rendition) in &mut catalogue.renditions {
-            rendition.pathway = pathways.remove(&*format!("{name}/index.m3u8")).unwrap_or_default();
+            rendition.pathway =
+                pathways.remove(&*format!("{root}{name}/index.m3u8")).unwrap_or_default();
         }
         catalogue.master = Some(text.clone());
         Ok(text)
@@ -236,7 +238,10 @@ impl Proxy {
     fn accept(&self, name: &str, body: &[u8], base: &str) -> Result<(), CdnError> {
         let body = self.state().catalogue.renditions.get_mut(name).ok_or(NOT_FOUND)?.written(body);
         let variables = self.state().catalogue.variables.clone();
-        let update = hls::parse_update(body, base, &variables, None)?;
+        let mut update = hls::parse_update(body, base, &variables, None)?;
+        if let Some(own) = self.state().catalogue.renditions.get(name) {
+            own.listing.count_discontinuities(&mut update.playlist);
+        }
         let (state, now, playlist) = (&mut *self.state(), Instant::now(), &update.playlist);
         // Without sequence numbers, names are stable only if no segment is removed. The signer checks that.
         let is_unsigned =
@@ -252,9 +257,8 @@ impl Proxy {
             return Ok(());
         }
         let listing = &renditions[name].listing;
-        // An app serves a source that is a media playlist at the URL of the master playlist.
-        let folder =
-            if self.is_app && state.catalogue.is_bare { format!("{name}/") } else { String::new() };
+        let root = self.root.get().map_or("../", String::as_str);
+        let folder = self.root.get().map(|it| format!("{it}{name}/")).unwrap_or_default();
         let text = hls::rewrite(
             body,
             base,
@@ -266,7 +270,7 @@ impl Proxy {
                         renditions.iter().filter(|(_, it)| split(&it.uri).0 == split(uri).0);
                     return alike
                         .max_by_key(|(_, it)| it.uri == uri)
-                        .map(|(name, _)| format!("../{name}/index.m3u8"));
+                        .map(|(name, _)| format!("{root}{name}/index.m3u8"));
                 }
                 let file = listing.name(resource, playlist).map(|it| format!("{folder}{it}"));
                 file.or_else(|| self.forwarded(resource, uri))
