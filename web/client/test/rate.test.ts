@@ -12,35 +12,39 @@ function measured(...rates: number[]) {
   return rate;
 }
 
-test("one fast download raises the estimate, and two slow ones lower it", () => {
-  const rates = [measured(1e6, 2e7), measured(2e7, 1e6), measured(2e7, 1e6, 1e6)];
-  expect(rates.map(({ bps }) => bps)).toEqual([2e7, 2e7, 1e6]);
+test("one fast download raises the estimate, and one slow one does most of lowering it", () => {
+  const rates = [measured(1e6, 2e7), measured(3e6, 1e6), measured(2e7, 1e6, 1e6)];
+  expect(rates.map(({ bps }) => Math.round(bps))).toEqual([2e7, 1.5e6, 1e6]);
+});
+
+test("a part that has waited for the encoder does not lower it", () => {
+  const rate = measured(2e7);
+  rate.downloaded(50_000, 500, 0, true);
+  expect(rate.bps).toBe(2e7);
 });
 
 test.each([
   [{ own: 2_000_000 }, 1e6, true, true],
-  [LOWEST, 3e5, false, true],
-  [MIDDLE, 1e6, false, false],
-  [MIDDLE, 2e6, false, true],
-  [MIDDLE, 2e7, true, true],
-  [BEST, 4e6, true, true],
-])("%o at %i bit/s has room: %s after a fall, %s later", (rung, bps, soon, later) => {
-  const rate = measured(2e7);
-  rate.fell(0);
-  rate.downloaded(bps / 8, 1_000, 0);
-  expect([1_000, 31_000].map((now) => rate.hasRoom(rung, now))).toEqual([soon, later]);
+  [LOWEST, 3e5, true, false],
+  [LOWEST, 1e6, false, false],
+  [MIDDLE, 3e5, false, false],
+  [MIDDLE, 2e6, false, false],
+  [MIDDLE, 2e7, true, false],
+  [BEST, 2.5e6, false, false],
+  [BEST, 4e6, true, false],
+])("%o at %i bit/s has room: %s, and after a fall: %s", (rung, bps, before, after) => {
+  const rate = measured(bps);
+  expect(rate.hasRoom(rung)).toBe(before);
+  rate.fell();
+  expect(rate.hasRoom(rung)).toBe(after);
 });
 
-test("small probes go on only while a better rendition is out of reach", () => {
+test("probes go on only while a better rendition is out of reach", () => {
   const rate = measured(1.5e6);
-  expect([7_000, 8_000, 9_000].map((now) => rate.probe(MIDDLE, now))).toEqual([0, 50_000, 0]);
-  expect(rate.probe(BEST, 60_000)).toBe(0);
-  rate.probed(50_000, 400);
-  expect(rate.isOutdated).toBe(false);
-  rate.probed(50_000, 40);
-  expect([rate.bps, rate.isOutdated]).toEqual([1.5e6, true]);
+  expect([7_000, 8_000].map((now) => rate.needsProbe(MIDDLE, 500, now))).toEqual([false, true]);
+  expect(rate.needsProbe(BEST, 500, 60_000)).toBe(false);
   rate.downloaded(500_000, 400, 60_000);
-  expect([rate.bps, rate.probe(MIDDLE, 70_000)]).toEqual([1e7, 0]);
+  expect(rate.needsProbe(MIDDLE, 500, 99_000)).toBe(false);
   // A player that has not switched up by then has a limit of its own.
   expect([70_000, 91_000].map((now) => rate.isClimbing(MIDDLE, now))).toEqual([true, false]);
 });

@@ -79,7 +79,8 @@ export class Delivery {
     const { request, source } = this;
     if (this.match.verdict === "wait") this.match = source.matcher.match(request, source.objects());
     const { verdict, object } = this.match;
-    if (source.rate.isOutdated && source.rung.better && this.sent === 0) return "cdn";
+    const isNew = object && this.sent === 0 && this.#piece.loaded < 0;
+    if (isNew && source.rate.needsProbe(source.rung, object.durationMs, now)) return "cdn";
     if (!object || verdict === "wait") return this.#waitAfter(object, now);
     const { known, areAll } = piecesOf(object, request.range, source.objects());
     if (verdict === "sample" && !(areAll && known[0] === object)) return "cdn";

@@ -2,23 +2,26 @@
  * Estimates the viewer's bandwidth, and decides whether the tree may use it. Pure; times are in ms.
  *
  * A player chooses its rendition by how long its requests take, so answers from memory are paced at
- * this estimate. Only downloads from the CDN set it: peers send at their own rate, and a data channel
- * delivers in bursts after a loss. A small probe now and then shows whether it is time for a download.
+ * this estimate. Only the player's own downloads set it: peers send at their own rate, and a data channel
+ * delivers in bursts after a loss.
  *
- * A connection that barely carries its rendition has no room for WebRTC's overhead and for repairs.
- * The viewer then receives nothing, and the player measures the CDN as it would without Espalier.
+ * Where the connection limits the player's choice, any wait for a peer and WebRTC's overhead would
+ * lower it. The viewer then receives nothing, and the player measures the CDN as without Espalier.
  */
 
-/** The bandwidth that a rendition needs in a tree, as a multiple of its bitrate. */
-const HEADROOM = 1.5;
-/** How long a player's own estimate needs to follow a change. */
+/**
+ * The bandwidth that does not limit the player, as a multiple of the next `better` bitrate or of the
+ * `best`. Below `starved` times the lowest, it can only gain from sharing, as in a crowded office.
+ */
+const HEADROOM = { better: 2, best: 1.5, starved: 1.2 };
+/** A download that is so much faster than the last one shows that the connection has changed. */
+const JUMP = 2;
+/** How long a player's own estimate needs to follow that. */
 const SETTLING_MS = 30_000;
-/** Smaller transfers, in bytes, are too short to measure. */
-const LEAST_BYTES = 24_000;
 /** Data that arrives while the page is busy seems faster than it was. */
 const LEAST_MS = 20;
-/** How often to probe, and how much playing time of the next better rendition a probe takes. */
-const PROBE = { everyMs: 8_000, ms: 200 };
+/** A viewer that shares on a limited connection takes one in so many objects from the CDN. */
+const PROBE_EVERY = 15;
 
 /** The bitrates of a rendition and of its neighbours, in bit/s. */
 export interface Rung {
@@ -30,61 +33,46 @@ export interface Rung {
 export class Rate {
   /** The estimate in bit/s, or 0 if there is none. */
   bps = 0;
-  #lastDownload = 0;
-  /** Whether a probe was much faster than the estimate, so that the player should download a segment. */
-  isOutdated = false;
   /** The longest that the player has lately waited for a signed segment. */
   usualWaitMs = 2_000;
-  #fellAt = -Infinity;
+  #lastBps = 0;
   #roseAt = -Infinity;
-  #probedAt = 0;
+  #measuredAt = 0;
 
-  /** Records a download of the player. A single slow one may be the CDN's fault. */
-  downloaded(bytes: number, ms: number, now: number): void {
-    const bps = bpsOf(bytes, ms);
-    this.atLeast(bytes, ms, now);
-    [this.bps, this.#lastDownload, this.#probedAt] = [Math.max(bps, this.#lastDownload), bps, now];
-  }
-
-  /** Records a download that something other than the connection may have slowed down. */
-  atLeast(bytes: number, ms: number, now: number): void {
-    const bps = bpsOf(bytes, ms);
-    if (bps > this.bps * HEADROOM && (bytes >= LEAST_BYTES || this.bps === 0))
-      [this.bps, this.#roseAt] = [bps, now];
-    this.isOutdated = false;
-  }
-
-  probed(bytes: number, ms: number): void {
-    this.isOutdated = bpsOf(bytes, ms) > this.bps * HEADROOM;
+  /** Records a download of the player. One that may have `waited` for the encoder cannot lower the estimate. */
+  downloaded(bytes: number, ms: number, now: number, waited = false): void {
+    const [bps, last] = [(bytes * 8_000) / Math.max(ms, LEAST_MS), this.#lastBps];
+    const hasJumped = bps > last * JUMP;
+    if (hasJumped) this.#roseAt = now;
+    if (waited) this.bps = Math.max(bps, this.bps);
+    else this.bps = hasJumped ? bps : 2 / (1 / bps + 1 / last);
+    [this.#lastBps, this.#measuredAt] = [bps, now];
   }
 
   waited(ms: number): void {
     this.usualWaitMs = Math.max(ms, this.usualWaitMs * 0.8);
   }
 
-  /** Discards the estimate, because a segment is late or the player has switched down. */
-  fell(now: number): void {
-    [this.bps, this.#lastDownload, this.#fellAt] = [0, 0, now];
+  /** Discards the estimate, because a download is late or the player has switched down. */
+  fell(): void {
+    this.bps = this.#lastBps = 0;
   }
 
-  /** Whether the tree can deliver a rendition without changing what the player chooses. */
-  hasRoom({ own, lower, better }: Rung, now: number): boolean {
-    if (lower === undefined && better === undefined) return true;
-    if (now < this.#fellAt + SETTLING_MS) return this.bps >= (better ?? own) * HEADROOM;
-    // At the lowest rendition nothing can be lost, and sharing may relieve an office's connection.
-    return lower === undefined || this.bps >= own * HEADROOM;
+  /** Whether the tree can deliver a rendition without lowering what the player chooses. */
+  hasRoom({ own, lower, better }: Rung): boolean {
+    if (!better) return !lower || this.bps >= own * HEADROOM.best;
+    const isStarved = !lower && this.bps > 0 && this.bps < own * HEADROOM.starved;
+    return isStarved || this.bps >= better * HEADROOM.better;
   }
 
   /** Whether the player is about to switch up, which any wait would delay. */
   isClimbing({ better = Infinity }: Rung, now: number): boolean {
-    return now < this.#roseAt + SETTLING_MS && this.bps >= better * HEADROOM;
+    return now < this.#roseAt + SETTLING_MS && this.bps >= better * HEADROOM.better;
   }
 
-  /** Returns how many bytes to fetch now, to see whether a better rendition has come within reach. */
-  probe({ better = 0 }: Rung, now: number): number {
-    if (this.bps >= better * HEADROOM || now < this.#probedAt + PROBE.everyMs) return 0;
-    this.#probedAt = now;
-    return Math.max(LEAST_BYTES, Math.round((better * PROBE.ms) / 8_000));
+  /** Whether to leave an object to the CDN, to see whether a better rendition has come within reach. */
+  needsProbe({ better = 0 }: Rung, durationMs: number, now: number): boolean {
+    return this.bps < better * HEADROOM.better && now > this.#measuredAt + durationMs * PROBE_EVERY;
   }
 
   /** Returns how long the CDN would need for an object. */
@@ -92,5 +80,3 @@ export class Rate {
     return this.bps > 0 ? (length * 8_000) / this.bps : durationMs / 4;
   }
 }
-
-const bpsOf = (bytes: number, ms: number): number => (bytes * 8_000) / Math.max(ms, LEAST_MS);

@@ -56,7 +56,7 @@ export class Reception {
   follow(use: Use, url: string, rendition?: Rendition): MasterTrack | undefined {
     const [{ tracks, demand }, now] = [this, performance.now()];
     const choose = (track: MasterTrack | undefined): MasterTrack | undefined => {
-      if (track && demand.requested(track, use.segmentMs, now)) this.rate.fell(now);
+      if (track && demand.requested(track, use.segmentMs, now)) this.rate.fell();
       this.#update();
       return track;
     };
@@ -81,12 +81,14 @@ export class Reception {
     this.#update();
   }
 
-  /** Records that a late segment has gone to the CDN. If that is slow too, the connection is. */
-  doubt(object: Descriptor): void {
-    const ms = this.rate.timeFor(object) + object.durationMs / 4;
+  /** Records that the player downloads a segment beside the tree. If that is slow, the connection is. */
+  doubt(track: MasterTrack, durationMs: number): void {
+    if (!this.flows(track) || this.isUnread || !this.tracks.rung(track).lower) return;
+    const length = (track.bandwidthBps * durationMs) / 8_000;
+    const ms = this.rate.timeFor({ length, durationMs }) + durationMs / 4;
     clearTimeout(this.#doubt);
     this.#doubt = setTimeout(() => {
-      this.rate.fell(performance.now());
+      this.rate.fell();
       this.#update();
     }, ms);
   }
@@ -104,8 +106,7 @@ export class Reception {
 
   #update(): void {
     const wanted = this.demand.tracks;
-    const hasRoom = (track: MasterTrack): boolean =>
-      this.rate.hasRoom(this.tracks.rung(track), performance.now());
+    const hasRoom = (track: MasterTrack): boolean => this.rate.hasRoom(this.tracks.rung(track));
     // Downloads of parts take as long as the encoder does, so they do not show the bandwidth.
     this.#isNarrow ||= !wanted.every(hasRoom) && !this.tracks.hasParts;
     const names = this.pause || wanted.length === 0 ? [NO_TRACK] : wanted.map(({ name }) => name);

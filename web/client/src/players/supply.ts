@@ -13,7 +13,7 @@ import { Matcher } from "./matcher.js";
 import { equalTo } from "./objects.js";
 import { Rate } from "./rate.js";
 import { Reception, type Rendition } from "./reception.js";
-import { requestRange, sendRest } from "./requests.js";
+import { sendRest } from "./requests.js";
 import { Tracks } from "./tracks.js";
 import { Urls } from "./urls.js";
 import { Use } from "./use.js";
@@ -47,7 +47,6 @@ export class Supply {
   /** Each track's last request that went to the CDN, until the engine has been told its object. */
   readonly #atCdn = new Map<string, PlayerRequest>();
   #recent: [url: string, rendition: Rendition | undefined][] = [];
-  #isFedByPeers = false;
 
   constructor(
     options: EspalierOptions,
@@ -118,9 +117,7 @@ export class Supply {
   #take(publication: Publication): void {
     const { type } = publication;
     if (type === "chunk") return;
-    if (type === "complete") {
-      this.#isFedByPeers = publication.from.cdnBytes === 0;
-    } else if (type === "bypass") {
+    if (type === "bypass") {
       this.reception.bypassed[publication.active ? "add" : "delete"](
         publication.track.replace("-parts", ""),
       );
@@ -247,13 +244,8 @@ export class Supply {
     queueMicrotask(this.#look);
     // A whole segment from the CDN cannot be compared with parts.
     if (verdict === "cdn" && this.use.hasFoundNothing(now)) this.viewer.takeParts(false);
-    if (how === "late" && object) this.reception.doubt(object);
-    if (how !== "end") return;
-    this.#taken(track, request.url);
-    // What the engine has fetched may be in the browser's cache, and has shown the bandwidth.
-    const length = this.#isFedByPeers ? this.#rate.probe(rung, now) : 0;
-    if (length > 0 && this.has("lacksRanges")) this.#rate.isOutdated = true;
-    else if (length > 0) this.#probe(track, request, Math.min(sent, length)).catch(() => undefined);
+    if (how !== "end" && !this.tracks.hasParts) this.reception.doubt(track, this.use.segmentMs);
+    if (how === "end") this.#taken(track, request.url);
   }
 
   /** Fetches only the rest of a late segment, because the connection has no room for bytes twice. */
@@ -270,24 +262,11 @@ export class Supply {
     return "end";
   }
 
-  async #probe(track: MasterTrack, request: PlayerRequest, length: number): Promise<void> {
-    const answer = await requestRange(
-      request,
-      [0, length],
-      AbortSignal.timeout(this.use.segmentMs),
-    );
-    const began = performance.now();
-    this.#matcher(track).lacksRanges ||= !answer;
-    const bytes = (await answer?.arrayBuffer())?.byteLength ?? 0;
-    this.count(bytes);
-    this.#rate.probed(bytes, performance.now() - began);
-  }
-
   /** Records a download of the player that took `ms`, of which `bodyMs` were for the body. */
   downloaded(bytes: number, ms: number, bodyMs: number, isVariant: boolean): void {
     this.count(bytes);
     if (!isVariant) return;
-    this.#rate[this.tracks.hasParts ? "atLeast" : "downloaded"](bytes, ms, performance.now());
+    this.#rate.downloaded(bytes, ms, performance.now(), this.tracks.hasParts);
     if (!this.tracks.hasParts) this.viewer.playerMeasured(bytes, Math.max(0, ms - bodyMs), bodyMs);
     this.reception.measured(this.has("isProving"));
   }
@@ -301,16 +280,7 @@ export class Supply {
   async #request(url: string, init: RequestInit): Promise<Response> {
     const proven = [...this.#matchers.values()].map((matcher) => matcher.ownUrl(url)).find(Boolean);
     const own = proven ?? this.#urls.like(url, this.lastUrl);
-    const began = performance.now();
     const answer = await this.send(own, init);
-    const measure = ({ byteLength }: ArrayBuffer): void => {
-      this.#rate.atLeast(byteLength, performance.now() - began, performance.now());
-    };
-    if (answer.ok && this.reception.demand.tracks.some((track) => this.tracks.rung(track).better))
-      answer
-        .clone()
-        .arrayBuffer()
-        .then(measure, () => undefined);
     return [401, 403, 404, 410].includes(answer.status) && own !== url
       ? this.send(url, init)
       : answer;
