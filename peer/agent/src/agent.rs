@@ -299,6 +299,7 @@ fn serve_players(
         router = router.merge(proxy::router(Arc::clone(proxy)));
         tasks.push(tokio::spawn(Arc::clone(proxy).follow(Arc::clone(tree))));
     }
+    tasks.push(tokio::spawn(Arc::clone(proxy).check_when_idle(Arc::clone(tree))));
     tasks.extend(listener.map(|it| serve(it, router)));
     tasks
 }

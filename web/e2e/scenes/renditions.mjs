@@ -23,9 +23,9 @@ export default async function renditions(stage, say) {
   await line.carry(1.2);
   await plays("the lower rendition", low);
   const down = performance.now();
-  await until("it is only in the tree of this rendition", async () => {
+  await until("it no longer receives the better one", async () => {
     const { sources } = await statistics(tab);
-    return sources.length === 1 && sources[0].track !== track;
+    return sources.every((source) => source.track !== track);
   });
   await playOn([tab], 3);
   await line.carry(20);

@@ -12,7 +12,7 @@ beforeEach(() => {
 const IN_PARTS = {
   live: true,
   fragments: [],
-  partList: [{}],
+  partList: [{ fragment: { sn: 8 } }],
   partHoldBack: 1.5,
   targetduration: 2,
 };

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use espalier_media::{Descriptor, ObjectKey, ObjectKind};
-use espalier_peer_core::FetchRequest;
+use espalier_peer_core::{FetchId, FetchRequest};
 use tokio::time::{Instant, sleep};
 
 use super::demand::Playhead;
@@ -64,6 +64,27 @@ impl Proxy {
         let bytes = self.copies.take(last.kind, request, patience).await?;
         self.state().reused.insert(request.id);
         Some(bytes)
+    }
+
+    /// Fetches the start of one segment if the peer has neither a player nor anyone to share with.
+    /// Otherwise it would learn only with its first child that the CDN refuses it.
+    pub(super) async fn check_cdn(&self, newest: &Descriptor) {
+        if !newest.is_unread || self.state().latency().is_some() {
+            return;
+        }
+        let (object, uri) = (newest.key, newest.uri.clone());
+        let request = FetchRequest { id: FetchId(0), object, uri, range: None };
+        let Some(url) = self.own_url(&request).await else { return };
+        let start = async {
+            self.fetch(&url, Some("bytes=0-1023")).await?.error_for_status()?.chunk().await
+        };
+        match start.await {
+            Ok(bytes) => self.state().plain_bytes += bytes.map_or(0, |it| it.len() as u64),
+            Err(error) => {
+                let error = error.without_url();
+                tracing::warn!(%error, "cannot fetch media from the CDN; check --source");
+            }
+        }
     }
 
     /// Gets new URLs after the CDN has refused one of the engine's downloads.

@@ -169,6 +169,17 @@ impl Proxy {
         }
     }
 
+    /// Checks the CDN once, when a player has had time to start.
+    pub(crate) async fn check_when_idle(self: Arc<Self>, tree: Arc<Tree>) {
+        let mut store = tree.store.clone();
+        drop(store.wait_for(|it| !it.is_empty()).await);
+        sleep(STARTING).await;
+        let newest = store.borrow().newest();
+        if let Some(newest) = newest {
+            self.check_cdn(&newest).await;
+        }
+    }
+
     /// Keeps the engine informed of whether there is a player, and of its tracks. Without one, the peer
     /// relays the last ones.
     pub(crate) async fn follow(self: Arc<Self>, tree: Arc<Tree>) {

@@ -74,6 +74,11 @@ impl Store {
         self.tracks.get(&key.track)?.get(&key)
     }
 
+    /// Returns the newest descriptor of the first track.
+    pub(crate) fn newest(&self) -> Option<Arc<Descriptor>> {
+        Some(Arc::clone(&self.tracks.values().next()?.values().next_back()?.descriptor))
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.tracks.is_empty()
     }
