@@ -271,3 +271,11 @@ test("a player of MediaMTX starts after its gaps, and then leaves time for a par
   loads(details);
   expect(hls.targetLatency).toBe(1.7);
 });
+
+test("hls.js forgets older parts while the newest segment, such as an ad, has none", () => {
+  const { loads, tree } = player();
+  tree.delivers = true;
+  const playlists = [8, 9].map((endSN) => ({ ...IN_PARTS, endSN }));
+  playlists.forEach(loads);
+  expect(playlists.map(({ partList }) => partList)).toEqual([IN_PARTS.partList, null]);
+});
