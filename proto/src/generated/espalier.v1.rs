@@ -277,7 +277,7 @@ pub struct Welcome {
 /// Everything that the peer must do now.
 ///
 /// If the CDN's budget is exceeded, an assignment can name the channel's lowest rendition instead of the one that the
-/// peer wants. It names both until data of the new one arrives. The peer plays what it is assigned, and does not
+/// peer wants. It names both until data of the new one arrives. The player need not follow, and the peer does not
 /// change the tracks that it wants.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Assignment {
@@ -3273,7 +3273,7 @@ pub struct OriginHeader {
     pub value: ::prost::alloc::string::String,
 }
 /// The CDN feeds more streams than a budget in the policy allows. Viewers are never refused because of a budget: those
-/// above it get the lowest rendition. If that is not enough, the excess is only reported here.
+/// above it are assigned the lowest rendition, which their players need not follow. Any further excess is reported here.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExceededBudget {
     /// As in RegionBudget.
@@ -3495,8 +3495,8 @@ pub struct Policy {
     /// The maximum number of whole streams that the planner assigns to the CDN. There is no limit by default. A whole
     /// stream is the best rendition with its default tracks. A peer that downloads only part of that from the CDN counts
     /// as a fraction. The limit applies to plans and never to a viewer's fallback: if it is exceeded, the CDN still
-    /// serves new viewers, and the budget is reported as exceeded. After ten seconds, viewers above it get the lowest
-    /// rendition. From 1 to 1000000.
+    /// serves new viewers, and the budget is reported as exceeded. After ten seconds, viewers above it are assigned the
+    /// lowest rendition, but their players keep fetching their own from the CDN. From 1 to 1000000.
     #[prost(uint32, optional, tag = "2")]
     pub max_planned_roots: ::core::option::Option<u32>,
     /// The maximum depth of a tree. A root has depth 1. From 1 to 64. Default: 12.
