@@ -27,16 +27,17 @@ test("a page learns when the viewer has joined, and why it has left", async () =
   vi.stubGlobal("RTCPeerConnection", Connection);
   let node: { enqueue: (chunk: Uint8Array) => void; error: (reason: Error) => void };
   const welcome = framed({ case: "welcome", value: { session: new Uint8Array([1]) } });
-  const attach = () =>
+  const attach = (signal: AbortSignal) =>
     new ReadableStream({
       start: (controller) => {
         controller.enqueue(welcome);
+        signal.addEventListener("abort", () => controller.error(signal.reason));
         node = controller;
       },
     });
-  vi.stubGlobal("fetch", (uri: string) =>
+  vi.stubGlobal("fetch", (uri: string, { signal }: { signal: AbortSignal }) =>
     uri.endsWith("/Attach")
-      ? Promise.resolve(new Response(attach()))
+      ? Promise.resolve(new Response(attach(signal)))
       : new Promise(() => undefined),
   );
   const log: string[] = [];
@@ -57,6 +58,14 @@ test("a page learns when the viewer has joined, and why it has left", async () =
   // The viewer keeps its place while it opens the next session.
   node!.error(new Error("the node ends"));
   await vi.advanceTimersByTimeAsync(1_000);
+  expect(log).toEqual([]);
+  // It also opens one after a sleep, in which only the wall clock has advanced.
+  const beforeSleep = node!;
+  await vi.advanceTimersByTimeAsync(20_000);
+  expect(node!).toBe(beforeSleep);
+  vi.setSystemTime(Date.now() + 50_000);
+  await vi.advanceTimersByTimeAsync(1_000);
+  expect(node!).not.toBe(beforeSleep);
   expect(log).toEqual([]);
   viewer.setConsent("off", "playback is paused");
   viewer.setConsent("share");

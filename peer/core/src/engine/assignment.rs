@@ -27,6 +27,7 @@ impl RelayEngine {
         // again.
         let stripes = self.tracks.iter_mut().flat_map(|track| &mut track.stripes);
         stripes.for_each(|stripe| stripe.reported = None);
+        self.offer_again();
         self.dirty = true;
     }
 
@@ -79,12 +80,19 @@ impl RelayEngine {
         self.dirty = true;
     }
 
+    /// Returns whether to take an assigned track. A viewer takes one that its player does not read only
+    /// for children, or as a root, which downloads nothing until it has some.
+    fn takes(&self, track: &TrackName, stripes: &[Assigned]) -> bool {
+        let names = |it: &TrackName| it == track || whole_name(track.as_str()) == Some(it.as_str());
+        let is_read = !self.has_player || self.wanted.is_empty() || self.wanted.iter().any(names);
+        let helps = self.active_children.iter().any(|it| it.0 == *track)
+            || stripes.iter().all(|it| it.source == Some(Source::Cdn));
+        (is_read || helps) && !self.left.iter().any(names)
+    }
+
     fn take_tracks(&mut self) {
         let mut wanted = by_track(&self.assigned);
-        for left in &self.left {
-            wanted
-                .retain(|name, _| name != left && whole_name(name.as_str()) != Some(left.as_str()));
-        }
+        wanted.retain(|track, stripes| self.takes(track, stripes));
         while let Some(t) = self.tracks.iter().position(|track| !wanted.contains_key(&track.name)) {
             self.drop_track(t);
         }

@@ -13,7 +13,7 @@ use crate::command::{Command, LinkSide};
 use crate::event::LinkDown;
 use crate::frame::{Frame, Hello, OutgoingFrame, Ping, VERSIONS};
 use crate::link::{Link, Phase};
-use crate::liveness::{Health, Liveness, PING_AGAIN_AFTER, SILENT_AFTER};
+use crate::liveness::{DEAD_AFTER, Health, Liveness, PING_AGAIN_AFTER, SILENT_AFTER};
 use crate::stripe::Stripe;
 use crate::timing::{REPLANNING, SEPARATION};
 use crate::uplink;
@@ -131,6 +131,26 @@ impl RelayEngine {
         }
     }
 
+    /// Ends the links that the neighbours have given up while this peer was asleep. If it reported them as
+    /// dead, the planner would keep it away from these neighbours.
+    pub(super) fn close_links_after_sleep(&mut self) {
+        if self.now >= self.next_tick + DEAD_AFTER {
+            for peer in self.links.keys().copied().collect::<Vec<_>>() {
+                self.fail_link(peer, LinkState::Closed, "this peer was asleep");
+            }
+        }
+    }
+
+    /// Restarts the attempts to reopen links, because offers are lost while there is no session.
+    pub(super) fn offer_again(&mut self) {
+        for (peer, link) in &mut self.links {
+            if link.side == LinkSide::Offer && link.attempts > 0 {
+                self.commands.push_back(Command::Disconnect { peer: *peer });
+                link.reset(Phase::Waiting(self.now + RETRY.0), self.now);
+            }
+        }
+    }
+
     pub(super) fn on_link_up(&mut self, peer: PeerId) {
         let Some(link) = self.links.get_mut(&peer) else {
             // The shell opened the link before it received the command to give it up.
@@ -163,7 +183,7 @@ impl RelayEngine {
     }
 
     pub(super) fn on_link_down(&mut self, peer: PeerId, reason: LinkDown) {
-        if self.links.contains_key(&peer) {
+        if up(&mut self.links, peer).is_some() {
             self.retry_link(peer);
             match reason {
                 LinkDown::Closed => {

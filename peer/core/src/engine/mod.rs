@@ -186,6 +186,7 @@ impl RelayEngine {
     /// Handles an event. Execute all commands from [`Self::poll_command`] afterwards.
     pub fn handle(&mut self, event: Event, now: Duration) {
         self.now = self.now.max(now);
+        self.close_links_after_sleep();
         match event {
             Event::SessionWelcomed(welcome) => self.on_welcome(welcome),
             Event::Assignment { assignment, upload_bps } => {

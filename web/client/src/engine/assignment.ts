@@ -4,6 +4,7 @@ import type { TrustedKeys } from "../media/statement.js";
 import { setBypass } from "./bypass.js";
 import { cancelFetch } from "./fetching.js";
 import { MAX_STRIPES } from "./frame.js";
+import { offerAgain } from "./links.js";
 import { withdraw } from "./ranges.js";
 import { sendUnsubscribe } from "./reflex.js";
 import { childName, type RelayEngine } from "./relay_engine.js";
@@ -31,6 +32,7 @@ export function onWelcome(e: RelayEngine, incarnation: bigint, keys: TrustedKeys
   e.keys = keys;
   // The new session does not know what the last one reported, so everything is reported again.
   for (const track of e.tracks) for (const stripe of track.stripes) stripe.reported = undefined;
+  offerAgain(e);
   e.dirty = true;
 }
 
@@ -76,9 +78,22 @@ export function onTracksWanted(e: RelayEngine, tracks: readonly string[]): void 
   e.dirty = true;
 }
 
+/**
+ * Whether to take an assigned track. A viewer takes one that its player does not read only for
+ * children, or as a root, which downloads nothing until it has some.
+ */
+function takes(e: RelayEngine, track: string, stripes: readonly Assigned[]): boolean {
+  const names = (name: string): boolean => track === name || track === `${name}-parts`;
+  const isRead = !e.hasPlayer || e.wanted.length === 0 || e.wanted.some(names);
+  const helps =
+    [...e.activeChildren.keys()].some((key) => key.startsWith(`${track}/`)) ||
+    stripes.every(({ source }) => source === "cdn");
+  return (isRead || helps) && !e.left.some(names);
+}
+
 function takeTracks(e: RelayEngine): void {
   const wanted = byTrack(e.assigned);
-  for (const name of e.left.flatMap((it) => [it, `${it}-parts`])) wanted.delete(name);
+  for (const [name, stripes] of wanted) if (!takes(e, name, stripes)) wanted.delete(name);
   for (const track of [...e.tracks]) if (!wanted.has(track.name)) dropTrack(e, track);
   for (const [name, stripes] of [...wanted].sort(([a], [b]) => (a < b ? -1 : 1))) {
     const track = e.tracks.find((known) => known.name === name);

@@ -10,7 +10,7 @@ import {
   type Hello,
 } from "./frame.js";
 import { Link } from "./link.js";
-import { Liveness, PING_AGAIN_AFTER, SILENT_AFTER } from "./liveness.js";
+import { DEAD_AFTER, Liveness, PING_AGAIN_AFTER, SILENT_AFTER } from "./liveness.js";
 import type { RelayEngine } from "./relay_engine.js";
 import { canAsk } from "./repair.js";
 import { sendStatement } from "./serving.js";
@@ -101,6 +101,24 @@ function tendLink(e: RelayEngine, peer: string, link: Link, nonce: bigint): void
   }
 }
 
+/**
+ * Ends the links that the neighbours have given up while this peer was asleep. If it reported them as
+ * dead, the planner would keep it away from these neighbours.
+ */
+export function closeLinksAfterSleep(e: RelayEngine): void {
+  if (e.now < e.nextTick + DEAD_AFTER) return;
+  for (const [peer] of inOrder(e.links)) failLink(e, peer, "closed", "this peer was asleep");
+}
+
+/** Restarts the attempts to reopen links, because offers are lost while there is no session. */
+export function offerAgain(e: RelayEngine): void {
+  for (const [peer, link] of inOrder(e.links)) {
+    if (link.side !== "offer" || link.attempts === 0) continue;
+    e.commands.push({ type: "disconnect", peer });
+    link.reset({ until: e.now + RETRY.first }, e.now);
+  }
+}
+
 export function onLinkUp(e: RelayEngine, peer: string): void {
   const link = e.links.get(peer);
   if (!link) {
@@ -133,7 +151,7 @@ export function onLinkFailed(e: RelayEngine, peer: string, reason: string): void
 }
 
 export function onLinkDown(e: RelayEngine, peer: string, reason: "closed" | "lost"): void {
-  if (!e.links.has(peer)) return;
+  if (e.links.get(peer)?.phase !== "up") return;
   retryLink(e, peer);
   if (reason === "closed") reportLink(e, peer, "closed", "closed by the other peer");
   else reportLink(e, peer, "dead", "the connection was lost");

@@ -23,6 +23,7 @@ import { CdnSpeed } from "./cdn_speed.js";
 import { onFetch, tendFetches } from "./fetching.js";
 import type { Link } from "./link.js";
 import {
+  closeLinksAfterSleep,
   onBuffered,
   isInLan,
   onLinkDown,
@@ -145,6 +146,7 @@ export class RelayEngine {
   /** Handles an event. The caller must then execute all {@link commands}. */
   handle(event: Event, now: number): void {
     this.now = Math.max(this.now, now);
+    closeLinksAfterSleep(this);
     this.#take(event);
     if (this.dirty || this.now >= Math.min(this.nextTick, this.#lastTick + TICK_AGAIN))
       this.#tick();

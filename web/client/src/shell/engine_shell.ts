@@ -2,6 +2,7 @@
  * The shell of one relay engine. It translates inputs into events for the engine, and executes the
  * engine's commands. It lives as long as the viewer's session.
  */
+import { DEAD_AFTER } from "../engine/liveness.js";
 import { LEAST_HOLD_BACK } from "../engine/timing.js";
 import { RelayEngine } from "../engine/relay_engine.js";
 import {
@@ -48,7 +49,9 @@ export class EngineShell {
       if (!this.#closed) this.#turnedAway(reason);
     },
   );
-  readonly #started = performance.now();
+  #started = performance.now();
+  /** The time of the last event on the wall clock. */
+  #handledAt: number | undefined;
   readonly #uploadBps: number;
   readonly #device = new Device(() => {
     if (!this.#closed) this.#session.describe(this.#device.profile);
@@ -155,10 +158,24 @@ export class EngineShell {
 
   handle(event: Event): void {
     if (this.#closed) return;
+    this.#noticeSleep();
     this.media.refresh();
     this.#engine.overload.isThrottled = this.#clock.isThrottled;
     this.#engine.handle(event, this.#now());
     this.#drain();
+  }
+
+  /** After a sleep, the node's streams may look open, but TCP can take many seconds to resume them. */
+  #noticeSleep(): void {
+    const now = Date.now();
+    const passed = now - (this.#handledAt ?? now);
+    this.#handledAt = now;
+    if (passed < DEAD_AFTER || this.#clock.isThrottled) return;
+    // On some systems, `performance.now()` stands still during a sleep.
+    this.#started -= Math.max(0, this.#engine.now + passed - this.#now());
+    this.#session.renew();
+    this.#feed.close();
+    if (this.#engine.feed.wanted) this.#feed.open();
   }
 
   #drain(): void {

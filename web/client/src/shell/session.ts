@@ -257,6 +257,11 @@ export class Session {
     this.#stayMs = Math.min(this.#stayMs * 2, STAY_MS.most);
   }
 
+  /** Replaces the session with a new one. */
+  renew(): void {
+    this.#ending?.abort(new CallError("the device was asleep"));
+  }
+
   /** Sends the peer's changed profile. */
   describe(profile: Profile): void {
     this.#profile = profile;

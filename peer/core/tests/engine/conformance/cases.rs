@@ -43,6 +43,8 @@ pub(crate) fn all() -> Value {
         player::far_behind(&[]),
         player::far_behind(&[CHILD]),
         player::other_bytes(),
+        player::substitute(),
+        player::sleeps(),
         ranges_ignored(),
         requests_and_cancels(),
         parent_repairs(),

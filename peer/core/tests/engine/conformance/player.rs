@@ -117,3 +117,33 @@ fn after_a_mismatch_the_cdn_is_left_to_the_player() {
     assert_fetches(&other_bytes(), &[3]);
     assert_eq!(lines(&other_bytes(), "publish lost").len(), 2);
 }
+
+pub(super) fn substitute() -> Value {
+    let name = "a track that the player does not read is downloaded only for children";
+    let mut script = joined(name, json!("cdn"), "s1");
+    script.step(json!({ "type": "tracks_wanted", "tracks": ["best"] })).said("s4").idle(100);
+    script.assign(json!(id(PARENT)), Value::Null, &[]).said("s5").idle(100);
+    script.assign(json!("cdn"), Value::Null, &[CHILD]).said("s6").done()
+}
+
+#[test]
+fn a_track_that_the_player_does_not_read_is_downloaded_only_for_children() {
+    assert_fetches(&substitute(), &[6]);
+    assert!(lines(&substitute(), &format!(" connect {}", id(PARENT))).is_empty());
+}
+
+pub(super) fn sleeps() -> Value {
+    let name = "after a sleep, the parent is not blamed and gets an offer in the new session";
+    let mut script = joined(name, json!(id(PARENT)), "s1");
+    script.link(PARENT).whole(PARENT, 4).wait(18_000);
+    script.step(json!({ "type": "link_down", "peer": id(PARENT), "reason": "lost" }));
+    script.idle(1_000).step(json!({ "type": "welcome" })).idle(1_000);
+    script.link(PARENT).statement(PARENT, "s13").idle_with(PARENT, 1_250).whole(PARENT, 14).done()
+}
+
+#[test]
+fn after_a_sleep_the_parent_feeds_the_viewer_again() {
+    for (command, count) in [(" dead", 0), (" connect ", 3), ("publish complete", 2)] {
+        assert_eq!(lines(&sleeps(), command).len(), count, "{command}");
+    }
+}
