@@ -159,8 +159,9 @@ fn a_household_keeps_its_ping_and_its_upload() {
 #[test]
 fn the_trees_stay_consistent_while_viewers_come_and_go() {
     let scene = scene("homes");
-    // With this seed, a parent's own child takes its position. The run checks the planner's invariants.
-    let (with, _) = compare_seeds(scene, 119..=119);
+    // With seed 119, a parent's own child takes its position. The run checks the planner's invariants.
+    // One outage can decide the stalls of a single seed, so several are summed.
+    let (with, _) = compare_seeds(scene, 119..=125);
     assert!(with.offload() >= 70.0, "{}", with.offload());
 }
 
