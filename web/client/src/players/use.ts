@@ -31,6 +31,7 @@ export class Use {
   /** Gives the player new time, because the viewer has joined, or has another way to reach it. */
   begin(now: number): void {
     [this.takenAt, this.missed, this.left, this.isTooLate] = [now, 0, undefined, false];
+    this.checkedAt = now;
   }
 
   taken(now: number): void {
