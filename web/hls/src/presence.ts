@@ -139,7 +139,7 @@ export class Presence {
     }
     this.since = undefined;
     const stays = this.media
-      ? this.serves() || this.use.isNeeded(now, true)
+      ? this.use.isNeeded(now, true) || this.serves()
       : now - this.watched < DETACHED_MS;
     if (this.absence === undefined && !(this.isOurs && stays)) this.become(idleness);
   };
