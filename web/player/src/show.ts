@@ -120,7 +120,7 @@ export class Show {
     this.playback = undefined;
     await old?.stop();
     const library = this.offer(librariesFor(isDash));
-    // The adapter gives a viewer with addresses of its own no parts of segments.
+    // The script also finds the renditions of a session by their segment URLs.
     this.playback =
       library === "hlsjs" && channel && stream.viewer_address_parts.length === 0
         ? withAdapter(video, stream.source, { ...this.options, channel })
