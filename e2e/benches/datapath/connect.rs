@@ -4,9 +4,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
 use espalier_e2e::table::{Measured, percentiles, table};
-use espalier_peer::transport::{
-    LinkId, Signal, Transport as _, TransportConfig, TransportEvent, WebRtcTransport,
-};
+use espalier_peer::transport::{LinkEvent, LinkId, Signal, Transport, TransportConfig};
+use espalier_peer_core::PeerId;
 
 use crate::bare_link::BareLink;
 
@@ -17,7 +16,7 @@ pub(crate) const OPENING: Duration = Duration::from_secs(30);
 #[tokio::main(worker_threads = 2)]
 pub(crate) async fn compare(links: usize) -> Result<String> {
     let config = TransportConfig { bind: vec![[127, 0, 0, 1].into()], ..Default::default() };
-    let transport = WebRtcTransport::new(config).ok().context("a transport")?;
+    let transport = Transport::new(config);
     let ours = time("Espalier", links, async || open(&transport).await).await?;
     transport.shutdown().await;
     Ok(table(&[ours, time("bare", links, open_bare).await?]))
@@ -38,22 +37,23 @@ async fn time(
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "what is not expected fails the run")]
-async fn open(transport: &WebRtcTransport) -> Result<()> {
+async fn open(transport: &Transport) -> Result<()> {
     let (sender, mut events) = tokio::sync::mpsc::channel(64);
-    let (child, parent) = (LinkId(1), LinkId(2));
-    let offering = transport.offer(child, sender.clone())?;
+    let (child, parent) = (LinkId(PeerId(0), 1), LinkId(PeerId(0), 2));
+    let mut offering = transport.open(child, None, sender.clone());
     let mut accepting = None;
     let mut open = 0;
     while open < 2 {
-        match events.recv().await.context("an event")? {
-            TransportEvent::Signal { signal: Signal::Offer(sdp), .. } => {
-                accepting = Some(transport.accept(parent, sdp, sender.clone())?);
+        let (link, event) = events.recv().await.context("an event")?;
+        match event {
+            LinkEvent::Signal(Signal::OfferSdp(sdp)) => {
+                accepting = Some(transport.open(parent, Some(sdp), sender.clone()));
             }
-            TransportEvent::Signal { link, signal } if link == parent => offering.signal(signal)?,
-            TransportEvent::Signal { signal, .. } => {
-                accepting.as_ref().context("a signal came before the offer")?.signal(signal)?;
+            LinkEvent::Signal(signal) if link == parent => offering.signal(signal)?,
+            LinkEvent::Signal(signal) => {
+                accepting.as_mut().context("a signal came before the offer")?.signal(signal)?;
             }
-            TransportEvent::Open { .. } => open += 1,
+            LinkEvent::Open => open += 1,
             other => bail!("unexpected {other:?}"),
         }
     }

@@ -6,16 +6,11 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::process::ExitCode;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use async_trait::async_trait;
 use clap::{Args, Parser, Subcommand};
 use espalier_e2e::wait::unix_ms;
-use espalier_peer::transport::{
-    EventSender, Link, LinkError, LinkId, SendError, Signal, SignalError, Transport,
-    TransportConfig, WebRtcTransport,
-};
+use espalier_peer::transport::TransportConfig;
 use espalier_peer::{Agent, AgentConfig};
 use espalier_peer_core::frame::FrameKind;
 use espalier_process::{BitRate, Failure, LogArgs, announce, run, shutdown};
@@ -62,16 +57,13 @@ fn main() -> ExitCode {
 
 async fn program(cli: Cli) -> Result<(), Failure> {
     let Command::Play(arguments) = cli.command;
-    let settings = TransportConfig { bind: arguments.bind, ..TransportConfig::default() };
-    let honest = WebRtcTransport::new(settings)
-        .map_err(|mistakes| Failure::usage(format!("link settings: {mistakes:?}")))?;
     let config = AgentConfig {
         upload_bps: arguments.upload.bits_per_second(),
+        transport: TransportConfig { bind: arguments.bind, alter, ..TransportConfig::default() },
         listen: Some(arguments.listen),
         ..AgentConfig::new(arguments.orchestrator, arguments.channel, arguments.token)
     };
-    let transport = Arc::new(AlteringTransport { honest, frames: Arc::default() });
-    let mut agent = Agent::start(config, transport)
+    let mut agent = Agent::start(config)
         .await
         .map_err(|error| Failure::failed("the hostile peer did not start").caused_by(&error))?;
     agent
@@ -85,85 +77,12 @@ async fn program(cli: Cli) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Creates normal links and wraps each in an [`AlteringLink`].
-struct AlteringTransport {
-    honest: WebRtcTransport,
-    frames: Arc<AtomicU64>,
-}
-
-#[derive(Debug)]
-struct AlteringLink {
-    honest: Arc<dyn Link>,
-    frames: Arc<AtomicU64>,
-}
-
-impl AlteringTransport {
-    fn wrap(&self, honest: Arc<dyn Link>) -> Arc<dyn Link> {
-        Arc::new(AlteringLink { honest, frames: Arc::clone(&self.frames) })
-    }
-}
-
-#[async_trait]
-impl Transport for AlteringTransport {
-    fn offer(&self, link: LinkId, events: EventSender) -> Result<Arc<dyn Link>, LinkError> {
-        self.honest.offer(link, events).map(|link| self.wrap(link))
-    }
-
-    fn accept(
-        &self,
-        link: LinkId,
-        offer_sdp: String,
-        events: EventSender,
-    ) -> Result<Arc<dyn Link>, LinkError> {
-        self.honest.accept(link, offer_sdp, events).map(|link| self.wrap(link))
-    }
-
-    fn use_stun(&self, uris: &[String]) {
-        self.honest.use_stun(uris);
-    }
-
-    async fn shutdown(&self) {
-        self.honest.shutdown().await;
-    }
-}
-
-impl Link for AlteringLink {
-    fn id(&self) -> LinkId {
-        self.honest.id()
-    }
-
-    fn signal(&self, signal: Signal) -> Result<(), SignalError> {
-        self.honest.signal(signal)
-    }
-
-    fn try_send(&self, header: &[u8], payload: &[u8]) -> Result<(), SendError> {
-        let is_data = matches!(header, [DATA, ..] | [NUMBERED, _, _, _, _, DATA, ..]);
-        if !is_data || payload.is_empty() {
-            return self.honest.try_send(header, payload);
-        }
-        if self.frames.load(Ordering::Relaxed) % EVERY != EVERY - 1 {
-            self.honest.try_send(header, payload)?;
-            self.frames.fetch_add(1, Ordering::Relaxed);
-            return Ok(());
-        }
-        let mut altered = payload.to_vec();
-        let middle = altered.len() / 2;
-        altered[middle] ^= 0x01;
-        self.honest.try_send(header, &altered)?;
-        self.frames.fetch_add(1, Ordering::Relaxed);
+fn alter(frame: &mut [u8]) {
+    static FRAMES: AtomicU64 = AtomicU64::new(0);
+    if let [DATA, .., last] | [NUMBERED, _, _, _, _, DATA, .., last] = frame
+        && FRAMES.fetch_add(1, Ordering::Relaxed) % EVERY == EVERY - 1
+    {
+        *last ^= 0x01;
         announce("CORRUPTED", unix_ms());
-        Ok(())
-    }
-
-    fn try_ping(&self, message: &[u8]) -> Result<(), SendError> {
-        self.honest.try_ping(message)
-    }
-
-    fn buffered(&self) -> usize {
-        self.honest.buffered()
-    }
-
-    fn close(&self) {
-        self.honest.close();
     }
 }

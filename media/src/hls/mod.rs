@@ -8,6 +8,7 @@
 //! not part of the result, because they point to the origin and would let players bypass the tree.
 //! Only [`parse_update`] returns them.
 
+mod cut;
 pub(crate) mod date;
 mod delivery;
 mod line;
@@ -19,6 +20,7 @@ mod rewrite;
 pub mod samples;
 mod variables;
 
+pub use cut::{Cut, with_parts};
 pub use delivery::{Delivery, PreloadHint, RenditionReport};
 pub use master::{DeclaredTrack, MasterPlaylist, render_master};
 pub use media::{DeclaredInit, MediaPlaylist, Segment};

@@ -7,13 +7,12 @@ use std::time::Duration;
 use axum::serve::ListenerExt as _;
 use espalier_peer_core::{PeerId, PeerRole, Snapshot};
 use espalier_proto::v1;
-use futures::FutureExt as _;
-use futures::future::BoxFuture;
 use tokio::net::TcpListener;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::cdn::Cdn;
 use crate::config::AgentConfig;
@@ -22,10 +21,9 @@ use crate::endpoints::Endpoints;
 use crate::engine_task::{EngineHandle, EngineTask, Inputs, Outputs};
 use crate::feed::{Feed, FeedPlan};
 use crate::links::Links;
-use crate::milestones::Milestones;
 use crate::proxy::{self, Proxy, Tree};
 use crate::session::{Session, SessionEnd, SessionRequest};
-use crate::stats::{self, Identity};
+use crate::stats::{self, Identity, Milestones};
 use crate::store::Store;
 use crate::transport::Transport;
 
@@ -58,90 +56,29 @@ pub enum StartError {
         source: std::io::Error,
     },
     /// The HTTP client could not be created.
-    #[error("the HTTP client cannot be created: {0}")]
-    Http(String),
+    #[error("the HTTP client cannot be created")]
+    Http(#[from] reqwest::Error),
 }
 
 /// A running peer. Dropping it aborts its tasks; [`Agent::shutdown`] stops them in order.
 #[derive(Debug)]
 pub struct Agent {
-    peer: PeerId,
-
     local_address: Option<SocketAddr>,
     pub(crate) tree: Arc<Tree>,
-    attached: watch::Receiver<bool>,
-    session: mpsc::Sender<SessionRequest>,
-    ended: oneshot::Receiver<SessionEnd>,
-    tasks: Tasks,
-}
-
-struct Tasks {
+    requests: mpsc::Sender<SessionRequest>,
+    session: AbortOnDropHandle<SessionEnd>,
+    /// The engine's task, and what makes it end.
+    engine: AbortOnDropHandle<()>,
     end: CancellationToken,
-    transport: Arc<dyn Transport>,
-    session: JoinHandle<()>,
-    engine: JoinHandle<()>,
-    others: Vec<JoinHandle<()>>,
-}
-
-impl std::fmt::Debug for Tasks {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Tasks").field("end", &self.end).finish_non_exhaustive()
-    }
-}
-
-impl Tasks {
-    /// Starts the engine and the session. The receiver gets the reason why the session has ended.
-    fn start(
-        transport: Arc<dyn Transport>,
-        engine: EngineTask,
-        session: Session,
-        others: Vec<JoinHandle<()>>,
-    ) -> (Self, oneshot::Receiver<SessionEnd>) {
-        let end = CancellationToken::new();
-        let (report_end, ended) = oneshot::channel();
-        let tasks = Self {
-            transport,
-            engine: tokio::spawn(engine.run(end.clone())),
-            others,
-            session: tokio::spawn(async move {
-                // The send fails if the agent has been dropped.
-                drop(report_end.send(session.run().await));
-            }),
-            end,
-        };
-        (tasks, ended)
-    }
-}
-
-impl Drop for Tasks {
-    fn drop(&mut self) {
-        self.end.cancel();
-        for task in [&self.session, &self.engine].into_iter().chain(&self.others) {
-            task.abort();
-        }
-    }
+    _others: Vec<AbortOnDropHandle<()>>,
 }
 
 impl Agent {
-    /// Starts a peer that makes its links with `transport`. It attaches to a node later: see
-    /// [`Agent::attached`].
-    ///
-    /// A transport that wraps another one sees every frame and can change it. Tests build hostile
-    /// peers that way.
+    /// Starts a peer. It attaches to a node later: see [`Agent::attached`].
     ///
     /// # Errors
     /// [`StartError`] if the configuration does not work on this machine.
-    pub fn start(
-        config: AgentConfig,
-        transport: Arc<dyn Transport>,
-    ) -> BoxFuture<'static, Result<Self, StartError>> {
-        Self::start_on(config, transport).boxed()
-    }
-
-    async fn start_on(
-        config: AgentConfig,
-        transport: Arc<dyn Transport>,
-    ) -> Result<Self, StartError> {
+    pub async fn start(config: AgentConfig) -> Result<Self, StartError> {
         let nodes = Endpoints::new(&config.orchestrators, config.authorities.clone())?;
         let attached = watch::Sender::new(nodes.nearest());
         let attached_to = attached.subscribe();
@@ -163,16 +100,9 @@ impl Agent {
         let (queries, queried) = mpsc::channel(QUERIES);
         let (reports, reported) = watch::channel(v1::Report::default());
         let (feed_plan, plan) = watch::channel(FeedPlan::default());
-        let cdn = Cdn::new(config.peer, Arc::clone(&proxy), events.clone());
-        let cdn = cdn.map_err(|it| StartError::Http(crate::error_chain(&it)))?;
+        let cdn = Cdn::new(config.peer, Arc::clone(&proxy), events.clone())?;
         let (peer, channel, role) = (config.peer, config.channel.clone(), config.role);
-        let identity = Identity {
-            peer: peer.to_string(),
-            channel,
-            role,
-            started,
-            milestones: Arc::clone(&milestones),
-        };
+        let identity = Identity { peer, channel, role, started, milestones: milestones.clone() };
         let tree = Arc::new(Tree {
             store,
             engine: EngineHandle { events: events.clone(), queries },
@@ -188,7 +118,7 @@ impl Agent {
         };
         let outputs = Outputs {
             session: session.clone(),
-            links: Links::new(config.peer, Arc::clone(&transport), link_events),
+            links: Links::new(config.peer, Transport::new(config.transport.clone()), link_events),
             cdn,
             feed: feed_plan,
             store: publications,
@@ -208,15 +138,22 @@ impl Agent {
         others.push(tokio::spawn(feed.run()));
         let nodes = (nodes, attached);
         let session_task = Session::new(config, nodes, session_events, requests, reported);
-        let (tasks, ended) = Tasks::start(transport, engine, session_task, others);
-        let attached = tree.identity.milestones.watch_attached();
-        Ok(Self { peer, local_address, tree, attached, session, ended, tasks })
+        let end = CancellationToken::new();
+        Ok(Self {
+            local_address,
+            tree,
+            requests: session,
+            session: AbortOnDropHandle::new(tokio::spawn(session_task.run())),
+            engine: AbortOnDropHandle::new(tokio::spawn(engine.run(end.clone()))),
+            end,
+            _others: others.into_iter().map(AbortOnDropHandle::new).collect(),
+        })
     }
 
     /// Returns this peer's id.
     #[must_use]
     pub fn peer(&self) -> PeerId {
-        self.peer
+        self.tree.identity.peer
     }
 
     /// Returns the address of the local server, if there is one.
@@ -243,17 +180,18 @@ impl Agent {
     /// # Errors
     /// [`SessionEnd`] if the session ended before that.
     pub async fn attached(&mut self) -> Result<(), SessionEnd> {
+        let mut attached = self.tree.identity.milestones.attached.subscribe();
         tokio::select! {
             biased;
-            end = &mut self.ended => Err(end.unwrap_or(SessionEnd::Left)),
-            Ok(_) = self.attached.wait_for(|attached| *attached) => Ok(()),
+            end = self.ended() => Err(end),
+            Ok(_) = attached.wait_for(|attached| *attached) => Ok(()),
         }
     }
 
     /// Waits until the session has ended for good, and returns why. Cancel-safe. It must not be
     /// called again after it has returned, or after [`Agent::attached`] has returned an error.
     pub async fn ended(&mut self) -> SessionEnd {
-        (&mut self.ended).await.unwrap_or(SessionEnd::Left)
+        (&mut self.session).await.unwrap_or(SessionEnd::Left)
     }
 
     /// Returns the engine's current state, or `None` if its task has ended.
@@ -263,25 +201,24 @@ impl Agent {
 
     /// Leaves the channel: informs the node and the neighbours, then closes the links and stops the
     /// server and the tasks.
-    pub fn shutdown(self) -> BoxFuture<'static, ()> {
-        self.leave(Duration::ZERO).boxed()
+    pub async fn shutdown(self) {
+        self.leave(Duration::ZERO).await;
     }
 
     /// Serves its children for up to `handover` after the node has given them other sources.
     pub(crate) async fn leave(mut self, handover: Duration) {
-        let tasks = &mut self.tasks;
         // The send fails if the session's task has already ended.
-        drop(self.session.try_send(SessionRequest::Leave));
-        drop(timeout(ENDING, &mut tasks.session).await);
+        if self.requests.try_send(SessionRequest::Leave).is_ok() {
+            drop(timeout(ENDING, &mut self.session).await);
+        }
         let has_children = |it: Snapshot| it.links.iter().any(|link| link.up && link.child);
         let until = Instant::now() + handover;
         while Instant::now() < until && self.tree.engine.snapshot().await.is_some_and(has_children)
         {
             tokio::time::sleep(handover / 10).await;
         }
-        tasks.end.cancel();
-        drop(timeout(ENDING, &mut tasks.engine).await);
-        if timeout(ENDING, tasks.transport.shutdown()).await.is_err() {
+        self.end.cancel();
+        if timeout(ENDING * 2, self.engine).await.is_err() {
             tracing::warn!("the links did not close in time");
         }
     }

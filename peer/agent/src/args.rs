@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use espalier_peer::transport::TransportConfig;
+use espalier_peer::transport::{TransportConfig, is_stun_uri};
 use espalier_peer::{AgentConfig, DeviceClass, PeerProfile};
 use espalier_peer_core::PeerRole;
 use espalier_process::{BitRate, LogArgs};
@@ -102,7 +102,7 @@ struct CommonArgs {
     #[arg(long, value_name = "IP")]
     bind: Vec<IpAddr>,
     /// A STUN server, as stun:host:port; may be repeated
-    #[arg(long, value_name = "URI")]
+    #[arg(long, value_name = "URI", value_parser = stun_uri)]
     stun: Vec<String>,
     /// The type of this device; phones and tablets serve others only if the channel allows it
     #[arg(long, value_enum)]
@@ -141,9 +141,13 @@ impl From<DeviceArg> for DeviceClass {
     }
 }
 
+fn stun_uri(uri: &str) -> Result<String, &'static str> {
+    is_stun_uri(uri).then(|| uri.to_owned()).ok_or("it is not of the form stun:host[:port]")
+}
+
 impl Command {
-    /// Converts the arguments into the settings of the agent and of its transport.
-    pub(crate) fn into_configs(self) -> (AgentConfig, TransportConfig) {
+    /// Converts the arguments into the agent's settings.
+    pub(crate) fn into_config(self) -> AgentConfig {
         let (common, listen, upload, role) = match self {
             Self::Play(play) => {
                 let role = match play.consumer {
@@ -172,7 +176,8 @@ impl Command {
         };
         let transport =
             TransportConfig { bind: common.bind, stun: common.stun, ..TransportConfig::default() };
-        let agent = AgentConfig {
+        AgentConfig {
+            transport,
             authorities: common.ca,
             role,
             upload_bps,
@@ -183,8 +188,7 @@ impl Command {
             listen,
             orchestrators: common.orchestrator,
             ..defaults
-        };
-        (agent, transport)
+        }
     }
 }
 
@@ -210,7 +214,7 @@ mod tests {
             (format!("relay {common} --log-format json"), PeerRole::Relay, 200_000_000),
         ];
         for (words, role, upload_bps) in table {
-            let (agent, _) = parse(&words).unwrap().command.into_configs();
+            let agent = parse(&words).unwrap().command.into_config();
             assert_eq!((agent.role, agent.upload_bps), (role, upload_bps), "{words}");
         }
     }
@@ -221,7 +225,7 @@ mod tests {
             "relay --channel c --token t --orchestrator http://a:1,http://b:1",
             "relay --channel c --token t --orchestrator http://a:1 --orchestrator http://b:1",
         ] {
-            let (agent, _) = parse(words).unwrap().command.into_configs();
+            let agent = parse(words).unwrap().command.into_config();
             assert_eq!(agent.orchestrators, ["http://a:1", "http://b:1"], "{words}");
         }
     }
@@ -243,7 +247,7 @@ mod tests {
                 },
             ),
         ] {
-            let (agent, _) = parse(&words).unwrap().command.into_configs();
+            let agent = parse(&words).unwrap().command.into_config();
             assert_eq!(agent.profile, profile, "{words}");
         }
     }
@@ -253,6 +257,8 @@ mod tests {
         let table = [
             "",
             "dance",
+            "relay --channel c --orchestrator http://h:1 --stun turn:no.example",
+            "relay --channel c --orchestrator http://h:1 --stun stun:",
             "play --channel c --token t --orchestrator http://h:1",
             "play --listen nowhere --channel c --token t --orchestrator http://h:1",
             "play --listen 127.0.0.1:0 --upload much --channel c --token t --orchestrator http://h:1",

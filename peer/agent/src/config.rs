@@ -8,6 +8,7 @@ use std::time::Duration;
 use espalier_protocol::{PeerId, PeerProfile, PeerRole};
 
 use crate::app::AppSession;
+use crate::transport::TransportConfig;
 
 /// The upload in bit/s that a contributor offers if its line is not known.
 const DEFAULT_UPLOAD: u64 = 20_000_000;
@@ -41,6 +42,8 @@ pub struct AgentConfig {
     pub source: Option<String>,
     /// Where the local HTTP server listens. `None`: there is no server.
     pub listen: Option<SocketAddr>,
+    /// The settings of links.
+    pub transport: TransportConfig,
     /// How long to try to attach for the first time. Once attached, the peer never gives up.
     pub first_contact: Duration,
     /// Set if the peer is part of an [app](crate::app), which can play without it.
@@ -69,6 +72,7 @@ impl AgentConfig {
             tracks: Vec::new(),
             source: None,
             listen: None,
+            transport: TransportConfig::default(),
             first_contact: Duration::from_secs(10),
             app: None,
         }

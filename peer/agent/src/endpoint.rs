@@ -8,6 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
+use tonic::{Request, Status};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const PING_INTERVAL: Duration = Duration::from_secs(2);
@@ -61,6 +62,16 @@ pub(crate) fn parse(uri: &str, ca: Option<&Path>) -> Result<Endpoint, EndpointEr
         return Ok(endpoint);
     }
     endpoint.tls_config(trusting(ca)?).map_err(EndpointError::Tls)
+}
+
+/// Creates a request to a node with the viewer's token.
+pub(crate) fn authorized<T>(message: T, token: &str) -> tonic::Result<Request<T>> {
+    let bearer = format!("Bearer {token}").parse().map_err(|_| {
+        Status::invalid_argument("the token contains characters that are not allowed in a header")
+    })?;
+    let mut request = Request::new(message);
+    request.metadata_mut().insert("authorization", bearer);
+    Ok(request)
 }
 
 fn trusting(ca: Option<&Path>) -> Result<ClientTlsConfig, EndpointError> {

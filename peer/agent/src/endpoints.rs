@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use rand::seq::SliceRandom as _;
-use tonic::transport::Endpoint;
+use tonic::transport::{Endpoint, Uri};
 
 use crate::endpoint::{self, EndpointError};
 
@@ -22,12 +22,11 @@ const MOST_LEARNED: usize = 32;
 const STAY: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(600));
 
 /// The known nodes, and which of them is the current one.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Endpoints {
-    /// The nodes from the configuration.
-    configured: Vec<(String, Endpoint)>,
-    /// The nodes that a node has named, in random order.
-    learned: Vec<(String, Endpoint)>,
+    /// So many nodes from the configuration, and then those that a node has named, in random order.
+    configured: usize,
+    all: Vec<Endpoint>,
     at: usize,
     /// The places of the gateways to try next.
     preferred: Vec<usize>,
@@ -45,81 +44,52 @@ impl Endpoints {
         uris: &[String],
         authorities: Option<PathBuf>,
     ) -> Result<Self, EndpointError> {
-        let parse = |uri: &String| {
-            let endpoint = endpoint::parse(uri, authorities.as_deref())?;
-            Ok((uri.clone(), endpoint))
-        };
-        let configured: Vec<_> = uris.iter().map(parse).collect::<Result<_, _>>()?;
-        if configured.is_empty() {
+        let all = uris.iter().map(|uri| endpoint::parse(uri, authorities.as_deref()));
+        let all: Vec<_> = all.collect::<Result<_, _>>()?;
+        if all.is_empty() {
             return Err(EndpointError::Uri(String::new()));
         }
-        Ok(Self {
-            configured,
-            learned: Vec::new(),
-            at: 0,
-            preferred: Vec::new(),
-            stay: None,
-            authorities,
-        })
+        Ok(Self { configured: all.len(), all, authorities, ..Self::default() })
     }
 
-    /// Returns the current node.
     pub(crate) fn current(&self) -> &Endpoint {
-        let (_, endpoint) = self.all().nth(self.at).unwrap_or(&self.configured[0]);
-        endpoint
+        &self.all[self.at]
     }
 
     /// Returns the current node and, if there is another, the next one.
     pub(crate) fn nearest(&self) -> Vec<Endpoint> {
-        let from_here = self.all().cycle().skip(self.at);
-        let nearest = from_here.take(self.all().count().min(2));
-        nearest.map(|(_, endpoint)| endpoint.clone()).collect()
+        self.all.iter().cycle().skip(self.at).take(self.all.len().min(2)).cloned().collect()
     }
 
-    /// Makes the next node the current one. Returns whether it is a different node.
-    pub(crate) fn advance(&mut self) -> bool {
-        let count = self.all().count();
-        self.at = self.preferred.pop().unwrap_or(self.at + 1) % count;
-        count > 1
+    /// Makes the next node the current one.
+    pub(crate) fn advance(&mut self) {
+        self.at = self.preferred.pop().unwrap_or(self.at + 1) % self.all.len();
     }
 
-    /// Returns whether there are other nodes than the current one.
     pub(crate) fn has_others(&self) -> bool {
-        self.all().count() > 1
+        self.all.len() > 1
     }
 
-    /// Replaces the learned nodes by those that the current node has named. If all configured nodes
-    /// use TLS, nodes without TLS are ignored.
+    /// Replaces the learned nodes, except the current one, by those that it has named. If all configured
+    /// nodes use TLS, nodes without TLS are ignored.
     pub(crate) fn learn(&mut self, uris: &[String]) {
-        let current = self.all().nth(self.at).map(|(uri, _)| uri.clone()).unwrap_or_default();
-        let safe = self.configured.iter().all(|(uri, _)| is_safe(uri));
-        let mut learned: Vec<(String, Endpoint)> = Vec::new();
-        for uri in uris.iter().take(MOST_LEARNED) {
-            let known = self.configured.iter().chain(&learned);
-            if same_as_one_of(known, uri) || !may_learn(uri, safe) {
-                continue;
-            }
-            match endpoint::parse(uri, self.authorities.as_deref()) {
-                Ok(endpoint) => learned.push((uri.clone(), endpoint)),
-                Err(error) => {
-                    tracing::debug!(uri, %error, "the URL of another node is ignored")
-                }
+        let current = self.current().clone();
+        self.all.truncate(self.configured);
+        let has_tls = |it: &Endpoint| it.uri().scheme_str() == Some("https");
+        let needs_tls = self.all.iter().all(has_tls);
+        let parse = |uri: &String| endpoint::parse(uri, self.authorities.as_deref()).ok();
+        for node in uris.iter().take(MOST_LEARNED).filter_map(parse).chain([current.clone()]) {
+            if self.place(node.uri()).is_none() && (has_tls(&node) || !needs_tls) {
+                self.all.push(node);
             }
         }
-        learned.shuffle(&mut rand::rng());
-        // The current node is kept even if the new list does not contain it.
-        let stays = self.learned.drain(..).find(|(uri, _)| *uri == current);
-        if let Some(stays) = stays.filter(|(uri, _)| !same_as_one_of(learned.iter(), uri)) {
-            learned.push(stays);
-        }
-        self.learned = learned;
-        let at = self.all().position(|(uri, _)| *uri == current);
-        self.at = at.unwrap_or(0);
+        self.all[self.configured..].shuffle(&mut rand::rng());
+        self.at = self.place(current.uri()).unwrap_or(0);
     }
 
     /// Sets the known addresses that lead to gateways. One that is alone is tried twice.
     pub(crate) fn prefer(&mut self, gateways: &[String]) {
-        let place = |uri: &String| self.all().position(|it| same_as_one_of([it].into_iter(), uri));
+        let place = |uri: &String| self.place(&uri.parse().ok()?);
         let mut places: Vec<_> = gateways.iter().filter_map(place).collect();
         places.shuffle(&mut rand::rng());
         self.preferred = places.into_iter().cycle().take(2).collect();
@@ -139,25 +109,9 @@ impl Endpoints {
         Some(stay.mul_f64(rand::random_range(0.5..1.0)))
     }
 
-    fn all(&self) -> impl Iterator<Item = &(String, Endpoint)> + Clone {
-        self.configured.iter().chain(&self.learned)
+    fn place(&self, uri: &Uri) -> Option<usize> {
+        self.all.iter().position(|it| it.uri() == uri)
     }
-}
-
-fn is_safe(uri: &str) -> bool {
-    uri.starts_with("https://")
-}
-
-/// Returns whether a node may be used. If all configured nodes use TLS (`safe`), others must use it
-/// too.
-fn may_learn(uri: &str, safe: bool) -> bool {
-    !safe || is_safe(uri)
-}
-
-/// Returns whether a URI names a known node. Case and trailing slashes make no difference.
-fn same_as_one_of<'a>(mut known: impl Iterator<Item = &'a (String, Endpoint)>, uri: &str) -> bool {
-    let plain = |uri: &str| uri.trim_end_matches('/').to_ascii_lowercase();
-    known.any(|(other, _)| plain(other) == plain(uri))
 }
 
 #[cfg(test)]
@@ -171,7 +125,7 @@ mod tests {
 
     /// Returns the nodes in the order in which the peer uses them, starting with the current one.
     fn round(endpoints: &mut Endpoints) -> Vec<String> {
-        let count = endpoints.all().count();
+        let count = endpoints.all.len();
         let one = |endpoints: &mut Endpoints| {
             let uri = endpoints.current().uri().to_string();
             endpoints.advance();
@@ -193,7 +147,7 @@ mod tests {
     fn a_peer_tries_all_known_nodes() {
         let mut endpoints = Endpoints::new(&uris(&["http://a:1", "http://b:1"]), None).unwrap();
         assert_eq!(round(&mut endpoints), ["http://a:1", "http://b:1"]);
-        assert!(endpoints.advance());
+        endpoints.advance();
         endpoints.learn(&uris(&[
             "http://c:1",
             "http://B:1/",
@@ -212,9 +166,9 @@ mod tests {
     #[test]
     fn the_current_and_the_configured_nodes_are_kept() {
         let mut endpoints = Endpoints::new(&uris(&["http://a:1"]), None).unwrap();
-        assert!(!endpoints.has_others() && !endpoints.advance());
+        assert!(!endpoints.has_others());
         endpoints.learn(&uris(&["http://c:1"]));
-        assert!(endpoints.advance());
+        endpoints.advance();
         endpoints.learn(&uris(&["http://d:1"]));
         let order = round(&mut endpoints);
         assert_eq!(order[0], "http://c:1");
@@ -226,13 +180,10 @@ mod tests {
 
     #[test]
     fn a_peer_with_tls_learns_only_endpoints_with_tls() {
-        for (uri, safe, expect) in [
-            ("http://b:1", true, false),
-            ("https://b:1", true, true),
-            ("http://b:1", false, true),
-            ("https://b:1", false, true),
-        ] {
-            assert_eq!(may_learn(uri, safe), expect, "{uri} {safe}");
+        for (configured, known) in [("https://a:1", 2), ("http://a:1", 3)] {
+            let mut endpoints = Endpoints::new(&uris(&[configured]), None).unwrap();
+            endpoints.learn(&uris(&["http://b:1", "https://b:1"]));
+            assert_eq!(endpoints.all.len(), known, "{configured}");
         }
         assert!(Endpoints::new(&[], None).is_err());
     }

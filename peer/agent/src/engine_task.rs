@@ -15,13 +15,12 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::alarm::Alarm;
 use crate::cdn::Cdn;
 use crate::feed::FeedPlan;
 use crate::links::{Links, Outcome};
-use crate::milestones::Milestones;
 use crate::proxy::Proxy;
 use crate::session::{SessionEvent, SessionRequest};
+use crate::stats::Milestones;
 use crate::store::Store;
 use crate::translate;
 use crate::transport::TransportEvent;
@@ -120,10 +119,13 @@ impl EngineTask {
     pub(crate) async fn run(mut self, end: CancellationToken) {
         let mut refresh = tokio::time::interval(REPORT_REFRESH);
         refresh.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let (mut timeout, mut expiry) = (Alarm::default(), Alarm::default());
+        // Moving one timer to a later time wakes no thread, unlike a new timer after each event.
+        let mut timeout = std::pin::pin!(tokio::time::sleep_until(self.started));
         loop {
-            timeout.set(self.engine.poll_timeout().map(|at| self.started + at));
-            expiry.set(self.outputs.links.next_expiry());
+            let due = self.engine.poll_timeout().map(|at| self.started + at);
+            if let Some(due) = due.filter(|it| *it != timeout.deadline()) {
+                timeout.as_mut().reset(due);
+            }
             tokio::select! {
                 () = end.cancelled() => break,
                 Some(event) = self.inputs.transport.recv() => self.outputs.links.handle(event),
@@ -135,9 +137,11 @@ impl EngineTask {
                     // The task that asked may have ended.
                     drop(answer.send(self.snapshot()));
                 }
-                () = timeout.due() => self.engine.handle(Event::Timeout, self.now()),
-                () = expiry.due() => self.outputs.links.expire(Instant::now()),
-                _ = refresh.tick() => self.refresh_report(),
+                () = &mut timeout, if due.is_some() => self.engine.handle(Event::Timeout, self.now()),
+                now = refresh.tick() => {
+                    self.outputs.links.expire(now);
+                    self.refresh_report();
+                }
             }
             self.settle();
         }
@@ -204,7 +208,7 @@ impl EngineTask {
             SessionEvent::Welcomed(welcome) => self.welcomed(&welcome),
             SessionEvent::Assigned(assignment) => self.assigned(&assignment),
             SessionEvent::Signal(signal) => self.outputs.links.signal(*signal),
-            SessionEvent::Detached => self.outputs.milestones.detached(),
+            SessionEvent::Detached => _ = self.outputs.milestones.attached.send_replace(false),
         }
     }
 
@@ -224,10 +228,11 @@ impl EngineTask {
 
     fn welcomed(&mut self, welcome: &v1::Welcome) {
         self.outputs.proxy.welcomed(welcome);
-        self.outputs.milestones.attached(self.now());
+        self.outputs.milestones.session_open.get_or_init(|| self.now());
+        self.outputs.milestones.attached.send_replace(true);
         match translate::welcome(welcome) {
             Ok(translated) => {
-                self.outputs.links.use_stun(&welcome.stun_uris);
+                self.outputs.links.transport.use_stun(&welcome.stun_uris);
                 self.outputs.feed.send_if_modified(|plan| {
                     let changed = plan.signers != welcome.signer_uris;
                     plan.signers.clone_from(&welcome.signer_uris);
@@ -273,7 +278,7 @@ impl EngineTask {
         if let Publication::Complete { object, .. } = &publication
             && object.is_played()
         {
-            self.outputs.milestones.playable(self.now());
+            self.outputs.milestones.playable.get_or_init(|| self.now());
         }
         if let Publication::Header(statement) | Publication::Listed(statement) = &publication {
             self.outputs.proxy.observe(statement);
@@ -304,7 +309,7 @@ impl EngineTask {
 
     fn refresh_report(&self) {
         let Snapshot { counters, playout, upload_bps, cdn_ignores_ranges, .. } = self.snapshot();
-        let (backlogged_ms, backlogged_bytes) = self.outputs.links.backlog();
+        let (backlogged_ms, backlogged_bytes) = self.outputs.links.backlog.totals();
         let whole_ms = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
         let proxy = self.outputs.proxy.state();
         let report = PeerReport {
@@ -320,7 +325,7 @@ impl EngineTask {
             origin_mismatches: u32::try_from(counters.origin_mismatches).unwrap_or(u32::MAX),
             backlogged_ms,
             backlogged_bytes,
-            join_ms: self.outputs.milestones.playable_playlist().map_or(0, whole_ms),
+            join_ms: self.outputs.milestones.playable.get().copied().map_or(0, whole_ms),
             download_bps: proxy.rate.fastest_bps,
             client: ClientKind::Native,
             upload_bps,
@@ -331,7 +336,7 @@ impl EngineTask {
         self.outputs.reports.send_replace(report);
     }
 
-    /// Sends Bye on every link, and gives the transport a moment to transmit it.
+    /// Sends Bye on every link, gives the transport a moment to transmit it, and closes the links.
     async fn goodbye(mut self) {
         let bye = core::frame::Frame::Bye { reason: "the peer leaves".to_owned() }.encode();
         let snapshot = self.snapshot();
@@ -347,5 +352,6 @@ impl EngineTask {
             }
         };
         drop(tokio::time::timeout(GOODBYE, sent).await);
+        self.outputs.links.transport.shutdown().await;
     }
 }

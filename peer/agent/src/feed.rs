@@ -14,7 +14,6 @@
 //! This module does not verify statements and does not decide whether a feed is needed. The engine
 //! does both.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use espalier_media::{ByteRange, ObjectKey};
@@ -22,12 +21,12 @@ use espalier_peer_core::{Event, FeedEvent};
 use espalier_proto::v1::{self, feed_message::Kind, signer_service_client::SignerServiceClient};
 use prost::Message as _;
 use tokio::sync::{Mutex, mpsc, watch};
+use tokio::time::{sleep, timeout};
 use tonic::transport::{Endpoint, Uri};
-use tonic::{Request, Streaming};
+use tonic::{Request, Status, Streaming};
 
 use crate::backoff::Backoff;
 use crate::endpoint;
-use crate::error_chain;
 
 /// How many feeds are open at once, if there are enough signers.
 const FEEDS: usize = 2;
@@ -65,222 +64,126 @@ pub(crate) struct Feed {
     pub(crate) events: mpsc::Sender<Event>,
 }
 
-#[derive(Debug, thiserror::Error)]
-enum FeedError {
-    #[error("the token contains characters that are not allowed in a header")]
-    Token,
-    #[error("no answer within {OPEN_TIMEOUT:?}")]
-    Silent,
-    #[error(transparent)]
-    Connection(#[from] tonic::transport::Error),
-    #[error("{:?}: {}", .0.code(), .0.message())]
-    Status(Box<tonic::Status>),
-    #[error("the signer ended the feed")]
-    Ended,
-    #[error("an announcement does not contain a valid object")]
-    Announcement,
-    #[error("the plan changed")]
-    Replanned,
-}
-
-impl From<tonic::Status> for FeedError {
-    fn from(status: tonic::Status) -> Self {
-        Self::Status(Box::new(status))
-    }
-}
+type Messages = Streaming<v1::FeedMessage>;
 
 impl Feed {
-    /// Runs until the engine's task has ended.
+    /// Runs until the engine's task has ended. Each change of the plan begins anew.
     pub(crate) async fn run(self) {
-        let open = Arc::new(Mutex::new(0));
-        let readers = (0..FEEDS).map(|hand| {
-            let reader = Reader { feed: self.clone(), hand, open: Arc::clone(&open), early: None };
-            reader.run()
-        });
-        futures::future::join_all(readers).await;
-    }
-}
-
-/// Keeps one of the feeds open.
-#[derive(Debug)]
-struct Reader {
-    feed: Feed,
-    /// The reader's index. It uses every [`FEEDS`]th signer, starting with this one.
-    hand: usize,
-    /// How many feeds are open. Stays locked while an event is sent to the engine, so that the
-    /// events arrive in order.
-    open: Arc<Mutex<usize>>,
-    /// The feed that was opened before the engine wanted it, and its node.
-    early: Option<(Uri, Streaming<v1::FeedMessage>)>,
-}
-
-/// A signer and how to connect to it.
-#[derive(Debug)]
-struct Signer {
-    /// Empty if the signer is a node.
-    uri: String,
-    endpoint: Endpoint,
-}
-
-impl Reader {
-    async fn run(mut self) {
-        self.early = tokio::time::timeout(EARLY_FOR, self.open_early()).await.ok().flatten();
-        let mut backoff = Backoff::reconnecting();
-        loop {
-            let Ok(plan) =
-                self.feed.plan.wait_for(FeedPlan::is_ready).await.map(|plan| plan.clone())
-            else {
-                return;
-            };
-            self.feed.plan.mark_unchanged();
-            let mut opened = false;
-            for signer in self.signers(&plan) {
-                match self.read(&signer, &plan, &mut opened).await {
-                    Ok(gone) => match gone {},
-                    Err(FeedError::Replanned) => break,
-                    Err(error) => {
-                        tracing::debug!(
-                            signer = signer.uri,
-                            error = error_chain(&error),
-                            "the feed failed"
-                        );
-                    }
-                }
-                if opened {
-                    break;
-                }
+        let mut plans = self.plan.clone();
+        let mut early = timeout(EARLY_FOR, self.open_early()).await.ok().flatten();
+        while let Ok(uris) = plans.wait_for(FeedPlan::is_ready).await.map(|it| it.signers.clone()) {
+            let open = Mutex::new(0);
+            let readers = (0..FEEDS).map(|hand| self.keep_open(hand, &uris, early.take(), &open));
+            tokio::select! {
+                _ = futures::future::join_all(readers) => {}
+                changed = plans.changed() => if changed.is_err() { return },
             }
-            if opened {
-                backoff.reset();
-                let mut open = self.open.lock().await;
-                *open -= 1;
-                if *open == 0 && self.tell(FeedEvent::Lost).await.is_err() {
-                    return;
-                }
-            }
-            if !self.pause(backoff.wait()).await {
-                return;
+            if open.into_inner() > 0 {
+                self.tell(FeedEvent::Lost).await;
             }
         }
     }
 
     /// Opens the node's feed, and keeps it until the engine wants one.
-    async fn open_early(&mut self) -> Option<(Uri, Streaming<v1::FeedMessage>)> {
-        let endpoint = self.feed.nodes.borrow().first().filter(|_| self.hand == 0)?.clone();
-        let node = Signer { uri: String::new(), endpoint };
-        let stream = self.open(&node).await.ok()?;
-        self.feed.plan.wait_for(FeedPlan::is_ready).await.ok()?;
-        Some((node.endpoint.uri().clone(), stream))
+    async fn open_early(&self) -> Option<(Uri, Messages)> {
+        let node = self.nodes.borrow().first()?.clone();
+        let messages = self.open(&node, true).await.ok()?;
+        self.plan.clone().wait_for(FeedPlan::is_ready).await.ok()?;
+        Some((node.uri().clone(), messages))
     }
 
-    /// Returns this reader's share of the signers, in order of preference.
-    fn signers(&self, plan: &FeedPlan) -> Vec<Signer> {
-        let mut signers = Vec::new();
-        for uri in &plan.signers {
-            let endpoints = if uri.is_empty() {
-                self.feed.nodes.borrow().clone()
-            } else {
-                match endpoint::parse(uri, None) {
-                    Ok(endpoint) => vec![endpoint],
-                    Err(error) => {
-                        tracing::debug!(uri, %error, "a signer's URL is ignored");
-                        continue;
-                    }
-                }
-            };
-            signers.extend(
-                endpoints.into_iter().map(|endpoint| Signer { uri: uri.clone(), endpoint }),
-            );
-        }
-        signers.into_iter().skip(self.hand).step_by(FEEDS).collect()
-    }
-
-    /// Waits, but only until the plan changes. Returns false if the engine's task has ended.
-    async fn pause(&mut self, wait: Duration) -> bool {
-        tokio::select! {
-            () = tokio::time::sleep(wait) => true,
-            changed = self.feed.plan.changed() => changed.is_ok(),
-        }
-    }
-
-    async fn read(
-        &mut self,
-        signer: &Signer,
-        plan: &FeedPlan,
-        opened: &mut bool,
-    ) -> Result<std::convert::Infallible, FeedError> {
-        let opening = self.open(signer);
-        let mut stream =
-            tokio::time::timeout(OPEN_TIMEOUT, opening).await.map_err(|_| FeedError::Silent)??;
-        let name = if signer.uri.is_empty() { "node" } else { signer.uri.as_str() };
-        tracing::info!(signer = name, at = %signer.endpoint.uri(), "feed open");
-        *opened = true;
-        let mut open = self.open.lock().await;
-        *open += 1;
-        if *open == 1 {
-            self.tell(FeedEvent::Opened).await?;
-        }
-        drop(open);
+    /// Keeps one feed open, at every [`FEEDS`]th signer from `hand` on.
+    async fn keep_open(
+        &self,
+        hand: usize,
+        uris: &[String],
+        mut early: Option<(Uri, Messages)>,
+        open: &Mutex<usize>,
+    ) {
+        let mut backoff = Backoff::reconnecting();
         loop {
-            let message = tokio::select! {
-                message = stream.message() => message?.ok_or(FeedError::Ended)?,
-                _ = self.feed.plan.changed() => {
-                    if *self.feed.plan.borrow_and_update() == *plan {
-                        continue;
-                    }
-                    return Err(FeedError::Replanned);
+            for (signer, is_node) in self.signers(uris).into_iter().skip(hand).step_by(FEEDS) {
+                let opened = match early.take().filter(|(at, _)| at == signer.uri()) {
+                    Some((_, messages)) => Ok(Ok(messages)),
+                    None => timeout(OPEN_TIMEOUT, self.open(&signer, is_node)).await,
+                };
+                if let Ok(Ok(messages)) = opened {
+                    tracing::info!(at = %signer.uri(), "feed open");
+                    self.read(messages, open).await;
+                    backoff.reset();
+                    break;
                 }
-            };
-            if let Some(event) = interpret(message)? {
-                self.tell(event).await?;
+                tracing::debug!(at = %signer.uri(), error = ?opened, "the feed failed");
+            }
+            sleep(backoff.wait()).await;
+        }
+    }
+
+    /// Returns the signers in order of preference, and whether each is a node.
+    fn signers(&self, uris: &[String]) -> Vec<(Endpoint, bool)> {
+        let endpoints = |uri: &str| match uri {
+            "" => self.nodes.borrow().clone(),
+            uri => endpoint::parse(uri, None).into_iter().collect(),
+        };
+        uris.iter()
+            .flat_map(|uri| endpoints(uri).into_iter().map(|it| (it, uri.is_empty())))
+            .collect()
+    }
+
+    /// Passes messages on until the feed fails. The number of `open` feeds stays locked while the engine
+    /// is told of a change, so that these events arrive in order.
+    async fn read(&self, mut messages: Messages, open: &Mutex<usize>) {
+        let mut count = open.lock().await;
+        if *count == 0 {
+            self.tell(FeedEvent::Opened).await;
+        }
+        *count += 1;
+        drop(count);
+        while let Ok(Some(message)) = messages.message().await {
+            if let Some(event) = interpret(message) {
+                self.tell(event).await;
             }
         }
+        let mut count = open.lock().await;
+        if *count == 1 {
+            self.tell(FeedEvent::Lost).await;
+        }
+        *count -= 1;
     }
 
-    async fn open(&mut self, signer: &Signer) -> Result<Streaming<v1::FeedMessage>, FeedError> {
-        if let Some((_, stream)) = self.early.take().filter(|(at, _)| at == signer.endpoint.uri()) {
-            return Ok(stream);
-        }
-
-        let mut request = Request::new(v1::WatchStatementsRequest {
-            channel: self.feed.channel.clone(),
-            parts: true,
-            unread: true,
-        });
-        if signer.uri.is_empty() {
-            let bearer =
-                format!("Bearer {}", self.feed.token).parse().map_err(|_| FeedError::Token)?;
-            request.metadata_mut().insert("authorization", bearer);
-        }
-        let mut client = SignerServiceClient::new(signer.endpoint.connect().await?);
+    async fn open(&self, signer: &Endpoint, is_node: bool) -> Result<Messages, Status> {
+        let channel = self.channel.clone();
+        let wanted = v1::WatchStatementsRequest { channel, parts: true, unread: true };
+        let request =
+            if is_node { endpoint::authorized(wanted, &self.token)? } else { Request::new(wanted) };
+        let mut client = SignerServiceClient::new(signer.connect_lazy());
         Ok(client.watch_statements(request).await?.into_inner())
     }
 
-    async fn tell(&self, event: FeedEvent) -> Result<(), FeedError> {
-        self.feed.events.send(Event::Feed(event)).await.map_err(|_| FeedError::Replanned)
+    async fn tell(&self, event: FeedEvent) {
+        // The send fails only when the engine's task has ended, which ends this one too.
+        drop(self.events.send(Event::Feed(event)).await);
     }
 }
 
-fn interpret(message: v1::FeedMessage) -> Result<Option<FeedEvent>, FeedError> {
-    Ok(match message.kind {
-        Some(Kind::Announce(announce)) => {
-            let object = announce
-                .object
-                .and_then(|key| ObjectKey::try_from(key).ok())
-                .ok_or(FeedError::Announcement)?;
-            let byte_range = announce
-                .byte_range
-                .map(|range| ByteRange { offset: range.offset, length: range.length });
-            Some(FeedEvent::Announce { object, uri: announce.uri, byte_range })
+fn interpret(message: v1::FeedMessage) -> Option<FeedEvent> {
+    match message.kind? {
+        Kind::Announce(v1::Announce { object, uri, byte_range, .. }) => {
+            let byte_range =
+                byte_range.map(|it| ByteRange { offset: it.offset, length: it.length });
+            Some(FeedEvent::Announce {
+                object: ObjectKey::try_from(object?).ok()?,
+                uri,
+                byte_range,
+            })
         }
-        Some(Kind::Statement(signed)) => Some(FeedEvent::Statement(signed.encode_to_vec().into())),
-        Some(Kind::CaughtUp(v1::CaughtUp {})) => Some(FeedEvent::CaughtUp),
-        Some(Kind::OriginStatus(status)) => {
+        Kind::Statement(signed) => Some(FeedEvent::Statement(signed.encode_to_vec().into())),
+        Kind::CaughtUp(v1::CaughtUp {}) => Some(FeedEvent::CaughtUp),
+        Kind::OriginStatus(status) => {
             tracing::debug!(state = status.state, problem = status.problem, "origin");
             None
         }
-        None => None,
-    })
+    }
 }
 
 #[cfg(test)]

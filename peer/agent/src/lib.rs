@@ -15,7 +15,6 @@
 //! The engine's task never waits for another task.
 
 mod agent;
-mod alarm;
 pub mod app;
 mod backoff;
 mod cdn;
@@ -25,7 +24,6 @@ mod endpoints;
 mod engine_task;
 mod feed;
 mod links;
-mod milestones;
 mod nat;
 mod proxy;
 mod retry_limiter;
@@ -36,7 +34,6 @@ mod translate;
 pub mod transport;
 
 pub use agent::{Agent, StartError};
-pub use alarm::Alarm;
 pub use config::AgentConfig;
 pub use endpoint::EndpointError;
 pub use espalier_protocol::{DeviceClass, PeerProfile};

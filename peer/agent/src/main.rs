@@ -3,9 +3,7 @@
 mod args;
 
 use std::process::ExitCode;
-use std::sync::Arc;
 
-use espalier_peer::transport::WebRtcTransport;
 use espalier_peer::{Agent, SessionEnd, StartError};
 use espalier_process::{Failure, announce, run, shutdown};
 use tonic::Code;
@@ -17,39 +15,26 @@ fn main() -> ExitCode {
 }
 
 async fn program(cli: Cli) -> Result<(), Failure> {
-    let (config, transport) = cli.command.into_configs();
-    let orchestrator = config.orchestrators.join(", ");
-    let transport = WebRtcTransport::new(transport).map_err(|mistakes| {
-        mistakes
-            .iter()
-            .fold(Failure::usage("the settings for links are invalid"), |failure, mistake| {
-                failure.because(mistake)
-            })
-    })?;
-    let interrupted = shutdown();
-    tokio::pin!(interrupted);
-    let mut agent = Agent::start(config, Arc::new(transport)).await.map_err(not_started)?;
-    let first = tokio::select! {
-        attached = agent.attached() => attached,
-        _ = &mut interrupted => {
-            agent.shutdown().await;
-            return Ok(());
-        }
+    let config = cli.command.into_config();
+    let (orchestrator, interrupted) = (config.orchestrators.join(", "), shutdown());
+    let mut agent = Agent::start(config).await.map_err(not_started)?;
+    let outcome = tokio::select! {
+        end = take_part(&mut agent) => Err(explain(&end, &orchestrator)),
+        _ = interrupted => Ok(()),
     };
-    if let Err(end) = first {
-        agent.shutdown().await;
-        return Err(explain(&end, &orchestrator));
+    agent.shutdown().await;
+    outcome
+}
+
+async fn take_part(agent: &mut Agent) -> SessionEnd {
+    if let Err(end) = agent.attached().await {
+        return end;
     }
     announce("ESPALIER_PEER", agent.peer());
     if let Some(url) = agent.url() {
         announce("ESPALIER_URL", url);
     }
-    let outcome = tokio::select! {
-        end = agent.ended() => Err(explain(&end, &orchestrator)),
-        _ = &mut interrupted => Ok(()),
-    };
-    agent.shutdown().await;
-    outcome
+    agent.ended().await
 }
 
 fn not_started(error: StartError) -> Failure {

@@ -1,7 +1,7 @@
 //! Limits the requests to a server that is failing, over all reads of this peer.
 //!
-//! Any number of reads may use a healthy server. After a failure, only one read at a time tries the
-//! server again, after a wait that doubles with each failure. The other reads wait for its result.
+//! Any number of reads may use a healthy server. After a failure, one read tries the server again
+//! after each wait, and the waits double. The other reads continue as soon as one gets an answer.
 //! So a failing server gets no more requests from a peer than from a single player.
 //!
 //! Reads of parts are urgent, because players have little in reserve. One of them may try the
@@ -10,11 +10,10 @@
 //! No read tries a server before the time that it has named in `Retry-After`.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::Notify;
-use tokio::time::{Instant, sleep_until};
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
 
 use crate::backoff::Backoff;
 
@@ -33,8 +32,7 @@ pub(crate) struct RetryLimiter {
     /// The first and the longest wait.
     waits: (Duration, Duration),
     urgent_wait: Duration,
-    failing: Mutex<HashMap<String, Failing>>,
-    changed: Notify,
+    failing: watch::Sender<HashMap<String, Failing>>,
 }
 
 #[derive(Debug)]
@@ -43,18 +41,8 @@ struct Failing {
     until: Instant,
     /// Until when the server has asked to wait.
     asked: Instant,
-    /// Whether a read is trying the server now.
-    tried: bool,
     /// When the last attempt began.
     last: Instant,
-}
-
-/// Permission to send a request to a server. Dropping it without an outcome says nothing about the
-/// server.
-#[derive(Debug)]
-pub(crate) struct RetryPermit<'a> {
-    retry_limiter: &'a RetryLimiter,
-    server: String,
 }
 
 impl Default for RetryLimiter {
@@ -65,97 +53,50 @@ impl Default for RetryLimiter {
 
 impl RetryLimiter {
     fn new(first: Duration, longest: Duration) -> Self {
-        Self {
-            waits: (first, longest),
-            urgent_wait: URGENT_WAIT,
-            failing: Mutex::default(),
-            changed: Notify::new(),
-        }
+        Self { waits: (first, longest), urgent_wait: URGENT_WAIT, failing: Default::default() }
     }
 
     /// Waits until a request may be sent to the server.
-    pub(crate) async fn permit(&self, uri: &str, is_urgent: bool) -> RetryPermit<'_> {
-        let server = server(uri).to_owned();
-        loop {
-            let changed = self.changed.notified();
-            let until = match self.lock().get_mut(&server) {
-                Some(failing) => match failing.wait(is_urgent.then_some(self.urgent_wait)) {
-                    Some(until) if until <= Instant::now() => {
-                        (failing.tried, failing.last) = (true, Instant::now());
-                        break;
-                    }
-                    until => until,
-                },
-                None => break,
-            };
-            match until {
-                None => changed.await,
-                Some(until) => {
-                    tokio::select! {
-                        () = changed => {}
-                        () = sleep_until(until) => {}
-                    }
-                }
+    pub(crate) async fn permit(&self, uri: &str, is_urgent: bool) {
+        let mut changes = self.failing.subscribe();
+        while let Err(until) = self.take_turn(uri, is_urgent) {
+            drop(timeout_at(until, changes.changed()).await);
+        }
+    }
+
+    /// Counts a request as sent now, or returns until when it must wait.
+    pub(crate) fn take_turn(&self, uri: &str, is_urgent: bool) -> Result<(), Instant> {
+        let (now, mut turn) = (Instant::now(), Ok(()));
+        self.failing.send_if_modified(|all| {
+            let Some(it) = all.get_mut(server(uri)) else { return false };
+            let due = if is_urgent { it.until.min(it.last + self.urgent_wait) } else { it.until };
+            match due.max(it.asked) {
+                due if due > now => turn = Err(due),
+                _ if it.until > now => it.last = now,
+                _ => (it.last, it.until) = (now, now + it.backoff.wait()),
             }
-        }
-        RetryPermit { retry_limiter: self, server }
+            false
+        });
+        turn
     }
 
-    /// No code panics while it holds the lock, so the data behind a poisoned lock is consistent.
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, Failing>> {
-        self.failing.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Failing {
-    /// Returns until when a read must wait; `None` if it must wait for the result of another one.
-    /// `longest` is the longest wait of an urgent read.
-    fn wait(&self, longest: Option<Duration>) -> Option<Instant> {
-        let usual = (!self.tried).then_some(self.until);
-        let urgent = longest.map(|longest| self.last + longest);
-        let earliest = usual.into_iter().chain(urgent).min();
-        earliest.map(|earliest| earliest.max(self.asked))
-    }
-}
-
-impl RetryPermit<'_> {
     /// Records that the server answered, even if only that it does not have the resource.
-    pub(crate) fn answered(self) {
-        let mut failing = self.retry_limiter.lock();
+    pub(crate) fn answered(&self, uri: &str) {
         // This request may have been sent before the one that was refused.
-        if failing.get(&self.server).is_some_and(|it| it.asked <= Instant::now()) {
-            failing.remove(&self.server);
-        }
+        let stays =
+            |name: &String, it: &mut Failing| name != server(uri) || it.asked > Instant::now();
+        self.failing.send_modify(|all| all.retain(stays));
     }
 
     /// Records that the server did not answer, or that it answered with an error of its own. It may
     /// have said how long to wait.
-    pub(crate) fn failed(self, asked: Option<Duration>) {
-        let now = Instant::now();
-        let (first, longest) = self.retry_limiter.waits;
-        let mut failing = self.retry_limiter.lock();
-        let known = failing.entry(self.server.clone()).or_insert_with(|| Failing {
-            backoff: Backoff::new(first, longest),
-            until: now,
-            asked: now,
-            tried: false,
-            last: now,
+    pub(crate) fn failed(&self, uri: &str, asked: Option<Duration>) {
+        let (now, mut backoff) = (Instant::now(), Backoff::new(self.waits.0, self.waits.1));
+        let first = Failing { until: now + backoff.wait(), backoff, asked: now, last: now };
+        self.failing.send_modify(|all| {
+            let known = all.entry(server(uri).to_owned()).or_insert(first);
+            known.asked = known.asked.max(now + asked.unwrap_or_default().min(LONGEST_ASKED));
         });
-        let asked = asked.unwrap_or_default().min(LONGEST_ASKED);
-        known.asked = known.asked.max(now + asked);
-        // Reads that run at the same time also fail at the same time. That counts as one failure.
-        if known.until <= now {
-            known.until = now + known.backoff.wait();
-        }
-    }
-}
-
-impl Drop for RetryPermit<'_> {
-    fn drop(&mut self) {
-        if let Some(failing) = self.retry_limiter.lock().get_mut(&self.server) {
-            failing.tried = false;
-        }
-        self.retry_limiter.changed.notify_waiters();
     }
 }
 
@@ -192,15 +133,15 @@ mod tests {
                 let (retry_limiter, asked) = (Arc::clone(&retry_limiter), Arc::clone(&asked));
                 tokio::spawn(async move {
                     while asked.load(Ordering::Relaxed) < 12 {
-                        let permit = retry_limiter.permit(URI, false).await;
+                        retry_limiter.permit(URI, false).await;
                         asked.fetch_add(1, Ordering::Relaxed);
-                        permit.failed(None);
+                        retry_limiter.failed(URI, None);
                     }
                 })
             })
             .collect();
         // A failing server does not affect requests to another one.
-        retry_limiter.permit("https://other.example/", false).await.answered();
+        retry_limiter.permit("https://other.example/", false).await;
         for reader in readers {
             reader.await.unwrap();
         }
@@ -217,11 +158,10 @@ mod tests {
             ..RetryLimiter::new(long, long)
         };
         let began = Instant::now();
-        retry_limiter.permit(URI, false).await.failed(None);
+        retry_limiter.failed(URI, None);
         let urgent = async {
-            let trying = retry_limiter.permit(URI, true).await;
-            retry_limiter.permit(URI, true).await.answered();
-            drop(trying);
+            retry_limiter.permit(URI, true).await;
+            retry_limiter.permit(URI, true).await;
         };
         tokio::time::timeout(long / 4, urgent).await.unwrap();
         assert!(began.elapsed() >= 2 * retry_limiter.urgent_wait);
@@ -232,25 +172,21 @@ mod tests {
         let (short, asked) = (Duration::from_millis(1), Duration::from_millis(200));
         let retry_limiter = RetryLimiter { urgent_wait: short, ..RetryLimiter::new(short, short) };
         let began = Instant::now();
-        let earlier = retry_limiter.permit(URI, false).await;
-        retry_limiter.permit(URI, false).await.failed(Some(asked));
-        earlier.answered();
-        retry_limiter.permit(URI, true).await.answered();
+        retry_limiter.failed(URI, Some(asked));
+        retry_limiter.answered(URI);
+        retry_limiter.permit(URI, true).await;
         assert!(began.elapsed() >= asked);
     }
 
     #[tokio::test]
     async fn waiting_requests_continue_when_the_server_answers() {
-        let retry_limiter = RetryLimiter::new(Duration::from_millis(1), Duration::from_secs(1));
-        retry_limiter.permit(URI, false).await.failed(None);
-        let trying = retry_limiter.permit(URI, false).await;
+        let retry_limiter = RetryLimiter::new(LONGEST_ASKED, LONGEST_ASKED);
+        retry_limiter.failed(URI, None);
         let waiting = retry_limiter.permit(URI, false);
         tokio::pin!(waiting);
         assert!(futures::poll!(&mut waiting).is_pending());
-        trying.answered();
-        waiting.await.answered();
-        let again = retry_limiter.permit(URI, false);
-        tokio::pin!(again);
-        assert!(futures::poll!(&mut again).is_ready());
+        retry_limiter.answered(URI);
+        assert!(futures::poll!(&mut waiting).is_ready());
+        assert_eq!(retry_limiter.take_turn(URI, false), Ok(()));
     }
 }

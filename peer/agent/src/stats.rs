@@ -2,7 +2,8 @@
 //! format.
 
 use std::fmt::Write as _;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use axum::Router;
 use axum::http::{StatusCode, header};
@@ -10,12 +11,12 @@ use axum::response::IntoResponse as _;
 use axum::routing::get;
 use espalier_media::ObjectKind;
 use espalier_peer_core::{
-    Counters, LinkSnapshot, PeerRole, Snapshot, Source, SourceState, TrackSnapshot,
+    Counters, LinkSnapshot, PeerId, PeerRole, Snapshot, Source, SourceState, TrackSnapshot,
 };
 use serde_json::{Value, json};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::milestones::Milestones;
 use crate::proxy::{Proxy, Tree};
 use crate::store::{CompletedObject, Store};
 use crate::whole_ms;
@@ -23,11 +24,20 @@ use crate::whole_ms;
 /// What the statistics say about the peer itself.
 #[derive(Debug)]
 pub(crate) struct Identity {
-    pub(crate) peer: String,
+    pub(crate) peer: PeerId,
     pub(crate) channel: String,
     pub(crate) role: PeerRole,
     pub(crate) started: Instant,
     pub(crate) milestones: Arc<Milestones>,
+}
+
+/// When the steps of a peer's start were first reached, and whether it is attached now.
+#[derive(Debug, Default)]
+pub(crate) struct Milestones {
+    pub(crate) session_open: OnceLock<Duration>,
+    /// A listed segment is complete, so that a player can start.
+    pub(crate) playable: OnceLock<Duration>,
+    pub(crate) attached: watch::Sender<bool>,
 }
 
 /// Creates the routes `/stats`, `/metrics` and `/healthz`.
@@ -58,7 +68,7 @@ fn document(tree: &Tree, snapshot: &Snapshot) -> Value {
     let children = snapshot.links.iter().filter(|link| link.child);
     let store = tree.store.borrow();
     json!({
-        "peer": peer,
+        "peer": peer.to_string(),
         "channel": channel,
         "role": match role {
             PeerRole::Contributor => "contributor",
@@ -66,7 +76,7 @@ fn document(tree: &Tree, snapshot: &Snapshot) -> Value {
             PeerRole::Relay => "relay",
         },
         "uptime_ms": whole_ms(started.elapsed()),
-        "session": if milestones.is_attached() { "attached" } else { "detached" },
+        "session": if *milestones.attached.borrow() { "attached" } else { "detached" },
         "generation": {
             "incarnation": generation.incarnation,
             "term": generation.term,
@@ -87,10 +97,10 @@ fn document(tree: &Tree, snapshot: &Snapshot) -> Value {
         },
         "ring_bytes": snapshot.ring_bytes,
         "first_ms": {
-            "session_open": milestones.session_open().map(whole_ms),
+            "session_open": milestones.session_open.get().copied().map(whole_ms),
             "cdn_byte": snapshot.first_cdn_byte.map(whole_ms),
             "tree_byte": snapshot.first_tree_byte.map(whole_ms),
-            "playable_playlist": milestones.playable_playlist().map(whole_ms),
+            "playable_playlist": milestones.playable.get().copied().map(whole_ms),
         },
         "objects": store.completed.entries().iter().map(|entry| object(&store, entry)).collect::<Vec<_>>(),
     })
@@ -213,7 +223,7 @@ fn exposition(tree: &Tree, snapshot: &Snapshot) -> String {
     line("links", "gauge", up.clone().map(|_| 1.0).sum());
     let children = up.filter(|link| link.child).map(|_| 1.0).sum();
     line("children", "gauge", children);
-    let attached = tree.identity.milestones.is_attached();
+    let attached = *tree.identity.milestones.attached.borrow();
     line("session_attached", "gauge", f64::from(u8::from(attached)));
     for link in &snapshot.links {
         if let Some(rtt) = link.rtt {

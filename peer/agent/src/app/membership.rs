@@ -17,7 +17,6 @@ use tonic::Code;
 use super::{AppEvent, Consent, Shared, Statistics, Terms};
 use crate::agent::{listen, serve};
 use crate::proxy::router;
-use crate::transport::{TransportConfig, WebRtcTransport};
 use crate::{Agent, AgentConfig, SessionEnd, error_chain};
 
 const TICK: Duration = Duration::from_millis(250);
@@ -134,9 +133,7 @@ impl Membership {
             (config.role, config.upload_bps) = (PeerRole::Consumer, 0);
         }
         self.shared.proxy.client.borrow().show_token(&config);
-        let transport = WebRtcTransport::new(TransportConfig::default())
-            .expect("invariant: the defaults are valid");
-        match Agent::start(config, Arc::new(transport)).await {
+        match Agent::start(config).await {
             Ok(agent) => {
                 self.shared.proxy.state().presence.taken();
                 self.agent = Some(agent);
@@ -152,9 +149,9 @@ impl Membership {
     async fn follow(&mut self) {
         let Some(tree) = self.agent.as_ref().map(|it| Arc::clone(&it.tree)) else { return };
         self.count().await;
-        if tree.identity.milestones.is_attached() {
+        if *tree.identity.milestones.attached.borrow() {
             self.tell(AppEvent::Joined);
-        } else if tree.identity.milestones.session_open().is_none() {
+        } else if tree.identity.milestones.session_open.get().is_none() {
             // The session will say why it cannot be opened.
             self.shared.proxy.state().presence.taken();
         }
@@ -169,7 +166,7 @@ impl Membership {
             bytes_to_peers: snapshot.counters.bytes_to_peers,
             bytes_in_memory: snapshot.ring_bytes,
             children: snapshot.links.iter().filter(|it| it.up && it.child).count() as u64,
-            is_in_tree: agent.tree.identity.milestones.is_attached(),
+            is_in_tree: *agent.tree.identity.milestones.attached.borrow(),
         };
     }
 

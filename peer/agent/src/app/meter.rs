@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{Consent, PlayerState, Shared};
+use crate::endpoint::authorized;
 use crate::endpoints::Endpoints;
 use crate::{AgentConfig, whole_ms as ms};
 
@@ -66,7 +67,7 @@ impl Meter {
                 Some(answer) if !answer.recording => return,
                 Some(answer) if answer.admitted => self.shared.proxy.state().presence.admitted(),
                 Some(_) => {}
-                None => drop(self.nodes.advance()),
+                None => self.nodes.advance(),
             }
         }
     }
@@ -120,14 +121,11 @@ impl Meter {
             ago_ms: u32::try_from(ms(at.elapsed())).unwrap_or(u32::MAX),
             ..measurement
         });
-        let mut request = tonic::Request::new(v1::MeasureRequest {
+        let request = v1::MeasureRequest {
             profile: Some(convert::profile_out(&terms.profile)),
             measurements: dated.collect(),
             ..self.request.clone()
-        });
-        request
-            .metadata_mut()
-            .insert("authorization", format!("Bearer {}", terms.token).parse().ok()?);
-        Some(client.measure(request).await.ok()?.into_inner())
+        };
+        Some(client.measure(authorized(request, &terms.token).ok()?).await.ok()?.into_inner())
     }
 }

@@ -10,14 +10,13 @@ use std::time::{Duration, SystemTime};
 use espalier_media::dash::Known;
 use espalier_media::{MasterHeader, Statement};
 use espalier_peer_core::PeerId;
-use futures::FutureExt as _;
 use reqwest::cookie::{CookieStore as _, Jar};
 use reqwest::header::{COOKIE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
 use reqwest::{ClientBuilder, RequestBuilder, Response, StatusCode, Url};
 use tokio::time::Instant;
 
 use crate::AgentConfig;
-use crate::retry_limiter::{RetryLimiter, RetryPermit, server};
+use crate::retry_limiter::{RetryLimiter, server};
 
 /// How long a CDN that has failed is asked after the others.
 const AVOIDED_FOR: Duration = Duration::from_secs(30);
@@ -55,17 +54,8 @@ struct Cdns {
     login: Option<(String, HeaderMap)>,
     /// The servers of the nodes, and the headers with the viewer's token.
     token: (Vec<String>, HeaderMap),
-    /// When each server has failed last, if others have the same stream.
+    /// When each server has failed last.
     failed: HashMap<String, Instant>,
-}
-
-/// A request that may be sent now.
-pub(crate) struct Permitted<'a> {
-    client: &'a CdnClient,
-    permit: RetryPermit<'a>,
-    /// The permit is for the first one.
-    addresses: Vec<String>,
-    is_urgent: bool,
 }
 
 impl CdnClient {
@@ -198,11 +188,47 @@ impl CdnClient {
         self.cdns().signed.clone()
     }
 
-    /// Waits until the server may be asked. Reads of parts are urgent.
-    pub(crate) async fn get(&self, uri: &str, is_urgent: bool) -> Permitted<'_> {
+    /// Waits until the server may be asked, and runs `begins`. Then sends the request as `prepare` has
+    /// changed it, until a CDN has the resource or all have failed. Reads of parts are urgent.
+    pub(crate) async fn get(
+        &self,
+        uri: &str,
+        is_urgent: bool,
+        begins: impl Future,
+        prepare: impl Fn(RequestBuilder) -> RequestBuilder,
+    ) -> reqwest::Result<Response> {
         let addresses = self.addresses(uri);
-        let permit = self.retry_limiter.permit(&addresses[0], is_urgent).await;
-        Permitted { client: self, permit, addresses, is_urgent }
+        let (mut uri, mut others) = (&addresses[0], addresses[1..].iter());
+        self.retry_limiter.permit(uri, is_urgent).await;
+        begins.await;
+        loop {
+            let answer = prepare(self.request(uri)).send().await;
+            self.record(uri, &answer);
+            if answer.as_ref().is_ok_and(|it| it.status().is_success()) {
+                return answer;
+            }
+            self.cdns().failed.insert(server(uri).to_owned(), Instant::now());
+            // A server that is in its back-off is left out.
+            match others.find(|it| self.retry_limiter.take_turn(it, is_urgent).is_ok()) {
+                Some(next) => uri = next,
+                None => return answer,
+            }
+        }
+    }
+
+    /// Records whether a server has answered.
+    fn record(&self, uri: &str, answer: &reqwest::Result<Response>) {
+        let is_troubled =
+            |it: StatusCode| it.is_server_error() || it == StatusCode::TOO_MANY_REQUESTS;
+        match answer {
+            Ok(response) if is_troubled(response.status()) => {
+                let (value, now) = (response.headers().get(RETRY_AFTER), SystemTime::now());
+                let asked = value.and_then(|it| espalier_process::retry_after(it.as_bytes(), now));
+                self.retry_limiter.failed(uri, asked);
+            }
+            Err(error) if !error.is_redirect() => self.retry_limiter.failed(uri, None),
+            Ok(_) | Err(_) => self.retry_limiter.answered(uri),
+        }
     }
 
     /// Returns the addresses of a resource in the order in which to try them.
@@ -221,36 +247,6 @@ impl CdnClient {
     }
 }
 
-impl Permitted<'_> {
-    /// Sends the request as `prepare` has changed it, until a CDN has the resource or all have failed.
-    pub(crate) async fn send(
-        self,
-        prepare: impl Fn(RequestBuilder) -> RequestBuilder,
-    ) -> reqwest::Result<Response> {
-        let Self { client, permit, addresses, is_urgent } = self;
-        let is_good = |answer: &reqwest::Result<Response>| {
-            answer.as_ref().is_ok_and(|response| response.status().is_success())
-        };
-        let ask = async |permit, uri: &str| {
-            let answer = attempt(permit, prepare(client.request(uri))).await;
-            if addresses.len() > 1 && !is_good(&answer) {
-                client.cdns().failed.insert(server(uri).to_owned(), Instant::now());
-            }
-            answer
-        };
-        let mut answer = ask(permit, &addresses[0]).await;
-        for next in &addresses[1..] {
-            // A server that is in its back-off is left out.
-            if !is_good(&answer)
-                && let Some(permit) = client.retry_limiter.permit(next, is_urgent).now_or_never()
-            {
-                answer = ask(permit, next).await;
-            }
-        }
-        answer
-    }
-}
-
 fn connections(peer: Option<PeerId>, jar: &Arc<Jar>) -> ClientBuilder {
     let id = peer.and_then(|it| HeaderValue::try_from(it.to_string()).ok());
     reqwest::Client::builder()
@@ -266,22 +262,4 @@ fn connections(peer: Option<PeerId>, jar: &Arc<Jar>) -> ClientBuilder {
 
 fn is_among(name: &HeaderName, prefixes: &str) -> bool {
     prefixes.split(' ').any(|it| name.as_str().starts_with(it))
-}
-
-/// Sends a request, and records whether the server answered.
-async fn attempt(permit: RetryPermit<'_>, request: RequestBuilder) -> reqwest::Result<Response> {
-    let answer = request.send().await;
-    let is_troubled =
-        |status: StatusCode| status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
-    match &answer {
-        Ok(response) if is_troubled(response.status()) => {
-            let value = response.headers().get(RETRY_AFTER);
-            let now = SystemTime::now();
-            let asked = value.and_then(|it| espalier_process::retry_after(it.as_bytes(), now));
-            permit.failed(asked);
-        }
-        Err(error) if !error.is_redirect() => permit.failed(None),
-        Ok(_) | Err(_) => permit.answered(),
-    }
-    answer
 }

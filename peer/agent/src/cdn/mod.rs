@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 use espalier_peer_core::{Event, FetchId, FetchRequest, FetchUpdate, PeerId};
 use tokio::sync::mpsc;
-use tokio::task::AbortHandle;
+use tokio_util::task::AbortOnDropHandle;
 
 pub(crate) use client::CdnClient;
 pub(crate) use playlist::{read_body, read_playlist, read_text};
@@ -36,7 +36,7 @@ use reader::Reader;
 #[derive(Debug)]
 pub(crate) struct Cdn {
     reader: Reader,
-    running: HashMap<FetchId, AbortHandle>,
+    running: HashMap<FetchId, AbortOnDropHandle<()>>,
 }
 
 impl Cdn {
@@ -68,16 +68,15 @@ impl Cdn {
                     error.into_update()
                 }
             };
-            reader.tell(Event::Fetch { id, update }).await;
+            reader.update(id, update).await;
         });
-        self.running.insert(id, task.abort_handle());
+        self.running.insert(id, AbortOnDropHandle::new(task));
     }
 
     /// Cancels a read. Events that were already sent may still arrive.
     pub(crate) fn cancel(&mut self, id: FetchId) {
-        if let Some(task) = self.running.remove(&id) {
+        if self.running.remove(&id).is_some() {
             tracing::debug!(read = id.0, "a read from the CDN is cancelled");
-            task.abort();
             self.reader.proxy.state().reused.remove(&id);
         }
     }
@@ -90,14 +89,6 @@ impl Cdn {
                 self.running.contains_key(&id)
             }
             FetchUpdate::End | FetchUpdate::Failed { .. } => self.running.remove(&id).is_some(),
-        }
-    }
-}
-
-impl Drop for Cdn {
-    fn drop(&mut self) {
-        for task in self.running.values() {
-            task.abort();
         }
     }
 }

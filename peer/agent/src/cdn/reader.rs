@@ -24,8 +24,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long one read may take in total.
 const TOTAL_TIMEOUT: Duration = Duration::from_secs(60);
-/// The longest body that is read, in bytes: the longest object that is allowed.
-const MAX_BODY: u64 = MAX_OBJECT_LEN;
 
 /// What all reads share.
 #[derive(Debug, Clone)]
@@ -74,22 +72,21 @@ impl Reader {
     }
 
     async fn resource(&self, request: &FetchRequest) -> Result<(), CdnError> {
-        let Ok(_turn) = self.turns.acquire().await else {
-            return Ok(());
+        let _turn = self.turns.acquire().await;
+        let (is_urgent, mut asked) = (request.object.track.is_parts(), Instant::now());
+        let begins = async {
+            self.update(request.id, FetchUpdate::Sent).await;
+            asked = Instant::now();
         };
-        let is_urgent = request.object.track.is_parts();
-        let get = self.http.get(&request.uri, is_urgent).await;
-        self.update(request.id, FetchUpdate::Sent).await;
-        let asked = Instant::now();
-        let sent = get.send(|get| match request.range {
+        let sent = self.http.get(&request.uri, is_urgent, begins, |get| match request.range {
             Some(range) => get.header(RANGE, range.http_value()),
             None => get,
         });
         let mut response = sent.await?;
         let partial = is_partial(response.status(), response.headers(), request.range)?;
         let length = response.content_length();
-        if length.is_some_and(|length| length > MAX_BODY) {
-            return Err(CdnError::TooLong(MAX_BODY));
+        if length.is_some_and(|length| length > MAX_OBJECT_LEN) {
+            return Err(CdnError::TooLong(MAX_OBJECT_LEN));
         }
         self.update(request.id, FetchUpdate::Started { partial, length }).await;
         // Downloads that run together share the connection.
@@ -97,8 +94,8 @@ impl Reader {
         let mut read: u64 = 0;
         while let Some(bytes) = response.chunk().await? {
             read = read.saturating_add(u64::try_from(bytes.len()).unwrap_or(u64::MAX));
-            if read > MAX_BODY {
-                return Err(CdnError::TooLong(MAX_BODY));
+            if read > MAX_OBJECT_LEN {
+                return Err(CdnError::TooLong(MAX_OBJECT_LEN));
             }
             self.update(request.id, FetchUpdate::Body(bytes)).await;
         }
@@ -106,13 +103,8 @@ impl Reader {
         Ok(())
     }
 
-    async fn update(&self, id: FetchId, update: FetchUpdate) {
-        self.tell(Event::Fetch { id, update }).await;
-    }
-
-    /// Sends an event to the engine.
-    pub(super) async fn tell(&self, event: Event) {
+    pub(super) async fn update(&self, id: FetchId, update: FetchUpdate) {
         // The send fails only when the peer is shutting down, which ends this task too.
-        drop(self.events.send(event).await);
+        drop(self.events.send(Event::Fetch { id, update }).await);
     }
 }

@@ -6,7 +6,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::*;
-use crate::transport::{TransportConfig, WebRtcTransport};
+use crate::transport::TransportConfig;
 
 const DEADLINE: Duration = Duration::from_secs(20);
 const LOW: PeerId = PeerId(1);
@@ -25,8 +25,7 @@ impl Side {
         let (events, from_transport) = mpsc::channel(64);
         let config =
             TransportConfig { bind: vec![[127, 0, 0, 1].into()], ..TransportConfig::default() };
-        let transport = WebRtcTransport::new(config).unwrap();
-        let links = Links::new(me, Arc::new(transport), events);
+        let links = Links::new(me, Transport::new(config), events);
         Self { me, links, from_transport, told: Vec::new(), said: VecDeque::new() }
     }
 
@@ -120,18 +119,17 @@ async fn further_connections_keep_the_order_and_end_with_the_link() {
         if high_asks {
             high.links.add_connections(LOW);
         }
-        let has_four = |side: &Side, peer| {
-            side.links.slots[&peer].open_connections().iter().all(Option::is_some)
-        };
+        let has_four =
+            |side: &Side, peer| side.links.slots[&peer].buffered().iter().all(Option::is_some);
         carry(&mut low, &mut high, |low, high| has_four(low, HIGH) && has_four(high, LOW)).await;
         (1..200).for_each(|index| high.links.send(LOW, bye(&index.to_string())));
         carry(&mut low, &mut high, |low, _| frames(low).len() == 200).await;
         let expected: Vec<Bytes> = (0..200).map(|i| bye(&i.to_string()).to_bytes()).collect();
         assert_eq!(frames(&low), expected);
 
-        high.links.slots[&LOW].open_connections()[2].unwrap().close();
+        high.links.slots.get_mut(&LOW).unwrap().connections[2] = None;
         carry(&mut low, &mut high, |low, high| low.down().and(high.down()).is_some()).await;
-        assert!(low.links.owners.is_empty() && high.links.owners.is_empty());
+        assert!(low.links.slots.is_empty() && high.links.slots.is_empty());
     }
 }
 
@@ -195,7 +193,7 @@ async fn a_disconnected_link_is_silent_here_and_down_there() {
     carry(&mut low, &mut high, |low, _| low.down().is_some()).await;
     assert_eq!(low.down(), Some(LinkDown::Closed));
     assert_eq!((high.down(), high.failure()), (None, None));
-    assert!(low.links.slots.is_empty() && low.links.owners.is_empty());
+    assert!(low.links.slots.is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -207,7 +205,6 @@ async fn an_offer_for_an_open_link_says_that_the_other_end_lost_it() {
     // The other end starts again without having closed the old link.
     high.told.clear();
     high.links.slots.clear();
-    high.links.owners.clear();
     high.links.connect(LOW, LinkSide::Offer);
     carry(&mut low, &mut high, |low, _| low.down().is_some()).await;
     assert_eq!(low.down(), Some(LinkDown::Closed));

@@ -1,4 +1,10 @@
+use rtc_stun::message::Setter;
+
 use super::*;
+
+async fn observe(host: &str, ports: [u16; 2]) -> io::Result<NatClass> {
+    Ok(super::observe(host, ports, ANSWER_TIMEOUTS).await?.0)
+}
 
 fn at(text: &str) -> SocketAddr {
     text.parse().unwrap()
@@ -16,7 +22,7 @@ fn the_answers_of_both_ports_decide_the_nat_class() {
         ([Some(own), None], NatClass::Unspecified),
         ([None, Some(one)], NatClass::Unspecified),
     ] {
-        assert_eq!(Observation { own, seen }.class(), class, "{seen:?}");
+        assert_eq!(super::class(own, seen), class, "{seen:?}");
     }
 }
 
@@ -76,7 +82,7 @@ async fn the_first_answer_of_a_port_counts_and_no_other_port_answers_for_it() {
 async fn no_answer_means_no_udp_and_half_an_answer_is_inconclusive() {
     let silent = || port(|_| Vec::new());
     let timeouts = [Duration::from_millis(100); 3];
-    let observe = |ports| observe_with("127.0.0.1", ports, timeouts);
+    let observe = async |ports| super::observe("127.0.0.1", ports, timeouts).await.map(|it| it.0);
     let class = observe([silent().await, silent().await]).await;
     assert_eq!(class.unwrap(), NatClass::NoUdp);
     // Nothing listens on these ports. The kernel reports that, but it is not an answer either.

@@ -31,6 +31,8 @@ pub(super) struct Rendition {
     pub(super) listing: Listing,
     /// The last playlist for the player, and when it was loaded.
     pub(super) loaded: Option<(String, Instant)>,
+    /// Whether parts were ever added. The origin knows nothing of the blocking reloads for them.
+    pub(super) is_cut: bool,
     /// Whether the origin ends this playlist with a line break, so that one without it is incomplete.
     ends_lines: bool,
 }
@@ -127,6 +129,7 @@ impl Catalogue {
                     pathway: Pathway::default(),
                     listing: Listing::default(),
                     loaded: None,
+                    is_cut: false,
                     ends_lines: false,
                 });
                 if expired || !is_played(rendition) {

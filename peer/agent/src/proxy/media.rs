@@ -301,7 +301,7 @@ impl Proxy {
             state.bypassed_objects += u64::from(wanted.overdue.is_some());
             if let Some(tree) = &state.tree {
                 tree.record_bypass(&wanted, &body);
-                tree.identity.milestones.playable(tree.identity.started.elapsed());
+                tree.identity.milestones.playable.get_or_init(|| tree.identity.started.elapsed());
                 if wanted.position.key.kind == ObjectKind::Segment {
                     tree.engine.tell(Event::PlayerMeasured {
                         length,

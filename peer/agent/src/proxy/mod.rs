@@ -44,7 +44,7 @@ pub(crate) use self::routes::{allow_all_origins, router};
 pub(crate) use self::tree::Tree;
 use self::urls::Urls;
 use crate::cdn::CdnClient;
-use crate::{AgentConfig, StartError, error_chain};
+use crate::{AgentConfig, StartError};
 
 #[derive(Debug)]
 pub(crate) struct Proxy {
@@ -98,8 +98,7 @@ struct Asked {
 
 impl Proxy {
     pub(crate) fn new(config: &AgentConfig, is_app: bool) -> Result<Arc<Self>, StartError> {
-        let client = CdnClient::new((!is_app).then_some(config.peer));
-        let client = client.map_err(|it| StartError::Http(error_chain(&it)))?;
+        let client = CdnClient::new((!is_app).then_some(config.peer))?;
         client.show_token(config);
         Ok(Arc::new(Self {
             folder: if is_app {

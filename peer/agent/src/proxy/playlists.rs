@@ -9,7 +9,7 @@ use std::time::Duration;
 use espalier_media::dash;
 use espalier_media::hls::{self, Playlist, Resource};
 use reqwest::StatusCode;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::routes::NOT_FOUND;
 use super::urls::{split, with_query};
@@ -205,15 +205,25 @@ impl Proxy {
 
     /// Loads a media playlist from the first of its pathway's clones that has it.
     async fn reload(&self, name: &str, asked: &Asked) -> Result<(), CdnError> {
-        let (urls, shift, patience) = {
+        let (urls, shift, patience, is_cut) = {
             let state = self.state();
             let own = state.catalogue.renditions.get(name).ok_or(NOT_FOUND)?;
             let patience =
                 own.loaded.as_ref().map(|_| FIRST_WAIT.max(own.listing.target * PATIENCE));
-            (state.steering.urls(&own.uri, &own.pathway), own.listing.run.shift, patience)
+            (
+                state.steering.urls(&own.uri, &own.pathway),
+                own.listing.run.shift,
+                patience,
+                own.is_cut,
+            )
         };
         // A delta update would lack segments that the listing needs.
-        let pairs = asked.query.split('&').filter(|it| !it.starts_with("_HLS_skip=")).map(|pair| {
+        let dropped = if is_cut { "_HLS_" } else { "_HLS_skip=" };
+        let pairs = asked.query.split('&');
+        let part = pairs.clone().find_map(|it| it.strip_prefix("_HLS_part=")?.parse().ok());
+        let next = pairs.clone().find_map(awaited);
+        let next = next.map(|it| (it.wrapping_sub(shift), part.unwrap_or(usize::MAX)));
+        let pairs = pairs.filter(|it| !it.starts_with(dropped)).map(|pair| {
             awaited(pair)
                 .map_or(pair.to_owned(), |it| format!("_HLS_msn={}", it.wrapping_sub(shift)))
         });
@@ -227,12 +237,44 @@ impl Proxy {
             if patience.is_none() && loaded.as_ref().is_ok_and(|it| !it.0.ends_with(b"\n")) {
                 loaded = self.load(&url, &asked).await;
             }
+            if let Ok((body, base)) = &mut loaded
+                && let Some(text) = self.with_parts(name, body, base, next).await
+            {
+                *body = text.into();
+            }
             outcome = loaded.and_then(|(body, base)| self.accept(name, &body, &base));
             if outcome.is_ok() {
                 break;
             }
         }
         outcome
+    }
+
+    /// Adds the parts that the signer has cut, once they include the `awaited` one. Only the very playlist
+    /// that the signer reads gets them, because any other may continue with an ad of its own.
+    async fn with_parts(
+        &self,
+        name: &str,
+        body: &[u8],
+        base: &str,
+        awaited: Option<(u64, usize)>,
+    ) -> Option<String> {
+        let (mut store, track, until) = {
+            let state = self.state();
+            let own = state.catalogue.renditions.get(name)?;
+            let is_plain = !self.is_app && !self.client().identifies_viewer(&own.uri);
+            let track = state.catalogue.track(name).filter(|it| is_plain && it.uri == own.uri)?;
+            (state.tree.as_ref()?.store.clone(), track.index, Instant::now() + own.listing.target)
+        };
+        loop {
+            let listed = store.borrow().listed;
+            let cut = hls::with_parts(body, base, &store.borrow().in_parts(track)?)?;
+            self.state().catalogue.renditions.get_mut(name)?.is_cut = true;
+            let news = timeout_at(until, store.wait_for(|it| it.listed != listed));
+            if Some(cut.next) > awaited || !news.await.is_ok_and(|it| it.is_ok()) {
+                return Some(cut.text);
+            }
+        }
     }
 
     fn accept(&self, name: &str, body: &[u8], base: &str) -> Result<(), CdnError> {

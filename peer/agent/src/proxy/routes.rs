@@ -68,6 +68,8 @@ async fn answer(
     };
     answer.unwrap_or_else(|error| {
         let reason = error_chain(&error);
+        // A forwarded path contains the remote URL with its tokens.
+        let path = if path.starts_with("-/") { "-" } else { path };
         tracing::debug!(path, reason, "a player's request failed");
         let status = error.status().unwrap_or(StatusCode::BAD_GATEWAY);
         let retry = status.is_server_error().then_some([(header::RETRY_AFTER, "2")]);

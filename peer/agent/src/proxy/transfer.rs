@@ -90,7 +90,7 @@ impl Proxy {
             .any(|it| espalier_media::dash::is_track(&it.uri));
         self.persist(|client| async move {
             match is_dash {
-                true => client.get(uri, true).await.send(prepare).await,
+                true => client.get(uri, true, async {}, prepare).await,
                 false => prepare(client.request(uri)).send().await,
             }
         })

@@ -29,11 +29,16 @@ use tokio::time::Instant;
 use tonic::Code;
 use tonic::transport::Endpoint;
 
-use self::attachment::Streams;
 pub(crate) use self::current_state::CurrentState;
 use crate::backoff::Backoff;
 use crate::config::AgentConfig;
 use crate::endpoints::Endpoints;
+
+/// Proxies end streams after a time, or after a number of bytes. A session that has lasted this long
+/// counts as lost only if the next attempt fails too.
+const RENEWED_AFTER: Duration = Duration::from_secs(10);
+/// The peer leaves, or the engine's task has ended.
+const LEFT: Outcome = Outcome::End(SessionEnd::Left);
 
 /// An event that the session sends to the engine's task.
 #[derive(Debug)]
@@ -94,24 +99,11 @@ pub enum SessionEnd {
 /// How one attempt to attach ended, or the attachment that followed.
 #[derive(Debug)]
 enum Outcome {
-    Left,
-    ChannelDeleted,
-    /// The attempt or the attachment failed. Another attempt may succeed.
-    Lost {
-        problem: String,
-        attached: bool,
-    },
-    /// A long session has ended, and this peer opens another one before it calls it lost.
-    Ended {
-        problem: String,
-    },
-    /// The node refused the session.
-    Refused {
-        code: Code,
-        message: String,
-    },
-    /// The node is about to stop, and this peer now moves to another one.
-    Moving(Box<Streams>),
+    End(SessionEnd),
+    /// Another attempt may succeed.
+    Lost(String),
+    /// The peer moves to another node, and keeps this session while it connects.
+    Moving,
 }
 
 /// The task's state.
@@ -131,10 +123,6 @@ pub(crate) struct Session {
     attached_once: bool,
     /// Increases with each attempt, over all nodes.
     attempt: u64,
-    /// The session at a node that is about to stop, kept while the peer attaches to another node.
-    leaving: Option<Box<Streams>>,
-    /// Why the last session ended, while its loss has not been reported.
-    renewing: Option<String>,
 }
 
 impl Session {
@@ -157,8 +145,6 @@ impl Session {
             state: CurrentState::default(),
             attached_once: false,
             attempt: 0,
-            leaving: None,
-            renewing: None,
         }
     }
 
@@ -166,53 +152,46 @@ impl Session {
     pub(crate) async fn run(mut self) -> SessionEnd {
         let started = Instant::now();
         let mut backoff = Backoff::reconnecting();
+        let (mut is_attached, mut previous) = (false, None);
         loop {
-            let outcome = self.attach().await;
-            let unreported = self.renewing.take().inspect(|problem| log_loss(problem));
-            let was_attached = self.leaving.take().is_some() || unreported.is_some();
-            if was_attached && self.tell_detached().await.is_none() {
-                return SessionEnd::Left;
-            }
-            let problem = match outcome {
-                Outcome::Ended { problem } => {
+            let (opened, begun) = (self.open().await, Instant::now());
+            // The new node ends the session at the old one.
+            drop(previous.take());
+            let outcome = match opened {
+                Ok((mut streams, welcome)) => {
+                    is_attached = true;
                     backoff.reset();
-                    self.renewing = Some(problem.clone());
-                    problem
-                }
-                Outcome::Moving(left) => {
-                    self.leaving = Some(left);
-                    self.nodes.advance();
-                    continue;
-                }
-                Outcome::Left => return SessionEnd::Left,
-                Outcome::ChannelDeleted => return SessionEnd::ChannelDeleted,
-                Outcome::Lost { problem, attached } => {
-                    if attached {
-                        backoff.reset();
-                        log_loss(&problem);
+                    let Err(outcome) = self.serve(&mut streams, welcome).await;
+                    match outcome {
+                        Outcome::End(SessionEnd::Left) => self.leave(streams).await,
+                        Outcome::Moving => previous = Some(streams),
+                        Outcome::End(_) | Outcome::Lost(_) => {}
                     }
-                    problem
+                    outcome
                 }
-                Outcome::Refused { code, message } if self.accepts_refusal() => {
-                    return SessionEnd::Refused { code, message };
-                }
-                Outcome::Refused { code, message } => {
+                Err(outcome) => outcome,
+            };
+            self.nodes.advance();
+            let problem = match outcome {
+                Outcome::Moving => continue,
+                Outcome::Lost(problem) => problem,
+                Outcome::End(end @ SessionEnd::Refused { .. }) if !self.accepts_refusal() => {
                     // A node that was restarted without its data cannot read the ticket. The next
                     // attempt uses only the token.
                     self.ticket.clear();
-                    tracing::info!(
-                        ?code,
-                        message,
-                        "the orchestrator refused to resume the session"
-                    );
-                    message
+                    tracing::info!(reason = %end, "the session is not resumed");
+                    end.to_string()
                 }
+                Outcome::End(end) => return end,
             };
+            if begun.elapsed() < RENEWED_AFTER && std::mem::take(&mut is_attached) {
+                tracing::info!(problem, "session lost; the peer continues without it");
+                drop(self.events.send(SessionEvent::Detached).await);
+            }
             let waited = started.elapsed();
             if !self.attached_once && waited >= self.config.first_contact {
                 return SessionEnd::Unreachable { waited, problem };
             }
-            self.nodes.advance();
             tracing::debug!(problem, "trying again");
             let pause = match self.attached_once {
                 true => backoff.wait(),
@@ -227,11 +206,6 @@ impl Session {
     /// Returns whether a refusal is final. An app plays on without its peer.
     fn accepts_refusal(&self) -> bool {
         self.ticket.is_empty() && (self.config.app.is_some() || !self.attached_once)
-    }
-
-    /// Reports that the session is lost. `None`: the engine's task has ended.
-    async fn tell_detached(&mut self) -> Option<()> {
-        self.events.send(SessionEvent::Detached).await.ok()
     }
 
     /// Runs `work` while it receives requests. `None`: the peer leaves, or the engine's task has
@@ -249,8 +223,4 @@ impl Session {
             }
         }
     }
-}
-
-fn log_loss(problem: &str) {
-    tracing::info!(problem, "session lost; the peer continues without it");
 }

@@ -109,6 +109,13 @@ impl Store {
             .collect()
     }
 
+    /// Returns all descriptors of a track's parts and their segments, while new ones arrive.
+    pub(crate) fn in_parts(&self, track: TrackIndex) -> Option<Vec<&Descriptor>> {
+        let objects = self.tracks.get(&track.parts())?;
+        let flows = !self.is_silent(*objects.keys().next_back()?);
+        flows.then(|| objects.values().map(|it| &*it.descriptor).collect())
+    }
+
     /// Returns whether any of an object's bytes have ever arrived.
     pub(crate) fn has_received(&self, key: ObjectKey) -> bool {
         self.pieces(key).iter().any(|it| it.first_chunk_unix_ms.is_some())

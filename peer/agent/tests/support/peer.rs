@@ -1,8 +1,5 @@
 //! An agent under test, and what it reports about itself.
 
-use std::sync::Arc;
-
-use espalier_peer::transport::{TransportConfig, WebRtcTransport};
 use espalier_peer::{Agent, AgentConfig};
 use serde_json::Value;
 use tokio::runtime::Handle;
@@ -32,15 +29,12 @@ impl Peer {
         node: &Node,
         configure: impl FnOnce(&mut AgentConfig),
     ) -> Self {
-        let transport = WebRtcTransport::new(TransportConfig {
-            bind: vec![[127, 0, 0, 1].into()],
-            ..TransportConfig::default()
-        });
         let mut config = AgentConfig::new(&node.uri, "demo", "token");
+        config.transport.bind = vec![[127, 0, 0, 1].into()];
         configure(&mut config);
         config.listen = Some(([127, 0, 0, 1], 0).into());
         let id = config.peer.to_string();
-        let start = Agent::start(config, Arc::new(transport.unwrap()));
+        let start = Agent::start(config);
         let agent = runtime.spawn(start).await.unwrap().unwrap();
         Self { id, agent, http: reqwest::Client::new() }
     }

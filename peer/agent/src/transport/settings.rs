@@ -1,20 +1,20 @@
 //! The settings of a peer connection.
 
-use std::net::SocketAddr;
-use std::sync::Arc;
+use std::net::{Ipv4Addr, UdpSocket};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use ::webrtc::data_channel::RTCDataChannelInit;
-use ::webrtc::error::Result;
-use ::webrtc::peer_connection::{
+use rtc::ice::mdns::MulticastDnsMode;
+use rtc::peer_connection::transport::RTCDtlsRole;
+use webrtc::data_channel::RTCDataChannelInit;
+use webrtc::error::Result;
+use webrtc::peer_connection::{
     PeerConnection, PeerConnectionBuilder, PeerConnectionEventHandler, RTCConfigurationBuilder,
     RTCIceServer, SettingEngine, SettingEngineBuilder,
 };
-use ::webrtc::runtime::Runtime;
-use rtc::ice::mdns::MulticastDnsMode;
-use rtc::peer_connection::transport::RTCDtlsRole;
+use webrtc::runtime::Runtime;
 
-use super::super::TransportConfig;
+use super::{TransportConfig, addresses, runtime};
 
 /// How often ICE repeats unanswered connectivity checks and considers nominating a pair. RFC 8445,
 /// section 14.2, allows one check in 50 ms, but the crate checks all pairs at once, and a link
@@ -29,10 +29,24 @@ const ICE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often ICE sends consent checks on a connected path.
 const ICE_KEEPALIVE: Duration = Duration::from_secs(2);
 
-/// Creates a peer connection that is bound to `addresses` and has no session description yet.
+/// The smallest receive window that has room for the largest message, and the preferred one, in bytes.
+const WINDOWS: (u32, u32) = (96 * 1024, 256 * 1024);
+
+/// How much another peer may have in flight towards this one. The socket buffers must hold it if it arrives
+/// in one burst. The kernel counts about 2.3 KiB for each packet, which carries about half of that.
+static RECEIVE_WINDOW: LazyLock<u32> = LazyLock::new(|| {
+    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0));
+    let granted = socket.and_then(|it| runtime::enlarge_buffers(&it)).unwrap_or(usize::MAX);
+    let window = u32::try_from(granted / 5 * 2).unwrap_or(u32::MAX).clamp(WINDOWS.0, WINDOWS.1);
+    if window < WINDOWS.1 {
+        tracing::info!(granted, window, "small socket buffers (net.core.rmem_max) limit links");
+    }
+    window
+});
+
+/// Creates a peer connection that has no session description yet.
 pub(super) async fn build(
     config: &TransportConfig,
-    addresses: Vec<SocketAddr>,
     runtime: Arc<dyn Runtime>,
     handler: Arc<dyn PeerConnectionEventHandler>,
 ) -> Result<Arc<dyn PeerConnection>> {
@@ -49,7 +63,7 @@ pub(super) async fn build(
             .with_setting_engine(engine(config))
             .with_runtime(runtime)
             .with_handler(handler)
-            .with_udp_addrs(addresses)
+            .with_udp_addrs(addresses::to_bind(&config.bind))
             .build(),
     )
     .await?;
@@ -74,7 +88,7 @@ fn engine(config: &TransportConfig) -> SettingEngine {
         .with_answering_dtls_role(RTCDtlsRole::Server)
         .with_srflx_acceptance_min_wait(Some(Duration::ZERO))
         .with_prflx_acceptance_min_wait(Some(Duration::ZERO))
-        .with_sctp_max_receive_buffer_size(config.receive_window)
+        .with_sctp_max_receive_buffer_size(*RECEIVE_WINDOW)
         .build()
 }
 

@@ -20,43 +20,42 @@
 //! connection. Many of them fill a narrow uplink, and then hold up the signals that they wait for. So
 //! until the link is open, the driver sleeps longer each time that only its timer has woken it.
 
-use std::future::Future;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{SocketAddr, UdpSocket};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use ::webrtc::runtime::{
+use futures::future::BoxFuture;
+use tokio::sync::Notify;
+use tokio_util::task::TaskTracker;
+use webrtc::runtime::{
     AsyncInterval, AsyncTcpListener, AsyncTcpStream, AsyncUdpSocket, JoinHandle, Runtime,
     TokioRuntime, UdpSockRef, UdpSocketState,
 };
-use tokio::sync::Notify;
-use tokio_util::task::TaskTracker;
 
 use super::clock::LinkClock;
-
-type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// The shortest sleep in milliseconds after so many in a row that nothing has interrupted.
 const BACKOFF_MS: [u64; 5] = [0, 0, 100, 200, 500];
 
-/// Returns the size of the receive buffer that the kernel grants to a socket that asks for `wanted`
-/// bytes.
-pub(super) fn granted_receive_buffer(wanted: usize) -> io::Result<usize> {
-    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
-    let state = UdpSocketState::new(UdpSockRef::from(&socket))?;
-    state.set_recv_buffer_size(UdpSockRef::from(&socket), wanted)?;
-    state.recv_buffer_size(UdpSockRef::from(&socket))
+/// The size of the UDP sockets' kernel buffers in each direction, in bytes.
+const SOCKET_BUFFER: usize = 1024 * 1024;
+
+/// Enlarges a socket's buffers. Returns how much the kernel grants for receiving (net.core.rmem_max).
+pub(super) fn enlarge_buffers(socket: &UdpSocket) -> io::Result<usize> {
+    let state = UdpSocketState::new(UdpSockRef::from(socket))?;
+    state.set_recv_buffer_size(UdpSockRef::from(socket), SOCKET_BUFFER)?;
+    state.set_send_buffer_size(UdpSockRef::from(socket), SOCKET_BUFFER)?;
+    state.recv_buffer_size(UdpSockRef::from(socket))
 }
 
 /// The runtime of one link. Delegates to [`TokioRuntime`], with the differences that the module's
 /// documentation explains.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct LinkRuntime {
-    pub(super) clock: Arc<LinkClock>,
-    socket_buffer: usize,
+    pub(super) clock: LinkClock,
     tasks: TaskTracker,
     nudged: Arc<Notify>,
     /// The number of sleeps in a row that nothing has interrupted.
@@ -66,15 +65,8 @@ pub(super) struct LinkRuntime {
 }
 
 impl LinkRuntime {
-    pub(super) fn new(socket_buffer: usize, tasks: TaskTracker) -> Self {
-        Self {
-            clock: Arc::default(),
-            socket_buffer,
-            tasks,
-            nudged: Arc::new(Notify::new()),
-            timeouts: Arc::default(),
-            settled: AtomicBool::new(false),
-        }
+    pub(super) fn new(tasks: TaskTracker) -> Self {
+        Self { tasks, ..Self::default() }
     }
 
     /// Makes the driver start a new round now, or as soon as it has finished the current one.
@@ -99,11 +91,7 @@ impl Runtime for LinkRuntime {
     }
 
     fn wrap_udp_socket(&self, socket: UdpSocket) -> io::Result<Arc<dyn AsyncUdpSocket>> {
-        let state = UdpSocketState::new(UdpSockRef::from(&socket))?;
-        // The kernel grants what its limits allow (net.core.rmem_max). Getting less is not an
-        // error.
-        state.set_recv_buffer_size(UdpSockRef::from(&socket), self.socket_buffer)?;
-        state.set_send_buffer_size(UdpSockRef::from(&socket), self.socket_buffer)?;
+        enlarge_buffers(&socket)?;
         TokioRuntime.wrap_udp_socket(socket)
     }
 
@@ -167,7 +155,7 @@ mod tests {
 
     #[tokio::test]
     async fn unanswered_checks_become_rarer_until_a_packet_arrives() {
-        let runtime = LinkRuntime::new(0, TaskTracker::new());
+        let runtime = LinkRuntime::default();
         for expected_ms in [0, 100, 200, 500, 500] {
             runtime.sleep(Duration::ZERO).await;
             assert_eq!(runtime.shortest_sleep().as_millis(), expected_ms);

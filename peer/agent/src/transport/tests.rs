@@ -7,10 +7,11 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use sha2::{Digest, Sha256};
+use tokio::runtime::Handle;
 use tokio::sync::{Mutex, MutexGuard, mpsc};
 use tokio::time::timeout;
 
-use super::super::*;
+use super::link::{MAX_CANDIDATE_BYTES, MAX_CANDIDATES, MAX_QUEUED};
 use super::*;
 
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -29,26 +30,26 @@ fn config() -> TransportConfig {
     TransportConfig { bind: vec!["127.0.0.1".parse().unwrap()], ..TransportConfig::default() }
 }
 
-fn transport() -> WebRtcTransport {
-    WebRtcTransport::new(config()).unwrap()
+fn transport() -> Transport {
+    Transport::new(config())
 }
 
 /// One side of a link.
 struct End {
-    link: Arc<dyn Link>,
+    link: Link,
     events: mpsc::Receiver<TransportEvent>,
 }
 
 impl End {
-    async fn next(&mut self) -> TransportEvent {
-        timeout(DEADLINE, self.events.recv()).await.expect("an event in time").expect("an event")
+    async fn next(&mut self) -> LinkEvent {
+        timeout(DEADLINE, self.events.recv()).await.expect("an event in time").expect("an event").1
     }
 
     async fn frame(&mut self) -> Bytes {
         loop {
             match self.next().await {
-                TransportEvent::Frame { bytes, .. } => return bytes,
-                TransportEvent::Closed { reason, .. } => panic!("closed: {reason}"),
+                LinkEvent::Frame(bytes) => return bytes,
+                LinkEvent::Closed(reason) => panic!("closed: {reason}"),
                 _ => {}
             }
         }
@@ -57,20 +58,14 @@ impl End {
     /// Sends a message, and waits for room if necessary. Drops the events that arrive in the
     /// meantime.
     async fn send(&mut self, message: &[u8]) {
-        loop {
-            match self.link.try_send(&[], message) {
-                Ok(()) => return,
-                Err(SendError::Full { .. }) => {
-                    while !matches!(self.next().await, TransportEvent::Writable { .. }) {}
-                }
-                Err(error) => panic!("{error}"),
-            }
+        while !self.link.send(&[message]) {
+            while self.next().await != LinkEvent::Acknowledged {}
         }
     }
 
     async fn closed(&mut self) -> CloseReason {
         let reason = loop {
-            if let TransportEvent::Closed { reason, .. } = self.next().await {
+            if let LinkEvent::Closed(reason) = self.next().await {
                 break reason;
             }
         };
@@ -87,50 +82,50 @@ enum Order {
 }
 
 /// Connects two transports as an agent does. Returns the child's end and the parent's end.
-async fn connect(child: &dyn Transport, parent: &dyn Transport) -> (End, End) {
-    connect_with(child, parent, Order::AsSent, 64).await
+async fn connect(child: &Transport, parent: &Transport) -> (End, End) {
+    connect_with(child, (parent, &Handle::current()), Order::AsSent, 64).await
 }
 
 async fn connect_with(
-    child: &dyn Transport,
-    parent: &dyn Transport,
+    child: &Transport,
+    (parent, runtime): (&Transport, &Handle),
     order: Order,
     capacity: usize,
 ) -> (End, End) {
     let (child_sender, mut child_events) = mpsc::channel(capacity);
     let (parent_sender, mut parent_events) = mpsc::channel(capacity);
-    let offering = child.offer(LinkId(1), child_sender).unwrap();
-    let mut accepting: Option<Arc<dyn Link>> = None;
+    let mut offering = child.open(LinkId(PeerId(0), 1), None, child_sender);
+    let mut accepting: Option<Link> = None;
     let (mut child_open, mut parent_open) = (false, false);
     let mut held_answer = None;
     let handshake = async {
         while !(child_open && parent_open) {
             tokio::select! {
-                Some(event) = child_events.recv() => match event {
-                    TransportEvent::Signal { signal: Signal::Offer(sdp), .. } => {
-                        let sender = parent_sender.clone();
-                        accepting = Some(parent.accept(LinkId(2), sdp, sender).unwrap());
+                Some((_, event)) = child_events.recv() => match event {
+                    LinkEvent::Signal(Signal::OfferSdp(sdp)) => {
+                        let (sender, _entered) = (parent_sender.clone(), runtime.enter());
+                        accepting = Some(parent.open(LinkId(PeerId(0), 2), Some(sdp), sender));
                     }
-                    TransportEvent::Signal { signal, .. } => {
-                        accepting.as_ref().expect("the offer comes first").signal(signal).unwrap();
+                    LinkEvent::Signal(signal) => {
+                        accepting.as_mut().expect("the offer comes first").signal(signal).unwrap();
                     }
-                    TransportEvent::Open { .. } => child_open = true,
+                    LinkEvent::Open => child_open = true,
                     other => panic!("unexpected {other:?}"),
                 },
-                Some(event) = parent_events.recv() => match event {
-                    TransportEvent::Signal { signal: Signal::Answer(sdp), .. }
+                Some((_, event)) = parent_events.recv() => match event {
+                    LinkEvent::Signal(Signal::AnswerSdp(sdp))
                         if order == Order::CandidatesFirst =>
                     {
                         held_answer = Some(sdp);
                     }
-                    TransportEvent::Signal { signal, .. } => {
+                    LinkEvent::Signal(signal) => {
                         let last = signal == Signal::Candidate(String::new());
                         offering.signal(signal).unwrap();
                         if last && let Some(sdp) = held_answer.take() {
-                            offering.signal(Signal::Answer(sdp)).unwrap();
+                            offering.signal(Signal::AnswerSdp(sdp)).unwrap();
                         }
                     }
-                    TransportEvent::Open { .. } => parent_open = true,
+                    LinkEvent::Open => parent_open = true,
                     other => panic!("unexpected {other:?}"),
                 },
             }
@@ -142,11 +137,11 @@ async fn connect_with(
 }
 
 /// Creates a link. Returns its offer and this end of it.
-async fn offer_of(transport: &WebRtcTransport) -> (String, End) {
+async fn offer_of(transport: &Transport) -> (String, End) {
     let (sender, events) = mpsc::channel(64);
-    let mut end = End { link: transport.offer(LinkId(1), sender).unwrap(), events };
+    let mut end = End { link: transport.open(LinkId(PeerId(0), 1), None, sender), events };
     match end.next().await {
-        TransportEvent::Signal { signal: Signal::Offer(sdp), .. } => (sdp, end),
+        LinkEvent::Signal(Signal::OfferSdp(sdp)) => (sdp, end),
         other => panic!("the offer comes first, not {other:?}"),
     }
 }
@@ -174,28 +169,23 @@ async fn carries_frames_and_pings_both_ways() {
     let _alone = alone().await;
     let (a, b) = (transport(), transport());
     let (mut child, mut parent) = connect(&a, &b).await;
-    assert_eq!((child.link.id(), parent.link.id()), (LinkId(1), LinkId(2)));
-    child.link.try_send(b"head", b"+body").unwrap();
+    assert_eq!((child.link.id(), parent.link.id()), (LinkId(PeerId(0), 1), LinkId(PeerId(0), 2)));
+    assert!(child.link.send(&[b"head", b"+body"]));
     assert_eq!(parent.frame().await, Bytes::from_static(b"head+body"));
-    parent.link.try_send(&[], &vec![7; MAX_MESSAGE_BYTES]).unwrap();
+    assert!(parent.link.send(&[&[], &vec![7; MAX_MESSAGE_BYTES]]));
     assert_eq!(child.frame().await, Bytes::from(vec![7; MAX_MESSAGE_BYTES]));
     for (from, to) in [(&mut child, &mut parent)] {
-        from.link.try_ping(b"12345678").unwrap();
+        from.link.ping(b"12345678");
         loop {
-            if let TransportEvent::Ping { bytes, .. } = to.next().await {
+            if let LinkEvent::Ping(bytes) = to.next().await {
                 assert_eq!(bytes, Bytes::from_static(b"12345678"));
                 break;
             }
         }
     }
-    assert_eq!(
-        child.link.try_send(&[0], &vec![0; MAX_MESSAGE_BYTES]),
-        Err(SendError::TooLarge { bytes: MAX_MESSAGE_BYTES + 1, limit: MAX_MESSAGE_BYTES })
-    );
-    assert_eq!(
-        child.link.try_ping(&[0; MAX_PING_BYTES + 1]),
-        Err(SendError::TooLarge { bytes: MAX_PING_BYTES + 1, limit: MAX_PING_BYTES })
-    );
+    assert!(!child.link.send(&[&[0], &vec![0; MAX_MESSAGE_BYTES]]));
+    child.link.ping(&[0; 1025]);
+    assert!(matches!(parent.closed().await, CloseReason::Failed(_)), "the ping is too large");
     a.shutdown().await;
     b.shutdown().await;
 }
@@ -204,8 +194,9 @@ async fn carries_frames_and_pings_both_ways() {
 async fn opens_when_candidates_come_before_the_answer() {
     let _alone = alone().await;
     let (a, b) = (transport(), transport());
-    let (child, mut parent) = connect_with(&a, &b, Order::CandidatesFirst, 64).await;
-    child.link.try_send(b"x", b"").unwrap();
+    let (child, mut parent) =
+        connect_with(&a, (&b, &Handle::current()), Order::CandidatesFirst, 64).await;
+    assert!(child.link.send(&[b"x", b""]));
     assert_eq!(parent.frame().await, Bytes::from_static(b"x"));
     a.shutdown().await;
     b.shutdown().await;
@@ -219,31 +210,31 @@ async fn messages_sent_right_after_opening_arrive() {
     for _ in 0..20 {
         let (child_sender, mut child_events) = mpsc::channel(64);
         let (parent_sender, mut parent_events) = mpsc::channel(64);
-        let child = a.offer(LinkId(1), child_sender).unwrap();
-        let mut parent: Option<Arc<dyn Link>> = None;
+        let mut child = a.open(LinkId(PeerId(0), 1), None, child_sender);
+        let mut parent: Option<Link> = None;
         let (mut from_parent, mut from_child) = (None, None);
         let exchange = async {
             while from_parent.is_none() || from_child.is_none() {
                 tokio::select! {
-                    Some(event) = child_events.recv() => match event {
-                        TransportEvent::Signal { signal: Signal::Offer(sdp), .. } => {
-                            parent = Some(b.accept(LinkId(2), sdp, parent_sender.clone()).unwrap());
+                    Some((_, event)) = child_events.recv() => match event {
+                        LinkEvent::Signal(Signal::OfferSdp(sdp)) => {
+                            parent = Some(b.open(LinkId(PeerId(0), 2), Some(sdp), parent_sender.clone()));
                         }
-                        TransportEvent::Signal { signal, .. } => {
-                            parent.as_ref().unwrap().signal(signal).unwrap();
+                        LinkEvent::Signal(signal) => {
+                            parent.as_mut().unwrap().signal(signal).unwrap();
                         }
-                        TransportEvent::Open { .. } => child.try_send(b"hello", b"").unwrap(),
-                        TransportEvent::Frame { bytes, .. } => from_parent = Some(bytes),
-                        TransportEvent::Writable { .. } => {}
+                        LinkEvent::Open => assert!(child.send(&[b"hello", b""])),
+                        LinkEvent::Frame(bytes) => from_parent = Some(bytes),
+                        LinkEvent::Acknowledged => {}
                         other => panic!("unexpected {other:?}"),
                     },
-                    Some(event) = parent_events.recv() => match event {
-                        TransportEvent::Signal { signal, .. } => child.signal(signal).unwrap(),
-                        TransportEvent::Open { .. } => {
-                            parent.as_ref().unwrap().try_send(b"hello", b"").unwrap();
+                    Some((_, event)) = parent_events.recv() => match event {
+                        LinkEvent::Signal(signal) => child.signal(signal).unwrap(),
+                        LinkEvent::Open => {
+                            assert!(parent.as_mut().unwrap().send(&[b"hello", b""]));
                         }
-                        TransportEvent::Frame { bytes, .. } => from_child = Some(bytes),
-                        TransportEvent::Writable { .. } => {}
+                        LinkEvent::Frame(bytes) => from_child = Some(bytes),
+                        LinkEvent::Acknowledged => {}
                         other => panic!("unexpected {other:?}"),
                     },
                 }
@@ -299,23 +290,20 @@ async fn a_receiver_that_does_not_drain_stops_the_sender_and_loses_nothing() {
     const CAPACITY: usize = 4;
     let _alone = alone().await;
     let (a, b) = (transport(), transport());
-    let (mut child, mut parent) = connect_with(&a, &b, Order::AsSent, CAPACITY).await;
+    let (mut child, mut parent) =
+        connect_with(&a, (&b, &Handle::current()), Order::AsSent, CAPACITY).await;
     let mut accepted: u32 = 0;
     loop {
-        match parent.link.try_send(&accepted.to_be_bytes(), &[0; BYTES]) {
-            Ok(()) => accepted += 1,
-            Err(SendError::Full { buffered }) => {
-                assert!(buffered <= config().send_limit, "{buffered} bytes are buffered");
-                if timeout(QUIET, parent.events.recv()).await.is_err() {
-                    break;
-                }
-            }
-            Err(error) => panic!("{error}"),
+        if parent.link.send(&[&accepted.to_be_bytes(), &[0; BYTES]]) {
+            accepted += 1;
+        } else if timeout(QUIET, parent.events.recv()).await.is_err() {
+            break;
         }
+        assert!(parent.link.buffered() <= MAX_QUEUED.1);
     }
     // The child's event channel, twice the crate's queue of 256 messages (it holds as many again),
-    // SCTP's window, this transport's send limit, and the messages that tasks hold in between.
-    let bound = CAPACITY + 2 * 256 + (256 + 256) * 1024 / BYTES + 8;
+    // SCTP's window, this transport's queue, and the messages that tasks hold in between.
+    let bound = CAPACITY + 2 * 256 + (256 * 1024 + MAX_QUEUED.1) / BYTES + 8;
     assert!(usize::try_from(accepted).unwrap() <= bound, "{accepted} were taken, over {bound}");
     // Pings have a channel of their own but share the association's window. All frames must arrive.
     for number in 0..accepted {
@@ -332,14 +320,12 @@ async fn a_close_delivers_what_was_sent_before_and_is_heard() {
     let _alone = alone().await;
     let (a, b) = (transport(), transport());
     let (mut child, mut parent) = connect(&a, &b).await;
-    parent.link.try_send(b"bye", b"").unwrap();
-    parent.link.close();
+    assert!(parent.link.send(&[b"bye", b""]));
+    parent.link.connection.closing.cancel();
     assert_eq!(child.frame().await, Bytes::from_static(b"bye"));
     assert_eq!(child.closed().await, CloseReason::Remote);
     assert_eq!(parent.closed().await, CloseReason::Local);
-    assert_eq!(parent.link.try_send(b"x", b""), Err(SendError::NotOpen));
-    assert_eq!(parent.link.try_ping(b"x"), Err(SendError::NotOpen));
-    assert_eq!(child.link.signal(Signal::Candidate("late".to_owned())), Ok(()));
+    assert!(parent.link.send(&[b"x"]), "a closed link is not taken for a full one");
     a.shutdown().await;
     b.shutdown().await;
 }
@@ -347,13 +333,13 @@ async fn a_close_delivers_what_was_sent_before_and_is_heard() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn closed_links_leave_no_task_and_no_socket() {
     let _alone = alone().await;
-    let tasks = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
+    let tasks = || Handle::current().metrics().num_alive_tasks();
     let (tasks_before, sockets_before) = (tasks(), udp_sockets());
     let (a, b) = (transport(), transport());
     for _ in 0..5 {
         let (mut child, mut parent) = connect(&a, &b).await;
         assert!(udp_sockets().len() >= sockets_before.len() + 2);
-        child.link.close();
+        child.link.connection.closing.cancel();
         assert_eq!(child.closed().await, CloseReason::Local);
         assert_eq!(parent.closed().await, CloseReason::Remote);
     }
@@ -370,8 +356,6 @@ async fn closed_links_leave_no_task_and_no_socket() {
         }
     };
     timeout(DEADLINE, ended).await.expect("every task ends");
-    let (sender, _events) = mpsc::channel(1);
-    assert!(matches!(a.offer(LinkId(9), sender), Err(LinkError::ShutDown)));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -388,7 +372,7 @@ async fn dropping_the_handle_closes_the_link() {
         }
         last
     });
-    let closed = TransportEvent::Closed { link: LinkId(1), reason: CloseReason::Local };
+    let closed = (LinkId(PeerId(0), 1), LinkEvent::Closed(CloseReason::Local));
     assert_eq!(last.await.unwrap(), Some(closed));
     a.shutdown().await;
     b.shutdown().await;
@@ -398,7 +382,7 @@ async fn dropping_the_handle_closes_the_link() {
 async fn a_link_that_nobody_answers_fails_in_time() {
     let _alone = alone().await;
     let quick = TransportConfig { open_timeout: Duration::from_millis(200), ..config() };
-    let a = WebRtcTransport::new(quick).unwrap();
+    let a = Transport::new(quick);
     let (_sdp, mut end) = offer_of(&a).await;
     assert_eq!(end.closed().await, CloseReason::Failed("it did not open in time".to_owned()));
     a.shutdown().await;
@@ -410,13 +394,8 @@ async fn a_peer_that_vanishes_ends_the_link() {
     let a = transport();
     // The parent runs on a runtime that ends without notice, like a killed process.
     let other = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
-    let (mut child, parent) = {
-        let b = Arc::new(transport());
-        let entered = other.enter();
-        let spawned: Arc<dyn Transport> = Arc::new(OnRuntime(b, other.handle().clone()));
-        drop(entered);
-        connect(&a, &*spawned).await
-    };
+    let (mut child, parent) =
+        connect_with(&a, (&transport(), other.handle()), Order::AsSent, 64).await;
     other.shutdown_background();
     drop(parent);
     match child.closed().await {
@@ -426,36 +405,6 @@ async fn a_peer_that_vanishes_ends_the_link() {
     a.shutdown().await;
 }
 
-/// Creates links on another runtime.
-struct OnRuntime(Arc<WebRtcTransport>, tokio::runtime::Handle);
-
-#[async_trait]
-impl Transport for OnRuntime {
-    fn offer(&self, link: LinkId, events: EventSender) -> Result<Arc<dyn Link>, LinkError> {
-        let _entered = self.1.enter();
-        self.0.offer(link, events)
-    }
-
-    fn accept(
-        &self,
-        link: LinkId,
-        offer_sdp: String,
-        events: EventSender,
-    ) -> Result<Arc<dyn Link>, LinkError> {
-        let _entered = self.1.enter();
-        self.0.accept(link, offer_sdp, events)
-    }
-
-    fn use_stun(&self, uris: &[String]) {
-        self.0.use_stun(uris);
-    }
-
-    async fn shutdown(&self) {
-        self.0.shutdown().await;
-    }
-}
-
-/// A closed link ignores signals. On one thread, the bad answer cannot close it before the second one.
 #[tokio::test]
 async fn bad_signals_are_refused() {
     let _alone = alone().await;
@@ -475,26 +424,24 @@ async fn bad_signals_are_refused() {
         assert!(matches!(result, Err(SignalError::Malformed(_))), "{json}: {result:?}");
     }
     let large = "x".repeat(MAX_CANDIDATE_BYTES + 1);
-    assert!(matches!(end.link.signal(candidate(&large)), Err(SignalError::TooLarge { .. })));
-    assert_eq!(end.link.signal(Signal::Offer(sdp.clone())), Err(SignalError::Unexpected));
+    assert!(matches!(end.link.signal(candidate(&large)), Err(SignalError::Unexpected)));
+    assert_eq!(end.link.signal(Signal::OfferSdp(sdp.clone())), Err(SignalError::Unexpected));
     for _ in malformed.len()..MAX_CANDIDATES {
         assert_eq!(end.link.signal(candidate(good)), Ok(()));
     }
-    assert!(matches!(
-        end.link.signal(candidate(good)),
-        Err(SignalError::TooManyCandidates { limit: MAX_CANDIDATES })
-    ));
+    assert!(matches!(end.link.signal(candidate(good)), Err(SignalError::Unexpected)));
     assert_eq!(end.link.signal(candidate("")), Ok(()), "the end of candidates is no candidate");
     let large = "x".repeat(MAX_SDP_BYTES + 1);
     assert!(matches!(
-        end.link.signal(Signal::Answer(large.clone())),
-        Err(SignalError::TooLarge { .. })
+        end.link.signal(Signal::AnswerSdp(large.clone())),
+        Err(SignalError::Unexpected)
     ));
-    assert_eq!(end.link.signal(Signal::Answer("garbage".to_owned())), Ok(()));
-    assert_eq!(end.link.signal(Signal::Answer(sdp)), Err(SignalError::Unexpected));
+    assert_eq!(end.link.signal(Signal::AnswerSdp("garbage".to_owned())), Ok(()));
+    assert_eq!(end.link.signal(Signal::AnswerSdp(sdp)), Err(SignalError::Unexpected));
     assert!(matches!(end.closed().await, CloseReason::BadSignal(_)));
-    let (sender, _events) = mpsc::channel(1);
-    assert!(matches!(a.accept(LinkId(3), large, sender), Err(LinkError::OfferTooLarge { .. })));
+    let (sender, events) = mpsc::channel(1);
+    let mut end = End { link: a.open(LinkId(PeerId(0), 3), Some(large), sender), events };
+    assert!(matches!(end.closed().await, CloseReason::BadSignal(_)));
     a.shutdown().await;
 }
 
@@ -526,10 +473,11 @@ async fn mangled_offers_end_in_an_answer_or_a_close() {
     }
     for offer in offers {
         let (sender, events) = mpsc::channel(64);
-        let mut end = End { link: a.accept(LinkId(5), offer.clone(), sender).unwrap(), events };
+        let mut end =
+            End { link: a.open(LinkId(PeerId(0), 5), Some(offer.clone()), sender), events };
         match end.next().await {
-            TransportEvent::Signal { signal: Signal::Answer(_), .. } => end.link.close(),
-            TransportEvent::Closed { reason: CloseReason::BadSignal(_), .. } => continue,
+            LinkEvent::Signal(Signal::AnswerSdp(_)) => end.link.connection.closing.cancel(),
+            LinkEvent::Closed(CloseReason::BadSignal(_)) => continue,
             other => panic!("{other:?} after {offer:?}"),
         }
         assert_eq!(end.closed().await, CloseReason::Local);
@@ -555,23 +503,22 @@ async fn answer_binding(server: tokio::net::UdpSocket) {
 async fn a_stun_server_that_the_node_names_gives_a_reflexive_candidate() {
     let _alone = alone().await;
     let server = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
-    let transport = transport();
+    let mut transport = transport();
     let uri = format!("stun:{}", server.local_addr().unwrap());
     transport.use_stun(&["turn:ignored.example".to_owned(), uri]);
     tokio::spawn(answer_binding(server));
     let (events, received) = mpsc::channel(64);
-    let link = transport.offer(LinkId(1), events).unwrap();
+    let link = transport.open(LinkId(PeerId(0), 1), None, events);
     let mut end = End { link, events: received };
     loop {
-        if let TransportEvent::Signal { signal: Signal::Candidate(candidate), .. } =
-            end.next().await
+        if let LinkEvent::Signal(Signal::Candidate(candidate)) = end.next().await
             && candidate.contains("srflx")
         {
             assert!(candidate.contains("203.0.113.7 4242"), "{candidate}");
             break;
         }
     }
-    end.link.close();
+    end.link.connection.closing.cancel();
     end.closed().await;
     transport.shutdown().await;
 }

@@ -3,25 +3,19 @@
 
 use std::sync::Arc;
 
-use ::webrtc::peer_connection::{
+use async_trait::async_trait;
+use tokio::sync::mpsc;
+use webrtc::peer_connection::{
     PeerConnectionEventHandler, RTCIceConnectionState, RTCIceGatheringState,
     RTCPeerConnectionIceEvent, RTCPeerConnectionState,
 };
-use async_trait::async_trait;
-use tokio::sync::mpsc;
 
+use super::CloseReason;
+use super::connection::failed;
 use super::runtime::LinkRuntime;
 
-/// What the crate reports about a peer connection.
-#[derive(Debug)]
-pub(super) enum Report {
-    /// A local candidate, as JSON.
-    Candidate(String),
-    /// No more local candidates will come.
-    GatheringComplete,
-    /// The path broke, or the connection was closed.
-    Broken(RTCPeerConnectionState),
-}
+/// A local candidate as JSON, which is empty after the last one, or why the connection has ended.
+pub(super) type Report = Result<String, CloseReason>;
 
 /// More reports than the addresses and STUN servers of any machine cause.
 const CAPACITY: usize = 128;
@@ -49,20 +43,15 @@ impl Handler {
 #[async_trait]
 impl PeerConnectionEventHandler for Handler {
     async fn on_ice_candidate(&self, event: RTCPeerConnectionIceEvent) {
-        let json = event
-            .candidate
-            .to_json()
-            .map_err(|error| error.to_string())
-            .and_then(|init| serde_json::to_string(&init).map_err(|error| error.to_string()));
-        match json {
-            Ok(json) => self.report(Report::Candidate(json)),
-            Err(error) => tracing::warn!(error, "a local candidate cannot be encoded"),
+        match event.candidate.to_json().map(|init| serde_json::to_string(&init)) {
+            Ok(Ok(json)) => self.report(Ok(json)),
+            error => tracing::warn!(?error, "a local candidate cannot be encoded"),
         }
     }
 
     async fn on_ice_gathering_state_change(&self, state: RTCIceGatheringState) {
         if state == RTCIceGatheringState::Complete {
-            self.report(Report::GatheringComplete);
+            self.report(Ok(String::new()));
         }
     }
 
@@ -75,7 +64,7 @@ impl PeerConnectionEventHandler for Handler {
     async fn on_connection_state_change(&self, state: RTCPeerConnectionState) {
         self.runtime.nudge();
         if matches!(state, RTCPeerConnectionState::Failed | RTCPeerConnectionState::Closed) {
-            self.report(Report::Broken(state));
+            self.report(Err(failed(format!("the connection is {state}"))));
         }
     }
 }
