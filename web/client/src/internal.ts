@@ -4,6 +4,7 @@
  */
 export * from "./any/question.js";
 export type { Reply } from "./any/messages.js";
+export type { PlayerRequest } from "./players/delivery.js";
 export * from "./players/figures.js";
 export * from "./players/joined.js";
 export * from "./players/lookup.js";

@@ -108,3 +108,22 @@ test("if WebRTC throws, the viewer stays out, and the page learns the reason", a
   expect(onSession).toHaveBeenCalledExactlyOnceWith(reason);
   viewer.close();
 });
+
+test.each([
+  [false, ["lost", "unverified"]],
+  [true, ["lost"]],
+])("the CDN's other bytes are published unless a player fetches them: %s", async (has, types) => {
+  const object = { track: 0, epoch: 0, kind: "segment", sequence: 1n, part: 0 } as const;
+  vi.spyOn(RelayEngine.prototype, "handle").mockImplementationOnce(function (this: any) {
+    this.hasPlayer = has;
+    this.counters.originMismatches += 1;
+    this.ring.get = () => ({ descriptor: { key: object, uri: "https://cdn.example/1.ts" } });
+    this.commands.push({ type: "publish", publication: { type: "lost", object } });
+  });
+  const [onPublication, request] = [vi.fn(), async () => new Response("own")];
+  const viewer = new Espalier({ ...options, consent: "share", onPublication, request });
+  viewer.want(object);
+  await vi.advanceTimersByTimeAsync(0);
+  expect(onPublication.mock.calls.map(([{ type }]) => type)).toEqual(types);
+  viewer.close();
+});

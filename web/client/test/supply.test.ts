@@ -184,3 +184,57 @@ test("a viewer with a cookie and bytes of its own gets nothing from the tree, an
   fetched(bytesOf(36).fill(0, 70_000, 70_001).buffer, 10, false);
   await vi.waitFor(() => expect(viewer.closeAsMarked).toHaveBeenCalled());
 });
+
+test("responses from before joining count as proof", async () => {
+  const { ask, sign, hold, supply } = tree();
+  for (const sequence of [36, 37]) hold(sign(sequence));
+  ask(urlOf(35)).cancel();
+  for (let sequence = 31; sequence <= 36; sequence++) {
+    const request = { url: urlOf(sequence), hasCredentials: true };
+    supply.fetchedEarly({ kind: "variant" }, request, bytesOf(sequence).buffer, false);
+  }
+  await vi.waitUntil(() => supply.use.hasTaken && !supply.has("isProving"));
+  const { replies } = ask(urlOf(37), { hasCredentials: true });
+  await pass(100);
+  expect(replies.map(({ type }) => type)).toEqual(["bytes", "end"]);
+});
+
+test("a rendition that the budget withholds stays wanted until it is assigned again", async () => {
+  const { ask, supply, measure, received } = tree(LADDER);
+  const sources = [{ track: "v0" }];
+  vi.spyOn(supply.viewer, "statistics").mockReturnValue({ sources } as any);
+  measure(FAST);
+  ask(urlOf(35, 1)).cancel();
+  expect(supply.reception.isLowered()).toBe(false);
+  await pass(4_000);
+  expect(supply.reception.isLowered()).toBe(true);
+  ask(urlOf(35)).cancel();
+  await pass(0);
+  expect([supply.reception.isLowered(), received()]).toEqual([true, "v0,v1"]);
+  sources.push({ track: "v1" });
+  expect(supply.reception.isLowered()).toBe(false);
+});
+
+test("a silence counts from the last chunk, even if that came before the request", async () => {
+  const { ask, sign, hold, measure, cdn } = tree(LADDER);
+  measure(FAST);
+  hold(sign(36, 1), LENGTH / 2);
+  await pass(2_500);
+  ask(urlOf(36, 1));
+  await pass(0);
+  expect(cdn).toHaveBeenCalledOnce();
+});
+
+test.each([
+  [[], ["cdn"]],
+  [["child"], ["bytes", "end"]],
+])("with the children %j, the segment after an unread one brings %j", async (children, types) => {
+  const { ask, sign, hold, supply } = tree();
+  vi.spyOn(supply.viewer, "statistics").mockReturnValue({ children } as any);
+  sign(36, 0, { isUnread: true, length: 0 });
+  const { replies } = ask(urlOf(37));
+  await pass(500);
+  hold(sign(37));
+  await pass(0);
+  expect(replies.map(({ type }) => type)).toEqual(types);
+});

@@ -35,7 +35,7 @@ export function entrance(
 ): Controller {
   /** Called with `new`, which then returns the object that this returns. */
   function Entrance(hls: Hls): Part {
-    const { config, userConfig } = hls;
+    const { config } = hls;
     const { DefaultConfig, version } = classOf(hls);
     // A page may have put our settings into the defaults of hls.js.
     const Its = [own, DefaultConfig.cmcdController].find((one) => one && !entrances.has(one));
@@ -47,8 +47,7 @@ export function entrance(
       explain(`Espalier takes no part: it needs hls.js 1.6, and this is ${version}.`);
       return part;
     }
-    const { pLoader, fLoader } = config;
-    const loader = userConfig.loader ?? DefaultConfig.loader;
+    const { loader, pLoader, fLoader } = config;
     Object.assign(config, enters(hls, { loader, pLoader, fLoader }));
     return part;
   }

@@ -194,12 +194,18 @@ export class EspalierPlayer {
       },
     });
     let discontinuity = 0;
+    /** The page's own limit, while the CDN's budget replaces it. */
+    let ownCap: number | undefined;
     hls.on(classOf(hls).Events.FRAG_LOADED, (_, { frag, part }) => {
       if (!supply || !presence.isOurs || (frag.type as string) !== "main") return;
       if (discontinuity !== (discontinuity = frag.cc)) supply.use.changed();
       // If only whole segments are shared, a player that is far enough behind live needs no parts.
       const isFar = (hls.targetLatency ?? 0) >= 3 * (hls.latestLevelDetails?.targetduration ?? 1);
       if (part && isFar && supply.hasOnlySegments) hls.lowLatencyMode = false;
+      if (supply.reception.isLowered()) {
+        ownCap ??= hls.autoLevelCapping;
+        hls.autoLevelCapping = hls.minAutoLevel;
+      } else if (ownCap !== undefined) [hls.autoLevelCapping, ownCap] = [ownCap, undefined];
       this.judge(supply);
     });
     const count = (bytes: number) => (this.otherBytes += bytes);

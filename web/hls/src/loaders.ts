@@ -1,8 +1,9 @@
-/** Passes hls.js's requests for fragments to the supply. Playlists and keys are left alone. */
+/** Passes hls.js's requests for fragments to the supply. Keys are left alone. */
 import {
   joined,
   sendsCookies,
   type Pending,
+  type PlayerRequest,
   type Reply,
   type Supply,
 } from "@espalier/client/internal";
@@ -14,10 +15,14 @@ import type {
   LoaderConfiguration,
   LoaderContext,
 } from "hls.js";
+import { CutLoader, type Cutting } from "./cut_parts.js";
 import type { Plain } from "./entrance.js";
 import type { Request } from "./hooks.js";
 import { PlainLoader, type Callbacks, type Resolve } from "./plain_loader.js";
 import { renditionOf, trackOf } from "./renditions.js";
+
+/** How often the progress of a fragment is judged, in ms. */
+const WATCH_MS = 250;
 
 /** What the loaders of one player share. */
 export interface Player {
@@ -33,6 +38,7 @@ export interface Player {
 
 class FragmentLoader extends PlainLoader {
   private pending: Pending | undefined;
+  private watching: ReturnType<typeof setInterval> | undefined;
 
   constructor(
     plain: Loader<LoaderContext>,
@@ -67,27 +73,50 @@ class FragmentLoader extends PlainLoader {
     [this.context, this.waiting] = [context, callbacks];
     this.pending = this.ask(context, take);
     take({ type: this.pending ? "wait" : "cdn" });
+    if (this.pending && !context.part && (context.frag.type as string) === "main")
+      this.watching = setInterval(this.abandonIfSlow.bind(this, context), WATCH_MS);
+  }
+
+  /**
+   * Gives a fragment up if the connection has become too narrow for it. hls.js notices that late, because
+   * the request has first waited for the tree, and it never abandons one for the lowest rendition.
+   */
+  private abandonIfSlow({ frag }: FragmentLoaderContext): void {
+    const [{ hls, supply }, { loaded, total, loading }] = [this.player, this.stats];
+    const [own, lowest] = [hls.levels[frag.level], hls.levels[hls.minAutoLevel]];
+    if (!own || !lowest || !hls.autoLevelEnabled || supply()?.reception.pause !== "narrow") return;
+    const seconds = (performance.now() - loading.start) / 1_000;
+    const bps = (loaded * 8) / seconds;
+    const missing = (total * 8 || own.bitrate * frag.duration) - loaded * 8;
+    const isSlow = seconds > frag.duration / 4 && bps < own.bitrate;
+    const isUrgent = missing / bps > timeUntil(frag.start, hls.media) / 2_000;
+    if (own === lowest || !isSlow || !isUrgent || missing < lowest.bitrate * frag.duration) return;
+    hls.bandwidthEstimate = Math.max(bps, lowest.bitrate);
+    hls.nextAutoLevel = hls.minAutoLevel;
+    this.abort();
   }
 
   private ask(context: FragmentLoaderContext, reply: (reply: Reply) => void): Pending | undefined {
+    const { url, frag } = context;
+    const supply = frag.sn === "initSegment" ? undefined : this.player.supply();
+    const rendition = renditionOf(this.player.hls, frag);
+    const track = supply?.requested(url, (master) => trackOf(rendition, master));
+    return track && supply?.deliver(track, this.requestOf(context), reply);
+  }
+
+  private requestOf(context: FragmentLoaderContext): PlayerRequest {
     const { url, frag, part, rangeStart = 0, rangeEnd } = context;
     const { hls, resolve, request } = this.player;
-    const supply = frag.sn === "initSegment" ? undefined : this.player.supply();
-    const rendition = renditionOf(hls, frag);
-    const track = supply?.requested(url, (master) => trackOf(rendition, master));
-    if (!supply || !track) return undefined;
-    const hook = hls.config.xhrSetup ?? hls.config.fetchSetup ?? resolve;
-    const asked = {
+    return {
       url,
       range: rangeEnd ? { offset: rangeStart, length: rangeEnd - rangeStart } : undefined,
-      hasCredentials: hook !== undefined || sendsCookies(url, "same-origin"),
+      hasCredentials: hasCredentials(this.player, url),
       dateMs: part ? undefined : (frag.programDateTime ?? undefined),
       discontinuity: frag.cc,
       isTimeReported: true,
       deadline: () => timeUntil((part ?? frag).start, hls.media),
       send: async (init: RequestInit) => request((await resolve?.(url)) ?? url, init),
     };
-    return supply.deliver(track, asked, reply);
   }
 
   /** Passes a fragment from the tree to hls.js, which derives the bandwidth from `took`, in ms. */
@@ -107,11 +136,11 @@ class FragmentLoader extends PlainLoader {
   }
 
   /** Returns callbacks that show the CDN's response to the supply, before hls.js sends it to its worker. */
-  private observed({ frag, url }: FragmentLoaderContext, callbacks: Callbacks): Callbacks {
-    const { onProgress } = callbacks;
+  private observed(asked: FragmentLoaderContext, callbacks: Callbacks): Callbacks {
+    const [{ frag, url }, { onProgress }] = [asked, callbacks];
     const chunks: Uint8Array[] = [];
     const copying: Callbacks["onProgress"] = (stats, context, data, details) => {
-      if (this.pending && data instanceof ArrayBuffer) chunks.push(new Uint8Array(data.slice(0)));
+      if (data instanceof ArrayBuffer) chunks.push(new Uint8Array(data.slice(0)));
       onProgress?.(stats, context, data, details);
     };
     const onSuccess: Callbacks["onSuccess"] = (response, stats, ...rest) => {
@@ -123,21 +152,30 @@ class FragmentLoader extends PlainLoader {
         this.pending.fetched(body, end - first, isRedirected);
       else if (supply) supply.downloaded(stats.loaded, end - start, end - first, isVariant);
       else this.player.count(stats.loaded);
+      if (!this.pending && frag.sn !== "initSegment" && body instanceof ArrayBuffer) {
+        const rendition = renditionOf(this.player.hls, frag);
+        supply?.fetchedEarly(rendition, this.requestOf(asked), body, isRedirected);
+      }
       callbacks.onSuccess(response, stats, ...rest);
     };
     return { ...callbacks, onSuccess, ...(onProgress && { onProgress: copying }) };
   }
 
   override abort(): void {
+    clearInterval(this.watching);
     this.pending?.cancel();
     super.abort();
   }
 
   override destroy(): void {
+    clearInterval(this.watching);
     this.pending?.cancel();
     super.destroy();
   }
 }
+
+const hasCredentials = ({ hls: { config }, resolve }: Player, url: string): boolean =>
+  Boolean(config.xhrSetup ?? config.fetchSetup ?? resolve) || sendsCookies(url, "same-origin");
 
 /** Returns how long it takes until the player reaches a position, in ms. */
 function timeUntil(position: number, media: HTMLMediaElement | null): number {
@@ -149,19 +187,23 @@ function timeUntil(position: number, media: HTMLMediaElement | null): number {
 export function loaders(player: Player, plain: Plain): Pick<HlsConfig, "pLoader" | "fLoader"> {
   const own = (name: keyof Plain, config: HlsConfig): Loader<LoaderContext> =>
     new (plain[name] ?? plain.loader)(config);
-  const { resolve } = player;
+  const { hls, resolve } = player;
   const fLoader = class extends FragmentLoader {
     constructor(config: HlsConfig) {
       super(own("fLoader", config), player);
     }
   };
-  const pLoader = class extends PlainLoader {
+  const objects: Cutting["objects"] = (url) => {
+    const reception = player.supply()?.reception;
+    const track = reception?.tracks.all.find(({ uri }) => uri === url);
+    const mayCut = hls.config.lowLatencyMode && !hasCredentials(player, url);
+    return mayCut && track && reception?.flows(track) ? reception.tracks.objects(track) : [];
+  };
+  const cutting = { objects, cut: new Set<string>() };
+  const pLoader = class extends CutLoader {
     constructor(config: HlsConfig) {
-      super(own("pLoader", config), resolve ?? String);
+      super(new PlainLoader(own("pLoader", config), resolve ?? String), cutting);
     }
   };
-  return { fLoader, pLoader: resolve ? pLoader : plain.pLoader } as Pick<
-    Plain,
-    "pLoader" | "fLoader"
-  >;
+  return { fLoader, pLoader } as Pick<Plain, "pLoader" | "fLoader">;
 }

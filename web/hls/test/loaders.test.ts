@@ -29,15 +29,21 @@ async function load(url: string, { resolve, config = {}, ...plain }: any = {}) {
     onError: ({ text }: any) => ends.push(text),
     onAbort: () => ends.push("abort"),
   };
-  loader.load({ url, frag: { type: "main", level: 0, sn: 5, start: 14 } }, {}, callbacks);
+  loader.load(
+    { url, frag: { type: "main", level: 0, sn: 5, start: 14, duration: 2 } },
+    {},
+    callbacks,
+  );
   await pass(0);
-  return { ...it, loader, ends, pLoader };
+  return { ...it, loader, ends, pLoader, hls };
 }
 
 test("unknown fragments and all playlists go to the page's own loaders", async () => {
   class Own extends Plain {}
   const { ends, pLoader } = await load(`${CDN}/ad.ts`, { fLoader: Own, pLoader: Own });
-  expect([ends, pLoader]).toEqual([[`Own ${CDN}/ad.ts`], Own]);
+  const onSuccess = ({ data }: any) => ends.push(data);
+  new pLoader({}).load({ url: `${CDN}/v0.m3u8?_HLS_msn=9` }, {}, { onSuccess });
+  expect(ends).toEqual([`Own ${CDN}/ad.ts`, `Own ${CDN}/v0.m3u8?_HLS_msn=9`]);
 });
 
 test("hls.js sees the progress, and the time that the CDN would have taken", async () => {
@@ -85,3 +91,24 @@ test.each([
 ])("`resolve` chooses the URL, or fails the request (%#)", async (resolve, expected) => {
   expect((await load(urlOf(35), { resolve })).ends).toEqual([expected]);
 });
+
+test.each([
+  [true, ["abort"]],
+  [false, []],
+])(
+  "a fragment that the CDN is slow with too is abandoned, with ABR: %s",
+  async (auto, expected) => {
+    class Slow extends Plain {
+      override load(_: unknown, __: unknown, callbacks: any) {
+        this.abort = callbacks.onAbort;
+      }
+    }
+    const { hls, ends } = await load(urlOf(35), { fLoader: Slow });
+    const levels = [{ bitrate: 500_000 }, { bitrate: 250_000 }];
+    Object.assign(hls, { levels, minAutoLevel: 1, autoLevelEnabled: auto });
+    await pass(2_000);
+    expect(ends).toEqual([]);
+    await pass(2_000);
+    expect(ends).toEqual(expected);
+  },
+);

@@ -244,3 +244,12 @@ test("a destroyed player never joins the tree, and says so when it is used again
   expect(warn).toHaveBeenCalledExactlyOnceWith(expect.stringContaining("Create a new one"));
   hls.destroy();
 });
+
+test("a progressive player still sends its requests through `fetchSetup`", () => {
+  const [player, fetchSetup] = [new EspalierPlayer(OPTIONS), vi.fn(() => new Promise(vi.fn()))];
+  const hls = new Hls(player.config({ progressive: true, fetchSetup: fetchSetup as any }));
+  hls.loadSource(SOURCE);
+  expect(fetchSetup).toHaveBeenCalledOnce();
+  hls.destroy();
+  player.destroy();
+});

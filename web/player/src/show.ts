@@ -120,9 +120,8 @@ export class Show {
     this.playback = undefined;
     await old?.stop();
     const library = this.offer(librariesFor(isDash));
-    // The script also finds the renditions of a session by their segment URLs.
     this.playback =
-      library === "hlsjs" && channel && stream.viewer_address_parts.length === 0
+      library === "hlsjs" && channel
         ? withAdapter(video, stream.source, { ...this.options, channel })
         : withScript(library, video, { ...stream, isDash }, { ...this.options, channel });
   }

@@ -160,7 +160,7 @@ export type Publication =
       readonly at: number;
       readonly from: Provenance;
     }
-  /** Not published: an object whose bytes at the CDN differ from the signed ones is `lost`. */
+  /** The CDN's bytes, if they differ from the signed ones. Follows `lost`, except after `followPlayer`. */
   | {
       readonly type: "unverified";
       readonly object: ObjectKey;

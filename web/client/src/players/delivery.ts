@@ -47,6 +47,10 @@ export interface Source {
   readonly objects: () => readonly Descriptor[];
   /** Whether the tree delivers the track. Otherwise only what is in memory can be served. */
   readonly flows: () => boolean;
+  /** Whether the request is for a segment with which the signer may begin to read the track. */
+  readonly mayBeFirst: () => boolean;
+  /** When the last chunk of any object arrived. */
+  readonly chunkAt: () => number;
 }
 
 /** `late` and `cdn` both leave the rest to the CDN. After `late`, the connection is in doubt. */
@@ -63,6 +67,7 @@ export class Delivery {
   /** Since when the player waits for that piece, and until when it is busy with what was sent. */
   #since: number;
   #pacedUntil = 0;
+  #longestSilence = 0;
 
   constructor(
     private readonly source: Source,
@@ -71,13 +76,21 @@ export class Delivery {
     now: number,
   ) {
     this.#since = now;
-    this.match = source.matcher.match(request, source.objects());
+    this.match = this.#match();
+  }
+
+  #match(): Match {
+    const { matcher, objects, mayBeFirst } = this.source;
+    const object = objects().at(-1);
+    // The root fetches that segment for its children, so the CDN would send it twice to each viewer.
+    if (object?.isUnread && mayBeFirst()) return { verdict: "wait", object };
+    return matcher.match(this.request, objects());
   }
 
   /** Sends what has arrived. Called after each publication and regularly, until it has an outcome. */
   step(now: number): Outcome | undefined {
     const { request, source } = this;
-    if (this.match.verdict === "wait") this.match = source.matcher.match(request, source.objects());
+    if (this.match.verdict === "wait") this.match = this.#match();
     const { verdict, object } = this.match;
     const isNew = object && this.sent === 0 && this.#piece.loaded < 0;
     if (isNew && source.rate.needsProbe(source.rung, object.durationMs, now)) return "cdn";
@@ -108,6 +121,9 @@ export class Delivery {
     if (piece.isUnread || (!isHeld && (!flows() || viewer.isUnreadable(piece.key)))) return false;
     if (!isNew) return now - state.movedAt < WATCHDOG_MS[isPart(piece) ? "part" : "segment"];
     state.wantedAt = now;
+    // The silence may have begun before the player asked.
+    const isBegun = loaded > 0 && !isHeld && this.#isWatched(piece);
+    if (isBegun) state.movedAt = this.source.chunkAt();
     if (this.match.verdict === "sample") this.samples = new Samples(piece, this.request);
     // The engine allows for the time that the CDN needs.
     const patience = this.#timeLeft(piece, now) + rate.timeFor(piece) + RESERVE_MS;
@@ -116,13 +132,12 @@ export class Delivery {
   }
 
   #send(piece: Descriptor, total: number | undefined, now: number): Outcome | undefined {
-    const { viewer, matcher, rate, rung } = this.source;
+    const { viewer, matcher, rate } = this.source;
     const [state, { samples }] = [this.#piece, this];
     const isHeld = state.loaded === piece.length;
     if (isHeld && samples?.haveArrived === false)
       return this.#timeLeft(piece, now) > 0 ? undefined : "cdn";
-    // A player that could switch down watches the progress.
-    const isWatched = rung.lower !== undefined && !isPart(piece);
+    const isWatched = this.#isWatched(piece);
     const body = (isHeld || (isWatched && !samples)) && viewer.readFrom(piece.key, state.sent);
     if (body && samples) {
       const isEqual = samples.confirm(body);
@@ -137,10 +152,16 @@ export class Delivery {
       this.reply({ type: "bytes", body, total, ms: this.#pace(piece, body.byteLength, now) });
     }
     const [isSent, waited] = [state.sent === piece.length, now - state.wantedAt];
-    const isSilent = now - state.movedAt > SILENCE_MS + rate.usualWaitMs;
+    const silence = (this.#longestSilence = Math.max(this.#longestSilence, now - state.movedAt));
+    const isSilent = silence > SILENCE_MS + rate.usualWaitMs;
     if (!isSent && !(isWatched && (isSilent || waited > this.#limit(piece, "late")))) return;
-    if (isWatched) rate.waited(isSent ? waited : waited * 2);
+    if (isWatched) rate.waited(isSent ? silence : silence * 2);
     return isSent ? "end" : "late";
+  }
+
+  /** A player that could switch down watches the progress. */
+  #isWatched(piece: Descriptor): boolean {
+    return this.source.rung.lower !== undefined && !isPart(piece);
   }
 
   /** Returns how long the latest bytes should take, so that the piece takes as long as from the CDN. */

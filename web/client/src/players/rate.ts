@@ -33,7 +33,7 @@ export interface Rung {
 export class Rate {
   /** The estimate in bit/s, or 0 if there is none. */
   bps = 0;
-  /** The longest that the player has lately waited for a signed segment. */
+  /** The longest that the player has lately waited for the next chunk of a signed segment. */
   usualWaitMs = 2_000;
   #lastBps = 0;
   #roseAt = -Infinity;

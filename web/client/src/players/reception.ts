@@ -12,6 +12,8 @@ import type { Use } from "./use.js";
 
 /** A player that requests segments further behind live, in ms, is not served from memory. */
 const REACH_MS = 45_000;
+/** An assignment that lacks a wanted rendition for this long, in ms, is not merely outdated. */
+const ASSIGNED_MS = 3_000;
 
 /** Finds a request's track, for a front end that knows the player's playlists. */
 export type Rendition = (master: MasterHeader) => MasterTrack | undefined;
@@ -21,6 +23,9 @@ export class Reception {
   /** The tracks whose statements are missing. */
   readonly bypassed = new Set<string>();
   #received: string[] = [];
+  #changedAt = 0;
+  /** The rendition that the CDN's budget denies the viewer. It stays wanted, so that it can come back. */
+  #withheld: MasterTrack | undefined;
   #isBehind = false;
   #isNarrow = false;
   #doubt: ReturnType<typeof setTimeout> | undefined;
@@ -48,15 +53,34 @@ export class Reception {
     return this.newest.length > 0 && this.newest.every(({ isUnread }) => isUnread);
   }
 
+  get hasNeighbour(): boolean {
+    const { children = [], sources = [] } = this.viewer.statistics() ?? {};
+    return children.length > 0 || sources.some(({ source }) => typeof source === "object");
+  }
+
   flows({ name }: MasterTrack): boolean {
     return !!this.viewer.counters && this.#received.includes(name) && !this.bypassed.has(name);
+  }
+
+  /** Returns whether the node has assigned only the lowest rendition. The caller must make the player follow. */
+  isLowered(): boolean {
+    const sources = this.viewer.statistics()?.sources ?? [];
+    const assigned = this.tracks.all.filter(
+      ({ kind, name }) =>
+        kind === "variant" && sources.some(({ track }) => track.replace("-parts", "") === name),
+    );
+    const isLowest = (track: MasterTrack): boolean => !this.tracks.rung(track).lower;
+    if (assigned.length === 0 || !assigned.every(isLowest)) this.#withheld = undefined;
+    else if (performance.now() > this.#changedAt + ASSIGNED_MS)
+      this.#withheld ??= this.demand.tracks.find((track) => !isLowest(track));
+    return this.#withheld !== undefined;
   }
 
   /** Follows the track of a request, and returns it if it is known by now. */
   follow(use: Use, url: string, rendition?: Rendition): MasterTrack | undefined {
     const [{ tracks, demand }, now] = [this, performance.now()];
     const choose = (track: MasterTrack | undefined): MasterTrack | undefined => {
-      if (track && demand.requested(track, use.segmentMs, now)) this.rate.fell();
+      if (track && demand.requested(track, use.segmentMs, now) && !this.#withheld) this.rate.fell();
       this.#update();
       return track;
     };
@@ -109,9 +133,10 @@ export class Reception {
     const hasRoom = (track: MasterTrack): boolean => this.rate.hasRoom(this.tracks.rung(track));
     // Downloads of parts take as long as the encoder does, so they do not show the bandwidth.
     this.#isNarrow ||= !wanted.every(hasRoom) && !this.tracks.hasParts;
+    if (this.#withheld && !wanted.includes(this.#withheld)) wanted.push(this.#withheld);
     const names = this.pause || wanted.length === 0 ? [NO_TRACK] : wanted.map(({ name }) => name);
     if (names.sort().join() === this.#received.join()) return;
-    this.#received = names;
+    [this.#received, this.#changedAt] = [names, performance.now()];
     // Several requests in a row cause one message to the node.
     queueMicrotask(() => {
       if (this.#received === names) this.viewer.wantTracks(names);

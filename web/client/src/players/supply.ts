@@ -9,7 +9,7 @@ import { isInParts } from "../media/object.js";
 import type { MasterTrack } from "../media/statement.js";
 import type { EspalierOptions } from "../options.js";
 import { Delivery, type Outcome, type PlayerRequest } from "./delivery.js";
-import { Matcher } from "./matcher.js";
+import { Matcher, type Requested } from "./matcher.js";
 import { equalTo } from "./objects.js";
 import { Rate } from "./rate.js";
 import { Reception, type Rendition } from "./reception.js";
@@ -22,6 +22,8 @@ import { Use } from "./use.js";
 const GLANCE_MS = 100;
 /** How many requests from before the viewer joined show what the player plays. */
 const RECENT = 16;
+
+type OfKind = Pick<MasterTrack, "kind">;
 
 /** A request that was passed to {@link Supply.deliver}. */
 export interface Pending {
@@ -46,6 +48,7 @@ export class Supply {
   readonly #steps = new Set<() => void>();
   /** Each track's last request that went to the CDN, until the engine has been told its object. */
   readonly #atCdn = new Map<string, PlayerRequest>();
+  #chunkAt = 0;
   #recent: [url: string, rendition: Rendition | undefined][] = [];
 
   constructor(
@@ -116,7 +119,10 @@ export class Supply {
 
   #take(publication: Publication): void {
     const { type } = publication;
-    if (type === "chunk") return;
+    if (type === "chunk") {
+      this.#chunkAt = performance.now();
+      return;
+    }
     if (type === "bypass") {
       this.reception.bypassed[publication.active ? "add" : "delete"](
         publication.track.replace("-parts", ""),
@@ -147,7 +153,7 @@ export class Supply {
     for (const step of this.#steps) step();
   };
 
-  #matcher({ kind }: MasterTrack): Matcher {
+  #matcher({ kind }: OfKind): Matcher {
     const matcher = this.#matchers.get(kind) ?? new Matcher(this.#urls);
     this.#matchers.set(kind, matcher);
     return matcher;
@@ -172,6 +178,9 @@ export class Supply {
     const source = {
       ...{ viewer, matcher: this.#matcher(track), rate: this.#rate, rung: tracks.rung(track) },
       objects: () => tracks.objects(track),
+      mayBeFirst: () =>
+        !tracks.hasParts && this.reception.hasNeighbour && tracks.behindMs(track, request) < 0,
+      chunkAt: () => this.#chunkAt,
       flows: () => this.reception.flows(track),
     };
     const delivery = new Delivery(source, request, reply, performance.now());
@@ -209,13 +218,22 @@ export class Supply {
     const fetched: Pending["fetched"] = (body, ms, isRedirected) => {
       this.downloaded(body.byteLength, performance.now() - endedAt, ms, track.kind === "variant");
       const isSettled = delivery.match.verdict === "serve" || delivery.sent > 0;
-      if (isSettled || this.reception.isUnread) return;
-      void equalTo(body).then((equals) => {
-        source.matcher.observe({ request, isRedirected, equals });
-        this.#look();
-      });
+      if (!isSettled && !this.reception.isUnread) this.#observe(track, request, body, isRedirected);
     };
     return { cancel, fetched };
+  }
+
+  /** Keeps the player's first responses as evidence, so that it has less to prove after joining. */
+  fetchedEarly(of: OfKind, request: Requested, body: ArrayBuffer, isRedirected: boolean): void {
+    if (this.#recent.length < RECENT) this.#observe(of, request, body, isRedirected);
+  }
+
+  #observe(of: OfKind, request: Requested, body: ArrayBuffer, isRedirected: boolean): void {
+    const matcher = this.#matcher(of);
+    void equalTo(body).then((equals) => {
+      matcher.observe({ request, isRedirected, equals });
+      this.#look();
+    });
   }
 
   #locate(track: MasterTrack, request: PlayerRequest, { match }: Delivery): void {

@@ -7,7 +7,7 @@ import type { FetchUpdate } from "../engine/types.js";
 import { elsewhere } from "../media/backups.js";
 import { PARTS_INDEX } from "../media/limits.js";
 import { isInParts, type ByteRange, type ObjectKey } from "../media/object.js";
-import type { MasterTrack } from "../media/statement.js";
+import type { Descriptor, MasterTrack } from "../media/statement.js";
 import { RetryLimiter, serverOf, type Outcome } from "./retry-limiter.js";
 
 /** Shorter bodies, in bytes, are not used to measure the rate, because latency dominates them. */
@@ -37,6 +37,14 @@ export class Fetcher {
     void this.#run(id, uri, range, object, abort.signal);
   }
 
+  /** Fetches an object without the engine. */
+  async whole({ key, uri, byteRange: range }: Descriptor): Promise<Uint8Array> {
+    const answer = await this.request(await this.resolve(uri, key), { headers: headersFor(range) });
+    if (!answer.ok) throw new Error(`status ${answer.status}`);
+    const skipped = answer.status === 206 ? 0 : range?.offset;
+    return new Uint8Array(await answer.arrayBuffer(), skipped, range?.length);
+  }
+
   cancel(id: number): void {
     this.running.get(id)?.abort();
     this.running.delete(id);
@@ -62,8 +70,7 @@ export class Fetcher {
       const permit = await this.retryLimiter.permit(first, signal, isInParts(object.track));
       tell({ type: "sent" });
       const asked = performance.now();
-      const last = range && range.offset + range.length - 1;
-      const headers: HeadersInit = range ? { Range: `bytes=${range.offset}-${last ?? ""}` } : {};
+      const headers = headersFor(range);
       const { status, body } = await this.#ask(first, others, permit, { headers, signal });
       tell({ type: "started", partial: status === 206 });
       const reader = body.getReader();
@@ -122,3 +129,6 @@ export class Fetcher {
     throw failure;
   }
 }
+
+const headersFor = (range: ByteRange | undefined): HeadersInit =>
+  range ? { Range: `bytes=${range.offset}-${range.offset + range.length - 1}` } : {};
