@@ -216,13 +216,13 @@ test("a rendition that the budget withholds stays wanted until it is assigned ag
 });
 
 test("a silence counts from the last chunk, even if that came before the request", async () => {
-  const { ask, sign, hold, measure, cdn } = tree(LADDER);
+  const { ask, sign, hold, measure } = tree(LADDER);
   measure(FAST);
   hold(sign(36, 1), LENGTH / 2);
   await pass(2_500);
-  ask(urlOf(36, 1));
+  const { replies } = ask(urlOf(36, 1));
   await pass(0);
-  expect(cdn).toHaveBeenCalledOnce();
+  expect(replies).toEqual([{ type: "cdn" }]);
 });
 
 test.each([

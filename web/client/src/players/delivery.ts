@@ -138,7 +138,11 @@ export class Delivery {
     if (isHeld && samples?.haveArrived === false)
       return this.#timeLeft(piece, now) > 0 ? undefined : "cdn";
     const isWatched = this.#isWatched(piece);
-    const body = (isHeld || (isWatched && !samples)) && viewer.readFrom(piece.key, state.sent);
+    const silence = (this.#longestSilence = Math.max(this.#longestSilence, now - state.movedAt));
+    const isSilent = silence > SILENCE_MS + rate.usualWaitMs;
+    // A fast beginning from memory would hide a collapsed connection from the player.
+    const sendsEarly = isWatched && !samples && !isSilent;
+    const body = (isHeld || sendsEarly) && viewer.readFrom(piece.key, state.sent);
     if (body && samples) {
       const isEqual = samples.confirm(body);
       if (samples.lacksRanges) matcher.lacksRanges = true;
@@ -152,8 +156,6 @@ export class Delivery {
       this.reply({ type: "bytes", body, total, ms: this.#pace(piece, body.byteLength, now) });
     }
     const [isSent, waited] = [state.sent === piece.length, now - state.wantedAt];
-    const silence = (this.#longestSilence = Math.max(this.#longestSilence, now - state.movedAt));
-    const isSilent = silence > SILENCE_MS + rate.usualWaitMs;
     if (!isSent && !(isWatched && (isSilent || waited > this.#limit(piece, "late")))) return;
     if (isWatched) rate.waited(isSent ? silence : silence * 2);
     return isSent ? "end" : "late";
