@@ -40,11 +40,15 @@ test.each([
 });
 
 test("probes go on only while a better rendition is out of reach", () => {
-  const rate = measured(1.5e6);
+  const rate = measured(...Array(5).fill(1.5e6));
   expect([7_000, 8_000].map((now) => rate.needsProbe(MIDDLE, 500, now))).toEqual([false, true]);
   expect(rate.needsProbe(BEST, 500, 60_000)).toBe(false);
   rate.downloaded(500_000, 400, 60_000);
   expect(rate.needsProbe(MIDDLE, 500, 99_000)).toBe(false);
   // A player that has not switched up by then has a limit of its own.
   expect([70_000, 91_000].map((now) => rate.isClimbing(MIDDLE, now))).toEqual([true, false]);
+});
+
+test.each([3.5e5, 1.7e6])("one download at %i bit/s does not hold a player down", (bps) => {
+  expect(measured(8e5, bps).needsProbe(LOWEST, 2_000, 2_100)).toBe(true);
 });

@@ -11,16 +11,17 @@
 
 /**
  * The bandwidth that does not limit the player, as a multiple of the next `better` bitrate or of the
- * `best`. Below `starved` times the lowest, it can only gain from sharing, as in a crowded office.
+ * `best`. Below `starved` times the lowest, it can only gain from sharing, as in a crowded office. A player
+ * that has `ample` times the next better bitrate, and does not switch up, has a limit of its own.
  */
-const HEADROOM = { better: 2, best: 1.5, starved: 1.2 };
+const HEADROOM = { better: 2, best: 1.5, starved: 1.2, ample: 4 };
 /** A download that is so much faster than the last one shows that the connection has changed. */
 const JUMP = 2;
 /** How long a player's own estimate needs to follow that. */
 const SETTLING_MS = 30_000;
 /** Data that arrives while the page is busy seems faster than it was. */
 const LEAST_MS = 20;
-/** A viewer that shares on a limited connection takes one in so many objects from the CDN. */
+/** A viewer that shares on a limited connection takes one in so many objects from the CDN, at least. */
 const PROBE_EVERY = 15;
 
 /** The bitrates of a rendition and of its neighbours, in bit/s. */
@@ -36,6 +37,8 @@ export class Rate {
   /** The longest that the player has lately waited for the next chunk of a signed segment. */
   usualWaitMs = 2_000;
   #lastBps = 0;
+  /** How many downloads in a row were about as fast as the one before. */
+  #confirmed = 0;
   #roseAt = -Infinity;
   #measuredAt = 0;
 
@@ -44,6 +47,7 @@ export class Rate {
     const [bps, last] = [(bytes * 8_000) / Math.max(ms, LEAST_MS), this.#lastBps];
     const hasJumped = bps > last * JUMP;
     if (hasJumped) this.#roseAt = now;
+    this.#confirmed = !waited && (hasJumped || bps < last / JUMP) ? 0 : this.#confirmed + 1;
     if (waited) this.bps = Math.max(bps, this.bps);
     else this.bps = hasJumped ? bps : 2 / (1 / bps + 1 / last);
     [this.#lastBps, this.#measuredAt] = [bps, now];
@@ -72,7 +76,9 @@ export class Rate {
 
   /** Whether to leave an object to the CDN, to see whether a better rendition has come within reach. */
   needsProbe({ better = 0 }: Rung, durationMs: number, now: number): boolean {
-    return this.bps < better * HEADROOM.better && now > this.#measuredAt + durationMs * PROBE_EVERY;
+    // A new estimate may come from one lost packet or one burst.
+    const every = Math.min(2 ** this.#confirmed, PROBE_EVERY);
+    return this.bps < better * HEADROOM.ample && now > this.#measuredAt + durationMs * every;
   }
 
   /** Returns how long the CDN would need for an object. */
