@@ -161,12 +161,14 @@ fn decimal<T: std::str::FromStr>(text: &str) -> Option<T> {
 }
 
 impl Ord for ObjectKey {
+    #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         self.rank().cmp(&other.rank())
     }
 }
 
 impl PartialOrd for ObjectKey {
+    #[inline]
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }

@@ -19,6 +19,33 @@ pub struct Assignment {
     /// Whether no other peer of the cell has this one's public address or site. No neighbour then
     /// shares its line, however short their round trip is.
     pub is_alone_in_lan: bool,
+    /// Unlike the other fields, this one can change within a generation.
+    pub mesh: Mesh,
+}
+
+/// Where a peer gets the chunks that its parents do not deliver in time.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Mesh {
+    /// Further neighbours to which this peer opens links.
+    pub suppliers: Vec<PeerId>,
+    /// The peers that have this one as a supplier.
+    pub takers: Vec<PeerId>,
+    /// Whether the peer also answers the requests of its parents, standbys and suppliers.
+    pub serves_all: bool,
+    /// Whether the peer may use the CDN.
+    pub cdn: CdnAccess,
+}
+
+/// What admission control allows a peer.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum CdnAccess {
+    /// The peer uses the CDN for whatever would be late.
+    #[default]
+    Open,
+    /// The origin is full, and this peer downloads early what its neighbours lack.
+    Seed,
+    /// The origin or the office's connection is full. The CDN is only this peer's last resort.
+    Closed,
 }
 
 impl Assignment {
@@ -27,7 +54,8 @@ impl Assignment {
         let tracks = self.tracks.iter();
         let sources = tracks.flat_map(|track| [track.source, track.standby]);
         let children = self.children.iter().map(|child| child.peer);
-        sources.flatten().filter_map(Source::peer).chain(children)
+        let mesh = self.mesh.suppliers.iter().chain(&self.mesh.takers).copied();
+        sources.flatten().filter_map(Source::peer).chain(children).chain(mesh)
     }
 }
 

@@ -14,7 +14,7 @@ mod profile;
 mod reports;
 mod session;
 
-pub use assignment::{Assignment, CdnLease, ChildAssignment, TrackAssignment};
+pub use assignment::{Assignment, CdnAccess, CdnLease, ChildAssignment, Mesh, TrackAssignment};
 pub use ids::{
     CellId, ChannelId, Generation, IdError, NodeId, PeerId, ShardId, Source, TrackIndex, TrackName,
 };

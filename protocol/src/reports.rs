@@ -104,6 +104,10 @@ pub struct PeerReport {
     pub cdn_ignores_ranges: bool,
     /// Whether the viewer leaves because the CDN gives it bytes of its own.
     pub marked_per_viewer: bool,
+    /// Whether the peer follows the mesh in its assignments.
+    pub pulls: bool,
+    /// The rate of its current downloads from the CDN, in bit/s of payload; 0 if there are none.
+    pub cdn_bps: u64,
 }
 
 /// The program that a peer runs. The planner does not use it.

@@ -187,6 +187,7 @@ impl CellEngine {
             self.raise(Alarm::GuestLimit(limit));
         }
         self.close_entry();
+        self.send_mesh_changes();
     }
 
     fn raise(&mut self, alarm: Alarm) {
@@ -221,6 +222,11 @@ impl CellEngine {
     /// Returns the generation of the newest committed entry.
     pub fn generation(&self) -> Generation {
         self.generation
+    }
+
+    /// Whether newcomers have to get their first segments from other viewers.
+    pub fn is_origin_full(&self) -> bool {
+        self.forest.is_origin_full()
     }
 
     /// Returns the number of stripes that each track is divided into.

@@ -58,6 +58,9 @@ pub struct Policy {
     /// gets it with the configured policy.
     #[serde(skip, default = "default_latency_target")]
     pub(crate) latency_target_ms: u32,
+    /// What the origin can send to this cell's viewers. Log entries do not contain it either.
+    #[serde(skip)]
+    pub origin_capacity_bps: Option<u64>,
 }
 
 /// Who chooses the number of stripes. This is no part of a plan, so policies that differ only here
@@ -126,6 +129,7 @@ impl Policy {
             cdn_budget_by_region,
             sites: SiteTable::new(&draft.sites),
             latency_target_ms: draft.latency_target_ms(),
+            origin_capacity_bps: None,
         }
     }
 

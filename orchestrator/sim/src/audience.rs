@@ -190,7 +190,7 @@ impl Audience {
         };
         match payload {
             Payload::Down(Down::Welcome(cell)) => (peer.welcomed, peer.cell) = (true, Some(cell)),
-            Payload::Down(Down::Assign(assignment)) => self.assign(id, assignment, context),
+            Payload::Down(Down::Assign(assignment)) => self.assign(id, *assignment, context),
             Payload::Down(Down::Signal(from, signal)) => match signal {
                 PeerSignal::Offer => {
                     let answer = Up::Signal(from, PeerSignal::Answer);

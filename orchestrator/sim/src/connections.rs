@@ -81,7 +81,7 @@ pub(crate) enum PeerSignal {
 pub(crate) enum Down {
     /// The peer is in the cell with this number.
     Welcome(u32),
-    Assign(Assignment),
+    Assign(Box<Assignment>),
     Signal(PeerId, PeerSignal),
     /// Another peer has this id. The peer must return with a new one.
     Taken,

@@ -208,7 +208,10 @@ impl EngineTask {
             SessionEvent::Welcomed(welcome) => self.welcomed(&welcome),
             SessionEvent::Assigned(assignment) => self.assigned(&assignment),
             SessionEvent::Signal(signal) => self.outputs.links.signal(*signal),
-            SessionEvent::Detached => _ = self.outputs.milestones.attached.send_replace(false),
+            SessionEvent::Detached => {
+                self.outputs.milestones.attached.send_replace(false);
+                self.handle(Event::SessionLost);
+            }
         }
     }
 
@@ -308,7 +311,8 @@ impl EngineTask {
     }
 
     fn refresh_report(&self) {
-        let Snapshot { counters, playout, upload_bps, cdn_ignores_ranges, .. } = self.snapshot();
+        let Snapshot { counters, playout, upload_bps, cdn_ignores_ranges, cdn_bps, .. } =
+            self.snapshot();
         let (backlogged_ms, backlogged_bytes) = self.outputs.links.backlog.totals();
         let whole_ms = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
         let proxy = self.outputs.proxy.state();
@@ -330,6 +334,8 @@ impl EngineTask {
             client: ClientKind::Native,
             upload_bps,
             cdn_ignores_ranges,
+            pulls: true,
+            cdn_bps,
             marked_per_viewer: proxy.is_marked(),
         };
         let report = convert::report_out(&report);

@@ -11,7 +11,7 @@ use axum::response::IntoResponse as _;
 use axum::routing::get;
 use espalier_media::ObjectKind;
 use espalier_peer_core::{
-    Counters, LinkSnapshot, PeerId, PeerRole, Snapshot, Source, SourceState, TrackSnapshot,
+    Counters, LinkSnapshot, PeerId, PeerRole, Reason, Snapshot, Source, SourceState, TrackSnapshot,
 };
 use serde_json::{Value, json};
 use tokio::sync::watch;
@@ -88,6 +88,9 @@ fn document(tree: &Tree, snapshot: &Snapshot) -> Value {
         "counters": counters(&snapshot.counters).into_iter()
             .map(|(name, _, value)| (name.to_owned(), value.into()))
             .collect::<serde_json::Map<_, _>>(),
+        "scheduled_cdn_bytes": Reason::NAMES.into_iter()
+            .zip(snapshot.counters.cdn_bytes_by_reason)
+            .collect::<Value>(),
         "playout": {
             "buffer_ms": whole_ms(snapshot.playout.buffer),
             "behind_live_ms": whole_ms(snapshot.playout.latency),
@@ -225,6 +228,11 @@ fn exposition(tree: &Tree, snapshot: &Snapshot) -> String {
     line("children", "gauge", children);
     let attached = *tree.identity.milestones.attached.borrow();
     line("session_attached", "gauge", f64::from(u8::from(attached)));
+    let name = "espalier_peer_scheduled_cdn_bytes_total";
+    let _infallible = writeln!(text, "# TYPE {name} counter");
+    for (reason, bytes) in Reason::NAMES.iter().zip(snapshot.counters.cdn_bytes_by_reason) {
+        let _infallible = writeln!(text, "{name}{{reason=\"{reason}\"}} {bytes}");
+    }
     for link in &snapshot.links {
         if let Some(rtt) = link.rtt {
             let _infallible = writeln!(

@@ -14,11 +14,13 @@ use espalier_media::{ByteRange, ChunkIndex, ObjectKey, ObjectKind};
 use espalier_protocol::CdnLease;
 
 use crate::pacer::TokenBucket;
+use crate::scheduler::Reason;
 
 /// An active request.
 #[derive(Debug)]
 pub(crate) struct Fetch {
     pub(crate) object: ObjectKey,
+    pub(crate) reason: Reason,
     pub(crate) body: Body,
     /// Whether the request asked for a range of the resource.
     pub(crate) ranged: bool,

@@ -164,7 +164,7 @@ pub enum Publication {
 pub struct Provenance {
     /// Bytes from the assigned parent.
     pub parent_bytes: u64,
-    /// Bytes from the standby, or from the parent of another stripe.
+    /// Bytes from other neighbours.
     pub standby_bytes: u64,
     /// Bytes from the CDN.
     pub cdn_bytes: u64,

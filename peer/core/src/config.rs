@@ -2,6 +2,8 @@
 
 use core::time::Duration;
 
+use bytes::Bytes;
+use espalier_media::{ChunkError, ChunkIndex, Descriptor};
 use espalier_protocol::{CdnLease, PeerId, PeerRole};
 
 /// An engine's settings.
@@ -28,6 +30,9 @@ pub struct EngineConfig {
     pub upload_is_limited: bool,
     /// The CDN budget that applies without a lease from the orchestrator.
     pub default_lease: CdnLease,
+    /// Verifies a received chunk, and returns the bytes to keep. A simulator that knows the stream
+    /// compares instead of hashing, and lets all its peers share one copy.
+    pub verify: fn(&Descriptor, ChunkIndex, Bytes) -> Result<Bytes, ChunkError>,
 }
 
 impl EngineConfig {
@@ -48,6 +53,7 @@ impl EngineConfig {
                 burst_bytes: 8 << 20,
                 lifetime: Duration::MAX,
             },
+            verify: |object, index, bytes| object.verify_chunk(index, &bytes).map(|()| bytes),
         }
     }
 }

@@ -9,8 +9,9 @@
 //! This module does not pace the data and does not limit how much is in flight.
 
 use core::time::Duration;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
+use espalier_media::limits::MAX_CHUNKS;
 use espalier_media::{ChunkIndex, ObjectKey, ObjectKind, SignedStatement, TrackIndex};
 
 use crate::frame::{ChunkRun, Cursor, Subscribe};
@@ -19,7 +20,7 @@ use crate::statement_cursor::StatementCursor;
 
 /// The maximum number of subscriptions of one child.
 const MAX_SUBSCRIPTIONS: usize = 64;
-/// The maximum number of explicitly requested runs of chunks that may wait for one child.
+/// The maximum number of objects that one neighbour may request, or seek, at a time.
 const MAX_REQUESTS: usize = 128;
 /// The maximum number of separate cancelled runs that are stored for a subscription. The oldest are
 /// dropped first.
@@ -49,21 +50,16 @@ enum Cause {
     Subscription(TrackIndex, u8),
 }
 
-#[derive(Debug, Clone, Copy)]
-struct Wish {
-    object: ObjectKey,
-    next: u32,
-    end: u32,
-    since: Duration,
-}
-
 /// The subscriptions and explicit requests of a child.
 #[derive(Debug, Default)]
 pub(crate) struct Downstream {
     subscriptions: Vec<Subscription>,
     /// One cursor for each track with a subscription.
     statements: Vec<StatementCursor>,
-    wishes: VecDeque<Wish>,
+    /// The requested chunks of each object, and when the request expires.
+    requests: BTreeMap<ObjectKey, (Duration, Vec<u32>)>,
+    /// The objects that the neighbour seeks, with the number of missing chunks in the last HAVE.
+    pub(crate) sought: VecDeque<(ObjectKey, Option<u32>)>,
     /// The index of the subscription that is served next.
     turn: usize,
     cause: Option<Cause>,
@@ -140,7 +136,7 @@ impl Downstream {
     /// Ends all subscriptions and requests for a track.
     pub(crate) fn drop_track(&mut self, track: TrackIndex) {
         self.subscriptions.retain(|s| s.track != track);
-        self.wishes.retain(|wish| wish.object.track != track);
+        self.requests.retain(|object, _| object.track != track);
         self.drop_unused_statements();
     }
 
@@ -185,29 +181,32 @@ impl Downstream {
         for subscription in self.subscriptions.iter_mut().filter(|s| s.track == object.track) {
             subscription.cancel(object, first.0, end);
         }
-        for wish in self.wishes.iter_mut().filter(|it| it.object == object && it.end <= end) {
-            wish.end = wish.end.min(first.0);
+        if let Some((_, chunks)) = self.requests.get_mut(&object) {
+            chunks.retain(|it| !(first.0..end).contains(it));
         }
-        self.wishes.retain(|wish| wish.next < wish.end);
     }
 
     /// Records the chunks that the child requests explicitly. They replace its previous request for
     /// the same object. Returns whether there was room for them.
     pub(crate) fn request(&mut self, object: ObjectKey, runs: &[ChunkRun], now: Duration) -> bool {
-        self.wishes.retain(|wish| wish.object != object);
-        for run in runs {
-            if self.wishes.len() >= MAX_REQUESTS {
-                return false;
-            }
-            let (next, end) = (run.first.0, run.first.0 + run.count);
-            self.wishes.push_back(Wish { object, next, end, since: now });
-        }
-        true
+        self.requests.retain(|key, (_, chunks)| *key != object && !chunks.is_empty());
+        let has_room = self.requests.len() < MAX_REQUESTS;
+        let chunks = runs.iter().flat_map(|run| run.first.0..run.first.0 + run.count);
+        let request = || (now + REQUEST_LIFETIME, chunks.take(MAX_CHUNKS as usize).collect());
+        self.requests.extend(has_room.then(|| (object, request())));
+        has_room
     }
 
-    /// Returns whether the child waits for explicitly requested chunks of an object.
-    pub(crate) fn waits_for(&self, object: ObjectKey) -> bool {
-        self.wishes.iter().any(|wish| wish.object == object)
+    /// Records that the neighbour seeks an object, and forgets the oldest one beyond the limit.
+    pub(crate) fn seek(&mut self, object: ObjectKey) {
+        self.sought.retain(|(key, _)| *key != object);
+        self.sought.push_front((object, None));
+        self.sought.truncate(MAX_REQUESTS);
+    }
+
+    /// Returns whether the neighbour has neither subscriptions nor requests.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.subscriptions.is_empty() && self.requests.is_empty()
     }
 
     /// Returns the next item to send, if there is one. The result stays the same until
@@ -224,7 +223,7 @@ impl Downstream {
     }
 
     fn select(&mut self, ring: &Ring, now: Duration) -> Option<Next> {
-        if let Some(next) = self.next_wish(ring, now) {
+        if let Some(next) = self.next_requested(ring, now) {
             self.cause = Some(Cause::Request);
             return Some(next);
         }
@@ -247,24 +246,18 @@ impl Downstream {
         None
     }
 
-    fn next_wish(&mut self, ring: &Ring, now: Duration) -> Option<Next> {
-        for position in 0..self.wishes.len() {
-            let wish = self.wishes[position];
-            // The child has to learn that its request has ended, because its parent omits these chunks.
-            let object = ring.get(&wish.object).filter(|_| now < wish.since + REQUEST_LIFETIME);
-            let next = match object.map(Object::status) {
-                Some(Status::Wanted | Status::Complete) => object
-                    .and_then(|object| object.chunk(ChunkIndex(wish.next)))
-                    .map(|_| Next::Chunk(wish.object, ChunkIndex(wish.next), 0)),
-                Some(Status::Absent | Status::Lost) | None => Some(Next::Unavailable(wish.object)),
+    fn next_requested(&mut self, ring: &Ring, now: Duration) -> Option<Next> {
+        self.requests.retain(|_, (_, chunks)| !chunks.is_empty());
+        self.requests.iter().find_map(|(key, (until, chunks))| {
+            let is_coming = |it: &&Object| matches!(it.status(), Status::Wanted | Status::Complete);
+            let Some(object) = ring.get(key).filter(is_coming).filter(|_| now < *until) else {
+                return Some(Next::Unavailable(*key));
             };
-            if next.is_some() {
-                // The item to send next must be at the front, where `sent_wish` expects it.
-                self.wishes.swap(0, position);
-                return next;
-            }
-        }
-        None
+            chunks
+                .iter()
+                .find(|it| object.has(**it))
+                .map(|it| Next::Chunk(*key, ChunkIndex(*it), 0))
+        })
     }
 
     /// Records that the item that [`Self::next`] returned was sent completely.
@@ -278,7 +271,7 @@ impl Downstream {
 
     fn advance(&mut self, next: Next) {
         match self.cause.take() {
-            Some(Cause::Request) => self.sent_wish(next),
+            Some(Cause::Request) => self.sent_requested(next),
             Some(Cause::Subscription(track, stripe)) => {
                 self.turn = self.turn.wrapping_add(1);
                 let mut all = self.subscriptions.iter_mut();
@@ -290,20 +283,10 @@ impl Downstream {
         }
     }
 
-    fn sent_wish(&mut self, next: Next) {
+    fn sent_requested(&mut self, next: Next) {
         match next {
-            Next::Unavailable(object) => self.wishes.retain(|wish| wish.object != object),
-            Next::Chunk(object, index, _) => {
-                if let Some(wish) = self.wishes.front_mut()
-                    && wish.object == object
-                    && wish.next == index.0
-                {
-                    wish.next += 1;
-                    if wish.next >= wish.end {
-                        self.wishes.pop_front();
-                    }
-                }
-            }
+            Next::Unavailable(object) => drop(self.requests.remove(&object)),
+            Next::Chunk(object, index, _) => self.cancel(object, index, 1),
             Next::Statement(_) => {}
         }
     }
@@ -378,15 +361,10 @@ impl Subscription {
         None
     }
 
-    /// Returns the cursor's chunk if it is held, or else one of the object's last chunks. Those come
-    /// first if this peer reads them from the CDN.
+    /// Returns the first chunk from the cursor on that is held and still to be sent.
     fn held_from(&self, cursor: Cursor, object: &Object) -> Option<ChunkIndex> {
-        let is_held = |chunk: &ChunkIndex| object.chunk(*chunk).is_some();
-        let rest = (cursor.chunk.0..object.chunk_count()).step_by(self.stripes.into());
-        let mut last = rest.rev().map(ChunkIndex).take_while(is_held);
-        Some(cursor.chunk)
-            .filter(is_held)
-            .or_else(|| last.find(|it| !self.skips(cursor.object, it.0)))
+        let mut rest = (cursor.chunk.0..object.chunk_count()).step_by(self.stripes.into());
+        rest.find(|it| object.has(*it) && !self.skips(cursor.object, *it)).map(ChunkIndex)
     }
 
     /// Returns the first chunk of the subscription's stripe at or after `chunk`.

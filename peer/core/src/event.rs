@@ -18,6 +18,8 @@ pub enum Event {
     /// A session with an orchestrator was opened or reopened. Only this event may introduce a new
     /// incarnation, which makes all older generations obsolete.
     SessionWelcomed(Welcome),
+    /// The session has ended. Admission control does not apply until the next assignment.
+    SessionLost,
     /// The orchestrator sent an assignment.
     Assignment {
         /// The assignment.

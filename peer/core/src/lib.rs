@@ -37,17 +37,18 @@ mod liveness;
 mod log;
 mod object;
 mod overload;
+mod pace;
 mod pacer;
 mod playout;
 mod rhythm;
 mod ring;
+mod scheduler;
 mod statement_cursor;
 mod statistics;
 mod stripe;
 mod timing;
 mod track;
 mod uplink;
-mod upstream;
 mod windowed;
 
 pub use backlog::{Backlog, LinkBacklog};
@@ -56,12 +57,13 @@ pub use command::{Command, FetchRequest, LinkSide, Provenance, Publication};
 pub use config::EngineConfig;
 pub use engine::RelayEngine;
 pub use espalier_protocol::{
-    Assignment, CdnLease, ChildAssignment, Generation, HeldEdge, LinkReport, LinkState, PeerId,
-    PeerRole, Source, SourceReport, SourceState, TrackAssignment, TrackName,
+    Assignment, CdnAccess, CdnLease, ChildAssignment, Generation, HeldEdge, LinkReport, LinkState,
+    Mesh, PeerId, PeerRole, Source, SourceReport, SourceState, TrackAssignment, TrackName,
 };
 pub use event::{Event, FeedEvent, FetchUpdate, LinkDown, Welcome};
 pub use frame::OutgoingFrame;
 pub use ids::{Depth, FetchId};
 pub use liveness::{DEAD_AFTER, PING_AFTER, PING_AGAIN_AFTER, RTT_INTERVAL, SILENT_AFTER};
 pub use pacer::TokenBucket;
+pub use scheduler::Reason;
 pub use statistics::{Counters, Held, LinkSnapshot, PlayoutStatistics, Snapshot, TrackSnapshot};

@@ -14,6 +14,7 @@ use crate::command::LinkSide;
 use crate::downstream::{Downstream, Next};
 use crate::frame::{DataHeader, OutgoingFrame, StatementPart};
 use crate::liveness::{Health, Liveness, PING_AFTER};
+use crate::pace::Pace;
 use crate::pacer::TokenBucket;
 use crate::timing::LINE_MEMORY;
 use crate::windowed::Windowed;
@@ -45,13 +46,14 @@ pub(crate) enum Phase {
 pub(crate) struct Link {
     pub(crate) phase: Phase,
     pub(crate) side: LinkSide,
-    /// Whether the link was ever up since it was first needed.
-    pub(crate) was_up: bool,
     pub(crate) attempts: u32,
     /// When the current phase began.
     pub(crate) since: Duration,
     /// Whether the remote peer's Hello has arrived.
     pub(crate) greeted: bool,
+    /// Whether the remote peer supports SEEK and HAVE.
+    pub(crate) advertises: bool,
+    pub(crate) pace: Pace,
     pub(crate) liveness: Liveness,
     /// The shortest ways to the remote peer, with which the uplink's queue is measured.
     pub(crate) shortest: Windowed<i32>,
@@ -97,10 +99,11 @@ impl Link {
         Self {
             phase: Phase::Opening,
             side,
-            was_up: false,
             attempts: 0,
             since: now,
             greeted: false,
+            advertises: false,
+            pace: Pace::default(),
             liveness: Liveness::new(now),
             shortest: Windowed::new(LINE_MEMORY),
             downstream: Downstream::default(),
@@ -120,9 +123,9 @@ impl Link {
 
     /// Resets the state of the connection for a new one.
     pub(crate) fn reset(&mut self, phase: Phase, now: Duration) {
-        let kept = (self.side, self.was_up, self.attempts, self.closing_at);
+        let kept = (self.side, self.attempts, self.closing_at);
         *self = Self::new(self.side, now);
-        (self.side, self.was_up, self.attempts, self.closing_at) = kept;
+        (self.side, self.attempts, self.closing_at) = kept;
         self.phase = phase;
     }
 

@@ -28,8 +28,6 @@ pub const RTT_INTERVAL: Duration = Duration::from_secs(5);
 const FIRST_INTERVAL: Duration = Duration::from_millis(100);
 /// A link is silent after this long without a byte.
 pub const SILENT_AFTER: Duration = Duration::from_secs(1);
-/// Most outages of Wi-Fi end within this time, or else the orchestrator has replaced a parent.
-const OUTAGE: Duration = Duration::from_secs(4);
 /// A link is dead after this long without a byte.
 pub const DEAD_AFTER: Duration = Duration::from_secs(8);
 /// A neighbour with a longer round trip is not in this peer's LAN.
@@ -93,11 +91,6 @@ impl Liveness {
         // The smoothing factor is 1/8, as in RFC 6298.
         self.rtt = Some(self.rtt.map_or(sample, |rtt| rtt - rtt / 8 + sample / 8));
         Some(sent)
-    }
-
-    /// Returns whether a silence is still short enough for an outage.
-    pub(crate) fn may_be_out(&self, now: Duration) -> bool {
-        now < self.heard + OUTAGE
     }
 
     /// Returns whether the remote peer is so near that it may share this peer's line.

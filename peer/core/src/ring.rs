@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use espalier_media::{ChunkIndex, ObjectKey, ObjectKind, SignedStatement, TrackIndex};
+use espalier_protocol::PeerId;
 
 pub(crate) use crate::object::{Object, Status};
 
@@ -62,13 +63,11 @@ impl Ring {
         self.bytes
     }
 
-    /// Inserts the descriptor of an object whose track has this number of stripes. The caller must
-    /// not pass any other kind of statement.
+    /// Inserts the descriptor of an object. The caller must not pass any other kind of statement.
     pub(crate) fn insert(
         &mut self,
         key: ObjectKey,
         statement: SignedStatement,
-        stripes: u8,
         now: Duration,
     ) -> Inserted {
         if let Some(known) = self.objects.get(&key) {
@@ -77,15 +76,16 @@ impl Ring {
                 || statement.statement().is_unread();
             return if same { Inserted::Known } else { Inserted::Conflict };
         }
-        self.objects.insert(key, Object::new(statement, stripes, now));
+        self.objects.insert(key, Object::new(statement, now));
         self.grown.insert(key.track);
         Inserted::New
     }
 
-    /// Divides a track's objects into another number of stripes.
-    pub(crate) fn restripe(&mut self, track: TrackIndex, stripes: u8) {
-        let objects = self.objects.range_mut(first_key(track)..=last_key(track));
-        objects.for_each(|(_, object)| object.restripe(stripes));
+    /// Forgets a neighbour's part in the objects that are being received.
+    pub(crate) fn forget_peer(&mut self, peer: PeerId) {
+        for key in &self.wanted {
+            self.objects.entry(*key).and_modify(|object| object.forget(peer));
+        }
     }
 
     pub(crate) fn get(&self, key: &ObjectKey) -> Option<&Object> {
@@ -207,7 +207,6 @@ impl Ring {
             self.bytes -= object.bytes();
             object.drop_chunks();
             object.set_status(status);
-            object.player_waits = None;
         }
     }
 

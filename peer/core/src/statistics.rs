@@ -12,9 +12,11 @@ use crate::ids::Depth;
 pub struct Counters {
     /// Bytes received from the CDN, whether or not they were used.
     pub bytes_from_cdn: u64,
+    /// The same by the [reason](crate::Reason) for which the engine requested them.
+    pub cdn_bytes_by_reason: [u64; 4],
     /// Bytes received from peers, whether or not they were used.
     pub bytes_from_peers: u64,
-    /// The part of `bytes_from_peers` that came from a standby, or from the parent of another stripe.
+    /// The part of `bytes_from_peers` that came from a neighbour other than the stripe's parent.
     pub bytes_from_standby: u64,
     /// Bytes passed to the transport for children.
     pub bytes_to_peers: u64,
@@ -40,7 +42,7 @@ pub struct Counters {
     pub objects_completed: u64,
     /// Objects that the peer gave up because neither peers nor the CDN delivered them in time.
     pub objects_missed: u64,
-    /// Requests to a standby or parent for missing chunks.
+    /// Requests to neighbours for missing chunks.
     pub repair_requests: u64,
 }
 
@@ -110,6 +112,8 @@ pub struct Snapshot {
     pub ring_bytes: u64,
     /// The upload that the uplink can spare, as far as it is known, in wire bit/s.
     pub upload_bps: u64,
+    /// The rate of the downloads from the CDN in the last second, in bit/s; 0 if there were none.
+    pub cdn_bps: u64,
     /// Whether the CDN has answered the last request for a range with the whole object.
     pub cdn_ignores_ranges: bool,
     /// When the first verified chunk arrived from a peer, on the engine's clock.

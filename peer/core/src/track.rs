@@ -1,27 +1,24 @@
 //! The state of a track that a peer receives: its name, headers, timing, stripes and position.
 //!
-//! This module only holds state and answers simple questions about it. `upstream` decides about
-//! sources, `engine::schedule` about missing chunks, and `engine::bypass` about bypass. Statements,
-//! the position and the player's deadlines belong to the whole track. Chunks and their sources
-//! belong to its stripes.
+//! This module only holds state and answers simple questions about it.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use espalier_media::{
-    ChunkIndex, MasterHeader, ObjectKey, SignedStatement, Statement, TrackHeader, TrackIndex,
-    whole_name,
+    MasterHeader, ObjectKey, SignedStatement, Statement, TrackHeader, TrackIndex, whole_name,
 };
 
-use espalier_protocol::{PeerId, SourceState, TrackName};
+use espalier_protocol::{PeerId, TrackName};
 
 use crate::ids::FetchId;
 use crate::liveness::SILENT_AFTER;
 use crate::log::StatementLog;
+use crate::object::{Claim, Object};
 use crate::playout::Playout;
 use crate::rhythm::Rhythm;
-use crate::stripe::{Assigned, Stale, Stripe};
+use crate::stripe::{Assigned, Stripe};
 
 /// The number of target durations between a player and the live edge.
 const TARGETS_BEHIND: u32 = 3;
@@ -51,9 +48,6 @@ pub(crate) struct Track {
     pub(crate) index: Option<TrackIndex>,
     /// At least one stripe.
     pub(crate) stripes: Vec<Stripe>,
-    /// Subscriptions from before the number of stripes changed. They are ended unless new ones
-    /// replace them.
-    pub(crate) stale: Vec<Stale>,
     pub(crate) header: Option<SignedStatement>,
     pub(crate) log: StatementLog,
     /// The first object that the peer wants to receive. It also wants all later ones.
@@ -74,8 +68,10 @@ pub(crate) struct Track {
     pub(crate) asked: Option<ObjectKey>,
     /// Whether it has asked the engine for that object, rather than its CDN.
     pub(crate) is_served: bool,
-    /// While an object from the CDN needs the whole line: the last one that the parents hold back.
-    pub(crate) held_up_to: Option<ObjectKey>,
+    /// Whether an object from the CDN needs the whole downlink, so that later ones must wait.
+    pub(crate) is_pressed: bool,
+    /// Whether the peer or its player has received any media since a stripe last became a root.
+    pub(crate) has_flowed: bool,
     /// Whether any chunk ever arrived from a peer.
     pub(crate) tree_flowed: bool,
     /// On a track of parts: whether a whole segment had other bytes than its parts, since the last
@@ -91,8 +87,7 @@ impl Track {
         Self {
             name,
             index: None,
-            stripes: stripes.map(|assigned| Stripe::new(assigned, now)).collect(),
-            stale: Vec::new(),
+            stripes: stripes.map(|assigned| Stripe { assigned, ..Stripe::default() }).collect(),
             header: None,
             log: StatementLog::default(),
             start: None,
@@ -106,7 +101,8 @@ impl Track {
             since: now,
             asked: None,
             is_served: false,
-            held_up_to: None,
+            is_pressed: false,
+            has_flowed: false,
             tree_flowed: false,
             differs: false,
             copy_bps: 0,
@@ -119,13 +115,29 @@ impl Track {
     }
 
     /// Returns the stripe to which a chunk belongs.
-    pub(crate) fn stripe_of(&self, chunk: ChunkIndex) -> usize {
-        chunk.0 as usize % self.stripes.len()
+    pub(crate) fn stripe_of(&self, chunk: u32) -> &Stripe {
+        &self.stripes[chunk as usize % self.stripes.len()]
+    }
+
+    /// Returns the peer that is to send a missing chunk.
+    pub(crate) fn sender(&self, object: &Object, chunk: u32) -> Option<PeerId> {
+        match object.claims[chunk as usize] {
+            Claim::Pushed => self.stripe_of(chunk).pusher(object.descriptor().key),
+            Claim::Requested(peer) => Some(peer),
+            Claim::Fetched(_) | Claim::Open => None,
+        }
+    }
+
+    /// Records that a peer has sent a descriptor or a chunk. Returns whether it is a parent's first.
+    pub(crate) fn hear(&mut self, peer: PeerId) -> bool {
+        let all = self.stripes.iter_mut().filter_map(|it| it.subscribed.as_mut());
+        all.filter(|it| it.peer == peer)
+            .fold(false, |is_new, it| is_new | !core::mem::replace(&mut it.flowed, true))
     }
 
     /// Returns whether the CDN is the source of all stripes.
     pub(crate) fn is_root(&self) -> bool {
-        self.stripes.iter().all(|stripe| stripe.root_since.is_some())
+        self.stripes.iter().all(|stripe| stripe.is_root)
     }
 
     /// Takes the track's index from the master header.
@@ -219,23 +231,7 @@ impl Track {
 
     /// Returns whether a peer is a source or the standby of any stripe.
     pub(crate) fn is_had_from(&self, peer: PeerId) -> bool {
-        self.stripes.iter().any(|stripe| stripe.is_had_from(peer))
-    }
-
-    /// Returns the state of a stripe for reports to the orchestrator.
-    pub(crate) fn state(&self, stripe: &Stripe) -> Option<SourceState> {
-        if self.bypass {
-            Some(SourceState::Bypass)
-        } else if stripe.decision.repairing || stripe.decision.interim {
-            Some(SourceState::Repairing)
-        } else {
-            stripe.decision.flowing.then_some(SourceState::Flowing)
-        }
-    }
-
-    /// Returns whether the player may still be filling its first buffer.
-    pub(crate) fn is_new(&self, now: Duration) -> bool {
-        now < self.since + self.hold_back() * 2
+        self.stripes.iter().flat_map(Stripe::peers).any(|it| it == peer)
     }
 
     pub(crate) fn forwards(&self) -> bool {

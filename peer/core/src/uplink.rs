@@ -275,10 +275,9 @@ impl Uplink {
         if self.has_queued && !is_at_limit { mean.max(best / 2).min(best / 8 * 7) } else { best }
     }
 
-    /// Returns how long so many chunks take to send.
-    pub(crate) fn time_for(&self, chunks: usize) -> Duration {
-        let bytes = wire_cost(CHUNK_SIZE as u64) * chunks as u64;
-        Duration::from_millis((bytes * 8_000).checked_div(self.spare_bps()).unwrap_or(0))
+    /// Returns whether the uplink sends a chunk soon enough to help a neighbour.
+    pub(crate) fn has_spare(&self) -> bool {
+        self.spare_bps() >= FIRST / 3
     }
 
     /// Returns whether data has lately waited even at the lowest rate.

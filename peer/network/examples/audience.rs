@@ -2,36 +2,39 @@
 
 use std::io::Write as _;
 use std::ops::Range;
-use std::time::Duration;
 
 use clap::Parser;
 use clap::builder::PossibleValuesParser;
+use espalier_peer_core::Reason;
 use espalier_peer_network::audience::{Delivery, Fault, Figures, Scene, scenes};
 
 /// Prints what simulated audiences see with Espalier, and with the CDN alone (the control)
 #[derive(Parser)]
 #[command(
-    after_help = "Examples:\n  audience --seeds 10 office tight\n  audience --first 7 --seeds 1 --scale 1 homes"
+    after_help = "Examples:\n  audience --seeds 10 office tight\n  audience --first 7 --seeds 1 homes"
 )]
 struct Arguments {
     /// The scenes to run [default: all with up to 100 viewers]
     #[arg(value_parser = PossibleValuesParser::new(scenes().iter().map(|scene| scene.name)))]
     scenes: Vec<String>,
     /// The number of seeds
-    #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u64).range(1..=100_000))]
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     seeds: u64,
     /// The first seed
     #[arg(long, default_value_t = 1)]
     first: u32,
-    /// Divides the stream and all connection rates [default: the scene's own]
-    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=20))]
-    scale: Option<u64>,
+    /// Leaves out the runs without Espalier
+    #[arg(long)]
+    no_controls: bool,
     /// The number of viewers at home [default: the scene's own]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=8_000))]
     homes: Option<u16>,
     /// The origin's uplink in Mbit/s [default: the scene's own]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     origin: Option<u64>,
+    /// Does not tell the planner the origin's capacity
+    #[arg(long)]
+    no_capacity: bool,
     /// Lets the scene go on for so many more minutes
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=120))]
     longer: u64,
@@ -44,26 +47,36 @@ struct Arguments {
 }
 
 fn main() -> std::io::Result<()> {
-    let Arguments { scenes: names, seeds, first, scale, homes, origin, longer, guests, fault } =
-        Arguments::parse();
+    let Arguments {
+        scenes: names,
+        seeds,
+        first,
+        no_controls,
+        no_capacity,
+        homes,
+        origin,
+        longer,
+        guests,
+        fault,
+    } = Arguments::parse();
     let fault = Fault::ALL.into_iter().find(|it| Some(it.0) == fault.as_deref()).map(|it| it.1);
     let (mut out, seeds) = (std::io::stdout(), u64::from(first)..u64::from(first) + seeds);
-    let mut has_head = false;
+    writeln!(out, "| scene | delivery | {} |", COLUMNS.map(|it| it.0).join(" | "))?;
+    writeln!(out, "{}|", "|---".repeat(COLUMNS.len() + 2))?;
     for scene in scenes() {
         if names.is_empty() && !scene.is_large() || names.iter().any(|name| name == scene.name) {
-            let scene = scale.map_or(scene, |scale| scene.scaled(scale));
             let scene = homes.map_or(scene, |homes| scene.with_homes(homes.into()));
             let scene = origin.map_or(scene, |origin| scene.with_origin(origin));
             let scene = guests.map_or(scene, |faulty| scene.public(faulty.into(), fault));
+            let scene = if no_capacity { scene.without_capacity() } else { scene };
             let scene = scene.longer(longer);
-            let [with, control] =
-                [Delivery::Espalier, Delivery::Cdn].map(|it| run(&scene, &seeds, it));
-            let (titles, cells): (Vec<_>, Vec<_>) = row(&with, &control).unzip();
-            if !std::mem::replace(&mut has_head, true) {
-                writeln!(out, "| scene | {} |", titles.join(" | "))?;
-                writeln!(out, "{}|", "|---".repeat(titles.len() + 1))?;
+            let count = if no_controls { 1 } else { 2 + usize::from(scene.has_small_origin()) };
+            for (name, delivery) in &DELIVERIES[..count] {
+                let figures = run(&scene, &seeds, *delivery);
+                let cells = COLUMNS.map(|(_, digits, of)| format!("{:.digits$}", of(&figures)));
+                let cells = cells.join(" | ").replace("NaN", "–");
+                writeln!(out, "| {} | {name} | {cells} |", scene.name)?;
             }
-            writeln!(out, "| {} | {} |", scene.name, cells.join(" | "))?;
         }
     }
     Ok(())
@@ -85,21 +98,30 @@ fn run(scene: &Scene, seeds: &Range<u64>, delivery: Delivery) -> Figures {
 /// A column's title, its decimal places, and its value.
 type Column = (&'static str, usize, fn(&Figures) -> f64);
 
-/// These columns are followed by the same figure for the control.
-const COMPARED: [Column; 9] = [
+const DELIVERIES: [(&str, Delivery); 3] = [
+    ("Espalier", Delivery::Espalier),
+    ("CDN", Delivery::Cdn),
+    ("unlimited CDN", Delivery::UnlimitedCdn),
+];
+
+const COLUMNS: [Column; 29] = [
     ("stalled, s", 1, |it| it.stalled.as_secs_f64()),
+    ("in the median seed, s", 1, |it| it.stalled_in_run(50).as_secs_f64()),
+    ("in the worst seed, s", 1, |it| it.stalled_in_run(100).as_secs_f64()),
     ("stalled in the steady part, s", 1, |it| it.steady_stalled.as_secs_f64()),
     ("stalls", 0, |it| it.stalls as f64),
     ("stalls after 20 s", 0, |it| it.later_stalls as f64),
+    ("stalls without an outage", 0, |it| it.stalls_without_outage as f64),
+    ("gave up", 0, |it| it.gave_up as f64),
     ("never started", 0, |it| it.never_started as f64),
     ("first frame, s", 2, |it| it.first_picture().as_secs_f64()),
-    ("slowest start, s", 1, |it| it.starts.iter().max().map_or(0.0, Duration::as_secs_f64)),
+    ("first frame p90, s", 2, |it| it.start(90).as_secs_f64()),
+    ("slowest start, s", 1, |it| it.start(100).as_secs_f64()),
+    ("bitrate, Mbit/s", 2, Figures::bitrate),
     ("ping p95, ms", 0, |it| it.ping().as_secs_f64() * 1_000.0),
     ("own upload, %", 0, |it| {
         it.own_uploads.iter().sum::<u64>() as f64 / it.own_uploads.len() as f64
     }),
-];
-const OTHERS: [Column; 10] = [
     ("offload, %", 1, Figures::offload),
     ("with starts, %", 1, Figures::total_offload),
     ("fed by peers p50, s", 1, |it| it.fed_after(50).as_secs_f64()),
@@ -112,13 +134,8 @@ const OTHERS: [Column; 10] = [
     ("outages", 0, |it| it.outages as f64),
     ("links lost", 0, |it| it.lost_links as f64),
     ("quarantined", 0, |it| it.quarantined as f64),
+    ("from the CDN as planned, %", 1, |it| it.from_cdn(Reason::Planned)),
+    ("urgent, %", 1, |it| it.from_cdn(Reason::Urgent)),
+    ("only source, %", 1, |it| it.from_cdn(Reason::OnlySource)),
+    ("others late, %", 1, |it| it.from_cdn(Reason::OthersLate)),
 ];
-
-/// Returns each cell with its column's title.
-fn row(with: &Figures, control: &Figures) -> impl Iterator<Item = (String, String)> {
-    let cell = |prefix: &str, (title, digits, of): Column, figures| {
-        (format!("{prefix}{title}"), format!("{:.digits$}", of(figures)).replace("NaN", "–"))
-    };
-    let compared = COMPARED.map(|it| [cell("", it, with), cell("control: ", it, control)]);
-    compared.into_iter().flatten().chain(OTHERS.map(|it| cell("", it, with)))
-}

@@ -94,6 +94,7 @@ impl Network {
             children,
             cdn_lease: Some(lease),
             is_alone_in_lan: false,
+            mesh: Default::default(),
         };
         let upload_bps = self.nodes[&to].upload_bps;
         let event = Event::Assignment { assignment, upload_bps };

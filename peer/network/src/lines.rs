@@ -37,6 +37,8 @@ struct Device {
     connections: Vec<Connection>,
     /// The bytes that the CDN has sent on connections that are closed.
     sent_earlier: u64,
+    /// Until when the CDN holds back its answers to new requests for media.
+    paused_until: Duration,
 }
 
 /// The lines of a network that is not ideal.
@@ -57,8 +59,13 @@ impl Lines {
 
     pub(crate) fn attach(&mut self, peer: PeerId, line: LineId) {
         let session = self.internet.open(line, self.server, self.tcp);
-        self.devices
-            .insert(peer, Device { line, session, connections: Vec::new(), sent_earlier: 0 });
+        let (connections, paused_until) = Default::default();
+        let device = Device { line, session, connections, sent_earlier: 0, paused_until };
+        self.devices.insert(peer, device);
+    }
+
+    pub(crate) fn pause_cdn(&mut self, peer: PeerId, until: Duration) {
+        self.devices.entry(peer).and_modify(|it| it.paused_until = until);
     }
 
     /// Sends short messages back and forth on a connection, the first on `flows[0]`. `then` happens
@@ -126,6 +133,8 @@ impl Lines {
                 network.lines().internet.write(flows[1], length, piece, now);
             }
         });
+        let at = if id == PLAYLIST || id == MASTER { now } else { device.paused_until };
+        let answer = Action::new(move |network| network.at(at.max(network.now), answer));
         self.exchange(flows, messages, answer, now);
     }
 

@@ -10,7 +10,6 @@ use espalier_peer_core::{
 use crate::action::Action;
 use crate::internet::FlowId;
 use crate::lossy::Lossy;
-use crate::messages::DATA;
 use crate::network::Network;
 
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -19,6 +18,7 @@ const LINK_LIMIT: u64 = 192 << 10;
 /// The messages of ICE, DTLS and SCTP that open a link.
 const HANDSHAKE: u8 = 12;
 const STATEMENT: u8 = 2;
+const DATA: u8 = 3;
 
 /// A link that is up.
 #[derive(Debug)]
@@ -208,7 +208,7 @@ impl Network {
 
     /// Sends a message after all earlier messages of the peer, including those to other peers.
     pub(crate) fn send(&mut self, from: PeerId, to: PeerId, frame: &OutgoingFrame) {
-        let (now, mut message) = (self.now, self.messages.of(frame));
+        let (now, mut message) = (self.now, frame.to_bytes());
         let (Some(found), Some(node)) =
             (self.links.get_mut(&pair(from, to)), self.nodes.get_mut(&from))
         else {

@@ -15,7 +15,6 @@ use crate::cdn::CdnFault;
 use crate::lines::Lines;
 use crate::links::LinkInUse;
 use crate::lossy::Lossy;
-use crate::messages::Messages;
 use crate::node::Node;
 use crate::origin::Origin;
 use crate::queue::EventQueue;
@@ -61,7 +60,6 @@ pub struct Network {
     pub(crate) peer_messages: Vec<(PeerId, CellEvent)>,
     pub(crate) lossy: BTreeMap<(PeerId, PeerId, usize), Lossy>,
     pub(crate) queue: EventQueue<Action>,
-    pub(crate) messages: Messages,
     /// Links that one peer has requested and that are not up yet.
     pub(crate) pending: BTreeMap<(PeerId, PeerId), (LinkSide, u64)>,
     pub(crate) links: BTreeMap<(PeerId, PeerId), LinkInUse>,
@@ -94,7 +92,6 @@ impl Network {
             peer_messages: Vec::new(),
             lossy: BTreeMap::new(),
             queue: EventQueue::default(),
-            messages: Messages::default(),
             pending: BTreeMap::new(),
             links: BTreeMap::new(),
             cancelled: BTreeSet::new(),
@@ -215,7 +212,9 @@ impl Network {
                 node.reports.push((now, report.clone()));
                 self.peer_messages.push((from, CellEvent::Source(report)));
             }
-            Command::ReportTracksWanted { .. } => {}
+            Command::ReportTracksWanted { tracks } => {
+                self.peer_messages.push((from, CellEvent::WantTracks { peer: from, tracks }));
+            }
         }
     }
 

@@ -11,15 +11,14 @@ use espalier_media::{
 };
 use espalier_peer_core::FeedEvent;
 
-/// The duration of a segment, which is also the target duration.
+use crate::payload::payload;
+
+/// The usual duration of a segment.
 pub const TARGET: Duration = Duration::from_secs(2);
 /// The number of segments in a playlist.
 const WINDOW: u64 = 6;
 /// The number of parts of a segment.
 const PARTS: u64 = 4;
-/// The number of segments whose bytes are kept. Those of older segments are generated again when
-/// needed.
-const KEPT: u64 = 16;
 
 /// A stream whose segments are published, listed and signed.
 #[derive(Debug)]
@@ -37,8 +36,8 @@ pub struct Origin {
     percents: Vec<usize>,
     published: Vec<Duration>,
     signed: BTreeMap<u64, (Duration, Vec<Bytes>)>,
-    /// The bytes of the newest segments.
-    bytes: BTreeMap<ObjectKey, Bytes>,
+    /// The duration of a segment, which is also the target duration.
+    pub(crate) target: Duration,
 }
 
 impl Origin {
@@ -61,7 +60,7 @@ impl Origin {
             percents: Vec::new(),
             published: Vec::new(),
             signed: BTreeMap::new(),
-            bytes: BTreeMap::new(),
+            target: TARGET,
         }
     }
 
@@ -88,7 +87,7 @@ impl Origin {
 
     /// Returns the time between two segments, or two parts.
     pub(crate) fn interval(&self) -> Duration {
-        TARGET / u32::try_from(self.parts).unwrap_or(1)
+        self.target / u32::try_from(self.parts).unwrap_or(1)
     }
 
     /// Returns the number of a segment or part. A segment that is published in parts has the
@@ -135,14 +134,7 @@ impl Origin {
     }
 
     pub(crate) fn publish(&mut self, now: Duration) {
-        let sequence = self.next_sequence();
         self.published.push(now);
-        for key in self.objects(sequence) {
-            let bytes = self.make(&key);
-            self.bytes.insert(key, bytes);
-        }
-        let oldest = (sequence + 1).saturating_sub(KEPT * self.parts) / self.parts;
-        self.bytes.retain(|key, _| key.sequence >= oldest);
     }
 
     /// Returns when a segment was signed. Its chunks can be verified from then on.
@@ -154,18 +146,6 @@ impl Origin {
     /// Returns the bytes of an object.
     #[must_use]
     pub fn bytes(&self, key: &ObjectKey) -> Bytes {
-        let kept = self.bytes.get(key);
-        kept.map_or_else(|| self.make(key), Bytes::clone)
-    }
-
-    /// Returns the length of the first track's segment or part with this number.
-    pub(crate) fn length(&self, number: u64) -> u64 {
-        self.bytes(&self.segment(0, number)).len() as u64
-    }
-
-    /// Generates the bytes of an object. They are different for each object, so that any mix-up is
-    /// detected.
-    fn make(&self, key: &ObjectKey) -> Bytes {
         if key.kind == ObjectKind::Segment && self.parts > 1 {
             let parts =
                 self.numbers(key).map(|number| self.bytes(&self.segment(key.track.0, number)));
@@ -179,17 +159,11 @@ impl Origin {
             self.media[key.track.whole().0 as usize].1 * percent.unwrap_or(&100) / 100
                 + usize::try_from(key.sequence % 7).expect("small") * 1_000
         };
-        let seed = key.sequence * 31 + u64::from(init) + u64::from(key.track.0) * 1_009;
-        let seed = seed + u64::from(key.part) * 7;
-        let byte = |i: usize| {
-            u8::try_from(
-                (i as u64).wrapping_mul(2_654_435_761).wrapping_add(seed * 40_503) >> 7 & 0xff,
-            )
-            .expect("masked")
-        };
-        // The bytes repeat after this many.
-        let period: Vec<u8> = (0..length.min(1 << 15)).map(byte).collect();
-        Bytes::from(period.repeat(length.div_ceil(1 << 15))).slice(..length)
+        payload(key, 0, length)
+    }
+
+    pub(crate) fn length(&self, key: &ObjectKey) -> u64 {
+        self.bytes(key).len() as u64
     }
 
     fn uri(key: &ObjectKey) -> String {
@@ -248,7 +222,7 @@ impl Origin {
             duration: match key.kind {
                 ObjectKind::Init => Duration::ZERO,
                 ObjectKind::Part => self.interval(),
-                ObjectKind::Segment => TARGET,
+                ObjectKind::Segment => self.target,
             },
             program_date_time_ms: None,
             lines: if init {
@@ -309,7 +283,7 @@ impl Origin {
                 track,
                 epoch: 0,
                 from_sequence: 0,
-                target_duration: if track.is_parts() { self.interval() } else { TARGET },
+                target_duration: if track.is_parts() { self.interval() } else { self.target },
                 lines: vec!["#EXT-X-VERSION:3".into()],
                 window_segments: 6,
                 end_sequence: None,

@@ -7,6 +7,7 @@ use espalier_media::{ObjectKey, Statement};
 use espalier_peer_core::{Provenance, Publication};
 
 use crate::origin::Origin;
+use crate::payload::payload;
 
 /// A player that compares all data with the origin's.
 #[derive(Debug, Default)]
@@ -15,7 +16,7 @@ pub struct Player {
     pub listed: BTreeSet<ObjectKey>,
     /// The received chunks of incomplete objects.
     chunks: BTreeMap<ObjectKey, BTreeSet<u32>>,
-    whole: BTreeSet<ObjectKey>,
+    pub(crate) whole: BTreeSet<ObjectKey>,
     /// When the first verified chunk of each segment arrived.
     pub begun: BTreeMap<u64, Duration>,
     /// When each segment was complete and verified.
@@ -37,8 +38,14 @@ impl Player {
     pub(crate) fn take(&mut self, publication: Publication, origin: &Origin, now: Duration) {
         match publication {
             Publication::Header(_) => {}
-            Publication::Evicted { object } => drop(self.chunks.remove(&object)),
-            Publication::Lost { object } => self.lost.extend(origin.numbers(&object)),
+            Publication::Evicted { object } => {
+                self.chunks.remove(&object);
+                self.whole.remove(&object);
+            }
+            Publication::Lost { object } => {
+                self.chunks.remove(&object);
+                self.lost.extend(origin.numbers(&object));
+            }
             Publication::Listed(statement) => match &*statement {
                 Statement::Object(descriptor) => {
                     self.listed.insert(descriptor.key);
@@ -51,7 +58,8 @@ impl Player {
                 let size = object.kind.chunk_size();
                 let start = index.0 as usize * size;
                 let end = truth.len().min(start + size);
-                assert_eq!(bytes, truth.slice(start..end), "chunk {} of {object}", index.0);
+                let is_shared = std::ptr::eq(&bytes[..], &payload(&object, start, end - start)[..]);
+                assert!(is_shared || bytes == truth[start..end], "chunk {} of {object}", index.0);
                 let again = self.whole.contains(&object);
                 let new = self.chunks.entry(object).or_default().insert(index.0);
                 assert!(new && !again, "chunk {} of {object} twice", index.0);
@@ -65,7 +73,7 @@ impl Player {
                 assert_eq!(at, now);
                 let length = origin.bytes(&object).len();
                 let chunks = self.chunks.remove(&object).map_or(0, |chunks| chunks.len());
-                self.whole.insert(object);
+                assert!(self.whole.insert(object), "{object} complete twice");
                 assert_eq!(
                     chunks,
                     length.div_ceil(object.kind.chunk_size()),
@@ -78,8 +86,7 @@ impl Player {
                         self.others.insert((track, number));
                         continue;
                     }
-                    let twice = self.completed.insert(number, now);
-                    assert!(twice.is_none(), "{object} complete twice");
+                    self.completed.insert(number, now);
                     self.from.insert(number, from);
                 }
             }

@@ -4,7 +4,9 @@
 use core::fmt::Display;
 use core::time::Duration;
 
-use espalier_protocol::{Assignment, CdnLease, ChildAssignment, MAX_STRIPES, TrackAssignment};
+use espalier_protocol::{
+    Assignment, CdnAccess, CdnLease, ChildAssignment, MAX_STRIPES, Mesh, PeerId, TrackAssignment,
+};
 
 use super::{Faults, Violation, generation, generation_out, source, source_out, stripe};
 use crate::v1;
@@ -23,6 +25,7 @@ pub fn assignment(given: &v1::Assignment) -> Result<Assignment, Vec<Violation>> 
         (0..).zip(&given.tracks).map(|(index, it)| track(&mut faults, index, it)).collect();
     let children: Option<Vec<_>> =
         (0..).zip(&given.children).map(|(index, it)| child(&mut faults, index, it)).collect();
+    let mesh = given.mesh.as_ref().map(|it| mesh(&mut faults, it)).unwrap_or_default();
     let parts = given.generation.zip(tracks).zip(children);
     faults.result(parts).map(|((generated, tracks), children)| Assignment {
         generation: generation(generated),
@@ -30,7 +33,41 @@ pub fn assignment(given: &v1::Assignment) -> Result<Assignment, Vec<Violation>> 
         children,
         cdn_lease: given.cdn_lease.map(lease),
         is_alone_in_lan: given.alone_in_lan,
+        mesh,
     })
+}
+
+fn mesh(faults: &mut Faults, given: &v1::Mesh) -> Mesh {
+    let mut ids = |name: &str, ids: &[String]| {
+        ids.iter()
+            .filter_map(|id| faults.parse(format_args!("assignment.mesh.{name}"), id))
+            .collect()
+    };
+    Mesh {
+        suppliers: ids("suppliers", &given.suppliers),
+        takers: ids("takers", &given.takers),
+        serves_all: given.serves_all,
+        cdn: match given.cdn() {
+            v1::CdnAccess::Unspecified => CdnAccess::Open,
+            v1::CdnAccess::Seed => CdnAccess::Seed,
+            v1::CdnAccess::Closed => CdnAccess::Closed,
+        },
+    }
+}
+
+fn mesh_out(mesh: &Mesh) -> v1::Mesh {
+    let ids = |ids: &[PeerId]| ids.iter().map(PeerId::to_string).collect();
+    let cdn = match mesh.cdn {
+        CdnAccess::Open => v1::CdnAccess::Unspecified,
+        CdnAccess::Seed => v1::CdnAccess::Seed,
+        CdnAccess::Closed => v1::CdnAccess::Closed,
+    };
+    v1::Mesh {
+        suppliers: ids(&mesh.suppliers),
+        takers: ids(&mesh.takers),
+        serves_all: mesh.serves_all,
+        cdn: cdn.into(),
+    }
 }
 
 fn track(
@@ -113,12 +150,13 @@ pub fn assignment_out(assignment: &Assignment) -> v1::Assignment {
         children: children.collect(),
         cdn_lease: lease,
         alone_in_lan: assignment.is_alone_in_lan,
+        mesh: Some(&assignment.mesh).filter(|it| **it != Mesh::default()).map(mesh_out),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use espalier_protocol::{Generation, PeerId, Source};
+    use espalier_protocol::{Generation, Source};
 
     use super::*;
 
@@ -146,6 +184,12 @@ mod tests {
                 lifetime: Duration::from_millis(10),
             }),
             is_alone_in_lan: true,
+            mesh: Mesh {
+                suppliers: vec![PeerId(7)],
+                takers: vec![PeerId(8)],
+                serves_all: true,
+                cdn: CdnAccess::Closed,
+            },
         }
     }
 

@@ -101,6 +101,8 @@ pub fn report(given: &v1::Report) -> PeerReport {
         upload_bps: given.upload_bps,
         cdn_ignores_ranges: given.cdn_ignores_ranges,
         marked_per_viewer: given.marked_per_viewer,
+        pulls: given.pulls,
+        cdn_bps: given.cdn_bps,
     }
 }
 
@@ -124,6 +126,8 @@ pub fn report_out(report: &PeerReport) -> v1::Report {
         upload_bps: report.upload_bps,
         cdn_ignores_ranges: report.cdn_ignores_ranges,
         marked_per_viewer: report.marked_per_viewer,
+        pulls: report.pulls,
+        cdn_bps: report.cdn_bps,
     }
 }
 
@@ -155,6 +159,8 @@ mod tests {
             upload_bps: 15,
             cdn_ignores_ranges: true,
             marked_per_viewer: true,
+            pulls: true,
+            cdn_bps: 19,
         };
         assert_eq!(report(&report_out(&counters)), counters);
     }

@@ -294,6 +294,26 @@ pub struct Assignment {
     /// connection, however short their round trip is. Nodes before 0.4.0 never set it.
     #[prost(bool, tag = "6")]
     pub alone_in_lan: bool,
+    /// When only this field changes, the node repeats the assignment with the same generation. Nodes before 0.5.0 never
+    /// set it.
+    #[prost(message, optional, tag = "7")]
+    pub mesh: ::core::option::Option<Mesh>,
+}
+/// Where a peer gets the chunks that its parents do not deliver in time.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Mesh {
+    /// The ids of further neighbours to which the peer opens links.
+    #[prost(string, repeated, tag = "1")]
+    pub suppliers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The ids of the peers that have this one as a supplier. It accepts their links and answers their requests.
+    #[prost(string, repeated, tag = "2")]
+    pub takers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether the peer also answers the requests of its parents, standbys and suppliers.
+    #[prost(bool, tag = "3")]
+    pub serves_all: bool,
+    /// It applies only while the peer has a session and a neighbour that can deliver.
+    #[prost(enumeration = "CdnAccess", tag = "4")]
+    pub cdn: i32,
 }
 /// The source of one stripe of a track. The stripe consists of the chunks whose index modulo `stripes` is `stripe`. An
 /// assignment contains each stripe of a track exactly once, always with the same value of `stripes`.
@@ -474,6 +494,12 @@ pub struct Report {
     /// The viewer says so in its last report, and leaves.
     #[prost(bool, tag = "17")]
     pub marked_per_viewer: bool,
+    /// Whether the peer follows `Assignment.mesh`. Peers before 0.5.0 do not.
+    #[prost(bool, tag = "18")]
+    pub pulls: bool,
+    /// The rate of the peer's current downloads from the CDN, in bit/s of payload. 0: there are none.
+    #[prost(uint64, tag = "19")]
+    pub cdn_bps: u64,
 }
 /// The peer leaves the channel. The node ends the session.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -578,6 +604,39 @@ impl NatClass {
             "NAT_CLASS_PORT_RESTRICTED" => Some(Self::PortRestricted),
             "NAT_CLASS_SYMMETRIC" => Some(Self::Symmetric),
             "NAT_CLASS_NO_UDP" => Some(Self::NoUdp),
+            _ => None,
+        }
+    }
+}
+/// What admission control allows a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum CdnAccess {
+    /// The peer uses the CDN for whatever would be late.
+    Unspecified = 0,
+    /// The origin is full, and this peer downloads early what its neighbours lack.
+    Seed = 1,
+    /// The origin or the office's connection is full. The CDN is only this peer's last resort.
+    Closed = 2,
+}
+impl CdnAccess {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "CDN_ACCESS_UNSPECIFIED",
+            Self::Seed => "CDN_ACCESS_SEED",
+            Self::Closed => "CDN_ACCESS_CLOSED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "CDN_ACCESS_UNSPECIFIED" => Some(Self::Unspecified),
+            "CDN_ACCESS_SEED" => Some(Self::Seed),
+            "CDN_ACCESS_CLOSED" => Some(Self::Closed),
             _ => None,
         }
     }
@@ -3496,7 +3555,7 @@ pub struct Policy {
     /// stream is the best rendition with its default tracks. A peer that downloads only part of that from the CDN counts
     /// as a fraction. The limit applies to plans and never to a viewer's fallback: if it is exceeded, the CDN still
     /// serves new viewers, and the budget is reported as exceeded. After ten seconds, viewers above it are assigned the
-    /// lowest rendition, but their players keep fetching their own from the CDN. From 1 to 1000000.
+    /// lowest rendition, which only players with the hls.js adapter follow. From 1 to 1000000.
     #[prost(uint32, optional, tag = "2")]
     pub max_planned_roots: ::core::option::Option<u32>,
     /// The maximum depth of a tree. A root has depth 1. From 1 to 64. Default: 12.

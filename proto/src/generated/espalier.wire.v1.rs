@@ -241,8 +241,8 @@ pub struct ChunkRange {
     #[prost(uint32, tag = "2")]
     pub count: u32,
 }
-/// Answers a Request or a Subscribe: the sender does not have this object and will not receive it, or it had to
-/// request the missing chunks itself.
+/// Answers a Request or a Subscribe: the sender does not have this object and will not receive it, or the request
+/// has expired.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Unavailable {
     #[prost(message, optional, tag = "1")]
@@ -265,6 +265,21 @@ pub struct Upstream {
     /// The parent's distance from the CDN: 1 if it receives the stripe from there. 0, or more than 64: unknown.
     #[prost(uint32, tag = "5")]
     pub depth: u32,
+}
+/// Asks a neighbour to advertise its chunks of an object. Since version 3.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Seek {
+    #[prost(message, optional, tag = "1")]
+    pub object: ::core::option::Option<ObjectKey>,
+}
+/// The chunks of a sought object that the sender has. Since version 3.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Have {
+    #[prost(message, optional, tag = "1")]
+    pub object: ::core::option::Option<ObjectKey>,
+    /// Bit i mod 8 of byte i / 8 stands for chunk i, the lowest bit first. Missing bytes count as zero.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub chunks: ::prost::bytes::Bytes,
 }
 /// The last frame before a planned close.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

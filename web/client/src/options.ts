@@ -1,4 +1,5 @@
 /** What a page sets for a viewer, and what the viewer tells the page. */
+import type { Reason } from "./engine/scheduler.js";
 import type { Command, Counters, Publication, Source } from "./engine/types.js";
 import type { NatClass } from "./gen/espalier/v1/peer_pb.js";
 import type { ObjectKey } from "./media/object.js";
@@ -111,6 +112,8 @@ export interface StripeSource {
 }
 
 export interface Statistics extends Counters {
+  /** What the scheduler has requested from the CDN in the current session, by reason. */
+  readonly scheduledCdnBytes?: Readonly<Record<Reason, number>>;
   readonly sources: readonly StripeSource[];
   readonly children: readonly string[];
   /** How many links to other viewers opened, and how many could not be opened. */

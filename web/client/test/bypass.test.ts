@@ -79,7 +79,7 @@ test("after a bypass, only objects that the player lacks and new ones are read",
   expect(happens(statement("s6"), 23_210)).toEqual([]);
   happens({ type: "fetch", id: 3, update: { type: "started", partial: false } }, 23_220);
   const fourth = { type: "body", bytes: bytes.map((_, index) => (52 + index) % 251) } as const;
-  expect(happens({ type: "fetch", id: 3, update: fourth }, 23_230)).toEqual([5, 6]);
+  expect(happens({ type: "fetch", id: 3, update: fourth }, 23_230)).toEqual([6]);
 });
 
 test("an object that was read before it was signed is available after a bypass", () => {

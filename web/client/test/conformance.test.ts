@@ -91,6 +91,7 @@ function eventOf(event: any): Event {
             lifetimeMs: event.cdn_lease.lifetime_ms,
           },
           aloneInLan: event.alone_in_lan,
+          mesh: event.mesh && { suppliers: [], takers: [], cdn: "open", ...event.mesh },
           uploadBps: event.upload_bps,
         },
       };

@@ -36,6 +36,7 @@ function expected(frame: any) {
     ...(min_version && { minVersion: min_version, maxVersion: max_version }),
     ...(expected_ms !== undefined && { expectedMs: expected_ms }),
     ...(bytes !== undefined && { bytes: unhex(bytes) }),
+    ...(frame.chunks && { chunks: Uint8Array.from(frame.chunks) }),
   };
 }
 
@@ -61,7 +62,7 @@ describe("vectors", () => {
 });
 
 test("any bytes are refused, or are a frame that can be encoded again", () => {
-  const kinds = fc.tuple(fc.integer({ min: 0, max: 12 }), fc.uint8Array({ maxLength: 300 }));
+  const kinds = fc.tuple(fc.integer({ min: 0, max: 14 }), fc.uint8Array({ maxLength: 300 }));
   fc.assert(
     fc.property(kinds, ([kind, rest]) => {
       let frame;

@@ -25,7 +25,7 @@ function bring(ring: Ring, key: ObjectKey, at: number, initSequence?: bigint): v
     byteRange: undefined,
   };
   const signed = { encoded: new Uint8Array(), payload: new Uint8Array(), statement: descriptor };
-  ring.insert(descriptor, signed, 1, at);
+  ring.insert(descriptor, signed, at);
   ring.want(key);
   ring.store(key, 0, CHUNK);
 }

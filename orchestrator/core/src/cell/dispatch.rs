@@ -302,6 +302,7 @@ mod tests {
                 lifetime: Duration::ZERO,
             }),
             is_alone_in_lan: false,
+            mesh: Default::default(),
         }
     }
 

@@ -138,8 +138,22 @@ impl CellEngine {
             return;
         };
         self.generation = generation;
-        for (peer, assignment) in send {
+        for (peer, mut assignment) in send {
+            assignment.mesh =
+                self.forest.find(peer).map(|it| self.forest.mesh_of(it)).unwrap_or_default();
             self.commands.push_back(CellCommand::Assign { peer, assignment });
+        }
+    }
+
+    /// Repeats the last assignment of each peer whose mesh has changed. The mesh is not stored, so it needs
+    /// no entry. An assignment that waits for its commit gets the current mesh when it is sent.
+    pub(super) fn send_mesh_changes(&mut self) {
+        for known in self.forest.take_mesh_changes() {
+            let peer = self.forest[known].id;
+            if let Some(generation) = self.dispatch.last_sent(peer) {
+                let assignment = Assignment { generation, ..assignment(&self.forest, known) };
+                self.commands.push_back(CellCommand::Assign { peer, assignment });
+            }
         }
     }
 }
@@ -161,6 +175,7 @@ pub(crate) fn assignment(forest: &Forest, peer: PeerRef) -> Assignment {
         children,
         cdn_lease: Some(lease(forest, peer)),
         is_alone_in_lan: forest.is_alone_in_lan(peer),
+        mesh: forest.mesh_of(peer),
     }
 }
 

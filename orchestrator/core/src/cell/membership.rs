@@ -47,6 +47,7 @@ impl CellEngine {
         self.forest.set_guest(peer, opened.is_guest, &[]);
         self.apply_record(opened.peer);
         self.forest.want(peer, opened.tracks);
+        self.forest.admit_newcomer(peer);
     }
 
     /// Continues with a peer that is in the trees already. `missing` is the generation of its last
@@ -75,6 +76,7 @@ impl CellEngine {
         self.forest.set_guest(known, opened.is_guest, &neighbours);
         self.forest.want(known, opened.tracks.clone());
         self.adopt_held_sources(&opened);
+        self.forest.mesh_changed(known);
     }
 
     /// Whether the peer is assigned a source that its edges do not name, because it has no data from
@@ -96,6 +98,7 @@ impl CellEngine {
             let record = &self.forest[known];
             let offered = (record.role, record.upload_bps, profile);
             self.forest.set_offer(known, offered);
+            self.forest.supply(known);
         }
     }
 
@@ -163,6 +166,7 @@ impl CellEngine {
     pub(super) fn want(&mut self, peer: PeerId, tracks: Vec<TrackName>) {
         if let Some(known) = self.forest.find(peer) {
             self.forest.want(known, tracks);
+            self.forest.supply(known);
         }
     }
 }

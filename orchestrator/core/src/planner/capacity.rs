@@ -258,6 +258,7 @@ impl Forest {
             self.note_ranges(peer, report);
             self.note_stall(peer, report);
         }
+        self.find(id).into_iter().for_each(|peer| self.note_mesh_report(peer, report));
         self.uploads.are_measured |= report.upload_bps > 0;
         // A report from before the first assignment has no measured rate yet.
         let trusts =

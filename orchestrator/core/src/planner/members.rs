@@ -39,6 +39,7 @@ impl Forest {
             excluded_until: None,
             link_share: None,
             links_fail: false,
+            mesh: super::mesh::Member::default(),
         })));
         self.by_id.insert(id, peer);
         self.set_in_lan(peer, true);
@@ -88,6 +89,7 @@ impl Forest {
         for &peer in peers {
             self.observe_leaver(peer);
             self.end_guest(peer);
+            self.leave_mesh(peer);
             self[peer].nodes.clone().into_iter().for_each(|node| self.remove_node(node));
             self.set_in_lan(peer, false);
             self.set_lowered(peer, None);
@@ -206,9 +208,14 @@ impl Forest {
         if (self[peer].role, self[peer].upload_bps, before) == (role, upload_bps, profile) {
             return;
         }
-        self.set_in_lan(peer, false);
+        let moves = before.locality.lan != profile.locality.lan;
+        if moves {
+            self.set_in_lan(peer, false);
+        }
         (self[peer].role, self[peer].upload_bps, self[peer].profile) = (role, upload_bps, profile);
-        self.set_in_lan(peer, true);
+        if moves {
+            self.set_in_lan(peer, true);
+        }
         self.changes.offers.insert(self[peer].id);
         self.touch(peer);
         self.relist_peer(peer);
@@ -230,7 +237,11 @@ impl Forest {
         };
         // If there is only one other peer, this decides whether it is alone. Without UDP, it can then
         // serve nobody.
-        let Some(other) = self.lan_peers(peer).next() else { return };
+        let Some(other) = self.lan_peers(peer).next() else {
+            let lan = self[peer].profile.locality.lan;
+            self.admission.lans.remove(&lan);
+            return;
+        };
         self.touch(other);
         self.relist_peer(other);
     }

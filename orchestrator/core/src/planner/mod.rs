@@ -13,6 +13,7 @@
 //!
 //! The planner does not know attachments, generations or messages.
 
+mod admission;
 mod best;
 mod capacity;
 mod cdn;
@@ -24,6 +25,7 @@ mod helpers;
 mod hubs;
 mod improve;
 mod members;
+mod mesh;
 mod moves;
 pub(crate) mod nats;
 mod place;
@@ -87,6 +89,10 @@ pub(crate) struct Forest {
     guests: guests::Guests,
     striping: striping::Striping,
     budgets: cdn::Budgets,
+    admission: admission::Admission,
+    /// Whether any peer has reported that it supports the mesh.
+    has_mesh: bool,
+    mesh_changes: BTreeSet<PeerId>,
     /// The helpers and bridges.
     helping: BTreeMap<PeerRef, helpers::Help>,
     /// The last sequence number that a root has got.

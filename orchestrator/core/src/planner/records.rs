@@ -95,6 +95,7 @@ pub(crate) struct Peer {
     pub(crate) link_share: Option<(u32, Duration)>,
     /// Whether the last attempt to open a link to it has failed.
     pub(crate) links_fail: bool,
+    pub(super) mesh: super::mesh::Member,
 }
 
 impl Peer {

@@ -228,14 +228,15 @@ impl Forest {
     }
 
     /// Whether the plan has a link between the two peers: an edge, an edge that a move is leaving,
-    /// or a standby.
+    /// a standby or a supplier.
     pub(crate) fn are_linked(&self, one: PeerId, other: PeerId) -> bool {
         let pairs = [self.node_pairs(one, other), self.node_pairs(other, one)].concat();
-        pairs.into_iter().any(|(node, above)| {
-            let parent = self[node].parent();
-            let standby = parent.and_then(|parent| self[parent].successor);
-            [parent, self[node].former_parent(), standby].contains(&Some(above))
-        })
+        self.are_meshed(one, other)
+            || pairs.into_iter().any(|(node, above)| {
+                let parent = self[node].parent();
+                let standby = parent.and_then(|parent| self[parent].successor);
+                [parent, self[node].former_parent(), standby].contains(&Some(above))
+            })
     }
 
     /// Gives a node a source that already sends it data.

@@ -143,9 +143,10 @@ impl Forest {
         if policy.leaves_stripes_to_planner() {
             policy.stripes = self.stripes_to_start_with();
         }
-        // Entries do not have these two, and rounds apply them.
+        // Entries do not have these settings, and rounds apply them.
         self.policy.stripe_choice = policy.stripe_choice;
         self.policy.latency_target_ms = policy.latency_target_ms;
+        self.policy.origin_capacity_bps = policy.origin_capacity_bps;
         self.striping.is_inherited = false;
         let learned = self.policy.learn_upload();
         if self.policy != policy {

@@ -75,6 +75,7 @@ fn assignment(source: Source, children: &[u64], index: u64) -> Assignment {
         children: children.iter().map(child).collect(),
         cdn_lease: Some(CdnLease { rate_bps: 1, burst_bytes: 1, lifetime: at(1) }),
         is_alone_in_lan: false,
+        mesh: Default::default(),
     }
 }
 

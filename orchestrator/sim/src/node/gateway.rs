@@ -89,7 +89,7 @@ impl Gateway {
                 let Some((cell, ..)) = self.peers.get(&to) else { return };
                 (to, Down::Welcome(cell.number))
             }
-            GatewayCommand::Assign { to, assignment } => (to, Down::Assign(assignment)),
+            GatewayCommand::Assign { to, assignment } => (to, Down::Assign(Box::new(assignment))),
             GatewayCommand::Signal { to, from, signal, .. } => (to, Down::Signal(from, signal)),
             GatewayCommand::Forward { node, signal } => {
                 return self.forward([self.id, node.0], signal, context);

@@ -470,6 +470,7 @@ impl Node {
         *index += 1;
         let assignment = v1::Assignment {
             generation: Some(v1::Generation { incarnation: 1, term: 1, index: *index }),
+            mesh: None,
             tracks,
             children,
             cdn_lease: None,

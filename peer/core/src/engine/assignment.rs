@@ -47,6 +47,8 @@ impl RelayEngine {
         if !known || generation < self.generation {
             return;
         }
+        // The mesh can change within a generation.
+        self.mesh.clone_from(&assignment.mesh);
         if generation > self.generation {
             self.generation = generation;
             self.uplink.offer(upload_bps, self.now);
@@ -86,7 +88,7 @@ impl RelayEngine {
         let names = |it: &TrackName| it == track || whole_name(track.as_str()) == Some(it.as_str());
         let is_read = !self.has_player || self.wanted.is_empty() || self.wanted.iter().any(names);
         let helps = self.active_children.iter().any(|it| it.0 == *track)
-            || stripes.iter().all(|it| it.source == Some(Source::Cdn));
+            || stripes.iter().all(|it| it.parent.is_none());
         (is_read || helps) && !self.left.iter().any(names)
     }
 
@@ -104,60 +106,24 @@ impl RelayEngine {
         }
         for track in &mut self.tracks {
             for (number, stripe) in (0..).zip(&mut track.stripes) {
-                let (forwarded, all) = (stripe.forwards(), self.active_children.iter());
+                let all = self.active_children.iter();
                 stripe.children = all.filter(|it| it.0 == track.name && it.1 == number).count();
-                stripe.needs_renewal |=
-                    forwarded != stripe.forwards() && !stripe.subscribed.is_empty();
             }
         }
     }
 
+    /// Applies a track's new sources. A new stripe begins as a copy of the one that carried its chunks.
     fn reassign(&mut self, t: usize, assigned: Vec<Assigned>) {
-        let now = self.now;
-        if self.tracks[t].stripes.len() != assigned.len() {
-            self.restripe(t, assigned);
-            return;
-        }
-        for (number, assigned) in assigned.into_iter().enumerate() {
-            let stripe = &mut self.tracks[t].stripes[number];
-            let standby = stripe.assigned.standby;
-            stripe.reassign(assigned, now);
-            if standby != assigned.standby {
-                // The former standby no longer sends what it was asked for.
-                self.unite(t, number);
-            }
-        }
-    }
-
-    /// Divides the track into another number of stripes. The previous sources continue to deliver
-    /// the new stripes until the new sources do.
-    fn restripe(&mut self, t: usize, assigned: Vec<Assigned>) {
-        let now = self.now;
-        let track = &mut self.tracks[t];
-        let (root, count) = (track.is_root(), track.stripes.len());
-        let renew = |(number, assigned): (usize, Assigned)| {
-            let mut stripe = Stripe::new(assigned, now);
-            let new = assigned.source.and_then(Source::peer);
-            let active = track.stripes[number % count]
-                .decision
-                .active
-                .and_then(Source::peer)
-                .filter(|_| assigned.make_before_break);
-            stripe.previous = active.filter(|peer| Some(*peer) != new);
-            stripe.previous_root = root && new.is_some();
-            if root {
-                (stripe.root_since, stripe.cdn_flowed) = (Some(now), true);
-            }
-            stripe
+        let before = self.tracks[t].stripe_count();
+        (0..before).skip(assigned.len()).for_each(|number| self.unsubscribe(t, number));
+        let stripes = &mut self.tracks[t].stripes;
+        let is_same = stripes.len() == assigned.len();
+        let renew = |(old, assigned): (&Stripe, Assigned)| Stripe {
+            assigned,
+            reported: old.reported.filter(|_| is_same),
+            ..old.clone()
         };
-        let stripes: Vec<Stripe> = assigned.into_iter().enumerate().map(renew).collect();
-        let before = core::mem::replace(&mut track.stripes, stripes);
-        for (number, stripe) in before.into_iter().enumerate() {
-            track.stale.extend(stripe.into_stale(number));
-        }
-        if let Some(index) = track.index {
-            self.ring.restripe(index, track.stripe_count());
-        }
+        *stripes = stripes.iter().cycle().zip(assigned).map(renew).collect();
     }
 
     fn add_track(&mut self, name: TrackName, stripes: Vec<Assigned>) {
@@ -178,26 +144,14 @@ impl RelayEngine {
         for key in missing.copied().collect::<Vec<_>>() {
             self.withdraw_all(t, key);
         }
+        (0..self.tracks[t].stripe_count()).for_each(|number| self.unsubscribe(t, number));
         let track = self.tracks.remove(t);
         self.keep_statements_of(&track);
         // The track's statements are gone. Forget their hashes too, so that they are accepted again
         // if the track returns.
         self.verified.clear();
         let Some(index) = track.index else { return };
-        for (number, stripe) in track.stripes.iter().enumerate() {
-            for peer in stripe.subscribed.keys() {
-                self.send_unsubscribe(*peer, index, number);
-            }
-        }
-        let fetches: Vec<_> = self
-            .fetches
-            .iter()
-            .filter(|(_, fetch)| fetch.object.track == index)
-            .map(|(id, _)| *id)
-            .collect();
-        for id in fetches {
-            self.cancel_fetch(id);
-        }
+        self.cancel_fetches(|key| key.track == index);
         for link in self.links.values_mut() {
             link.downstream.drop_track(index);
         }
@@ -227,7 +181,7 @@ fn by_track(assignments: &[TrackAssignment]) -> BTreeMap<TrackName, Vec<Assigned
         let named = stripes.and_then(|stripes| stripes.get_mut(usize::from(assignment.stripe)));
         if let Some(assigned) = named {
             *assigned = Assigned {
-                source: assignment.source,
+                parent: assignment.source.and_then(Source::peer),
                 standby: assignment.standby,
                 make_before_break: assignment.make_before_break,
             };

@@ -14,14 +14,13 @@ impl RelayEngine {
         if let Some((newest, _)) = self.tracks[t].resumes_at.take_if(|(_, at)| now >= *at) {
             self.set_bypass(t, false);
             self.start_at(t, newest);
-            self.move_on(t);
         }
         let track = &self.tracks[t];
         let late = track.due().is_some_and(|due| now >= due + track.grace());
         // If the player gets the segments in parts, nobody plays them whole.
         let is_played = |index| self.parts_of(index).is_none();
         let known = track.header.is_some() && track.index.is_some_and(is_played);
-        let waited = track.stripes.iter().all(|it| now >= it.assigned_at + track.grace() * 2);
+        let waited = now >= track.since + track.grace() * 2;
         let never = track.rhythm.due().is_none() && waited;
         if !track.bypass && known && (late || never) {
             self.set_bypass(t, true);

@@ -4,18 +4,18 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use espalier_media::{ByteRange, ChunkIndex, ObjectKey, ObjectKind, TrackIndex};
+use espalier_protocol::{CdnAccess, Source};
 
 use crate::cdn::{Body, Fetch, TooLong};
 use crate::command::{Command, FetchRequest};
 use crate::event::FetchUpdate;
 use crate::ids::FetchId;
 use crate::liveness::SILENT_AFTER;
-use crate::ring::Status;
-use crate::stripe::Stripe;
+use crate::object::{Claim, Status};
+use crate::scheduler::Reason;
 use crate::track::Unsigned;
 
 use super::RelayEngine;
-use super::receive::Via;
 
 /// The maximum number of simultaneous requests.
 const MAX_FETCHES: usize = 6;
@@ -46,8 +46,22 @@ impl RelayEngine {
         self.fetches.values().any(|fetch| fetch.body.is_arriving())
     }
 
+    /// Returns the objects of the requests that use the downlink.
+    pub(super) fn active_reads(&self) -> impl Iterator<Item = ObjectKey> {
+        let is_active = |fetch: &&Fetch| {
+            !fetch.body.is_done() && fetch.active.is_none_or(|at| self.now < at + SILENT_AFTER)
+        };
+        self.fetches.values().filter(is_active).map(|fetch| fetch.object)
+    }
+
     /// Requests chunks of an object that has a descriptor from the CDN.
-    pub(super) fn fetch_chunks(&mut self, key: ObjectKey, first: u32, count: u32) {
+    pub(super) fn fetch_chunks(
+        &mut self,
+        t: usize,
+        key: ObjectKey,
+        (first, count): (u32, u32),
+        reason: Reason,
+    ) {
         let Some(object) = self.ring.get(&key) else {
             return;
         };
@@ -60,22 +74,24 @@ impl RelayEngine {
         };
         let body = Body::run(key.kind, (descriptor.byte_range, descriptor.length), (first, count));
         let uri = descriptor.uri.clone();
-        let id = self.fetch(key, uri, range, body);
-        if let Some(object) = self.ring.get_mut(&key) {
-            object.begin_reading(id, first, count);
-        }
+        // If the answer contains the whole object, no other source is needed.
+        let chunks =
+            if self.ignores_ranges { 0..object.chunk_count() } else { first..first + count };
+        let id = self.fetch(key, (uri, range), body, reason);
+        self.reclaim(t, key, chunks, Claim::Fetched(id));
     }
 
     fn fetch(
         &mut self,
         object: ObjectKey,
-        uri: String,
-        range: Option<ByteRange>,
+        (uri, range): (String, Option<ByteRange>),
         body: Body,
+        reason: Reason,
     ) -> FetchId {
         self.next_fetch += 1;
         let id = FetchId(self.next_fetch);
-        self.fetches.insert(id, Fetch { object, body, ranged: range.is_some(), active: None });
+        self.fetches
+            .insert(id, Fetch { object, reason, body, ranged: range.is_some(), active: None });
         self.counters.cdn_requests += 1;
         self.commands.push_back(Command::Fetch(FetchRequest { id, object, uri, range }));
         id
@@ -96,13 +112,21 @@ impl RelayEngine {
             && !self.comes_in_parts(&key)
             && self.is_needed(t, &key)
             && self.now >= track.mismatches_until;
-        // `schedule` decides whether a peer without children waits for its parent.
-        let may_wait = |it: &Stripe| !it.forwards() && (it.previous_root || it.decision.interim);
-        let reads = reads && (track.is_in_parts() || !track.stripes.iter().any(may_wait));
+        // The scheduler lets a root without children try its neighbours first.
+        let is_alone = self.mesh.suppliers.is_empty()
+            && track.stripes.iter().all(|it| it.assigned.parent.is_none());
+        let reads = reads
+            && self.mesh.cdn != CdnAccess::Closed
+            && (is_alone || track.forwards() || track.is_in_parts());
         if !reads || !new || behind || !self.can_fetch(key.track) || !self.take_turn(t, key) {
             return;
         }
-        let fetch = Some(self.fetch(key, uri, range, Body::whole(key.kind, range, None)));
+        let fetch = Some(self.fetch(
+            key,
+            (uri, range),
+            Body::whole(key.kind, range, None),
+            Reason::Planned,
+        ));
         self.tracks[t].unsigned.insert(key, Unsigned { chunks: Vec::new(), fetch });
     }
 
@@ -113,8 +137,9 @@ impl RelayEngine {
         let Some(object) = self.ring.get_mut(&key) else { return };
         let length = object.descriptor().length;
         if let Some((id, fetch)) = fetch.and_then(|id| Some((id, self.fetches.get_mut(&id)?))) {
-            object.begin_reading(id, 0, object.chunk_count());
+            let count = object.chunk_count();
             fetch.body.limit(length);
+            self.reclaim(t, key, 0..count, Claim::Fetched(id));
         }
         // The origin may still have been writing the object, so a short last chunk is read again.
         let is_cut =
@@ -158,12 +183,11 @@ impl RelayEngine {
         if ranged {
             self.ignores_ranges = !partial;
         }
-        if partial {
-            return;
-        }
-        let object = self.ring.get_mut(&key);
-        for other in object.map_or(Vec::new(), |object| object.reads_all(id)) {
-            self.cancel_fetch(other);
+        if let (false, Some(t), Some(object)) =
+            (partial, self.track_of(key.track), self.ring.get(&key))
+            && ranged
+        {
+            self.reclaim(t, key, 0..object.chunk_count(), Claim::Fetched(id));
         }
     }
 
@@ -175,6 +199,7 @@ impl RelayEngine {
         let Some(fetch) = self.fetches.get_mut(&id) else {
             return;
         };
+        self.counters.cdn_bytes_by_reason[fetch.reason as usize] += bytes.len() as u64;
         let mut chunks = Vec::new();
         match fetch.body.push(bytes, |index, bytes| chunks.push((index, bytes))) {
             Ok(()) => self.take_chunks(id, chunks),
@@ -209,8 +234,8 @@ impl RelayEngine {
         };
         if object.chunk(index).is_some() {
             self.counters.duplicate_bytes += bytes.len() as u64;
-        } else if object.descriptor().verify_chunk(index, &bytes).is_ok() {
-            self.accept(t, key, index, bytes, Via::Cdn);
+        } else if let Ok(bytes) = (self.config.verify)(object.descriptor(), index, bytes) {
+            self.accept(t, key, index, bytes, Some(Source::Cdn));
         } else {
             self.counters.origin_mismatches += 1;
             self.tracks[t].mismatches_until = self.now + MISMATCHES_LAST;
@@ -236,28 +261,34 @@ impl RelayEngine {
         };
         self.dirty = true;
         if let Some(object) = self.ring.get_mut(&key) {
-            object.end_reading(id);
+            object.release(Claim::Fetched(id));
         } else if let Some(unsigned) = self.tracks[t].unsigned.get_mut(&key) {
             unsigned.fetch = None;
         }
     }
 
     fn on_fetch_failed(&mut self, id: FetchId) {
-        let now = self.now;
-        let Some(fetch) = self.fetches.remove(&id) else {
-            return;
-        };
+        let (Some(key), now) = (self.end_fetch(id), self.now) else { return };
         self.counters.cdn_failures += 1;
-        self.dirty = true;
-        if let Some(object) = self.ring.get_mut(&fetch.object)
-            && object.end_reading(id)
-            && now >= object.retry_at
-        {
+        if let Some(object) = self.ring.get_mut(&key).filter(|it| now >= it.retry_at) {
             object.failed_fetches += 1;
             object.retry_at = now + pause(object.failed_fetches);
         }
-        self.return_to_parents(fetch.object);
-        self.tracks.iter_mut().for_each(|track| drop(track.unsigned.remove(&fetch.object)));
+    }
+
+    /// Forgets an unfinished request, and frees its chunks for other sources. Returns its object.
+    fn end_fetch(&mut self, id: FetchId) -> Option<ObjectKey> {
+        let key = self.fetches.remove(&id)?.object;
+        self.ring.get_mut(&key).into_iter().for_each(|it| it.release(Claim::Fetched(id)));
+        self.tracks.iter_mut().for_each(|track| drop(track.unsigned.remove(&key)));
+        self.dirty = true;
+        Some(key)
+    }
+
+    /// Cancels the requests for some objects.
+    pub(super) fn cancel_fetches(&mut self, which: impl Fn(ObjectKey) -> bool) {
+        let ids = self.fetches.iter().filter(|(_, it)| which(it.object)).map(|(id, _)| *id);
+        ids.collect::<Vec<_>>().into_iter().for_each(|id| self.cancel_fetch(id));
     }
 
     /// Cancels a request that is no longer needed, without counting it as a failure. If all of its
@@ -278,21 +309,10 @@ impl RelayEngine {
             return;
         }
         let waits = |fetch: &Fetch| fetch.active.is_some_and(|at| self.now > at + silence);
-        let old: Vec<_> = self
-            .fetches
-            .iter()
-            .filter(|(_, it)| waits(it))
-            .map(|(id, it)| (*id, it.object))
-            .collect();
-        for (id, key) in old {
-            self.fetches.remove(&id);
+        let old = self.fetches.iter().filter(|(_, it)| waits(it)).map(|(id, _)| *id);
+        for id in old.collect::<Vec<_>>() {
             self.commands.push_back(Command::CancelFetch { id });
-            self.dirty = true;
-            if let Some(object) = self.ring.get_mut(&key) {
-                object.end_reading(id);
-            }
-            self.return_to_parents(key);
-            self.tracks.iter_mut().for_each(|track| drop(track.unsigned.remove(&key)));
+            self.end_fetch(id);
         }
     }
 
@@ -303,6 +323,7 @@ impl RelayEngine {
         // does not count as silence.
         let late = now.saturating_sub(self.next_tick);
         let suspended = if late > SILENT_AFTER { late } else { Duration::ZERO };
+        let objects: Vec<_> = self.fetches.values().map(|it| it.object).collect();
         let mut hanging = Vec::new();
         for (id, fetch) in &mut self.fetches {
             let Some(active) = &mut fetch.active else {
@@ -312,8 +333,10 @@ impl RelayEngine {
             if now >= *active + FETCH_SILENCE {
                 hanging.push(*id);
             } else if now >= *active + SILENT_AFTER && fetch.object.kind == ObjectKind::Part {
-                let object = self.ring.get_mut(&fetch.object);
-                object.into_iter().for_each(|object| object.pass_over(*id));
+                // A part cannot wait for the timeout, so it gets one more request beside this one.
+                let is_alone = objects.iter().filter(|it| **it == fetch.object).count() == 1;
+                let object = self.ring.get_mut(&fetch.object).filter(|_| is_alone);
+                object.into_iter().for_each(|object| object.release(Claim::Fetched(*id)));
             }
         }
         for id in hanging {

@@ -1,7 +1,7 @@
 //! Opens, monitors and closes links to other peers.
 //!
 //! There is one link between two peers, whatever it carries. This peer makes the offer if the other
-//! one is its source or standby. If each peer is the other's child on some track, the one with the
+//! one is its parent, standby or supplier. If that is true of both, the one with the
 //! lower id makes the offer.
 
 use core::time::Duration;
@@ -25,6 +25,8 @@ const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs
 /// The maximum number of small frames that wait for room on a link. If there are more, the link has
 /// failed.
 const MAX_OUTBOX: usize = 256;
+/// How long a link may take to open before the remote peer counts as unavailable.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl RelayEngine {
     /// Opens the links that are needed and closes all others.
@@ -50,13 +52,12 @@ impl RelayEngine {
     }
 
     fn wanted_links(&self) -> BTreeMap<PeerId, LinkSide> {
-        let mut wanted: BTreeMap<PeerId, LinkSide> =
-            self.children.iter().map(|peer| (*peer, LinkSide::Await)).collect();
-        for track in &self.tracks {
-            for peer in track.stripes.iter().flat_map(Stripe::peers) {
-                let lower = !self.children.contains(&peer) || self.config.peer < peer;
-                let side = if lower { LinkSide::Offer } else { LinkSide::Await };
-                wanted.insert(peer, side);
+        let takers = self.children.iter().chain(&self.mesh.takers);
+        let mut wanted: BTreeMap<_, _> = takers.map(|peer| (*peer, LinkSide::Await)).collect();
+        let parents = self.tracks.iter().flat_map(|it| &it.stripes).flat_map(Stripe::peers);
+        for peer in parents.chain(self.mesh.suppliers.iter().copied()) {
+            if !wanted.contains_key(&peer) || self.config.peer < peer {
+                wanted.insert(peer, LinkSide::Offer);
             }
         }
         wanted.remove(&self.config.peer);
@@ -98,7 +99,8 @@ impl RelayEngine {
         let peers: Vec<PeerId> = self.links.keys().copied().collect();
         for peer in peers {
             let nonce = uplink::timed(self.random());
-            let is_source = self.tracks.iter().any(|track| track.is_had_from(peer));
+            let is_source = self.tracks.iter().any(|track| track.is_had_from(peer))
+                || self.mesh.suppliers.contains(&peer);
             let Some(link) = self.links.get_mut(&peer) else {
                 continue;
             };
@@ -158,7 +160,6 @@ impl RelayEngine {
             return;
         };
         link.reset(Phase::Up, self.now);
-        link.was_up = true;
         link.attempts = 0;
         link.liveness = Liveness::new(self.now);
         self.report_link(peer, LinkState::Up, "");
@@ -240,13 +241,9 @@ impl RelayEngine {
 
     /// Forgets this peer's subscriptions at another peer, and what that peer reported.
     fn forget_link(&mut self, peer: PeerId) {
-        for track in &mut self.tracks {
-            track.stale.retain(|stale| stale.peer != peer);
-            for stripe in &mut track.stripes {
-                stripe.subscribed.remove(&peer);
-                stripe.repairing_peers.remove(&peer);
-                stripe.depths.remove(&peer);
-            }
+        self.ring.forget_peer(peer);
+        for stripe in self.tracks.iter_mut().flat_map(|it| &mut it.stripes) {
+            stripe.subscribed.take_if(|it| it.peer == peer);
         }
     }
 
@@ -265,6 +262,7 @@ impl RelayEngine {
         } else if let Some(link) = self.links.get_mut(&peer) {
             link.greeted = true;
             link.may_add_connections = hello.max_version >= 2;
+            link.advertises = hello.max_version >= 3;
             self.dirty = true;
         }
     }
@@ -285,8 +283,21 @@ impl RelayEngine {
         !self.is_alone_in_lan && link.liveness.is_near()
     }
 
+    pub(super) fn is_alive(&self, peer: PeerId) -> bool {
+        self.links
+            .get(&peer)
+            .is_some_and(|link| link.is_ready() && link.health(self.now) == Health::Alive)
+    }
+
+    /// Returns whether a link is being opened for the first time, and has not taken too long.
+    pub(super) fn is_opening(&self, peer: PeerId) -> bool {
+        self.links.get(&peer).is_some_and(|it| {
+            !it.is_ready() && it.attempts == 0 && self.now < it.since + OPEN_TIMEOUT
+        })
+    }
+
     pub(super) fn has_live_link(&self) -> bool {
-        self.links.keys().any(|peer| self.can_ask(*peer))
+        self.links.keys().any(|peer| self.is_alive(*peer))
     }
 
     /// Records a sign of life. If all links were silent, this peer's own line is back after an outage.
@@ -297,9 +308,6 @@ impl RelayEngine {
         let was_silent = link.health(now) != Health::Alive;
         link.liveness.on_bytes(now);
         self.dirty |= was_silent;
-        if self.is_reading() {
-            self.cdn_speed.on_sign_of_life(now);
-        }
         if was_silent && was_out {
             self.had_outage = true;
             self.renew_fetches(PING_AGAIN_AFTER);

@@ -7,8 +7,8 @@
 //! receive     verified chunks from peers        │        │
 //! fetching    verified chunks from the CDN      │        └────────► publications, reports
 //! parts       whole segments from their parts  ─┘
-//! reflex      the source of each stripe; schedule: the source of each missing chunk
-//! repair      requests to peers; ranges: requests to the CDN; bypass: missing statements
+//! parents     the subscription of each stripe; offers: which chunks the neighbours have
+//! schedule    the source of each missing chunk, from the estimates; bypass: missing statements
 //! player      what the player needs, and when
 //! ```
 //!
@@ -18,16 +18,14 @@
 
 mod assignment;
 mod bypass;
-mod downlink;
+mod estimates;
 mod fetching;
 mod links;
-mod neighbours;
+mod offers;
+mod parents;
 mod parts;
 mod player;
-mod ranges;
 mod receive;
-mod reflex;
-mod repair;
 mod reports;
 mod schedule;
 mod serving;
@@ -39,7 +37,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use espalier_media::{ObjectKey, SignedStatement, TrackIndex, TrustedKeys};
 
 use espalier_protocol::{
-    Generation, HeldEdge, PeerId, PeerRole, SourceState, TrackAssignment, TrackName,
+    CdnAccess, Generation, HeldEdge, Mesh, PeerId, PeerRole, SourceState, TrackAssignment,
+    TrackName,
 };
 
 use crate::cdn::{Fetch, Lease};
@@ -57,10 +56,8 @@ use crate::stripe::Stripe;
 use crate::track::Track;
 use crate::uplink::Uplink;
 
-/// The interval between ticks while a track has no working source or objects are read from the CDN.
+/// The interval between ticks while objects are being received.
 const BUSY_TICK: Duration = Duration::from_millis(50);
-/// The interval between ticks while objects are received from peers.
-const FLOWING_TICK: Duration = Duration::from_millis(100);
 /// The interval between ticks otherwise.
 const IDLE_TICK: Duration = Duration::from_millis(250);
 /// An event triggers a tick if the last one was at least this long ago. While a stream flows, its
@@ -88,6 +85,7 @@ pub struct RelayEngine {
     active_children: BTreeSet<(TrackName, u8, PeerId)>,
     /// Whether the orchestrator knows of no other peer in this one's LAN.
     is_alone_in_lan: bool,
+    mesh: Mesh,
 
     feed: Feed,
     master: Option<SignedStatement>,
@@ -154,6 +152,7 @@ impl RelayEngine {
             children: BTreeSet::new(),
             active_children: BTreeSet::new(),
             is_alone_in_lan: false,
+            mesh: Mesh::default(),
             feed: Feed::default(),
             master: None,
             verified: VecDeque::new(),
@@ -189,6 +188,7 @@ impl RelayEngine {
         self.close_links_after_sleep();
         match event {
             Event::SessionWelcomed(welcome) => self.on_welcome(welcome),
+            Event::SessionLost => self.mesh.cdn = CdnAccess::Open,
             Event::Assignment { assignment, upload_bps } => {
                 self.on_assignment(assignment, upload_bps)
             }
@@ -242,12 +242,13 @@ impl RelayEngine {
         self.tend_links();
         self.sync_links();
         for t in 0..self.tracks.len() {
-            self.reflect(t);
+            self.tend_parents(t);
             self.tend_bypass(t);
         }
-        self.schedule_chunks();
-        (0..self.tracks.len()).for_each(|t| self.report_sources(t));
         self.tend_fetches();
+        self.schedule_chunks();
+        self.advertise();
+        (0..self.tracks.len()).for_each(|t| self.report_sources(t));
         self.tend_feed();
         self.make_room();
         self.plan_next_tick();
@@ -266,28 +267,16 @@ impl RelayEngine {
             it.tree_flowed && !it.bypass && it.playout.buffer(self.now) < it.margin() * 2
         };
         // Alone, a viewer would take a shared line away from its neighbours in the LAN.
-        let may_leave =
-            self.overload.is_busy() || !self.links.values().any(|link| self.is_in_lan(link));
+        let may_leave = self.overload.is_busy()
+            || self.mesh.cdn == CdnAccess::Open
+                && !self.links.values().any(|link| self.is_in_lan(link));
         if may_leave && !self.links.is_empty() && self.tracks.iter().any(is_low) {
             self.overload.on_low_buffer(self.uplink.is_exhausted(), self.now);
         }
     }
 
     fn plan_next_tick(&mut self) {
-        let unsettled = |track: &Track| {
-            let mut stripes = track.stripes.iter();
-            stripes.any(|stripe| !stripe.decision.flowing) || !track.unsigned.is_empty()
-        };
-        let receives = self.ring.wants_any();
-        let mut stripes = self.tracks.iter().flat_map(|track| &track.stripes);
-        let is_root = stripes.any(|stripe| stripe.root_since.is_some());
-        let interval = if self.tracks.iter().any(unsettled) || (receives && is_root) {
-            BUSY_TICK
-        } else if receives {
-            FLOWING_TICK
-        } else {
-            IDLE_TICK
-        };
+        let interval = if self.ring.wants_any() { BUSY_TICK } else { IDLE_TICK };
         let tick = self.now + interval;
         let up = self.links.values().filter(|link| link.phase == Phase::Up);
         let alive = up.map(|link| link.liveness.timeout(self.now)).min();
@@ -340,7 +329,7 @@ impl RelayEngine {
     pub fn held(&self) -> Held {
         let edges = self.tracks.iter().flat_map(|track| {
             let stripes = (0_u8..).zip(&track.stripes);
-            stripes.filter_map(|(number, stripe)| self.held_edge(track, number, stripe))
+            stripes.map(|(number, stripe)| self.held_edge(track, number, stripe))
         });
         Held {
             generation: Some(self.generation).filter(|it| *it != Generation::default()),
@@ -348,19 +337,19 @@ impl RelayEngine {
         }
     }
 
-    fn held_edge(&self, track: &Track, number: u8, stripe: &Stripe) -> Option<HeldEdge> {
+    fn held_edge(&self, track: &Track, number: u8, stripe: &Stripe) -> HeldEdge {
         let takes = |link: &Link| {
             let index = track.index;
             index.is_some_and(|index| link.takes(index, number, track.stripe_count()))
         };
         let children = self.links.iter().filter(|(_, link)| takes(link));
-        Some(HeldEdge {
+        HeldEdge {
             track: track.name.clone(),
             stripe: number,
-            source: stripe.decision.active.or(stripe.assigned.source)?,
+            source: self.source_state(track, stripe).0,
             standby: stripe.assigned.standby,
             children: children.map(|(peer, _)| *peer).collect(),
-        })
+        }
     }
 
     /// Returns the engine's state for observers, as of `now`.
@@ -371,9 +360,10 @@ impl RelayEngine {
             generation: self.generation,
             counters: self.counters,
             playout: self.playout(now),
-            tracks: self.tracks.iter().flat_map(snapshot_track).collect(),
+            tracks: self.tracks.iter().flat_map(|it| self.snapshot_track(it)).collect(),
             links: self.links.iter().map(|(peer, link)| self.snapshot_link(*peer, link)).collect(),
             ring_bytes: self.ring.bytes(),
+            cdn_bps: self.cdn_speed.current_bps(now),
             cdn_ignores_ranges: self.ignores_ranges,
             // For the orchestrator, 0 means that nothing was measured.
             upload_bps: self.uplink.spare_bps().min(if self.overload.takes_children(now) {
@@ -410,6 +400,21 @@ impl RelayEngine {
         }
     }
 
+    fn snapshot_track(&self, track: &Track) -> impl Iterator<Item = TrackSnapshot> {
+        (0_u8..).zip(&track.stripes).map(move |(number, stripe)| {
+            let (source, state) = self.source_state(track, stripe);
+            TrackSnapshot {
+                track: track.name.clone(),
+                stripe: number,
+                source: Some(source),
+                depth: stripe.depth(),
+                standby: stripe.assigned.standby,
+                state: state.unwrap_or(SourceState::Repairing),
+                newest: track.newest.map(|key| (key.epoch, key.sequence)),
+            }
+        })
+    }
+
     fn snapshot_link(&self, peer: PeerId, link: &Link) -> LinkSnapshot {
         LinkSnapshot {
             peer,
@@ -420,17 +425,4 @@ impl RelayEngine {
             buffered_bytes: link.in_flight,
         }
     }
-}
-
-fn snapshot_track(track: &Track) -> impl Iterator<Item = TrackSnapshot> {
-    let stripes = (0_u8..).zip(&track.stripes);
-    stripes.map(|(number, stripe)| TrackSnapshot {
-        track: track.name.clone(),
-        stripe: number,
-        source: stripe.decision.active,
-        depth: stripe.depth(),
-        standby: stripe.assigned.standby,
-        state: track.state(stripe).unwrap_or(SourceState::Repairing),
-        newest: track.newest.map(|key| (key.epoch, key.sequence)),
-    })
 }

@@ -15,8 +15,6 @@ use espalier_media::{ChunkIndex, Descriptor, ObjectKey, ObjectKind, TrackIndex};
 use crate::ring::{Object, Status};
 
 use super::RelayEngine;
-use super::receive::Via;
-use super::schedule::Counts;
 
 /// How long a segment whose descriptor has arrived waits for missing parts. The CDN can then still
 /// answer before the children ask other peers, which they do after one second.
@@ -54,30 +52,29 @@ impl RelayEngine {
         pieces.peek().is_some() && pieces.all(comes)
     }
 
-    /// Takes the missing chunks of some stripes of an object from its parts. Returns whether to
-    /// wait for parts before the rest is read from the CDN.
-    pub(super) fn take_from_parts(&mut self, t: usize, key: ObjectKey, counts: &Counts) -> bool {
-        let Some(object) = self.ring.get(&key) else {
-            return false;
+    /// Takes the missing chunks of an object from its parts, unless a peer is to send them.
+    pub(super) fn take_from_parts(&mut self, t: usize, key: ObjectKey) {
+        let Some(object) = self.ring.get(&key).filter(|_| self.parts_of(key.track).is_some())
+        else {
+            return;
         };
-        let (until, runs) =
-            (object.arrived + PARTS_TIMEOUT, object.unread_runs(|stripe| counts[stripe]));
-        let statement = object.statement().shared_statement();
-        let Some(descriptor) = statement.as_object() else {
-            return false;
-        };
-        let missing = runs.into_iter().flat_map(|(first, count)| first..first + count);
-        for index in missing.map(ChunkIndex) {
-            let Some(bytes) = self.assemble(descriptor, index) else {
-                continue;
-            };
+        let open =
+            object.missing_chunks().filter(|it| self.tracks[t].sender(object, *it).is_none());
+        let (descriptor, open) = (object.descriptor().clone(), open.collect::<Vec<_>>());
+        for index in open.into_iter().map(ChunkIndex) {
+            let Some(bytes) = self.assemble(&descriptor, index) else { continue };
             if descriptor.verify_chunk(index, &bytes).is_err() {
-                self.distrust_parts(key.track);
-                return false;
+                return self.distrust_parts(key.track);
             }
-            self.accept(t, key, index, bytes, Via::Parts);
+            self.accept(t, key, index, bytes, None);
         }
-        self.now < until && self.comes_in_parts(&key)
+    }
+
+    /// Returns whether a root waits for parts before it takes the rest of an object from elsewhere.
+    pub(super) fn awaits_parts(&self, t: usize, object: &Object) -> bool {
+        self.now < object.arrived + PARTS_TIMEOUT
+            && self.tracks[t].stripes.iter().any(|it| it.is_root)
+            && self.comes_in_parts(&object.descriptor().key)
     }
 
     /// Assembles a chunk from the parts. Returns `None` if some of its bytes are missing.

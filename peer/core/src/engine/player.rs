@@ -5,28 +5,33 @@
 use core::time::Duration;
 
 use espalier_media::ObjectKey;
+use espalier_protocol::CdnAccess;
 
 use crate::command::Publication;
 use crate::ring::{Object, Status};
 
 use super::RelayEngine;
 
+/// How long an object is awaited, in target durations. It counts as listed at the origin for so long if no
+/// header defines the window.
+const UNLISTED_AFTER: u32 = 8;
+/// The number of failed requests after which an overdue object is given up, if the origin no longer lists it.
+const MAX_FAILURES: u32 = 5;
+
 impl RelayEngine {
     pub(super) fn on_player_wants(&mut self, key: ObjectKey, within: Option<Duration>) {
         let Some(t) = self.track_of(key.track) else { return };
         let now = self.now;
+        // After a jump back, the neighbours have a segment's duration.
+        let track = &self.tracks[t];
+        let allowed = within.or((!track.is_wanted(&key)).then(|| track.target()));
         if let Some(object) = self.ring.get_mut(&key) {
-            (object.is_asked_for, object.needed_at) = (true, within.map(|time| now + time));
+            (object.is_asked_for, object.needed_at) = (true, allowed.map(|time| now + time));
         }
         self.follow_player(t, key, within, true);
         let init = self.ring.init_of(&key).filter(|_| !self.has_player);
         for key in init.into_iter().chain([key]).chain(self.start_with_player(t, key)) {
-            // An object that is being received needs no extra request.
-            if let Some(object) = self.ring.get_mut(&key).filter(|it| it.status() == Status::Absent)
-            {
-                object.player_waits = Some(now);
-                self.begin(t, key);
-            }
+            self.begin(t, key);
         }
     }
 
@@ -37,7 +42,6 @@ impl RelayEngine {
         if is_wanted && !self.tracks[t].forwards() {
             self.withdraw_all(t, key);
             self.ring.release(&key, Status::Absent);
-            self.stop_reading(key);
             self.publish(Publication::Lost { object: key });
         }
     }
@@ -70,7 +74,6 @@ impl RelayEngine {
             return Vec::new();
         };
         track.start = Some(key);
-        track.stripes.iter_mut().for_each(|stripe| stripe.needs_renewal = true);
         let known = self.ring.of_track(key.track).map(|(it, _)| *it);
         known.filter(|it| it.is_played() && (key..start).contains(it)).collect()
     }
@@ -81,8 +84,53 @@ impl RelayEngine {
         let track = &self.tracks[t];
         !self.has_player
             || track.forwards()
+            || self.mesh.cdn == CdnAccess::Seed && track.is_served
             || track.is_served && (track.is_in_parts() || !track.is_root())
             || self.ring.get(key).is_some_and(|it| it.is_asked_for)
+    }
+
+    /// Returns whether the CDN's bytes may differ again, so that the player would download them a second time.
+    pub(super) fn leaves_to_player(&self, t: usize, object: &Object) -> bool {
+        let track = &self.tracks[t];
+        self.has_player
+            && self.now < track.mismatches_until
+            && !object.holds_any()
+            && !track.stripes.iter().any(|it| it.is_root && it.forwards())
+    }
+
+    /// Gives up an object that is no longer listed and that nobody delivers, or an overdue one that the
+    /// player has skipped.
+    pub(super) fn drop_if_hopeless(&mut self, t: usize, key: ObjectKey) {
+        let (track, now) = (&self.tracks[t], self.now);
+        let Some(object) = self.ring.get(&key).filter(|it| now > it.wanted_at + track.hold_back())
+        else {
+            return;
+        };
+        let is_old = now >= object.arrived + track.target() * UNLISTED_AFTER;
+        let has_failed = object.failed_fetches >= MAX_FAILURES || is_old && key.is_played();
+        let is_gone = has_failed
+            && !self.fetches.values().any(|it| it.object == key)
+            && !track.is_listed(&key).unwrap_or(!is_old)
+            && self.time_left(t, &key).is_zero();
+        let is_passed = track.asked > Some(key) && object.failed_fetches < MAX_FAILURES;
+        let is_skipped = is_passed && key.is_played() && !object.is_asked_for;
+        let is_needed = self.is_needed(t, &key);
+        // A child that arrives later must not make a root fetch all that its player has left out.
+        if is_gone || is_skipped || !is_needed && (is_old || track.is_root()) {
+            self.counters.objects_missed += u64::from(is_needed);
+            self.give_up(key, if is_passed || !is_needed { Status::Absent } else { Status::Lost });
+        }
+    }
+
+    /// Stops receiving an object. An absent one can be requested again.
+    pub(super) fn give_up(&mut self, object: ObjectKey, status: Status) {
+        self.track_of(object.track).into_iter().for_each(|t| self.withdraw_all(t, object));
+        self.ring.release(&object, status);
+        self.dirty = true;
+        self.publish(match status == Status::Lost {
+            true => Publication::Lost { object },
+            false => Publication::Evicted { object },
+        });
     }
 
     /// Lets the playhead advance as far as the first object that it lacks.

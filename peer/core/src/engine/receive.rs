@@ -1,7 +1,5 @@
 //! Handles the frames of other peers. Each chunk is verified before it is used.
 
-use core::time::Duration;
-
 use bytes::Bytes;
 use espalier_media::{ChunkIndex, ObjectKey};
 
@@ -9,23 +7,10 @@ use espalier_protocol::{LinkState, PeerId, Source};
 
 use crate::command::Publication;
 use crate::frame::{DataHeader, Frame};
-use crate::ring::Status;
+use crate::object::{Claim, Status};
 
 use super::RelayEngine;
 use super::links::up;
-
-/// The maximum time to wait for a peer that is looking for a new source, whatever it expects.
-const MAX_REPAIR: Duration = Duration::from_secs(4);
-/// The source that delivered a chunk.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Via {
-    Parent(PeerId),
-    /// The standby, or the parent of another stripe.
-    Standby(PeerId),
-    Cdn,
-    /// The parts of the segment, which this peer holds anyway.
-    Parts,
-}
 
 impl RelayEngine {
     pub(super) fn on_frame(&mut self, peer: PeerId, bytes: Bytes) {
@@ -77,17 +62,19 @@ impl RelayEngine {
             Frame::Unsubscribe { track, stripe } => link.downstream.unsubscribe(track, stripe),
             Frame::Cancel { object, first, count } => link.cancel(object, first, count),
             Frame::Request { object, ranges } => {
-                let room = link.downstream.request(object, &ranges, now);
-                if !room || self.asks_for_itself(object, &ranges) {
+                if !link.downstream.request(object, &ranges, now) {
                     self.send(peer, &Frame::Unavailable { object });
                 }
             }
             Frame::Unavailable { object } => self.on_unavailable(peer, object),
-            Frame::Upstream { track, stripe, repairing, expected_ms, depth } => {
-                let expected = Duration::from_millis(u64::from(expected_ms)).min(MAX_REPAIR);
-                let expected = repairing.then_some(expected);
-                self.on_upstream(peer, track, usize::from(stripe), expected, depth);
+            Frame::Upstream { track, stripe, depth, .. } => {
+                self.on_depth(peer, track, stripe, depth)
             }
+            Frame::Seek { object } => {
+                link.downstream.seek(object);
+                self.advertise();
+            }
+            Frame::Have { object, chunks } => self.on_have(peer, object, chunks),
             Frame::Hello(_) | Frame::Data(..) | Frame::Bye { .. } => {
                 self.fail_link(peer, LinkState::Invalid, "a second Hello");
             }
@@ -106,18 +93,11 @@ impl RelayEngine {
             self.on_unexpected(peer, length);
             return;
         };
-        let number = self.tracks[t].stripe_of(header.chunk);
-        let via = self.via(t, number, key, peer);
-        if matches!(via, Via::Standby(_)) {
+        let is_parent = self.tracks[t].stripe_of(header.chunk.0).parent() == Some(peer);
+        if !is_parent {
             self.counters.bytes_from_standby += length;
         }
-        let stripe = &mut self.tracks[t].stripes[number];
-        if let Some(subscribed) = stripe.subscribed.get_mut(&peer)
-            && !subscribed.flowed
-        {
-            subscribed.flowed = true;
-            self.dirty = true;
-        }
+        self.dirty |= self.tracks[t].hear(peer);
         self.start_from_data(t, key);
         let Some(object) = self.ring.get(&key) else {
             self.on_unexpected(peer, length);
@@ -142,9 +122,11 @@ impl RelayEngine {
         if let Some(unfinished) = link.assembly.take_if(|_| header.offset == 0) {
             self.counters.duplicate_bytes += unfinished.bytes.len() as u64;
         }
+        link.pace.on_data(is_parent, self.now);
         let assembled = link.assemble_chunk(key, header.chunk, header.offset, whole, bytes);
         if let Some(chunk) = assembled {
-            self.on_chunk(peer, t, key, header.chunk, chunk, via);
+            link.pace.on_chunk(self.now);
+            self.on_chunk(peer, t, key, header.chunk, chunk);
         }
     }
 
@@ -157,17 +139,6 @@ impl RelayEngine {
         let start = if key.is_played() { Some(key) } else { self.tracks[t].newest };
         if let Some(start) = start.filter(|start| self.ring.get(start).is_some()) {
             self.start_at(t, start);
-        }
-    }
-
-    fn via(&self, t: usize, number: usize, key: ObjectKey, peer: PeerId) -> Via {
-        let assigned = &self.tracks[t].stripes[number].assigned;
-        let source = assigned.source == Some(Source::Peer(peer));
-        let was_asked = self.ring.get(&key).is_some_and(|it| it.share(number).was_asked_of(peer));
-        if (assigned.standby == Some(Source::Peer(peer)) || was_asked) && !source {
-            Via::Standby(peer)
-        } else {
-            Via::Parent(peer)
         }
     }
 
@@ -189,149 +160,72 @@ impl RelayEngine {
         key: ObjectKey,
         index: ChunkIndex,
         bytes: Bytes,
-        via: Via,
     ) {
         let Some(object) = self.ring.get(&key) else {
             return;
         };
-        if let Err(error) = object.descriptor().verify_chunk(index, &bytes) {
-            self.counters.corrupt_chunks += 1;
-            self.fail_link(peer, LinkState::Corrupt, &format!("object {key}: {error}"));
-            return;
-        }
+        let bytes = match (self.config.verify)(object.descriptor(), index, bytes) {
+            Ok(bytes) => bytes,
+            Err(error) => {
+                self.counters.corrupt_chunks += 1;
+                return self.fail_link(peer, LinkState::Corrupt, &format!("object {key}: {error}"));
+            }
+        };
         self.first_tree_byte.get_or_insert(self.now);
         self.tracks[t].tree_flowed = true;
-        self.accept(t, key, index, bytes, via);
+        self.accept(t, key, index, bytes, Some(Source::Peer(peer)));
     }
 
-    /// Stores, publishes and relays a verified chunk.
+    /// Stores, publishes and relays a verified chunk. One without a source was assembled from parts.
     pub(super) fn accept(
         &mut self,
         t: usize,
         key: ObjectKey,
         index: ChunkIndex,
         bytes: Bytes,
-        via: Via,
+        source: Option<Source>,
     ) {
-        if !self.ring.store(&key, index, bytes.clone()) {
-            self.counters.duplicate_bytes += bytes.len() as u64;
-            return;
+        let (peer, length) = (source.and_then(Source::peer), bytes.len() as u64);
+        if self.ring.get(&key).is_some_and(|it| self.tracks[t].sender(it, index.0) != peer) {
+            self.reclaim(t, key, core::iter::once(index.0), Claim::Open);
         }
-        let now = self.now;
-        let Some(object) = self.ring.get_mut(&key) else {
+        let is_new = self.ring.store(&key, index, bytes.clone());
+        let Some(object) = self.ring.get_mut(&key).filter(|_| is_new) else {
+            self.counters.duplicate_bytes += length;
             return;
         };
-        let number = object.stripe_of(index.0);
-        let share = object.share_mut(number);
-        share.last_chunk = now;
-        let length = bytes.len() as u64;
-        match via {
-            Via::Parent(_) => share.from.parent_bytes += length,
-            Via::Standby(_) => share.from.standby_bytes += length,
-            Via::Cdn => share.from.cdn_bytes += length,
-            // These bytes were counted when the parts arrived.
-            Via::Parts => {}
-        }
-        let (complete, silent) = (object.status() == Status::Complete, !object.listed);
-        let share_complete = object.share(number).missing() == 0;
-        let stripe = &mut self.tracks[t].stripes[number];
-        if matches!(via, Via::Parent(_) | Via::Standby(_)) {
-            stripe.on_progress(object.arrived, now);
-        }
-        let as_root = matches!(via, Via::Cdn | Via::Parts) && stripe.root_since.is_some();
-        // The children must not wait for a repair while another stripe's parent delivers.
-        let is_helped = matches!(via, Via::Standby(_)) && stripe.has_lost_parent();
-        if (as_root || is_helped) && !stripe.cdn_flowed {
-            stripe.cdn_flowed = true;
-            self.dirty = true;
-        }
-        if !silent {
+        let track = &mut self.tracks[t];
+        let (claim, count) = match peer {
+            None => (Claim::Open, &mut object.from.cdn_bytes),
+            Some(_) if track.stripe_of(index.0).parent() == peer => {
+                (Claim::Pushed, &mut object.from.parent_bytes)
+            }
+            Some(peer) => (Claim::Requested(peer), &mut object.from.standby_bytes),
+        };
+        *count += source.map_or(0, |_| length);
+        object.claims[index.0 as usize] = claim;
+        self.dirty |= !core::mem::replace(&mut track.has_flowed, true);
+        let is_complete = object.status() == Status::Complete;
+        if object.listed {
             self.publish(Publication::Chunk { object: key, index, bytes });
         }
-        self.cancel_elsewhere(t, key, index, via);
-        if share_complete {
-            self.complete_share(t, number, key);
-        }
-        if complete {
+        if is_complete {
+            self.judge_parents(t, key);
             self.complete(t, key);
         }
     }
 
-    /// Sends a Cancel for a chunk to all other peers that would send it.
-    fn cancel_elsewhere(&mut self, t: usize, object: ObjectKey, first: ChunkIndex, via: Via) {
-        let giver = match via {
-            Via::Parent(peer) | Via::Standby(peer) => Some(peer),
-            Via::Cdn | Via::Parts => None,
-        };
-        let number = self.tracks[t].stripe_of(first);
-        let subscribed = &self.tracks[t].stripes[number].subscribed;
-        let mut others: Vec<PeerId> = match giver {
-            // If two subscriptions deliver the same data, one of them is about to end.
-            Some(giver) if subscribed.contains_key(&giver) => Vec::new(),
-            Some(_) | None => subscribed.keys().copied().collect(),
-        };
-        let asked = self
-            .ring
-            .get(&object)
-            .and_then(|found| found.share(number).asked)
-            .map(|(peer, _)| peer);
-        others.extend(asked.filter(|peer| Some(*peer) != giver && !others.contains(peer)));
-        for peer in others {
-            self.send_cancel(peer, object, (first.0, 1).into());
-        }
-    }
-
-    /// Handles the arrival of the last missing chunk of a stripe in an object.
-    fn complete_share(&mut self, t: usize, number: usize, key: ObjectKey) {
-        let Some(object) = self.ring.get(&key) else {
-            return;
-        };
-        if !key.is_played() {
-            return;
-        }
-        let (from, arrived) = (object.share(number).from, object.arrived);
-        // No parent is to blame for a line that does not carry the stream, or for a peak of the stream.
-        let descriptor = object.descriptor();
-        let in_turn = object.player_waits.is_none()
-            && !self.is_peak(descriptor)
-            && self.cdn_speed.transfer_time(descriptor, self.now) <= descriptor.duration;
-        let stripe = &mut self.tracks[t].stripes[number];
-        for subscribed in stripe.subscribed.values_mut() {
-            subscribed.flowed |= subscribed.stated >= Some(key);
-        }
-        if in_turn {
-            self.judge_source(t, number, from, arrived);
-        }
-        self.dirty = true;
-    }
-
     /// Handles the arrival of an object's last missing chunk.
     pub(super) fn complete(&mut self, t: usize, key: ObjectKey) {
-        let now = self.now;
-        let Some(object) = self.ring.get_mut(&key) else {
-            return;
-        };
-        let (from, silent) = (object.from(), !object.listed);
-        object.player_waits = None;
-        let readings = object.take_readings();
-        if object.descriptor().is_unread {
-            // The player reads it. A root must count as fed, or it would never get a child.
-            self.tracks[t]
-                .stripes
-                .iter_mut()
-                .for_each(|it| it.cdn_flowed |= it.root_since.is_some());
-        }
+        self.cancel_fetches(|it| it == key);
+        let Some(object) = self.ring.get_mut(&key) else { return };
+        object.offers.clear();
+        // The player fetches an unread object. A root must count as fed, or it would never get a child.
+        self.tracks[t].has_flowed |= object.descriptor().is_unread;
         self.counters.objects_completed += 1;
-        for id in readings {
-            self.cancel_fetch(id);
-        }
-        if !silent {
-            self.publish(Publication::Complete { object: key, at: now, from });
-        }
-        let track = &self.tracks[t];
-        if track.newest == Some(key) && self.time_left(t, &key) > track.reserve() / 2 {
-            self.cdn_speed.on_recovery();
-        }
         self.dirty = true;
+        if let Some(from) = object.listed.then_some(object.from) {
+            self.publish(Publication::Complete { object: key, at: self.now, from });
+        }
     }
 }

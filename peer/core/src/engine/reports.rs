@@ -1,92 +1,114 @@
 //! Reports the source of each stripe to the orchestrator, and sources that are too slow.
 
-use core::time::Duration;
+use std::collections::BTreeSet;
 
-use espalier_media::Descriptor;
-use espalier_protocol::{LinkState, Source, SourceReport};
+use espalier_media::{Descriptor, ObjectKey};
+use espalier_protocol::{LinkState, Source, SourceReport, SourceState};
 
 use crate::cdn_speed::micros;
-use crate::command::{Command, Provenance};
+use crate::command::Command;
+use crate::object::Claim;
+use crate::stripe::Stripe;
 use crate::timing::REPLANNING;
+use crate::track::Track;
 
 use super::RelayEngine;
-use super::reflex::on_the_wire;
 
-/// A source is reported after this many consecutive late objects.
+/// A source is reported after this many consecutive late segments, or four times as many parts.
 const LATE_OBJECTS: u32 = 3;
-/// The same for parts, which are shorter.
-const LATE_PARTS: u32 = 12;
 /// The number of the newest segments whose mean size is the usual one.
 const USUAL_OVER: usize = 30;
 
 impl RelayEngine {
+    /// Returns a stripe's source, and its state unless it is too new to have one.
+    pub(super) fn source_state(
+        &self,
+        track: &Track,
+        stripe: &Stripe,
+    ) -> (Source, Option<SourceState>) {
+        let parent = stripe.parent().or(stripe.assigned.parent);
+        let (source, state) = if stripe.is_root {
+            // A root whose player fetches by itself downloads nothing until it has a child.
+            let is_fed =
+                track.has_flowed || self.has_player && !track.is_served && track.start.is_some();
+            (Source::Cdn, is_fed.then_some(SourceState::Flowing))
+        } else if let Some(peer) = parent.filter(|it| self.is_alive(*it) || self.is_opening(*it)) {
+            (
+                Source::Peer(peer),
+                stripe.subscribed.filter(|it| it.flowed).map(|_| SourceState::Flowing),
+            )
+        } else {
+            let standby =
+                stripe.assigned.standby.filter(|it| it.peer().is_some_and(|it| self.is_alive(it)));
+            (standby.unwrap_or(Source::Cdn), Some(SourceState::Repairing))
+        };
+        (source, if track.bypass { Some(SourceState::Bypass) } else { state })
+    }
+
     pub(super) fn report_sources(&mut self, t: usize) {
-        for number in 0..self.tracks[t].stripes.len() {
-            let track = &self.tracks[t];
-            let stripe = &track.stripes[number];
-            let current = stripe.decision.active.zip(track.state(stripe));
-            let Some((source, state)) = current.filter(|_| stripe.reported != current) else {
+        for stripe in 0..self.tracks[t].stripe_count() {
+            let (track, at) = (&self.tracks[t], usize::from(stripe));
+            let (source, Some(state)) = self.source_state(track, &track.stripes[at]) else {
                 continue;
             };
-            let report = SourceReport {
-                peer: self.config.peer,
-                track: track.name.clone(),
-                stripe: on_the_wire(number),
-                source,
-                state,
-                generation: Some(self.generation),
-            };
-            self.tracks[t].stripes[number].reported = current;
-            self.commands.push_back(Command::ReportSource(report));
+            if self.tracks[t].stripes[at].reported.replace((source, state)) != Some((source, state))
+            {
+                let (peer, track) = (self.config.peer, self.tracks[t].name.clone());
+                let generation = Some(self.generation);
+                let report = SourceReport { peer, track, stripe, source, state, generation };
+                self.commands.push_back(Command::ReportSource(report));
+            }
         }
     }
 
     /// Returns whether a segment is a fifth larger than usual. Uplinks are not planned for such peaks.
-    pub(super) fn is_peak(&self, segment: &Descriptor) -> bool {
-        segment.length * 5 > self.usual_length(segment) * 6
-    }
-
-    /// Returns the length that a segment would have at the track's usual rate, or that of another object.
-    pub(super) fn usual_length(&self, object: &Descriptor) -> u64 {
-        let newest = self.ring.of_track(object.key.track).rev().map(|(_, it)| it.descriptor());
+    fn is_peak(&self, segment: &Descriptor) -> bool {
+        let newest = self.ring.of_track(segment.key.track).rev().map(|(_, it)| it.descriptor());
         let usual = newest.filter(|it| it.key.is_played() && !it.is_unread).take(USUAL_OVER);
         let (bytes, time) =
             usual.fold((0, 0), |sum, it| (sum.0 + it.length, sum.1 + micros(it.duration)));
-        let length = micros(object.duration).saturating_mul(bytes).checked_div(time);
-        length.filter(|_| !object.key.track.is_parts()).unwrap_or(object.length)
+        let length = micros(segment.duration).saturating_mul(bytes).checked_div(time);
+        !segment.key.track.is_parts() && length.is_some_and(|usual| segment.length * 5 > usual * 6)
     }
 
-    /// Reports a source that is alive but too slow, so that the orchestrator changes the tree
-    /// before playback suffers. `arrived` is when the object's descriptor arrived. Objects do not
-    /// count if their descriptors arrived before the source had data to send, or within one target
-    /// duration afterwards, while it was catching up.
-    pub(super) fn judge_source(
-        &mut self,
-        t: usize,
-        number: usize,
-        from: Provenance,
-        arrived: Duration,
-    ) {
-        let now = self.now;
-        let target = self.tracks[t].target();
-        let most = if self.tracks[t].is_in_parts() { LATE_PARTS } else { LATE_OBJECTS };
-        let stripe = &mut self.tracks[t].stripes[number];
-        let Some(Source::Peer(peer)) = stripe.decision.active else {
-            return;
-        };
-        let subscribed = stripe.subscribed.get(&peer);
-        let begun = subscribed.map(|subscribed| subscribed.resumed);
-        let answers_for = begun.is_some_and(|begun| arrived >= begun + target);
-        let assigned = stripe.assigned.source == Some(Source::Peer(peer));
-        let steady = stripe.decision.flowing && assigned;
-        if !steady || !answers_for || from.parent_bytes == from.total() {
-            stripe.late_objects = 0;
+    /// Reports parents that keep being late, so that the orchestrator changes the tree. A parent is late
+    /// with an object if the CDN had to help, if it delivered nothing, or if it was slower than its stripe and
+    /// delivered less than half.
+    pub(super) fn judge_parents(&mut self, t: usize, key: ObjectKey) {
+        let Some(object) = self.ring.get(&key).filter(|_| key.is_played()) else { return };
+        let (descriptor, now) = (object.descriptor(), self.now);
+        // No parent is to blame for a downlink that does not carry the stream.
+        if self.is_peak(descriptor)
+            || self.cdn_speed.transfer_time(descriptor, now) > descriptor.duration
+        {
             return;
         }
-        stripe.late_objects += 1;
-        let quiet = stripe.late_reported.is_none_or(|at| now >= at + REPLANNING);
-        if stripe.late_objects >= most && quiet {
-            stripe.late_reported = Some(now);
+        let (track, mut late) = (&mut self.tracks[t], BTreeSet::new());
+        let most = LATE_OBJECTS * if track.is_in_parts() { 4 } else { 1 };
+        let (count, target) = (track.stripes.len(), track.target());
+        for (number, stripe) in track.stripes.iter_mut().enumerate().take(object.claims.len()) {
+            let claims: Vec<_> =
+                object.claims.iter().skip(number).step_by(count).copied().collect();
+            let pushed = claims.iter().filter(|it| **it == Claim::Pushed).count();
+            let interval = stripe
+                .parent()
+                .and_then(|it| self.links.get(&it))
+                .map(|it| micros(it.pace.interval));
+            let is_slow =
+                interval > Some(micros(target) / claims.len() as u64) && pushed * 2 < claims.len();
+            let is_late = is_slow || pushed == 0 || claims.contains(&Claim::Open);
+            // A new parent is still catching up.
+            let parent = stripe.subscribed.filter(|it| object.arrived >= it.since + target);
+            stripe.late_objects =
+                if is_late && parent.is_some() { stripe.late_objects + 1 } else { 0 };
+            if stripe.late_objects >= most
+                && stripe.late_reported.is_none_or(|at| now >= at + REPLANNING)
+            {
+                stripe.late_reported = Some(now);
+                late.extend(stripe.parent());
+            }
+        }
+        for peer in late {
             self.report_link(
                 peer,
                 LinkState::Late,

@@ -58,15 +58,19 @@ impl RelayEngine {
     /// Sends all data that can be sent now.
     pub(super) fn pump(&mut self) {
         self.uplink.forget_waiting();
-        let peers: Vec<PeerId> = self.links.keys().copied().collect();
+        let busy = self.links.iter().filter(|(_, it)| {
+            !it.downstream.is_idle() || !it.outbox.is_empty() || it.sending.is_some()
+        });
+        let peers: Vec<PeerId> = busy.map(|(peer, _)| *peer).collect();
         for peer in &peers {
             self.flush_outbox(*peer);
             self.send_statements(*peer);
         }
         let pauses = self.tracks.iter().any(|track| self.needs_uplink(track));
-        let open = self.links.iter().filter(|(_, link)| !pauses || self.is_in_lan(link));
+        let is_open =
+            |peer: &PeerId| self.serves(*peer) && (!pauses || self.is_in_lan(&self.links[peer]));
         let mut queues: [Vec<PeerId>; 4] = Default::default();
-        for peer in open.map(|(peer, _)| *peer).filter(|peer| self.serves(*peer)) {
+        for peer in peers.into_iter().filter(is_open) {
             queues[self.rank(peer)].push(peer);
         }
         for queue in &queues {
@@ -82,15 +86,14 @@ impl RelayEngine {
         // Viewers who all wait for each other would otherwise never send anything.
         let is_receiving = || {
             self.is_reading()
-                || track.stripes.iter().any(|it| self.now <= it.progress + track.patience())
+                || self.links.values().any(|it| self.now <= it.pace.data_at + track.patience())
         };
         let is_short = || {
             track.index.is_some_and(|it| !it.is_parts() && self.ring.wanted_of(it).next().is_some())
                 && track.playout.buffer(self.now) < track.relay_time()
                 && is_receiving()
         };
-        self.uplink.is_slow() && track.held_up_to.is_some()
-            || self.uplink.is_unproven() && is_short()
+        self.uplink.is_slow() && track.is_pressed || self.uplink.is_unproven() && is_short()
     }
 
     /// Returns a peer's place in the order of serving. Peers with a higher one get the bandwidth
@@ -155,18 +158,19 @@ impl RelayEngine {
     }
 
     /// Returns whether a child receives a track from this peer, by assignment or by subscription.
-    /// Otherwise this peer is only its standby.
-    fn depends(&self, peer: PeerId) -> bool {
+    pub(super) fn depends(&self, peer: PeerId) -> bool {
         self.active_children.iter().any(|(_, _, child)| *child == peer)
             || self.links.get(&peer).is_some_and(|link| !link.downstream.subscriptions().is_empty())
     }
 
-    /// Returns whether a peer may receive chunks from this peer. It must be an assigned child, or
-    /// have been one until recently.
-    fn serves(&self, peer: PeerId) -> bool {
-        self.links.get(&peer).is_some_and(|link| {
-            link.is_ready() && (self.children.contains(&peer) || link.closing_at.is_some())
-        })
+    /// Returns whether a peer may receive chunks from this peer. A former child may for a while.
+    pub(super) fn serves(&self, peer: PeerId) -> bool {
+        let is_allowed = self.mesh.serves_all
+            || self.children.contains(&peer)
+            || self.mesh.takers.contains(&peer);
+        self.links
+            .get(&peer)
+            .is_some_and(|link| link.is_ready() && (is_allowed || link.closing_at.is_some()))
     }
 
     /// Returns whether there is data to send to a child, and room for it on the link.

@@ -13,7 +13,7 @@ use espalier_protocol::{LinkState, PeerId};
 use crate::command::Publication;
 use crate::event::FeedEvent;
 use crate::link::Phase;
-use crate::ring::{Inserted, Object, Ring, Status};
+use crate::ring::{Inserted, Ring, Status};
 use crate::track::Track;
 
 use super::RelayEngine;
@@ -84,27 +84,10 @@ impl RelayEngine {
         self.verified.push_back((hash, about));
     }
 
-    /// Records that a peer sent an object's descriptor. If no chunks of the object are missing, the
-    /// peer's subscription also counts as flowing. Either the chunks arrived from elsewhere first
-    /// and this peer cancelled them, or the object is so short that none of its chunks belongs to
-    /// the stripe.
+    /// Records that a peer sent an object's descriptor.
     fn hear_of(&mut self, object: Option<ObjectKey>, from: Option<PeerId>) {
-        let (Some(key), Some(peer)) = (object, from) else {
-            return;
-        };
-        let Some(t) = self.track_of(key.track) else {
-            return;
-        };
-        let object = self.ring.get(&key);
-        for (number, stripe) in self.tracks[t].stripes.iter_mut().enumerate() {
-            let Some(subscribed) = stripe.subscribed.get_mut(&peer) else {
-                continue;
-            };
-            subscribed.stated = subscribed.stated.max(Some(key));
-            if object.is_some_and(|object| lacks_nothing(object, number)) && !subscribed.flowed {
-                subscribed.flowed = true;
-                self.dirty = true;
-            }
+        if let (Some(t), Some(peer)) = (object.and_then(|it| self.track_of(it.track)), from) {
+            self.dirty |= self.tracks[t].hear(peer);
         }
     }
 
@@ -174,7 +157,7 @@ impl RelayEngine {
 
     fn keep_spare(&mut self, statement: SignedStatement) {
         if let Some(key) = statement.statement().as_object().map(|it| it.key) {
-            self.spare.insert(key, statement, 1, self.now);
+            self.spare.insert(key, statement, self.now);
             self.spare.prune(key.track, MAX_SPARE);
         } else if let Some(track) = statement.statement().track() {
             self.spare_headers.insert(track, statement);
@@ -229,8 +212,7 @@ impl RelayEngine {
     }
 
     fn take_descriptor(&mut self, t: usize, key: ObjectKey, statement: SignedStatement) {
-        let stripes = self.tracks[t].stripe_count();
-        match self.ring.insert(key, statement.clone(), stripes, self.now) {
+        match self.ring.insert(key, statement.clone(), self.now) {
             Inserted::Known => return,
             Inserted::Conflict => {
                 self.counters.conflicting_statements += 1;
@@ -252,6 +234,11 @@ impl RelayEngine {
             // The first object of a new channel arrives after the feed has sent all its current
             // statements.
             self.start_at_newest(t);
+        }
+        if self.tracks[t].start.is_some()
+            && self.ring.get(&key).is_some_and(|it| it.status() == Status::Absent)
+        {
+            self.withdraw_all(t, key);
         }
         self.absorb_unsigned(t, key);
     }
@@ -293,8 +280,10 @@ impl RelayEngine {
 
     /// Starts to receive an object if it is absent.
     pub(super) fn begin(&mut self, t: usize, key: ObjectKey) {
-        if self.ring.want(&key) && self.ring.get(&key).map(|o| o.status()) == Some(Status::Complete)
-        {
+        let is_new = self.ring.want(&key);
+        let Some(object) = self.ring.get_mut(&key).filter(|_| is_new) else { return };
+        object.wanted_at = self.now;
+        if object.status() == Status::Complete {
             self.complete(t, key);
         }
     }
@@ -319,11 +308,10 @@ impl RelayEngine {
             .map(|(key, _)| *key)
             .filter(|key| (start..=newest).contains(key))
             .collect();
-        // Playback must start quickly: the first objects are requested at once unless a
-        // subscription already delivers them.
+        // Playback must start quickly.
         for key in first.into_iter().chain(init) {
             if let Some(object) = self.ring.get_mut(&key) {
-                object.player_waits = Some(now);
+                object.needed_at = Some(now);
             }
         }
     }
@@ -341,7 +329,6 @@ impl RelayEngine {
         let behind = self.tracks[t].hold_back();
         self.tracks[t].playout.start(behind, self.now);
         self.play(t);
-        self.align(t);
     }
 
     /// Publishes an object to the player, with all chunks that arrived before. Does nothing if the
@@ -361,18 +348,9 @@ impl RelayEngine {
         let mut held: Vec<_> =
             (0..object.chunk_count()).map(ChunkIndex).filter_map(chunk).collect();
         if object.status() == Status::Complete {
-            held.push(Publication::Complete { object: key, at: self.now, from: object.from() });
+            held.push(Publication::Complete { object: key, at: self.now, from: object.from });
         }
         self.publish(Publication::Listed(statement));
         held.into_iter().for_each(|publication| self.publish(publication));
     }
-}
-
-/// Returns whether no chunk of a stripe is still to come.
-fn lacks_nothing(object: &Object, stripe: usize) -> bool {
-    let key = object.descriptor().key;
-    // On a track of parts, a segment has no chunks of its own. Its completeness does not imply that
-    // its parts have arrived.
-    let is_complete = object.status() == Status::Complete && object.chunk_count() > 0;
-    is_complete || key.is_played() && object.share(stripe).missing() == 0
 }

@@ -22,7 +22,7 @@ pub(super) fn decode(mut message: Bytes) -> Result<Frame, FrameError> {
     let kind = *message.first().ok_or(FrameError::Empty)?;
     let limit = match kind {
         2 | 3 => MAX_FRAME,
-        1 | 4..=10 => MAX_CONTROL_FRAME,
+        1 | 4..=10 | 12 | 13 => MAX_CONTROL_FRAME,
         _ => return Err(FrameError::UnknownKind(kind)),
     };
     if length > limit {
@@ -40,6 +40,8 @@ pub(super) fn decode(mut message: Bytes) -> Result<Frame, FrameError> {
         8 => unavailable(body(message)?),
         9 => upstream(body(message)?),
         10 => bye(body(message)?),
+        12 => Ok(Frame::Seek { object: object(body::<wire::Seek>(message)?.object)? }),
+        13 => have(body(message)?),
         _ => Err(FrameError::UnknownKind(kind)),
     }
 }
@@ -145,6 +147,11 @@ fn upstream(message: wire::Upstream) -> Result<Frame, FrameError> {
     })
 }
 
+fn have(message: wire::Have) -> Result<Frame, FrameError> {
+    check(message.chunks.len() <= MAX_CHUNKS.div_ceil(8) as usize, "chunks")?;
+    Ok(Frame::Have { object: object(message.object)?, chunks: message.chunks })
+}
+
 fn bye(message: wire::Bye) -> Result<Frame, FrameError> {
     check(message.reason.len() <= MAX_REASON, "reason")?;
     Ok(Frame::Bye { reason: message.reason })
@@ -246,6 +253,13 @@ pub(super) fn encode(frame: &Frame) -> OutgoingFrame {
                 stripe: u32::from(*stripe),
                 depth: depth.get().unwrap_or(0),
             },
+        ),
+        Frame::Seek { object } => {
+            control(FrameKind::Seek, &wire::Seek { object: Some(wire_key(object)) })
+        }
+        Frame::Have { object, chunks } => control(
+            FrameKind::Have,
+            &wire::Have { object: Some(wire_key(object)), chunks: chunks.clone() },
         ),
         Frame::Bye { reason } => control(FrameKind::Bye, &wire::Bye { reason: reason.clone() }),
     }

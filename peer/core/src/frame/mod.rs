@@ -22,7 +22,7 @@ use crate::ids::Depth;
 pub use outgoing::OutgoingFrame;
 
 /// The lowest and the highest protocol version that this implementation supports.
-pub const VERSIONS: (u32, u32) = (1, 2);
+pub const VERSIONS: (u32, u32) = (1, 3);
 /// The maximum length of a frame in bytes: a whole chunk and its header.
 pub const MAX_FRAME: usize = 61_440 + DATA_HEADER_LENGTH;
 /// The length of a DATA frame's header in bytes, including the kind byte.
@@ -64,6 +64,10 @@ pub enum FrameKind {
     Upstream = 9,
     /// [`Frame::Bye`].
     Bye = 10,
+    /// [`Frame::Seek`].
+    Seek = 12,
+    /// [`Frame::Have`].
+    Have = 13,
 }
 
 /// A decoded frame. Its byte strings are slices of the message.
@@ -117,6 +121,18 @@ pub enum Frame {
         expected_ms: u32,
         /// The parent's distance from the CDN.
         depth: Depth,
+    },
+    /// The sender wants to know which chunks of an object the receiver has.
+    Seek {
+        /// The object.
+        object: ObjectKey,
+    },
+    /// The chunks of a sought object that the sender has.
+    Have {
+        /// The object.
+        object: ObjectKey,
+        /// One bit for each chunk, the lowest bit first.
+        chunks: Bytes,
     },
     /// The last frame before a planned close.
     Bye {
@@ -213,7 +229,7 @@ pub enum FrameError {
     /// The message is empty.
     #[error("empty frame")]
     Empty,
-    /// Version 1 does not define the kind byte.
+    /// The protocol does not define the kind byte.
     #[error("unknown frame kind {0}")]
     UnknownKind(u8),
     /// The frame exceeds the maximum length of its kind.
@@ -234,7 +250,7 @@ impl Frame {
     /// Decodes a message of the reliable channel.
     ///
     /// # Errors
-    /// Returns a [`FrameError`] if the message is not a valid frame of version 1.
+    /// Returns a [`FrameError`] if the message is not a valid frame.
     pub fn decode(message: Bytes) -> Result<Self, FrameError> {
         codec::decode(message)
     }

@@ -61,6 +61,7 @@ fn assignment(index: u64, source: Source, children: &[PeerId]) -> Assignment {
             .collect(),
         cdn_lease: None,
         is_alone_in_lan: false,
+        mesh: Default::default(),
     }
 }
 
@@ -261,8 +262,8 @@ fn violations_end_a_link_and_are_reported() {
         (
             "no version in common",
             Frame::Hello(Hello {
-                min_version: 3,
-                max_version: 4,
+                min_version: 4,
+                max_version: 5,
                 peer: PARENT,
                 channel: "demo".into(),
             }),

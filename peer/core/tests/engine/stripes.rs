@@ -449,7 +449,7 @@ fn a_change_of_stripes_does_not_hide_a_lost_parent() {
 }
 
 #[test]
-fn a_stripe_that_is_not_named_comes_from_the_cdn() {
+fn a_stripe_that_is_not_named_is_pulled_from_a_neighbour() {
     let mut network = network(2, 30 * MBIT, SEGMENT);
     let nowhere = Place::default();
     let served =
@@ -459,8 +459,7 @@ fn a_stripe_that_is_not_named_comes_from_the_cdn() {
     network.assign_striped(peer(2), &[fed, nowhere], false);
     network.run_for(TARGET * 12);
     network.assert_gapless(1);
-    let read = stripes_read(&network, peer(2), 2, TARGET * 8);
-    assert_eq!(read, BTreeSet::from([1]));
+    assert_eq!(stripes_read(&network, peer(2), 2, TARGET * 8), BTreeSet::new());
 }
 
 proptest! {

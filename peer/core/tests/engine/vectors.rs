@@ -108,6 +108,14 @@ fn frame(value: &Value) -> Frame {
             ranges: list(value, "ranges").iter().map(run).collect(),
         },
         "unavailable" => Frame::Unavailable { object: object(&value["object"]) },
+        "seek" => Frame::Seek { object: object(&value["object"]) },
+        "have" => Frame::Have {
+            object: object(&value["object"]),
+            chunks: list(value, "chunks")
+                .iter()
+                .map(|it| it.to_string().parse::<u8>().expect("a byte"))
+                .collect(),
+        },
         "upstream" => Frame::Upstream {
             track: TrackIndex(number(value, "track")),
             stripe: number(value, "stripe"),

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use espalier_peer_core::Reason;
+
 /// Sums over the visits of one or more runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Figures {
@@ -9,6 +11,14 @@ pub struct Figures {
     pub starts: Vec<Duration>,
     /// The number of visits of ten seconds or more without a picture.
     pub never_started: u64,
+    /// The number of viewers who gave up or reloaded.
+    pub gave_up: u64,
+    /// The number of stalls of viewers whose own connection had no outage in the ten seconds before.
+    pub stalls_without_outage: u64,
+    /// The stalled time of each run.
+    pub(super) stalled_by_run: Vec<Duration>,
+    /// The duration of the media that players got.
+    pub(super) played: Duration,
     /// The number of stalls.
     pub stalls: u64,
     /// The number of stalls that began more than 20 s after a viewer's arrival.
@@ -30,6 +40,7 @@ pub struct Figures {
     /// The length of all visits.
     pub(super) watched: Duration,
     pub(super) cdn_bytes: u64,
+    pub(super) cdn_bytes_by_reason: [u64; 4],
     pub(super) played_bytes: u64,
     pub(super) duplicate_bytes: u64,
     pub(super) steady_played_bytes: u64,
@@ -67,6 +78,16 @@ impl Figures {
         percentile(&self.fed_after, percent)
     }
 
+    /// Returns what engines took from the CDN for a reason, in percent of what players got.
+    #[must_use]
+    pub fn from_cdn(&self, reason: Reason) -> f64 {
+        100.0 * self.cdn_bytes_by_reason[reason as usize] as f64 / self.played_bytes.max(1) as f64
+    }
+
+    pub(super) fn add_reasons(&mut self, bytes: [u64; 4]) {
+        self.cdn_bytes_by_reason.iter_mut().zip(bytes).for_each(|(sum, more)| *sum += more);
+    }
+
     /// Returns what was received twice, in percent of what players got.
     #[must_use]
     pub fn received_twice(&self) -> f64 {
@@ -79,6 +100,24 @@ impl Figures {
         self.starts.iter().sum::<Duration>().div_f64(self.starts.len().max(1) as f64)
     }
 
+    /// Returns a percentile of the time to the first frame.
+    #[must_use]
+    pub fn start(&self, percent: usize) -> Duration {
+        percentile(&self.starts, percent)
+    }
+
+    /// Returns a percentile of the runs' stalled times.
+    #[must_use]
+    pub fn stalled_in_run(&self, percent: usize) -> Duration {
+        percentile(&self.stalled_by_run, percent)
+    }
+
+    /// Returns the mean bitrate of what players got, in Mbit/s.
+    #[must_use]
+    pub fn bitrate(&self) -> f64 {
+        8e-6 * self.played_bytes as f64 / self.played.as_secs_f64()
+    }
+
     /// Returns the 95th percentile of the time that pings from the first home waited.
     #[must_use]
     pub fn ping(&self) -> Duration {
@@ -89,7 +128,7 @@ impl Figures {
 fn percentile(times: &[Duration], percent: usize) -> Duration {
     let mut times = times.to_vec();
     times.sort_unstable();
-    times.get(times.len() * percent / 100).copied().unwrap_or_default()
+    times.get(times.len() * percent / 100).or(times.last()).copied().unwrap_or_default()
 }
 
 impl std::iter::Sum for Figures {
@@ -97,6 +136,10 @@ impl std::iter::Sum for Figures {
         runs.fold(Self::default(), |mut sum, run| {
             sum.starts.extend(run.starts);
             sum.never_started += run.never_started;
+            sum.gave_up += run.gave_up;
+            sum.stalls_without_outage += run.stalls_without_outage;
+            sum.stalled_by_run.extend(run.stalled_by_run);
+            sum.played += run.played;
             sum.stalls += run.stalls;
             sum.later_stalls += run.later_stalls;
             sum.stalled += run.stalled;
@@ -107,6 +150,7 @@ impl std::iter::Sum for Figures {
             sum.fed_after.extend(run.fed_after);
             sum.changes_of_parent += run.changes_of_parent;
             sum.watched += run.watched;
+            sum.add_reasons(run.cdn_bytes_by_reason);
             sum.cdn_bytes += run.cdn_bytes;
             sum.played_bytes += run.played_bytes;
             sum.duplicate_bytes += run.duplicate_bytes;

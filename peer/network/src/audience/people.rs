@@ -7,7 +7,7 @@ use espalier_orchestrator_core::NatClass;
 use espalier_peer_core::PeerId;
 
 use super::faulty::Fault;
-use super::scenes::{Ingredient, Scene};
+use super::scenes::{Ingredient, Scene, bps};
 use super::whole;
 use crate::internet::LineSpec;
 use crate::network::MS;
@@ -50,7 +50,7 @@ pub(super) fn draw_visits(scene: &Scene, seed: &SimRng) -> BTreeMap<PeerId, Visi
         }
     }
     for (office, viewers) in (0..).zip(scene.offices) {
-        let bps = scene.bps(scene.office_line) * viewers.div_ceil(50) as u64;
+        let bps = bps(scene.office_line) * viewers.div_ceil(50) as u64;
         visits.extend(spread(*viewers, &mut rng).into_iter().map(|at| Visit {
             start: Duration::from_secs(scene.arrival).mul_f64(1.0 + at),
             end,
@@ -81,13 +81,14 @@ fn homes(scene: &Scene, seed: &SimRng) -> Vec<Visit> {
     let [nat, telephone, radio, start, line] = [(); 5].map(|()| spread(scene.homes, &mut rng));
     let consent = spread(scene.homes, &mut seed.stream("consent", 0));
     let ipv6 = spread(scene.homes, &mut seed.stream("ipv6", 0));
+    let phones = if scene.has(Ingredient::Pages) { 0.65 } else { 0.4 };
     let home = |n: usize| {
         let (up, down) = scene.lines[n % scene.lines.len()];
         let (up_bps, down_bps) = if scene.has(Ingredient::Unequal) {
-            let up = whole(home_uplink(line[n]) * scene.bps(1) as f64);
-            (up, (up * 5).clamp(scene.bps(25), scene.bps(1_000)))
+            let up = whole(home_uplink(line[n]) * bps(1) as f64);
+            (up, (up * 5).clamp(bps(25), bps(1_000)))
         } else {
-            (scene.bps(up), scene.bps(down))
+            (bps(up), bps(down))
         };
         let delay = rng.millis(scene.round_trip_ms.0, scene.round_trip_ms.1) / 4;
         let is_first = start.iter().all(|other| start[n] <= *other);
@@ -97,7 +98,8 @@ fn homes(scene: &Scene, seed: &SimRng) -> Vec<Visit> {
             vanishes: false,
             line: LineSpec { up_bps, down_bps, delay, loss_ppm: scene.loss_ppm / 2 },
             office: None,
-            refuses: scene.has(Ingredient::Refusals) && consent[n] < 0.5,
+            refuses: scene.has(Ingredient::Refusals) && consent[n] < 0.5
+                || scene.has(Ingredient::Pages) && telephone[n] >= 0.96,
             nat: match nat[n] {
                 ..0.04 if scene.has(Ingredient::Nats) => NatClass::NoUdp,
                 ..0.18 if scene.has(Ingredient::Nats) => NatClass::Symmetric,
@@ -105,7 +107,7 @@ fn homes(scene: &Scene, seed: &SimRng) -> Vec<Visit> {
                 _ => NatClass::PortRestricted,
             },
             has_ipv6: scene.has(Ingredient::Ipv6) && ipv6[n] < 0.5,
-            is_telephone: scene.has(Ingredient::Unequal) && telephone[n] < 0.4
+            is_telephone: scene.has(Ingredient::Unequal) && telephone[n] < phones
                 || scene.has(Ingredient::OwnUpload) && !is_first,
             has_radio: scene.has(Ingredient::Radio) && radio[n] < 0.7,
             faulty: None,

@@ -7,7 +7,7 @@ use super::people::draw_visits;
 use super::scenes::{Scene, scenes};
 use crate::rng::SimRng;
 
-/// What a page knows of a visit. Its rates are not divided by the scene's scale.
+/// What a page knows of a visit.
 #[derive(Debug, Clone)]
 pub struct RecordedVisit {
     /// Its beginning and its end.
@@ -35,7 +35,6 @@ impl Scene {
             homes,
             stream_kbit: rng.range(2_000, 6_000),
             stay: 45 << rng.below(5),
-            scale: 2,
             seconds: 180,
             arrival: 30,
             ..like
@@ -49,7 +48,7 @@ impl Scene {
         let recorded = visits.map(|it| RecordedVisit {
             time: it.start..it.end,
             stream_bps: self.stream_kbit * 1_000,
-            download_bps: it.line.down_bps * self.scale,
+            download_bps: it.line.down_bps,
             refuses: it.refuses,
             is_telephone: it.is_telephone,
         });

@@ -8,7 +8,7 @@ use espalier_orchestrator_core::{CellEvent, Policy, PolicyDraft, TrackIndex, Tra
 
 use super::figures::Figures;
 use super::people::draw_visits;
-use super::scenes::{Ingredient, Scene};
+use super::scenes::{Ingredient, Scene, bps};
 use super::viewer::Viewer;
 use super::whole;
 use crate::action::Action;
@@ -16,11 +16,11 @@ use crate::cdn::CdnFault;
 use crate::internet::{FlowId, LineId, LineSpec, Transport};
 use crate::lines::Lines;
 use crate::network::{MS, Network};
-use crate::origin::{Origin, TARGET};
+use crate::origin::Origin;
 use crate::planned::{Planned, STEP};
 use crate::rng::SimRng;
 
-/// When a scene begins. The playlist is full by then.
+/// When a scene begins. The playlist has enough segments by then.
 pub(super) const BEGIN: Duration = Duration::from_secs(12);
 
 /// How the viewers get the stream.
@@ -28,6 +28,8 @@ pub(super) const BEGIN: Duration = Duration::from_secs(12);
 pub enum Delivery {
     /// Each player reads from the CDN. This is the control.
     Cdn,
+    /// The same with a CDN whose capacity has no limit.
+    UnlimitedCdn,
     /// Each player reads from a relay engine.
     Espalier,
 }
@@ -52,6 +54,9 @@ impl Scene {
     /// Panics if a player gets wrong bytes, or the planner violates an invariant.
     #[must_use]
     pub fn run(&self, seed: u64, delivery: Delivery) -> Figures {
+        if delivery == Delivery::UnlimitedCdn {
+            return self.with_origin(100_000).run(seed, Delivery::Cdn);
+        }
         let mut run = Run {
             scene: *self,
             seed,
@@ -75,6 +80,7 @@ impl Scene {
             office_percents: offices
                 .map(|(before, after)| (after - before) * 100 / one_copy)
                 .collect(),
+            stalled_by_run: vec![run.figures.stalled],
             cdn_bytes: after.1,
             steady_played_bytes: after.0 - before.0,
             steady_cdn_bytes: after.1 - before.1,
@@ -87,8 +93,8 @@ impl Scene {
         let mut network = Network::new(self.origin(&seed));
         network.ways.visits = draw_visits(self, &seed);
         let server = LineSpec {
-            up_bps: self.bps(self.origin_uplink),
-            down_bps: self.bps(10_000),
+            up_bps: bps(self.origin_uplink),
+            down_bps: bps(10_000),
             delay: 2 * MS,
             loss_ppm: 0,
         };
@@ -98,25 +104,23 @@ impl Scene {
             network.cdn_fault = CdnFault::IgnoresRanges;
         }
         network.run_until(BEGIN);
-        let track = TrackInfo {
-            index: self.track(),
-            name: network.origin.track_names()[0].parse().expect("invariant: the name is valid"),
-            rate_bps: self.stream_bps(),
-            default: true,
+        let track = |(level, name): (u32, String)| TrackInfo {
+            index: network.origin.segment(level, 0).track,
+            name: name.parse().expect("invariant: the name is valid"),
+            rate_bps: self.stream_bps() >> level,
+            default: level == 0,
             rendition: true,
         };
-        let policy =
+        let tracks = (0..).zip(network.origin.track_names()).map(track).collect();
+        let mut policy =
             Policy::validate(&PolicyDraft::default()).expect("invariant: the defaults are valid");
-        Planned::new(network, policy, vec![track], if self.is_large() { 10_000 } else { 100 })
-    }
-
-    fn track(&self) -> TrackIndex {
-        if self.has(Ingredient::Parts) { TrackIndex(0).parts() } else { TrackIndex(0) }
+        policy.origin_capacity_bps = self.is_capacity_set.then_some(bps(self.origin_uplink));
+        Planned::new(network, policy, tracks, if self.is_large() { 10_000 } else { 100 })
     }
 
     fn origin(&self, seed: &SimRng) -> Origin {
         let size = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
-        let bytes = size(self.stream_bps() * TARGET.as_secs() / 8);
+        let bytes = size(self.stream_bps() * self.segment / 8);
         if self.has(Ingredient::Parts) {
             return Origin::new(bytes / 4, false).in_parts();
         }
@@ -127,7 +131,11 @@ impl Scene {
             level = 0.7 * level + 0.214 * rng.normal();
             size(whole(96.0 * level.exp().min(2.0)))
         });
-        Origin::new(bytes, false).varying(percents.collect())
+        let levels = if self.has(Ingredient::Ladder) { 3 } else { 1 };
+        let ladder = (0..levels).map(|level| (format!("video{level}"), bytes >> level));
+        let mut origin = Origin::of(ladder.collect(), false).varying(percents.collect());
+        origin.target = Duration::from_secs(self.segment);
+        origin
     }
 }
 
@@ -164,8 +172,8 @@ impl Run {
     }
 
     fn admit(&mut self, time: Duration) {
-        let visits = self.world.network.ways.visits.iter();
-        let due = visits.filter(|(_, visit)| (time - STEP..time).contains(&visit.start));
+        let (visits, since) = (self.world.network.ways.visits.iter(), time - STEP);
+        let due = visits.filter(|(_, visit)| visit.start < time && visit.start >= since);
         for (id, visit) in due.map(|(id, visit)| (*id, *visit)).collect::<Vec<_>>() {
             let mut new = || self.world.network.lines().internet.add_line(visit.line);
             let line = match visit.office {
@@ -187,12 +195,15 @@ impl Run {
 
     /// Tells the planner the stream's rate, as the signer does.
     fn measure_rate(&mut self, time: Duration) {
-        if self.scene.has(Ingredient::VariableRate) && time.as_millis() % TARGET.as_millis() == 150
-        {
-            let origin = &self.world.network.origin;
-            self.rates.push(origin.length(origin.next_sequence() - 1) * 8 / TARGET.as_secs());
-            let rate_bps = self.rates.sustained_bps();
-            self.world.event(CellEvent::TrackRate { track: self.scene.track(), rate_bps });
+        let origin = &self.world.network.origin;
+        let is_signed = time.as_millis() % origin.target.as_millis() == 150;
+        if self.scene.has(Ingredient::VariableRate) && is_signed {
+            let newest = origin.segment(0, origin.next_sequence() - 1);
+            self.rates.push(origin.length(&newest) * 8 / self.scene.segment);
+            for level in 0..origin.tracks() {
+                let rate_bps = self.rates.sustained_bps() >> level;
+                self.world.event(CellEvent::TrackRate { track: TrackIndex(level), rate_bps });
+            }
         }
     }
 

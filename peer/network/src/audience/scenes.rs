@@ -36,6 +36,15 @@ pub(super) enum Ingredient {
     Parts,
     /// The origin answers a request for a range with the whole object, as MediaMTX does.
     NoRanges,
+    /// There are two more renditions with a half and a quarter of the bitrate, and the players adapt.
+    Ladder,
+    /// About once a minute, the CDN holds back a viewer's media for 3 to 8 s.
+    Hiccups,
+    /// After 10 s without video, half of the viewers give up and the others reload.
+    Impatience,
+    /// Viewers join after their first frame, as pages do. As on the web, 65 % of them have phones, and 4 %
+    /// have browsers that cannot take part.
+    Pages,
 }
 
 /// An audience, its lines and its stream. Rates are in Mbit/s, and times in seconds.
@@ -46,8 +55,10 @@ pub struct Scene {
     /// The length of a run.
     pub(super) seconds: u64,
     pub(super) stream_kbit: u64,
-    /// Divides the stream and the rates of all lines.
-    pub(super) scale: u64,
+    /// The duration of a segment.
+    pub(super) segment: u64,
+    /// How many segments behind live the players start, in turn.
+    pub(super) behind: &'static [u64],
     /// When the steady part begins.
     pub(super) steady: u64,
     pub(super) homes: usize,
@@ -66,6 +77,8 @@ pub struct Scene {
     /// How many of a million packets between homes are lost.
     pub(super) loss_ppm: u64,
     pub(super) origin_uplink: u64,
+    /// Whether the planner is told that rate.
+    pub(super) is_capacity_set: bool,
     /// The CDN's congestion control; `None` if it changes with the seed.
     pub(super) tcp: Option<Transport>,
     pub(super) with: &'static [Ingredient],
@@ -82,12 +95,6 @@ impl Scene {
         Self { seconds: self.seconds + minutes * 60, ..self }
     }
 
-    /// Returns the same scene with the stream and all lines divided by another number.
-    #[must_use]
-    pub fn scaled(self, scale: u64) -> Self {
-        Self { scale, ..self }
-    }
-
     /// Returns the same scene with another number of viewers at home.
     #[must_use]
     pub fn with_homes(self, homes: usize) -> Self {
@@ -98,6 +105,12 @@ impl Scene {
     #[must_use]
     pub fn with_origin(self, origin_uplink: u64) -> Self {
         Self { origin_uplink, ..self }
+    }
+
+    /// Returns the same scene with a planner that has to learn the origin's capacity.
+    #[must_use]
+    pub fn without_capacity(self) -> Self {
+        Self { is_capacity_set: false, ..self }
     }
 
     /// Returns the same scene on a public channel, with so many faulty guests beside its viewers. They
@@ -113,18 +126,24 @@ impl Scene {
         self.homes + self.offices.iter().sum::<usize>() > 100
     }
 
+    /// Whether the origin could not serve all viewers at once.
+    #[must_use]
+    pub fn has_small_origin(&self) -> bool {
+        bps(self.origin_uplink) < self.stream_bps() * self.homes as u64
+    }
+
     pub(super) fn has(&self, ingredient: Ingredient) -> bool {
         self.with.contains(&ingredient)
     }
 
     pub(super) fn stream_bps(&self) -> u64 {
-        self.stream_kbit * 1_000 / self.scale
+        self.stream_kbit * 1_000
     }
+}
 
-    /// Returns a rate in bit/s.
-    pub(super) fn bps(&self, mbit: u64) -> u64 {
-        mbit * 1_000_000 / self.scale
-    }
+/// Converts a rate from Mbit/s to bit/s.
+pub(super) fn bps(mbit: u64) -> u64 {
+    mbit * 1_000_000
 }
 
 /// The viewers in each office of a company.
@@ -137,17 +156,20 @@ const COMPANY: [usize; 50] = [
 #[must_use]
 #[rustfmt::skip]
 pub fn scenes() -> Vec<Scene> {
-    use Ingredient::{BusyPage, BusyProcessor, Churn, Ipv6, Jitter, MassDeparture, Nats, NoRanges, OpenNats, OwnUpload, Parts, Radio, Refusals, Unequal, VariableRate};
+    use Ingredient::{BusyPage, BusyProcessor, Churn, Hiccups, Impatience, Ipv6, Jitter, Ladder, Pages, MassDeparture, Nats, NoRanges, OpenNats, OwnUpload, Parts, Radio, Refusals, Unequal, VariableRate};
     let hd = Scene {
-        name: "hd", seconds: 90, stream_kbit: 6_000, scale: 1, steady: 30, homes: 4, lines: &[(10, 50)], stay: 90, offices: &[], arrival: 12,
-        round_trip_ms: (20, 20), loss_ppm: 0, origin_uplink: 10_000, office_line: 18, tcp: None, with: &[], are_guests: false, faulty: (0, None),
+        name: "hd", seconds: 90, stream_kbit: 6_000, segment: 2, behind: &[3], steady: 30, homes: 4, lines: &[(10, 50)], stay: 90, offices: &[], arrival: 12,
+        round_trip_ms: (20, 20), loss_ppm: 0, origin_uplink: 10_000, is_capacity_set: true, office_line: 18, tcp: None, with: &[], are_guests: false, faulty: (0, None),
     };
-    let many = Scene { seconds: 150, scale: 4, steady: 60, homes: 30, lines: &[(20, 100)], arrival: 30, round_trip_ms: (20, 80), ..hd };
-    let office = Scene { name: "office", seconds: 70, scale: 2, steady: 40, homes: 4, offices: &[20], arrival: 10, ..many };
+    let many = Scene { seconds: 150, steady: 60, homes: 30, lines: &[(20, 100)], arrival: 30, round_trip_ms: (20, 80), ..hd };
+    let office = Scene { name: "office", seconds: 70, steady: 40, homes: 4, offices: &[20], arrival: 10, ..many };
     let thousand = Scene {
         name: "thousand", seconds: 300, steady: 120, homes: 1_000, stay: 600, arrival: 60, origin_uplink: 100_000,
         with: &[Nats, OpenNats, Unequal, Churn, Radio, Jitter, VariableRate], ..many
     };
+    let homes = Scene { name: "homes", with: &[Nats, Unequal, Churn, Radio, VariableRate], ..many };
+    let one_server = Scene { name: "one-server", stream_kbit: 4_500, origin_uplink: 1_000, ..thousand };
+    let small_server = Scene { name: "small-server", seconds: 120, steady: 80, homes: 40, origin_uplink: 36, ..one_server };
     vec![
         Scene { name: "alone-9", seconds: 24, steady: 12, homes: 1, lines: &[(9, 9)], arrival: 2, ..hd },
         Scene { name: "alone-12", seconds: 24, steady: 12, homes: 1, lines: &[(12, 12)], arrival: 2, ..hd },
@@ -157,7 +179,7 @@ pub fn scenes() -> Vec<Scene> {
         Scene { name: "hd-far-lossy", seconds: 150, round_trip_ms: (80, 80), loss_ppm: 10_000, tcp: Some(Transport::Bbr), ..hd },
         Scene { name: "no-ranges", with: &[NoRanges], ..hd },
         Scene { name: "no-ranges-parts", stream_kbit: 4_500, with: &[NoRanges, Parts], ..hd },
-        Scene { name: "low-latency-home", scale: 4, homes: 8, lines: &[(20, 80)], with: &[Parts], ..hd },
+        Scene { name: "low-latency-home", homes: 8, lines: &[(20, 80)], with: &[Parts], ..hd },
         Scene { name: "wired", seconds: 65, steady: 25, homes: 3, arrival: 9, ..hd },
         Scene { name: "wifi", seconds: 65, steady: 25, homes: 3, arrival: 9, with: &[Jitter], ..hd },
         Scene { name: "busy-page", with: &[BusyPage], ..hd },
@@ -168,18 +190,26 @@ pub fn scenes() -> Vec<Scene> {
         Scene { name: "house", with: &[OwnUpload], ..hd },
         office,
         Scene { name: "office-wifi", with: &[Jitter], ..office },
-        Scene { name: "small-office", seconds: 32, scale: 4, steady: 22, homes: 2, offices: &[6], arrival: 3, ..office },
+        Scene { name: "small-office", seconds: 32, steady: 22, homes: 2, offices: &[6], arrival: 3, ..office },
         Scene { name: "wide-office", homes: 0, offices: &[8], office_line: 200, ..office },
         Scene { name: "family", seconds: 70, steady: 40, homes: 0, offices: &[2], office_line: 25, ..hd },
         Scene { name: "half-leave", seconds: 80, steady: 45, homes: 20, with: &[MassDeparture], ..many },
         Scene { name: "narrow-origin", seconds: 120, steady: 80, homes: 20, arrival: 60, origin_uplink: 20, ..many },
         Scene { name: "outages", homes: 12, with: &[Radio], ..many },
-        Scene { name: "homes", with: &[Nats, Unequal, Churn, Radio, VariableRate], ..many },
+        homes,
+        Scene { name: "homes-behind", behind: &[6], ..homes },
+        Scene { name: "long-segments", segment: 6, ..homes },
+        Scene { name: "hiccups", homes: 12, with: &[Hiccups], ..many },
+        small_server,
+        Scene {
+            name: "web", behind: &[3, 3, 4, 6], origin_uplink: 100,
+            with: &[Pages, Ladder, Impatience, Nats, OpenNats, Unequal, Churn, Radio, Jitter, VariableRate], ..small_server
+        },
         Scene { name: "ipv6", with: &[Ipv6, Nats, Unequal, Churn, Radio, VariableRate], ..many },
         thousand,
         Scene { name: "two-hundred", seconds: 120, steady: 60, homes: 200, arrival: 30, ..thousand },
-        Scene { name: "one-server", stream_kbit: 4_500, origin_uplink: 1_000, ..thousand },
+        one_server,
         Scene { name: "half-refuse", with: &[Refusals, Nats, OpenNats, Unequal, Churn, Radio, Jitter, VariableRate], ..thousand },
-        Scene { name: "company", seconds: 100, scale: 4, steady: 70, homes: 0, offices: &COMPANY, arrival: 25, ..office },
+        Scene { name: "company", seconds: 100, steady: 70, homes: 0, offices: &COMPANY, arrival: 25, ..office },
     ]
 }

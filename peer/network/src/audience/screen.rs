@@ -1,8 +1,11 @@
 //! An HLS player, and what its viewer sees.
 //!
-//! It reloads the playlist as RFC 8216 says, starts three segments behind live, and loads one segment
+//! It reloads the playlist as RFC 8216 says, starts some segments behind live, and loads one segment
 //! after the other. It plays a segment when that is complete. A player of parts learns of each part
-//! at once, as with blocking reloads, and starts four parts behind live.
+//! at once, as with blocking reloads, and starts one part further behind.
+//!
+//! Like hls.js, it starts with the first rendition, moves down when that exceeds 95 % of the estimated
+//! bandwidth, and moves up when the next one is below 70 %.
 
 use std::time::Duration;
 
@@ -10,7 +13,7 @@ use crate::origin::TARGET;
 
 /// A shorter wait for a segment does not stop the picture, because the decoder still has frames.
 const UNNOTICED: Duration = Duration::from_millis(100);
-/// How much of the stream a playlist lists.
+/// How much of the stream a playlist lists at least.
 const WINDOW: Duration = Duration::from_secs(20);
 
 /// A player. Segments and parts are known by their numbers.
@@ -18,21 +21,35 @@ const WINDOW: Duration = Duration::from_secs(20);
 pub(super) struct Screen {
     /// The duration of a segment or part.
     interval: Duration,
+    behind: u64,
+    /// The rendition. Each level halves the bitrate.
+    pub(super) level: u32,
+    estimate_bps: Option<u64>,
     newest: Option<u64>,
     reload_at: Duration,
     next: Option<u64>,
     /// The segment that is being loaded.
     pub(super) loading: Option<u64>,
     /// When the buffer will be empty.
-    dry_at: Option<Duration>,
+    pub(super) dry_at: Option<Duration>,
     pub(super) first_picture: Option<Duration>,
     /// When the picture stood still, and for how long.
     pub(super) stalls: Vec<(Duration, Duration)>,
 }
 
 impl Screen {
-    pub(super) fn new(interval: Duration) -> Self {
-        Self { interval, ..Self::default() }
+    pub(super) fn new(interval: Duration, behind: u64) -> Self {
+        Self { interval, behind, ..Self::default() }
+    }
+
+    /// Chooses the rendition after a download at this rate.
+    pub(super) fn adapt(&mut self, sample_bps: u64, top_bps: u64, levels: u32) {
+        let estimate = self.estimate_bps.map_or(sample_bps, |it| it.midpoint(sample_bps));
+        let fits = |level: &u32| {
+            top_bps >> level <= estimate * if *level < self.level { 70 } else { 95 } / 100
+        };
+        self.level = (0..levels).find(fits).unwrap_or(levels - 1);
+        self.estimate_bps = Some(estimate);
     }
 
     /// Returns whether to load the playlist, in which the origin lists this segment last.
@@ -42,7 +59,7 @@ impl Screen {
 
     /// Takes the newest segment of a playlist that was requested at this time.
     pub(super) fn on_playlist(&mut self, newest: u64, requested: Duration) {
-        self.reload_at = requested + if Some(newest) > self.newest { TARGET } else { TARGET / 2 };
+        self.reload_at = requested + self.interval / if Some(newest) > self.newest { 1 } else { 2 };
         self.newest = Some(newest);
     }
 
@@ -50,9 +67,9 @@ impl Screen {
     pub(super) fn poll(&mut self) -> Option<u64> {
         let in_parts = self.interval < TARGET;
         let newest = self.newest.filter(|_| self.loading.is_none())?;
-        let window = WINDOW.as_millis() / self.interval.as_millis();
+        let window = (WINDOW.as_millis() / self.interval.as_millis()).max(6);
         let next = self.next.filter(|next| u128::from(newest.saturating_sub(*next)) < window);
-        let next = next.unwrap_or(newest - 2 - u64::from(in_parts));
+        let next = next.unwrap_or(newest + 1 - self.behind - u64::from(in_parts));
         self.loading = Some(next).filter(|_| next <= newest);
         self.loading
     }
@@ -83,7 +100,7 @@ mod tests {
 
     #[test]
     fn a_segment_that_comes_after_the_buffer_has_run_out_is_a_stall() {
-        let (mut screen, at) = (Screen::new(TARGET), Duration::from_secs);
+        let (mut screen, at) = (Screen::new(TARGET, 3), Duration::from_secs);
         screen.on_playlist(10, at(0));
         for (number, loaded) in [(8, 1), (9, 3), (10, 8)] {
             assert_eq!(screen.poll(), Some(number));

@@ -6,12 +6,12 @@ use std::time::Duration;
 use espalier_orchestrator_core::{
     CellEvent, DeviceClass, Locality, NatClass, PeerProfile, PeerReport, PeerRole, SessionOpened,
 };
-use espalier_peer_core::{Event, FetchId, LinkState, PeerId};
+use espalier_peer_core::{Event, FetchId, LinkState, PeerId, TrackName};
 
 use super::figures::Figures;
 use super::people::Visit;
 use super::run::{BEGIN, Delivery};
-use super::scenes::{Ingredient, Scene};
+use super::scenes::{Ingredient, Scene, bps};
 use super::screen::Screen;
 use super::whole;
 use crate::action::Action;
@@ -24,8 +24,6 @@ use crate::rng::SimRng;
 const SECOND: Duration = Duration::from_secs(1);
 /// What a native peer offers by default, in bit/s.
 const OFFER: u64 = 20_000_000;
-/// The most media that all viewers keep together, in bytes. In `thousand`, each then keeps half a minute.
-const ALL_RINGS: u64 = 8 << 30;
 
 /// Where the player's request for a segment is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,6 +44,11 @@ pub(super) struct Viewer {
     screen: Screen,
     rng: SimRng,
     arrived: Duration,
+    joined: Option<Duration>,
+    /// When the player requested the segment that it waits for.
+    requested: Duration,
+    /// When the last outage of its connection ended or will end.
+    outage_end: Option<Duration>,
     /// When the radio changes next.
     radio_until: Duration,
     /// When the player requested the playlist that it waits for.
@@ -68,7 +71,8 @@ impl Viewer {
     ) -> Self {
         let network = &mut world.network;
         let (visit, now) = (network.ways.visits[&id], network.now);
-        let screen = Screen::new(network.origin.interval());
+        let behind = scene.behind.iter().cycle().nth(usize::try_from(id.0).unwrap_or(0));
+        let screen = Screen::new(network.origin.interval(), *behind.unwrap_or(&3));
         let viewer = Self {
             id,
             visit,
@@ -77,6 +81,9 @@ impl Viewer {
             screen,
             rng,
             arrived: now,
+            joined: None,
+            requested: now,
+            outage_end: None,
             radio_until: now,
             reloading: None,
             latency: Duration::ZERO,
@@ -85,13 +92,14 @@ impl Viewer {
         };
         network.lines().attach(id, line);
         viewer.load(MASTER, SHORT, network);
-        if delivery == Delivery::Cdn {
-            return viewer;
-        }
-        let memory = ALL_RINGS / network.ways.visits.len() as u64;
+        viewer
+    }
+
+    fn join(&mut self, scene: &Scene, world: &mut Planned) {
+        let (id, visit, network) = (self.id, self.visit, &mut world.network);
+        self.joined = Some(network.now);
         network.add_detached(id.0, OFFER, |config| {
-            config.upload_is_limited = false;
-            config.ring_bytes = config.ring_bytes.min(memory);
+            (config.upload_is_limited, config.verify) = (false, crate::payload::verify);
         });
         network.tell(id, Event::Player { is_present: true });
         if let Some((_, fault)) = visit.faulty {
@@ -103,13 +111,16 @@ impl Viewer {
             role: PeerRole::Contributor,
             is_guest: scene.are_guests,
             upload_bps: OFFER,
-            profile: viewer.profile(NatClass::Unknown),
-            tracks: Vec::new(),
+            profile: self.profile(NatClass::Unknown),
+            tracks: self.tracks(&world.network),
             held: Vec::new(),
             generation: None,
         };
         world.report(id, CellEvent::SessionOpened(opened));
-        viewer
+    }
+
+    fn tracks(&self, network: &Network) -> Vec<TrackName> {
+        network.origin.track_names()[self.screen.level as usize].parse().into_iter().collect()
     }
 
     fn profile(&self, nat: NatClass) -> PeerProfile {
@@ -133,9 +144,10 @@ impl Viewer {
         let line = world.network.lines().internet.line(self.line);
         if self.visit.has_radio && now >= self.radio_until {
             let is_out = self.rng.below(120) == 0;
-            let bps = whole(scene.bps(40) as f64 * (0.6 * self.rng.normal()).exp());
-            line.limit(if is_out { 0 } else { bps });
+            let rate = whole(bps(40) as f64 * (0.6 * self.rng.normal()).exp());
+            line.limit(if is_out { 0 } else { rate });
             self.radio_until = now + if is_out { self.rng.millis(1_000, 3_000) } else { SECOND };
+            self.outage_end = is_out.then_some(self.radio_until).or(self.outage_end);
             figures.outages += u64::from(is_out);
         }
         if scene.has(Ingredient::Jitter) && age_ms.is_multiple_of(100) {
@@ -143,7 +155,20 @@ impl Viewer {
                 (3 * MS).mul_f64((1.48 * self.rng.normal()).exp()).min(250 * MS) / 2,
             );
         }
-        if self.delivery == Delivery::Espalier {
+        if scene.has(Ingredient::Hiccups) && self.rng.below(6_000) == 0 {
+            world.network.lines().pause_cdn(self.id, now + self.rng.millis(3_000, 8_000));
+        }
+        let has_waited = now >= self.screen.dry_at.unwrap_or(self.arrived) + 10 * SECOND;
+        if scene.has(Ingredient::Impatience) && has_waited {
+            self.give_up(&mut world.network, figures);
+        }
+        let is_ready = !scene.has(Ingredient::Pages)
+            || self.screen.first_picture.is_some()
+            || age_ms == 0 && world.engine.is_origin_full();
+        if self.delivery == Delivery::Espalier && self.joined.is_none() && is_ready {
+            self.join(scene, world);
+        }
+        if let Some(joined) = self.joined {
             let is_overloaded = scene.has(Ingredient::BusyProcessor)
                 && self.id == PeerId(1)
                 && (now - BEGIN).as_secs() >= scene.steady;
@@ -155,12 +180,23 @@ impl Viewer {
                 }
                 _ => {}
             }
-            self.report(age_ms, world);
+            self.report((now - joined).as_millis(), world);
             if age_ms.is_multiple_of(500) {
                 self.count_parents(&world.network, figures);
             }
         }
-        self.play(&mut world.network, figures);
+        self.play(scene, &mut world.network, figures);
+    }
+
+    /// Ends the visit now. A viewer who reloads the page comes back under a new id.
+    fn give_up(&mut self, network: &mut Network, figures: &mut Figures) {
+        let (time, visits) = (network.now - BEGIN, &mut network.ways.visits);
+        if self.rng.chance(500) {
+            visits.insert(PeerId(visits.len() as u64 + 1), Visit { start: time, ..self.visit });
+        }
+        (self.visit.end, self.visit.vanishes) = (time, false);
+        visits.insert(self.id, self.visit);
+        figures.gave_up += 1;
     }
 
     fn report(&self, age_ms: u128, world: &mut Planned) {
@@ -182,6 +218,8 @@ impl Viewer {
                 stall_ms: millis(snapshot.playout.stalled),
                 upload_bps: snapshot.upload_bps,
                 cdn_ignores_ranges: snapshot.cdn_ignores_ranges,
+                pulls: true,
+                cdn_bps: snapshot.cdn_bps,
                 backlogged_ms,
                 backlogged_bytes,
                 ..PeerReport::default()
@@ -214,7 +252,9 @@ impl Viewer {
     /// been answered.
     fn pass(&mut self, number: u64, network: &mut Network) -> bool {
         let (now, id) = (network.now, FetchId(MASTER.0 + number));
-        let (object, length) = (network.origin.segment(0, number), network.origin.length(number));
+        let object = network.origin.segment(self.screen.level, number);
+        let length = network.origin.length(&object);
+        let is_known = || network.node(self.id).engine.knows(&object);
         let store = network.nodes.get(&self.id).map(|node| &node.player);
         let serves = store.filter(|it| !it.lost.contains(&number));
         let event = match (self.request, serves) {
@@ -230,8 +270,10 @@ impl Viewer {
                 }
                 return is_loaded;
             }
-            (Request::Engine, Some(store)) => return store.completed.contains_key(&number),
-            (Request::Unmatched(_), Some(store)) if store.listed.contains(&object) => {
+            (Request::Engine, Some(store)) => return store.whole.contains(&object),
+            (Request::Unmatched(_), Some(store))
+                if store.listed.contains(&object) && is_known() =>
+            {
                 self.request = Request::Engine;
                 Event::PlayerWants { object, within: Some(self.screen.buffer(now)) }
             }
@@ -244,13 +286,37 @@ impl Viewer {
                 Event::PlayerFetches { object }
             }
         };
-        if self.delivery == Delivery::Espalier {
-            network.at(now, Action::tell(self.id, event));
-        }
+        network.at(now, Action::tell(self.id, event));
         false
     }
 
-    fn play(&mut self, network: &mut Network, figures: &mut Figures) {
+    /// Counts a segment that has arrived, and lets the player choose the rendition of the next one.
+    fn on_segment(
+        &mut self,
+        number: u64,
+        scene: &Scene,
+        network: &mut Network,
+        figures: &mut Figures,
+    ) {
+        let (now, level) = (network.now, self.screen.level);
+        let length = network.origin.length(&network.origin.segment(level, number));
+        // While the tree is in time, a front end answers at the rate of the connection.
+        let is_paced = self.request == Request::Engine && self.screen.buffer(now) > SECOND / 2;
+        let measured = whole(8.0 * length as f64 / (now - self.requested).as_secs_f64());
+        let sample = if is_paced { self.visit.line.down_bps } else { measured };
+        let stalls = self.screen.stalls.len();
+        self.screen.on_loaded(now);
+        let was_out = self.outage_end.is_some_and(|end| now < end + 10 * SECOND);
+        figures.stalls_without_outage += u64::from(self.screen.stalls.len() > stalls && !was_out);
+        figures.played_bytes += length;
+        figures.played += network.origin.interval();
+        self.screen.adapt(sample, scene.stream_bps(), network.origin.tracks());
+        if self.screen.level != level {
+            network.tell(self.id, Event::TracksWanted { tracks: self.tracks(network) });
+        }
+    }
+
+    fn play(&mut self, scene: &Scene, network: &mut Network, figures: &mut Figures) {
         let now = network.now;
         if let Some(requested) =
             self.reloading.take_if(|_| network.loaded.remove(&(self.id, PLAYLIST)))
@@ -259,13 +325,13 @@ impl Viewer {
             self.screen.on_playlist(network.origin.next_sequence() - 1, requested);
         }
         if let Some(number) = self.screen.loading.filter(|it| self.pass(*it, network)) {
-            self.screen.on_loaded(now);
-            figures.played_bytes += network.origin.length(number);
+            self.on_segment(number, scene, network, figures);
         }
         if let Some(number) = self.screen.poll() {
             // The first request waits for the session, or newcomers would fill the connection of an office.
             self.request =
                 Request::Unmatched((now + self.screen.buffer(now) / 2).max(self.arrived + SECOND));
+            self.requested = now;
             self.pass(number, network);
         }
         let may_reload = self.reloading.is_none() && network.loaded.contains(&(self.id, MASTER));
@@ -301,6 +367,7 @@ impl Viewer {
         world.network.lines().cancel(peer, |_| true);
         let Some(node) = world.network.nodes.get(&peer) else { return };
         let snapshot = node.engine.snapshot(now);
+        figures.add_reasons(snapshot.counters.cdn_bytes_by_reason);
         figures.duplicate_bytes += snapshot.counters.duplicate_bytes;
         let lost = node.link_reports.iter().filter(|(at, neighbour, state)| {
             *state == LinkState::Dead && *at < BEGIN + world.network.ways.visits[neighbour].end

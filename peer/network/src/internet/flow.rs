@@ -54,8 +54,8 @@ pub(super) struct Flow<T> {
     /// When the retransmission timer was last restarted.
     progress: Nanos,
     pub(super) has_timer: bool,
-    /// When the newest packet and the newest acknowledgement arrive.
-    pub(super) latest: [Nanos; 2],
+    /// The packets and the acknowledgements that are under way, with their times of arrival.
+    pub(super) paths: [VecDeque<(Nanos, Packet)>; 2],
 }
 
 impl<T> Flow<T> {
@@ -79,7 +79,7 @@ impl<T> Flow<T> {
             transmissions: 0,
             progress: 0,
             has_timer: false,
-            latest: [0; 2],
+            paths: Default::default(),
         }
     }
 

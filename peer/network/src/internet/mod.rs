@@ -14,7 +14,7 @@ mod line;
 mod window;
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::binary_heap::{BinaryHeap, PeekMut};
 use std::time::Duration;
 
 use crate::rng::SimRng;
@@ -43,9 +43,27 @@ pub(crate) struct FlowId(usize);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Step {
-    AtDownlink(Packet),
-    Ack(u64),
+    AtDownlink,
+    Ack,
     Timer,
+}
+
+/// The next step of each kind for each flow. The later ones wait in the flow, which keeps this heap small.
+type Steps = BinaryHeap<Reverse<(Nanos, FlowId, Step)>>;
+
+/// Puts a packet or its acknowledgement on a path, behind those that are under way.
+fn travel<T>(
+    steps: &mut Steps,
+    (id, flow): (FlowId, &mut Flow<T>),
+    step: Step,
+    packet: Packet,
+    at: Nanos,
+) {
+    let path = &mut flow.paths[step as usize];
+    if path.is_empty() {
+        steps.push(Reverse((at, id, step)));
+    }
+    path.push_back((path.back().map_or(at, |last| last.0.max(at)), packet));
 }
 
 /// The lines, and the flows that carry messages of the type `T` between them.
@@ -53,7 +71,7 @@ enum Step {
 pub(crate) struct Internet<T> {
     lines: Vec<Line>,
     flows: Vec<Option<Box<Flow<T>>>>,
-    steps: BinaryHeap<Reverse<(Nanos, FlowId, Step)>>,
+    steps: Steps,
     rng: SimRng,
 }
 
@@ -111,18 +129,23 @@ impl<T> Internet<T> {
     pub(crate) fn run(&mut self, end: Duration, mut deliver: impl FnMut(Duration, T)) {
         let mut end = nanos(end);
         while let Some(&Reverse((now, id, step))) = self.steps.peek().filter(|it| it.0.0 <= end) {
-            self.steps.pop();
+            let mut path = self.flows[id.0].as_mut().and_then(|it| it.paths.get_mut(step as usize));
+            let packet = path.as_mut().and_then(|it| it.pop_front());
+            match (self.steps.peek_mut(), path.and_then(|it| it.front())) {
+                (Some(mut first), Some((next, _))) => first.0.0 = *next,
+                (first, _) => drop(first.map(PeekMut::pop)),
+            }
             let Some(flow) = &mut self.flows[id.0] else { continue };
-            match step {
-                Step::AtDownlink(packet) => {
+            match packet {
+                Some((_, packet)) if step == Step::AtDownlink => {
                     self.receive(id, packet, now, |at, message| {
                         end = end.min(at);
                         deliver(Duration::from_nanos(at), message);
                     });
                     continue;
                 }
-                Step::Ack(number) => flow.on_ack(number, now),
-                Step::Timer => {
+                Some((_, packet)) => flow.on_ack(packet.number, now),
+                None => {
                     flow.has_timer = false;
                     if flow.deadline().is_some_and(|at| at <= now) {
                         flow.on_timeout(now);
@@ -145,8 +168,7 @@ impl<T> Internet<T> {
                 }
                 Err(_) => now + LAN_DELAY + self.lines[flow.ends[0].0].extra_delay() * 2,
             };
-            flow.latest[0] = flow.latest[0].max(at);
-            self.steps.push(Reverse((flow.latest[0], id, Step::AtDownlink(packet))));
+            travel(&mut self.steps, (id, flow), Step::AtDownlink, packet, at);
         }
         if let Some(at) = flow.deadline().filter(|_| !flow.has_timer) {
             flow.has_timer = true;
@@ -177,8 +199,7 @@ impl<T> Internet<T> {
         };
         flow.receive(packet, |message| deliver(at, message));
         if let Some(back) = back {
-            flow.latest[1] = flow.latest[1].max(at + back);
-            self.steps.push(Reverse((flow.latest[1], id, Step::Ack(packet.number))));
+            travel(&mut self.steps, (id, flow), Step::Ack, packet, at + back);
         }
         // The two flows of a connection are neighbours.
         let reverse = FlowId(id.0 ^ 1);

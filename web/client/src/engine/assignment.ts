@@ -2,24 +2,25 @@
 import { PARTS_INDEX } from "../media/limits.js";
 import type { TrustedKeys } from "../media/statement.js";
 import { setBypass } from "./bypass.js";
-import { cancelFetch } from "./fetching.js";
+import { cancelFetches } from "./fetching.js";
 import { MAX_STRIPES } from "./frame.js";
 import { offerAgain } from "./links.js";
-import { withdraw } from "./ranges.js";
-import { sendUnsubscribe } from "./reflex.js";
+import { unsubscribe } from "./parents.js";
 import { childName, type RelayEngine } from "./relay_engine.js";
-import { unite } from "./repair.js";
+import { reclaim } from "./schedule.js";
 import { clearSpare, keepStatementsOf, startAt, takeSpare } from "./statements.js";
-import { Stripe, Track, type Assigned } from "./track.js";
+import { Stripe, type Assigned } from "./stripe.js";
+import { Track } from "./track.js";
 import {
   compareGenerations,
   peerOf,
-  sameSource,
   type Assignment,
+  type Mesh,
   type TrackAssignment,
 } from "./types.js";
 
-const NOWHERE: Assigned = { source: undefined, standby: undefined, makeBeforeBreak: false };
+export const NO_MESH: Mesh = { suppliers: [], takers: [], servesAll: false, cdn: "open" };
+const NOWHERE: Assigned = { parent: undefined, standby: undefined, makeBeforeBreak: false };
 
 export function onWelcome(e: RelayEngine, incarnation: bigint, keys: TrustedKeys): void {
   if (e.incarnation !== incarnation) {
@@ -47,6 +48,8 @@ export function onAssignment(e: RelayEngine, assignment: Assignment): void {
   const { generation } = assignment;
   const order = compareGenerations(generation, e.generation);
   if (e.incarnation !== generation.incarnation || order < 0) return;
+  // The mesh can change within a generation.
+  e.mesh = assignment.mesh ?? NO_MESH;
   if (order > 0) {
     e.generation = generation;
     adopt(e, assignment);
@@ -87,7 +90,7 @@ function takes(e: RelayEngine, track: string, stripes: readonly Assigned[]): boo
   const isRead = !e.hasPlayer || e.wanted.length === 0 || e.wanted.some(names);
   const helps =
     [...e.activeChildren.keys()].some((key) => key.startsWith(`${track}/`)) ||
-    stripes.every(({ source }) => source === "cdn");
+    stripes.every(({ parent }) => parent === undefined);
   return (isRead || helps) && !e.left.some(names);
 }
 
@@ -102,42 +105,20 @@ function takeTracks(e: RelayEngine): void {
   }
   for (const { name, stripes } of e.tracks)
     for (const [number, stripe] of stripes.entries()) {
-      const forwarded = stripe.forwards;
       stripe.children = [...e.activeChildren].filter(
         ([key, peer]) => key === childName(name, number, peer),
       ).length;
-      stripe.needsRenewal ||= forwarded !== stripe.forwards && stripe.subscribed.size > 0;
     }
 }
 
-function reassign(e: RelayEngine, track: Track, assigned: readonly Assigned[]): void {
-  if (track.stripes.length !== assigned.length) {
-    restripe(e, track, assigned);
-    return;
-  }
-  for (const [number, one] of assigned.entries()) {
-    const stripe = track.stripe(number);
-    const standby = stripe.assigned.standby;
-    stripe.reassign(one, e.now);
-    // The former standby no longer sends what it was asked for.
-    if (!sameSource(standby, one.standby)) unite(e, track, number);
-  }
-}
-
-function restripe(e: RelayEngine, track: Track, assigned: readonly Assigned[]): void {
-  const root = track.isRoot;
-  const before = track.stripes;
-  track.stripes = assigned.map((one, number) => {
-    const stripe = new Stripe(one, e.now);
-    const next = peerOf(one.source);
-    const active = peerOf(before[number % before.length]?.decision.active);
-    if (one.makeBeforeBreak && active !== next) stripe.previous = active;
-    stripe.previousRoot = root && next !== undefined;
-    if (root) [stripe.rootSince, stripe.cdnFlowed] = [e.now, true];
-    return stripe;
+/** Applies a track's new sources. A new stripe begins as a copy of the one that carried its chunks. */
+function reassign(e: RelayEngine, track: Track, all: readonly Assigned[]): void {
+  for (const number of [...track.stripes.keys()].slice(all.length)) unsubscribe(e, track, number);
+  track.stripes = all.map((assigned, number) => {
+    const old = track.stripeOf(number);
+    const reported = all.length === track.stripes.length ? old.reported : undefined;
+    return Object.assign(new Stripe(assigned), old, { assigned, reported });
   });
-  for (const [number, stripe] of before.entries()) track.stale.push(...stripe.toStale(number));
-  if (track.index !== undefined) e.ring.restripe(track.index, track.stripes.length);
 }
 
 function addTrack(e: RelayEngine, name: string, stripes: readonly Assigned[]): void {
@@ -151,17 +132,15 @@ function addTrack(e: RelayEngine, name: string, stripes: readonly Assigned[]): v
 function dropTrack(e: RelayEngine, track: Track): void {
   if (track.bypass) setBypass(e, track, false);
   for (const object of e.ring.ofTrack(track.index ?? -1))
-    if (object.status === "wanted") withdraw(e, track, object);
+    if (object.status === "wanted") reclaim(e, track, object);
+  for (const number of track.stripes.keys()) unsubscribe(e, track, number);
   e.tracks = e.tracks.filter((known) => known !== track);
   keepStatementsOf(e, track);
   // The track's statements are dropped. If it is assigned again, they must not be skipped as known.
   e.verified.clear();
   const { index } = track;
   if (index === undefined) return;
-  for (const [number, stripe] of track.stripes.entries())
-    for (const peer of [...stripe.subscribed.keys()].sort())
-      sendUnsubscribe(e, peer, index, number);
-  for (const [id, fetch] of [...e.fetches]) if (fetch.object.track === index) cancelFetch(e, id);
+  cancelFetches(e, (key) => key.track === index);
   for (const link of e.links.values()) link.downstream.dropTrack(index);
   for (const object of e.ring.forgetTrack(index)) e.publish({ type: "evicted", object });
   // Without the parts, the player gets the whole segments.
@@ -181,7 +160,8 @@ function byTrack(assignments: readonly TrackAssignment[]): Map<string, Assigned[
   }
   for (const { track, stripe, source, standby, makeBeforeBreak } of assignments) {
     const stripes = tracks.get(track);
-    if (stripes && stripe < stripes.length) stripes[stripe] = { source, standby, makeBeforeBreak };
+    if (stripes && stripe < stripes.length)
+      stripes[stripe] = { parent: peerOf(source), standby, makeBeforeBreak };
   }
   return tracks;
 }

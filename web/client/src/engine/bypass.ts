@@ -1,5 +1,4 @@
 /** Decides when a track is in bypass, as `peer/core/src/engine/bypass.rs` describes. */
-import { moveOn } from "./reflex.js";
 import type { RelayEngine } from "./relay_engine.js";
 import { startAt } from "./statements.js";
 import type { Track } from "./track.js";
@@ -9,8 +8,7 @@ export function tendBypass(e: RelayEngine, track: Track): void {
   const late = track.due !== undefined && e.now >= track.due + track.grace;
   // If the player gets the segments in parts, nobody plays them whole.
   const known = track.header && track.index !== undefined && !e.partsOf(track.index);
-  const assignedAt = Math.max(...track.stripes.map((stripe) => stripe.assignedAt));
-  const never = track.rhythm.due === undefined && e.now >= assignedAt + track.grace * 2;
+  const never = track.rhythm.due === undefined && e.now >= track.since + track.grace * 2;
   if (!track.bypass && known && (late || never)) setBypass(e, track, true);
   if (track.bypass && track.playout.latency(e.now) < track.margin) track.playout.stop();
 }
@@ -24,5 +22,4 @@ function resume(e: RelayEngine, track: Track): void {
   track.resumesAt = undefined;
   setBypass(e, track, false);
   if (track.newest) startAt(e, track, track.newest);
-  moveOn(e, track);
 }

@@ -3,10 +3,12 @@ import { MAX_OBJECT_LEN } from "../media/limits.js";
 import { chunkSize, type ByteRange, type ObjectKey, type ObjectKind } from "../media/object.js";
 import type { Descriptor } from "../media/statement.js";
 import { TokenBucket } from "./pacer.js";
+import type { Reason } from "./scheduler.js";
 import type { CdnLease } from "./types.js";
 
 export interface Fetch {
   readonly object: ObjectKey;
+  readonly reason: Reason;
   readonly body: Body;
   readonly ranged: boolean;
   /** When the last update arrived, or undefined until the request is sent. */

@@ -5,11 +5,13 @@
  * chunk. Nothing is queued or copied for a child, and no state is kept per chunk. Requested chunks
  * go first, because a play-out deadline is near.
  */
+import { MAX_CHUNKS } from "../media/limits.js";
 import { compareKeys, isPlayed, sameKey, type ObjectKey } from "../media/object.js";
 import { initOf } from "../media/statement.js";
 import type { ChunkRun, Cursor, Subscribe } from "./frame.js";
+import { KeyMap } from "./key_map.js";
 import type { Ring } from "./ring.js";
-import type { RingObject } from "./ring_object.js";
+import { chunksOf, type RingObject } from "./ring_object.js";
 import { StatementCursor } from "./statement_cursor.js";
 
 const MAX_SUBSCRIPTIONS = 64;
@@ -33,18 +35,13 @@ export type Next =
 type Cause = "request" | { readonly track: number; readonly stripe: number };
 type InitStep = "statement" | "sent" | number;
 
-interface Wish {
-  readonly object: ObjectKey;
-  next: number;
-  end: number;
-  readonly since: number;
-}
-
 export class Downstream {
   subscriptions: Subscription[] = [];
   /** The child's position in the statements about each track with a subscription. */
   statements: StatementCursor[] = [];
-  #wishes: Wish[] = [];
+  readonly #requests = new KeyMap<{ readonly until: number; chunks: number[] }>();
+  /** The objects that the neighbour seeks, with the number of missing chunks in the last HAVE. */
+  sought: { readonly object: ObjectKey; told?: number }[] = [];
   #turn = 0;
   #cause: Cause | undefined;
   /** The chunks that were sent last. The child may ask for them again before they have arrived. */
@@ -70,7 +67,7 @@ export class Downstream {
 
   dropTrack(track: number): void {
     this.#keep((s) => s.track !== track);
-    this.#wishes = this.#wishes.filter((wish) => wish.object.track !== track);
+    for (const [key] of this.#requests.ofTrack(track)) this.#requests.delete(key);
   }
 
   #keep(which: (subscription: Subscription) => boolean): void {
@@ -105,23 +102,29 @@ export class Downstream {
   cancel(object: ObjectKey, first: number, count: number): void {
     const end = count === 0 ? Infinity : first + count;
     for (const s of this.subscriptions) if (s.track === object.track) s.cancel(object, first, end);
-    for (const wish of this.#wishes)
-      if (sameKey(wish.object, object) && wish.end <= end) wish.end = Math.min(wish.end, first);
-    this.#wishes = this.#wishes.filter((wish) => wish.next < wish.end);
+    const request = this.#requests.get(object);
+    if (request) request.chunks = request.chunks.filter((it) => it < first || it >= end);
+    if (request?.chunks.length === 0) this.#requests.delete(object);
   }
 
+  /** Replaces the request for an object. Returns whether there was room for it. */
   request(object: ObjectKey, runs: readonly ChunkRun[], now: number): boolean {
-    this.#wishes = this.#wishes.filter((wish) => !sameKey(wish.object, object));
-    for (const { first, count } of runs) {
-      if (this.#wishes.length >= MAX_REQUESTS) return false;
-      this.#wishes.push({ object, next: first, end: first + count, since: now });
-    }
+    this.#requests.delete(object);
+    if (this.#requests.size >= MAX_REQUESTS) return false;
+    const chunks: number[] = [];
+    for (const run of runs) if (chunks.length < MAX_CHUNKS) chunks.push(...chunksOf(run));
+    this.#requests.set(object, { until: now + REQUEST_LIFETIME, chunks });
     return true;
   }
 
-  /** Whether the child has requested chunks of an object and still waits for them. */
-  waitsFor(object: ObjectKey): boolean {
-    return this.#wishes.some((wish) => sameKey(wish.object, object));
+  /** Records that the neighbour seeks an object, and forgets the oldest one beyond the limit. */
+  seek(object: ObjectKey): void {
+    const others = this.sought.filter((it) => !sameKey(it.object, object));
+    this.sought = [{ object }, ...others].slice(0, MAX_REQUESTS);
+  }
+
+  get isIdle(): boolean {
+    return this.subscriptions.length === 0 && this.#requests.size === 0;
   }
 
   next(ring: Ring, now: number): Next | undefined {
@@ -135,10 +138,10 @@ export class Downstream {
   }
 
   #select(ring: Ring, now: number): Next | undefined {
-    const wish = this.#nextWish(ring, now);
-    if (wish) {
+    const requested = this.#nextRequested(ring, now);
+    if (requested) {
       this.#cause = "request";
-      return wish;
+      return requested;
     }
     const count = this.subscriptions.length;
     for (let offset = 0; offset < count; offset++) {
@@ -156,24 +159,12 @@ export class Downstream {
     return undefined;
   }
 
-  #nextWish(ring: Ring, now: number): Next | undefined {
-    for (const [position, wish] of this.#wishes.entries()) {
-      const object = ring.get(wish.object);
-      let next: Next | undefined;
-      // The child has to learn that its request has ended, because its parent omits these chunks.
-      if (object?.isTaken && now - wish.since < REQUEST_LIFETIME) {
-        if (object.chunk(wish.next))
-          next = { type: "chunk", object: wish.object, chunk: wish.next, stripe: 0 };
-      } else {
-        next = { type: "unavailable", object: wish.object };
-      }
-      const first = this.#wishes[0];
-      if (next && first) {
-        // The request that is served next must be the first in the list: see `sentWish`.
-        this.#wishes[position] = first;
-        this.#wishes[0] = wish;
-        return next;
-      }
+  #nextRequested(ring: Ring, now: number): Next | undefined {
+    for (const [key, { until, chunks }] of this.#requests.entries()) {
+      const object = ring.get(key);
+      if (!object?.isTaken || now >= until) return { type: "unavailable", object: key };
+      const chunk = chunks.find((it) => object.chunk(it));
+      if (chunk !== undefined) return { type: "chunk", object: key, chunk, stripe: 0 };
     }
     return undefined;
   }
@@ -188,23 +179,13 @@ export class Downstream {
     const cause = this.#cause;
     this.#cause = undefined;
     if (cause === "request") {
-      this.#sentWish(next);
+      if (next.type === "chunk") this.cancel(next.object, next.chunk, 1);
+      else this.#requests.delete(next.object);
     } else if (cause) {
       this.#turn += 1;
       this.subscriptions
         .find((s) => s.track === cause.track && s.stripe === cause.stripe)
         ?.sent(next);
-    }
-  }
-
-  #sentWish(next: Next): void {
-    if (next.type === "unavailable") {
-      this.#wishes = this.#wishes.filter((wish) => !sameKey(wish.object, next.object));
-    } else if (next.type === "chunk") {
-      const wish = this.#wishes[0];
-      if (!wish || !sameKey(wish.object, next.object) || wish.next !== next.chunk) return;
-      wish.next += 1;
-      if (wish.next >= wish.end) this.#wishes.shift();
     }
   }
 }
@@ -298,18 +279,17 @@ export class Subscription {
         this.#cursor = { object: key, chunk: cursor.chunk + 1 };
         continue;
       }
-      const chunk = object.chunk(cursor.chunk) ? cursor.chunk : this.#lastHeld(object);
+      const chunk = this.#heldFrom(cursor.chunk, object);
       if (chunk === undefined) return undefined;
       return { type: "chunk", object: key, chunk, stripe: this.stripe };
     }
     return undefined;
   }
 
-  /** Returns one of an object's last chunks. Those come first if this peer reads them from the CDN. */
-  #lastHeld(object: RingObject): number | undefined {
-    const last = this.#firstOfStripe(object.chunkCount) - this.stripes;
-    for (let chunk = last; object.chunk(chunk); chunk -= this.stripes)
-      if (!this.#skips(object.key, chunk)) return chunk;
+  /** Returns the first chunk from this one on that is held and still to be sent. */
+  #heldFrom(first: number, object: RingObject): number | undefined {
+    for (let chunk = first; chunk < object.chunkCount; chunk += this.stripes)
+      if (object.chunk(chunk) && !this.#skips(object.key, chunk)) return chunk;
     return undefined;
   }
 

@@ -2,18 +2,19 @@
  * Reads objects from the CDN. Chunks are verified against the object's descriptor. Those that
  * arrive before it are held back until they can be verified.
  */
-import { compareKeys, type ByteRange, type ObjectKey } from "../media/object.js";
-import { chunkCount, chunkFault, resourceRange } from "../media/statement.js";
+import { compareKeys, sameKey, type ByteRange, type ObjectKey } from "../media/object.js";
+import { chunkFault, resourceRange } from "../media/statement.js";
 import { Body } from "./cdn.js";
+import type { ChunkRun } from "./frame.js";
 import { hasLiveLink } from "./links.js";
 import { SILENT_AFTER } from "./liveness.js";
 import { comesInParts } from "./parts.js";
-import { isNeeded } from "./player.js";
-import { returnToParents } from "./ranges.js";
-import { accept, FROM_CDN } from "./receive.js";
+import { giveUp, isNeeded } from "./player.js";
+import { accept } from "./receive.js";
 import type { RelayEngine } from "./relay_engine.js";
-import { giveUp } from "./repair.js";
-import { takeTurn } from "./schedule.js";
+import { chunksOf, type RingObject } from "./ring_object.js";
+import { reclaim, takeTurn } from "./schedule.js";
+import { CDN, type Reason } from "./scheduler.js";
 import type { Track } from "./track.js";
 import type { FetchUpdate } from "./types.js";
 
@@ -35,14 +36,19 @@ export function canFetch(e: RelayEngine, track: number): boolean {
   return forChildren.length < MAX_FETCHES_FOR_CHILDREN;
 }
 
-export function fetchChunks(e: RelayEngine, key: ObjectKey, first: number, count: number): void {
-  const object = e.ring.get(key);
-  if (!object) return;
-  const { descriptor } = object;
-  const all = first === 0 && count >= chunkCount(descriptor);
-  const range = all ? descriptor.byteRange : resourceRange(descriptor, first, count);
-  const body = Body.run(descriptor, first, count);
-  object.beginReading(fetch(e, key, descriptor.uri, range, body), first, count);
+export function fetchChunks(
+  e: RelayEngine,
+  track: Track,
+  object: RingObject,
+  run: ChunkRun,
+  reason?: Reason,
+): void {
+  const [{ key, descriptor }, { first, count }] = [object, run];
+  const range =
+    count >= object.chunkCount ? descriptor.byteRange : resourceRange(descriptor, first, count);
+  const id = fetch(e, key, descriptor.uri, range, Body.run(descriptor, first, count), reason);
+  // If the answer contains the whole object, no other source is needed.
+  reclaim(e, track, object, id, e.ignoresRanges ? undefined : chunksOf(run));
 }
 
 function fetch(
@@ -51,10 +57,11 @@ function fetch(
   uri: string,
   range: ByteRange | undefined,
   body: Body,
+  reason: Reason = "planned",
 ): number {
   e.nextFetch += 1;
   const id = e.nextFetch;
-  e.fetches.set(id, { object, body, ranged: range !== undefined });
+  e.fetches.set(id, { object, reason, body, ranged: range !== undefined });
   e.counters.cdnRequests += 1;
   e.commands.push({ type: "fetch", id, object, uri, range });
   return id;
@@ -77,11 +84,10 @@ export function onAnnounce(
   // Only a peer that reads all stripes from the CDN does this. The chunks of a single stripe cannot
   // be requested before the object's length is known.
   if (!track.isRoot || known || behind || comesInParts(e, key) || !canFetch(e, key.track)) return;
-  // The schedule decides whether a peer without children waits for its parent.
-  const mayWait = track.stripes.some(
-    (it) => !it.forwards && (it.previousRoot || it.decision.interim),
-  );
-  if ((mayWait && !track.isInParts) || !takeTurn(e, track, key)) return;
+  // The scheduler lets a root without children try its neighbours first.
+  const isAlone = e.mesh.suppliers.length === 0 && track.stripes.every((it) => !it.assigned.parent);
+  const reads = e.mesh.cdn !== "closed" && (isAlone || track.forwards || track.isInParts);
+  if (!reads || !takeTurn(e, track, key)) return;
   const id = fetch(e, key, uri, range, Body.whole(key.kind, range));
   track.unsigned.set(key, { chunks: [], fetch: id });
 }
@@ -100,6 +106,7 @@ export function onFetch(e: RelayEngine, id: number, update: FetchUpdate): void {
       if (!hasLiveLink(e)) renewFetches(e, waited + SILENT_AFTER);
       break;
     case "body":
+      e.cdnBytesByReason[found.reason] += update.bytes.length;
       onBody(e, id, update.bytes);
       break;
     case "end":
@@ -114,10 +121,10 @@ export function onFetch(e: RelayEngine, id: number, update: FetchUpdate): void {
 
 function onStarted(e: RelayEngine, id: number, partial: boolean): void {
   const found = e.fetches.get(id);
-  if (!found) return;
-  if (found.ranged) e.ignoresRanges = !partial;
-  if (partial) return;
-  for (const other of e.ring.get(found.object)?.readsAll(id) ?? []) cancelFetch(e, other);
+  if (!found?.ranged) return;
+  e.ignoresRanges = !partial;
+  const [track, object] = [e.trackOf(found.object.track), e.ring.get(found.object)];
+  if (!partial && track && object) reclaim(e, track, object, id);
 }
 
 type IndexedChunk = readonly [index: number, bytes: Uint8Array];
@@ -161,11 +168,11 @@ function verifyFetched(
   if (!object || object.status === "lost") return;
   if (object.chunk(index)) e.counters.duplicateBytes += bytes.length;
   else if (chunkFault(object.descriptor, index, bytes) === undefined)
-    accept(e, track, key, index, bytes, FROM_CDN);
+    accept(e, track, object, index, bytes, CDN);
   else {
     e.counters.originMismatches += 1;
     track.mismatchesUntil = e.now + MISMATCHES_LAST;
-    giveUp(e, object, "lost");
+    giveUp(e, track, object, "lost");
   }
 }
 
@@ -182,24 +189,33 @@ function onEnd(e: RelayEngine, id: number): void {
   const track = e.trackOf(key.track);
   if (!track || !e.fetches.delete(id)) return;
   e.dirty = true;
-  e.ring.get(key)?.endReading(id);
+  e.ring.get(key)?.release(id);
   const unsigned = track.unsigned.get(key);
   if (unsigned) unsigned.fetch = undefined;
 }
 
 function onFailed(e: RelayEngine, id: number): void {
-  const found = e.fetches.get(id);
-  if (!found) return;
-  e.fetches.delete(id);
+  const object = endFetch(e, id);
   e.counters.cdnFailures += 1;
+  if (!object || e.now < object.retryAt) return;
+  object.failedFetches += 1;
+  object.retryAt = e.now + pause(object.failedFetches);
+}
+
+/** Forgets an unfinished request, and frees its chunks for other sources. Returns its object. */
+function endFetch(e: RelayEngine, id: number): RingObject | undefined {
+  const key = e.fetches.get(id)?.object;
+  if (!key) return undefined;
+  e.fetches.delete(id);
   e.dirty = true;
-  const object = e.ring.get(found.object);
-  if (object?.endReading(id) && e.now >= object.retryAt) {
-    object.failedFetches += 1;
-    object.retryAt = e.now + pause(object.failedFetches);
-  }
-  returnToParents(e, found.object);
-  e.trackOf(found.object.track)?.unsigned.delete(found.object);
+  e.trackOf(key.track)?.unsigned.delete(key);
+  e.ring.get(key)?.release(id);
+  return e.ring.get(key);
+}
+
+/** Cancels the requests for some objects. */
+export function cancelFetches(e: RelayEngine, which: (key: ObjectKey) => boolean): void {
+  for (const [id, { object }] of e.fetches) if (which(object)) cancelFetch(e, id);
 }
 
 /** Cancels a request, unless its whole body has arrived and only the end event is missing. */
@@ -219,7 +235,7 @@ export function absorbUnsigned(e: RelayEngine, track: Track, key: ObjectKey): vo
   const { chunks, fetch: id } = unsigned;
   const { length } = object.descriptor;
   if (id !== undefined) {
-    object.beginReading(id, 0, object.chunkCount);
+    reclaim(e, track, object, id);
     e.fetches.get(id)?.body.limit(length);
   }
   // The origin may still have been writing the object, so a short last chunk is read again.
@@ -231,18 +247,20 @@ export function absorbUnsigned(e: RelayEngine, track: Track, key: ObjectKey): vo
 export const isReading = (e: RelayEngine): boolean =>
   [...e.fetches.values()].some(({ body }) => body.isArriving);
 
+/** Returns the objects of the requests that use the downlink. */
+export const activeReads = (e: RelayEngine): ObjectKey[] =>
+  [...e.fetches.values()]
+    .filter(({ body, active = e.now }) => !body.isDone && e.now < active + SILENT_AFTER)
+    .map(({ object }) => object);
+
 /** Lets new requests replace those that have been silent for so long, because the line works again. */
 export function renewFetches(e: RelayEngine, silence: number): void {
   // After a suspension, the answers are waiting.
   if (e.now > e.nextTick + SILENT_AFTER / 2) return;
-  for (const [id, { object, active = e.now }] of [...e.fetches]) {
+  for (const [id, { active = e.now }] of [...e.fetches]) {
     if (e.now <= active + silence) continue;
-    e.fetches.delete(id);
     e.commands.push({ type: "cancel_fetch", id });
-    e.dirty = true;
-    e.ring.get(object)?.endReading(id);
-    returnToParents(e, object);
-    e.trackOf(object.track)?.unsigned.delete(object);
+    endFetch(e, id);
   }
 }
 
@@ -256,8 +274,11 @@ export function tendFetches(e: RelayEngine): void {
     if (silence >= FETCH_SILENCE) {
       e.commands.push({ type: "cancel_fetch", id });
       onFailed(e, id);
-    } else if (silence >= SILENT_AFTER && found.object.kind === "part")
-      e.ring.get(found.object)?.passOver(id);
+    } else if (silence >= SILENT_AFTER && found.object.kind === "part") {
+      // A part cannot wait for the timeout, so it gets one more request beside this one.
+      const same = [...e.fetches.values()].filter((it) => sameKey(it.object, found.object));
+      if (same.length === 1) e.ring.get(found.object)?.release(id);
+    }
   }
   for (const track of e.tracks) tendUnsigned(e, track);
 }

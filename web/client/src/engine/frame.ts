@@ -33,7 +33,7 @@ export const MAX_RANGES = 64;
 export const MAX_STRIPES = 16;
 export const MAX_REASON = 256;
 /** The protocol versions that this implementation supports. */
-export const VERSIONS = { min: 1, max: 2 } as const;
+export const VERSIONS = { min: 1, max: 3 } as const;
 const MAX_CHANNEL = 63;
 
 export interface Cursor {
@@ -103,6 +103,8 @@ export type Frame =
       /** The sender's distance from the CDN in hops: 1 if the CDN feeds it, 0 if unknown. */
       readonly depth: number;
     }
+  | { readonly type: "seek"; readonly object: ObjectKey }
+  | { readonly type: "have"; readonly object: ObjectKey; readonly chunks: Uint8Array }
   | { readonly type: "bye"; readonly reason: string };
 
 /** An error for a message that is not a valid frame. The receiver must close the link. */
@@ -124,6 +126,9 @@ const KINDS = [
   "unavailable",
   "upstream",
   "bye",
+  undefined,
+  "seek",
+  "have",
 ] as const;
 
 /**
@@ -175,6 +180,13 @@ export function decodeFrame(message: Uint8Array): Frame {
         expectedMs,
         depth: read.depth <= MAX_DEPTH ? read.depth : 0,
       };
+    }
+    case "seek":
+      return { type: name, object: object(body(wire.SeekSchema, message).object) };
+    case "have": {
+      const read = body(wire.HaveSchema, message);
+      if (read.chunks.length > Math.ceil(MAX_CHUNKS / 8)) throw bad("chunks");
+      return { type: name, object: object(read.object), chunks: read.chunks };
     }
     case "bye": {
       const { reason } = body(wire.ByeSchema, message);
@@ -291,60 +303,48 @@ function object(key: wire.ObjectKey | undefined): ObjectKey {
 export function encodeFrame(frame: Frame): Uint8Array<ArrayBuffer> {
   switch (frame.type) {
     case "hello":
-      return control(frame.type, wire.HelloSchema, create(wire.HelloSchema, frame));
+      return control(frame.type, wire.HelloSchema, frame);
     case "statement":
       return encodeStatement(frame);
     case "data":
       return encodeData(frame);
     case "subscribe": {
-      const cursor = frame.cursor && {
-        object: objectToWire(frame.cursor.object),
-        chunk: frame.cursor.chunk,
-      };
-      return control(
-        frame.type,
-        wire.SubscribeSchema,
-        create(wire.SubscribeSchema, {
-          track: frame.track,
-          stripe: frame.stripe,
-          stripes: frame.stripes,
-          forwards: frame.forwards ?? false,
-          ...(cursor ? { cursor } : {}),
-        }),
-      );
+      const { cursor, ...rest } = frame;
+      return control(frame.type, wire.SubscribeSchema, {
+        ...rest,
+        ...(cursor && { cursor: keyed(cursor) }),
+      });
     }
     case "unsubscribe":
-      return control(frame.type, wire.UnsubscribeSchema, create(wire.UnsubscribeSchema, frame));
+      return control(frame.type, wire.UnsubscribeSchema, frame);
     case "cancel":
-      return control(
-        frame.type,
-        wire.CancelSchema,
-        create(wire.CancelSchema, {
-          object: objectToWire(frame.object),
-          firstChunk: frame.first,
-          chunks: frame.count,
-        }),
-      );
+      return control(frame.type, wire.CancelSchema, {
+        ...keyed(frame),
+        firstChunk: frame.first,
+        chunks: frame.count,
+      });
     case "request":
-      return control(
-        frame.type,
-        wire.RequestSchema,
-        create(wire.RequestSchema, {
-          object: objectToWire(frame.object),
-          ranges: [...frame.ranges],
-        }),
-      );
+      return control(frame.type, wire.RequestSchema, {
+        ...keyed(frame),
+        ranges: [...frame.ranges],
+      });
     case "unavailable":
-      return control(
-        frame.type,
-        wire.UnavailableSchema,
-        create(wire.UnavailableSchema, { object: objectToWire(frame.object) }),
-      );
+      return control(frame.type, wire.UnavailableSchema, keyed(frame));
     case "upstream":
-      return control(frame.type, wire.UpstreamSchema, create(wire.UpstreamSchema, frame));
+      return control(frame.type, wire.UpstreamSchema, frame);
+    case "seek":
+      return control(frame.type, wire.SeekSchema, keyed(frame));
+    case "have":
+      return control(frame.type, wire.HaveSchema, keyed(frame));
     case "bye":
-      return control(frame.type, wire.ByeSchema, create(wire.ByeSchema, frame));
+      return control(frame.type, wire.ByeSchema, frame);
   }
+}
+
+function keyed<T extends { object: ObjectKey }>(
+  fields: T,
+): Omit<T, "object"> & { object: wire.ObjectKey } {
+  return { ...fields, object: objectToWire(fields.object) };
 }
 
 function framed(type: Frame["type"], header: number, payload: Uint8Array): Uint8Array<ArrayBuffer> {
@@ -357,9 +357,9 @@ function framed(type: Frame["type"], header: number, payload: Uint8Array): Uint8
 function control<D extends DescMessage>(
   type: Frame["type"],
   schema: D,
-  message: MessageShape<D>,
+  fields: Parameters<typeof create<D>>[1],
 ): Uint8Array<ArrayBuffer> {
-  return framed(type, 1, toBinary(schema, message));
+  return framed(type, 1, toBinary(schema, create(schema, fields)));
 }
 
 function encodeStatement(frame: StatementPart): Uint8Array<ArrayBuffer> {

@@ -3,6 +3,7 @@ import { sameKey, type ObjectKey } from "../media/object.js";
 import { Downstream, type Next } from "./downstream.js";
 import type { StatementPart } from "./frame.js";
 import { Liveness, PING_AFTER, type Health } from "./liveness.js";
+import { Pace } from "./pace.js";
 import { TokenBucket } from "./pacer.js";
 import type { LinkSide } from "./types.js";
 import { Windowed } from "./windowed.js";
@@ -38,11 +39,13 @@ interface Assembly {
 
 export class Link {
   phase: Phase = "opening";
-  wasUp = false;
   attempts = 0;
   closingAt: number | undefined;
   since = 0;
   greeted = false;
+  /** Whether the neighbour supports SEEK and HAVE. */
+  advertises = false;
+  pace = new Pace();
   liveness = new Liveness(0);
   /** The shortest ways to the neighbour, with which the uplink's queue is measured. */
   shortest = new Windowed(LINE_MEMORY, Math.min);
@@ -74,6 +77,7 @@ export class Link {
     this.phase = phase;
     this.since = now;
     this.greeted = false;
+    this.pace = new Pace();
     this.liveness = new Liveness(now);
     this.shortest = new Windowed(LINE_MEMORY, Math.min);
     this.downstream = new Downstream();

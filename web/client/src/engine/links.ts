@@ -1,5 +1,5 @@
 /** Opens, monitors and closes the links to neighbours. */
-import { isReading, renewFetches } from "./fetching.js";
+import { renewFetches } from "./fetching.js";
 import {
   decodePing,
   encodeFrame,
@@ -12,7 +12,6 @@ import {
 import { Link } from "./link.js";
 import { DEAD_AFTER, Liveness, PING_AGAIN_AFTER, SILENT_AFTER } from "./liveness.js";
 import type { RelayEngine } from "./relay_engine.js";
-import { canAsk } from "./repair.js";
 import { sendStatement } from "./serving.js";
 import { inOrder, type LinkSide, type LinkState } from "./types.js";
 import { timed } from "./uplink.js";
@@ -20,6 +19,7 @@ import { REPLANNING, SEPARATION } from "./timing.js";
 
 const RETRY = { first: 1_000, most: 8_000 };
 const MAX_OUTBOX = 256;
+const OPEN_TIMEOUT = 5_000;
 
 export function syncLinks(e: RelayEngine): void {
   const wanted = wantedLinks(e);
@@ -39,12 +39,11 @@ export function syncLinks(e: RelayEngine): void {
 }
 
 function wantedLinks(e: RelayEngine): Map<string, LinkSide> {
-  const wanted = new Map<string, LinkSide>([...e.children].map((peer) => [peer, "await"]));
-  for (const track of e.tracks)
-    for (const peer of track.stripes.flatMap((stripe) => stripe.peers())) {
-      const offers = !e.children.has(peer) || e.config.peer < peer;
-      wanted.set(peer, offers ? "offer" : "await");
-    }
+  const takers = [...e.children, ...e.mesh.takers];
+  const wanted = new Map<string, LinkSide>(takers.map((peer) => [peer, "await"]));
+  const parents = e.tracks.flatMap((track) => track.stripes.flatMap((stripe) => stripe.peers()));
+  for (const peer of [...parents, ...e.mesh.suppliers])
+    if (!wanted.has(peer) || e.config.peer < peer) wanted.set(peer, "offer");
   wanted.delete(e.config.peer);
   for (const peer of e.separated.keys()) wanted.delete(peer);
   if (e.now < e.overload.aloneUntil) wanted.clear();
@@ -95,7 +94,8 @@ function tendLink(e: RelayEngine, peer: string, link: Link, nonce: bigint): void
     // Nothing can be requested before the neighbour's Hello. If it was lost, the link is of no use.
     failLink(e, peer, "dead", "no Hello arrived in time");
   } else {
-    link.liveness.isSource = e.tracks.some((track) => track.isHadFrom(peer));
+    link.liveness.isSource =
+      e.tracks.some((track) => track.isHadFrom(peer)) || e.mesh.suppliers.includes(peer);
     const bytes = link.liveness.takePing(nonce, e.now);
     if (bytes) e.commands.push({ type: "send_ping", peer, bytes });
   }
@@ -128,7 +128,6 @@ export function onLinkUp(e: RelayEngine, peer: string): void {
     return;
   }
   link.reset("up", e.now);
-  link.wasUp = true;
   link.attempts = 0;
   link.liveness = new Liveness(e.now);
   reportLink(e, peer, "up", "");
@@ -194,14 +193,9 @@ function retryLink(e: RelayEngine, peer: string): void {
 
 /** Removes a peer as a source of all stripes. */
 function forgetLink(e: RelayEngine, peer: string): void {
-  for (const track of e.tracks) {
-    track.stale = track.stale.filter((known) => known.peer !== peer);
-    for (const stripe of track.stripes) {
-      stripe.subscribed.delete(peer);
-      stripe.repairingPeers.delete(peer);
-      stripe.depths.delete(peer);
-    }
-  }
+  e.ring.forgetPeer(peer);
+  for (const stripe of e.tracks.flatMap((track) => track.stripes))
+    if (stripe.parent === peer) stripe.subscribed = undefined;
 }
 
 export function reportLink(e: RelayEngine, peer: string, state: LinkState, detail: string): void {
@@ -219,6 +213,7 @@ export function onHello(e: RelayEngine, peer: string, hello: Hello): void {
   } else if (link) {
     link.greeted = true;
     link.mayAddConnections = hello.maxVersion >= 2;
+    link.advertises = hello.maxVersion >= 3;
     e.dirty = true;
   }
 }
@@ -233,12 +228,22 @@ export function onBye(e: RelayEngine, peer: string, reason: string): void {
 export const isInLan = (e: RelayEngine, peer: string): boolean =>
   !e.isAloneInLan && e.links.get(peer)?.liveness.isNear === true;
 
+export function isAlive(e: RelayEngine, peer = ""): boolean {
+  const link = e.links.get(peer);
+  return link?.isReady === true && link.health(e.now) === "alive";
+}
+
+/** Whether a link is being opened for the first time, and has not taken too long. */
+export function isOpening(e: RelayEngine, peer: string): boolean {
+  const link = e.links.get(peer);
+  return link?.attempts === 0 && !link.isReady && e.now < link.since + OPEN_TIMEOUT;
+}
+
 export const hasLiveLink = (e: RelayEngine): boolean =>
-  [...e.links.keys()].some((peer) => canAsk(e, peer));
+  [...e.links.keys()].some((peer) => isAlive(e, peer));
 
 /** Records a sign of life. If all links were silent, this peer's own line is back after an outage. */
 export function hear(e: RelayEngine, link: Link): void {
-  if (isReading(e)) e.cdnSpeed.onSignOfLife(e.now);
   if (link.health(e.now) !== "alive") {
     e.dirty = true;
     const wasOut = !hasLiveLink(e);

@@ -8,7 +8,6 @@ export const PING_AFTER = 500;
 export const PING_AGAIN_AFTER = 250;
 export const RTT_INTERVAL = 5_000;
 export const SILENT_AFTER = 1_000;
-export const OUTAGE = 4_000;
 export const DEAD_AFTER = 8_000;
 const LAN_ROUND_TRIP = 10;
 /** A new link is pinged at doubling intervals, from this one on. */

@@ -31,33 +31,25 @@ export function comesInParts(e: RelayEngine, key: ObjectKey): boolean {
   return pieces.length > 0 && pieces.every((piece) => piece.isTaken);
 }
 
-/**
- * Takes the missing chunks of some stripes of an object from its parts. Returns whether to wait for
- * parts before the rest is read from the CDN.
- */
-export function takeFromParts(
-  e: RelayEngine,
-  track: Track,
-  object: RingObject,
-  counts: readonly number[],
-): boolean {
+/** Takes the missing chunks of an object from its parts, unless a peer is to send them. */
+export function takeFromParts(e: RelayEngine, track: Track, object: RingObject): void {
   const { key, descriptor } = object;
+  const parts = e.partsOf(key.track);
+  if (!parts) return;
   const pieces = piecesOf(e, key);
-  for (const [first, count] of object.unreadRuns((stripe) => counts[stripe] ?? 0))
-    for (let index = first; index < first + count; index++) {
-      const length = chunkLength(descriptor, index) ?? 0;
-      const bytes = assemble(pieces, index * CHUNK_SIZE, length);
-      if (!bytes) continue;
-      if (chunkFault(descriptor, index, bytes) !== undefined) {
-        // The origin's segments have other bytes than their parts. No peer is to blame for it.
-        const parts = e.partsOf(key.track);
-        if (parts) parts.differs = true;
-        return false;
-      }
-      accept(e, track, key, index, bytes, { how: "parts" });
-    }
-  return e.now < object.arrived + PARTS_TIMEOUT && comesInParts(e, key);
+  for (const index of object.missingChunks().filter((it) => !track.sender(object, it))) {
+    const bytes = assemble(pieces, index * CHUNK_SIZE, chunkLength(descriptor, index) ?? 0);
+    if (!bytes) continue;
+    // If the origin's segments have other bytes than their parts, no peer is to blame.
+    parts.differs = chunkFault(descriptor, index, bytes) !== undefined;
+    if (parts.differs) return;
+    accept(e, track, object, index, bytes);
+  }
 }
+
+/** Whether a root waits for parts before it takes the rest of an object from elsewhere. */
+export const awaitsParts = (e: RelayEngine, track: Track, { key, arrived }: RingObject): boolean =>
+  e.now < arrived + PARTS_TIMEOUT && track.stripes.some((it) => it.isRoot) && comesInParts(e, key);
 
 /** Returns a range of the bytes in the pieces, or undefined if some of them are missing. */
 function assemble(

@@ -1,25 +1,26 @@
 /** Follows the player, as `peer/core/src/engine/player.rs` describes. */
-import { compareKeys, isPlayed, type ObjectKey } from "../media/object.js";
+import { compareKeys, isPlayed, sameKey, type ObjectKey } from "../media/object.js";
 import { initOf } from "../media/statement.js";
-import { stopReading, withdraw } from "./ranges.js";
+import { timeLeft } from "./estimates.js";
 import type { RelayEngine } from "./relay_engine.js";
 import type { RingObject } from "./ring_object.js";
-import { wantedOf } from "./schedule.js";
+import { reclaim } from "./schedule.js";
 import { begin } from "./statements.js";
 import type { Track } from "./track.js";
+
+const UNLISTED_AFTER = 8;
+const MAX_FAILURES = 5;
 
 export function onPlayerWants(e: RelayEngine, key: ObjectKey, within = Infinity): void {
   const [track, object] = [e.trackOf(key.track), e.ring.get(key)];
   if (!track || !object) return;
-  [object.isAskedFor, object.neededAt] = [true, e.now + within];
+  // After a jump back, the neighbours have a segment's duration.
+  const allowed = within < Infinity || track.isWanted(key) ? within : track.target;
+  [object.isAskedFor, object.neededAt] = [true, e.now + allowed];
   followPlayer(e, track, object, within, true);
   const init = !e.hasPlayer && initOf(object.descriptor);
-  for (const one of [init && e.ring.get(init), object, ...startWithPlayer(e, track, key)]) {
-    // An object that is being received needs no extra request.
-    if (!one || one.status !== "absent") continue;
-    one.playerWaits = e.now;
-    begin(e, track, one.key);
-  }
+  for (const one of [init && e.ring.get(init), object, ...startWithPlayer(e, track, key)])
+    if (one) begin(e, track, one.key);
 }
 
 export function onPlayerFetches(e: RelayEngine, key: ObjectKey): void {
@@ -27,9 +28,8 @@ export function onPlayerFetches(e: RelayEngine, key: ObjectKey): void {
   if (!track || !object) return;
   followPlayer(e, track, object, Infinity, false);
   if (object.status !== "wanted" || track.forwards) return;
-  withdraw(e, track, object);
+  reclaim(e, track, object);
   e.ring.release(object, "absent");
-  stopReading(e, key);
   e.publish({ type: "lost", object: key });
 }
 
@@ -56,7 +56,6 @@ function startWithPlayer(e: RelayEngine, track: Track, key: ObjectKey): RingObje
   if (!isPlayed(key) || track.treeFlowed || !start || !newest || track.isWanted(key)) return [];
   if (compareKeys(key, e.ring.firstListed({ ...newest, part: 0 })) < 0) return [];
   track.start = key;
-  for (const stripe of track.stripes) stripe.needsRenewal = true;
   return e.ring
     .ofTrack(key.track)
     .filter((it) => isPlayed(it.key) && track.isWanted(it.key) && compareKeys(it.key, start) < 0);
@@ -68,15 +67,55 @@ export function isNeeded(e: RelayEngine, track: Track, key: ObjectKey): boolean 
   return (
     !e.hasPlayer ||
     track.forwards ||
-    (track.isServed && (track.isInParts || !track.isRoot)) ||
+    (track.isServed && (track.isInParts || !track.isRoot || e.mesh.cdn === "seed")) ||
     isAskedFor
   );
+}
+
+/** Whether the CDN's bytes may differ again, so that the player would download them a second time. */
+export function leavesToPlayer(e: RelayEngine, track: Track, object: RingObject): boolean {
+  const feeds = track.stripes.some((it) => it.isRoot && it.forwards);
+  return e.hasPlayer && e.now < track.mismatchesUntil && !object.holdsAny && !feeds;
+}
+
+/** Gives up an unlisted object that nobody delivers, or an overdue one that the player has skipped. */
+export function dropIfHopeless(e: RelayEngine, track: Track, object: RingObject): void {
+  const { key, failedFetches } = object;
+  if (e.now <= object.wantedAt + track.holdBack) return;
+  const isOld = e.now >= object.arrived + track.target * UNLISTED_AFTER;
+  const isGone =
+    (failedFetches >= MAX_FAILURES || (isOld && isPlayed(key))) &&
+    ![...e.fetches.values()].some((it) => sameKey(it.object, key)) &&
+    !(track.isListed(key) ?? !isOld) &&
+    timeLeft(e, track, key) === 0;
+  const isPassed = compareKeys(track.asked ?? key, key) > 0 && failedFetches < MAX_FAILURES;
+  const isSkipped = isPassed && isPlayed(key) && !object.isAskedFor;
+  const needed = isNeeded(e, track, key);
+  // A child that arrives later must not make a root fetch all that its player has left out.
+  if (isGone || isSkipped || (!needed && (isOld || track.isRoot))) {
+    e.counters.objectsMissed += Number(needed);
+    giveUp(e, track, object, isPassed || !needed ? "absent" : "lost");
+  }
+}
+
+/** Stops receiving an object. An absent one can be requested again. */
+export function giveUp(
+  e: RelayEngine,
+  track: Track,
+  object: RingObject,
+  status: "absent" | "lost",
+): void {
+  reclaim(e, track, object);
+  e.ring.release(object, status);
+  e.dirty = true;
+  e.publish({ type: status === "lost" ? "lost" : "evicted", object: object.key });
 }
 
 /** Lets the playhead advance as far as the first object that it lacks. */
 export function play(e: RelayEngine, track: Track): void {
   const at = track.playout.position(e.now) ?? -Infinity;
-  const missing = wantedOf(e, track)
+  const missing = e.ring
+    .wantedOf(track.index)
     .filter((key) => isPlayed(key) && isNeeded(e, track, key))
     .map((key) => e.ring.get(key))
     .find((it) => it && it.position + it.descriptor.durationMs > at);

@@ -16,7 +16,7 @@
 import { PARTS_INDEX } from "../media/limits.js";
 import type { ObjectKey } from "../media/object.js";
 import type { SignedStatement, TrustedKeys } from "../media/statement.js";
-import { onAssignment, onTracksWanted, onWelcome } from "./assignment.js";
+import { NO_MESH, onAssignment, onTracksWanted, onWelcome } from "./assignment.js";
 import { tendBypass } from "./bypass.js";
 import { Lease, type Fetch } from "./cdn.js";
 import { CdnSpeed } from "./cdn_speed.js";
@@ -33,12 +33,13 @@ import {
   syncLinks,
   tendLinks,
 } from "./links.js";
+import { advertise } from "./offers.js";
 import { Overload } from "./overload.js";
 import type { TokenBucket } from "./pacer.js";
+import { tendFeed, tendParents } from "./parents.js";
 import { onPlayerFetches, onPlayerWants, play } from "./player.js";
 import { onFrame } from "./receive.js";
-import { reflect, tendFeed } from "./reflex.js";
-import { reportSources } from "./reports.js";
+import { reportSources, sourceState } from "./reports.js";
 import { Ring } from "./ring.js";
 import { scheduleChunks } from "./schedule.js";
 import { updateNeededUpload, pump } from "./serving.js";
@@ -58,7 +59,6 @@ import {
 } from "./types.js";
 
 const BUSY_TICK = 50;
-const FLOWING_TICK = 100;
 const IDLE_TICK = 250;
 /** Any event triggers the next tick if the last one is at least this long ago, in ms. */
 const TICK_AGAIN = 40;
@@ -84,6 +84,7 @@ export class RelayEngine {
   activeChildren = new Map<string, string>();
   /** Whether the orchestrator knows of no other peer in this one's LAN. */
   isAloneInLan = false;
+  mesh = NO_MESH;
 
   readonly feed = { wanted: false, open: false, caughtUp: false };
   master: SignedStatement | undefined;
@@ -119,6 +120,8 @@ export class RelayEngine {
   served = "";
 
   readonly counters = noCounts();
+  /** The bytes from the CDN, by the reason for which the scheduler requested them. */
+  readonly cdnBytesByReason = { planned: 0, urgent: 0, onlySource: 0, othersLate: 0 };
 
   constructor(readonly config: EngineConfig) {
     const random = config.seed ^ 0x9e37_79b9_7f4a_7c15n;
@@ -157,6 +160,9 @@ export class RelayEngine {
     switch (event.type) {
       case "welcome":
         onWelcome(this, event.incarnation, event.keys);
+        break;
+      case "session_lost":
+        this.mesh = { ...this.mesh, cdn: "open" };
         break;
       case "assignment":
         onAssignment(this, event.assignment);
@@ -221,12 +227,13 @@ export class RelayEngine {
     tendLinks(this);
     syncLinks(this);
     for (const track of this.tracks) {
-      reflect(this, track);
+      tendParents(this, track);
       tendBypass(this, track);
     }
-    scheduleChunks(this);
-    for (const track of this.tracks) reportSources(this, track);
     tendFetches(this);
+    scheduleChunks(this);
+    advertise(this);
+    for (const track of this.tracks) reportSources(this, track);
     tendFeed(this);
     this.#makeRoom();
     this.#schedule();
@@ -241,8 +248,9 @@ export class RelayEngine {
       one.treeFlowed && !one.bypass && one.playout.buffer(now) < one.margin * 2;
     if (this.links.size === 0 || !this.tracks.some(isLow)) return;
     // Alone, a viewer would take a shared line away from its neighbours in the LAN.
-    if (overload.isBusy || ![...this.links.keys()].some((peer) => isInLan(this, peer)))
-      overload.onLowBuffer(this.uplink.isExhausted, now);
+    const isShared =
+      this.mesh.cdn !== "open" || [...this.links.keys()].some((peer) => isInLan(this, peer));
+    if (overload.isBusy || !isShared) overload.onLowBuffer(this.uplink.isExhausted, now);
   }
 
   /** The upload that this viewer can spare. For the orchestrator, 0 means that nothing was measured. */
@@ -251,16 +259,7 @@ export class RelayEngine {
   }
 
   #schedule(): void {
-    const unsettled = this.tracks.some(
-      (track) =>
-        track.unsigned.size > 0 || track.stripes.some((stripe) => !stripe.decision.flowing),
-    );
-    const isRoot = this.tracks.some((track) =>
-      track.stripes.some((stripe) => stripe.rootSince !== undefined),
-    );
-    const receives = this.ring.wantsAny;
-    const idle = receives ? FLOWING_TICK : IDLE_TICK;
-    let at = this.now + (unsettled || (receives && isRoot) ? BUSY_TICK : idle);
+    let at = this.now + (this.ring.wantsAny ? BUSY_TICK : IDLE_TICK);
     for (const link of this.links.values())
       if (link.phase === "up") at = Math.min(at, link.liveness.timeout(this.now));
     // Wait at least 1 ms, so that a link that stays dead cannot cause a busy loop.
@@ -314,7 +313,7 @@ export class RelayEngine {
       track.stripes.map((stripe, number) => ({
         track: track.name,
         stripe: number,
-        source: stripe.decision.active ?? stripe.assigned.source,
+        source: sourceState(this, track, stripe).source,
         standby: stripe.assigned.standby,
         children: inOrder(this.links)
           .filter(

@@ -1,23 +1,39 @@
 /** Reports the state of sources to the orchestrator. */
 import { isPlayed } from "../media/object.js";
-import type { Provenance } from "./ring_object.js";
-import { reportLink } from "./links.js";
+import { isAlive, isOpening, reportLink } from "./links.js";
 import type { RelayEngine } from "./relay_engine.js";
-import type { RingObject } from "./ring_object.js";
+import { OPEN, PUSHED, type RingObject } from "./ring_object.js";
+import type { Stripe } from "./stripe.js";
 import type { Track } from "./track.js";
-import { peerOf, sameSource } from "./types.js";
+import { peerOf, sameSource, type Source, type SourceState } from "./types.js";
 import { REPLANNING } from "./timing.js";
 
-/** A source is reported as late after this many objects in a row. */
+/** A source is reported as late after this many segments in a row, or four times as many parts. */
 const LATE_OBJECTS = 3;
-/** The same limit for parts, which are shorter than segments. */
-const LATE_PARTS = 12;
 const USUAL_OVER = 30;
+
+/** Returns a stripe's source, and its state unless it is too new to have one. */
+export function sourceState(
+  e: RelayEngine,
+  track: Track,
+  { isRoot, subscribed, assigned }: Stripe,
+): { source: Source; state: SourceState | undefined } {
+  const peer = subscribed?.peer ?? assigned.parent ?? "";
+  let source: Source = "cdn";
+  let state: SourceState | undefined = "repairing";
+  if (isRoot) {
+    // A root whose player fetches by itself downloads nothing until it has a child.
+    const isFed = track.hasFlowed || (e.hasPlayer && !track.isServed && track.start);
+    state = isFed ? "flowing" : undefined;
+  } else if (isAlive(e, peer) || isOpening(e, peer))
+    [source, state] = [{ peer }, subscribed?.flowed ? "flowing" : undefined];
+  else if (assigned.standby && isAlive(e, peerOf(assigned.standby))) source = assigned.standby;
+  return { source, state: track.bypass ? "bypass" : state };
+}
 
 export function reportSources(e: RelayEngine, track: Track): void {
   for (const [number, stripe] of track.stripes.entries()) {
-    const source = stripe.decision.active;
-    const state = track.state(stripe);
+    const { source, state } = sourceState(e, track, stripe);
     const known = stripe.reported;
     if (!state || (known && known.state === state && sameSource(known.source, source))) continue;
     stripe.reported = { source, state };
@@ -33,47 +49,37 @@ export function reportSources(e: RelayEngine, track: Track): void {
 }
 
 /**
- * Reports a source that is alive but too slow: for several objects in a row, some chunks
- * had to come from elsewhere.
+ * Reports parents that keep being late. A parent is late with an object if the CDN had to help, if it
+ * delivered nothing, or if it was slower than its stripe and delivered less than half.
  */
-export function judgeSource(
-  e: RelayEngine,
-  track: Track,
-  number: number,
-  from: Provenance,
-  arrived: number,
-): void {
-  const stripe = track.stripe(number);
-  const peer = peerOf(stripe.decision.active);
-  if (peer === undefined) return;
-  const begun = stripe.subscribed.get(peer)?.resumed;
-  const answersFor = begun !== undefined && arrived >= begun + track.target;
-  const steady = stripe.decision.flowing && peerOf(stripe.assigned.source) === peer;
-  const total = from.parentBytes + from.standbyBytes + from.cdnBytes;
-  if (!steady || !answersFor || from.parentBytes === total) {
-    stripe.lateObjects = 0;
-    return;
-  }
-  stripe.lateObjects += 1;
-  const quiet = stripe.lateReported === undefined || e.now >= stripe.lateReported + REPLANNING;
-  const most = track.isInParts ? LATE_PARTS : LATE_OBJECTS;
-  if (stripe.lateObjects >= most && quiet) {
+export function judgeParents(e: RelayEngine, track: Track, object: RingObject): void {
+  const { key, descriptor } = object;
+  // No parent is to blame for a downlink that does not carry the stream.
+  const isCarried = e.cdnSpeed.transferTime(descriptor, e.now) <= descriptor.durationMs;
+  if (!isPlayed(key) || !isCarried || isPeak(e, object)) return;
+  const [late, most] = [new Set<string>(), LATE_OBJECTS * (track.isInParts ? 4 : 1)];
+  for (const stripe of track.stripes.slice(0, object.chunkCount)) {
+    const { peer = "", since = Infinity } = stripe.subscribed ?? {};
+    const claims = object.claims.filter((_, chunk) => track.stripeOf(chunk) === stripe);
+    const pushed = claims.filter((claim) => claim === PUSHED).length;
+    const isSlow = (e.links.get(peer)?.pace.interval ?? 0) > track.target / claims.length;
+    const isLate = (isSlow && pushed * 2 < claims.length) || pushed === 0 || claims.includes(OPEN);
+    // A new parent is still catching up.
+    stripe.lateObjects =
+      isLate && object.arrived >= since + track.target ? stripe.lateObjects + 1 : 0;
+    if (stripe.lateObjects < most || e.now < stripe.lateReported + REPLANNING) continue;
     stripe.lateReported = e.now;
-    reportLink(e, peer, "late", "chunks were late and had to come from other sources");
+    late.add(peer);
   }
+  for (const peer of [...late].sort())
+    reportLink(e, peer, "late", "chunks were late and had to come from other sources");
 }
 
 /** Whether a segment is a fifth larger than usual. Uplinks are not planned for such peaks. */
-export function isPeak(e: RelayEngine, segment: RingObject): boolean {
-  return segment.descriptor.length * 5 > usualLength(e, segment) * 6;
-}
-
-/** Returns the length that a segment would have at the track's usual rate, or that of another object. */
-export function usualLength(e: RelayEngine, object: RingObject): number {
-  const { key, length, durationMs } = object.descriptor;
-  if (key.kind === "part") return length;
+function isPeak(e: RelayEngine, { key, descriptor }: RingObject): boolean {
+  if (key.kind === "part") return false;
   const { bytes, ms } = newestRead(e, key.track, USUAL_OVER);
-  return ms > 0 ? Math.floor((bytes * durationMs) / ms) : length;
+  return descriptor.length * ms * 5 > bytes * descriptor.durationMs * 6;
 }
 
 /** Returns the total length and duration of the newest objects that the signer has read. */

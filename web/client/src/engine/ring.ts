@@ -27,18 +27,18 @@ export class Ring {
   insert(
     descriptor: Descriptor,
     signed: SignedStatement,
-    stripes: number,
     now: number,
   ): "new" | "known" | "conflict" {
     const known = this.#objects.get(descriptor.key);
     if (known && (known.descriptor.isUnread || descriptor.isUnread)) return "known";
     if (known) return sameBytes(known.signed.payload, signed.payload) ? "known" : "conflict";
-    this.#objects.set(descriptor.key, new RingObject(signed, descriptor, stripes, now));
+    this.#objects.set(descriptor.key, new RingObject(signed, descriptor, now));
     return "new";
   }
 
-  restripe(track: number, stripes: number): void {
-    for (const [, object] of this.#objects.ofTrack(track)) object.restripe(stripes);
+  /** Forgets a neighbour's part in the objects that are being received. */
+  forgetPeer(peer: string): void {
+    for (const [key] of this.#wanted.entries()) this.get(key)?.forget(peer);
   }
 
   get(key: ObjectKey): RingObject | undefined {
@@ -67,7 +67,7 @@ export class Ring {
     return older.slice(-LISTED_BEFORE)[0]?.key ?? start;
   }
 
-  wantedOf(track: number): ObjectKey[] {
+  wantedOf(track = -1): ObjectKey[] {
     return this.#wanted.ofTrack(track).map(([key]) => key);
   }
 
@@ -120,7 +120,6 @@ export class Ring {
     object.dropChunks();
     this.#wanted.delete(object.key);
     object.status = status;
-    object.playerWaits = undefined;
   }
 
   /**

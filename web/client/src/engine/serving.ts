@@ -43,7 +43,9 @@ export function updateNeededUpload(e: RelayEngine): void {
 
 export function pump(e: RelayEngine): void {
   e.uplink.forgetWaiting();
-  const peers = inOrder(e.links).map(([peer]) => peer);
+  const peers = inOrder(e.links)
+    .filter(([, it]) => !it.downstream.isIdle || it.outbox.length > 0 || it.sending)
+    .map(([peer]) => peer);
   for (const peer of peers) {
     flushOutbox(e, peer);
     sendStatements(e, peer);
@@ -59,13 +61,13 @@ export function pump(e: RelayEngine): void {
 /** Whether data in a slow uplink would delay the acknowledgements for what the player needs soon. */
 function needsUplink(e: RelayEngine, track: Track): boolean {
   const { uplink, ring, now } = e;
-  if (uplink.isSlow && track.heldUpTo !== undefined) return true;
+  if (uplink.isSlow && track.isPressed) return true;
   if (!uplink.isUnproven || track.isInParts || track.index === undefined) return false;
   return (
     ring.wantedOf(track.index).length > 0 &&
     track.playout.buffer(now) < track.relayTime &&
     // Viewers who all wait for each other would otherwise never send anything.
-    (isReading(e) || track.stripes.some(({ progress }) => now <= progress + track.patience))
+    (isReading(e) || [...e.links.values()].some(({ pace }) => now <= pace.dataAt + track.patience))
   );
 }
 
@@ -79,8 +81,13 @@ function rankOf(e: RelayEngine, peer: string): number {
   if (subscriptions.some(({ track }) => isInParts(track))) return 0;
   // What is late for such a child is late for all peers below it.
   if (subscriptions.some(({ forwards }) => forwards)) return 1;
-  return subscriptions.length > 0 || [...e.activeChildren.values()].includes(peer) ? 2 : 3;
+  return depends(e, peer) ? 2 : 3;
 }
+
+/** Whether a child receives a track from this peer, by assignment or by subscription. */
+export const depends = (e: RelayEngine, peer: string): boolean =>
+  !!e.links.get(peer)?.downstream.subscriptions.length ||
+  [...e.activeChildren.values()].includes(peer);
 
 /**
  * Sends a chunk to each of these children in turn, because a child can only pass on a complete one.
@@ -135,11 +142,10 @@ function probeUplink(e: RelayEngine): void {
   e.commands.push({ type: "send_ping", peer, bytes: encodePing({ type: "ping", nonce }) });
 }
 
-function serves(e: RelayEngine, peer: string): boolean {
+export function serves(e: RelayEngine, peer: string): boolean {
+  const isAllowed = e.mesh.servesAll || e.children.has(peer) || e.mesh.takers.includes(peer);
   const link = e.links.get(peer);
-  return (
-    link !== undefined && link.isReady && (e.children.has(peer) || link.closingAt !== undefined)
-  );
+  return link !== undefined && link.isReady && (isAllowed || link.closingAt !== undefined);
 }
 
 function hasDataFor(e: RelayEngine, peer: string): boolean {

@@ -14,10 +14,10 @@ import { absorbUnsigned, onAnnounce } from "./fetching.js";
 import { failLink } from "./links.js";
 import { play } from "./player.js";
 import { completeObject } from "./receive.js";
-import { align } from "./reflex.js";
 import type { RelayEngine } from "./relay_engine.js";
 import { Ring } from "./ring.js";
 import type { RingObject } from "./ring_object.js";
+import { reclaim } from "./schedule.js";
 import { sendStatement } from "./serving.js";
 import type { Track } from "./track.js";
 import { inOrder, type FeedEvent } from "./types.js";
@@ -87,21 +87,7 @@ function remember(e: RelayEngine, hash: string, about: ObjectKey | undefined): v
 }
 
 function hearOf(e: RelayEngine, key: ObjectKey | undefined, peer: string | undefined): void {
-  if (!key || peer === undefined) return;
-  const object = e.ring.get(key);
-  for (const [number, stripe] of e.trackOf(key.track)?.stripes.entries() ?? []) {
-    const subscribed = stripe.subscribed.get(peer);
-    if (!subscribed) continue;
-    if (!subscribed.stated || compareKeys(key, subscribed.stated) > 0) subscribed.stated = key;
-    // On a track of parts, a segment's descriptor has no chunks and proves nothing about the parts.
-    const lacksNothing =
-      (object?.status === "complete" && object.chunkCount > 0) ||
-      (isPlayed(key) && object?.share(number).missing === 0);
-    if (object && lacksNothing && !subscribed.flowed) {
-      subscribed.flowed = true;
-      e.dirty = true;
-    }
-  }
+  if (key && peer && e.trackOf(key.track)?.hear(peer)) e.dirty = true;
 }
 
 function onBadStatement(e: RelayEngine, error: StatementError, from: string | undefined): void {
@@ -143,7 +129,7 @@ function keepSpare(e: RelayEngine, signed: SignedStatement): void {
   const { statement } = signed;
   if (statement.type === "track") e.spareHeaders.set(statement.track, signed);
   if (statement.type !== "object") return;
-  e.spare.insert(statement, signed, 1, e.now);
+  e.spare.insert(statement, signed, e.now);
   e.spare.prune(statement.key.track, MAX_SPARE);
 }
 
@@ -201,7 +187,7 @@ function takeDescriptor(
   signed: SignedStatement,
 ): void {
   const { key } = descriptor;
-  const inserted = e.ring.insert(descriptor, signed, track.stripes.length, e.now);
+  const inserted = e.ring.insert(descriptor, signed, e.now);
   if (inserted === "conflict") e.counters.conflictingStatements += 1;
   const object = e.ring.get(key);
   if (inserted !== "new" || !object) return;
@@ -213,6 +199,7 @@ function takeDescriptor(
   if (track.isWanted(key) && !isPast) admit(e, track, object);
   // On a new channel the feed catches up before any object exists. The first one starts the track.
   else if (e.feed.caughtUp) startAtNewest(e, track);
+  if (track.start && object.status === "absent") reclaim(e, track, object);
   if (track.unsigned.get(key)) {
     begin(e, track, key);
     absorbUnsigned(e, track, key);
@@ -244,7 +231,10 @@ function admit(e: RelayEngine, track: Track, { key, descriptor }: RingObject): v
 }
 
 export function begin(e: RelayEngine, track: Track, key: ObjectKey): void {
-  if (e.ring.want(key) && e.ring.get(key)?.status === "complete") completeObject(e, track, key);
+  const object = e.ring.get(key);
+  if (!object || !e.ring.want(key)) return;
+  object.wantedAt = e.now;
+  if (object.status === "complete") completeObject(e, track, object);
 }
 
 export function startAtNewest(e: RelayEngine, track: Track): void {
@@ -259,9 +249,8 @@ export function startAtNewest(e: RelayEngine, track: Track): void {
   const first = e.ring
     .ofTrack(newest.track)
     .filter(({ key }) => compareKeys(key, start) >= 0 && compareKeys(key, newest) <= 0);
-  // Playback must begin at once: mark the first objects as needed, so that the CDN provides them
-  // unless a peer is sending them.
-  for (const one of [...first, init && e.ring.get(init)]) if (one) one.playerWaits = e.now;
+  // Playback must start quickly.
+  for (const one of [...first, init && e.ring.get(init)]) if (one) one.neededAt = e.now;
 }
 
 export function startAt(e: RelayEngine, track: Track, start: ObjectKey): void {
@@ -272,7 +261,6 @@ export function startAt(e: RelayEngine, track: Track, start: ObjectKey): void {
   }
   track.playout.start(track.holdBack, e.now);
   play(e, track);
-  align(e, track);
 }
 
 /**
@@ -288,5 +276,5 @@ function list(e: RelayEngine, object: RingObject): void {
     if (bytes) e.publish({ type: "chunk", object: object.key, index, bytes });
   }
   if (object.status === "complete")
-    e.publish({ type: "complete", object: object.key, at: e.now, from: object.from() });
+    e.publish({ type: "complete", object: object.key, at: e.now, from: object.from });
 }

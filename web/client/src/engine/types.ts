@@ -86,6 +86,14 @@ export interface ChildAssignment {
   readonly standby: boolean;
 }
 
+/** Where a peer gets the chunks that its parents do not deliver in time. See `espalier.v1.Mesh`. */
+export interface Mesh {
+  readonly suppliers: readonly string[];
+  readonly takers: readonly string[];
+  readonly servesAll: boolean;
+  readonly cdn: "open" | "seed" | "closed";
+}
+
 export interface Assignment {
   readonly generation: Generation;
   readonly tracks: readonly TrackAssignment[];
@@ -93,6 +101,7 @@ export interface Assignment {
   readonly cdnLease: CdnLease | undefined;
   /** Whether no other viewer has this one's public address or site. */
   readonly aloneInLan?: boolean;
+  readonly mesh?: Mesh | undefined;
   readonly uploadBps: number;
 }
 
@@ -116,6 +125,7 @@ export type FetchUpdate =
 
 export type Event =
   | { readonly type: "welcome"; readonly incarnation: bigint; readonly keys: TrustedKeys }
+  | { readonly type: "session_lost" }
   | { readonly type: "assignment"; readonly assignment: Assignment }
   | { readonly type: "link_up"; readonly peer: string }
   | { readonly type: "link_failed"; readonly peer: string; readonly reason: string }

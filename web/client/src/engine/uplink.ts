@@ -160,9 +160,9 @@ export class Uplink {
     return this.#hasQueued && !isAtLimit ? spare : best;
   }
 
-  /** Returns how long so many chunks take to send. */
-  timeFor(chunks: number): number {
-    return this.spareBps && Math.floor((wireCost(CHUNK_SIZE) * chunks * 8_000) / this.spareBps);
+  /** Whether the uplink sends a chunk soon enough to help a neighbour. */
+  get hasSpare(): boolean {
+    return this.spareBps >= FIRST / 3;
   }
 
   /** Whether data has lately waited even at the lowest rate. */

@@ -5,6 +5,7 @@
 import { DEAD_AFTER } from "../engine/liveness.js";
 import { LEAST_HOLD_BACK } from "../engine/timing.js";
 import { RelayEngine } from "../engine/relay_engine.js";
+import { sourceState } from "../engine/reports.js";
 import {
   browserConfig,
   type Command,
@@ -127,7 +128,10 @@ export class EngineShell {
         message: (message) => {
           this.#onMessage(message);
         },
-        state: (problem) => options.onSession?.(problem),
+        state: (problem) => {
+          if (problem !== undefined) this.handle({ type: "session_lost" });
+          options.onSession?.(problem);
+        },
         turnedAway: (problem) => {
           this.#turnedAway(problem);
         },
@@ -331,6 +335,8 @@ export class EngineShell {
         client: clientKind(navigator.userAgent),
         uploadBps: BigInt(this.#engine.spareBps),
         cdnIgnoresRanges: this.#engine.ignoresRanges,
+        pulls: true,
+        cdnBps: BigInt(this.#engine.cdnSpeed.currentBps(this.#now())),
         markedPerViewer,
       },
     });
@@ -368,11 +374,12 @@ export class EngineShell {
   statistics(): Statistics {
     return {
       ...this.#engine.counters,
+      scheduledCdnBytes: { ...this.#engine.cdnBytesByReason },
       sources: this.#engine.played.flatMap((track) =>
         track.stripes.map((stripe, number) => ({
           track: track.name,
           stripe: number,
-          source: stripe.decision.active,
+          source: sourceState(this.#engine, track, stripe).source,
           depth: stripe.depth,
         })),
       ),

@@ -1,5 +1,5 @@
 /** Converts between the API's messages and the engine's events and commands. It decides nothing. */
-import type { Command, Event, FeedEvent, HeldEdge, Source } from "../engine/types.js";
+import type { Command, Event, FeedEvent, HeldEdge, Mesh, Source } from "../engine/types.js";
 import type * as common from "../gen/espalier/v1/common_pb.js";
 import type * as v1 from "../gen/espalier/v1/peer_pb.js";
 import type { FeedMessage } from "../gen/espalier/v1/signer_pb.js";
@@ -11,6 +11,8 @@ import type { Profile } from "./device.js";
 export type PeerMessage = MessageInitShape<typeof v1.PeerMessageSchema>;
 type Kind = NonNullable<PeerMessage["kind"]>;
 type WireSource = MessageInitShape<typeof common.SourceSchema>;
+
+const CDN_ACCESS: readonly Mesh["cdn"][] = ["open", "seed", "closed"];
 
 function sourceFromWire(source: common.Source | undefined): Source | undefined {
   switch (source?.kind.case) {
@@ -44,7 +46,7 @@ export function welcomeEvent(welcome: v1.Welcome, verify: Verify): Event {
 
 /** Converts an assignment. `uploadBps` is the upload limit that the viewer has set. */
 export function assignmentEvent(assignment: v1.Assignment, uploadBps: number): Event | undefined {
-  const { generation, cdnLease } = assignment;
+  const { generation, cdnLease, mesh } = assignment;
   if (!generation) return undefined;
   return {
     type: "assignment",
@@ -65,6 +67,7 @@ export function assignmentEvent(assignment: v1.Assignment, uploadBps: number): E
         lifetimeMs: cdnLease.lifetimeMs,
       },
       aloneInLan: assignment.aloneInLan,
+      mesh: mesh && { ...mesh, cdn: CDN_ACCESS[mesh.cdn] ?? "open" },
       uploadBps,
     },
   };

@@ -125,6 +125,8 @@ mod tests {
             upload_bps: 15,
             cdn_ignores_ranges: true,
             marked_per_viewer: true,
+            pulls: true,
+            cdn_bps: 19,
         };
         messages.push(ToOwner::Reports { cell, reports: vec![(PEER, report)] });
         messages.push(ToOwner::Unknown { seq: 4 });
@@ -160,6 +162,7 @@ mod tests {
                 lifetime: Duration::from_millis(3),
             }),
             is_alone_in_lan: true,
+            mesh: Default::default(),
         };
         let gateway = NodeId(5);
         let locations = vec![PeerLocation { peer, gateway }];

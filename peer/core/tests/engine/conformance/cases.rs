@@ -69,23 +69,11 @@ pub(crate) fn all() -> Value {
         schedule::narrow_start(),
         schedule::wide_start(),
         schedule::late_player(),
-        schedule::shared_line(2),
-        schedule::shared_line(20),
-        schedule::own_line(),
         schedule::new_parent(),
         schedule::forwarding_child(),
-        schedule::full_line(),
-        schedule::full_origin(&[CHILD]),
-        schedule::full_origin(&[]),
-        schedule::few_requests(),
-        schedule::paused_answer(),
         schedule::silent_request(true),
         schedule::silent_request(false),
         schedule::skipped(),
-        schedule::crowded(2, 0),
-        schedule::crowded(3, 0),
-        schedule::crowded(3, 1_700),
-        schedule::repeated_refusal(),
         stripes::other_count(),
         schedule::deadline(),
         schedule::outage(),
@@ -95,7 +83,6 @@ pub(crate) fn all() -> Value {
         schedule::late_answers(),
         schedule::busy_processor(),
         schedule::narrow_uplink(),
-        schedule::later_segments(),
         super::noise::late_pings(0),
         super::noise::late_pings(15),
         super::unread::claimed_upload(),
@@ -117,7 +104,8 @@ pub(crate) fn all() -> Value {
         bypass::segments(),
         bypass::parts(),
     ];
-    let cases = [cases, &late::all(), &helpers::all(), &super::overdue::all()].concat();
+    let cases = [cases, &late::all(), &helpers::all(), &super::overdue::all(), &super::mesh::all()]
+        .concat();
     json!({
         "about": "What a relay engine does: inputs, and the commands that each brings, as lines. Normative text: WIRE.md. \
                   The byte at a place of an object is (place + 13 x sequence) mod 251.",
@@ -189,7 +177,7 @@ fn refused_object() -> Value {
 }
 
 fn standby_that_lacks_the_same() -> Value {
-    let name = "a standby that lacks the same is told so, and the parent is to bring it after all";
+    let name = "a standby that lacks the same gets it when it has arrived";
     let mut script = Script::under_parent(name, json!(id(STANDBY)), &[]);
     script.link(STANDBY).wait(900).statement(PARENT, "s3").data(PARENT, 3, 0);
     for _ in 0..5 {
@@ -217,7 +205,7 @@ fn silent_source_with_standby() -> Value {
 }
 
 fn silent_source_without_standby() -> Value {
-    let name = "a silent parent without a standby: children are told, the CDN serves by range";
+    let name = "a silent parent without a standby: the CDN serves by range";
     let mut script = Script::under_parent(name, Value::Null, &[CHILD]);
     script.link(CHILD).subscribed(CHILD, None, 0, 1);
     script.wait(800).statement(PARENT, "s3").data(PARENT, 3, 0);
@@ -229,7 +217,7 @@ fn silent_source_without_standby() -> Value {
 }
 
 fn make_before_break() -> Value {
-    let name = "the parent before is kept until data flows from the new one";
+    let name = "the parent before is kept until the link to the new one is open";
     let mut script = Script::under_parent(name, Value::Null, &[]);
     script.wait(100).assign(json!(id(STANDBY)), Value::Null, &[]);
     script.wait(200).whole(PARENT, 3);
@@ -378,7 +366,7 @@ fn requests_and_cancels() -> Value {
 }
 
 fn parent_repairs() -> Value {
-    let name = "a parent that repairs its source is waited for, and its children wait too";
+    let name = "a parent that says that it repairs its source counts as late like any other";
     let mut script = Script::under_parent(name, json!(id(STANDBY)), &[CHILD]);
     script.link(STANDBY).link(CHILD).subscribed(CHILD, None, 0, 1).wait(500);
     let upstream = |repairing, expected_ms| Frame::Upstream {

@@ -3,7 +3,6 @@
 use espalier_peer_core::frame::{ChunkRun, Frame};
 use serde_json::{Value, json};
 
-use super::replay::key_text;
 use super::schedule::times;
 use super::script::{CHILD, MBIT, PARENT, SECOND, Script, id, segment};
 use super::stripes::{child, stripe};
@@ -63,8 +62,9 @@ fn late(is_done: bool) -> Value {
 fn half_arrived() -> Value {
     let mut script = under_two_parents("a chunk that is arriving stays with its late parent");
     script.statement(PARENT, "s3").statement(SECOND, "s3").data(SECOND, 3, 1);
-    script.fragment(PARENT, 3, 0, 0, 20_000, false);
-    idle(&mut script, 1_500);
+    for step in 0..6 {
+        script.fragment(PARENT, 3, 0, step * 10_000, 10_000, false).idle_with(SECOND, 500);
+    }
     script.done()
 }
 
@@ -73,14 +73,14 @@ fn slow() -> Value {
     for sequence in 3..=7 {
         let name = format!("s{sequence}");
         script.statement(PARENT, &name).statement(SECOND, &name).data(SECOND, sequence, 1);
-        for chunk in [0, 2] {
-            script.idle_with(SECOND, 750).data(PARENT, sequence, chunk);
-        }
+        script.idle_with(SECOND, 750).data(PARENT, sequence, 0);
+        script.idle_with(SECOND, 750).data(
+            if sequence == 3 { PARENT } else { SECOND },
+            sequence,
+            2,
+        );
     }
-    script.statement(PARENT, "s8").statement(SECOND, "s8").data(SECOND, 8, 1);
-    let object = key_text(&segment(8));
-    script.step(json!({ "type": "player_wants", "object": object, "within": 2_400 }));
-    script.idle(100).data(SECOND, 8, 2).idle_with(SECOND, 500).data(PARENT, 8, 0).done()
+    script.done()
 }
 
 fn expired() -> Value {
@@ -97,7 +97,7 @@ fn requests(case: &Value) -> Vec<u64> {
 #[test]
 fn the_cdn_is_asked_for_a_silent_parents_chunks_only_if_no_other_parent_has_them() {
     let [has, lacks] = [silent(true), silent(false)];
-    assert_eq!((requests(&has), times(&has, " fetch ")), (vec![2_250], vec![]));
+    assert_eq!((requests(&has), times(&has, " fetch ")), (vec![2_300], vec![]));
     // One request for each of the first stripe's two chunks, and none for the second stripe.
     assert_eq!(times(&lacks, " fetch "), [2_350, 2_350]);
 }
@@ -110,15 +110,15 @@ fn only_a_parent_that_has_delivered_is_asked_for_a_late_parents_chunks() {
 #[test]
 fn a_chunk_that_is_arriving_is_not_cancelled() {
     let cancels = |case: &Value| times(case, &format!("frame {} 06", id(PARENT))).len();
-    assert_eq!((cancels(&late(true)), cancels(&half_arrived())), (2, 1));
+    assert_eq!((cancels(&late(true)), cancels(&half_arrived())), (1, 0));
 }
 
 #[test]
 fn a_slow_parent_gets_help_before_the_cdn_is_asked() {
     let case = slow();
-    assert_eq!((requests(&case), times(&case, " fetch ")), (vec![8_500], vec![]));
-    // The request names one chunk, the third.
-    assert_eq!(times(&case, "120408021001"), [8_500]);
+    assert_eq!((requests(&case).len(), times(&case, " fetch ")), (4, vec![]));
+    // Each request names one chunk, the third.
+    assert_eq!(times(&case, "120408021001"), requests(&case));
 }
 
 #[test]

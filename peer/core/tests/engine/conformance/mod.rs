@@ -12,6 +12,7 @@ mod helpers;
 mod joins;
 mod late;
 mod limits;
+mod mesh;
 mod noise;
 mod overdue;
 mod parts;

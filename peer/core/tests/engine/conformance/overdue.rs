@@ -1,13 +1,12 @@
 //! Conformance cases for a peer that has fallen far behind, as when the origin's line is full.
 
-use espalier_peer_core::frame::Frame;
 use serde_json::{Value, json};
 
-use super::schedule::{newcomer_at, times, trickle, wants};
+use super::schedule::{newcomer_at, times, wants};
 use super::script::{CHILD, LENGTH, PARENT, Script, id, segment};
 
 pub(super) fn all() -> Vec<Value> {
-    vec![slow_feed(), waiting_parent(), refused(false), refused(true), filled_gap(), read_again()]
+    vec![slow_feed(), waiting_parent(), filled_gap(), read_again()]
 }
 
 fn slow_feed() -> Value {
@@ -27,29 +26,6 @@ fn waiting_parent() -> Value {
     case
 }
 
-fn refused(is_overdue: bool) -> Value {
-    let name = match is_overdue {
-        true => "an overdue segment that the parent refuses stays off a full line, and is given up",
-        false => "a recent segment that the parent refuses is read even over a full line",
-    };
-    let mut script = newcomer_at(name, "s1");
-    trickle(&mut script, (1, 1), 5_000, 2);
-    let refusal = Frame::Unavailable { object: segment(1) };
-    if !is_overdue {
-        return script.idle_with(PARENT, 500).frame(PARENT, &refusal).idle(100).done();
-    }
-    for sequence in 4..=11 {
-        script.idle_with(PARENT, 2_000).statement(PARENT, &format!("s{sequence}"));
-        if sequence == 6 {
-            script.frame(PARENT, &refusal);
-        } else if sequence == 9 {
-            // The peer tries the CDN again.
-            trickle(script.idle(100), (2, 1), 5_000, 2);
-        }
-    }
-    script.done()
-}
-
 fn filled_gap() -> Value {
     let name =
         "a descriptor that arrives after its segment has left the playlist starts no download";
@@ -66,19 +42,16 @@ fn read_again() -> Value {
         script.idle_with(PARENT, 1_750).whole(PARENT, sequence);
     }
     wants(&mut script, 1, None);
-    script.idle_with(PARENT, 750).answer(1, segment(1), LENGTH).done()
+    script.answer(1, segment(1), LENGTH).done()
 }
 
 #[test]
 fn the_cases_show_the_rules() {
     for (case, command, expected) in [
         (slow_feed(), "close_feed", vec![120, 5_220]),
-        (refused(false), " fetch ", vec![0, 1_000]),
-        (refused(true), " fetch ", vec![0, 12_500]),
-        (refused(true), "lost", vec![16_000]),
         (filled_gap(), "chunk 0/0/segment/4/", vec![]),
         (filled_gap(), "chunk 0/0/segment/5/", vec![1_280]),
-        (read_again(), &format!(" 0 0 {LENGTH}"), vec![14_640]),
+        (read_again(), &format!(" 0 0 {LENGTH}"), vec![13_890]),
     ] {
         assert_eq!(times(&case, command), expected, "{}", case["name"]);
     }

@@ -67,8 +67,8 @@ pub(super) fn leaves() -> Value {
     let mut script =
         joined("a track stops and resumes without an assignment", json!(id(PARENT)), "s1");
     let choice = |track| json!({ "type": "tracks_wanted", "tracks": [track] });
-    wants(script.step(choice("main")).link(PARENT).said("s4").said("s5"), 4, Some(0));
-    script.step(choice("*none")).idle(500).said("s6").step(choice("main"));
+    wants(script.step(choice("main")).said("s4").said("s5"), 4, Some(0));
+    script.link(PARENT).step(choice("*none")).idle(500).said("s6").step(choice("main"));
     script.link(PARENT).whole(PARENT, 7).done()
 }
 

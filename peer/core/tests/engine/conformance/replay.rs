@@ -6,9 +6,9 @@ use bytes::Bytes;
 use espalier_media::{ObjectKey, ObjectKind, Statement, TrackIndex, TrustedKeys};
 use espalier_peer_core::frame::{DataHeader, Frame};
 use espalier_peer_core::{
-    Assignment, CdnLease, ChildAssignment, Command, EngineConfig, Event, FeedEvent, FetchId,
-    FetchUpdate, Generation, LinkDown, LinkSide, PeerId, Publication, RelayEngine, Snapshot,
-    Source, TrackAssignment, TrackName, Welcome,
+    Assignment, CdnAccess, CdnLease, ChildAssignment, Command, EngineConfig, Event, FeedEvent,
+    FetchId, FetchUpdate, Generation, LinkDown, LinkSide, Mesh, PeerId, Publication, RelayEngine,
+    Snapshot, Source, TrackAssignment, TrackName, Welcome,
 };
 use serde_json::{Value, json};
 
@@ -121,6 +121,7 @@ fn assignment(value: &Value) -> Assignment {
             }
         }),
         is_alone_in_lan: value["alone_in_lan"] == true,
+        mesh: mesh(&value["mesh"]),
     }
 }
 
@@ -217,6 +218,7 @@ fn event(suite: &Value, event: &Value) -> Event {
         "tracks_wanted" => Event::TracksWanted {
             tracks: serde_json::from_value(event["tracks"].clone()).expect("names"),
         },
+        "session_lost" => Event::SessionLost,
         "timeout" => Event::Timeout,
         other => panic!("event {other}"),
     }
@@ -364,4 +366,26 @@ pub(crate) fn fill(mut suite: Value) -> Value {
     let filled: Vec<Value> = filled.collect();
     suite["cases"] = json!(filled);
     suite
+}
+
+fn mesh(value: &Value) -> Mesh {
+    let ids = |name: &str| {
+        value[name]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .map(|it| peer(&json!({ "peer": it })))
+            .collect()
+    };
+    let cdn = match value["cdn"].as_str() {
+        Some("seed") => CdnAccess::Seed,
+        Some("closed") => CdnAccess::Closed,
+        _ => CdnAccess::Open,
+    };
+    Mesh {
+        suppliers: ids("suppliers"),
+        takers: ids("takers"),
+        serves_all: value["serves_all"] == true,
+        cdn,
+    }
 }

@@ -1,12 +1,11 @@
 //! Conformance cases for the choice between parents and the CDN, and what they must show.
 
 use espalier_media::TrackIndex;
-use espalier_peer_core::Depth;
 use espalier_peer_core::frame::{Frame, Ping, Subscribe};
 use serde_json::{Value, json};
 
 use super::replay::{hex, key_text, play};
-use super::script::{CHILD, LENGTH, PARENT, SECOND, STANDBY, Script, id, segment, statements};
+use super::script::{CHILD, LENGTH, PARENT, SECOND, Script, id, segment, statements};
 
 pub(super) fn wants(script: &mut Script, sequence: u64, within: Option<u64>) {
     let object = key_text(&segment(sequence));
@@ -39,28 +38,25 @@ pub(super) fn newcomer_at(name: &'static str, first: &str) -> Script {
 }
 
 pub(super) fn narrow_start() -> Value {
-    let mut script = newcomer(
-        "on a narrow line, the first segments come one after the other, and then the parent",
-    );
-    trickle(&mut script, (1, 1), 25_000, 6);
-    trickle(&mut script, (2, 2), 25_000, 6);
-    trickle(script.said("s4"), (3, 3), 25_000, 6);
-    trickle(&mut script, (4, 4), 25_000, 6);
-    // The parent does not deliver. It is told to hold back until the CDN has.
-    wants(script.idle_with(PARENT, 250).said("s5"), 5, Some(2_000));
-    trickle(&mut script, (5, 5), 25_000, 6);
+    let name = "on a narrow line, the first segments come one after the other";
+    let mut script = super::player::joined(name, json!(id(PARENT)), "s1");
+    wants(&mut script, 1, None);
+    for sequence in 1..=3 {
+        trickle(&mut script, (sequence, sequence), 25_000, 6);
+    }
     script.done()
 }
 
 pub(super) fn wide_start() -> Value {
-    let mut script = newcomer("on a wide line, the third segment comes from the parent");
-    script.wait(50).answer(1, segment(1), LENGTH).wait(50).answer(2, segment(2), LENGTH);
+    let mut script =
+        newcomer("on a wide line, only the first segment does not come from the parent");
+    script.wait(50).answer(1, segment(1), LENGTH).whole(PARENT, 2);
     script.idle_with(PARENT, 500).whole(PARENT, 3);
     script.done()
 }
 
 pub(super) fn late_player() -> Value {
-    let mut script = Script::new("a subscription is renewed if the player starts before it");
+    let mut script = Script::new("what the player needs from before the subscription is requested");
     script.step(json!({ "type": "welcome" }));
     script.assign(json!(id(PARENT)), Value::Null, &[]).feed("opened");
     for statement in ["master", "header", "s1", "s2", "s3"] {
@@ -85,38 +81,6 @@ pub(super) fn pong_among(script: &mut Script, peer: u64, after: u64, counts: fn(
     script
         .wait(after)
         .step(json!({ "type": "ping", "peer": id(peer), "hex": hex(&pong.encode()) }));
-}
-
-pub(super) fn shared_line(round_trip: u64) -> Value {
-    let mut script = newcomer(match round_trip {
-        ..10 => "a newcomer leaves a CDN with little room to a parent in its LAN",
-        _ => "a newcomer does not leave a CDN with little room to a distant parent",
-    });
-    pong(script.fetch(1, "sent"), PARENT, round_trip);
-    trickle(script.wait(100 - round_trip), (1, 1), 25_000, 2);
-    script.done()
-}
-
-pub(super) fn later_segments() -> Value {
-    let mut script =
-        newcomer("a newcomer leaves later segments to a parent in its LAN too, for 12 s");
-    pong(script.fetch(1, "sent"), PARENT, 2);
-    trickle(script.wait(98), (1, 1), 25_000, 2);
-    for sequence in 1..=3 {
-        script.whole(PARENT, sequence);
-    }
-    for sequence in 4..=8 {
-        script.idle_with(PARENT, 2_250).statement(PARENT, &format!("s{sequence}"));
-    }
-    script.idle_with(PARENT, 500);
-    script.done()
-}
-
-pub(super) fn own_line() -> Value {
-    let mut case = shared_line(2);
-    case["name"] = "a near parent is not in the LAN of a peer that is alone there".into();
-    case["steps"][1]["event"]["alone_in_lan"] = true.into();
-    case
 }
 
 pub(super) fn new_parent() -> Value {
@@ -147,37 +111,6 @@ pub(super) fn second_outage() -> Value {
     script.done()
 }
 
-pub(super) fn full_line() -> Value {
-    let mut script = newcomer("a peer leaves a line that does not carry the stream to its parent");
-    trickle(&mut script, (1, 1), 5_000, 2);
-    script.idle_with(PARENT, 2_000).whole(PARENT, 1).idle_with(PARENT, 1_000);
-    script.done()
-}
-
-pub(super) fn full_origin(children: &[u64]) -> Value {
-    let name = match children {
-        [] => "a root without children reads one segment after the other from a slow CDN",
-        _ => "a root with children reads all segments at once from a slow CDN",
-    };
-    let mut script = Script::root(name, children);
-    script.said("s3").started(2, false);
-    for n in 0..12 {
-        script.idle(250).body(2, 3, n * 2_000, 2_000);
-    }
-    script.said("s4").said("s5").idle(250);
-    script.done()
-}
-
-pub(super) fn few_requests() -> Value {
-    let mut script = Script::root("a peer without children makes two requests to a slow CDN", &[]);
-    script.said("s3").started(2, false);
-    for n in 0..6 {
-        script.idle(300).body(2, 3, n * 25_000, 25_000);
-    }
-    script.fetch(2, "end").said("s4").said("s5").said("s6").idle(250);
-    script.done()
-}
-
 pub(super) fn skipped() -> Value {
     let name =
         "an overdue segment that the player has skipped is dropped, and read again on request";
@@ -187,48 +120,6 @@ pub(super) fn skipped() -> Value {
     }
     wants(&mut script, 6, None);
     wants(script.idle(100), 3, None);
-    script.done()
-}
-
-pub(super) fn repeated_refusal() -> Value {
-    let name = "only the first refusal of an object renews the subscription";
-    let mut script = Script::under_parent(name, json!(id(STANDBY)), &[CHILD]);
-    script.statement(PARENT, "s3").idle_with(PARENT, 750).link(STANDBY).idle_with(PARENT, 500);
-    for _ in 0..3 {
-        script.wait(10).frame(STANDBY, &Frame::Unavailable { object: segment(3) });
-    }
-    script.done()
-}
-
-pub(super) fn crowded(parents_depth: u32, buffered_ms: u64) -> Value {
-    let name = match parents_depth {
-        _ if buffered_ms > 0 => {
-            "a peer that has never stalled goes on reading from a CDN that has slowed"
-        }
-        ..3 => "a peer near the root goes on reading from a CDN that has slowed",
-        _ => "a peer deep in the tree leaves a CDN that has slowed to those above it",
-    };
-    let mut script = Script::under_parent(name, Value::Null, &[]);
-    let (track, depth) = (TrackIndex(0), Depth::new(parents_depth));
-    script.frame(
-        PARENT,
-        &Frame::Upstream { track, stripe: 0, repairing: false, expected_ms: 0, depth },
-    );
-    wants(script.statement(PARENT, "s3").idle_with(PARENT, 1_250), 3, Some(buffered_ms));
-    script.started(1, false).idle(150).body(1, 3, 0, 100_000);
-    for n in 0..5 {
-        script.idle_with(PARENT, 250).body(1, 3, 100_000 + n * 8_000, 8_000);
-    }
-    // Until now, it may have been a dip of Wi-Fi.
-    script.idle(150).body(1, 3, 140_000, 8_000).idle(50);
-    script.done()
-}
-
-pub(super) fn paused_answer() -> Value {
-    let name = "a peer leaves the CDN to its parent if an answer pauses while its line works";
-    let mut script = Script::under_parent(name, Value::Null, &[]);
-    wants(script.statement(PARENT, "s3").idle_with(PARENT, 1_250), 3, Some(0));
-    script.started(1, false).idle(50).body(1, 3, 0, 50_000).idle_with(PARENT, 1_500);
     script.done()
 }
 
@@ -258,7 +149,7 @@ pub(super) fn deadline() -> Value {
 }
 
 pub(super) fn outage() -> Value {
-    let name = "after an outage, the parent is asked again, and then the CDN in time";
+    let name = "after an outage, a silent request is repeated at once";
     let mut script = Script::under_parent(name, Value::Null, &[]);
     script.statement(PARENT, "s3").idle(1_100).fetch(1, "sent").idle(2_000).idle_with(PARENT, 250);
     script.statement(PARENT, "s4").idle_with(PARENT, 1_000);
@@ -383,15 +274,11 @@ pub(super) fn times(case: &Value, text: &str) -> Vec<u64> {
 #[test]
 fn the_cases_show_the_rule() {
     let subscribes = format!("frame {} 04", id(PARENT));
+    let requests = format!("frame {} 07", id(PARENT));
     for (case, command, expected) in [
-        (narrow_start(), " fetch ", vec![0, 1_500, 3_000, 4_500, 6_250]),
-        (narrow_start(), &subscribes, vec![5_850, 7_750]),
-        (wide_start(), " fetch ", vec![0, 50]),
-        (late_player(), &subscribes, vec![250, 350]),
-        (shared_line(2), "cancel_fetch", vec![100]),
-        (shared_line(20), "cancel_fetch", vec![]),
-        (own_line(), "cancel_fetch", vec![]),
-        (later_segments(), " fetch ", vec![0, 12_030]),
+        (narrow_start(), " fetch ", vec![0, 1_500, 3_000]),
+        (wide_start(), " fetch ", vec![0]),
+        (late_player(), &requests, vec![400]),
         (new_parent(), " fetch ", vec![10, 4_800]),
         (forwarding_child(), &subscribes, vec![100, 1_220]),
         (
@@ -399,24 +286,14 @@ fn the_cases_show_the_rule() {
             &format!("{} data", id(SECOND)),
             vec![1_270, 1_320, 1_370, 1_420, 1_470],
         ),
-        (full_line(), "fetch ", vec![0, 550]),
-        (full_origin(&[CHILD]), " fetch ", vec![10, 50, 3_050, 3_050]),
-        (full_origin(&[]), " fetch ", vec![10, 50]),
-        (few_requests(), " fetch ", vec![10, 50, 1_850, 1_850]),
-        (repeated_refusal(), &subscribes, vec![100, 2_480]),
-        (crowded(2, 0), "fetch ", vec![2_470]),
-        (crowded(3, 0), "fetch ", vec![2_470, 4_070]),
-        (crowded(3, 1_700), "cancel_fetch", vec![]),
-        (paused_answer(), "fetch ", vec![2_470, 3_520]),
         (silent_request(true), "cancel_fetch", vec![]),
         (silent_request(false), "cancel_fetch", vec![1_550]),
         (skipped(), "evicted", vec![7_250]),
         (super::stripes::other_count(), &format!("frame {} 09", id(CHILD)), vec![1_220, 1_220]),
         // The player needs the segment at 3,620, and the CDN is taken to need a second for it.
-        (deadline(), " fetch ", vec![1_920, 2_270]),
-        (outage(), " fetch ", vec![2_220, 4_920]),
-        (outage(), &subscribes, vec![100, 4_570]),
-        (second_outage(), " fetch ", vec![4_920]),
+        (deadline(), " fetch ", vec![2_120, 2_170, 2_220]),
+        (outage(), " fetch ", vec![2_220, 4_570]),
+        (second_outage(), " fetch ", vec![4_020, 4_070]),
         (outage(), "disconnect", vec![]),
         (low_buffer(), &format!("{} data", id(CHILD)), vec![350]),
         (idle_downlink(), &format!("{} data", id(CHILD)), vec![3_750]),

@@ -88,9 +88,6 @@ pub(super) fn statements() -> Value {
         let statement = sign(descriptor(segment(sequence), None));
         all.insert(format!("s{sequence}"), statement.into());
     }
-    let Statement::Object(usual) = descriptor(segment(1), None) else { unreachable!() };
-    let peak = Descriptor { length: 3 * CHUNK, ..usual };
-    all.insert("peak".into(), sign(Statement::Object(peak)).into());
     let mut forged = sign(descriptor(segment(14), None));
     // The last digits are the key's id. The signature precedes them.
     forged.replace_range(forged.len() - 24..forged.len() - 22, "00");
@@ -280,13 +277,26 @@ impl Script {
             "from": from, "length": length }))
     }
 
+    /// Repeats the last assignment with another mesh.
+    pub(super) fn mesh(&mut self, mesh: Value) -> &mut Self {
+        let last = self.steps.iter().rfind(|it| it["event"]["type"] == "assignment");
+        let mut event = last.expect("an assignment")["event"].clone();
+        event["mesh"] = mesh;
+        self.step(event)
+    }
+
+    /// Opens a link to a peer that does not advertise its chunks.
     pub(super) fn link(&mut self, peer: u64) -> &mut Self {
+        self.link_with(peer, 2)
+    }
+
+    pub(super) fn link_with(&mut self, peer: u64, max_version: u32) -> &mut Self {
         self.step(json!({ "type": "link_up", "peer": id(peer) }));
         self.frame(
             peer,
             &Frame::Hello(Hello {
                 min_version: 1,
-                max_version: 2,
+                max_version,
                 peer: PeerId(peer),
                 channel: "demo".into(),
             }),

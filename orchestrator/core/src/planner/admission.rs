@@ -1,0 +1,204 @@
+//! Admission control: who may download over a connection that is full.
+//!
+//! Downloads share a full connection equally, so that nobody gets the stream in time. The planner therefore
+//! closes the CDN to all but a few *seeds*, the viewers with the strongest uplinks. The others pull from
+//! their neighbours. Nothing here is stored.
+
+use core::cmp::Reverse;
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+
+use espalier_protocol::{CdnAccess, PeerId, PeerReport};
+
+use super::Forest;
+use super::records::PeerRef;
+use super::voice::Witnesses;
+use crate::state::millis;
+
+/// The load is that of about this much time.
+const WINDOW_MS: u64 = 2_000;
+/// How long a capacity counts that was learned from slow downloads.
+const LEARNED_FOR: Duration = Duration::from_secs(120);
+/// The loads at which the origin is closed to newcomers and to everybody, in percent of its capacity.
+const CLOSES_TO_NEWCOMERS: u64 = 60;
+const CLOSES: u64 = 80;
+/// The percentage that the seeds get. The rest is for playlists, peaks and viewers without neighbours.
+const FOR_SEEDS: u64 = 40;
+/// How long the origin stays closed after its load has fallen.
+const HOLD: Duration = Duration::from_secs(3);
+const SEED_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a newcomer needs to fill its buffer.
+const START: Duration = Duration::from_secs(4);
+/// The weight of a new report about the speed of downloads.
+const VOTE: u64 = 1 << 20;
+
+/// What is known about the origin and the offices' connections.
+#[derive(Debug, Default)]
+pub(super) struct Admission {
+    updated_at: Duration,
+    /// The rate at which viewers download from the origin, and that which newcomers will add.
+    load_bps: u64,
+    promised_bps: u64,
+    peak_bps: u64,
+    /// The weight of recent reports of slow downloads, and of fast ones.
+    slow: u64,
+    fast: u64,
+    /// Until when a very fast download proves that the origin has room, whatever other viewers report.
+    proven_until: Duration,
+    witnesses: Witnesses,
+    /// Until when the peak load counts as the origin's capacity.
+    learned_until: Duration,
+    full_until: Duration,
+    seeds: BTreeSet<PeerId>,
+    seeded_at: Duration,
+    /// The fastest download in each LAN. Its connection carries at least that.
+    pub(super) lans: BTreeMap<u64, u64>,
+}
+
+impl Admission {
+    fn pass_time(&mut self, now: Duration) {
+        let passed = millis::of(now - core::mem::replace(&mut self.updated_at, now));
+        for sum in [&mut self.load_bps, &mut self.promised_bps, &mut self.slow, &mut self.fast] {
+            *sum = sum.saturating_mul(WINDOW_MS) / (WINDOW_MS + passed);
+        }
+    }
+}
+
+impl Forest {
+    fn origin_capacity(&self) -> Option<u64> {
+        let learned = (self.now < self.admission.learned_until).then_some(self.admission.peak_bps);
+        self.policy.origin_capacity_bps.into_iter().chain(learned).min()
+    }
+
+    /// Whether the origin's load exceeds this percentage of its capacity.
+    fn is_above(&self, percent: u64) -> bool {
+        let load = self.admission.load_bps + self.admission.promised_bps;
+        self.origin_capacity().is_some_and(|capacity| load > capacity / 100 * percent)
+    }
+
+    /// Whether newcomers have to get their first segments from other viewers.
+    pub(crate) fn is_origin_full(&self) -> bool {
+        self.is_above(CLOSES_TO_NEWCOMERS)
+    }
+
+    /// Decides whether a newcomer may start from the CDN.
+    pub(crate) fn admit_newcomer(&mut self, peer: PeerRef) {
+        self.admission.pass_time(self.now);
+        self[peer].mesh.cdn_bytes = Some(0);
+        self.set_access(peer, self.is_origin_full());
+        if self[peer].mesh.access == CdnAccess::Open {
+            self.admission.promised_bps += self.rate_of(peer);
+        }
+        self.supply(peer);
+    }
+
+    /// Learns from a viewer's downloads, and decides whether it may go on with them.
+    pub(super) fn admit(&mut self, peer: PeerRef, report: &PeerReport) {
+        let was_full = self.now < self.admission.full_until;
+        self.admission.pass_time(self.now);
+        if self.is_credible(peer) {
+            self.learn_load(peer, report);
+        }
+        if self.is_above(CLOSES) {
+            self.admission.full_until = self.now + HOLD;
+        }
+        let is_full = self.now < self.admission.full_until;
+        if is_full && (!was_full || self.now >= self.admission.seeded_at + SEED_INTERVAL) {
+            self.choose_seeds();
+            self.peers().into_iter().for_each(|it| self.review_access(it, true));
+        }
+        self.review_access(peer, is_full);
+    }
+
+    fn learn_load(&mut self, peer: PeerRef, report: &PeerReport) {
+        let before = self[peer].mesh.cdn_bytes.replace(report.bytes_from_cdn);
+        let (stream_bps, now, voice) = (self.rate_of(peer), self.now, self.voice(peer));
+        // No report counts for more than eight seconds of the stream.
+        let bytes =
+            report.bytes_from_cdn.saturating_sub(before.unwrap_or(u64::MAX)).min(stream_bps);
+        let (lan, is_in_office) = (self[peer].profile.locality.lan, self.is_in_office(peer));
+        let known = &mut self.admission;
+        known.load_bps += bytes * 8_000 / WINDOW_MS;
+        known.peak_bps = known.peak_bps.max(known.load_bps);
+        if report.cdn_bps == 0 {
+            return;
+        }
+        known
+            .lans
+            .entry(lan)
+            .and_modify(|it| *it = report.cdn_bps.max(*it))
+            .or_insert(report.cdn_bps);
+        if report.cdn_bps >= stream_bps * 4 {
+            known.proven_until = now + HOLD * 2;
+        }
+        if report.cdn_bps >= stream_bps * 5 / 4 {
+            known.fast += VOTE;
+        } else if !is_in_office {
+            known.slow += VOTE;
+            known.witnesses.note(voice, now);
+            if known.slow > known.fast.max(2 * VOTE)
+                && (now >= known.proven_until || now < known.learned_until)
+                && known.witnesses.within(Duration::from_millis(WINDOW_MS), now) > 1
+            {
+                if now >= known.learned_until {
+                    known.peak_bps = known.load_bps;
+                }
+                known.learned_until = now + LEARNED_FOR;
+            }
+        }
+    }
+
+    /// Chooses as many seeds as a part of the origin carries, and one at least for each rendition.
+    fn choose_seeds(&mut self) {
+        let mut able = self.peers();
+        able.retain(|it| self.can_supply(*it) && self.is_fresh(*it) && !self.is_in_office(*it));
+        able.sort_by_cached_key(|it| {
+            let weight = 2 + u64::from(self[*it].mesh.access == CdnAccess::Seed);
+            let strength = self[*it].mesh.spare_bps * weight * self.mesh_degree(*it).min(6) as u64;
+            (self.is_unproven(self[*it].id), Reverse(strength))
+        });
+        let mut left = self.origin_capacity().unwrap_or(0) / 100 * FOR_SEEDS;
+        let mut tracks = BTreeSet::new();
+        able.retain(|it| {
+            left = left.saturating_sub(self.rate_of(*it));
+            tracks.insert(self.main_node(*it).map(|it| self[it].tree)) || left > 0
+        });
+        self.admission.seeds = able.into_iter().map(|it| self[it].id).collect();
+        self.admission.seeded_at = self.now;
+    }
+
+    /// A newcomer keeps its first decision while it starts.
+    fn review_access(&mut self, peer: PeerRef, is_origin_full: bool) {
+        let is_new = self.now < self[peer].joined_at + START;
+        let is_closed = self[peer].mesh.access == CdnAccess::Closed;
+        self.set_access(peer, is_origin_full || is_new && is_closed);
+    }
+
+    fn set_access(&mut self, peer: PeerRef, is_origin_full: bool) {
+        let access = if !self.has_mesh {
+            CdnAccess::Open
+        } else if self.is_in_office(peer) {
+            let is_full = is_origin_full || self.is_office_full(peer);
+            let is_fed = self
+                .nodes_of(peer)
+                .all(|it| self.is_fed_in_office(it) || self[it].children.is_empty());
+            if is_full && is_fed { CdnAccess::Closed } else { CdnAccess::Open }
+        } else if !is_origin_full {
+            CdnAccess::Open
+        } else if self.admission.seeds.contains(&self[peer].id) {
+            CdnAccess::Seed
+        } else {
+            CdnAccess::Closed
+        };
+        if core::mem::replace(&mut self[peer].mesh.access, access) != access {
+            self.mesh_changed(peer);
+        }
+    }
+
+    /// Whether an office has more viewers than its connection is known to carry.
+    fn is_office_full(&self, peer: PeerRef) -> bool {
+        let capacity = self.admission.lans.get(&self[peer].profile.locality.lan).unwrap_or(&0);
+        let carried = usize::try_from(capacity / self.rate_of(peer).max(1)).unwrap_or(usize::MAX);
+        self.lan_peers(peer).nth(carried.saturating_sub(1)).is_some()
+    }
+}

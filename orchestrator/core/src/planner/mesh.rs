@@ -1,0 +1,184 @@
+//! Suppliers: further neighbours from which a viewer pulls what its parents do not deliver in time.
+//!
+//! They send only from their spare upload, so they take no slots. The rules for privacy, NATs, offices and
+//! guests are those for a standby. Nothing here is stored: a new owner chooses suppliers as the viewers
+//! report.
+
+use core::time::Duration;
+
+use espalier_protocol::{CdnAccess, Mesh, PeerId, PeerReport};
+use twox_hash::XxHash3_64;
+
+use super::guest_network::Standing;
+use super::records::{NodeRef, PeerRef};
+use super::upload::MIN_START_BPS;
+use super::{Forest, count};
+
+/// A viewer gets so many suppliers, and one more while the origin is full.
+const SUPPLIERS: u32 = 4;
+const MAX_TAKERS: u32 = 16;
+/// The number of viewers among which a supplier is chosen.
+const SAMPLE: usize = 48;
+
+/// A peer's part in the mesh.
+#[derive(Debug, Default)]
+pub(crate) struct Member {
+    suppliers: Vec<PeerRef>,
+    takers: Vec<PeerRef>,
+    /// Whether its program supports the mesh; `None` before its first report.
+    pub(super) pulls: Option<bool>,
+    pub(super) access: CdnAccess,
+    /// Whether it was last told to serve all its neighbours.
+    serves_all: bool,
+    /// From its last report.
+    pub(super) spare_bps: u64,
+    pub(super) cdn_bytes: Option<u64>,
+    reported_at: Duration,
+    /// The time between its last two reports.
+    interval: Duration,
+}
+
+impl Forest {
+    pub(crate) fn mesh_of(&self, peer: PeerRef) -> Mesh {
+        let ids = |peers: &[PeerRef]| peers.iter().map(|it| self[*it].id).collect();
+        let Member { suppliers, takers, access, serves_all, .. } = &self[peer].mesh;
+        Mesh {
+            suppliers: ids(suppliers),
+            takers: ids(takers),
+            serves_all: *serves_all,
+            cdn: *access,
+        }
+    }
+
+    /// Returns the peers whose mesh has changed since the last call.
+    pub(crate) fn take_mesh_changes(&mut self) -> Vec<PeerRef> {
+        let changed = core::mem::take(&mut self.mesh_changes).into_iter();
+        changed.filter_map(|id| self.find(id)).filter(|it| self[*it].is_reachable()).collect()
+    }
+
+    pub(crate) fn mesh_changed(&mut self, peer: PeerRef) {
+        if self.has_mesh && self[peer].mesh.pulls != Some(false) {
+            self.mesh_changes.insert(self[peer].id);
+        }
+    }
+
+    pub(super) fn note_mesh_report(&mut self, peer: PeerRef, report: &PeerReport) {
+        self.has_mesh |= report.pulls;
+        // A guest can claim anything, so its claim counts for little until it has served somebody.
+        let copies = if self.is_unproven(self[peer].id) { SUPPLIERS } else { MAX_TAKERS };
+        let most = self.rate_of(peer).max(MIN_START_BPS) * u64::from(copies);
+        self[peer].mesh.spare_bps = report.upload_bps.min(most);
+        self[peer].mesh.interval = self.now - self[peer].mesh.reported_at.max(self[peer].joined_at);
+        self[peer].mesh.reported_at = self.now;
+        // The peer may still have the suppliers that a previous owner chose.
+        if self[peer].mesh.pulls.replace(report.pulls).is_none() {
+            self.mesh_changed(peer);
+        }
+        self.admit(peer, report);
+        self.supply(peer);
+    }
+
+    /// Replaces the suppliers that a viewer may not or cannot use any more.
+    pub(crate) fn supply(&mut self, peer: PeerRef) {
+        if !self.has_mesh {
+            return;
+        }
+        let serves_all = self.contributes(peer) && !self.is_in_office(peer);
+        if core::mem::replace(&mut self[peer].mesh.serves_all, serves_all) != serves_all {
+            self.mesh_changed(peer);
+        }
+        for supplier in self[peer].mesh.suppliers.clone() {
+            if self.supplying_nodes(supplier, peer).is_none() {
+                self.part(supplier, peer);
+            }
+        }
+        let wanted = SUPPLIERS + u32::from(self[peer].mesh.access != CdnAccess::Open);
+        for _ in count(self[peer].mesh.suppliers.len())..wanted {
+            let Some((from, to)) = self.find_supplier(peer) else { return };
+            let supplier = self[from].peer;
+            self.introduce(from, &[to]);
+            self[peer].mesh.suppliers.push(supplier);
+            self[supplier].mesh.takers.push(peer);
+            [peer, supplier].into_iter().for_each(|it| self.mesh_changed(it));
+        }
+    }
+
+    /// Returns the candidate with the most upload per neighbour. A sample keeps this cheap in a large cell.
+    fn find_supplier(&self, peer: PeerRef) -> Option<(NodeRef, NodeRef)> {
+        let members = &self.tree_of(self.main_node(peer)?).members;
+        let seed = XxHash3_64::oneshot_with_seed(
+            self[peer].id.0 + self[peer].mesh.suppliers.len() as u64,
+            &self.now.as_millis().to_le_bytes(),
+        );
+        let start = NodeRef(u32::try_from(seed % (u64::from(members.last()?.0) + 1)).ok()?);
+        let sample = members.range(start..).chain(members.range(..start)).map(|it| self[*it].peer);
+        let lan = self.lan_peers(peer).filter(|it| self.has_room_for_taker(*it)).take(SAMPLE);
+        let mut able: Vec<_> =
+            lan.chain(sample.take(SAMPLE).filter(|it| self.has_room_for_taker(*it))).collect();
+        able.sort_by_cached_key(|it| {
+            core::cmp::Reverse(self[*it].mesh.spare_bps / (self[*it].mesh.takers.len() as u64 + 2))
+        });
+        let new = able.into_iter().filter(|it| !self.are_meshed(self[*it].id, self[peer].id));
+        new.filter_map(|it| self.supplying_nodes(it, peer))
+            .find(|(from, to)| self.may_stand_by(*from, &[*to]))
+    }
+
+    fn has_room_for_taker(&self, peer: PeerRef) -> bool {
+        self.can_supply(peer)
+            && count(self[peer].mesh.takers.len()) < MAX_TAKERS
+            && self.is_fresh(peer)
+            && self[peer].is_reachable()
+    }
+
+    pub(super) fn can_supply(&self, peer: PeerRef) -> bool {
+        let record = &self[peer];
+        record.mesh.pulls == Some(true)
+            && record.mesh.spare_bps >= MIN_START_BPS / 3
+            && !record.distrusted
+            && !self.standing(peer).is_some_and(Standing::is_doubted)
+            && self.contributes(peer)
+    }
+
+    /// A viewer that has missed two reports may have vanished.
+    pub(super) fn is_fresh(&self, peer: PeerRef) -> bool {
+        let Member { reported_at, interval, .. } = self[peer].mesh;
+        self.now < reported_at + interval.max(Duration::from_secs(1)) * 5 / 2
+    }
+
+    /// Returns the peer's first node in the track with the highest bitrate.
+    pub(super) fn main_node(&self, peer: PeerRef) -> Option<NodeRef> {
+        self.nodes_of(peer).min_by_key(|it| core::cmp::Reverse(self.tree_of(*it).track.rate_bps))
+    }
+
+    /// Returns the nodes of the two peers in the taker's main track, if one may supply the other.
+    fn supplying_nodes(&self, supplier: PeerRef, taker: PeerRef) -> Option<(NodeRef, NodeRef)> {
+        let to = self.main_node(taker).filter(|_| self[taker].mesh.pulls != Some(false))?;
+        let from = self.node_in(supplier, self[to].tree)?;
+        let spares_offices = self.share_lan(supplier, taker)
+            || !self.is_in_office(supplier) && !self.is_in_office(taker);
+        (self.can_supply(supplier) && spares_offices && self.may_meet(to, from))
+            .then_some((from, to))
+    }
+
+    /// Returns how many suppliers and takers a peer has.
+    pub(super) fn mesh_degree(&self, peer: PeerRef) -> usize {
+        self[peer].mesh.suppliers.len() + self[peer].mesh.takers.len()
+    }
+
+    /// Whether one of the two supplies the other.
+    pub(super) fn are_meshed(&self, one: PeerId, other: PeerId) -> bool {
+        let mesh = self.find(one).map(|it| &self[it].mesh);
+        mesh.is_some_and(|it| it.suppliers.iter().chain(&it.takers).any(|it| self[*it].id == other))
+    }
+
+    fn part(&mut self, supplier: PeerRef, taker: PeerRef) {
+        self[taker].mesh.suppliers.retain(|it| *it != supplier);
+        self[supplier].mesh.takers.retain(|it| *it != taker);
+        [supplier, taker].into_iter().for_each(|it| self.mesh_changed(it));
+    }
+
+    pub(super) fn leave_mesh(&mut self, peer: PeerRef) {
+        self[peer].mesh.suppliers.clone().into_iter().for_each(|it| self.part(it, peer));
+        self[peer].mesh.takers.clone().into_iter().for_each(|it| self.part(peer, it));
+    }
+}

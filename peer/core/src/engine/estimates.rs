@@ -1,0 +1,189 @@
+//! Makes the estimates from which the [scheduler](crate::scheduler) chooses: when an object is needed,
+//! and when each source would deliver a chunk of it.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use espalier_media::ObjectKey;
+use espalier_protocol::{CdnAccess, PeerId, Source};
+
+use super::RelayEngine;
+use crate::cdn_speed::micros;
+use crate::liveness::SILENT_AFTER;
+use crate::object::{Claim, Object, Offer};
+use crate::scheduler::{Cost, Estimate};
+
+/// A neighbour is asked for as many chunks as it delivers in this time and a round trip.
+const WINDOW: Duration = Duration::from_millis(300);
+
+/// The work that comes before the chunk that is being scheduled.
+#[derive(Debug, Default)]
+pub(super) struct Queues {
+    /// The number of chunks that each source owes or is about to be asked for.
+    pub(super) chunks: BTreeMap<Source, u32>,
+    /// How long the CDN would need for everything that is missing, including the current object.
+    pub(super) transfer: Duration,
+}
+
+/// The times that apply to all chunks of an object, counted from now.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Outlook {
+    /// When the object must be complete.
+    pub(super) deadline: Duration,
+    /// When it should be complete. A source that takes longer competes with the neighbours.
+    aim: Duration,
+    /// What a change of source is charged, because chunks in flight would arrive twice.
+    handover: Duration,
+    /// The CDN's time per chunk.
+    cdn_interval: Duration,
+    /// Whether a neighbour may yet deliver.
+    has_supplier: bool,
+    /// Whether the orchestrator has closed the CDN to this peer.
+    pub(super) is_closed: bool,
+}
+
+impl RelayEngine {
+    pub(super) fn outlook(&self, t: usize, object: &Object, left: Duration) -> Outlook {
+        let (track, descriptor) = (&self.tracks[t], object.descriptor());
+        let has_supplier = self.links.keys().any(|peer| {
+            let is_supplier = match object.offers.get(peer) {
+                Some(Offer::Refused) => false,
+                Some(Offer::Chunks(_)) if self.mesh.takers.contains(peer) => true,
+                _ => track.is_had_from(*peer) || self.mesh.suppliers.contains(peer),
+            };
+            is_supplier
+                && (self.is_alive(*peer)
+                    || self.is_opening(*peer)
+                        && self.now < self.links[peer].since + SILENT_AFTER * 2)
+        });
+        let is_closed = self.mesh.cdn == CdnAccess::Closed && has_supplier;
+        // A buffer must outlast an outage of Wi-Fi, and children need the object after this peer.
+        let eighths = if self.had_outage { 3 } else { u32::from(track.forwards()) };
+        let kept = track.reserve() * eighths / 8 * u32::from(!is_closed && !track.is_in_parts());
+        let after = |time: Duration| (object.wanted_at + time).saturating_sub(self.now);
+        let mut deadline = left.saturating_sub(track.margin() + kept);
+        if self.mesh.cdn == CdnAccess::Seed {
+            deadline = deadline.min(after(track.target()));
+        }
+        Outlook {
+            deadline,
+            aim: after(track.target() / 2).min(deadline),
+            handover: (left / 3).clamp(track.patience() / 4, track.patience()),
+            cdn_interval: self.cdn_speed.transfer_time(descriptor, self.now) / object.chunk_count(),
+            has_supplier,
+            is_closed,
+        }
+    }
+
+    /// Returns the estimate for the source that already owes a chunk, and adds the chunk to its queue. The
+    /// longer a pause has lasted, the longer it is expected to go on.
+    pub(super) fn owner(
+        &self,
+        t: usize,
+        object: &Object,
+        chunk: u32,
+        outlook: &Outlook,
+        queues: &mut Queues,
+    ) -> Option<Estimate> {
+        let key = object.descriptor().key;
+        let (source, interval, delay) = if let Claim::Fetched(id) = object.claims[chunk as usize] {
+            let silence = self.now - self.fetches.get(&id)?.active.unwrap_or(self.now);
+            (Source::Cdn, outlook.cdn_interval, silence * 2)
+        } else {
+            let peer = self.tracks[t].sender(object, chunk)?;
+            let link = self.links.get(&peer).filter(|_| self.is_alive(peer))?;
+            let upstream = (self.now - object.wanted_at) * object.is_lacked_by(peer, chunk).into();
+            let is_arriving =
+                link.assembly.as_ref().is_some_and(|it| (it.object, it.chunk.0) == (key, chunk));
+            let interval = if is_arriving { Duration::ZERO } else { link.pace.interval };
+            (Source::Peer(peer), interval, upstream.max(link.pace.silence(self.now)))
+        };
+        let queue = queues.chunks.entry(source).or_default();
+        *queue += 1;
+        let time = delay + interval * *queue;
+        Some(Estimate {
+            source,
+            time,
+            cost: if time <= outlook.aim { Cost::Planned } else { Cost::Spare },
+        })
+    }
+
+    /// Returns what it costs to take a chunk from its source. Less is in flight if the source lacks it.
+    pub(super) fn handover(
+        &self,
+        object: &Object,
+        chunk: u32,
+        from: Source,
+        outlook: &Outlook,
+    ) -> Duration {
+        let Source::Peer(peer) = from else { return outlook.handover };
+        let rtt = self.links.get(&peer).and_then(|it| it.liveness.rtt()).unwrap_or_default();
+        outlook.handover / (1 + u32::from(object.is_lacked_by(peer, chunk))) + rtt * 2
+    }
+
+    /// Returns when a neighbour would deliver one more chunk, and whether to request that chunk already.
+    /// A short queue at each neighbour lets the faster ones take over.
+    pub(super) fn neighbour(&self, peer: PeerId, queues: &Queues) -> Option<(Duration, bool)> {
+        let link = self.links.get(&peer).filter(|_| self.is_alive(peer))?;
+        let queue = queues.chunks.get(&Source::Peer(peer)).copied().unwrap_or(0);
+        let (rtt, pace) = (link.liveness.rtt().unwrap_or_default(), &link.pace);
+        let busy = pace.silence(self.now) * 2 + pace.interval * queue;
+        Some((busy.max(rtt) + pace.interval + pace.wasted * 2, busy <= rtt + WINDOW || queue == 0))
+    }
+
+    /// Returns the CDN's estimate for a chunk; `None` while the decision for the CDN can wait.
+    pub(super) fn cdn(
+        &self,
+        t: usize,
+        object: &Object,
+        chunk: u32,
+        is_owed: bool,
+        outlook: &Outlook,
+        transfer: Duration,
+    ) -> Option<Estimate> {
+        let (track, source) = (&self.tracks[t], Source::Cdn);
+        let (stripe, waited) = (track.stripe_of(chunk), self.now - object.wanted_at);
+        let time = self.cdn_speed.latency + transfer;
+        if outlook.is_closed {
+            let is_last_resort = outlook.deadline.is_zero() && waited > SILENT_AFTER * 3 / 2;
+            return is_last_resort.then_some(Estimate {
+                source,
+                time: SILENT_AFTER * 2,
+                cost: Cost::Cdn,
+            });
+        }
+        if stripe.is_root
+            && !is_owed
+            && (stripe.forwards() || !outlook.has_supplier || track.is_in_parts())
+        {
+            return Some(Estimate { source, time, cost: Cost::Planned });
+        }
+        let is_due = outlook.deadline <= time + (transfer + track.patience()) / 2;
+        // Others wait for this peer, or nobody is planned to send the chunk.
+        let is_first = (stripe.forwards() || stripe.is_root) && waited > track.patience();
+        let is_hopeless = !is_owed && (is_first || !outlook.has_supplier);
+        (is_due || is_hopeless).then_some(Estimate { source, time, cost: Cost::Cdn })
+    }
+
+    /// Returns how long the CDN would send what an object lacks.
+    pub(super) fn transfer_time(&self, object: &Object) -> Duration {
+        let whole = self.cdn_speed.transfer_time(object.descriptor(), self.now);
+        // Whole milliseconds give the same sums as in the engine for browsers.
+        Duration::from_millis(
+            micros(whole * object.missing() / object.chunk_count().max(1)) / 1_000,
+        )
+    }
+
+    /// Returns how long it takes until the player needs an object.
+    pub(super) fn time_left(&self, t: usize, key: &ObjectKey) -> Duration {
+        let modelled = self.time_to(t, key).unwrap_or(self.tracks[t].target() * 2);
+        let told = self.ring.get(key).and_then(|object| object.needed_at);
+        // The playhead says nothing about a player that has jumped to before the peer's start.
+        let most = if self.tracks[t].is_wanted(key) || !key.is_played() {
+            modelled
+        } else {
+            Duration::MAX
+        };
+        told.map_or(modelled, |at| at.saturating_sub(self.now).min(most))
+    }
+}

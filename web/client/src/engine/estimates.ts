@@ -1,0 +1,140 @@
+/**
+ * Estimates when an object is needed, and when each source would deliver a chunk of it.
+ * `peer/core/src/engine/estimates.rs` explains the terms. Times are in ms from now.
+ */
+import { isPlayed, sameKey, type ObjectKey } from "../media/object.js";
+import { isAlive, isOpening } from "./links.js";
+import { SILENT_AFTER } from "./liveness.js";
+import { timeTo } from "./player.js";
+import type { RelayEngine } from "./relay_engine.js";
+import type { RingObject } from "./ring_object.js";
+import { CDN, COST, type Estimate } from "./scheduler.js";
+import type { Track } from "./track.js";
+
+/** A neighbour is asked for as many chunks as it delivers in this time and a round trip. */
+const WINDOW = 300;
+
+/** The work that comes before the chunk that is being scheduled. */
+export class Queues {
+  /** The number of chunks that each source owes or is about to be asked for. */
+  readonly chunks = new Map<string, number>();
+  /** How long the CDN would need for everything that is missing, including the current object. */
+  transfer = 0;
+
+  add(source: string): number {
+    const length = (this.chunks.get(source) ?? 0) + 1;
+    this.chunks.set(source, length);
+    return length;
+  }
+}
+
+/** The estimates for one object. */
+export class Outlook {
+  readonly deadline: number;
+  /** Whether the orchestrator has closed the CDN to this peer. */
+  readonly isClosed: boolean;
+  readonly #hasSupplier: boolean;
+  readonly #waited: number;
+
+  constructor(
+    private readonly e: RelayEngine,
+    readonly track: Track,
+    readonly object: RingObject,
+    private readonly left: number,
+    readonly queues: Queues,
+  ) {
+    const { suppliers, takers, cdn } = e.mesh;
+    this.#waited = e.now - object.wantedAt;
+    this.#hasSupplier = [...e.links].some(([peer, { since }]) => {
+      const offer = object.offers.get(peer);
+      const isSupplier =
+        track.isHadFrom(peer) ||
+        suppliers.includes(peer) ||
+        (typeof offer === "object" && takers.includes(peer));
+      const isNear = isOpening(e, peer) && e.now < since + SILENT_AFTER * 2;
+      return isSupplier && offer !== "refused" && (isAlive(e, peer) || isNear);
+    });
+    this.isClosed = cdn === "closed" && this.#hasSupplier;
+    // A buffer must outlast an outage of Wi-Fi, and children need the object after this peer.
+    const eighths = e.hadOutage ? 3 : Number(track.forwards);
+    const kept = this.isClosed || track.isInParts ? 0 : (track.reserve * eighths) / 8;
+    const most = cdn === "seed" ? track.target - this.#waited : Infinity;
+    this.deadline = Math.max(0, Math.min(left - track.margin - kept, most));
+  }
+
+  /** Returns the estimate for the source that already owes a chunk, and adds it to its queue. */
+  owner(chunk: number): Estimate | undefined {
+    const { e, track, object } = this;
+    const fetch = e.fetches.get(object.fetchOf(chunk));
+    const source = track.sender(object, chunk) ?? CDN;
+    const link = e.links.get(source);
+    let time;
+    if (fetch) {
+      const interval = e.cdnSpeed.transferTime(object.descriptor, e.now) / object.chunkCount;
+      time = (e.now - (fetch.active ?? e.now)) * 2 + interval * this.queues.add(source);
+    } else if (link && isAlive(e, source)) {
+      const { assembly, pace } = link;
+      const isArriving = assembly?.chunk === chunk && sameKey(assembly.object, object.key);
+      time = Math.max(object.isLackedBy(source, chunk) ? this.#waited : 0, pace.silence(e.now));
+      time += (isArriving ? 0 : pace.interval) * this.queues.add(source);
+    } else return undefined;
+    const aim = Math.min(Math.max(0, track.target / 2 - this.#waited), this.deadline);
+    return { source, time, cost: time <= aim ? COST.planned : COST.spare };
+  }
+
+  /** Returns what it costs to take a chunk from its source. Less is in flight if that lacks it. */
+  handover(chunk: number, from: string): number {
+    const { patience } = this.track;
+    const time = Math.min(Math.max(this.left / 3, patience / 4), patience);
+    const rtt = this.e.links.get(from)?.liveness.rtt ?? 0;
+    return time / (this.object.isLackedBy(from, chunk) ? 2 : 1) + rtt * 2;
+  }
+
+  /** Returns when a neighbour would deliver one more chunk, and whether to request it already. */
+  neighbour(peer: string): { time: number; hasRoom: boolean } | undefined {
+    const link = this.e.links.get(peer);
+    if (!link || !isAlive(this.e, peer)) return undefined;
+    const [queue, rtt] = [this.queues.chunks.get(peer) ?? 0, link.liveness.rtt ?? 0];
+    const busy = link.pace.silence(this.e.now) * 2 + link.pace.interval * queue;
+    return {
+      time: Math.max(busy, rtt) + link.pace.interval + link.pace.wasted * 2,
+      hasRoom: busy <= rtt + WINDOW || queue === 0,
+    };
+  }
+
+  /** Returns the CDN's estimate for a chunk, unless the decision for the CDN can wait. */
+  cdn(chunk: number, isOwed: boolean): Estimate | undefined {
+    const { track, deadline, queues } = this;
+    const { isRoot, forwards } = track.stripeOf(chunk);
+    const estimate = {
+      source: CDN,
+      time: this.e.cdnSpeed.latency + queues.transfer,
+      cost: COST.cdn,
+    };
+    if (this.isClosed) {
+      const isLastResort = deadline === 0 && this.#waited > SILENT_AFTER * 1.5;
+      return isLastResort ? { ...estimate, time: SILENT_AFTER * 2 } : undefined;
+    }
+    if (isRoot && !isOwed && (forwards || !this.#hasSupplier || track.isInParts))
+      return { ...estimate, cost: COST.planned };
+    const isDue = deadline <= estimate.time + (queues.transfer + track.patience) / 2;
+    // Others wait for this peer, or nobody is planned to send the chunk.
+    const isFirst = (forwards || isRoot) && this.#waited > track.patience;
+    return isDue || (!isOwed && (isFirst || !this.#hasSupplier)) ? estimate : undefined;
+  }
+}
+
+/** Returns how long the CDN would send what an object lacks. */
+export function transferTime(e: RelayEngine, object: RingObject): number {
+  const whole = e.cdnSpeed.transferTime(object.descriptor, e.now);
+  return Math.floor((whole * object.missing) / Math.max(1, object.chunkCount));
+}
+
+/** Returns how long it takes until the player needs an object. */
+export function timeLeft(e: RelayEngine, track: Track, key: ObjectKey): number {
+  const modelled = timeTo(e, track, key) ?? track.target * 2;
+  const told = Math.max(0, (e.ring.get(key)?.neededAt ?? Infinity) - e.now);
+  // The playhead says nothing about a player that has jumped to before the peer's start.
+  const hasJumped = told < Infinity && isPlayed(key) && !track.isWanted(key);
+  return hasJumped ? told : Math.min(told, modelled);
+}
