@@ -8,6 +8,7 @@ import { player } from "../players.mjs";
 const LADDER = { 54: 365, 72: 730, 90: 1100, 108: 2000 };
 /** The connection's Mbit/s and the seconds of each phase. */
 const PHASES = { wide: [20, 20], narrow: [1.2, 60], recovered: [20, 50] };
+const SEGMENT_MS = 2_000;
 /** Two cores carry five browsers. */
 const GROUPS = [
   ["hlsjs alone", "hlsjs script", "hlsjs adapter", "dashjs alone", "dashjs script"],
@@ -27,7 +28,7 @@ const STREAM = {
   words:
     `-re -f lavfi -i color=red:192x108:10 ${renditions.join(" ")} -c:v libx264 -preset ultrafast ` +
     "-tune zerolatency -g 20 -x264-params nal-hrd=cbr -f dash -adaptation_sets id=0,streams=v " +
-    "-seg_duration 2 -window_size 15 -hls_playlist 1 live.mpd",
+    `-seg_duration ${SEGMENT_MS / 1_000} -window_size 15 -hls_playlist 1 live.mpd`,
 };
 
 /** Runs in the page. Returns the mean bitrate that it shows, and for how long the video stands still. */
@@ -51,6 +52,8 @@ async function open(stage, name) {
     { videojs: VIDEOJS, hlsjs: { maxLiveSyncPlaybackRate: 1 } }[library] ?? {},
   );
   const options = { browser, source, settings, consent: "receive", fed: "by anyone", [way]: "" };
+  // When a player starts within a segment decides when it reloads the playlist, and so how much it buffers.
+  await sleep(SEGMENT_MS - (Date.now() % SEGMENT_MS));
   const tab = await (way === "adapter"
     ? player(stage, options)
     : anyPlayer(stage, library, options));
