@@ -52,3 +52,10 @@ test("probes go on only while a better rendition is out of reach", () => {
 test.each([3.5e5, 1.7e6])("one download at %i bit/s does not hold a player down", (bps) => {
   expect(measured(8e5, bps).needsProbe(LOWEST, 2_000, 2_100)).toBe(true);
 });
+
+test("a connection that only just has room must keep it for a while", () => {
+  const rate = measured(1.7e6, 1.7e6);
+  expect(rate.hasRoom(LOWEST)).toBe(false);
+  rate.downloaded(1.7e6 / 8, 1_000, 30_000);
+  expect(rate.hasRoom(LOWEST)).toBe(true);
+});

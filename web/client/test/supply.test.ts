@@ -23,7 +23,7 @@ test("a segment that is not signed yet is awaited, and the engine gets its deadl
 
 test.each([
   ["as long as from the CDN", 0, 6_000, 200],
-  ["no longer because it has waited", 150, 6_000, 50],
+  ["as long from its first byte after a wait", 150, 6_000, 200],
   ["less time if the buffer is short", 0, 100, 50],
 ])("for an adaptive player, a segment takes %s", async (_, wait, buffer, ms) => {
   const { ask, sign, hold, measure } = tree(LADDER);

@@ -175,6 +175,8 @@ export class Delivery {
       return isSlow ? now - wantedAt : (ms * bytes) / piece.length;
     }
     if ((rung.lower ?? rung.better) === undefined) return 0;
+    // dash.js measures from the first byte, so making up for a wait would show it a faster connection.
+    if (sent === bytes && !isPart(piece)) this.#since = now;
     const [from, due] = [Math.max(now, this.#pacedUntil), this.#since + (ms * sent) / piece.length];
     // Pacing must not cause a stall.
     this.#pacedUntil = Math.max(from, Math.min(due, now + this.request.deadline() / 2));

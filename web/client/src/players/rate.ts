@@ -66,7 +66,9 @@ export class Rate {
   hasRoom({ own, lower, better }: Rung): boolean {
     if (!better) return !lower || this.bps >= own * HEADROOM.best;
     const isStarved = !lower && this.bps > 0 && this.bps < own * HEADROOM.starved;
-    return isStarved || this.bps >= better * HEADROOM.better;
+    // Small segments pass a shaper in a burst, and a player that is still settling soon leaves the rendition.
+    const isSettled = this.#measuredAt >= this.#roseAt + SETTLING_MS;
+    return isStarved || this.bps >= better * HEADROOM[isSettled ? "better" : "ample"];
   }
 
   /** Whether the player is about to switch up, which any wait would delay. */
