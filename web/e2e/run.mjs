@@ -56,6 +56,7 @@ const ALONE = [
   "demo",
   "firefox-crowd",
   "flash-crowd",
+  "full-origin",
   "late-links",
   "node-killed",
   "records",

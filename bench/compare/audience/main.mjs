@@ -8,26 +8,35 @@ import { run } from "./run.mjs";
 import { SCENES } from "./scenes.mjs";
 
 const SYSTEMS = ["plain", "espalier"];
-const USAGE = `usage: npm run audience -- [--runs N] [--seed N] [--system ${SYSTEMS.join("|")}] [${Object.keys(SCENES).join("|")}]...
+const USAGE = `usage: npm run audience -- [--runs N] [--seed N] [--browsers N] [--learn] [--system ${SYSTEMS.join("|")}] [${Object.keys(SCENES).join("|")}]...
 example: npm run audience -- --runs 3 homes`;
 
 function options() {
   const number = { type: "string", default: "1" };
   const system = { type: "string", multiple: true, default: SYSTEMS };
   const { values, positionals } = parseArgs({
-    options: { runs: number, seed: number, system, help: { type: "boolean" } },
+    options: {
+      runs: number,
+      seed: number,
+      system,
+      browsers: { type: "string" },
+      learn: { type: "boolean" },
+      help: { type: "boolean" },
+    },
     allowPositionals: true,
   });
   const [wrong] = [
     ...positionals.filter((name) => !Object.hasOwn(SCENES, name)),
     ...values.system.filter((name) => !SYSTEMS.includes(name)),
-    ...[values.runs, values.seed].filter((text) => !/^[1-9]\d*$/.test(text)),
+    ...[values.runs, values.seed, values.browsers ?? "1"].filter(
+      (text) => !/^[1-9]\d*$/.test(text),
+    ),
   ];
   if (wrong !== undefined) throw new Error(`"${wrong}" is not a valid value`);
   return { ...values, scenes: positionals.length > 0 ? positionals : Object.keys(SCENES) };
 }
 
-async function measure({ scenes, system: systems, runs, seed }) {
+async function measure({ scenes, system: systems, runs, seed, browsers = 0, learn }) {
   await makeHub();
   const rows = [];
   let titles;
@@ -39,7 +48,13 @@ async function measure({ scenes, system: systems, runs, seed }) {
           `${name} with ${system}: run ${all.length + 1} of ${runs}, ${SCENES[name].seconds} s`,
         );
         all.push(
-          figuresOf(await run(SCENES[name], Number(seed) + all.length, system === "espalier")),
+          figuresOf(
+            await run(
+              { ...SCENES[name], browsers: Number(browsers), learn },
+              Number(seed) + all.length,
+              system === "espalier",
+            ),
+          ),
         );
         if (all.at(-1)["wrong segments"][0] > 0) process.exitCode = 1;
       }

@@ -1,25 +1,36 @@
 // Lets an audience watch once.
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { cpus, tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
+import { run as execute } from "../../../web/e2e/namespaces.mjs";
 import { Orchestrator, stun } from "../../../web/e2e/orchestrator.mjs";
 import { Program } from "../../../web/e2e/processes.mjs";
-import { HUB } from "../lib/home.mjs";
+import { HUB, Home } from "../lib/home.mjs";
 import { PROGRAMS } from "../lib/origin.mjs";
 import { Router } from "./router.mjs";
 import { Dice, visitsOf } from "./scenes.mjs";
-import { Stream } from "./stream.mjs";
+import { Stream, encode } from "./stream.mjs";
 
 const PLAYER = fileURLToPath(new URL("player.mjs", import.meta.url));
+const PAGE = fileURLToPath(new URL("page.mjs", import.meta.url));
 
-/** Starts a node with one channel and default settings. Returns the command of a viewer's peer. */
-async function startNode(playlist, endings) {
-  const folder = await mkdtemp(join(tmpdir(), "espalier-audience-"));
-  endings.push(() => rm(folder, { recursive: true, force: true }));
+/** Sends the origin's answers through one uplink. The signer's copy stays on this host. */
+async function limitOrigin(playlist, mbps, endings) {
+  const [uplink, rule] = [new Home(), `iif lo ipproto tcp sport ${new URL(playlist).port} table 7`];
+  endings.push(() => uplink.close());
+  await uplink.open({ up: mbps, down: 10_000 });
+  await uplink.inside("echo 1 > /proc/sys/net/ipv4/ip_forward");
+  await writeFile(`/proc/sys/net/ipv4/conf/${uplink.device}/accept_local`, "1");
+  await execute(`ip route add default via ${uplink.address} table 7`, `ip rule add ${rule}`);
+  endings.push(() => execute(`ip rule delete ${rule}`));
+}
+
+/** Starts a node with one channel. Returns the command of a viewer's peer. */
+async function startNode(folder, playlist, settings, endings) {
   const node = await Orchestrator.create(folder, HUB, {
-    settings: await stun(HUB),
+    settings: `${await stun(HUB)}\n${settings}`,
     programs: PROGRAMS,
   });
   endings.push(() => node.program.kill());
@@ -52,18 +63,25 @@ export async function run(scene, seed, withEspalier) {
   const [stream, visits, routers] = [new Stream(), visitsOf(scene, seed), new Map()];
   const endings = [() => stream.end()];
   try {
+    const folder = await mkdtemp(join(tmpdir(), "espalier-audience-"));
+    endings.unshift(() => rm(folder, { recursive: true, force: true }));
+    if (scene.browsers) await encode(folder, 6 / scene.scale, scene.seconds + 180);
     await stream.start(HUB, 6 / scene.scale, scene.isMixed && new Dice(seed, "sizes"));
-    const peer = withEspalier && (await startNode(stream.playlist, endings));
+    const capacity = (scene.originCopies * 6) / scene.scale;
+    if (capacity) await limitOrigin(stream.playlist, capacity, endings);
+    const settings = capacity && !scene.learn ? `limits.origin_capacity_mbps = ${capacity}` : "";
+    const peer = withEspalier && (await startNode(folder, stream.playlist, settings, endings));
     for (const { line } of visits) if (!routers.has(line)) routers.set(line, new Router());
     endings.push(() => Promise.all([...routers.values()].map((router) => router.close())));
     await Promise.all([...routers].map(([line, router]) => router.open(line)));
-    const prepare = async (visit) => {
+    const prepare = async (visit, n) => {
       visit.router = routers.get(visit.line);
       const device = await visit.router.addDevice();
       const source = peer
         ? [...peer, "--device", visit.isTelephone ? "mobile" : "desktop"]
         : [stream.playlist];
-      const [program, ...words] = device.command(process.execPath, PLAYER, ...source);
+      const player = n < scene.browsers ? [PAGE, stream.playlist] : [PLAYER];
+      const [program, ...words] = device.command(process.execPath, ...player, ...source);
       visit.player = new Program(program, words, { stdio: "pipe" });
       endings.push(() => visit.player.kill());
       await visit.player.announced("PLAYER");

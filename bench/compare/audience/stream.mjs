@@ -1,12 +1,28 @@
-// A live stream without a picture, which needs no encoder, and the CDN that serves it.
+// A live stream, and the CDN that serves it. Unless browsers watch, it needs no video.
 import { Buffer } from "node:buffer";
+import { readFileSync } from "node:fs";
+import { run } from "../../../web/e2e/namespaces.mjs";
 import { begin, serve } from "../../../web/e2e/http.mjs";
 
 export const SEGMENT_MS = 2_000;
 const LISTED = 10;
 
 /** Returns a segment. Its bytes follow from its number and its length, so that players can check them. */
-export const segment = (number, length) => Buffer.alloc(length, `${number} of ${length} bytes\n`);
+export const segment = (number, length) =>
+  process.env.AUDIENCE_VIDEO
+    ? readFileSync(`${process.env.AUDIENCE_VIDEO}/${number}.ts`)
+    : Buffer.alloc(length, `${number} of ${length} bytes\n`);
+
+/** Encodes a tiny video, padded to the rate. This process and its players then use its segments. */
+export async function encode(folder, mbps, seconds) {
+  const rate = Math.round(mbps * 0.97e6);
+  await run(
+    `ffmpeg -nostdin -v error -f lavfi -i testsrc=160x90:rate=5 -t ${seconds} -pix_fmt yuv420p ` +
+      `-c:v libx264 -preset ultrafast -g 10 -b:v ${rate} -maxrate ${rate} -bufsize ${rate} -nal-hrd cbr ` +
+      `-hls_time 2 -hls_segment_filename ${folder}/%d.ts ${folder}/all.m3u8`,
+  );
+  process.env.AUDIENCE_VIDEO = folder;
+}
 
 export class Stream {
   #segments = [];

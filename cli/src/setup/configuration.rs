@@ -131,6 +131,11 @@ pub(super) fn node(site: &Site, mut own: Table, marks: &str) -> Result<String, F
             add(&mut own, ("web_server", "public"), &site.source());
         }
     }
+    if let Some(mbps) = site.capacity_mbps.filter(|it| *it > 0)
+        && let Value::Table(limits) = own.entry("limits").or_insert(Table::new().into())
+    {
+        limits.insert("origin_capacity_mbps".to_owned(), mbps.into());
+    }
     if let Some(pattern) = site.pattern() {
         add(&mut own, ("on_demand", "patterns"), &pattern);
         site.viewer_address_parts

@@ -18,7 +18,7 @@ use espalier_process::{Failure, OrFail as _};
 use url::Url;
 
 use self::plan::Plan;
-use self::site::{Site, acme_directory, host_name, stream_address};
+use self::site::{Site, acme_directory, capacity, host_name, stream_address};
 use crate::args::channel_id;
 use crate::output::{print, say};
 
@@ -47,6 +47,9 @@ pub(crate) struct SetupArgs {
     /// Stay about 2 s behind live instead of 7. Viewers then share less
     #[arg(long, conflicts_with = "origin")]
     low_latency: bool,
+    /// What the server can send to viewers, in Mbit/s; 0 removes the setting [default: as before]
+    #[arg(long, value_name = "MBPS", value_parser = capacity)]
+    capacity: Option<u32>,
     /// Replace the stream key for OBS
     #[arg(long, conflicts_with = "origin")]
     new_key: bool,
@@ -57,7 +60,7 @@ pub(crate) struct SetupArgs {
     #[arg(long, value_name = "DIR")]
     files: Option<PathBuf>,
     /// Remove what this command has set up, including its channel and the stream key
-    #[arg(long, conflicts_with_all = ["origin", "files"])]
+    #[arg(long, conflicts_with_all = ["origin", "files", "capacity"])]
     undo: bool,
     /// Show the changes without making them
     #[arg(long)]
@@ -74,16 +77,15 @@ pub(crate) async fn run(args: SetupArgs) -> Result<(), Failure> {
     let Some(name) = args.name.clone().filter(|_| !args.undo) else {
         return undo(&args).await;
     };
-    let site = Site::new(name, &args).await;
+    let mut site = Site::new(name, &args).await;
     match &args.files {
-        Some(folder) => write_files(&site, folder, &args),
-        None => install(&site, &args).await,
+        Some(folder) => write_files(&mut site, folder, &args),
+        None => install(&mut site, &args).await,
     }
 }
 
-async fn install(site: &Site, args: &SetupArgs) -> Result<(), Failure> {
+async fn install(site: &mut Site, args: &SetupArgs) -> Result<(), Failure> {
     let mediamtx = machine::check(site)?;
-    let plan = Plan::install(site, mediamtx.as_deref())?;
     mediamtx.as_deref().and_then(faults::of_program).into_iter().for_each(say);
     let channel = match site.pattern() {
         Some(pattern) => format!("make the streams at {pattern} public"),
@@ -93,9 +95,8 @@ async fn install(site: &Site, args: &SetupArgs) -> Result<(), Failure> {
             site.channel
         ),
     };
-    if !is_agreed(&format!("{plan}  {channel}"), args)? {
-        return Ok(());
-    }
+    let planner = |site: &Site| Plan::install(site, mediamtx.as_deref());
+    let Some(plan) = agreed_plan(site, args, planner, &channel)? else { return Ok(()) };
     plan.apply()?;
     if channel::publish(site).await? == Some(false) {
         say(format!(
@@ -114,7 +115,8 @@ async fn undo(args: &SetupArgs) -> Result<(), Failure> {
         return print("Nothing is set up.");
     }
     let plan = Plan::undo()?;
-    if !is_agreed(&format!("{plan}  delete the channels that it has created"), args)? {
+    if ask(&format!("{plan}  delete the channels that it has created"), args, false)? != Answer::Yes
+    {
         return Ok(());
     }
     plan.apply()?;
@@ -123,11 +125,10 @@ async fn undo(args: &SetupArgs) -> Result<(), Failure> {
     print("The set-up is undone. The records of viewers and Caddy's certificate are kept.")
 }
 
-fn write_files(site: &Site, folder: &Path, args: &SetupArgs) -> Result<(), Failure> {
-    let plan = Plan::files(site, folder)?;
-    if !is_agreed(plan.to_string().trim_end(), args)? {
+fn write_files(site: &mut Site, folder: &Path, args: &SetupArgs) -> Result<(), Failure> {
+    let Some(plan) = agreed_plan(site, args, |site| Plan::files(site, folder), "")? else {
         return Ok(());
-    }
+    };
     plan.apply()?;
     say(format!(
         "Run these in {}:\n  espalier-orchestrator --config node.toml\n  caddy run --config Caddyfile",
@@ -145,20 +146,58 @@ fn write_files(site: &Site, folder: &Path, args: &SetupArgs) -> Result<(), Failu
     print(site.instructions())
 }
 
-/// Shows the changes. A person is asked whether to make them.
-fn is_agreed(changes: &str, args: &SetupArgs) -> Result<bool, Failure> {
+/// Returns the plan to apply, or `None` in a dry run. If a person enters a capacity, it is made anew.
+fn agreed_plan(
+    site: &mut Site,
+    args: &SetupArgs,
+    planner: impl Fn(&Site) -> Result<Plan, Failure>,
+    last_step: &str,
+) -> Result<Option<Plan>, Failure> {
+    loop {
+        let plan = planner(site)?;
+        let lacks_capacity = site.serves_stream() && site.capacity_mbps.is_none();
+        match ask(format!("{plan}  {last_step}").trim_end(), args, lacks_capacity)? {
+            Answer::Yes => return Ok(Some(plan)),
+            Answer::DryRun => return Ok(None),
+            Answer::Capacity(mbps) => site.capacity_mbps = Some(mbps),
+        }
+    }
+}
+
+#[derive(PartialEq)]
+enum Answer {
+    Yes,
+    DryRun,
+    Capacity(u32),
+}
+
+/// Shows the changes. A person is asked whether to make them. The question about the capacity shares that
+/// prompt, because scripts answer only once.
+fn ask(changes: &str, args: &SetupArgs, lacks_capacity: bool) -> Result<Answer, Failure> {
     if args.dry_run {
-        return print(format!("This would:\n{changes}")).map(|()| false);
+        return print(format!("This would:\n{changes}")).map(|()| Answer::DryRun);
     }
     say(format!("This will:\n{changes}"));
     if args.yes || !stdin().is_terminal() {
-        return Ok(true);
+        return Ok(Answer::Yes);
+    }
+    if lacks_capacity {
+        say(
+            "How many Mbit/s can this server send? Enter the number first, such as 1000, so that a",
+        );
+        say(
+            "crowd does not overload it. Without one, Espalier learns the limit from slow downloads.",
+        );
     }
     say("Continue? [Y/n]");
     let mut answer = String::new();
     let length = stdin().read_line(&mut answer).or_fail("cannot read the answer")?;
-    match length > 0 && ["", "y", "yes"].contains(&answer.trim().to_lowercase().as_str()) {
-        true => Ok(true),
-        false => Err(Failure::failed("nothing was changed")),
+    let refusal = Failure::failed("nothing was changed");
+    match answer.trim().to_lowercase().as_str() {
+        "" | "y" | "yes" if length > 0 => Ok(Answer::Yes),
+        text if lacks_capacity && text.starts_with(char::is_numeric) => {
+            capacity(text).map(Answer::Capacity).map_err(|reason| refusal.because(reason))
+        }
+        _ => Err(refusal),
     }
 }

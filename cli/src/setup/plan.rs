@@ -15,6 +15,8 @@ use super::site::Site;
 
 pub(super) const FOLDER: &str = "/etc/espalier/setup";
 pub(super) const KEY: &str = "stream.key";
+/// Keeps the capacity for the next run.
+pub(super) const CAPACITY: &str = "capacity.mbps";
 /// The user's configuration, and the one that is made from it. Relative paths mean the same in both.
 const OWN_NODE: &str = "/etc/espalier/node.toml";
 pub(super) const NODE: &str = "/etc/espalier/node-setup.toml";
@@ -87,6 +89,11 @@ impl Plan {
                 folder.join("hosts"),
                 site.map(|it| format!("127.0.0.1 {}\n{hosts}", it.name)),
             ),
+            (
+                ORCHESTRATOR,
+                folder.join(CAPACITY),
+                site.and_then(|it| Some(it.capacity_mbps?.to_string())),
+            ),
             (MEDIA, folder.join(KEY), with_media.map(|it| it.key.clone())),
             (
                 MEDIA,
@@ -137,6 +144,9 @@ impl Plan {
                 foreign.path.display()
             ))
             .next("name an empty folder"));
+        }
+        if let Some(mbps) = site.capacity_mbps {
+            plan.change(folder.join(CAPACITY), Some(mbps.to_string()))?;
         }
         if site.origin.is_none() {
             plan.change(folder.join(KEY), Some(site.key.clone()))?;

@@ -21,6 +21,8 @@ pub(super) struct Site {
     pub(super) key: String,
     pub(super) acme: Option<Url>,
     pub(super) low_latency: bool,
+    /// With 0, the user has chosen to have no setting.
+    pub(super) capacity_mbps: Option<u32>,
     pub(super) viewer_address_parts: Vec<String>,
     /// Whether no node runs at which a channel could be created.
     pub(super) is_offline: bool,
@@ -37,6 +39,11 @@ pub(super) fn host_name(text: &str) -> Result<String, String> {
         Ok(Host::Domain(name)) if name.contains('.') && name.split('.').all(is_label) => Ok(name),
         Ok(_) | Err(_) => Err("a certificate needs a DNS name, such as tv.example.org".to_owned()),
     }
+}
+
+pub(super) fn capacity(text: &str) -> Result<u32, String> {
+    let mbps = text.parse().ok().filter(|it| *it <= 1_000_000_000);
+    mbps.ok_or_else(|| "the capacity is a whole number of Mbit/s, such as 1000".to_owned())
 }
 
 fn is_plain(url: &str) -> bool {
@@ -62,8 +69,8 @@ impl Site {
     pub(super) async fn new(name: String, args: &SetupArgs) -> Self {
         let folder = args.files.as_deref().unwrap_or(Path::new(plan::FOLDER));
         let kept =
-            std::fs::read_to_string(folder.join(plan::KEY)).ok().map(|it| it.trim().to_owned());
-        let key = kept
+            |name| std::fs::read_to_string(folder.join(name)).ok().map(|it| it.trim().to_owned());
+        let key = kept(plan::KEY)
             .filter(|it| !args.new_key && !it.is_empty())
             .unwrap_or_else(|| format!("{:032x}", rand::random::<u128>()));
         let mut viewer_address_parts = Vec::new();
@@ -79,6 +86,7 @@ impl Site {
             key,
             acme: args.acme.clone(),
             low_latency: args.low_latency,
+            capacity_mbps: args.capacity.or_else(|| capacity(&kept(plan::CAPACITY)?).ok()),
             viewer_address_parts,
             is_offline: args.files.is_some(),
         }

@@ -28,6 +28,13 @@ fn the_key_is_secret_and_stays_and_foreign_files_are_kept() {
     assert_eq!(run(&[]), first);
     assert!(matches!(run(&["--new-key"]), (0, text) if !text.contains(&key)));
 
+    for (more, is_set) in [(&["--capacity=250"][..], true), (&[], true), (&["--capacity=0"], false)]
+    {
+        assert_eq!(run(more).0, 0);
+        let node = fs::read_to_string(path("node.toml")).unwrap();
+        assert_eq!(node.contains("[limits]\norigin_capacity_mbps = 250"), is_set);
+    }
+
     fs::write(path("Caddyfile"), "mine").unwrap();
     assert_eq!(run(&[]).0, 64);
     assert_eq!(fs::read_to_string(path("Caddyfile")).unwrap(), "mine");

@@ -48,7 +48,7 @@ stunUris: []
 # Keys of deploy/node.toml that do not belong to a section, such as cut_segments: true.
 settings: {}
 
-# The keys of [limits] in deploy/node.toml.
+# The keys of [limits] in deploy/node.toml, such as origin_capacity_mbps: 1000.
 limits:
   # How long a stopping node waits for its peers to move to other nodes. By default, 1000 peers move per second.
   # Kubernetes kills the node 20 seconds after this time.

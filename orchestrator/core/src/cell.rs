@@ -273,6 +273,7 @@ impl CellEngine {
             suspects,
             budgets: self.forest.budget_uses(),
             degraded: false,
+            is_origin_full: self.forest.peer_count() > 0 && self.is_origin_full(),
         }
     }
 

@@ -61,6 +61,9 @@ pub struct Policy {
     /// What the origin can send to this cell's viewers. Log entries do not contain it either.
     #[serde(skip)]
     pub origin_capacity_bps: Option<u64>,
+    /// What each office's connection carries for this channel. `None`: as much as its fastest download.
+    #[serde(skip)]
+    pub office_capacity_bps: Option<u64>,
 }
 
 /// Who chooses the number of stripes. This is no part of a plan, so policies that differ only here
@@ -130,6 +133,7 @@ impl Policy {
             sites: SiteTable::new(&draft.sites),
             latency_target_ms: draft.latency_target_ms(),
             origin_capacity_bps: None,
+            office_capacity_bps: None,
         }
     }
 

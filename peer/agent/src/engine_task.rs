@@ -210,6 +210,7 @@ impl EngineTask {
             SessionEvent::Signal(signal) => self.outputs.links.signal(*signal),
             SessionEvent::Detached => {
                 self.outputs.milestones.attached.send_replace(false);
+                self.outputs.store.send_modify(|it| it.is_cdn_closed = false);
                 self.handle(Event::SessionLost);
             }
         }
@@ -220,6 +221,8 @@ impl EngineTask {
             Ok(assignment) => {
                 let names = assignment.neighbours().map(|peer| peer.to_string());
                 self.request(SessionRequest::Neighbours(names.collect()));
+                let is_closed = assignment.mesh.cdn == core::CdnAccess::Closed;
+                self.outputs.store.send_modify(|it| it.is_cdn_closed = is_closed);
                 self.handle(Event::Assignment { assignment, upload_bps: self.upload_bps });
             }
             Err(faults) => {

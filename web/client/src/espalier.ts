@@ -260,6 +260,11 @@ export class Espalier {
     return this.running?.counters;
   }
 
+  /** Whether the origin or the office's connection is full, so that the node says who may use it. */
+  get isCdnRationed(): boolean {
+    return this.running?.isCdnRationed ?? false;
+  }
+
   /** Whether there is a session with a node now. */
   get hasSession(): boolean {
     return this.isAttached;

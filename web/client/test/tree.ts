@@ -49,7 +49,7 @@ export function tree(bitrates = [500_000]) {
     };
     const [uri, chunkHashes] = [urlOf(sequence, track), new Uint8Array([...hash, ...hash])];
     objects.push({ length: LENGTH, durationMs: 2_000, uri, chunkHashes, ...more, key });
-    publish({ type: "listed" });
+    publish({ type: "listed", descriptor: objects.at(-1) });
     return key;
   };
   const hold = (object: unknown, bytes = LENGTH) => {

@@ -194,18 +194,29 @@ export class EspalierPlayer {
       },
     });
     let discontinuity = 0;
-    /** The page's own limit, while the CDN's budget replaces it. */
+    /** The page's own limit, while the CDN's budget or a full origin replaces it. */
     let ownCap: number | undefined;
+    const cap = ({ reception, crowd }: Supply): void => {
+      if (reception.isLowered() || crowd.isNewcomer) {
+        ownCap ??= hls.autoLevelCapping;
+        hls.autoLevelCapping = hls.minAutoLevel;
+      } else if (ownCap !== undefined) [hls.autoLevelCapping, ownCap] = [ownCap, undefined];
+    };
+    hls.on(classOf(hls).Events.MANIFEST_LOADING, () => {
+      if (!viewer || this.consent === "off" || this.isDestroyed) return;
+      void supply?.crowd.ask({ channel: options.channel }, () => {
+        if (presence.isDestroyed || !presence.isOurs) return;
+        cap(supply);
+        presence.join();
+      });
+    });
     hls.on(classOf(hls).Events.FRAG_LOADED, (_, { frag, part }) => {
       if (!supply || !presence.isOurs || (frag.type as string) !== "main") return;
       if (discontinuity !== (discontinuity = frag.cc)) supply.use.changed();
       // If only whole segments are shared, a player that is far enough behind live needs no parts.
       const isFar = (hls.targetLatency ?? 0) >= 3 * (hls.latestLevelDetails?.targetduration ?? 1);
       if (part && isFar && supply.hasOnlySegments) hls.lowLatencyMode = false;
-      if (supply.reception.isLowered()) {
-        ownCap ??= hls.autoLevelCapping;
-        hls.autoLevelCapping = hls.minAutoLevel;
-      } else if (ownCap !== undefined) [hls.autoLevelCapping, ownCap] = [ownCap, undefined];
+      cap(supply);
       this.judge(supply);
     });
     const count = (bytes: number) => (this.otherBytes += bytes);

@@ -100,7 +100,9 @@ class FragmentLoader extends PlainLoader {
     const { url, frag } = context;
     const supply = frag.sn === "initSegment" ? undefined : this.player.supply();
     const rendition = renditionOf(this.player.hls, frag);
-    const track = supply?.requested(url, (master) => trackOf(rendition, master));
+    const find = trackOf.bind(undefined, rendition);
+    const track = supply?.requested(url, find);
+    if (supply?.awaits(track)) return supply.hold(this.requestOf(context), reply, find);
     return track && supply?.deliver(track, this.requestOf(context), reply);
   }
 

@@ -1,7 +1,8 @@
 /**
  * Decides when a player needs the tree: while hls.js loads the channel, and somebody watches it.
  *
- * A player begins at the CDN. It joins when it has something to play, and leaves when it is
+ * A player begins at the CDN, unless that is full. It joins when it has something to play, and
+ * leaves when it is
  * destroyed, loads something else or loses its media element. If it is paused, it leaves by the
  * script's rule, soon after its last segment, unless it serves others: browsers pause muted videos in
  * hidden tabs. It joins again as soon as it continues.
@@ -32,8 +33,8 @@ export class Presence {
   /** The URL of the channel, once hls.js has loaded it. */
   source: string | undefined;
   media: HTMLMediaElement | undefined;
-  /** Whether the newest segment was in the buffer. */
-  private wasFull = false;
+  /** Whether the newest segment was in the buffer, or the origin is full. */
+  private mayJoin = false;
   /** Whether hls.js could not load the master playlist. */
   private hasFailed = false;
   /** Since when somebody watches, and when somebody last did, in ms. */
@@ -58,6 +59,8 @@ export class Presence {
     hls.on(Events.ERROR, (_, { fatal }) => {
       this.hasFailed ||= fatal;
     });
+    // The node may have answered before the element was attached.
+    hls.on(Events.FRAG_LOADING, this.look);
     hls.on(Events.FRAG_BUFFERED, this.buffered);
     hls.on(Events.MEDIA_ATTACHED, (_, { media }) => {
       this.detached();
@@ -86,7 +89,7 @@ export class Presence {
   private loads(source: string): void {
     this.source ??= source;
     this.isOurs = source === this.source;
-    if (!this.isOurs) this.wasFull = false;
+    if (!this.isOurs) this.mayJoin = false;
     this.hasFailed = false;
     this.timer ??= setInterval(this.look, LOOK_MS);
     this.shows();
@@ -102,10 +105,15 @@ export class Presence {
     const details = this.hls.levels[frag.level]?.details;
     if (details) this.use.segmentMs = details.targetduration * 1_000;
     this.use.taken(performance.now());
-    if (this.wasFull || frag.sn < (details?.endSN ?? 0)) return;
-    this.wasFull = true;
-    this.look();
+    if (this.mayJoin || frag.sn < (details?.endSN ?? 0)) return;
+    this.join();
   };
+
+  /** Lets the player join as soon as somebody watches. */
+  join(): void {
+    this.mayJoin = true;
+    this.look();
+  }
 
   private detached(): void {
     this.media?.removeEventListener("play", this.look);
@@ -134,7 +142,7 @@ export class Presence {
       this.watched = now;
       this.use.begin(now);
       this.since ??= now;
-      if (this.wasFull || now - this.since >= START_MS) this.become(undefined);
+      if (this.mayJoin || now - this.since >= START_MS) this.become(undefined);
       return;
     }
     this.since = undefined;

@@ -38,6 +38,8 @@ pub struct Summary {
     pub budgets: Vec<BudgetUse>,
     /// Whether an engine has dropped an event because handling it caused a panic.
     pub degraded: bool,
+    /// Whether the newcomers of a cell have to get their first segments from other viewers.
+    pub is_origin_full: bool,
     /// How many cells other than cell 0 are included.
     #[serde(skip)]
     pub further_cells: usize,
@@ -82,6 +84,7 @@ impl Summary {
             suspects: cells.iter().flat_map(|cell| &cell.suspects).cloned().collect(),
             budgets: budgets(cells),
             degraded: cells.iter().any(|cell| cell.degraded),
+            is_origin_full: cells.iter().any(|cell| cell.is_origin_full),
             further_cells: cells.iter().map(|cell| cell.further_cells).sum(),
         };
         sum.suspects.sort_by_key(|suspect| Reverse(suspect.accusers));

@@ -36,6 +36,10 @@ pub struct OwnerConfig {
     pub term: u64,
     /// The cell's share of the policy, until an [`OwnerEvent::Share`] replaces it.
     pub share: Share,
+    /// What the origin can send to the whole channel, if the node's configuration says so.
+    pub origin_capacity_bps: Option<u64>,
+    /// The same for what each office's connection can receive.
+    pub office_capacity_bps: Option<u64>,
 }
 
 /// A message from a gateway's stream.
@@ -279,6 +283,8 @@ impl CellOwner {
     fn handle_now(&mut self, mut event: CellEvent) {
         if let CellEvent::PolicyChanged { policy } = &mut event {
             self.policy = Some(policy.clone());
+            policy.origin_capacity_bps = self.config.origin_capacity_bps;
+            policy.office_capacity_bps = self.config.office_capacity_bps;
             *policy = policy.clone().for_cell(&self.share);
         }
         self.engine.handle(event, self.now);

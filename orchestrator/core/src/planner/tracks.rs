@@ -147,6 +147,7 @@ impl Forest {
         self.policy.stripe_choice = policy.stripe_choice;
         self.policy.latency_target_ms = policy.latency_target_ms;
         self.policy.origin_capacity_bps = policy.origin_capacity_bps;
+        self.policy.office_capacity_bps = policy.office_capacity_bps;
         self.striping.is_inherited = false;
         let learned = self.policy.learn_upload();
         if self.policy != policy {

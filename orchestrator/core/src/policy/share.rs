@@ -13,7 +13,8 @@ pub struct Share(Vec<(Option<u16>, u64)>);
 
 impl Share {
     /// Makes a share from the weights of the cell and of all cells, in a region or (`None`) everywhere.
-    /// If there are two for everywhere, the first is for the budget, and the last for `target_roots`.
+    /// If there are two for everywhere, the first is for the budget, and the last for `target_roots`
+    /// and the origin's capacity.
     pub fn new(viewers: impl IntoIterator<Item = (Option<u16>, u64, u64)>) -> Self {
         let parts = viewers.into_iter().filter(|(_, _, all)| *all > 0);
         Self(parts.map(|(region, own, all)| (region, (own * WHOLE).div_ceil(all))).collect())
@@ -25,8 +26,13 @@ impl Share {
         scale(roots, part(region).or_else(|| part(None)), 0)
     }
 
-    fn of_target(&self, roots: u32) -> u32 {
-        scale(roots, self.0.iter().rfind(|(of, _)| of.is_none()).map(|(_, part)| *part), WHOLE / 2)
+    fn by_viewers(&self) -> Option<u64> {
+        self.0.iter().rfind(|(of, _)| of.is_none()).map(|(_, part)| *part)
+    }
+
+    fn of_capacity(&self, bps: u64) -> u64 {
+        let part = self.by_viewers().unwrap_or(WHOLE).min(WHOLE);
+        u64::try_from(u128::from(bps) * u128::from(part) / u128::from(WHOLE)).unwrap_or(bps)
     }
 }
 
@@ -41,7 +47,8 @@ impl Policy {
     /// Returns the policy of a cell that has this share.
     #[must_use]
     pub fn for_cell(mut self, share: &Share) -> Self {
-        self.target_roots = share.of_target(self.target_roots);
+        self.target_roots = scale(self.target_roots, share.by_viewers(), WHOLE / 2);
+        self.origin_capacity_bps = self.origin_capacity_bps.map(|bps| share.of_capacity(bps));
         self.max_planned_roots = self.max_planned_roots.map(|most| share.of_budget(most, None));
         self.target_roots = self.target_roots.min(self.max_planned_roots.unwrap_or(u32::MAX));
         for budget in &mut self.cdn_budget_by_region {

@@ -18,6 +18,7 @@ use tonic::Status;
 use super::OnDemand;
 use crate::access::{Access, ClientAddress, bearer, is_guest};
 use crate::api::status::{AccessError, refusal};
+use crate::channels::coordinator::is_origin_full;
 use crate::channels::directory::{Channel, Directory};
 use crate::privacy::{StreamUrl, token_cookie};
 
@@ -47,6 +48,8 @@ struct Found<'a> {
     source: String,
     viewer_address_parts: Vec<String>,
     stun: &'a StunServers,
+    /// Whether a page should join before its first segment.
+    origin_full: bool,
 }
 
 impl StreamLookup {
@@ -71,7 +74,13 @@ impl StreamLookup {
                 return Err(AccessError::NotPublic.into());
             }
             let viewer_address_parts = config.viewer_address_parts.clone();
-            return Ok(Found { channel: None, source, viewer_address_parts, stun: &self.stun });
+            return Ok(Found {
+                channel: None,
+                source,
+                viewer_address_parts,
+                stun: &self.stun,
+                origin_full: false,
+            });
         }
         self.directory.check_guest(&claims)?;
         if let Ok(id) = name.parse() {
@@ -82,7 +91,7 @@ impl StreamLookup {
         if !is_guest(headers) {
             channel.record.borrow().admit(&claims, None)?;
         }
-        Ok(self.found(&channel))
+        Ok(self.found(&channel).await)
     }
 
     async fn by_source(&self, source: &str, address: ClientAddress) -> Result<Found<'_>, Status> {
@@ -107,7 +116,7 @@ impl StreamLookup {
         if channel.record.borrow().is_on_demand() {
             self.on_demand.expect_public(&source).await?;
         }
-        Ok(self.found(&channel))
+        Ok(self.found(&channel).await)
     }
 
     /// Returns the cookie with which a page that has shown a valid token reads the stream.
@@ -123,13 +132,15 @@ impl StreamLookup {
         )])
     }
 
-    fn found(&self, channel: &Channel) -> Found<'_> {
+    async fn found(&self, channel: &Channel) -> Found<'_> {
+        let origin_full = is_origin_full(channel).await;
         let record = channel.record.borrow();
         Found {
             channel: Some(channel.id.to_string()),
             source: record.origin_uri.clone(),
             viewer_address_parts: record.policy.viewer_address_parts.clone(),
             stun: &self.stun,
+            origin_full,
         }
     }
 }

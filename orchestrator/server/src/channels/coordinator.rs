@@ -34,6 +34,9 @@ const PAUSE_PER_CELL: Duration = Duration::from_millis(1);
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The shortest time between two new shares. Each makes a cell plan its roots again.
 const SHARE_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a page waits for the owner to say whether the origin is full, and how long the answer counts.
+const FULLNESS_TIMEOUT: Duration = Duration::from_millis(100);
+const FULLNESS_LIFETIME: Duration = Duration::from_millis(500);
 
 /// Adds and closes the channel's cells, until the actor of cell 0 has ended.
 pub(crate) async fn divide(channel: Arc<Channel>, first: CellHandle) {
@@ -138,7 +141,29 @@ async fn exchange(channel: &Channel, shares: &BTreeMap<u32, Share>) -> Vec<(u32,
     answers.await.into_iter().filter_map(|answer| answer.ok().flatten()).flatten().collect()
 }
 
+/// Returns whether the channel's origin is full. A node that does not own the channel asks the owner.
+pub(crate) async fn is_origin_full(channel: &Channel) -> bool {
+    if let Ok(actor) = channel.actor() {
+        return actor.watch().borrow().is_origin_full;
+    }
+    let mut known = channel.origin_full.lock().await;
+    if known.is_none_or(|(at, _)| at.elapsed() > FULLNESS_LIFETIME) {
+        let asked = async {
+            let owner = (*channel.ownership.owner(channel.shard()).borrow())?;
+            let first = BTreeMap::from([(0, Share::default())]);
+            exchange_with(channel.ownership.transport(owner)?, channel, &first).await
+        };
+        let cells = timeout(FULLNESS_TIMEOUT, Box::pin(asked)).await.ok().flatten();
+        *known = Some((Instant::now(), cells.iter().flatten().any(|(_, it)| it.is_origin_full)));
+    }
+    known.is_some_and(|(_, is_full)| is_full)
+}
+
+/// Cell 0 takes no share from others. A request that names it gets the whole channel's figures instead.
 fn exchange_here(channel: &Channel, shares: &BTreeMap<u32, Share>) -> Vec<(u32, Summary)> {
+    if shares.contains_key(&0) {
+        return Vec::from_iter(channel.actor().map(|it| (0, it.watch().borrow().clone())));
+    }
     let mut summaries = Vec::new();
     for cell in channel.cells.all().iter().filter(|cell| cell.id.number > 0) {
         let Ok(actor) = cell.actor() else { continue };

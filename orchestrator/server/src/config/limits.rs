@@ -40,6 +40,10 @@ pub struct Limits {
     pub channel_queue: usize,
     /// The highest upload rate that a peer may offer, in bit/s on the wire.
     pub max_upload_bps: u64,
+    /// What a channel's origin can send to its viewers, in bit/s; `None`: it is learned from reports.
+    pub origin_capacity_bps: Option<u64>,
+    /// The same for what each office's connection can receive.
+    pub office_capacity_bps: Option<u64>,
     /// The interval at which peers send reports.
     pub report_interval: Duration,
     /// How long a resume ticket is valid.
@@ -65,6 +69,8 @@ impl Default for Limits {
             session_queue: 64,
             channel_queue: 4_096,
             max_upload_bps: 100_000_000_000,
+            origin_capacity_bps: None,
+            office_capacity_bps: None,
             report_interval: Duration::from_secs(1),
             ticket_lifetime: Duration::from_secs(24 * 3600),
             moves_per_second: 1_000,
@@ -97,6 +103,12 @@ impl Limits {
             max_upload_bps in 1..=1_000_000_000_000;
             moves_per_second in 1..=1_000_000;
         }
+        let mut bps = |key| {
+            let mbps: u64 = section.number(key, 0..=1_000_000_000)?;
+            (mbps > 0).then_some(mbps * 1_000_000)
+        };
+        limits.origin_capacity_bps = bps("origin_capacity_mbps");
+        limits.office_capacity_bps = bps("office_capacity_mbps");
         if let Some(viewers) = section.number("cell_size", 4..=8_000) {
             limits.cell_size = CellSize(viewers);
         }

@@ -214,7 +214,7 @@ mod tests {
         let limits = limits.replace("\n# ", "\n");
         let shown = format!("data_dir = \"d\"\n[limits]{limits}");
         assert_eq!(NodeConfig::from_toml(&shown, base).unwrap().limits, config.limits);
-        assert_eq!(limits.matches(" = ").count(), 16, "a limit is missing from the sample");
+        assert_eq!(limits.matches(" = ").count(), 18, "a limit is missing from the sample");
     }
 
     #[test]

@@ -143,7 +143,8 @@ async fn an_address_reports_no_more_than_its_guests_can_have_watched() {
 
 #[tokio::test]
 async fn guests_at_a_gateway_fill_cells_and_go_when_the_channel_becomes_private() {
-    let (cluster, voters) = ClusterDir::founded::<3>("cell_size = 12").await;
+    let (cluster, voters) =
+        ClusterDir::founded::<3>("cell_size = 12\norigin_capacity_mbps = 1").await;
     let gateway = cluster.start(&cluster.gateway(4));
     let request = create_request("news", &origin().await);
     until(|| async { voters[0].channels().create_channel(request.clone()).await.ok() }).await;
@@ -157,6 +158,21 @@ async fn guests_at_a_gateway_fill_cells_and_go_when_the_channel_becomes_private(
             .await,
         );
     }
+    // The gateway owns nothing, and still tells pages that these downloads fill the origin.
+    let (lookup, downloaded) =
+        (format!("http://{}/stream?channel=news", gateway.place.public), std::cell::Cell::new(0));
+    until(|| async {
+        downloaded.update(|it| it + 100_000);
+        for guest in &guests {
+            let report = v1::Report { bytes_from_cdn: downloaded.get(), ..Default::default() };
+            let kind = Some(v1::peer_message::Kind::Report(report));
+            // A merge of cells may have ended the session.
+            drop(guest.outgoing.try_send(v1::PeerMessage { kind }));
+        }
+        let answer = reqwest::Client::new().post(&lookup).send().await.ok()?;
+        answer.text().await.ok()?.contains(r#""origin_full":true"#).then_some(())
+    })
+    .await;
     until(|| async { voters[2].channels().update_channel(change("news", false)).await.ok() }).await;
     assert_eq!(guests.pop().unwrap().end().await.code(), Code::Unauthenticated);
 }

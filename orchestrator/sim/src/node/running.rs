@@ -76,8 +76,14 @@ impl Running {
     /// Starts a cell's actor.
     pub(super) fn start(&mut self, id: CellId, incarnation: u64, context: &mut Context) {
         let now = self.me.now(context);
-        let config =
-            OwnerConfig { cell: id.clone(), incarnation, term: self.term, share: Share::default() };
+        let config = OwnerConfig {
+            cell: id.clone(),
+            incarnation,
+            term: self.term,
+            share: Share::default(),
+            origin_capacity_bps: None,
+            office_capacity_bps: None,
+        };
         let (group, of) = (self.me.group.clone(), id.clone());
         let read_state = move || group.read(|_, replica| replica.state.stored_cell(&of));
         let actor = Actor {

@@ -176,6 +176,9 @@ impl Proxy {
         if !self.is_app {
             tree.opened().await;
         }
+        self.await_track(&tree, wanted).await;
+        // A descriptor that is a segment late may never come.
+        let patience = tree.patience(patience).min(patience.max(duration.min(HEAD_WAIT)));
         let verdict = self.verdict(&tree, wanted, patience).await?;
         let (object, needs_sample) = match verdict {
             Verdict::Serve(object) => (object, false),
@@ -195,7 +198,8 @@ impl Proxy {
         let is_usable = if object.length == 0 {
             false
         } else if needs_sample {
-            timeout(target * 2, self.sample(&tree, wanted, &object)).await == Ok(Some(true))
+            timeout(tree.patience(target * 2), self.sample(&tree, wanted, &object)).await
+                == Ok(Some(true))
         } else {
             let complete =
                 timeout(HEAD_WAIT.saturating_sub(began.elapsed()), tree.chunks(object.key)).await;

@@ -9,7 +9,7 @@ use espalier_media::{ChunkIndex, Descriptor, ObjectKey, Statement, chunk_hash, d
 use espalier_peer_core::{Event, Provenance, TrackName};
 use futures::stream::{self, StreamExt as _};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::matcher::Verdict;
 use super::media::Wanted;
@@ -25,6 +25,8 @@ const TICK: Duration = Duration::from_millis(500);
 const OPENING: Duration = Duration::from_secs(1);
 /// How long a player may take to begin with all of its tracks.
 const STARTING: Duration = Duration::from_secs(3);
+/// While the CDN is closed, the engine has the last resort. Timeouts then only guard against its faults.
+const WATCHDOG: Duration = Duration::from_secs(20);
 
 /// A running agent, as the local server sees it.
 #[derive(Debug)]
@@ -40,7 +42,12 @@ impl Tree {
     /// it shares with other viewers.
     pub(super) async fn opened(&self) {
         let (mut store, until) = (self.store.clone(), self.identity.started + OPENING);
-        drop(tokio::time::timeout_at(until, store.wait_for(|it| !it.is_empty())).await);
+        drop(timeout_at(until, store.wait_for(|it| !it.is_empty())).await);
+    }
+
+    /// Returns how long to wait for bytes that the engine has been asked for.
+    pub(super) fn patience(&self, usual: Duration) -> Duration {
+        if self.store.borrow().is_cdn_closed { usual.max(WATCHDOG) } else { usual }
     }
 
     pub(super) fn want(&self, key: ObjectKey, within: Option<Duration>) {
@@ -77,8 +84,8 @@ impl Tree {
     /// Returns an object's bytes from a position on. They end early if none arrive for `patience`.
     pub(super) fn read(&self, key: ObjectKey, position: u64, patience: Duration) -> Source {
         let mut skipped = usize::try_from(position).unwrap_or(usize::MAX);
-        let bytes =
-            tokio_stream::StreamExt::timeout(self.stream(key), patience).map(move |chunk| {
+        let bytes = tokio_stream::StreamExt::timeout(self.stream(key), self.patience(patience))
+            .map(move |chunk| {
                 let chunk = chunk?.ok_or(std::io::ErrorKind::NotFound)?;
                 let surplus = skipped.min(chunk.len());
                 skipped -= surplus;
@@ -134,6 +141,28 @@ impl Proxy {
         self.client().follow(statement);
         if let Statement::Master(master) = statement {
             self.state().catalogue.follow(master);
+        }
+    }
+
+    /// Waits for the descriptors of a track with which the player begins, while the CDN is closed.
+    pub(super) async fn await_track(
+        &self,
+        tree: &Tree,
+        Wanted { playlist, position, .. }: &Wanted,
+    ) {
+        let (mut store, until) = (tree.store.clone(), Instant::now() + STARTING);
+        // The player may only glance at the track, or have waited for it in vain before.
+        let may_come = !self.copies.is_expected(position.kind)
+            && self.state().demand.played(Instant::now()).any(|it| it.0 == playlist);
+        while may_come && store.borrow_and_update().is_cdn_closed {
+            let track = self.state().catalogue.track(playlist).map(|it| it.index);
+            let newest =
+                track.and_then(|it| store.borrow().descriptors(it, position.key.kind, None).pop());
+            if newest.is_some_and(|it| !store.borrow().left.contains(&it.key.track))
+                || !matches!(timeout_at(until, store.changed()).await, Ok(Ok(())))
+            {
+                return;
+            }
         }
     }
 

@@ -34,6 +34,8 @@ pub(crate) struct Store {
     pub(crate) completed: CompletedObjects,
     /// Whether peers delivered the last complete object.
     pub(crate) is_fed_by_peers: bool,
+    /// Whether admission control has closed the CDN to this viewer.
+    pub(crate) is_cdn_closed: bool,
     /// The age of the newest segment or part when its last chunk arrived.
     pub(crate) latency_ms: u64,
     newest: (u32, u64, u32),

@@ -14,7 +14,7 @@ import { Intake } from "./intake.js";
 import { Measures } from "./measures.js";
 import type { Reply } from "./messages.js";
 import { answerers, wrapRequests, type Answerer } from "./page_requests.js";
-import { Screen, streamAddress } from "./screen.js";
+import { MANIFEST, Screen, streamAddress } from "./screen.js";
 
 export type { Consent, PlayerStatistics, Totals };
 
@@ -90,7 +90,10 @@ export class AnyPlayer extends EventTarget {
         port.close();
       }
     });
-    this.answerer = (url) => (this.installation.isAnswering ? undefined : this.intake.take(url));
+    this.answerer = (url) => {
+      if (MANIFEST.test(url)) this.joinIfFull(url);
+      return this.installation.isAnswering ? undefined : this.intake.take(url);
+    };
     const warn = options.onSession ?? warnings();
     const forViewer: EspalierOptions = {
       ...this.target,
@@ -131,18 +134,19 @@ export class AnyPlayer extends EventTarget {
   protected look(): void {
     const idleness = this.screen.look();
     this.measures.look(this.supply.plainBytes, this.installation.isAnswering);
-    if (this.since !== this.screen.since)
-      [this.since, this.supply.use] = [this.screen.since, new Use()];
+    if (this.since !== this.screen.since && !this.supply.crowd.isNewcomer)
+      this.supply.use = new Use();
+    this.since = this.screen.since;
     if (this.screen.live && !this.removed.signal.aborted && !mistakeIn(this.target))
       this.finder?.look(this.since, this.viewer.hasSession);
     this.meter?.follow(this.finder?.problem ? undefined : this.screen.live);
+    const unready = (idleness && (this.nativePlayer ?? idleness)) ?? this.finder?.problem;
     this.obstacle = this.removed.signal.aborted
       ? "the page has removed it"
       : (mistakeIn(this.target) ??
-        (idleness && (this.nativePlayer ?? idleness)) ??
-        this.finder?.problem ??
+        (this.supply.crowd.isNewcomer ? undefined : unready) ??
         this.uselessness);
-    if (this.obstacle === undefined && !this.hasPlayed) {
+    if (this.obstacle === undefined && !unready && !this.hasPlayed) {
       this.hasPlayed = true;
       this.options.onPlaying?.();
     }
@@ -150,6 +154,16 @@ export class AnyPlayer extends EventTarget {
     if (this.isInTree && (this.options.worker || this.supply.use.isUnseen(performance.now())))
       this.useWorker();
     if (this.usesWorker) this.installation.tell(this.intake.places);
+  }
+
+  private joinIfFull(playlist: string): void {
+    if (this.consent === "off" || this.screen.live || mistakeIn(this.target)) return;
+    const { channel } = this.options;
+    const query = channel ? { channel } : { source: playlist.replace(/[?#].*/, "") };
+    void this.supply.crowd.ask(query, (found) => {
+      if (!channel) this.found(found);
+      this.look();
+    });
   }
 
   private get nativePlayer(): string | undefined {

@@ -5,7 +5,7 @@ import type { EspalierOptions } from "../options.js";
 import { sendsCookies } from "../players/requests.js";
 import { Supply } from "../players/supply.js";
 import type { Wanted } from "./installation.js";
-import { OWN, isOfInterest, type Asked, type Report } from "./messages.js";
+import { OWN, isOfInterest, type Asked, type Reply, type Report } from "./messages.js";
 
 /** Headers that say nothing about the viewer. */
 const GENERAL = /^(range|cmcd-.*|if-.*|accept.*|user-agent|sec-.*|referer|cache-control|pragma)$/;
@@ -40,12 +40,14 @@ export class Intake {
 
   /** Notes a request of the page. Returns how to ask for it, if it may be for the channel. */
   take(url: string): ((asked: Asked, port: MessagePort) => void) | undefined {
-    const track = isOfInterest(this.places, url) ? this.supply.requested(url) : undefined;
-    return track && this.answer.bind(this, track);
+    if (!isOfInterest(this.places, url)) return undefined;
+    const track = this.supply.requested(url);
+    return track || this.supply.awaits(track) ? this.answer.bind(this, track) : undefined;
   }
 
-  private answer(track: MasterTrack, asked: Asked, port: MessagePort): void {
-    const { url, headers, credentials } = (this.model = asked);
+  private answer(track: MasterTrack | undefined, asked: Asked, port: MessagePort): void {
+    const { url, headers, credentials } = asked;
+    if (track) this.model = asked;
     const request = {
       url,
       range: rangeOf(new Headers(headers).get("Range")),
@@ -54,9 +56,14 @@ export class Intake {
       deadline: this.buffer,
       send: (init: RequestInit) => send(url, init, asked),
     };
-    const pending = this.supply.deliver(track, request, (reply) => {
+    const pass = (reply: Reply): void => {
       port.postMessage(reply, reply.type === "bytes" ? [reply.body] : []);
-    });
+    };
+    const { supply } = this;
+    const pending =
+      track && !supply.awaits(track)
+        ? supply.deliver(track, request, pass)
+        : supply.hold(request, pass);
     const close = (): void => {
       clearTimeout(timer);
       pending.cancel();

@@ -18,6 +18,8 @@ export class Screen {
   /** Whether something has played for a while, and no live stream. */
   playsOnlyRecordings = false;
   private element: HTMLMediaElement | undefined;
+  /** An element that plays, and may yet turn out to be live. */
+  private candidate: HTMLMediaElement | undefined;
   private source = "";
   /** The first duration that each stream was seen with. */
   private readonly durations = new WeakMap<HTMLMediaElement, [source: string, duration: number]>();
@@ -50,6 +52,7 @@ export class Screen {
       ({ src, currentSrc, srcObject }) =>
         /^blob:/.test(currentSrc || src) || (srcObject && !(srcObject instanceof MediaStream)),
     );
+    [this.candidate] = byScript;
     const live = byScript
       .filter((one) => this.isLive(one))
       .sort((one, other) => other.clientWidth - one.clientWidth);
@@ -86,8 +89,9 @@ export class Screen {
 
   /** How long the buffer lasts, in ms. */
   get buffer(): number {
-    if (!this.element) return 0;
-    const { buffered, currentTime, playbackRate } = this.element;
+    const element = this.element ?? this.candidate;
+    if (!element) return 0;
+    const { buffered, currentTime, playbackRate } = element;
     for (let index = 0; index < buffered.length; index++)
       if (buffered.start(index) <= currentTime && currentTime < buffered.end(index))
         return ((buffered.end(index) - currentTime) * 1_000) / (playbackRate || 1);

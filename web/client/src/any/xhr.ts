@@ -4,6 +4,7 @@
  */
 import { joined } from "../players/joined.js";
 import type { Exchange } from "./response.js";
+import { MANIFEST } from "./screen.js";
 import { countXhr } from "./traffic.js";
 
 const [UNSENT, HEADERS_RECEIVED, LOADING, DONE] = [0, 2, 3, 4];
@@ -167,6 +168,9 @@ export function wrapXhr(begin: (url: string, init: RequestInit) => Exchange | un
   });
   wrap("send", (xhr, plain) => {
     const call = xhr.responseType === "arraybuffer" ? calls.get(xhr) : undefined;
+    // A playlist is never answered, but it shows that a player starts.
+    const url = calls.get(xhr)?.url ?? "";
+    if (!call && MANIFEST.test(url)) begin(url, {})?.close();
     if (call) xhr.addEventListener("load", countXhr);
     const credentials = xhr.withCredentials ? "include" : "same-origin";
     const exchange = call && begin(call.url, { headers: call.headers, credentials });

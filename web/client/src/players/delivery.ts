@@ -25,7 +25,9 @@ const LEAST_LIMIT_MS = 1_000;
 /** A collapsed connection first shows as a silence this much longer than usual. */
 const SILENCE_MS = 300;
 /** The request goes to the CDN if the engine makes no progress for this long. */
-const WATCHDOG_MS = { part: 1_500, segment: 6_000 };
+const WATCHDOG_MS = { part: 1_500, segment: 6_000, sparing: 20_000 };
+/** A full CDN is probed so many times less often. An office can stay full, and its players must still climb. */
+const RARER_PROBES = 30;
 /** How many bytes must overlap where the CDN continues a response. */
 const TAIL = 256;
 
@@ -49,6 +51,8 @@ export interface Source {
   readonly flows: () => boolean;
   /** Whether the request is for a segment with which the signer may begin to read the track. */
   readonly mayBeFirst: () => boolean;
+  /** Whether the CDN is full, so that it would not help with a late object. */
+  readonly sparesCdn: () => boolean;
   /** When the last chunk of any object arrived. */
   readonly chunkAt: () => number;
 }
@@ -93,7 +97,8 @@ export class Delivery {
     if (this.match.verdict === "wait") this.match = this.#match();
     const { verdict, object } = this.match;
     const isNew = object && this.sent === 0 && this.#piece.loaded < 0;
-    if (isNew && source.rate.needsProbe(source.rung, object.durationMs, now)) return "cdn";
+    const rarity = source.sparesCdn() ? RARER_PROBES : 1;
+    if (isNew && source.rate.needsProbe(source.rung, object.durationMs * rarity, now)) return "cdn";
     if (!object || verdict === "wait") return this.#waitAfter(object, now);
     const { known, areAll } = piecesOf(object, request.range, source.objects());
     if (verdict === "sample" && !(areAll && known[0] === object)) return "cdn";
@@ -119,7 +124,8 @@ export class Delivery {
     if (loaded > state.loaded) [state.loaded, state.movedAt] = [loaded, now];
     const isHeld = loaded === piece.length;
     if (piece.isUnread || (!isHeld && (!flows() || viewer.isUnreadable(piece.key)))) return false;
-    if (!isNew) return now - state.movedAt < WATCHDOG_MS[isPart(piece) ? "part" : "segment"];
+    const [spares, kind] = [this.source.sparesCdn(), isPart(piece) ? "part" : "segment"] as const;
+    if (!isNew) return now - state.movedAt < WATCHDOG_MS[spares ? "sparing" : kind];
     state.wantedAt = now;
     // The silence may have begun before the player asked.
     const isBegun = loaded > 0 && !isHeld && this.#isWatched(piece);
@@ -127,7 +133,10 @@ export class Delivery {
     if (this.match.verdict === "sample") this.samples = new Samples(piece, this.request);
     // The engine allows for the time that the CDN needs.
     const patience = this.#timeLeft(piece, now) + rate.timeFor(piece) + RESERVE_MS;
-    const within = Math.min(this.request.deadline(), isHeld || isPart(piece) ? Infinity : patience);
+    const within = Math.min(
+      this.request.deadline(),
+      isHeld || spares || isPart(piece) ? Infinity : patience,
+    );
     return viewer.want(piece.key, within) || isHeld;
   }
 
@@ -139,7 +148,8 @@ export class Delivery {
       return this.#timeLeft(piece, now) > 0 ? undefined : "cdn";
     const isWatched = this.#isWatched(piece);
     const silence = (this.#longestSilence = Math.max(this.#longestSilence, now - state.movedAt));
-    const isSilent = silence > SILENCE_MS + rate.usualWaitMs;
+    const mayGiveUp = isWatched && !this.source.sparesCdn();
+    const isSilent = mayGiveUp && silence > SILENCE_MS + rate.usualWaitMs;
     // A fast beginning from memory would hide a collapsed connection from the player.
     const sendsEarly = isWatched && !samples && !isSilent;
     const body = (isHeld || sendsEarly) && viewer.readFrom(piece.key, state.sent);
@@ -156,7 +166,7 @@ export class Delivery {
       this.reply({ type: "bytes", body, total, ms: this.#pace(piece, body.byteLength, now) });
     }
     const [isSent, waited] = [state.sent === piece.length, now - state.wantedAt];
-    if (!isSent && !(isWatched && (isSilent || waited > this.#limit(piece, "late")))) return;
+    if (!isSent && !(mayGiveUp && (isSilent || waited > this.#limit(piece, "late")))) return;
     if (isWatched) rate.waited(isSent ? silence : silence * 2);
     return isSent ? "end" : "late";
   }
@@ -171,7 +181,8 @@ export class Delivery {
     const { rate, rung } = this.source;
     const [ms, { sent, wantedAt }] = [rate.timeFor(piece), this.#piece];
     if (this.request.isTimeReported) {
-      const isSlow = isPart(piece) && now - wantedAt > this.#limit(piece, "late");
+      const isLast = isPart(piece) || (this.source.sparesCdn() && sent === piece.length);
+      const isSlow = isLast && now - wantedAt > this.#limit(piece, "late");
       return isSlow ? now - wantedAt : (ms * bytes) / piece.length;
     }
     if ((rung.lower ?? rung.better) === undefined) return 0;
@@ -193,6 +204,7 @@ export class Delivery {
   /** Returns how long the tree may still take for an object like this one. */
   #timeLeft(object: Descriptor, now: number): number {
     const { rate, rung } = this.source;
+    if (this.source.sparesCdn()) return this.#since + this.#limit(object, "fixed") - now;
     const fromCdn = Math.min(rate.timeFor(object), object.durationMs / 2);
     const hurries = !this.request.isTimeReported && !isPart(object) && rate.isClimbing(rung, now);
     const limit = hurries ? fromCdn : this.#limit(object, rung.lower ? "adaptive" : "fixed");

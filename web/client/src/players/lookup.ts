@@ -8,6 +8,7 @@ export interface Stream {
   readonly channel: string | null;
   readonly source: string;
   readonly viewer_address_parts: readonly string[];
+  readonly origin_full?: boolean;
 }
 
 /** The node's answer, which another attempt would not change. */

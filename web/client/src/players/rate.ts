@@ -40,7 +40,7 @@ export class Rate {
   /** How many downloads in a row were about as fast as the one before. */
   #confirmed = 0;
   #roseAt = -Infinity;
-  #measuredAt = 0;
+  #measuredAt: number | undefined;
 
   /** Records a download of the player. One that may have `waited` for the encoder cannot lower the estimate. */
   downloaded(bytes: number, ms: number, now: number, waited = false): void {
@@ -67,7 +67,7 @@ export class Rate {
     if (!better) return !lower || this.bps >= own * HEADROOM.best;
     const isStarved = !lower && this.bps > 0 && this.bps < own * HEADROOM.starved;
     // Small segments pass a shaper in a burst, and a player that is still settling soon leaves the rendition.
-    const isSettled = this.#measuredAt >= this.#roseAt + SETTLING_MS;
+    const isSettled = (this.#measuredAt ?? 0) >= this.#roseAt + SETTLING_MS;
     return isStarved || this.bps >= better * HEADROOM[isSettled ? "better" : "ample"];
   }
 
@@ -78,6 +78,7 @@ export class Rate {
 
   /** Whether to leave an object to the CDN, to see whether a better rendition has come within reach. */
   needsProbe({ better = 0 }: Rung, durationMs: number, now: number): boolean {
+    this.#measuredAt ??= now;
     // A new estimate may come from one lost packet or one burst.
     const every = Math.min(2 ** this.#confirmed, PROBE_EVERY);
     return this.bps < better * HEADROOM.ample && now > this.#measuredAt + durationMs * every;

@@ -5,6 +5,7 @@
 import { NO_TRACK } from "../engine/types.js";
 import type { Espalier } from "../espalier.js";
 import type { Descriptor, MasterHeader, MasterTrack } from "../media/statement.js";
+import type { Crowd } from "./crowd.js";
 import { Demand } from "./demand.js";
 import type { Rate } from "./rate.js";
 import type { Tracks } from "./tracks.js";
@@ -34,6 +35,7 @@ export class Reception {
     private readonly viewer: Espalier,
     readonly tracks: Tracks,
     private readonly rate: Rate,
+    private readonly crowd: Crowd,
   ) {
     this.#update();
   }
@@ -133,6 +135,8 @@ export class Reception {
     const hasRoom = (track: MasterTrack): boolean => this.rate.hasRoom(this.tracks.rung(track));
     // Downloads of parts take as long as the encoder does, so they do not show the bandwidth.
     this.#isNarrow ||= !wanted.every(hasRoom) && !this.tracks.hasParts;
+    // Nor do those from a full origin.
+    if (this.crowd.sparesCdn) this.#isNarrow = false;
     if (this.#withheld && !wanted.includes(this.#withheld)) wanted.push(this.#withheld);
     const names = this.pause || wanted.length === 0 ? [NO_TRACK] : wanted.map(({ name }) => name);
     if (names.sort().join() === this.#received.join()) return;

@@ -5,9 +5,11 @@
 import type { Reply } from "../any/messages.js";
 import type { Publication } from "../engine/types.js";
 import { Espalier } from "../espalier.js";
+import { PARTS_INDEX } from "../media/limits.js";
 import { isInParts } from "../media/object.js";
 import type { MasterTrack } from "../media/statement.js";
 import type { EspalierOptions } from "../options.js";
+import { Crowd } from "./crowd.js";
 import { Delivery, type Outcome, type PlayerRequest } from "./delivery.js";
 import { Matcher, type Requested } from "./matcher.js";
 import { equalTo } from "./objects.js";
@@ -22,6 +24,8 @@ import { Use } from "./use.js";
 const GLANCE_MS = 100;
 /** How many requests from before the viewer joined show what the player plays. */
 const RECENT = 16;
+/** How long a request waits for the session and its track while the origin is full, in ms. */
+const HOLD_MS = 3_000;
 
 type OfKind = Pick<MasterTrack, "kind">;
 
@@ -36,6 +40,7 @@ export class Supply {
   /** Keeps Vue from wrapping this in a proxy, also where it is reached through hls.js. */
   readonly [Symbol.toStringTag] = "Supply";
   readonly viewer: Espalier;
+  readonly crowd: Crowd;
   readonly #urls = new Urls();
   reception: Reception;
   use = new Use();
@@ -48,7 +53,10 @@ export class Supply {
   readonly #steps = new Set<() => void>();
   /** Each track's last request that went to the CDN, until the engine has been told its object. */
   readonly #atCdn = new Map<string, PlayerRequest>();
+  /** The indices of the player's tracks that the engine has begun to receive. */
+  readonly #begun = new Set<number>();
   #chunkAt = 0;
+  #hasHeldInVain = false;
   #recent: [url: string, rendition: Rendition | undefined][] = [];
 
   constructor(
@@ -76,18 +84,20 @@ export class Supply {
       },
       onJoined: () => {
         this.reception.bypassed.clear();
+        this.#begun.clear();
         this.use.begin(performance.now());
         options.onJoined?.();
       },
     });
     this.viewer.followPlayer();
+    this.crowd = new Crowd(this.viewer, options);
     this.reception = this.#newReception();
   }
 
   #newReception(): Reception {
     const request = (url: string): Promise<Response> => this.#request(url, {});
     const tracks = new Tracks(this.#urls, (index) => this.viewer.descriptors(index), request);
-    return new Reception(this.viewer, tracks, this.#rate);
+    return new Reception(this.viewer, tracks, this.#rate, this.crowd);
   }
 
   setChannel(channel: string): void {
@@ -123,7 +133,9 @@ export class Supply {
       this.#chunkAt = performance.now();
       return;
     }
-    if (type === "bypass") {
+    if (type === "listed") {
+      this.#begun.add(publication.descriptor.key.track % PARTS_INDEX);
+    } else if (type === "bypass") {
       this.reception.bypassed[publication.active ? "add" : "delete"](
         publication.track.replace("-parts", ""),
       );
@@ -169,7 +181,48 @@ export class Supply {
     this.#recent = [...this.#recent.slice(1 - RECENT), [url, rendition]];
     this.use.askedAt = performance.now();
     const track = this.reception.follow(this.use, url, rendition);
+    for (const index of this.#begun)
+      if (!this.reception.demand.tracks.some((it) => it.index === index)) this.#begun.delete(index);
     return this.viewer.counters && track;
+  }
+
+  /** Whether a request with this result of {@link requested} should be passed to {@link hold}. */
+  awaits(track: MasterTrack | undefined): boolean {
+    if (this.#hasHeldInVain || !this.viewer.counters) return false;
+    if (!track) return this.crowd.isNewcomer;
+    return this.crowd.sparesCdn && this.reception.flows(track) && !this.#begun.has(track.index);
+  }
+
+  /** Delivers a request as soon as the engine receives its track. */
+  hold(request: PlayerRequest, reply: (reply: Reply) => void, rendition?: Rendition): Pending {
+    const until = performance.now() + HOLD_MS;
+    let pending: Pending | undefined;
+    let isSearched = rendition !== undefined;
+    const timer = setInterval(() => {
+      const { tracks } = this;
+      const track = this.reception.follow(this.use, request.url, rendition);
+      if (tracks.master && !isSearched)
+        void tracks.search(request.url).then(() => (isSearched = true));
+      this.#hasHeldInVain ||= performance.now() > until;
+      const isUnknown = !track && tracks.master && isSearched;
+      if (!isUnknown && this.awaits(track)) {
+        reply({ type: "wait" });
+        return;
+      }
+      clearInterval(timer);
+      if (track) pending = this.deliver(track, request, reply);
+      else reply({ type: "cdn" });
+    }, GLANCE_MS / 2);
+    return {
+      cancel: () => {
+        clearInterval(timer);
+        pending?.cancel();
+      },
+      fetched: (body, ...rest) => {
+        if (pending) pending.fetched(body, ...rest);
+        else this.count(body.byteLength);
+      },
+    };
   }
 
   /** Answers a request for a track. The last reply is `end` or `cdn`, and none comes before this returns. */
@@ -180,6 +233,7 @@ export class Supply {
       objects: () => tracks.objects(track),
       mayBeFirst: () =>
         !tracks.hasParts && this.reception.hasNeighbour && tracks.behindMs(track, request) < 0,
+      sparesCdn: () => this.crowd.sparesCdn,
       chunkAt: () => this.#chunkAt,
       flows: () => this.reception.flows(track),
     };
@@ -197,6 +251,8 @@ export class Supply {
       const hadSamples = delivery.samples;
       const outcome = delivery.step((endedAt = performance.now()));
       if (!hadSamples) void delivery.samples?.done.then(this.count).then(step);
+      if (!outcome && this.crowd.sparesCdn && delivery.match.verdict === "serve")
+        this.use.begin(endedAt);
       if (!outcome) return;
       this.#steps.delete(step);
       this.#ended(track, request, delivery, outcome);

@@ -352,6 +352,10 @@ export class EngineShell {
     return this.#engine.config.ringBytes * 2;
   }
 
+  get isCdnRationed(): boolean {
+    return this.#engine.mesh.cdn !== "open";
+  }
+
   get counters(): Counters {
     return this.#engine.counters;
   }

@@ -49,6 +49,10 @@ pub(crate) struct Channel {
     pub(super) is_deleted: AtomicBool,
     pub(crate) cells: Cells,
     pub(crate) cell_size: CellSize,
+    pub(super) origin_capacity_bps: Option<u64>,
+    pub(super) office_capacity_bps: Option<u64>,
+    /// When the owner was last asked whether the origin is full, and its answer.
+    pub(crate) origin_full: tokio::sync::Mutex<Option<(tokio::time::Instant, bool)>>,
     /// The shard of its settings and of its cell 0.
     pub(super) shard: Arc<LocalShard>,
     pub(crate) ownership: Arc<dyn Ownership>,
@@ -165,6 +169,8 @@ impl CellParent for Channel {
             incarnation: incarnation_of_cell(self.record.borrow().incarnation, cell.number),
             term,
             share: Share::new([(None, 1, cells as u64)]),
+            origin_capacity_bps: self.origin_capacity_bps,
+            office_capacity_bps: self.office_capacity_bps,
         }
     }
 

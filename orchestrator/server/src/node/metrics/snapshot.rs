@@ -35,6 +35,7 @@ struct ChannelFigures {
     possible_permille: Option<u32>,
     exceeded_budgets: u64,
     cells: u64,
+    is_origin_full: bool,
 }
 
 impl Snapshot {
@@ -156,6 +157,7 @@ impl Snapshot {
                 possible_permille: view.possible_offload.as_ref().map(|it| it.permille),
                 exceeded_budgets: view.exceeded_budgets().len() as u64,
                 cells: channel.cells.table.borrow().cells.len() as u64,
+                is_origin_full: view.is_origin_full,
             };
             owned.push((channel.id.to_string(), figures));
             let state = channel.signer.status().origin.state;
@@ -189,7 +191,7 @@ impl Snapshot {
     }
 
     fn audience(&mut self, labels: &str, figures: ChannelFigures) {
-        let ChannelFigures { audience, possible_permille, exceeded_budgets, cells } = figures;
+        let ChannelFigures { audience, possible_permille, exceeded_budgets, cells, .. } = figures;
         let (from_cdn, from_peers) = (audience.bytes_from_cdn, audience.bytes_from_peers);
         for (name, help, value) in [
             ("peers", "Peers in a channel", audience.peers.into()),
@@ -222,6 +224,11 @@ impl Snapshot {
             ("stalls", "The same as player_stalls_total", audience.stalls),
         ] {
             self.set_of((name, help), labels, value);
+        }
+        if audience.peers > 0 {
+            let full =
+                ("origin_full", "1 while a channel's new viewers must start from other viewers");
+            self.set_of(full, labels, u8::from(figures.is_origin_full));
         }
         let offload = ("offload_ratio", "1 - CDN bytes / all bytes, over ten seconds");
         self.set_of(offload, labels, f64::from(audience.offload_permille) / 1000.0);
