@@ -41,7 +41,7 @@ test.each([
   ["unsigned, with a short buffer", [500_000], urlOf(36), 2_000, 1_300],
   ["unsigned", [500_000], urlOf(36), 6_000, 4_000],
   ["unsigned, with a lower rendition", LADDER, urlOf(36, 1), 6_000, 1_200],
-  ["unsigned, while the player switches up", LADDER, urlOf(36), 6_000, 200],
+  ["unsigned, while the player switches up", LADDER, urlOf(36), 6_000, 0],
   ["signed, but stuck", [500_000], urlOf(35), 2_000, 6_000],
   ["an ad", [500_000], `${CDN}/ad-36.m4s`, 6_000, 0],
 ])("a segment that is %s goes to the CDN in time", async (_, bitrates, url, buffer, after) => {

@@ -113,7 +113,14 @@ export class Delivery {
   }
 
   #waitAfter(newest: Descriptor | undefined, now: number): "cdn" | undefined {
-    return newest && this.source.flows() && this.#timeLeft(newest, now) > 0 ? undefined : "cdn";
+    if (!newest || !this.source.flows() || this.#hurries(newest, now)) return "cdn";
+    return this.#timeLeft(newest, now) > 0 ? undefined : "cdn";
+  }
+
+  /** Whether a wait would keep the player from switching up. */
+  #hurries(object: Descriptor, now: number): boolean {
+    const { rate, rung } = this.source;
+    return !this.request.isTimeReported && !isPart(object) && rate.isClimbing(rung, now);
   }
 
   /** Tells the engine the deadline of a new piece. Returns whether the piece may still come. */
@@ -206,7 +213,7 @@ export class Delivery {
     const { rate, rung } = this.source;
     if (this.source.sparesCdn()) return this.#since + this.#limit(object, "fixed") - now;
     const fromCdn = Math.min(rate.timeFor(object), object.durationMs / 2);
-    const hurries = !this.request.isTimeReported && !isPart(object) && rate.isClimbing(rung, now);
+    const hurries = this.#hurries(object, now);
     const limit = hurries ? fromCdn : this.#limit(object, rung.lower ? "adaptive" : "fixed");
     return Math.min(this.request.deadline() - fromCdn - RESERVE_MS, this.#since + limit - now);
   }
