@@ -238,3 +238,12 @@ test.each([
   await pass(0);
   expect(replies.map(({ type }) => type)).toEqual(types);
 });
+
+test("a player that switches up still waits for a signature if the CDN is full", async () => {
+  const { ask, measure, supply } = tree(LADDER);
+  vi.spyOn(supply.crowd, "sparesCdn", "get").mockReturnValue(true);
+  measure(FAST);
+  const { replies } = ask(urlOf(36));
+  await pass(1_000);
+  expect(replies).toEqual([]);
+});

@@ -117,9 +117,10 @@ export class Delivery {
     return this.#timeLeft(newest, now) > 0 ? undefined : "cdn";
   }
 
-  /** Whether a wait would keep the player from switching up. */
+  /** Whether a wait would keep the player from switching up, and the CDN has room. */
   #hurries(object: Descriptor, now: number): boolean {
-    const { rate, rung } = this.source;
+    const { rate, rung, sparesCdn } = this.source;
+    if (sparesCdn()) return false;
     return !this.request.isTimeReported && !isPart(object) && rate.isClimbing(rung, now);
   }
 
