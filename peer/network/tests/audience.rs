@@ -116,23 +116,21 @@ fn an_origin_that_carries_three_viewers_serves_twenty() {
 }
 
 #[test]
-fn an_audience_recovers_after_it_has_filled_its_servers_line() {
-    let scene = scene("one-server");
-    // The line carries eight of the forty viewers.
-    let scene = scene.with_homes(40).with_origin(36);
-    let [with, control] = [Delivery::Espalier, Delivery::Cdn].map(|it| scene.run(1, it));
-    assert!(with.stalled * 10 < control.stalled, "{:?}, {:?}", with.stalled, control.stalled);
-    assert!(with.never_started == 0 && with.offload() > 80.0, "{}", with.offload());
+fn a_crowd_plays_from_a_server_that_carries_a_fifth_of_it() {
+    let scene = scene("small-server");
+    let control = scene.run(1, Delivery::Cdn);
+    // With seed 13, the first viewers can upload little.
+    for (scene, seed) in [(scene, 1), (scene, 13), (scene.without_capacity(), 1)] {
+        let with = scene.run(seed, Delivery::Espalier);
+        assert!(with.stalled * 20 < control.stalled, "{:?}, {:?}", with.stalled, control.stalled);
+        assert!(with.never_started == 0 && with.offload() > 80.0, "{}", with.offload());
+    }
 }
 
 #[test]
-fn an_audience_recovers_after_all_of_it_has_fallen_out_of_the_playlist() {
-    let scene = scene("one-server");
-    // With this seed, the first viewers can upload little.
-    let scene = scene.with_homes(40).with_origin(36);
-    let [with, control] = [Delivery::Espalier, Delivery::Cdn].map(|it| scene.run(13, it));
-    assert!(with.stalled * 3 < control.stalled, "{:?}, {:?}", with.stalled, control.stalled);
-    assert!(with.offload() > 80.0, "{}", with.offload());
+fn neighbours_bridge_the_pauses_of_a_viewers_cdn() {
+    let (with, control) = compare("hiccups", 2);
+    assert!(with.stalled * 12 < control.stalled, "{:?}, {:?}", with.stalled, control.stalled);
 }
 
 #[test]

@@ -179,10 +179,7 @@ impl Forest {
             CdnAccess::Open
         } else if self.is_in_office(peer) {
             let is_full = is_origin_full || self.is_office_full(peer);
-            let is_fed = self
-                .nodes_of(peer)
-                .all(|it| self.is_fed_in_office(it) || self[it].children.is_empty());
-            if is_full && is_fed { CdnAccess::Closed } else { CdnAccess::Open }
+            if is_full && !self.feeds_office(peer) { CdnAccess::Closed } else { CdnAccess::Open }
         } else if !is_origin_full {
             CdnAccess::Open
         } else if self.admission.seeds.contains(&self[peer].id) {
@@ -195,9 +192,21 @@ impl Forest {
         }
     }
 
+    /// Whether a viewer is a root with children, or the first one with children and a parent outside its office.
+    /// With stripes there are several of those, and each would download all that is late.
+    fn feeds_office(&self, peer: PeerRef) -> bool {
+        let entries = |peer| {
+            self.nodes_of(peer)
+                .filter(|it| !self.is_fed_in_office(*it) && !self[*it].children.is_empty())
+        };
+        let is_first = || self.lan_peers(peer).all(|it| it > peer || entries(it).next().is_none());
+        entries(peer).any(|it| self[it].parent().is_none() || is_first())
+    }
+
     /// Whether an office has more viewers than its connection is known to carry.
     fn is_office_full(&self, peer: PeerRef) -> bool {
-        let capacity = self.admission.lans.get(&self[peer].profile.locality.lan).unwrap_or(&0);
+        let learned = self.admission.lans.get(&self[peer].profile.locality.lan).copied();
+        let capacity = self.policy.office_capacity_bps.or(learned).unwrap_or(0);
         let carried = usize::try_from(capacity / self.rate_of(peer).max(1)).unwrap_or(usize::MAX);
         self.lan_peers(peer).nth(carried.saturating_sub(1)).is_some()
     }

@@ -13,6 +13,7 @@ mod failover;
 mod guests;
 mod hubs;
 mod latency;
+mod mesh;
 mod nat_pairs;
 mod nats;
 mod offices;

@@ -1,0 +1,95 @@
+//! Suppliers and admission control.
+
+use espalier_protocol::{CdnAccess, Mesh};
+
+use super::world::*;
+use crate::*;
+use PeerRole::{Consumer, Contributor};
+
+const MBIT: u64 = 1_000_000;
+const VIEWERS: u64 = 12;
+
+fn mesh(world: &World, id: u64) -> &Mesh {
+    &world.sent.iter().rfind(|it| it.0 == peer(id)).expect("an assignment").1.mesh
+}
+
+fn with(world: &World, access: CdnAccess) -> Vec<u64> {
+    (1..=VIEWERS).filter(|id| mesh(world, *id).cdn == access).collect()
+}
+
+fn audience(origin_capacity_bps: Option<u64>) -> World {
+    let mut world =
+        World::empty(Policy { origin_capacity_bps, ..with_known_uploads(&PolicyDraft::default()) });
+    world.event(CellEvent::TracksChanged { tracks: vec![info(0, 2 * MBIT)] });
+    (1..=VIEWERS).for_each(|id| world.join(id, Contributor, 20 * MBIT));
+    world
+}
+
+/// Lets all viewers report once a second. Viewer 7 has by far the most upload.
+fn report(world: &mut World, seconds: u64, fill: impl Fn(u64, u64, &mut PeerReport)) {
+    for second in 0..seconds {
+        for id in 1..=VIEWERS {
+            let upload_bps = if id == 7 { 40 * MBIT } else { 4 * MBIT };
+            let mut report = PeerReport { pulls: true, upload_bps, ..PeerReport::default() };
+            fill(id, second, &mut report);
+            world.event(CellEvent::Report { peer: peer(id), report });
+        }
+        world.run(1);
+    }
+}
+
+#[test]
+fn suppliers_share_know_their_takers_and_are_replaced() {
+    let mut world = audience(None);
+    report(&mut world, 3, |id, _, it| it.pulls = id != 1);
+    world.join(13, Consumer, 0);
+    let gone = mesh(&world, 13).suppliers[0];
+    world.leave(gone.0);
+    let report = PeerReport { pulls: true, upload_bps: 40 * MBIT, ..PeerReport::default() };
+    world.event(CellEvent::Report { peer: peer(13), report });
+    self::report(&mut world, 1, |id, _, it| it.pulls = id != 1);
+    let Mesh { suppliers, takers, serves_all, .. } = mesh(&world, 13);
+    assert!(suppliers.len() == 4 && !suppliers.contains(&gone), "{suppliers:?}");
+    assert!(suppliers.iter().all(|it| mesh(&world, it.0).takers.contains(&peer(13))));
+    assert!(takers.is_empty() && !serves_all, "a consumer uploads nothing");
+    assert_eq!(*mesh(&world, 1), Mesh::default(), "an earlier release is left out");
+}
+
+#[test]
+fn suppliers_keep_to_the_privacy_policy() {
+    let mut world =
+        World::new(PolicyDraft { privacy: Some(Privacy::SameSite), ..PolicyDraft::default() });
+    world.profile = |id| PeerProfile {
+        locality: Locality { site: 1 + u32::from(id % 2 == 1), ..Locality::default() },
+        ..PeerProfile::default()
+    };
+    (1..=VIEWERS).for_each(|id| world.join(id, Contributor, 20 * MBIT));
+    report(&mut world, 3, |_, _, _| {});
+    for id in 1..=VIEWERS {
+        let all = [&mesh(&world, id).suppliers[..], &mesh(&world, id).takers].concat();
+        assert!(!all.is_empty() && all.iter().all(|it| it.0 % 2 == id % 2), "{id}: {all:?}");
+    }
+}
+
+#[test]
+fn a_full_origin_is_left_to_the_strongest_uplink_until_it_has_room() {
+    let mut world = audience(Some(8 * MBIT));
+    report(&mut world, 5, |_, second, it| it.bytes_from_cdn = second * MBIT / 8);
+    assert_eq!((with(&world, CdnAccess::Seed), with(&world, CdnAccess::Open)), (vec![7], vec![]));
+    world.join(13, Contributor, 20 * MBIT);
+    assert_eq!((mesh(&world, 13).cdn, mesh(&world, 13).suppliers.len()), (CdnAccess::Closed, 5));
+    report(&mut world, 10, |_, _, _| {});
+    assert_eq!(with(&world, CdnAccess::Open).len() as u64, VIEWERS);
+}
+
+#[test]
+fn slow_downloads_show_a_full_origin_unless_one_is_very_fast() {
+    for (first_bps, is_full) in [(MBIT, true), (50 * MBIT, false)] {
+        let mut world = audience(None);
+        report(&mut world, 5, |id, second, it| {
+            (it.bytes_from_cdn, it.cdn_bps) =
+                (second * MBIT / 8, if id == 1 { first_bps } else { MBIT });
+        });
+        assert_eq!(!with(&world, CdnAccess::Closed).is_empty(), is_full);
+    }
+}
