@@ -5,7 +5,7 @@ import { createHash } from "node:crypto";
 export const SCENES = {
   homes: { scale: 4, homes: 30, office: 0, arrival: 30, steady: 60, seconds: 150, isMixed: true },
   office: { scale: 2, homes: 4, office: 20, arrival: 10, steady: 50, seconds: 70, isMixed: false },
-  crowd: { scale: 6, homes: 30, office: 0, arrival: 20, steady: 30, seconds: 60, originCopies: 6 },
+  crowd: { scale: 4, homes: 30, office: 0, arrival: 20, steady: 30, seconds: 60, originCopies: 6 },
 };
 
 /** The uplinks of every twentieth home, as in the simulator's scene `homes`. */
