@@ -26,6 +26,9 @@ struct Arguments {
     /// Leaves out the runs without Espalier
     #[arg(long)]
     no_controls: bool,
+    /// Runs only the control with an unlimited CDN
+    #[arg(long, conflicts_with = "no_controls")]
+    unlimited: bool,
     /// The number of viewers at home [default: the scene's own]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=8_000))]
     homes: Option<u16>,
@@ -52,6 +55,7 @@ fn main() -> std::io::Result<()> {
         seeds,
         first,
         no_controls,
+        unlimited,
         no_capacity,
         homes,
         origin,
@@ -71,7 +75,7 @@ fn main() -> std::io::Result<()> {
             let scene = if no_capacity { scene.without_capacity() } else { scene };
             let scene = scene.longer(longer);
             let count = if no_controls { 1 } else { 2 + usize::from(scene.has_small_origin()) };
-            for (name, delivery) in &DELIVERIES[..count] {
+            for (name, delivery) in &DELIVERIES[if unlimited { 2..3 } else { 0..count }] {
                 let figures = run(&scene, &seeds, *delivery);
                 let cells = COLUMNS.map(|(_, digits, of)| format!("{:.digits$}", of(&figures)));
                 let cells = cells.join(" | ").replace("NaN", "–");

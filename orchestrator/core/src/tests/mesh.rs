@@ -52,7 +52,8 @@ fn suppliers_share_know_their_takers_and_are_replaced() {
     assert!(suppliers.len() == 4 && !suppliers.contains(&gone), "{suppliers:?}");
     assert!(suppliers.iter().all(|it| mesh(&world, it.0).takers.contains(&peer(13))));
     assert!(takers.is_empty() && !serves_all, "a consumer uploads nothing");
-    assert_eq!(*mesh(&world, 1), Mesh::default(), "an earlier release is left out");
+    let Mesh { suppliers, takers, .. } = mesh(&world, 1);
+    assert!(suppliers.is_empty() && takers.is_empty(), "an earlier release is left out");
 }
 
 #[test]

@@ -58,7 +58,7 @@ impl RelayEngine {
         });
         let is_closed = self.mesh.cdn == CdnAccess::Closed && has_supplier;
         // A buffer must outlast an outage of Wi-Fi, and children need the object after this peer.
-        let eighths = if self.had_outage { 3 } else { u32::from(track.forwards()) };
+        let eighths = if self.had_outage { 3 } else { 1 };
         let kept = track.reserve() * eighths / 8 * u32::from(!is_closed && !track.is_in_parts());
         let after = |time: Duration| (object.wanted_at + time).saturating_sub(self.now);
         let mut deadline = left.saturating_sub(track.margin() + kept);

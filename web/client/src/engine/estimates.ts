@@ -56,7 +56,7 @@ export class Outlook {
     });
     this.isClosed = cdn === "closed" && this.#hasSupplier;
     // A buffer must outlast an outage of Wi-Fi, and children need the object after this peer.
-    const eighths = e.hadOutage ? 3 : Number(track.forwards);
+    const eighths = e.hadOutage ? 3 : 1;
     const kept = this.isClosed || track.isInParts ? 0 : (track.reserve * eighths) / 8;
     const most = cdn === "seed" ? track.target - this.#waited : Infinity;
     this.deadline = Math.max(0, Math.min(left - track.margin - kept, most));
