@@ -50,8 +50,8 @@ macro_rules! policy_settings {
                 /// downloads only part of that from the CDN counts as a fraction. The limit applies
                 /// to plans and never to a viewer's fallback: if it is exceeded, the CDN still
                 /// serves new viewers, and the budget is reported as exceeded. After ten seconds,
-                /// viewers above it are assigned the lowest rendition, but their players keep
-                /// fetching their own from the CDN.
+                /// viewers above it are assigned the lowest rendition, which only players with
+                /// the hls.js adapter follow.
                 max_planned_roots: Number [] [1, 1_000_000] "max_planned_roots"
                     "max_planned_roots = 20    # maximum number of whole streams that the planner lets the CDN feed";
                 /// Maximum depth.

@@ -197,7 +197,7 @@ mod tests {
     fn an_assignment_survives_conversion() {
         let sent = whole();
         assert_eq!(assignment(&assignment_out(&sent)), Ok(sent.clone()));
-        assert!(sent.neighbours().eq([PeerId(0xaa), PeerId(0xbb)]));
+        assert!(sent.neighbours().eq([0xaa, 0xbb, 7, 8].map(PeerId)));
         let mut rootless = sent;
         rootless.tracks[0].source = None;
         rootless.cdn_lease = None;

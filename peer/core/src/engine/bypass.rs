@@ -13,7 +13,10 @@ impl RelayEngine {
         let now = self.now;
         if let Some((newest, _)) = self.tracks[t].resumes_at.take_if(|(_, at)| now >= *at) {
             self.set_bypass(t, false);
-            self.start_at(t, newest);
+            // A player has fetched that segment already, and the parents first have to catch up.
+            self.start_at(t, if self.has_player { newest.behind() } else { newest });
+            let stripes = self.tracks[t].stripes.iter_mut();
+            stripes.filter_map(|it| it.subscribed.as_mut()).for_each(|it| it.since = now);
         }
         let track = &self.tracks[t];
         let late = track.due().is_some_and(|due| now >= due + track.grace());

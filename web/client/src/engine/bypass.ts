@@ -1,4 +1,5 @@
 /** Decides when a track is in bypass, as `peer/core/src/engine/bypass.rs` describes. */
+import { behind } from "../media/object.js";
 import type { RelayEngine } from "./relay_engine.js";
 import { startAt } from "./statements.js";
 import type { Track } from "./track.js";
@@ -21,5 +22,7 @@ export function setBypass(e: RelayEngine, track: Track, active: boolean): void {
 function resume(e: RelayEngine, track: Track): void {
   track.resumesAt = undefined;
   setBypass(e, track, false);
-  if (track.newest) startAt(e, track, track.newest);
+  // A player has fetched the newest segment already, and the parents first have to catch up.
+  if (track.newest) startAt(e, track, e.hasPlayer ? behind(track.newest) : track.newest);
+  for (const { subscribed } of track.stripes) if (subscribed) subscribed.since = e.now;
 }

@@ -50,7 +50,7 @@ export function reportSources(e: RelayEngine, track: Track): void {
 
 /**
  * Reports parents that keep being late. A parent is late with an object if the CDN had to help, if it
- * delivered nothing, or if it was slower than its stripe and delivered less than half.
+ * has never sent anything, or if the object was slow and the parent delivered less than half.
  */
 export function judgeParents(e: RelayEngine, track: Track, object: RingObject): void {
   const { key, descriptor } = object;
@@ -62,8 +62,8 @@ export function judgeParents(e: RelayEngine, track: Track, object: RingObject): 
     const { peer = "", since = Infinity } = stripe.subscribed ?? {};
     const claims = object.claims.filter((_, chunk) => track.stripeOf(chunk) === stripe);
     const pushed = claims.filter((claim) => claim === PUSHED).length;
-    const isSlow = (e.links.get(peer)?.pace.interval ?? 0) > track.target / claims.length;
-    const isLate = (isSlow && pushed * 2 < claims.length) || pushed === 0 || claims.includes(OPEN);
+    const isSlow = e.now > object.wantedAt + track.target && pushed * 2 < claims.length;
+    const isLate = isSlow || !e.links.get(peer)?.pace.dataAt || claims.includes(OPEN);
     // A new parent is still catching up.
     stripe.lateObjects =
       isLate && object.arrived >= since + track.target ? stripe.lateObjects + 1 : 0;

@@ -13,7 +13,7 @@ export interface Assigned {
 
 interface Subscribed {
   readonly peer: string;
-  readonly since: number;
+  since: number;
   /** The first object that the parent pushes, unless the parent has chosen it. */
   readonly from: ObjectKey | undefined;
   readonly stripes: number;
