@@ -36,6 +36,8 @@ pub(super) struct Outlook {
     handover: Duration,
     /// The CDN's time per chunk.
     cdn_interval: Duration,
+    /// How long before its last moment the CDN becomes a candidate.
+    cdn_lead: Duration,
     /// Whether a neighbour may yet deliver.
     has_supplier: bool,
     /// Whether the orchestrator has closed the CDN to this peer.
@@ -57,9 +59,13 @@ impl RelayEngine {
                         && self.now < self.links[peer].since + SILENT_AFTER * 2)
         });
         let is_closed = self.mesh.cdn == CdnAccess::Closed && has_supplier;
-        // A buffer must outlast an outage of Wi-Fi, and children need the object after this peer.
-        let eighths = if self.had_outage { 3 } else { 1 };
-        let kept = track.reserve() * eighths / 8 * u32::from(!is_closed && !track.is_in_parts());
+        // A buffer must outlast an outage of Wi-Fi. A very fast CDN needs less of a head start.
+        let whole = self.cdn_speed.transfer_time(descriptor, self.now);
+        let kept = match self.had_outage {
+            _ if is_closed || track.is_in_parts() => Duration::ZERO,
+            true => track.reserve() * 3 / 8,
+            false => (track.reserve() / 8).min(whole * 2),
+        };
         let after = |time: Duration| (object.wanted_at + time).saturating_sub(self.now);
         let mut deadline = left.saturating_sub(track.margin() + kept);
         if self.mesh.cdn == CdnAccess::Seed {
@@ -69,7 +75,8 @@ impl RelayEngine {
             deadline,
             aim: after(track.target() / 2).min(deadline),
             handover: (left / 3).clamp(track.patience() / 4, track.patience()),
-            cdn_interval: self.cdn_speed.transfer_time(descriptor, self.now) / object.chunk_count(),
+            cdn_interval: whole / object.chunk_count(),
+            cdn_lead: (track.patience() / 2).min(whole * 2),
             has_supplier,
             is_closed,
         }
@@ -158,7 +165,7 @@ impl RelayEngine {
         {
             return Some(Estimate { source, time, cost: Cost::Planned });
         }
-        let is_due = outlook.deadline <= time + (transfer + track.patience()) / 2;
+        let is_due = outlook.deadline <= time + transfer / 2 + outlook.cdn_lead;
         // Others wait for this peer, or nobody is planned to send the chunk.
         let is_first = (stripe.forwards() || stripe.is_root) && waited > track.patience();
         let is_hopeless = !is_owed && (is_first || !outlook.has_supplier);

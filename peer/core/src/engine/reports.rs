@@ -72,8 +72,8 @@ impl RelayEngine {
     }
 
     /// Reports parents that keep being late, so that the orchestrator changes the tree. A parent is late
-    /// with an object if the CDN had to help, if it has never sent anything, or if the object took longer
-    /// than its duration and the parent delivered less than half.
+    /// with an object if the CDN had to help, if it has never sent anything, or if it or the object was slow
+    /// and it delivered less than half.
     pub(super) fn judge_parents(&mut self, t: usize, key: ObjectKey) {
         let Some(object) = self.ring.get(&key).filter(|_| key.is_played()) else { return };
         let (descriptor, now) = (object.descriptor(), self.now);
@@ -92,7 +92,9 @@ impl RelayEngine {
             let pushed = claims.iter().filter(|it| **it == Claim::Pushed).count();
             let link = stripe.parent().and_then(|it| self.links.get(&it));
             let has_sent = link.is_some_and(|it| !it.pace.data_at.is_zero());
-            let is_slow = now > object.wanted_at + target && pushed * 2 < claims.len();
+            let needed = link.map_or(0, |it| micros(it.pace.interval)) * claims.len() as u64;
+            let is_slow = (now > object.wanted_at + target || needed > micros(target) * 2)
+                && pushed * 2 < claims.len();
             let is_late = is_slow || !has_sent || claims.contains(&Claim::Open);
             // A new parent is still catching up.
             let parent = stripe.subscribed.filter(|it| object.arrived >= it.since + target);

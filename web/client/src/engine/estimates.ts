@@ -35,6 +35,8 @@ export class Outlook {
   readonly isClosed: boolean;
   readonly #hasSupplier: boolean;
   readonly #waited: number;
+  /** The CDN's time for the whole object. */
+  readonly #whole: number;
 
   constructor(
     private readonly e: RelayEngine,
@@ -55,9 +57,11 @@ export class Outlook {
       return isSupplier && offer !== "refused" && (isAlive(e, peer) || isNear);
     });
     this.isClosed = cdn === "closed" && this.#hasSupplier;
-    // A buffer must outlast an outage of Wi-Fi, and children need the object after this peer.
-    const eighths = e.hadOutage ? 3 : 1;
-    const kept = this.isClosed || track.isInParts ? 0 : (track.reserve * eighths) / 8;
+    // A buffer must outlast an outage of Wi-Fi. A very fast CDN needs less of a head start.
+    this.#whole = e.cdnSpeed.transferTime(object.descriptor, e.now);
+    const eighth = track.reserve / 8;
+    const wanted = e.hadOutage ? eighth * 3 : Math.min(eighth, this.#whole * 2);
+    const kept = this.isClosed || track.isInParts ? 0 : wanted;
     const most = cdn === "seed" ? track.target - this.#waited : Infinity;
     this.deadline = Math.max(0, Math.min(left - track.margin - kept, most));
   }
@@ -70,7 +74,7 @@ export class Outlook {
     const link = e.links.get(source);
     let time;
     if (fetch) {
-      const interval = e.cdnSpeed.transferTime(object.descriptor, e.now) / object.chunkCount;
+      const interval = this.#whole / object.chunkCount;
       time = (e.now - (fetch.active ?? e.now)) * 2 + interval * this.queues.add(source);
     } else if (link && isAlive(e, source)) {
       const { assembly, pace } = link;
@@ -117,7 +121,8 @@ export class Outlook {
     }
     if (isRoot && !isOwed && (forwards || !this.#hasSupplier || track.isInParts))
       return { ...estimate, cost: COST.planned };
-    const isDue = deadline <= estimate.time + (queues.transfer + track.patience) / 2;
+    const lead = Math.min(track.patience / 2, this.#whole * 2);
+    const isDue = deadline <= estimate.time + queues.transfer / 2 + lead;
     // Others wait for this peer, or nobody is planned to send the chunk.
     const isFirst = (forwards || isRoot) && this.#waited > track.patience;
     return isDue || (!isOwed && (isFirst || !this.#hasSupplier)) ? estimate : undefined;

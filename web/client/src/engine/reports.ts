@@ -50,7 +50,7 @@ export function reportSources(e: RelayEngine, track: Track): void {
 
 /**
  * Reports parents that keep being late. A parent is late with an object if the CDN had to help, if it
- * has never sent anything, or if the object was slow and the parent delivered less than half.
+ * has never sent anything, or if it or the object was slow and it delivered less than half.
  */
 export function judgeParents(e: RelayEngine, track: Track, object: RingObject): void {
   const { key, descriptor } = object;
@@ -62,8 +62,9 @@ export function judgeParents(e: RelayEngine, track: Track, object: RingObject): 
     const { peer = "", since = Infinity } = stripe.subscribed ?? {};
     const claims = object.claims.filter((_, chunk) => track.stripeOf(chunk) === stripe);
     const pushed = claims.filter((claim) => claim === PUSHED).length;
-    const isSlow = e.now > object.wantedAt + track.target && pushed * 2 < claims.length;
-    const isLate = isSlow || !e.links.get(peer)?.pace.dataAt || claims.includes(OPEN);
+    const { interval = 0, dataAt } = e.links.get(peer)?.pace ?? {};
+    const isSlow = Math.max(e.now - object.wantedAt, (interval * claims.length) / 2) > track.target;
+    const isLate = (isSlow && pushed * 2 < claims.length) || !dataAt || claims.includes(OPEN);
     // A new parent is still catching up.
     stripe.lateObjects =
       isLate && object.arrived >= since + track.target ? stripe.lateObjects + 1 : 0;

@@ -87,7 +87,7 @@ pub(super) fn new_parent() -> Value {
     let mut script =
         Script::root("a root without children waits for its new parent while there is time", &[]);
     script.assign(json!(id(PARENT)), Value::Null, &[]).idle(1_000).said("s3").link(PARENT);
-    script.idle_with(PARENT, 3_750);
+    script.idle_with(PARENT, 4_250);
     script.done()
 }
 
@@ -279,7 +279,7 @@ fn the_cases_show_the_rule() {
         (narrow_start(), " fetch ", vec![0, 1_500, 3_000]),
         (wide_start(), " fetch ", vec![0]),
         (late_player(), &requests, vec![400]),
-        (new_parent(), " fetch ", vec![10, 4_300]),
+        (new_parent(), " fetch ", vec![10, 5_100]),
         (forwarding_child(), &subscribes, vec![100, 1_220]),
         (
             forwarding_child(),
