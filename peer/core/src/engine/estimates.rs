@@ -128,6 +128,13 @@ impl RelayEngine {
         outlook.handover / (1 + u32::from(object.is_lacked_by(peer, chunk))) + rtt * 2
     }
 
+    /// Returns the cost of a neighbour's chunk. A second copy over a shared connection is as bad as the CDN.
+    pub(super) fn cost(&self, peer: PeerId, owner: Option<Source>) -> Cost {
+        let is_near = |peer| self.links.get(&peer).is_some_and(|it| self.is_in_lan(it));
+        let is_second = owner.and_then(Source::peer).is_some_and(is_near) && !is_near(peer);
+        if is_second { Cost::Cdn } else { Cost::Spare }
+    }
+
     /// Returns when a neighbour would deliver one more chunk, and whether to request that chunk already.
     /// A short queue at each neighbour lets the faster ones take over.
     pub(super) fn neighbour(&self, peer: PeerId, queues: &Queues) -> Option<(Duration, bool)> {

@@ -13,7 +13,7 @@ use super::RelayEngine;
 use super::estimates::{Outlook, Queues};
 use crate::frame::{ChunkRun, Frame, MAX_RANGES};
 use crate::object::{Claim, Object, Status, runs};
-use crate::scheduler::{Cost, Estimate, Reason, choose};
+use crate::scheduler::{Estimate, Reason, choose};
 
 /// The maximum number of objects of a track that one pass examines.
 const MAX_OBJECTS: usize = 32;
@@ -95,7 +95,11 @@ impl RelayEngine {
             let holders = object.offers.iter().filter(|(_, offer)| offer.has(chunk));
             let neighbours = holders.filter_map(|(peer, _)| {
                 let time = self.neighbour(*peer, queues)?.0 + handover;
-                Some(Estimate { source: Source::Peer(*peer), time, cost: Cost::Spare })
+                Some(Estimate {
+                    source: Source::Peer(*peer),
+                    time,
+                    cost: self.cost(*peer, current),
+                })
             });
             let cdn = self.cdn(t, object, chunk, owner.is_some(), outlook, queues.transfer);
             let others = neighbours.chain(cdn.filter(|_| may_fetch));

@@ -3,7 +3,7 @@
  * `peer/core/src/engine/estimates.rs` explains the terms. Times are in ms from now.
  */
 import { isPlayed, sameKey, type ObjectKey } from "../media/object.js";
-import { isAlive, isOpening } from "./links.js";
+import { isAlive, isInLan, isOpening } from "./links.js";
 import { SILENT_AFTER } from "./liveness.js";
 import { timeTo } from "./player.js";
 import type { RelayEngine } from "./relay_engine.js";
@@ -92,6 +92,11 @@ export class Outlook {
     const time = Math.min(Math.max(this.left / 3, patience / 4), patience);
     const rtt = this.e.links.get(from)?.liveness.rtt ?? 0;
     return time / (this.object.isLackedBy(from, chunk) ? 2 : 1) + rtt * 2;
+  }
+
+  /** Returns the cost of a neighbour's chunk. A second copy over a shared connection is as bad as the CDN. */
+  cost(peer: string, owner = CDN): number {
+    return isInLan(this.e, owner) && !isInLan(this.e, peer) ? COST.cdn : COST.spare;
   }
 
   /** Returns when a neighbour would deliver one more chunk, and whether to request it already. */

@@ -13,7 +13,7 @@ import { awaitsParts, takeFromParts } from "./parts.js";
 import { dropIfHopeless, giveUp, isNeeded, leavesToPlayer } from "./player.js";
 import type { RelayEngine } from "./relay_engine.js";
 import { chunksOf, OPEN, runs, type Claim, type RingObject } from "./ring_object.js";
-import { CDN, choose, COST, type Reason } from "./scheduler.js";
+import { CDN, choose, type Reason } from "./scheduler.js";
 import type { Track } from "./track.js";
 import { inOrder } from "./types.js";
 
@@ -84,7 +84,12 @@ function chooseSources(outlook: Outlook, mayFetch: boolean): Changes {
     for (const source of holders) {
       const other =
         source !== owner?.source && object.isOfferedBy(source, chunk) && outlook.neighbour(source);
-      if (other) estimates.push({ source, time: other.time + handover, cost: COST.spare });
+      if (other)
+        estimates.push({
+          source,
+          time: other.time + handover,
+          cost: outlook.cost(source, owner?.source),
+        });
     }
     const cdn = mayFetch && owner?.source !== CDN && outlook.cdn(chunk, owner !== undefined);
     if (cdn) estimates.push(cdn);
