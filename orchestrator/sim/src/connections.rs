@@ -48,7 +48,7 @@ pub(crate) enum End {
 #[derive(Debug, Clone)]
 pub(crate) enum Payload {
     ToOwner(ToOwner),
-    ToGateway(ToGateway),
+    ToGateway(Box<ToGateway>),
     /// A signal from the first node to the second. A voting node passes it on between gateways.
     Signal([RaftNodeId; 2], ForwardedSignal<PeerSignal>),
     Up(Up),

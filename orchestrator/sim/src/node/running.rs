@@ -232,7 +232,7 @@ impl Running {
 
     fn send(&self, gateway: NodeId, message: ToGateway, context: &mut Context) {
         if let Some(connection) = self.streams.get(gateway) {
-            context.send(*connection, Side::Called, Payload::ToGateway(message));
+            context.send(*connection, Side::Called, Payload::ToGateway(Box::new(message)));
         }
     }
 
