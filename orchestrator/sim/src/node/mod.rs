@@ -194,8 +194,7 @@ impl Node {
                 self.owner.stream_closed(connection, context);
             }
             (Side::Caller, Payload::ToGateway(message)) => {
-                let message = *message;
-                self.gateway.handle_owner_message(connection, message, context);
+                self.gateway.handle_owner_message(connection, *message, context);
             }
             (Side::Caller, Payload::Closed) => {
                 context.close(connection, Side::Caller);

@@ -238,7 +238,7 @@ pub(super) fn low_buffer() -> Value {
     let mut script = newcomer("an unproven uplink sends only when enough is buffered");
     script.wait(50).answer(1, segment(1), LENGTH);
     script.assign(json!(id(PARENT)), Value::Null, &[CHILD]).link(CHILD);
-    script.subscribed(CHILD, Some((1, 0)), 0, 1).idle(300).answer(2, segment(2), LENGTH);
+    script.subscribed(CHILD, Some((1, 0)), 0, 1).idle(300).whole(PARENT, 2);
     let mut case = script.done();
     case["unlimited"] = true.into();
     case
@@ -295,7 +295,7 @@ fn the_cases_show_the_rule() {
         (outage(), " fetch ", vec![2_220, 4_570]),
         (second_outage(), " fetch ", vec![4_020, 4_070]),
         (outage(), "disconnect", vec![]),
-        (low_buffer(), &format!("{} data", id(CHILD)), vec![350]),
+        (low_buffer(), &format!("{} data", id(CHILD)), vec![410]),
         (idle_downlink(), &format!("{} data", id(CHILD)), vec![3_750]),
         (slow_link(), "add_connections", vec![3_250]),
         (busy_processor(), "disconnect", vec![7_220]),
