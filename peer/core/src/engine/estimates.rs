@@ -128,10 +128,14 @@ impl RelayEngine {
         outlook.handover / (1 + u32::from(object.is_lacked_by(peer, chunk))) + rtt * 2
     }
 
+    fn is_near(&self, peer: PeerId) -> bool {
+        self.links.get(&peer).is_some_and(|it| self.is_in_lan(it))
+    }
+
     /// Returns the cost of a neighbour's chunk. A second copy over a shared connection is as bad as the CDN.
     pub(super) fn cost(&self, peer: PeerId, owner: Option<Source>) -> Cost {
-        let is_near = |peer| self.links.get(&peer).is_some_and(|it| self.is_in_lan(it));
-        let is_second = owner.and_then(Source::peer).is_some_and(is_near) && !is_near(peer);
+        let is_second =
+            owner.and_then(Source::peer).is_some_and(|it| self.is_near(it)) && !self.is_near(peer);
         if is_second { Cost::Cdn } else { Cost::Spare }
     }
 
@@ -173,8 +177,10 @@ impl RelayEngine {
             return Some(Estimate { source, time, cost: Cost::Planned });
         }
         let is_due = outlook.deadline <= time + transfer / 2 + outlook.cdn_lead;
-        // Others wait for this peer, or nobody is planned to send the chunk.
-        let is_first = (stripe.forwards() || stripe.is_root) && waited > track.patience();
+        // Others wait for this peer, and nobody in its LAN offers the chunk.
+        let is_first = (stripe.forwards() || stripe.is_root)
+            && waited > track.patience()
+            && !object.offers.iter().any(|(peer, it)| it.has(chunk) && self.is_near(*peer));
         let is_hopeless = !is_owed && (is_first || !outlook.has_supplier);
         (is_due || is_hopeless).then_some(Estimate { source, time, cost: Cost::Cdn })
     }

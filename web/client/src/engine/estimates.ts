@@ -128,8 +128,13 @@ export class Outlook {
       return { ...estimate, cost: COST.planned };
     const lead = Math.min(track.patience / 2, this.#whole * 2);
     const isDue = deadline <= estimate.time + queues.transfer / 2 + lead;
-    // Others wait for this peer, or nobody is planned to send the chunk.
-    const isFirst = (forwards || isRoot) && this.#waited > track.patience;
+    // Others wait for this peer, and nobody in its LAN offers the chunk.
+    const isFirst =
+      (forwards || isRoot) &&
+      this.#waited > track.patience &&
+      ![...this.object.offers.keys()].some(
+        (peer) => this.object.isOfferedBy(peer, chunk) && isInLan(this.e, peer),
+      );
     return isDue || (!isOwed && (isFirst || !this.#hasSupplier)) ? estimate : undefined;
   }
 }
