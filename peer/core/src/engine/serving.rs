@@ -9,7 +9,7 @@
 use bytes::Bytes;
 use espalier_media::SignedStatement;
 
-use espalier_protocol::PeerId;
+use espalier_protocol::{CdnAccess, PeerId};
 
 use crate::cdn_speed::micros;
 use crate::command::Command;
@@ -93,7 +93,9 @@ impl RelayEngine {
                 && track.playout.buffer(self.now) < track.relay_time()
                 && is_receiving()
         };
-        self.uplink.is_slow() && track.is_pressed || self.uplink.is_unproven() && is_short()
+        // At a full origin, no buffer fills until the untried uplinks take part.
+        let waits = self.uplink.is_unproven() && self.mesh.cdn == CdnAccess::Open;
+        self.uplink.is_slow() && track.is_pressed || waits && is_short()
     }
 
     /// Returns a peer's place in the order of serving. Peers with a higher one get the bandwidth

@@ -62,6 +62,8 @@ export function pump(e: RelayEngine): void {
 function needsUplink(e: RelayEngine, track: Track): boolean {
   const { uplink, ring, now } = e;
   if (uplink.isSlow && track.isPressed) return true;
+  // At a full origin, no buffer fills until the untried uplinks take part.
+  if (e.mesh.cdn !== "open") return false;
   if (!uplink.isUnproven || track.isInParts || track.index === undefined) return false;
   return (
     ring.wantedOf(track.index).length > 0 &&
