@@ -147,6 +147,7 @@ impl ObjectKey {
         }
     }
 
+    #[inline]
     fn rank(&self) -> (TrackIndex, u32, u64, ObjectKind, u32) {
         (self.track, self.epoch, self.sequence, self.kind, self.part)
     }

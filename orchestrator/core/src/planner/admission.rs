@@ -2,7 +2,7 @@
 //!
 //! Downloads share a full connection equally, so that nobody gets the stream in time. The planner therefore
 //! closes the CDN to all but a few *seeds*, the viewers with the strongest uplinks. The others pull from
-//! their neighbours. Nothing here is stored.
+//! their neighbours, and get what the seeds leave when their buffers run low. Nothing here is stored.
 
 use core::cmp::Reverse;
 use core::time::Duration;
@@ -19,9 +19,13 @@ use crate::state::millis;
 const WINDOW_MS: u64 = 2_000;
 /// How long a capacity counts that was learned from slow downloads.
 const LEARNED_FOR: Duration = Duration::from_secs(120);
-/// The loads at which the origin is closed to newcomers and to everybody, in percent of its capacity.
-const CLOSES_TO_NEWCOMERS: u64 = 60;
+/// The loads at which newcomers start with the help of neighbours, and at which the origin is closed, in
+/// percent of its capacity.
+const FILLS: u64 = 60;
 const CLOSES: u64 = 80;
+/// Above this load, only viewers who upload may refill a low buffer.
+const REFILLS_CONSUMERS: u64 = 90;
+const LOW_BUFFER_MS: u32 = 3_500;
 /// The percentage that the seeds get. The rest is for playlists, peaks and viewers without neighbours.
 const FOR_SEEDS: u64 = 40;
 /// How long the origin stays closed after its load has fallen.
@@ -76,15 +80,16 @@ impl Forest {
         self.origin_capacity().is_some_and(|capacity| load > capacity / 100 * percent)
     }
 
-    /// Whether newcomers have to get their first segments from other viewers.
+    /// Whether newcomers should join before they ask for their first segments.
     pub(crate) fn is_origin_full(&self) -> bool {
-        self.is_above(CLOSES_TO_NEWCOMERS)
+        self.is_above(FILLS)
     }
 
     /// Decides whether a newcomer may start from the CDN.
     pub(crate) fn admit_newcomer(&mut self, peer: PeerRef) {
         self.admission.pass_time(self.now);
         self[peer].mesh.cdn_bytes = Some(0);
+        self[peer].mesh.refills = self.is_origin_full() && !self.is_above(CLOSES);
         self.set_access(peer, self.is_origin_full());
         if self[peer].mesh.access == CdnAccess::Open {
             self.admission.promised_bps += self.rate_of(peer);
@@ -103,11 +108,21 @@ impl Forest {
             self.admission.full_until = self.now + HOLD;
         }
         let is_full = self.now < self.admission.full_until;
+        self.offer_refill(peer, report.buffer_ms);
         if is_full && (!was_full || self.now >= self.admission.seeded_at + SEED_INTERVAL) {
             self.choose_seeds();
             self.peers().into_iter().for_each(|it| self.review_access(it, true));
         }
         self.review_access(peer, is_full);
+    }
+
+    /// Opens a full origin to a viewer whose buffer is low, until its next report and as far as there is room.
+    fn offer_refill(&mut self, peer: PeerRef, buffer_ms: u32) {
+        let limit = if self.can_supply(peer) { 100 } else { REFILLS_CONSUMERS };
+        self[peer].mesh.refills = buffer_ms < LOW_BUFFER_MS && !self.is_above(limit);
+        if self[peer].mesh.refills && self[peer].mesh.access == CdnAccess::Closed {
+            self.admission.promised_bps += self.rate_of(peer) / 2;
+        }
     }
 
     fn learn_load(&mut self, peer: PeerRef, report: &PeerReport) {
@@ -184,6 +199,8 @@ impl Forest {
             CdnAccess::Open
         } else if self.admission.seeds.contains(&self[peer].id) {
             CdnAccess::Seed
+        } else if self[peer].mesh.refills {
+            CdnAccess::Open
         } else {
             CdnAccess::Closed
         };

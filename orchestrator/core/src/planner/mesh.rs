@@ -28,6 +28,8 @@ pub(crate) struct Member {
     /// Whether its program supports the mesh; `None` before its first report.
     pub(super) pulls: Option<bool>,
     pub(super) access: CdnAccess,
+    /// Whether it may use what the seeds leave of a full origin, because its buffer is low.
+    pub(super) refills: bool,
     /// Whether it was last told to serve all its neighbours.
     serves_all: bool,
     /// From its last report.

@@ -30,7 +30,8 @@ fn report(world: &mut World, seconds: u64, fill: impl Fn(u64, u64, &mut PeerRepo
     for second in 0..seconds {
         for id in 1..=VIEWERS {
             let upload_bps = if id == 7 { 40 * MBIT } else { 4 * MBIT };
-            let mut report = PeerReport { pulls: true, upload_bps, ..PeerReport::default() };
+            let mut report =
+                PeerReport { pulls: true, upload_bps, buffer_ms: 5_000, ..PeerReport::default() };
             fill(id, second, &mut report);
             world.event(CellEvent::Report { peer: peer(id), report });
         }
@@ -92,5 +93,34 @@ fn slow_downloads_show_a_full_origin_unless_one_is_very_fast() {
                 (second * MBIT / 8, if id == 1 { first_bps } else { MBIT });
         });
         assert_eq!(!with(&world, CdnAccess::Closed).is_empty(), is_full);
+    }
+}
+
+#[test]
+fn a_low_buffer_gets_the_room_that_a_full_origin_has_left() {
+    for (capacity, open) in [(8 * MBIT, vec![]), (19 * MBIT, vec![3])] {
+        let mut world = audience(Some(capacity));
+        report(&mut world, 10, |id, second, it| {
+            it.bytes_from_cdn = second * MBIT / 8;
+            it.buffer_ms = if id == 3 { 1_000 } else { 5_000 };
+        });
+        assert_eq!(with(&world, CdnAccess::Open), open);
+    }
+}
+
+#[test]
+fn an_office_is_closed_only_if_its_connection_is_too_small() {
+    for (capacity, is_full) in [(6 * MBIT, true), (100 * MBIT, false)] {
+        let policy = with_known_uploads(&PolicyDraft::default());
+        let mut world = World::empty(Policy { office_capacity_bps: Some(capacity), ..policy });
+        world.profile = |_| PeerProfile {
+            locality: Locality { lan: 1, ..Locality::default() },
+            ..PeerProfile::default()
+        };
+        world.event(CellEvent::TracksChanged { tracks: vec![info(0, 2 * MBIT)] });
+        (1..=VIEWERS).for_each(|id| world.join(id, Contributor, 20 * MBIT));
+        report(&mut world, 3, |_, _, _| {});
+        assert_eq!(with(&world, CdnAccess::Closed).len() >= 10, is_full);
+        assert_ne!(with(&world, CdnAccess::Open), []);
     }
 }
