@@ -108,6 +108,8 @@ pub struct PeerReport {
     pub pulls: bool,
     /// The rate of its current downloads from the CDN, in bit/s of payload; 0 if there are none.
     pub cdn_bps: u64,
+    /// The part of `bytes_from_peers` that came from other neighbours than the parents.
+    pub bytes_pulled: u64,
 }
 
 /// The program that a peer runs. The planner does not use it.

@@ -323,6 +323,7 @@ impl EngineTask {
             bytes_from_cdn: counters.bytes_from_cdn + proxy.plain_bytes
                 - self.outputs.earlier_bytes,
             bytes_from_peers: counters.bytes_from_peers,
+            bytes_pulled: counters.bytes_from_standby,
             bytes_to_peers: counters.bytes_to_peers,
             buffer_ms: whole_ms(playout.buffer),
             latency_ms: whole_ms(proxy.latency().unwrap_or(playout.latency)),

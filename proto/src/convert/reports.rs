@@ -103,6 +103,7 @@ pub fn report(given: &v1::Report) -> PeerReport {
         marked_per_viewer: given.marked_per_viewer,
         pulls: given.pulls,
         cdn_bps: given.cdn_bps,
+        bytes_pulled: given.bytes_pulled,
     }
 }
 
@@ -128,6 +129,7 @@ pub fn report_out(report: &PeerReport) -> v1::Report {
         marked_per_viewer: report.marked_per_viewer,
         pulls: report.pulls,
         cdn_bps: report.cdn_bps,
+        bytes_pulled: report.bytes_pulled,
     }
 }
 
@@ -161,6 +163,7 @@ mod tests {
             marked_per_viewer: true,
             pulls: true,
             cdn_bps: 19,
+            bytes_pulled: 20,
         };
         assert_eq!(report(&report_out(&counters)), counters);
     }

@@ -500,6 +500,9 @@ pub struct Report {
     /// The rate of the peer's current downloads from the CDN, in bit/s of payload. 0: there are none.
     #[prost(uint64, tag = "19")]
     pub cdn_bps: u64,
+    /// The part of `bytes_from_peers` that came from other neighbours than the parents.
+    #[prost(uint64, tag = "20")]
+    pub bytes_pulled: u64,
 }
 /// The peer leaves the channel. The node ends the session.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -1,7 +1,7 @@
 //! Decides when a child has confirmed that its parent delivers.
 //!
 //! A child reports data as flowing with its first chunk or statement, which costs a parent nothing. So
-//! a delivery counts only when the child's own counters show a stretch of the stream that came from peers.
+//! a delivery counts only when the child's own counters show a stretch of the stream that came from parents.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use super::records::{NodeRef, PeerRef};
 /// The length of that stretch. It is more than the segment that a former parent may still be sending.
 const SECONDS: u64 = 3;
 
-/// The nodes whose new edges await confirmation, with their peers' bytes from peers and from the CDN when
+/// The nodes whose new edges await confirmation, with their peers' bytes from parents and from the CDN when
 /// the stretch began.
 pub(super) type Unconfirmed = BTreeMap<NodeRef, Option<[u64; 2]>>;
 
@@ -31,17 +31,18 @@ impl Forest {
         if self.guests.unconfirmed.is_empty() {
             return;
         }
-        let counters = [report.bytes_from_peers, report.bytes_from_cdn];
+        let pushed = report.bytes_from_peers.saturating_sub(report.bytes_pulled);
+        let (counters, is_full) = ([pushed, report.bytes_from_cdn], self.is_origin_full());
         let (needed, stripes) =
             (self.rate_of(peer) / 8 * SECONDS, u64::from(self.policy.stripes()));
         for node in self[peer].nodes.clone() {
             let Some(start) = self.guests.unconfirmed.get_mut(&node) else { continue };
             let before = *start.get_or_insert(counters);
-            let [from_peers, from_cdn] = [0, 1].map(|it| counters[it].saturating_sub(before[it]));
-            // The parent's stripe must be less than half from the CDN.
-            if from_cdn > needed / stripes / 2 {
+            let [pushed, from_cdn] = [0, 1].map(|it| counters[it].saturating_sub(before[it]));
+            // The parent's stripe must be less than half from the CDN. At a full origin, honest parents are late too.
+            if from_cdn > needed / stripes / 2 && !is_full {
                 *start = Some(counters);
-            } else if from_peers >= needed {
+            } else if pushed >= needed {
                 self.note_edge(node, Outcome::Delivered);
                 self.note_change(self[node].tree);
             }

@@ -177,13 +177,16 @@ impl Forest {
         }
     }
 
-    /// Whether the limits for guests allow a successor to be the standby of these children.
+    /// Whether the limits for guests allow a successor to be the standby of these children. A full origin
+    /// cannot wait until guests have proven themselves.
     pub(super) fn may_stand_by(&self, successor: NodeRef, children: &[NodeRef]) -> bool {
         let (successor, mut children) =
             (self[successor].peer, children.iter().map(|it| self[*it].peer));
         let new = children.clone().filter(|child| !self.have_met(successor, *child)).count();
-        let has_room =
-            |it: Standing| it.is_proven() && it.meetings_left(Purpose::Standby) >= count(new);
+        let has_room = |it: Standing| {
+            (it.is_proven() || self.is_origin_full())
+                && it.meetings_left(Purpose::Standby) >= count(new)
+        };
         (new == 0 || self.standing(successor).is_none_or(has_room))
             && children.all(|child| self.may_learn(child, successor, Purpose::Standby))
     }

@@ -68,6 +68,13 @@ fn a_guest_earns_children_by_deliveries() {
     (3..=20).for_each(|id| world.flow(peer(id)));
     world.run(10);
     assert_eq!(world.row(2).children, first, "a first chunk proves nothing");
+    for bytes in [0, 100_000_000] {
+        let report =
+            PeerReport { bytes_from_peers: bytes, bytes_pulled: bytes, ..PeerReport::default() };
+        first.iter().for_each(|it| world.event(CellEvent::Report { peer: *it, report }));
+        world.run(5);
+    }
+    assert_eq!(world.row(2).children, first, "neither do chunks from other neighbours");
     world.detach(2);
     world.attach(2);
     world.join(21, Consumer, 0);

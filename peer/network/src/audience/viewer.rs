@@ -213,6 +213,7 @@ impl Viewer {
             let report = PeerReport {
                 bytes_from_cdn: snapshot.counters.bytes_from_cdn,
                 bytes_from_peers: snapshot.counters.bytes_from_peers,
+                bytes_pulled: snapshot.counters.bytes_from_standby,
                 bytes_to_peers: snapshot.counters.bytes_to_peers,
                 buffer_ms: millis(snapshot.playout.buffer),
                 stall_ms: millis(snapshot.playout.stalled),

@@ -336,6 +336,7 @@ export class EngineShell {
         uploadBps: BigInt(this.#engine.spareBps),
         cdnIgnoresRanges: this.#engine.ignoresRanges,
         pulls: true,
+        bytesPulled: BigInt(this.#engine.counters.bytesFromStandby),
         cdnBps: BigInt(this.#engine.cdnSpeed.currentBps(this.#now())),
         markedPerViewer,
       },

@@ -127,6 +127,7 @@ mod tests {
             marked_per_viewer: true,
             pulls: true,
             cdn_bps: 19,
+            bytes_pulled: 20,
         };
         messages.push(ToOwner::Reports { cell, reports: vec![(PEER, report)] });
         messages.push(ToOwner::Unknown { seq: 4 });
