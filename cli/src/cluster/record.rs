@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::time::SystemTime;
 
 use espalier_process::one_line;
-use espalier_proto::v1::{self, ClusterNodeState};
+use espalier_proto::v1::{self, ClusterNodeState, LinkProblemKind};
 use serde::Serialize;
 
 /// A cluster as JSON.
@@ -44,6 +44,29 @@ pub(crate) struct NodeRecord {
     pub(crate) records_problem: Option<String>,
     /// The names of the limits that clients have reached at the node in the last ten minutes.
     pub(crate) limits_reached: Vec<String>,
+    /// Why the node does not use its renewed certificate files. Null if it does.
+    pub(crate) certificate_problem: Option<String>,
+    pub(crate) link_problems: Vec<LinkRecord>,
+}
+
+/// A problem with the connection to another node.
+#[derive(Debug, Clone, Serialize)]
+pub(crate) struct LinkRecord {
+    pub(crate) node: u64,
+    pub(crate) kind: &'static str,
+    pub(crate) cause: Option<String>,
+}
+
+impl From<v1::LinkProblem> for LinkRecord {
+    fn from(wire: v1::LinkProblem) -> Self {
+        let kind = match wire.kind() {
+            LinkProblemKind::Unspecified => "unknown",
+            LinkProblemKind::Broken => "broken",
+            LinkProblemKind::Lookup => "lookup",
+            LinkProblemKind::Slow => "slow",
+        };
+        Self { node: wire.node, kind, cause: Some(wire.cause).filter(|it| !it.is_empty()) }
+    }
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -89,6 +112,8 @@ impl From<v1::ClusterNode> for NodeRecord {
             clock_error_seconds: wire.clock_error_seconds,
             records_problem: Some(wire.records_problem).filter(|it| !it.is_empty()),
             limits_reached: wire.limits_reached,
+            certificate_problem: Some(wire.certificate_problem).filter(|it| !it.is_empty()),
+            link_problems: wire.link_problems.into_iter().map(LinkRecord::from).collect(),
             connection_problem: Some(wire.connection_problem).filter(|it| !it.is_empty()),
         }
     }

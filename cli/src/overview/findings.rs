@@ -159,6 +159,12 @@ fn of_node(node: &NodeRecord, decides: bool) -> Vec<Finding> {
         let next = "free some space on its disk; the node then continues by itself";
         findings.push(Finding::problem(what, next).because(Some(problem.clone())));
     }
+    if node.certificate_problem.is_some() {
+        let what =
+            format!("node {id} has refused its new certificate files, and still uses the old ones");
+        let next = "install correct files before the node restarts";
+        findings.push(Finding::problem(what, next).because(node.certificate_problem.clone()));
+    }
     if node.records_problem.is_some() {
         let next = "let it write to `records.target`; until then, the rows wait in its memory";
         findings.push(

@@ -1093,6 +1093,13 @@ pub struct NodeStatus {
     /// As in espalier.v1.ClusterNode.
     #[prost(string, repeated, tag = "14")]
     pub limits_reached: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "15")]
+    pub certificate_problem: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "16")]
+    pub link_problems: ::prost::alloc::vec::Vec<super::super::v1::LinkProblem>,
+    /// The node itself, and the voting nodes to which it is connected in both directions. Empty before release 0.5.0.
+    #[prost(uint64, repeated, tag = "17")]
+    pub linked: ::prost::alloc::vec::Vec<u64>,
 }
 /// The time from a start of a node to its end. A node that does not know of one of its runs has an older copy of its
 /// data.

@@ -73,6 +73,8 @@ impl ClusterView {
             problem: if reachable { status.problem } else { String::new() },
             records_problem: if reachable { status.records_problem } else { String::new() },
             limits_reached: if reachable { status.limits_reached } else { Vec::new() },
+            certificate_problem: if reachable { status.certificate_problem } else { String::new() },
+            link_problems: if reachable { status.link_problems } else { Vec::new() },
             clock_error_seconds: self.cluster.clock_error(node),
             connection_problem,
             gateway: is_gateway(record),
