@@ -247,3 +247,23 @@ test("a player that switches up still waits for a signature if the CDN is full",
   await pass(1_000);
   expect(replies).toEqual([]);
 });
+
+test.each([
+  ["has reached the best rendition", 1, 2_000],
+  ["has had time to switch up", 0, 30_000],
+])(
+  "after a narrow phase, the viewer receives nothing until its player %s",
+  async (_, track, ms) => {
+    const { ask, measure, received } = tree(LADDER);
+    ask(urlOf(35)).cancel();
+    measure(400_000);
+    measure(FAST);
+    await pass(ms);
+    ask(urlOf(35, track)).cancel();
+    await pass(0);
+    expect(received()).toBe("*none");
+    measure(FAST);
+    await pass(0);
+    expect(received()).toBe(`v${track}`);
+  },
+);

@@ -9,11 +9,16 @@ const LADDER = { 54: 365, 72: 730, 90: 1100, 108: 2000 };
 /** The connection's Mbit/s and the seconds of each phase. */
 const PHASES = { wide: [20, 20], narrow: [1.2, 60], recovered: [20, 50] };
 const SEGMENT_MS = 2_000;
-/** Two cores carry five browsers. */
-const GROUPS = [
-  ["hlsjs alone", "hlsjs script", "hlsjs adapter", "dashjs alone", "dashjs script"],
-  ["videojs alone", "videojs script", "shaka alone", "shaka script"],
+const VIEWERS = [
+  ...["hlsjs alone", "hlsjs script", "hlsjs adapter", "dashjs alone", "dashjs script"],
+  ...["videojs alone", "videojs script", "shaka alone", "shaka script"],
 ];
+/**
+ * The time from a page's start to its first phase, in ms. Shaka chooses a rendition every 8 s, so its
+ * stalls depend on its age at the drop. All pages have the same age, and the runs spread it over those 8 s
+ * and over a segment.
+ */
+const ageIn = (run) => 12_000 + ((run * 2_500) % 8_000);
 /** By default, Video.js takes Chromium's rough estimate, which ignores the emulated connection. */
 const VIDEOJS = { html5: { vhs: { useNetworkInformationApi: false } } };
 
@@ -54,54 +59,69 @@ async function open(stage, name) {
   const options = { browser, source, settings, consent: "receive", fed: "by anyone", [way]: "" };
   // When a player starts within a segment decides when it reloads the playlist, and so how much it buffers.
   await sleep(SEGMENT_MS - (Date.now() % SEGMENT_MS));
+  const openedAt = Date.now();
   const tab = await (way === "adapter"
     ? player(stage, options)
     : anyPlayer(stage, library, options));
-  return { name, line, tab };
+  return { line, tab, openedAt };
+}
+
+/** Returns a viewer's bitrate in each phase and in all, its stalled time, and its share from peers. */
+async function measure({ line, tab, openedAt }, age) {
+  await sleep(Math.max(0, openedAt + age - Date.now()));
+  const phases = [];
+  for (const [mbps, seconds] of Object.values(PHASES)) {
+    await line.carry(mbps);
+    phases.push({ seconds, ...(await tab.evaluate(watch, [LADDER, seconds])) });
+  }
+  const { fromPeers = 0, fromCdn = 1 } = await tab.evaluate(
+    "(window.player ?? window.espalier)?.totals ?? {}",
+  );
+  const total = (of) => sum(phases.map(of));
+  return [
+    ...phases.map(({ kbps }) => kbps),
+    total(({ kbps, seconds }) => kbps * seconds) / total(({ seconds }) => seconds),
+    total(({ stalled }) => stalled),
+    (100 * fromPeers) / (fromPeers + fromCdn),
+  ];
+}
+
+const sum = (values) => values.reduce((all, one) => all + one, 0);
+
+/** Formats the mean of the runs, and their range if they differ. */
+function summary(values, digits) {
+  const figures = [sum(values) / values.length, Math.min(...values), Math.max(...values)];
+  const [mean, least, most] = figures.map((value) => value.toFixed(digits));
+  return least === most ? mean : `${mean} (${least}–${most})`;
 }
 
 export default async function abr(stage, say) {
-  const [runs, rows] = [Number(process.env.RUNS ?? 3), new Map()];
-  for (const [run, group] of Array(runs).fill(GROUPS).flat().entries()) {
+  const runs = [];
+  for (let run = 0; run < Number(process.env.RUNS ?? 6); run++) {
     await stage.channel(`ladder-${run}`, await ownOrigin(stage, STREAM));
     await stage.native({ upload: "200mbit", tracks: ["v0", "v1", "v2", "v3"] });
-    const viewers = [];
-    for (const name of group) viewers.push(await open(stage, name));
-    await sleep(20_000);
-    const measure = async ({ name, line, tab }) => {
-      const phases = [];
-      for (const [mbps, seconds] of Object.values(PHASES)) {
-        await line.carry(mbps);
-        phases.push(await tab.evaluate(watch, [LADDER, seconds]));
-      }
-      const { fromPeers = 0, fromCdn = 1 } = await tab.evaluate(
-        "(window.player ?? window.espalier)?.totals ?? {}",
-      );
-      const stalled = phases.reduce((sum, phase) => sum + phase.stalled, 0);
-      const row = [
-        ...phases.map(({ kbps }) => kbps),
-        stalled,
-        (100 * fromPeers) / (fromPeers + fromCdn),
-      ];
-      say(name, row.map((value) => value.toFixed(1)).join(" "));
-      rows.set(
-        name,
-        row.map((value, at) => value / runs + (rows.get(name)?.[at] ?? 0)),
-      );
-    };
-    await Promise.all(viewers.map(measure));
+    const rows = [];
+    for (const name of VIEWERS) rows.push(measure(await open(stage, name), ageIn(run)));
+    runs.push(await Promise.all(rows));
+    for (const [at, row] of runs[run].entries())
+      say(VIEWERS[at], row.map((value) => value.toFixed(1)).join(" "));
     await stage.tidy();
   }
-  const head = [
-    "player",
-    ...Object.keys(PHASES).map((name) => `${name}, kbit/s`),
+  const columns = [
+    ...[...Object.keys(PHASES), "whole run"].map((name) => `${name}, kbit/s`),
     "stalled, s",
     "from peers, %",
   ];
-  const body = GROUPS.flat().map((name) => [
+  const body = VIEWERS.map((name, viewer) => [
     name,
-    ...rows.get(name).map((value, at) => value.toFixed(Number(at === 3))),
+    ...columns.map((column, at) =>
+      summary(
+        runs.map((rows) => rows[viewer][at]),
+        Number(column === "stalled, s"),
+      ),
+    ),
   ]);
+  const head = ["player", ...columns];
   for (const cells of [head, head.map(() => "---"), ...body])
     console.log(`| ${cells.join(" | ")} |`);
 }

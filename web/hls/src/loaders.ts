@@ -73,7 +73,9 @@ class FragmentLoader extends PlainLoader {
     [this.context, this.waiting] = [context, callbacks];
     this.pending = this.ask(context, take);
     take({ type: this.pending ? "wait" : "cdn" });
-    if (this.pending && !context.part && (context.frag.type as string) === "main")
+    // While the viewer receives nothing, hls.js sees the connection as it is, and its own rules apply.
+    const isShared = this.pending && !this.player.supply()?.reception.pause;
+    if (isShared && !context.part && (context.frag.type as string) === "main")
       this.watching = setInterval(this.abandonIfSlow.bind(this, context), WATCH_MS);
   }
 

@@ -15,9 +15,9 @@ class Plain {
   destroy() {}
 }
 
-async function load(url: string, { resolve, config = {}, ...plain }: any = {}) {
+async function load(url: string, { resolve, config = {}, bps = LENGTH * 40, ...plain }: any = {}) {
   const it = tree([500_000, 250_000]);
-  it.measure(LENGTH * 40);
+  it.measure(bps);
   await pass(1_000);
   const media = { currentTime: 10, buffered: { length: 1 } };
   const hls: any = { config, media, levels: [{ url: [`${CDN}/v0.m3u8`] }] };
@@ -93,17 +93,19 @@ test.each([
 });
 
 test.each([
-  [true, ["abort"]],
-  [false, []],
+  [true, LENGTH * 40, ["abort"]],
+  [false, LENGTH * 40, []],
+  // The viewer received nothing before the request, so hls.js decides.
+  [true, 600_000, []],
 ])(
-  "a fragment that the CDN is slow with too is abandoned, with ABR: %s",
-  async (auto, expected) => {
+  "a fragment that the CDN is slow with too is abandoned, with ABR: %s, after %i bit/s",
+  async (auto, bps, expected) => {
     class Slow extends Plain {
       override load(_: unknown, __: unknown, callbacks: any) {
         this.abort = callbacks.onAbort;
       }
     }
-    const { hls, ends } = await load(urlOf(35), { fLoader: Slow });
+    const { hls, ends } = await load(urlOf(35), { fLoader: Slow, bps });
     const levels = [{ bitrate: 500_000 }, { bitrate: 250_000 }];
     Object.assign(hls, { levels, minAutoLevel: 1, autoLevelEnabled: auto });
     await pass(2_000);

@@ -18,7 +18,7 @@ const HEADROOM = { better: 2, best: 1.5, starved: 1.2, ample: 4 };
 /** A download that is so much faster than the last one shows that the connection has changed. */
 const JUMP = 2;
 /** How long a player's own estimate needs to follow that. */
-const SETTLING_MS = 30_000;
+export const SETTLING_MS = 30_000;
 /** Data that arrives while the page is busy seems faster than it was. */
 const LEAST_MS = 20;
 /** A viewer that shares on a limited connection takes one in so many objects from the CDN, at least. */

@@ -7,7 +7,7 @@ import type { Espalier } from "../espalier.js";
 import type { Descriptor, MasterHeader, MasterTrack } from "../media/statement.js";
 import type { Crowd } from "./crowd.js";
 import { Demand } from "./demand.js";
-import type { Rate } from "./rate.js";
+import { SETTLING_MS, type Rate } from "./rate.js";
 import type { Tracks } from "./tracks.js";
 import type { Use } from "./use.js";
 
@@ -29,6 +29,8 @@ export class Reception {
   #withheld: MasterTrack | undefined;
   #isBehind = false;
   #isNarrow = false;
+  /** When a download last showed that the connection limits the player. */
+  #limitedAt = -Infinity;
   #doubt: ReturnType<typeof setTimeout> | undefined;
 
   constructor(
@@ -121,21 +123,31 @@ export class Reception {
 
   /**
    * Decides anew after a download of the player. Resuming at another moment would bring the segment that
-   * it is loading. A viewer that `isProving` its bytes would get each segment twice.
+   * it is loading. A viewer that `isProving` its bytes would get each segment twice. So would one
+   * whose player climbs back after a narrow phase, because it waits for no peer and soon switches again.
    */
   measured(isProving: boolean): void {
     clearTimeout(this.#doubt);
     const fitsTwice = (one: Descriptor): boolean => this.rate.timeFor(one) < one.durationMs / 3;
-    this.#isNarrow = isProving && !this.newest.every(fitsTwice);
+    const now = performance.now();
+    if (this.#isLimited) this.#limitedAt = now;
+    const climbs = (track: MasterTrack): boolean =>
+      this.rate.isClimbing(this.tracks.rung(track), now);
+    const climbsBack = now < this.#limitedAt + SETTLING_MS && this.demand.tracks.some(climbs);
+    this.#isNarrow = climbsBack || (isProving && !this.newest.every(fitsTwice));
     this.#update();
+  }
+
+  get #isLimited(): boolean {
+    const hasRoom = (track: MasterTrack): boolean => this.rate.hasRoom(this.tracks.rung(track));
+    // Downloads of parts take as long as the encoder does, so they do not show the bandwidth.
+    return !this.demand.tracks.every(hasRoom) && !this.tracks.hasParts;
   }
 
   #update(): void {
     const wanted = this.demand.tracks;
-    const hasRoom = (track: MasterTrack): boolean => this.rate.hasRoom(this.tracks.rung(track));
-    // Downloads of parts take as long as the encoder does, so they do not show the bandwidth.
-    this.#isNarrow ||= !wanted.every(hasRoom) && !this.tracks.hasParts;
-    // Nor do those from a full origin.
+    this.#isNarrow ||= this.#isLimited;
+    // Downloads from a full origin do not show the connection's bandwidth.
     if (this.crowd.sparesCdn) this.#isNarrow = false;
     if (this.#withheld && !wanted.includes(this.#withheld)) wanted.push(this.#withheld);
     const names = this.pause || wanted.length === 0 ? [NO_TRACK] : wanted.map(({ name }) => name);
