@@ -59,3 +59,10 @@ test("a connection that only just has room must keep it for a while", () => {
   rate.downloaded(1.7e6 / 8, 1_000, 30_000);
   expect(rate.hasRoom(LOWEST)).toBe(true);
 });
+
+test("the wait during a collapse does not make the next one take longer to notice", () => {
+  const rate = measured(2e7);
+  for (const ms of [...Array(20).fill(100), 2_000]) rate.waited(ms);
+  rate.fell();
+  expect(rate.usualWaitMs).toBe(100);
+});

@@ -36,6 +36,7 @@ export class Rate {
   bps = 0;
   /** The longest that the player has lately waited for the next chunk of a signed segment. */
   usualWaitMs = 2_000;
+  #earlierWaitMs = this.usualWaitMs;
   #lastBps = 0;
   /** How many downloads in a row were about as fast as the one before. */
   #confirmed = 0;
@@ -54,12 +55,15 @@ export class Rate {
   }
 
   waited(ms: number): void {
+    this.#earlierWaitMs = this.usualWaitMs;
     this.usualWaitMs = Math.max(ms, this.usualWaitMs * 0.8);
   }
 
   /** Discards the estimate, because a download is late or the player has switched down. */
   fell(): void {
     this.bps = this.#lastBps = 0;
+    // The connection caused the last wait, so it says nothing about the peers.
+    this.usualWaitMs = Math.min(this.usualWaitMs, this.#earlierWaitMs);
   }
 
   /** Whether the tree can deliver a rendition without lowering what the player chooses. */
