@@ -267,3 +267,13 @@ test.each([
     expect(received()).toBe(`v${track}`);
   },
 );
+
+test("the engine's margin for a long segment does not use up an adaptive player's patience", async () => {
+  const { ask, sign, measure, viewer } = tree(LADDER);
+  measure(FAST);
+  const key = sign(36, 1, { durationMs: 6_000 });
+  ask(urlOf(36, 1), { buffer: 15_000 });
+  await pass(0);
+  const [wait, fromCdn, margin] = [3_600, 200, 3_000];
+  expect(viewer.want).toHaveBeenCalledExactlyOnceWith(key, wait + fromCdn + margin);
+});

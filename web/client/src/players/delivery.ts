@@ -139,8 +139,10 @@ export class Delivery {
     const isBegun = loaded > 0 && !isHeld && this.#isWatched(piece);
     if (isBegun) state.movedAt = this.source.chunkAt();
     if (this.match.verdict === "sample") this.samples = new Samples(piece, this.request);
-    // The engine allows for the time that the CDN needs.
-    const patience = this.#timeLeft(piece, now) + rate.timeFor(piece) + RESERVE_MS;
+    // The engine allows for the time that the CDN needs, and finishes half a segment early to protect the
+    // buffer. Neither may shorten a wait that is limited only for the sake of the player's estimate.
+    const margin = Math.max(RESERVE_MS, piece.durationMs / 2);
+    const patience = this.#timeLeft(piece, now) + rate.timeFor(piece) + margin;
     const within = Math.min(
       this.request.deadline(),
       isHeld || spares || isPart(piece) ? Infinity : patience,
