@@ -7,6 +7,7 @@ use serde::Serialize;
 use super::access::Access;
 use super::channel::ChannelStatus;
 use super::limits;
+use super::links::of_links;
 use super::observation::{ClusterStatus, Observation};
 use crate::channel::exceeded_text;
 use crate::cluster::NodeRecord;
@@ -48,7 +49,7 @@ impl Finding {
         Self { severity, channel: None, what: what.into(), why: None, next: next.into() }
     }
 
-    fn problem(what: impl Into<String>, next: impl Into<String>) -> Self {
+    pub(super) fn problem(what: impl Into<String>, next: impl Into<String>) -> Self {
         Self::new(Severity::Problem, what, next)
     }
 
@@ -56,7 +57,7 @@ impl Finding {
         Self::new(Severity::Step, what, next)
     }
 
-    fn because(mut self, why: Option<String>) -> Self {
+    pub(super) fn because(mut self, why: Option<String>) -> Self {
         self.why = why;
         self
     }
@@ -104,13 +105,19 @@ fn of_access(access: &Access) -> Vec<Finding> {
 }
 
 fn of_cluster(cluster: &ClusterStatus) -> Vec<Finding> {
+    let links: Vec<_> = cluster.nodes.iter().flat_map(|it| of_links(it, &cluster.nodes)).collect();
     let undecided = cluster.problem.as_ref().map(|problem| {
-        Finding::problem("the cluster cannot commit changes", WITHOUT_MAJORITY)
-            .because(Some(problem.clone()))
+        let next = if links.is_empty() {
+            WITHOUT_MAJORITY
+        } else {
+            "repair the links that are named below"
+        };
+        Finding::problem("the cluster cannot commit changes", next).because(Some(problem.clone()))
     });
     let nodes = cluster.nodes.iter();
     let mut findings: Vec<_> = undecided
         .into_iter()
+        .chain(links)
         .chain(nodes.flat_map(|node| of_node(node, cluster.problem.is_none())))
         .collect();
     if cluster.nodes.len() > 1 {
@@ -141,7 +148,10 @@ fn of_node(node: &NodeRecord, decides: bool) -> Vec<Finding> {
     let id = node.node;
     let mut findings = Vec::new();
     findings.extend(wrong_clock(node));
-    if let Some(problem) = node.connection_problem.as_ref().filter(|_| !node.reachable) {
+    // A failed lookup has a finding of its own, and does not show that the node runs.
+    if let Some(problem) =
+        node.connection_problem.as_ref().filter(|it| !node.reachable && !it.contains("DNS lookup"))
+    {
         findings.push(unconnected(node, problem));
     // A node that leaves ends by itself, and the cluster removes a gateway that has ended.
     } else if !node.reachable && node.state != "leaving" && !node.gateway {
@@ -195,6 +205,8 @@ fn unconnected(node: &NodeRecord, problem: &str) -> Finding {
         format!(
             "create a new certificate with `espalier cluster certs --node {id}=HOST` and install it, or correct the clocks"
         )
+    } else if says("one direction") {
+        format!("check the routes and firewalls to {}", node.cluster_address)
     } else {
         "its /ready and its log show what it waits for".to_owned()
     };

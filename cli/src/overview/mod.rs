@@ -10,6 +10,7 @@ mod findings;
 #[cfg(test)]
 mod fixtures;
 mod limits;
+mod links;
 mod observation;
 mod text;
 

@@ -28,8 +28,6 @@ use crate::identity::Identity;
 
 /// How many ids are tried if concurrent requests take the free ones.
 const ID_ATTEMPTS: usize = 8;
-/// How long a leader transfer may take.
-const TRANSFER: Duration = Duration::from_secs(3);
 /// How often the leader is checked during a transfer, and how often the transfer is requested
 /// again.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -219,7 +217,7 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
         to: RaftNodeId,
     ) -> Result<GroupStatus, ChangeError> {
         let managed = self.group(group).ok_or(ChangeError::UnknownGroup(group))?;
-        let until = Clock::<N>::now() + TRANSFER;
+        let until = Clock::<N>::now() + self.timing().silence();
         let mut asked = false;
         loop {
             let status = managed.status();

@@ -24,9 +24,7 @@ use crate::founders::may_begin;
 use crate::gateways::ask_to_be_added;
 use crate::handle::ClusterHandle;
 use crate::health::{HealthMonitor, Replication};
-use crate::heartbeats::send_heartbeats;
 use crate::identity::Identity;
-use crate::leader_contact::LeaderContact;
 use crate::member::Member;
 use crate::network::connections::Connections;
 use crate::network::incoming::{Host, Incoming};
@@ -111,8 +109,7 @@ impl Cluster {
             dir: config.dir.clone(),
             identity: watch::Sender::new(known),
             status: watch::Sender::new(status),
-            connections: Connections::new(cluster, certificates, advertise),
-            leader_contact: LeaderContact::default(),
+            connections: Connections::new(cluster, certificates, advertise, config.settings.timing),
             stopping: tasks.clone(),
         });
         let listener = listen(&config, &incoming, beside)?;
@@ -207,18 +204,14 @@ impl Cluster {
         incoming.cluster.get_or_init(|| handle.clone());
         let monitor = HealthMonitor {
             groups: Arc::clone(&handle.groups),
-            is_gateway,
             store: Arc::clone(&store),
-            leader_contact: host.leader_contact.clone(),
             replicating: handle.replicating.clone(),
             store_figures: handle.store_figures.clone(),
         };
-        if !is_gateway {
-            let timeout = Duration::from_millis(config.settings.election_min_ms);
-            let beats = send_heartbeats(Arc::clone(&handle.groups), timeout * 5 / 6);
-            tokio::spawn(until(host.stopping.clone(), beats));
-        }
-        let mut checks = vec![monitor.run().boxed()];
+        tokio::spawn(until(host.stopping.clone(), tasks.heartbeats));
+        // After a fault, nothing may report the node as ready again.
+        let contact = tasks.contact.then(|()| std::future::pending());
+        let mut checks = vec![monitor.run().boxed(), contact.boxed()];
         if config.listen.is_some() && !is_gateway {
             checks.push(progress.run(config.dir.clone(), handle.clone()).boxed());
             checks.push(compare_states(config.dir.clone(), handle.clone()).boxed());

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::future::Future;
 
 use bytes::Bytes;
+use espalier_proto::v1::LinkProblemKind;
 use futures::stream::BoxStream;
 use openraft::AsyncRuntime;
 
@@ -15,7 +16,7 @@ use crate::changes::ChangeError;
 use crate::groups::founding::FounderAnswer;
 use crate::groups::reconcile::Step;
 use crate::groups::{
-    Group, GroupId, GroupStatus, ProposeError, RaftNodeId, Replica, SnapshotStore,
+    Group, GroupId, GroupStatus, ProposeError, RaftNodeId, Replica, SnapshotStore, Timing,
 };
 use crate::identity::Identity;
 use crate::node_status::NodeStatus;
@@ -28,6 +29,14 @@ pub trait ClusterNetwork: Clone + Send + Sync + 'static {
     type Snapshots: SnapshotStore;
     /// The replica of a group with the state `S`.
     type Replicated<S: Replica>: Replica + Borrow<S>;
+
+    /// Returns the time limits between the nodes.
+    fn timing(&self) -> Timing;
+
+    /// Returns what slows down the connections to a node.
+    fn problems(&self, _node: RaftNodeId) -> Vec<(LinkProblemKind, String)> {
+        Vec::new()
+    }
 
     /// Updates the addresses to those that the cluster has recorded.
     fn follow(&self, nodes: &BTreeMap<RaftNodeId, String>);
@@ -101,7 +110,7 @@ pub struct Opened {
 pub enum Unopened {
     /// No process listens at the address.
     Refused,
-    /// Something listens at the address, but the connection or the call failed for this reason.
+    /// The lookup, the handshake or the call failed for this reason.
     Failed(String),
     /// Any other failure, which proves nothing.
     Other,

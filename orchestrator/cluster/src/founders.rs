@@ -16,8 +16,6 @@ use crate::groups::founding::{StartDecision, start_decision};
 use crate::identity::Identity;
 use crate::waiting::Waiting;
 
-/// How long one founder may take to answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The pause between two rounds of questions.
 const PAUSE: Duration = Duration::from_millis(200);
 
@@ -67,7 +65,7 @@ pub async fn may_begin<N: ClusterNetwork>(
         let others = founders.iter().filter(|(node, _)| **node != me);
         let asked = others.map(|(node, address)| async {
             let asking = network.ask_founder(identity, &list, *node, address);
-            let answer = N::Runtime::timeout(ANSWER_TIMEOUT, asking).await;
+            let answer = N::Runtime::timeout(network.timing().silence(), asking).await;
             let answer = answer.unwrap_or_else(|_elapsed| Err("it does not answer".to_owned()));
             (*node, answer)
         });

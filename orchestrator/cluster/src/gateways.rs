@@ -3,7 +3,7 @@
 //!
 //! A gateway keeps no data from one start to the next, so it gets a new id each time. It asks a node
 //! to add it, and removes itself when it stops. The leader of the meta group removes one that has
-//! been unreachable for [`GONE_AFTER`].
+//! been unreachable for 20 s, or longer with a long election timeout.
 //!
 //! Gateways do not connect to each other. Voting nodes pass on their status, their signals and their calls.
 
@@ -18,16 +18,13 @@ use espalier_orchestrator_core::state::{
 use crate::changes::{ChangeError, new_node};
 use crate::cluster_network::ClusterNetwork;
 use crate::error::MetaError;
-use crate::groups::RaftNodeId;
+use crate::groups::{RaftNodeId, Timing};
 use crate::handle::ClusterHandle;
 use crate::network::connections::Connections;
 use crate::node_status::NodeStatus;
 use crate::waiting::Waiting;
 
-/// How long a gateway may be unreachable before it is removed.
-const GONE_AFTER: Duration = Duration::from_secs(20);
-/// How long a node may take to add a gateway, and the pause before the next node is asked.
-const ADD_TIMEOUT: Duration = Duration::from_secs(15);
+/// The pause before the next node is asked.
 const PAUSE: Duration = Duration::from_millis(500);
 /// How many ids are tried if gateways that start at the same time take the free ones.
 const ID_ATTEMPTS: usize = 32;
@@ -144,7 +141,11 @@ pub(crate) async fn ask_to_be_added(
     waiting: &Waiting,
 ) {
     for address in nodes.iter().cycle() {
-        let answer = tokio::time::timeout(ADD_TIMEOUT, connections.add_gateway(address)).await;
+        let answer = tokio::time::timeout(
+            connections.timing().operation() * 2,
+            connections.add_gateway(address),
+        )
+        .await;
         match answer.unwrap_or_else(|_elapsed| Err("it does not answer".to_owned())) {
             Ok(()) => return,
             Err(why) => waiting.set(format!("to be added as a gateway: {address}: {why}")),
@@ -164,12 +165,13 @@ impl LostGateways {
         &mut self,
         state: &MetaState,
         living: &BTreeSet<RaftNodeId>,
+        timing: Timing,
         now: Duration,
     ) -> Vec<MetaOp> {
         let nodes = state.nodes().iter();
         let lost = nodes.filter(|(node, record)| is_gateway(record) && !living.contains(&node.0));
         self.0 = lost.map(|(node, _)| (*node, self.0.get(node).copied().unwrap_or(now))).collect();
-        let gone = self.0.iter().filter(|(_, since)| **since + GONE_AFTER <= now);
+        let gone = self.0.iter().filter(|(_, since)| **since + timing.operation() * 2 <= now);
         gone.map(|(node, _)| MetaOp::RemoveNode { node: *node }).collect()
     }
 }
@@ -188,7 +190,12 @@ mod tests {
         state.apply(&MetaEntry::new(1, ops.into()), LogPosition { term: 1, index: 1 });
         let mut lost = LostGateways::default();
         let mut at = |seconds, living: &[RaftNodeId]| {
-            lost.overdue(&state, &living.iter().copied().collect(), Duration::from_secs(seconds))
+            lost.overdue(
+                &state,
+                &living.iter().copied().collect(),
+                Timing::default(),
+                Duration::from_secs(seconds),
+            )
         };
         assert_eq!(at(100, &[]), []);
         assert_eq!(at(110, &[3]), []);

@@ -10,8 +10,6 @@ use tokio::time::{Instant, sleep};
 use crate::groups::Leadership;
 use crate::handle::ClusterHandle;
 
-/// How long a stopping node tries to hand its leaderships over.
-const HAND_OVER: Duration = Duration::from_secs(2);
 /// The pause before the groups are checked again.
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -20,7 +18,7 @@ impl ClusterHandle {
     /// any can take them. Meanwhile this node accepts no new leadership.
     pub async fn hand_over(&self) {
         self.status.send_modify(|own| own.stopping = true);
-        let until = Instant::now() + HAND_OVER;
+        let until = Instant::now() + self.timing().answer();
         let runs = || self.groups.iter().any(|group| group.leadership() != Leadership::Stopped);
         while runs() && !self.others_lead_all() {
             let eligible = self.may_lead(&self.meta_client.state());

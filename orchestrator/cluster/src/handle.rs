@@ -21,7 +21,7 @@ use tonic::transport::Channel;
 use crate::cluster_network::{ClusterNetwork, GroupOn};
 use crate::error::{Fault, MetaError};
 use crate::gateways::is_gateway;
-use crate::groups::{GroupId, GroupStatus, ProposeError, RaftNodeId};
+use crate::groups::{GroupId, GroupStatus, ProposeError, RaftNodeId, Timing};
 use crate::health::Replication;
 use crate::identity::Identity;
 use crate::managed_group::ManagedGroup;
@@ -63,6 +63,12 @@ impl ClusterHandle {
         Some(connections.to(node, nodes.get(&node)?).ok()?.gateways)
     }
 
+    /// Whether a node has only just become reachable, so that reports about its links may be out of date.
+    #[must_use]
+    pub fn has_just_reached(&self, node: RaftNodeId) -> bool {
+        self.meta_client.network.measured.is_new(node, self.timing())
+    }
+
     /// Returns the certificates that this node presents to other nodes, if it uses TLS.
     #[must_use]
     pub fn certificates(&self) -> Option<&Certificates> {
@@ -75,6 +81,12 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
     #[must_use]
     pub fn identity(&self) -> &Identity {
         &self.identity
+    }
+
+    /// Returns the time limits between the nodes.
+    #[must_use]
+    pub fn timing(&self) -> Timing {
+        self.meta_client.network.timing()
     }
 
     /// Returns the group that holds the directory, the nodes and the cluster's own settings.
@@ -242,7 +254,10 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
         }
         Some(match self.missing() {
             missing if missing.is_empty() => {
-                "the node has no contact to the leaders of all groups".to_owned()
+                format!(
+                    "the node has no contact to the leaders of all groups; {}",
+                    self.reachability()
+                )
             }
             missing => format!("the node waits {missing}"),
         })
@@ -302,21 +317,7 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
         if without == 0 {
             return String::new();
         }
-        let neighbours = self.neighbours.borrow();
-        let reached = |node: &RaftNodeId| neighbours.get(node).is_some_and(|it| it.reachable);
-        let nodes = self.nodes.borrow();
-        let others = nodes.iter().filter(|(node, _)| **node != self.identity.node);
-        let away: Vec<_> = others
-            .filter(|(node, _)| !reached(node))
-            .map(|(node, address)| match neighbours.get(node).map(|it| &it.refusal) {
-                Some(why) if !why.is_empty() => format!("node {node} at {address} ({why})"),
-                Some(_) | None => format!("node {node} at {address}"),
-            })
-            .collect();
-        let reason = match away.is_empty() {
-            true => "all nodes can be reached".to_owned(),
-            false => format!("unreachable: {}", away.join(", ")),
-        };
+        let reason = self.reachability();
         format!(
             "for a majority of the nodes: {without} of {} groups have no leader; {reason}",
             self.groups.len()

@@ -1,5 +1,4 @@
-//! Monitors whether this node replicates, and whether its store or one of its groups has failed
-//! permanently.
+//! Monitors whether this node's store or one of its groups has failed permanently.
 //!
 //! After such a failure the node still has its connections and its last state, but it must not
 //! continue. This module only reports the failure; the program that runs the node then ends it.
@@ -7,27 +6,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::groups::{GroupId, Leadership};
+use crate::groups::Leadership;
 use espalier_raft_store::{Figures, Health, Store};
 use tokio::sync::watch;
 
 use crate::error::Fault;
-use crate::leader_contact::LeaderContact;
 use crate::managed_group::ManagedGroup;
 use crate::node_status::replace;
 
 /// How often the task checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// How long a group may be without contact to its leader, or its leader without a majority.
-/// Elections are much shorter.
-const CONTACT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Whether this node replicates.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Replication {
     /// Whether the node is in contact with the leader of every group, or leads it with a majority.
     pub(crate) is_current: bool,
-    /// The same for the meta group alone.
+    /// Whether it hears the leader of the meta group, or leads it with a majority.
     pub(crate) follows_meta: bool,
     /// Why the node stores nothing at the moment; empty if it does.
     pub(crate) problem: String,
@@ -36,10 +31,7 @@ pub(crate) struct Replication {
 /// The inputs and outputs of the task.
 pub(crate) struct HealthMonitor {
     pub(crate) groups: Arc<[Arc<dyn ManagedGroup>]>,
-    /// A gateway gets no heartbeats from the leaders of shards.
-    pub(crate) is_gateway: bool,
     pub(crate) store: Arc<Store>,
-    pub(crate) leader_contact: LeaderContact,
     pub(crate) replicating: watch::Sender<Replication>,
     pub(crate) store_figures: watch::Sender<Figures>,
 }
@@ -51,23 +43,11 @@ impl HealthMonitor {
             if let Some(why) = self.failure() {
                 return Fault::Broken(why);
             }
-            let replication = Replication {
-                is_current: self.groups.iter().all(|group| self.is_in_touch(&**group)),
-                follows_meta: self.is_in_touch(&*self.groups[0]),
-                problem: problem(&self.store.health()),
-            };
-            self.replicating.send_if_modified(|known| replace(known, replication));
+            let problem = problem(&self.store.health());
+            self.replicating.send_if_modified(|known| replace(&mut known.problem, problem));
             self.store_figures.send_replace(self.store.figures());
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
-    }
-
-    fn is_in_touch(&self, group: &dyn ManagedGroup) -> bool {
-        if self.is_gateway && group.group() != GroupId::META {
-            return group.leadership().is_led();
-        }
-        group.leads_a_majority(CONTACT_TIMEOUT)
-            || self.leader_contact.is_recent(group.group(), CONTACT_TIMEOUT)
     }
 
     fn failure(&self) -> Option<String> {

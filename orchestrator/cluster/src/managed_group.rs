@@ -14,7 +14,7 @@ use crate::groups::leader_replacement::SeenVote;
 use crate::groups::reconcile::Step;
 use crate::groups::{
     Group, GroupId, GroupStatus, LeaderId, Leadership, MembershipError, RaftNodeId, Replica,
-    SnapshotStore, Stopped, Vote,
+    SnapshotStore, Stopped, Vote, lock,
 };
 
 /// A group on this node.
@@ -27,6 +27,8 @@ pub trait ManagedGroup: Send + Sync {
     fn status(&self) -> GroupStatus;
     /// Whether this node leads the group, and a majority has answered within this time.
     fn leads_a_majority(&self, within: Duration) -> bool;
+    /// Returns how long ago another node was last heard as the leader.
+    fn leader_silence(&self) -> Duration;
     /// Leaves the heartbeats to the caller. Elections have a timer of their own.
     fn stop_heartbeat_timer(&self);
     /// Sends a heartbeat, if this node leads.
@@ -65,6 +67,10 @@ impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> ManagedGroup for Group<Rt, 
         let answered = metrics.last_quorum_acked;
         let lately = answered.is_some_and(|at| at.elapsed() <= within);
         metrics.state == ServerState::Leader && (alone || lately)
+    }
+
+    fn leader_silence(&self) -> Duration {
+        lock(&self.inner.heard_at).map_or(Duration::MAX, |at| at.elapsed())
     }
 
     fn stop_heartbeat_timer(&self) {

@@ -13,6 +13,7 @@ use crate::cluster_network::{ClusterNetwork, GroupOn};
 use crate::error::StartError;
 use crate::groups::{MembershipError, NodeInfo, RaftNodeId};
 use crate::handle::ClusterHandle;
+use crate::heartbeats::send_heartbeats;
 use crate::identity::Identity;
 use crate::managed_group::ManagedGroup;
 use crate::membership_controller::MembershipController;
@@ -48,6 +49,10 @@ pub struct MemberTasks {
     pub membership: BoxFuture<'static, ()>,
     /// Watches the other nodes and replaces killed leaders. Ends after `membership` was dropped.
     pub replacement: BoxFuture<'static, ()>,
+    /// Sends heartbeats, until all groups have stopped.
+    pub heartbeats: BoxFuture<'static, ()>,
+    /// Monitors the links and the contact to the leaders, for as long as it is polled.
+    pub contact: BoxFuture<'static, ()>,
 }
 
 impl<N: ClusterNetwork> Member<N> {
@@ -91,9 +96,12 @@ impl<N: ClusterNetwork> Member<N> {
             nodes: nodes_tx,
         };
         let replacement = ReplacementTask::new(&handle, neighbours_tx, removed_tx);
+        let led = if handle.is_gateway { Arc::default() } else { Arc::clone(&handle.groups) };
         let tasks = MemberTasks {
             membership: controller.run().boxed(),
             replacement: replacement.run().boxed(),
+            heartbeats: send_heartbeats::<N::Runtime>(led, handle.timing()).boxed(),
+            contact: handle.clone().monitor_contact().boxed(),
         };
         Ok((handle, tasks))
     }

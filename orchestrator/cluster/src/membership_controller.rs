@@ -20,6 +20,7 @@ use crate::changes::new_node;
 use crate::cluster_network::{Clock, ClusterNetwork};
 use crate::gateways::LostGateways;
 use crate::groups::balance::{LedGroup, Move, led_groups, plan_moves};
+use crate::groups::links::PoorlyLinked;
 use crate::groups::reconcile::{Step, next_step, note_nodes};
 use crate::groups::{GroupStatus, Leadership, RaftNodeId, addresses, register_addresses};
 use crate::handle::ClusterHandle;
@@ -28,8 +29,6 @@ use crate::node_status::replace;
 
 /// The interval between two passes.
 const INTERVAL: Duration = Duration::from_millis(200);
-/// How long a membership step may take. After that, the next pass decides again.
-const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the leaders must have been stable before some are moved for balance.
 const STABLE_AFTER: Duration = Duration::from_secs(3);
 /// How many leaders may move in one pass for balance alone.
@@ -54,11 +53,16 @@ impl<N: ClusterNetwork> MembershipController<N> {
     pub(crate) async fn run(mut self) {
         let mut hand_over = LedGroup::hand_over(self.me());
         let mut lost = LostGateways::default();
+        let handle = self.handle.clone();
+        let mut poorly_linked = PoorlyLinked::new(handle.timing().answer());
         let started = Clock::<N>::now();
         loop {
             let next = Clock::<N>::now() + INTERVAL;
-            self.reconcile(|statuses, eligible| hand_over(statuses, eligible, started.elapsed()))
-                .await;
+            self.reconcile(|statuses, eligible| {
+                let (links, now) = (handle.links_of(eligible.iter().copied()), started.elapsed());
+                hand_over(statuses, &(eligible - &poorly_linked.update(&links, now)), now)
+            })
+            .await;
             self.remove_lost_gateways(&mut lost, started.elapsed()).await;
             N::Runtime::sleep_until(next).await;
         }
@@ -95,7 +99,7 @@ impl<N: ClusterNetwork> MembershipController<N> {
                 && let Some(step) = next_step(&state, status)
                 && network.applies(status, &step)
             {
-                apply_step::<N>(&**group, step).await;
+                apply_step::<N>(&**group, step, network.timing().operation()).await;
             }
         }
         self.balance(&state, &statuses, hand_over).await;
@@ -107,7 +111,12 @@ impl<N: ClusterNetwork> MembershipController<N> {
             *lost = LostGateways::default();
             return;
         }
-        let ops = lost.overdue(&self.handle.meta_client.state(), &self.handle.living(), now);
+        let ops = lost.overdue(
+            &self.handle.meta_client.state(),
+            &self.handle.living(),
+            self.handle.timing(),
+            now,
+        );
         if !ops.is_empty() {
             tracing::info!(?ops, "gateways that cannot be reached are removed");
             self.change(ops).await;
@@ -242,9 +251,9 @@ impl LedGroup {
     }
 }
 
-async fn apply_step<N: ClusterNetwork>(group: &dyn ManagedGroup, step: Step) {
+async fn apply_step<N: ClusterNetwork>(group: &dyn ManagedGroup, step: Step, limit: Duration) {
     tracing::info!(group = %group.group(), ?step, "the group's membership changes");
-    match N::Runtime::timeout(STEP_TIMEOUT, group.step(step)).await {
+    match N::Runtime::timeout(limit, group.step(step)).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::debug!(group = %group.group(), %error, "the step failed"),
         Err(_elapsed) => {

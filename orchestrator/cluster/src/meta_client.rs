@@ -16,10 +16,6 @@ use crate::error::MetaError;
 use crate::groups::{Group, Leadership, MAX_COMMAND, ProposeError, Replica, next_node_to_ask};
 use crate::shard_changes::check;
 
-/// The deadline of a change or a read, over all its attempts.
-const TIMEOUT: Duration = Duration::from_secs(5);
-/// How long another node may take to answer one attempt.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(25);
 
 /// Reads and changes the cluster's own state.
@@ -39,7 +35,7 @@ impl<N: ClusterNetwork> MetaClient<N> {
     /// first refusal is returned.
     pub(crate) async fn change(&self, ops: Vec<MetaOp>) -> Result<(), MetaError> {
         let entry = MetaEntry::new(0, ops);
-        let deadline = Clock::<N>::now() + TIMEOUT;
+        let deadline = Clock::<N>::now() + self.network.timing().call();
         let mut unknown = false;
         for number in 0.. {
             if Clock::<N>::now() >= deadline {
@@ -69,7 +65,7 @@ impl<N: ClusterNetwork> MetaClient<N> {
         &self,
         group: &Group<N::Runtime, R, N::Snapshots>,
     ) -> Result<R, MetaError> {
-        let deadline = Clock::<N>::now() + TIMEOUT;
+        let deadline = Clock::<N>::now() + self.network.timing().call();
         while Clock::<N>::now() < deadline {
             let read = N::Runtime::timeout_at(deadline, self.read_index(group)).await;
             if let Ok(Some(index)) = read {
@@ -99,7 +95,7 @@ impl<N: ClusterNetwork> MetaClient<N> {
             return Err(ProposeError::NotLeader);
         };
         let asking = self.network.propose(asked, entry.into(), false);
-        let answer = N::Runtime::timeout(ATTEMPT_TIMEOUT, asking).await;
+        let answer = N::Runtime::timeout(self.network.timing().answer(), asking).await;
         answer.unwrap_or(Err(ProposeError::Unknown))
     }
 
@@ -139,7 +135,10 @@ impl<N: ClusterNetwork> MetaClient<N> {
         group: &Group<N::Runtime, R, N::Snapshots>,
     ) -> Option<u64> {
         match group.current_leadership().other() {
-            Some(leader) => self.network.read_index(leader, group.id()).await,
+            Some(leader) => {
+                let asking = self.network.read_index(leader, group.id());
+                N::Runtime::timeout(self.network.timing().answer(), asking).await.ok()?
+            }
             None => Some(group.read_index().await.ok()?.index),
         }
     }

@@ -5,20 +5,29 @@ use std::collections::BTreeMap;
 use crate::groups::RaftNodeId;
 use espalier_orchestrator_core::state::{FIRST_FORMAT, MetaState, NEWEST_FORMAT};
 pub use espalier_proto::cluster::v1::NodeStatus;
+use espalier_proto::v1::LinkProblemKind;
 
 /// Another node, as this one sees it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Neighbour {
     /// Whether the node is reachable, according to an idle connection to it.
     pub reachable: bool,
-    /// Why the node is unreachable although something listens at its address, such as an expired
-    /// certificate. Empty otherwise.
+    /// Why the node is unreachable, such as an expired certificate or a failed lookup. Empty if nothing
+    /// answers at its address.
     pub refusal: String,
     /// The last status that the node sent.
     pub status: NodeStatus,
 }
 
 impl Neighbour {
+    /// Whether the node has said that it cannot reach another.
+    pub(crate) fn misses(&self, node: RaftNodeId) -> bool {
+        self.status
+            .link_problems
+            .iter()
+            .any(|it| it.node == node && it.kind() == LinkProblemKind::Broken)
+    }
+
     /// Whether the node has sent its status.
     pub(crate) fn has_reported(&self) -> bool {
         self.status.format >= FIRST_FORMAT

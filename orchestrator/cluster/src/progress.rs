@@ -24,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::clocks::now_ms;
+use crate::cluster_network::ClusterNetwork as _;
 use crate::error::{Fault, StartError};
 use crate::gateways::is_gateway;
 use crate::groups::RaftNodeId;
@@ -35,9 +36,7 @@ use crate::node_status::{NodeStatus, replace};
 const FILE: &str = "progress.json";
 /// The interval between two counts.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// How long a starting node waits for the others, which may be starting too.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-/// The pause before it asks one of them again.
+/// The pause before a starting node asks another one again.
 const PAUSE: Duration = Duration::from_millis(100);
 /// The number of runs that are kept of each node.
 const KEPT_RUNS: usize = 16;
@@ -82,7 +81,7 @@ impl Progress {
     ) -> Result<(), StartError> {
         let mut nodes = if self.addresses.is_empty() { founders } else { &self.addresses }.clone();
         nodes.remove(&me);
-        let deadline = Instant::now() + ANSWER_TIMEOUT;
+        let deadline = Instant::now() + connections.timing().answer();
         let asking = nodes.iter().map(|(node, address)| {
             timeout_at(deadline, async move {
                 loop {

@@ -15,8 +15,8 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use crate::cluster_network::{ClusterNetwork, Report};
 use crate::gateways::are_apart;
-use crate::groups::RaftNodeId;
 use crate::groups::leader_replacement::{ConnectionEvent, LeaderReplacement, ReplacementCommand};
+use crate::groups::{RaftNodeId, Timing};
 use crate::handle::ClusterHandle;
 use crate::managed_group::ManagedGroup;
 use crate::network::presence::{self, PresenceEvent};
@@ -64,8 +64,12 @@ impl<N: ClusterNetwork> ReplacementTask<N> {
     pub(crate) async fn run(mut self) {
         let (links, changes) = mpsc::channel(64);
         let groups = Arc::clone(&self.groups);
-        let replacing =
-            replace_leaders::<N::Runtime>(self.me, &groups, ReceiverStream::new(changes));
+        let replacing = replace_leaders::<N::Runtime>(
+            self.me,
+            self.network.timing(),
+            &groups,
+            ReceiverStream::new(changes),
+        );
         select(pin!(self.watch(links)), pin!(replacing)).await;
         for (_, watch) in self.watches.into_values() {
             watch.abort();
@@ -183,11 +187,12 @@ impl<N: ClusterNetwork> ReplacementTask<N> {
 /// the idle connections to the other nodes. Ends when `links` or all groups have ended.
 pub async fn replace_leaders<Rt: AsyncRuntime>(
     me: RaftNodeId,
+    timing: Timing,
     groups: &[Arc<dyn ManagedGroup>],
     mut links: impl Stream<Item = (RaftNodeId, ConnectionEvent)> + Send + Unpin,
 ) {
     let begun = Rt::Instant::now();
-    let mut replacement = LeaderReplacement::new(me);
+    let mut replacement = LeaderReplacement::new(me, timing);
     let mut votes = SelectAll::new();
     for group in groups {
         let id = group.group();

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use crate::groups::{Group, GroupId, Placement, RaftNodeId, Replica, StartError as GroupError};
 use axum::extract::Request;
@@ -161,8 +161,8 @@ pub(crate) fn listen(
     let certificates = incoming.host.connections.certificates().cloned();
     let routes = beside.add_service(raft).into_axum_router().layer(check);
     let serving = Server::builder()
-        .http2_keepalive_interval(Some(Duration::from_secs(5)))
-        .http2_keepalive_timeout(Some(Duration::from_secs(5)))
+        .http2_keepalive_interval(Some(config.settings.timing.call()))
+        .http2_keepalive_timeout(Some(config.settings.timing.call()))
         .initial_stream_window_size(8 << 20)
         .initial_connection_window_size(16 << 20)
         .max_concurrent_streams(MAX_CALLS)

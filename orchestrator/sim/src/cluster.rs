@@ -31,6 +31,8 @@ pub enum Kind {
     Cells,
     /// Like `Members`. Then gateways join and fail.
     Gateways,
+    /// Like `Members`. Then the cluster must work with distant nodes and broken links.
+    Links,
 }
 
 /// The parameters of a run.
@@ -108,8 +110,9 @@ impl Run {
                         let plan = Plan::draw(&seed, self.nodes, gateways);
                         World::new(&seed, plan, self.bug, &audit).run().await
                     }
-                    Kind::Members | Kind::Gateways => {
-                        members::play(&seed, (self.nodes, gateways), self.bug, &audit).await
+                    Kind::Members | Kind::Gateways | Kind::Links => {
+                        members::play(&seed, self.kind, (self.nodes, gateways), self.bug, &audit)
+                            .await
                     }
                 };
                 (audit.entries(), operations, now())

@@ -8,7 +8,6 @@
 use std::future::Future;
 use std::io::{Read as _, Write as _};
 use std::sync::Arc;
-use std::time::Duration;
 
 use espalier_cluster::groups::memory::MemorySnapshot;
 use espalier_cluster::groups::{
@@ -70,12 +69,7 @@ impl Line {
         self.kept.clone().or_else(|| (self.lines.book)(self.to))
     }
 
-    async fn ask<T, A>(
-        &self,
-        patience: Duration,
-        ask: A,
-        grants_vote: fn(&T) -> bool,
-    ) -> Result<T, Lost>
+    async fn ask<T, A>(&self, ask: A, grants_vote: fn(&T) -> bool) -> Result<T, Lost>
     where
         T: Send + 'static,
         A: Fn(Endpoint) -> BoxFuture<'static, Result<T, Stopped>> + Send + Sync + 'static,
@@ -85,7 +79,7 @@ impl Line {
         let Lines { network, from, .. } = &self.lines;
         let ask =
             move |there: &Arc<_>| Some(ask(crate::network::Listener::group(there, to, group)?));
-        network.call((*from, address), patience, ask, grants_vote).await
+        network.call((*from, address), ask, grants_vote).await
     }
 }
 
@@ -114,7 +108,7 @@ impl RaftNetworkV2<Types<Rt>> for Line {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types<Rt>>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<AppendResult<Types<Rt>>, RPCError<Types<Rt>>> {
         let ask = move |there: Endpoint| {
             let request = request.clone();
@@ -125,7 +119,7 @@ impl RaftNetworkV2<Types<Rt>> for Line {
             }
             .boxed()
         };
-        Ok(self.ask(option.hard_ttl(), ask, |_| false).await?.map_err(Into::into))
+        Ok(self.ask(ask, |_| false).await?.map_err(Into::into))
     }
 
     fn stream_append<'s, S>(
@@ -152,29 +146,29 @@ impl RaftNetworkV2<Types<Rt>> for Line {
     async fn vote(
         &mut self,
         request: VoteRequest<Types<Rt>>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<Types<Rt>>, RPCError<Types<Rt>>> {
         let ask = move |there: Endpoint| there.vote(request.clone());
         let granted = |answer: &VoteResponse<_>| answer.vote_granted;
-        Ok(self.ask(option.hard_ttl(), ask, granted).await?)
+        Ok(self.ask(ask, granted).await?)
     }
 
     async fn pre_vote(
         &mut self,
         request: VoteRequest<Types<Rt>>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<Types<Rt>>, RPCError<Types<Rt>>> {
         let ask = move |there: Endpoint| there.pre_vote(request.clone());
-        Ok(self.ask(option.hard_ttl(), ask, |_| false).await?)
+        Ok(self.ask(ask, |_| false).await?)
     }
 
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<Types<Rt>>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types<Rt>>, RPCError<Types<Rt>>> {
         let ask = move |there: Endpoint| there.transfer(request.clone());
-        Ok(self.ask(option.hard_ttl(), ask, |_| false).await?)
+        Ok(self.ask(ask, |_| false).await?)
     }
 
     async fn full_snapshot(
@@ -182,13 +176,13 @@ impl RaftNetworkV2<Types<Rt>> for Line {
         vote: Vote<Rt>,
         snapshot: SnapshotOf<Types<Rt>, MemorySnapshot>,
         _cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<SnapshotResponse<Types<Rt>>, StreamingError<Types<Rt>>> {
         let (sent, mut content) = (snapshot.snapshot, Vec::new());
         let read = sent.open().and_then(|mut file| file.read_to_end(&mut content));
         read.expect("invariant: memory can be read");
         let ask = move |there: Endpoint| install(&there, vote, sent.meta(), &content);
-        let installed = self.ask(option.hard_ttl(), ask, |_| false).await;
+        let installed = self.ask(ask, |_| false).await;
         Ok(installed.map_err(RPCError::from)?)
     }
 }

@@ -41,7 +41,7 @@ struct ClusterArguments {
     #[arg(long)]
     seed: Option<u64>,
     /// What to simulate with each seed (default: shard, or the kind that finds the planted bug)
-    #[arg(long, value_parser = ["shard", "members", "cells", "gateways", "all"])]
+    #[arg(long, value_parser = ["shard", "members", "cells", "gateways", "links", "all"])]
     kind: Option<String>,
     /// Initial number of nodes (default: the seed decides)
     #[arg(long, value_parser = clap::value_parser!(u64).range(3..=5))]

@@ -8,20 +8,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use espalier_cluster::groups::{GroupId, Inbound, RaftNodeId, Stopped};
+use espalier_cluster::groups::{GroupId, Inbound, RaftNodeId, Stopped, Timing};
 use futures::channel::{mpsc, oneshot};
 use futures::future::BoxFuture;
 use openraft::AsyncRuntime as _;
 
 use crate::disk::SimSnapshots;
-use crate::runtime::{NodeRuntime, ProcessLife, lock, spawn_in};
+use crate::runtime::{NodeRuntime, ProcessLife, lock, now, spawn_in};
 use espalier_peer_network::SimRng;
 
 type Rt = NodeRuntime;
 pub(crate) type Endpoint = Arc<dyn Inbound<Rt, SimSnapshots>>;
-
-/// The longest time that a call waits for its answer.
-const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The shortest time that a packet takes.
 const FASTEST: Duration = Duration::from_micros(100);
@@ -29,6 +26,8 @@ const FASTEST: Duration = Duration::from_micros(100);
 /// The quality of the network.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct NetworkQuality {
+    /// What every packet takes, and the most that chance adds to it.
+    pub(crate) distance: Duration,
     pub(crate) slowest: Duration,
     /// The shares of packets that are much delayed, lost and duplicated, in thousandths.
     pub(crate) late: u64,
@@ -41,6 +40,7 @@ pub(crate) struct NetworkQuality {
 impl NetworkQuality {
     pub(crate) fn draw(rng: &mut SimRng) -> Self {
         Self {
+            distance: Duration::ZERO,
             slowest: rng.millis(1, 12),
             late: rng.below(40),
             lost: if rng.chance(500) { rng.below(60) } else { 0 },
@@ -51,7 +51,14 @@ impl NetworkQuality {
 
     /// Returns a network without losses or long delays.
     pub(crate) fn good(self) -> Self {
-        Self { slowest: Duration::from_millis(1), late: 0, lost: 0, doubled: 0, fatal_votes: 0 }
+        Self {
+            slowest: Duration::from_millis(1),
+            late: 0,
+            lost: 0,
+            doubled: 0,
+            fatal_votes: 0,
+            ..self
+        }
     }
 
     /// Returns a network on which all messages take long.
@@ -73,8 +80,19 @@ struct State {
     listeners: BTreeMap<String, Arc<Listener>>,
     /// The cut links, each from one machine to another.
     cut: BTreeSet<(RaftNodeId, RaftNodeId)>,
+    /// The links on which a firewall drops calls, but not the answers to calls in the other direction.
+    blocked: BTreeSet<(RaftNodeId, RaftNodeId)>,
+    /// Until when each machine waits for DNS, and so can call nobody.
+    lookups: BTreeMap<RaftNodeId, Duration>,
     quality: NetworkQuality,
     rng: SimRng,
+}
+
+impl State {
+    fn may_call(&self, from: RaftNodeId, to: RaftNodeId) -> bool {
+        let has_address = self.lookups.get(&from).is_none_or(|until| now() >= *until);
+        has_address && !self.cut.contains(&(from, to)) && !self.blocked.contains(&(from, to))
+    }
 }
 
 /// A process, as other processes reach it.
@@ -125,7 +143,14 @@ impl SimNetwork {
         rng: SimRng,
         fatal: mpsc::UnboundedSender<RaftNodeId>,
     ) -> Self {
-        let state = State { listeners: BTreeMap::new(), cut: BTreeSet::new(), quality, rng };
+        let state = State {
+            listeners: BTreeMap::new(),
+            cut: BTreeSet::new(),
+            blocked: BTreeSet::new(),
+            lookups: BTreeMap::new(),
+            quality,
+            rng,
+        };
         Self { state: Arc::new(Mutex::new(state)), fatal }
     }
 
@@ -142,7 +167,20 @@ impl SimNetwork {
         self.lock().cut.extend(links);
     }
 
+    pub(crate) fn block(&self, link: (RaftNodeId, RaftNodeId)) {
+        self.lock().blocked.insert(link);
+    }
+
+    pub(crate) fn delay_lookups(&self, machine: RaftNodeId, until: Duration) {
+        self.lock().lookups.insert(machine, until);
+    }
+
+    pub(crate) fn may_call(&self, from: RaftNodeId, to: RaftNodeId) -> bool {
+        self.lock().may_call(from, to)
+    }
+
     pub(crate) fn heal(&self) {
+        self.lock().blocked.clear();
         self.lock().cut.clear();
     }
 
@@ -158,7 +196,7 @@ impl SimNetwork {
     pub(crate) fn delay(&self) -> Duration {
         let mut state = self.lock();
         let slowest = state.quality.slowest;
-        state.rng.time(FASTEST, slowest)
+        state.quality.distance + state.rng.time(FASTEST, slowest)
     }
 
     fn conditions(&self) -> CallConditions {
@@ -168,7 +206,7 @@ impl SimNetwork {
         let mut delay = || {
             let late = rng.chance(quality.late);
             let most = quality.slowest * if late { 60 } else { 1 };
-            rng.time(FASTEST, most)
+            quality.distance + rng.time(FASTEST, most)
         };
         let (there, back, later) = (delay(), delay(), delay());
         CallConditions {
@@ -184,7 +222,7 @@ impl SimNetwork {
     pub(crate) fn reach(&self, from: RaftNodeId, address: &str) -> Arrival {
         let state = self.lock();
         match state.listeners.get(address) {
-            Some(there) if state.cut.contains(&(from, there.life.node)) => Arrival::Lost,
+            Some(there) if !state.may_call(from, there.life.node) => Arrival::Lost,
             Some(there) if !there.life.is_over() => Arrival::There(Arc::clone(there)),
             Some(_) | None => Arrival::Refused,
         }
@@ -196,7 +234,6 @@ impl SimNetwork {
     pub(crate) async fn call<T, A>(
         &self,
         (from, address): (RaftNodeId, String),
-        timeout: Duration,
         ask: A,
         grants_vote: fn(&T) -> bool,
     ) -> Result<T, Lost>
@@ -228,7 +265,7 @@ impl SimNetwork {
                 None => std::future::pending().await,
             }
         });
-        match Rt::timeout(timeout.min(CALL_TIMEOUT), answered).await {
+        match Rt::timeout(Timing::default().answer(), answered).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_)) | Err(_) => Err(Lost::Silence),
         }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use espalier_cluster::groups::{AppendAnswer, GroupId, OpenAppends, RaftNodeId, Types};
+use espalier_cluster::groups::{AppendAnswer, GroupId, OpenAppends, RaftNodeId, Timing, Types};
 use futures::channel::mpsc;
 use futures::future::ready;
 use futures::stream::BoxStream;
@@ -54,28 +54,28 @@ impl Route {
         let sending = (open.requests(input), sent);
         let feed = stream::unfold(sending, |(mut input, sent)| async {
             let request = input.next().await?;
-            sent.unbounded_send(request).ok()?;
+            sent.unbounded_send((now(), request)).ok()?;
             Some(((), (input, sent)))
         });
         let both = stream::select(feed.filter_map(|()| ready(None)), answers);
-        open.answers(both.boxed()).boxed()
+        open.answers(both.boxed(), Timing::default().answer()).boxed()
     }
 
     async fn deliver_requests(
         self,
-        mut requests: mpsc::UnboundedReceiver<Request>,
+        mut requests: mpsc::UnboundedReceiver<(Duration, Request)>,
         answer: mpsc::UnboundedSender<Answer>,
     ) {
         let mut there: Option<(Arc<ProcessLife>, mpsc::UnboundedSender<Request>)> = None;
         let mut last = Duration::ZERO;
-        while let Some(request) = requests.next().await {
-            last = last.max(now() + self.network.delay());
+        while let Some((sent, request)) = requests.next().await {
+            last = last.max(sent + self.network.delay());
             Rt::sleep(last.saturating_sub(now())).await;
             if there.is_none() {
                 there = self.open(&answer).await;
             }
             if let Some((life, _)) = &there {
-                self.wait_while_cut(self.from, life.node).await;
+                wait_until(|| self.network.may_call(self.from, life.node)).await;
             }
             let delivered = there
                 .as_ref()
@@ -108,23 +108,17 @@ impl Route {
         Some((life, feed))
     }
 
-    async fn wait_while_cut(&self, from: RaftNodeId, to: RaftNodeId) {
-        while self.network.is_cut(from, to) {
-            Rt::sleep(RETRY_INTERVAL).await;
-        }
-    }
-
     async fn deliver_answers(
         self,
         there: RaftNodeId,
-        mut answers_receiver: mpsc::UnboundedReceiver<Answer>,
+        mut answers_receiver: mpsc::UnboundedReceiver<(Duration, Answer)>,
         answer: mpsc::UnboundedSender<Answer>,
     ) {
         let mut last = Duration::ZERO;
-        while let Some(next) = answers_receiver.next().await {
-            last = last.max(now() + self.network.delay());
+        while let Some((sent, next)) = answers_receiver.next().await {
+            last = last.max(sent + self.network.delay());
             Rt::sleep(last.saturating_sub(now())).await;
-            self.wait_while_cut(there, self.from).await;
+            wait_until(|| !self.network.is_cut(there, self.from)).await;
             if answer.unbounded_send(next).is_err() {
                 return;
             }
@@ -132,16 +126,22 @@ impl Route {
     }
 }
 
+async fn wait_until(is_open: impl Fn() -> bool) {
+    while !is_open() {
+        Rt::sleep(RETRY_INTERVAL).await;
+    }
+}
+
 /// Handles the requests at the other node, in a task of its process.
 async fn take(
     endpoint: Endpoint,
     requests: mpsc::UnboundedReceiver<Request>,
-    answers_sender: mpsc::UnboundedSender<Answer>,
+    answers_sender: mpsc::UnboundedSender<(Duration, Answer)>,
 ) {
     let mut answers = endpoint.append(requests.boxed());
     while let Some(answer) = answers.next().await {
         let answer = answer.map_err(|stopped| network(&stopped.to_string()));
-        if answers_sender.unbounded_send(answer).is_err() {
+        if answers_sender.unbounded_send((now(), answer)).is_err() {
             return;
         }
     }

@@ -12,9 +12,6 @@ use openraft::raft::{AppendResult, StreamAppendResult};
 
 use crate::groups::Types;
 
-/// A stream of appends is given up when two intervals of this length pass without an owed answer.
-pub const ANSWER_INTERVAL: Duration = Duration::from_secs(1);
-
 /// An answer to an append, or the reason why the stream failed.
 pub type AppendAnswer<Rt> = Result<StreamAppendResult<Types<Rt>>, RPCError<Types<Rt>>>;
 
@@ -32,16 +29,17 @@ impl OpenAppends {
     }
 
     /// Returns the answers for openraft. The first error ends the stream, and so does an owed answer
-    /// that does not arrive for two [`ANSWER_INTERVAL`]s.
+    /// that does not arrive within the limit.
     pub fn answers<Rt: AsyncRuntime>(
         self,
         answers: BoxStream<'static, AppendAnswer<Rt>>,
+        limit: Duration,
     ) -> impl Stream<Item = Result<AppendResult<Types<Rt>>, RPCError<Types<Rt>>>> + Send {
         unfold(Some((self.0, answers)), move |state| async move {
             let (open, mut answers) = state?;
             let mut owed = false;
             loop {
-                match Rt::timeout(ANSWER_INTERVAL, answers.next()).await {
+                match Rt::timeout(limit / 2, answers.next()).await {
                     Ok(next) => {
                         let next = next?;
                         open.fetch_sub(1, Ordering::Relaxed);
@@ -72,13 +70,14 @@ mod tests {
             let open = OpenAppends::default();
             let mut requests = open.requests(iter(0..2));
             let one = iter([Ok(Ok(None))]).chain(pending()).boxed();
-            let mut answers = open.answers::<SimRuntime>(one).boxed();
+            let limit = Duration::from_secs(2);
+            let mut answers = open.answers::<SimRuntime>(one, limit).boxed();
             requests.next().await;
             assert!(answers.next().await.unwrap().is_ok());
-            assert!(SimRuntime::timeout(ANSWER_INTERVAL * 9, answers.next()).await.is_err());
+            assert!(SimRuntime::timeout(limit * 5, answers.next()).await.is_err());
 
             requests.next().await;
-            let next = SimRuntime::timeout(ANSWER_INTERVAL * 2, answers.next()).await;
+            let next = SimRuntime::timeout(limit, answers.next()).await;
             assert!(next.unwrap().unwrap().is_err());
             assert!(answers.next().await.is_none());
         });

@@ -26,7 +26,7 @@ use crate::groups::settings::MAX_COMMAND;
 use crate::groups::types::position;
 use crate::groups::{
     Command, GroupId, Leadership, LogPosition, NodeInfo, RaftNodeId, Replica, Settings,
-    SnapshotStore, Types, group_task, lock,
+    SnapshotStore, Timing, Types, group_task, lock,
 };
 
 /// A leader's id, as votes contain it.
@@ -46,6 +46,9 @@ pub(crate) struct Inner<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> {
     leadership: WatchReceiverOf<Types<Rt>, Leadership>,
     /// The highest term in which a leader has sent something to this node, and that leader.
     pub(crate) heard: std::sync::Mutex<WatchSenderOf<Types<Rt>, (u64, RaftNodeId)>>,
+    /// When that leader was last heard.
+    pub(crate) heard_at: Arc<std::sync::Mutex<Option<Rt::Instant>>>,
+    pub(crate) timing: Timing,
 }
 
 impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> Clone for Group<Rt, R, S> {
@@ -94,7 +97,17 @@ impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> Group<Rt, R, S> {
             .map_err(|error| StartError::Storage(error.to_string()))?;
         let (leadership_tx, leadership) = watch::<Rt, _>(Leadership::Unknown);
         let heard = watch::<Rt, _>((0, node)).0.into();
-        let inner = Arc::new(Inner { id, node, raft, shared, applied, leadership, heard });
+        let inner = Arc::new(Inner {
+            id,
+            node,
+            raft,
+            shared,
+            applied,
+            leadership,
+            heard,
+            heard_at: Arc::default(),
+            timing: settings.timing,
+        });
         group_task::spawn(&inner, settings, leadership_tx);
         Ok(Group { inner })
     }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
-use openraft::AsyncRuntime;
 use openraft::async_runtime::{WatchReceiver as _, WatchSender as _};
 use openraft::raft::{
     AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
@@ -15,6 +14,7 @@ use openraft::raft::{
 use openraft::storage::Snapshot;
 use openraft::type_config::alias::SnapshotOf;
 use openraft::vote::RaftLeaderId as _;
+use openraft::{AsyncRuntime, Instant as _};
 
 use crate::groups::errors::{ReadError, Stopped};
 use crate::groups::snapshot_publisher::decode_meta;
@@ -73,10 +73,13 @@ impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> Inbound<Rt, S> for Group<Rt
     }
 
     fn append(&self, requests: BoxStream<'static, AppendEntriesRequest<Types<Rt>>>) -> Appends<Rt> {
-        let heard = lock(&self.inner.heard).clone();
+        let (heard, heard_at) = (lock(&self.inner.heard).clone(), Arc::clone(&self.inner.heard_at));
         let requests = requests.inspect(move |request| {
             let leader = request.vote.leader_id();
             heard.send_if_greater((leader.term(), *leader.node_id()));
+            if heard.borrow_watched().0 == leader.term() {
+                *lock(&heard_at) = Some(Rt::Instant::now());
+            }
         });
         let answers = self.inner.raft.stream_append(requests);
         answers.map(|answer| Ok(answer.map_err(Stopped::of)?.map_err(Into::into))).boxed()

@@ -9,7 +9,7 @@
 //! Invariant: a lease is dropped only for a vote that was known before the refusal.
 //!
 //! Invariant: every campaign ends, either with a new committed vote, or when the leader returns, or
-//! after [`CAMPAIGN_TIMEOUT`].
+//! after five election timeouts.
 //!
 //! Because leases are dropped here, reads must use the read index and never a lease.
 //!
@@ -19,16 +19,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use crate::groups::{GroupId, RaftNodeId};
+use crate::groups::{GroupId, RaftNodeId, Timing};
 
 /// The delay between successive candidates, so that the first one usually wins without competition.
 pub const STAGGER: Duration = Duration::from_millis(25);
 /// The interval between a candidate's requests while the others have not detected the failure yet.
 pub const RETRY: Duration = Duration::from_millis(10);
-/// How long an election may take before it is requested again. Votes are written to disk.
-pub const ELECTION: Duration = Duration::from_millis(150);
-/// When a campaign is given up, so that the ordinary timeouts decide.
-pub const CAMPAIGN_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// The vote that this node has stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,6 +71,7 @@ pub enum ReplacementCommand {
 #[derive(Debug)]
 pub struct LeaderReplacement {
     me: RaftNodeId,
+    timing: Timing,
     groups: BTreeMap<GroupId, Watched>,
     commands: VecDeque<ReplacementCommand>,
 }
@@ -96,8 +93,8 @@ struct Campaign {
 impl LeaderReplacement {
     /// Creates an engine without groups or connections.
     #[must_use]
-    pub fn new(me: RaftNodeId) -> Self {
-        LeaderReplacement { me, groups: BTreeMap::new(), commands: VecDeque::new() }
+    pub fn new(me: RaftNodeId, timing: Timing) -> Self {
+        LeaderReplacement { me, timing, groups: BTreeMap::new(), commands: VecDeque::new() }
     }
 
     /// Sets the voters of a group, in any order. The group is known from then on.
@@ -120,8 +117,9 @@ impl LeaderReplacement {
             watched.campaign = None;
         } else {
             // There is a candidate already, and its votes are being written to disks.
-            campaign.next =
-                now + ELECTION + stagger(self.me, group, campaign.gone, &watched.voters);
+            campaign.next = now
+                + self.timing.election / 2
+                + stagger(self.me, group, campaign.gone, &watched.voters);
         }
     }
 
@@ -152,7 +150,7 @@ impl LeaderReplacement {
             }
             if now >= campaign.next {
                 let settled = watched.vote.is_some_and(|vote| vote.committed);
-                campaign.next = now + if settled { RETRY } else { ELECTION };
+                campaign.next = now + if settled { RETRY } else { self.timing.election / 2 };
                 self.commands.push_back(ReplacementCommand::Elect { group });
             }
         }
@@ -181,7 +179,7 @@ impl LeaderReplacement {
             watched.campaign = Some(Campaign {
                 gone: node,
                 next: now + stagger(self.me, group, node, &watched.voters),
-                until: now + CAMPAIGN_TIMEOUT,
+                until: now + self.timing.election * 5,
             });
         }
         self.handle_timeout(now);
@@ -205,6 +203,8 @@ mod tests {
     use super::*;
 
     const G: GroupId = GroupId(2);
+    const ELECTION: Duration = Duration::from_millis(150);
+    const CAMPAIGN_TIMEOUT: Duration = Duration::from_millis(1_500);
 
     fn ms(ms: u64) -> Duration {
         Duration::from_millis(ms)
@@ -215,7 +215,7 @@ mod tests {
     }
 
     fn engine(me: RaftNodeId, leader: RaftNodeId) -> LeaderReplacement {
-        let mut engine = LeaderReplacement::new(me);
+        let mut engine = LeaderReplacement::new(me, Timing::default());
         engine.handle_voters(G, vec![3, 1, 2]);
         engine.handle_vote(G, leads(leader, 4), ms(0));
         engine

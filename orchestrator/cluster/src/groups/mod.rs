@@ -20,6 +20,7 @@ mod group_task;
 mod inbound;
 pub mod leader_replacement;
 mod leadership;
+pub(crate) mod links;
 mod machine;
 mod membership;
 pub mod memory;
@@ -31,10 +32,11 @@ mod snapshots;
 mod states;
 mod status;
 mod stored;
+mod timing;
 mod types;
 
 pub use addresses::{AddressBook, addresses, next_node_to_ask, register_addresses};
-pub use answers::{ANSWER_INTERVAL, AppendAnswer, OpenAppends};
+pub use answers::{AppendAnswer, OpenAppends};
 pub use errors::{MembershipError, ProposeError, ReadError, StartError, Stopped};
 pub(crate) use group::LeaderId;
 pub use group::{Group, Placement};
@@ -46,6 +48,7 @@ pub use settings::{MAX_COMMAND, Settings};
 pub use snapshot_publisher::{decode_meta, encode_meta};
 pub use snapshots::{SnapshotFile, SnapshotStore, Spool};
 pub use status::GroupStatus;
+pub use timing::Timing;
 pub use types::{
     Answer, Command, GroupId, LogId, LogPosition, NodeInfo, RaftNodeId, SnapshotMeta,
     StoredMembership, Types, TypesOf, Vote,

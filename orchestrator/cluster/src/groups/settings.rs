@@ -1,6 +1,10 @@
 //! The timeouts and limits of a group, with the reason for each value.
 
+use std::time::Duration;
+
 use openraft::{Config, ConfigError, SnapshotPolicy};
+
+use crate::groups::Timing;
 
 /// The size limit of a command in bytes. The network splits messages by size, so this also bounds a
 /// message.
@@ -15,12 +19,8 @@ const PAYLOAD_ENTRIES: u64 = 256;
 /// slow disk must not look like such a host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// The interval between a leader's heartbeats, in milliseconds.
-    pub heartbeat_ms: u64,
-    /// The shortest silence after which a follower becomes a candidate, in milliseconds.
-    pub election_min_ms: u64,
-    /// The longest such silence, and the length of a leader's lease, in milliseconds.
-    pub election_max_ms: u64,
+    /// The time limits.
+    pub timing: Timing,
     /// A snapshot is due when the commands since the last one exceed both this number of bytes and
     /// the size of that snapshot.
     pub snapshot_log_bytes: u64,
@@ -31,41 +31,32 @@ pub struct Settings {
 
 impl Default for Settings {
     fn default() -> Self {
-        Settings {
-            heartbeat_ms: 100,
-            election_min_ms: 300,
-            election_max_ms: 600,
-            snapshot_log_bytes: 64 << 20,
-            kept_entries: 1_024,
-        }
+        Settings { timing: Timing::default(), snapshot_log_bytes: 64 << 20, kept_entries: 1_024 }
     }
 }
 
 impl Settings {
     /// Returns the settings for a cluster whose nodes answer a request for a vote within this time.
-    /// Otherwise no leader can be elected. A silent leader is replaced after one to four times as long.
+    /// A silent leader is replaced after three to four times as long.
     #[must_use]
     pub fn with_election_timeout(self, timeout_ms: u64) -> Self {
-        Settings {
-            heartbeat_ms: timeout_ms / 3,
-            election_min_ms: timeout_ms,
-            election_max_ms: 2 * timeout_ms,
-            ..self
-        }
+        Settings { timing: Timing { election: Duration::from_millis(timeout_ms) }, ..self }
     }
 
     /// Returns openraft's configuration for a group with this name.
     ///
     /// # Errors
     ///
-    /// When the timing is inconsistent. The heartbeat must be shorter than the minimum timeout, and
-    /// that shorter than the maximum.
+    /// When the election timeout is too short for any heartbeat.
     pub fn config(&self, name: String) -> Result<Config, ConfigError> {
+        let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let config = Config {
             cluster_name: name,
-            heartbeat_interval: self.heartbeat_ms,
-            election_timeout_min: self.election_min_ms,
-            election_timeout_max: self.election_max_ms,
+            heartbeat_interval: ms(self.timing.heartbeat()),
+            election_timeout_min: ms(self.timing.election),
+            election_timeout_max: ms(self.timing.lease()),
+            // A leader without a majority must fall silent, or the nodes that still hear it elect no other.
+            quorum_loss_probe_interval: Some(ms(self.timing.lease() * 2)),
             // A node that returns after a partition must not force a new term on the others.
             enable_pre_vote: Some(true),
             // Nor must a leader that was restarted.
@@ -101,7 +92,7 @@ mod tests {
 
     #[test]
     fn timing_out_of_order_is_refused() {
-        let settings = Settings { heartbeat_ms: 700, ..Settings::default() };
+        let settings = Settings::default().with_election_timeout(0);
         assert!(settings.config("g1".into()).is_err());
     }
 }

@@ -1,7 +1,6 @@
 //! The status of a group, for operators and for the reconciler.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::vote::RaftLeaderId;
@@ -39,9 +38,6 @@ pub struct GroupStatus {
     pub answering: BTreeSet<RaftNodeId>,
 }
 
-/// A member that has not answered the leader for this long is taken to be down.
-const DOWN_AFTER: Duration = Duration::from_secs(5);
-
 impl GroupStatus {
     /// Returns the voters that lack at most `lag` entries. Only meaningful on the leader.
     #[must_use]
@@ -64,7 +60,7 @@ impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> Group<Rt, R, S> {
         let committed = &metrics.committed_membership_config;
         let answered = metrics.heartbeat.iter().flatten().filter(|(_, at)| {
             let at = at.as_ref();
-            at.is_some_and(|at| at.elapsed() < DOWN_AFTER)
+            at.is_some_and(|at| at.elapsed() < self.inner.timing.call())
         });
         let leads = (metrics.state == ServerState::Leader).then_some(metrics.id);
         GroupStatus {

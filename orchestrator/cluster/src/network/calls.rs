@@ -1,25 +1,26 @@
 //! Implements [`ClusterNetwork`] with gRPC.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 
 use bytes::Bytes;
 use espalier_orchestrator_core::state::FIRST_FORMAT;
 use espalier_proto::cluster::v1 as proto;
+use espalier_proto::v1::LinkProblemKind;
 use futures::{StreamExt, stream};
 use openraft_rt_tokio::TokioRuntime;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Endpoint;
 use tonic::{Code, Request, Status};
 
-use super::connections::{CONNECT, Client, Connections, client};
+use super::connections::{Client, Connections, client};
 use crate::changes::ChangeError;
 use crate::clocks::now_ms;
 use crate::cluster_network::{ClusterNetwork, FounderReply, Opened, Report, Unopened};
 use crate::error::MetaError;
 use crate::groups::founding::FounderAnswer;
-use crate::groups::{GroupId, ProposeError, RaftNodeId, Replica};
+use crate::groups::{GroupId, ProposeError, RaftNodeId, Replica, Timing};
 use crate::identity::Identity;
 use crate::node_status::{NodeStatus, received};
 use crate::snapshots::DiskSnapshots;
@@ -32,13 +33,30 @@ impl ClusterNetwork for Connections {
     type Snapshots = DiskSnapshots;
     type Replicated<S: Replica> = S;
 
+    fn timing(&self) -> Timing {
+        self.timing
+    }
+
+    fn problems(&self, node: RaftNodeId) -> Vec<(LinkProblemKind, String)> {
+        let lookup = self.resolver.problem(&self.address_of(node, ""));
+        let slow = self.measured.slow_round_trip(node, self.timing).map(|time| {
+            let (time, limit) = (time.as_millis(), self.timing.election.as_millis());
+            (
+                LinkProblemKind::Slow,
+                format!("a round trip takes {time} ms, and the timeout is {limit} ms"),
+            )
+        });
+        lookup.map(|it| (LinkProblemKind::Lookup, it)).into_iter().chain(slow).collect()
+    }
+
     fn follow(&self, nodes: &BTreeMap<RaftNodeId, String>) {
-        let mut addresses = self.addresses();
+        let mut gone = self.known();
+        gone.retain(|node, _| !nodes.contains_key(node));
         if let Some(certificates) = self.certificates() {
-            let known = addresses.known().keys();
-            certificates.note_removed(known.filter(|node| !nodes.contains_key(node)).copied());
+            certificates.note_removed(gone.keys().copied());
         }
-        addresses.follow(nodes.clone());
+        gone.iter().for_each(|(node, address)| self.forget(*node, address));
+        self.addresses().follow(nodes.clone());
     }
 
     fn known(&self) -> BTreeMap<RaftNodeId, String> {
@@ -78,7 +96,7 @@ impl ClusterNetwork for Connections {
         let unanswered =
             |reason: String| ChangeError::Unanswered { address: address.to_owned(), reason };
         let endpoint = self.endpoint(address).map_err(MetaError::from)?;
-        let mut client = connect(endpoint).await.map_err(unanswered)?;
+        let mut client = self.connect(endpoint).await.map_err(unanswered)?;
         let invitation = proto::InviteRequest {
             cluster: identity.cluster,
             node: identity.node,
@@ -106,7 +124,7 @@ impl ClusterNetwork for Connections {
         address: &str,
     ) -> FounderReply {
         let endpoint = self.endpoint(address).map_err(|bad| bad.to_string())?;
-        let mut client = connect(endpoint).await?;
+        let mut client = self.connect(endpoint).await?;
         let request = proto::FounderRequest {
             cluster: identity.cluster.clone(),
             from: identity.node,
@@ -132,15 +150,25 @@ impl ClusterNetwork for Connections {
     ) -> Result<Opened, Unopened> {
         let address = self.address_of(node, otherwise);
         // Try plain TCP first, because errors from TLS and HTTP would hide a refused connection.
-        match timeout(CONNECT, TcpStream::connect(&address)).await {
-            Ok(Ok(probe)) => drop(probe),
-            Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
-                return Err(Unopened::Refused);
+        let probe = self.resolver.connect(&address, self.timing.probe()).await;
+        drop(probe.map_err(|error| {
+            if error.kind() == ErrorKind::ConnectionRefused {
+                Unopened::Refused
+            } else if error.kind() == ErrorKind::NotFound {
+                Unopened::Failed(error.to_string())
+            } else if self.measured.is_watched_by(node, self.timing) {
+                Unopened::Failed(format!(
+                    "the link works in one direction only: node {node} reaches node {me}"
+                ))
+            } else {
+                Unopened::Other
             }
-            Ok(Err(_)) | Err(_) => return Err(Unopened::Other),
-        }
+        })?);
         let endpoint = self.endpoint(&address).map_err(|_| Unopened::Other)?;
-        let mut client = connect(endpoint).await.map_err(Unopened::Failed)?;
+        let endpoint = endpoint
+            .http2_keep_alive_interval(self.timing.probe())
+            .keep_alive_timeout(self.timing.silence());
+        let mut client = self.connect(endpoint).await.map_err(Unopened::Failed)?;
         let request = proto::PresenceRequest {
             to: Some(self.destination(node, GroupId::META)),
             from: me,
@@ -154,9 +182,10 @@ impl ClusterNetwork for Connections {
             // The replies end when the other process or the connection does.
             let later = tokio_stream::StreamExt::map_while(replies, |reply| reply.ok().map(report));
             let reports = stream::iter([first]).chain(later).boxed();
+            self.measured.note_opened(node);
             Ok(Opened { boot, reports })
         };
-        let opened = timeout(CONNECT, call).await;
+        let opened = timeout(self.timing.answer(), call).await;
         opened.unwrap_or(Err(Unopened::Other))
     }
 }
@@ -168,7 +197,7 @@ impl Connections {
         me: RaftNodeId,
         address: &str,
     ) -> Option<proto::FounderReply> {
-        let mut client = connect(self.endpoint(address).ok()?).await.ok()?;
+        let mut client = self.connect(self.endpoint(address).ok()?).await.ok()?;
         let request = proto::FounderRequest {
             cluster: self.destination(me, GroupId::META).cluster,
             from: me,
@@ -224,7 +253,6 @@ async fn ask_older(
     }
 }
 
-/// Connects to another node.
 impl Connections {
     /// Asks the node at this address to add this one as a gateway. The error is the reason why it has
     /// not.
@@ -234,14 +262,14 @@ impl Connections {
             cluster: self.destination(0, GroupId::META).cluster,
             address: self.own_address().to_owned(),
         };
-        let answer = connect(endpoint).await?.add_gateway(request).await;
+        let answer = self.connect(endpoint).await?.add_gateway(request).await;
         answer.map(drop).map_err(|status| cause_of(&status))
     }
-}
 
-async fn connect(endpoint: Endpoint) -> Result<Client, String> {
-    let line = endpoint.connect().await;
-    line.map(client).map_err(|error| innermost(&error))
+    async fn connect(&self, endpoint: Endpoint) -> Result<Client, String> {
+        let line = endpoint.connect_with_connector(self.connector()).await;
+        line.map(client).map_err(|error| innermost(&error))
+    }
 }
 
 fn cause_of(status: &Status) -> String {

@@ -6,25 +6,30 @@
 //! fourth.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Duration;
 
-use crate::groups::{AddressBook, GroupId, RaftNodeId, Stopped, lock};
+use crate::groups::{AddressBook, GroupId, RaftNodeId, Stopped, Timing, lock};
 use espalier_proto::cluster::v1 as proto;
 use espalier_proto::cluster::v1::raft_service_client::RaftServiceClient;
-use tonic::transport::{Channel, Endpoint};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use hyper_util::rt::TokioIo;
+use tokio::net::TcpStream;
+use tonic::transport::{Channel, Endpoint, Uri};
+use tower::{Service, service_fn};
 
+use super::measurements::Measurements;
+use super::resolver::Resolver;
 use crate::tls::{Certificates, Loaded};
 
-/// The time limit for opening a connection.
-pub(crate) const CONNECT: Duration = Duration::from_secs(1);
-/// The interval between keep-alive pings, and the time limit for their answer.
-const KEEPALIVE: Duration = Duration::from_secs(5);
 /// The size limit of a message. It fits what one append reads from the log, plus one entry of the
 /// largest size.
 pub(crate) const MAX_MESSAGE: usize = 64 << 20;
 /// The flow-control window, large enough for a fast network with some latency.
 const WINDOW: u32 = 8 << 20;
+
+type Socket = TokioIo<TcpStream>;
 
 /// A client of another node's Raft service.
 pub(crate) type Client = RaftServiceClient<Channel>;
@@ -33,6 +38,9 @@ pub(crate) type Client = RaftServiceClient<Channel>;
 #[derive(Clone)]
 pub struct Connections {
     inner: Arc<Inner>,
+    pub(super) timing: Timing,
+    pub(super) resolver: Resolver,
+    pub(crate) measured: Arc<Measurements>,
 }
 
 struct Inner {
@@ -78,8 +86,12 @@ impl Connections {
         cluster: String,
         certificates: Option<Certificates>,
         own_address: String,
+        timing: Timing,
     ) -> Self {
         Connections {
+            timing,
+            resolver: Resolver::default(),
+            measured: Arc::default(),
             inner: Arc::new(Inner {
                 cluster,
                 certificates,
@@ -156,14 +168,34 @@ impl Connections {
             return Ok(known.connections.clone());
         }
         let endpoint = self.endpoint(&address)?;
-        let connections = NodeConnections {
-            entries: endpoint.connect_lazy(),
-            control: endpoint.connect_lazy(),
-            bulk: endpoint.connect_lazy(),
-            gateways: endpoint.connect_lazy(),
-        };
+        let open = || endpoint.connect_with_connector_lazy(self.connector());
+        let connections =
+            NodeConnections { entries: open(), control: open(), bulk: open(), gateways: open() };
         nodes.insert(node, Node { address, certificates, connections: connections.clone() });
         Ok(connections)
+    }
+
+    /// Closes the connections to a node that has left.
+    pub(super) fn forget(&self, node: RaftNodeId, address: &str) {
+        lock(&self.inner.nodes).remove(&node);
+        self.measured.forget(node);
+        self.resolver.forget(address);
+    }
+
+    /// Returns what opens the TCP connection for an [endpoint](Self::endpoint).
+    pub(super) fn connector(
+        &self,
+    ) -> impl Service<
+        Uri,
+        Response = Socket,
+        Error = io::Error,
+        Future = BoxFuture<'static, io::Result<Socket>>,
+    > + use<> {
+        let (resolver, limit) = (self.resolver.clone(), self.timing.probe());
+        service_fn(move |uri: Uri| {
+            let (resolver, name) = (resolver.clone(), uri.authority().map(ToString::to_string));
+            async move { resolver.connect(&name.unwrap_or_default(), limit).await.map(TokioIo::new) }.boxed()
+        })
     }
 
     /// Returns the settings for a connection to a node at this address.
@@ -175,10 +207,9 @@ impl Connections {
         let scheme = if self.inner.certificates.is_some() { "https" } else { "http" };
         let endpoint = Endpoint::from_shared(format!("{scheme}://{address}")).map_err(bad)?;
         let endpoint = endpoint
-            .connect_timeout(CONNECT)
-            .tcp_nodelay(true)
-            .http2_keep_alive_interval(KEEPALIVE)
-            .keep_alive_timeout(KEEPALIVE)
+            .connect_timeout(self.timing.operation())
+            .http2_keep_alive_interval(self.timing.call())
+            .keep_alive_timeout(self.timing.call())
             .keep_alive_while_idle(true)
             .initial_stream_window_size(WINDOW)
             .initial_connection_window_size(2 * WINDOW);

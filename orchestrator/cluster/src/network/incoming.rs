@@ -32,7 +32,6 @@ use crate::cluster::{MetaGroup, ShardGroup};
 use crate::founders::OtherList;
 use crate::handle::ClusterHandle;
 use crate::identity::Identity;
-use crate::leader_contact::LeaderContact;
 use crate::listener::ConnectionInfo;
 use crate::meta_client::MetaClient;
 use crate::network::calls::is_passed_on;
@@ -84,7 +83,6 @@ pub(crate) struct Host {
     pub(crate) identity: watch::Sender<Option<Identity>>,
     pub(crate) status: watch::Sender<NodeStatus>,
     pub(crate) connections: Connections,
-    pub(crate) leader_contact: LeaderContact,
     pub(crate) stopping: CancellationToken,
 }
 
@@ -260,30 +258,23 @@ impl RaftService for RaftApi {
         let first = messages.message().await?;
         let to = first.and_then(|first| first.to);
         let group = self.0.group(to.as_ref())?;
-        let (leader_contact, id) = (self.0.host.leader_contact.clone(), group.group());
-        let requests = futures::stream::unfold(
-            (messages, leader_contact),
-            move |(mut messages, leader_contact)| async move {
-                let message = messages.message().await.ok().flatten()?;
-                leader_contact.record(id);
-                match decode::<Append>(&message.body) {
-                    Ok(request) => Some((request, (messages, leader_contact))),
-                    Err(error) => {
-                        tracing::error!(%error, "an append cannot be read");
-                        None
-                    }
+        let requests = futures::stream::unfold(messages, |mut messages| async move {
+            let message = messages.message().await.ok().flatten()?;
+            match decode::<Append>(&message.body) {
+                Ok(request) => Some((request, messages)),
+                Err(error) => {
+                    tracing::error!(%error, "an append cannot be read");
+                    None
                 }
-            },
-        );
+            }
+        });
         let answers = group.append(requests.boxed());
         let replies = answers.map(|answer| Ok(reply(encode(&answer?))));
         Ok(Response::new(replies.boxed()))
     }
 
     async fn heartbeat(&self, request: Request<proto::RaftMessage>) -> RaftReply {
-        let leader_contact = self.0.host.leader_contact.clone();
         let ask = |group: Served, request: Append| async move {
-            leader_contact.record(group.group());
             let ended = || Stopped::of("the group did not answer");
             let mut answers = group.append(futures::stream::iter([request]).boxed());
             answers.next().await.ok_or_else(ended)?
@@ -451,6 +442,7 @@ fn presence_replies(
         let mut status = incoming.host.status.subscribe();
         let begun = Instant::now();
         loop {
+            incoming.host.connections.measured.note_watched(from);
             let mut reply = incoming.presence_reply(from);
             if let Some(cluster) =
                 incoming.cluster.get().filter(|_| last.is_some() && !reply.removed)

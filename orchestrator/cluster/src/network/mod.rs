@@ -3,5 +3,7 @@
 pub(crate) mod calls;
 pub(crate) mod connections;
 pub(crate) mod incoming;
+mod measurements;
 pub(crate) mod outgoing;
 pub(crate) mod presence;
+mod resolver;

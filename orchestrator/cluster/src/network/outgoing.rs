@@ -7,11 +7,9 @@
 use std::future::Future;
 use std::io::{self, Read};
 use std::pin::pin;
-use std::time::Duration;
+use std::time::Instant;
 
-use crate::groups::{
-    ANSWER_INTERVAL, GroupId, NodeInfo, OpenAppends, RaftNodeId, SnapshotFile, Vote, encode_meta,
-};
+use crate::groups::{GroupId, NodeInfo, OpenAppends, RaftNodeId, SnapshotFile, Vote, encode_meta};
 use bytes::Bytes;
 use espalier_proto::cluster::v1 as proto;
 use futures::future::Either;
@@ -30,6 +28,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Response, Status, Streaming};
 
 use super::connections::{Client, Connections, client};
+use crate::cluster_network::ClusterNetwork as _;
 use crate::outlines::Outline;
 use crate::snapshots::DiskSnapshot;
 use crate::wire::{
@@ -40,8 +39,6 @@ use crate::wire::{
 /// The size of a snapshot's parts in transit, and how many of them are read ahead.
 const PART_BYTES: usize = 256 << 10;
 const PARTS_AHEAD: usize = 8;
-/// How long a gateway may take to receive and install an outline.
-const OUTLINE_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Rpc = RPCError<Types>;
 
@@ -94,11 +91,11 @@ impl Line {
         Some(self.connections.destination(self.to, self.group))
     }
 
-    /// Sends one message and waits for its answer, within the time limit that openraft sets.
+    /// Sends one message and waits for its answer, for longer than openraft's deadline. openraft counts late answers
+    /// too, and HTTP/2 closes a connection with many cancelled calls.
     async fn ask<Q, A, F>(
         &self,
         question: &Q,
-        option: &RPCOption,
         call: impl FnOnce(Client, proto::RaftMessage) -> F,
     ) -> Result<A, Rpc>
     where
@@ -107,9 +104,15 @@ impl Line {
         F: Future<Output = Result<Response<proto::RaftMessage>, Status>>,
     {
         let message = proto::RaftMessage { to: self.destination(), body: encode(question) };
-        let answer = tokio::time::timeout(option.hard_ttl(), call(self.control()?, message)).await;
+        let (limit, begun) = (self.connections.timing().answer(), Instant::now());
+        let answer = tokio::time::timeout(limit, call(self.control()?, message)).await;
         let answer = answer.map_err(|_elapsed| network("no answer in time"))?;
         let body = answer.map_err(|status| failed(&status))?.into_inner().body;
+        self.connections.measured.note_round_trip(
+            self.to,
+            begun.elapsed(),
+            self.connections.timing,
+        );
         decode(&body).map_err(|error| network(&error.to_string()))
     }
 
@@ -123,9 +126,10 @@ impl Line {
         let rest = requests.map(|request| proto::RaftMessage { to: None, body: encode(&request) });
         let messages = futures::stream::iter([first]).chain(rest);
         let mut client = client(connections.entries);
-        let opened = tokio::time::timeout(2 * ANSWER_INTERVAL, client.append(messages))
-            .await
-            .map_err(|_elapsed| unreachable(&"no answer in time"))?;
+        let opened =
+            tokio::time::timeout(self.connections.timing().answer(), client.append(messages))
+                .await
+                .map_err(|_elapsed| unreachable(&"no answer in time"))?;
         Ok(opened.map_err(|status| failed(&status))?.into_inner())
     }
 }
@@ -136,10 +140,10 @@ impl RaftNetworkV2<Types> for Line {
     async fn append_entries(
         &mut self,
         request: Append,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<AppendResult<Types>, Rpc> {
         let call = |mut client: Client, message| async move { client.heartbeat(message).await };
-        let answer: Appended = self.ask(&request, &option, call).await?;
+        let answer: Appended = self.ask(&request, call).await?;
         Ok(answer.map_err(Into::into))
     }
 
@@ -167,34 +171,34 @@ impl RaftNetworkV2<Types> for Line {
                 let body = answer.map_err(|status| failed(&status))?.body;
                 decode(&body).map_err(|error| network(&error.to_string()))
             });
-            Ok(open.answers(answers.boxed()).boxed())
+            Ok(open.answers(answers.boxed(), self.connections.timing().answer()).boxed())
         }
         .boxed()
     }
 
-    async fn vote(&mut self, request: VoteAsked, option: RPCOption) -> Result<VoteAnswered, Rpc> {
+    async fn vote(&mut self, request: VoteAsked, _option: RPCOption) -> Result<VoteAnswered, Rpc> {
         self.connections.may_vote_with(self.to).map_err(|why| unreachable(&why))?;
         let call = |mut client: Client, message| async move { client.vote(message).await };
-        self.ask(&Candidacy::from(request), &option, call).await
+        self.ask(&Candidacy::from(request), call).await
     }
 
     async fn pre_vote(
         &mut self,
         request: VoteAsked,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteAnswered, Rpc> {
         self.connections.may_vote_with(self.to).map_err(|why| unreachable(&why))?;
         let call = |mut client: Client, message| async move { client.pre_vote(message).await };
-        self.ask(&Candidacy::from(request), &option, call).await
+        self.ask(&Candidacy::from(request), call).await
     }
 
     async fn transfer_leader(
         &mut self,
         request: Transfer,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<Transferred, Rpc> {
         let call = |mut client: Client, message| async move { client.transfer(message).await };
-        self.ask(&request, &option, call).await
+        self.ask(&request, call).await
     }
 
     async fn full_snapshot(
@@ -248,7 +252,7 @@ pub(crate) async fn send_outline(
     let parts: Vec<_> = std::iter::once(first).chain(rest).collect();
     let mut client = client(connections.to(gateway, "").map_err(|bad| bad.to_string())?.bulk);
     let sending = client.snapshot(futures::stream::iter(parts));
-    match tokio::time::timeout(OUTLINE_TIMEOUT, sending).await {
+    match tokio::time::timeout(connections.timing().operation(), sending).await {
         Ok(answer) => answer.map(drop).map_err(|status| status.to_string()),
         Err(_elapsed) => Err("no answer in time".to_owned()),
     }

@@ -31,7 +31,7 @@ pub(crate) enum PresenceEvent {
     Connection(ConnectionEvent),
     /// The node has sent a report.
     Report(Box<Report>),
-    /// A connection was not opened. The text is the reason, if something listens at the address.
+    /// A connection was not opened. The text is the reason, if it is known.
     Unopened(String),
 }
 
@@ -68,7 +68,7 @@ pub(crate) async fn watch<N: ClusterNetwork>(
                 send(PresenceEvent::Unopened(String::new())).await.ok()?;
             }
             Err(Unopened::Failed(why)) => send(PresenceEvent::Unopened(why)).await.ok()?,
-            Err(Unopened::Other) => {}
+            Err(Unopened::Other) => send(PresenceEvent::Unopened(String::new())).await.ok()?,
         }
         N::Runtime::sleep(pause).await;
         pause = (pause * 2).min(LONGEST_PAUSE);

@@ -18,8 +18,6 @@ use super::{MAX_ANSWER, paging};
 use crate::access::{Caller, matches};
 use crate::channels::directory::{Channel, Directory, User};
 
-/// How long a list waits for the state of the channels that other nodes own.
-const OTHER_NODES_TIMEOUT: Duration = Duration::from_secs(2);
 /// The largest page, in bytes. gRPC clients refuse more than 4 MiB by default.
 const MAX_PAGE_BYTES: usize = 3_000_000;
 /// The most origins that are read for one page, and how long the page waits for them.
@@ -95,7 +93,8 @@ async fn ask_others(
     caller: &Caller,
     page: &v1::ListChannelsRequest,
 ) -> HashMap<String, v1::Channel> {
-    let timeout = OTHER_NODES_TIMEOUT + ORIGIN_TIMEOUT * u32::from(page.read_origins);
+    let timeout =
+        directory.ownership().timing().answer() + ORIGIN_TIMEOUT * u32::from(page.read_origins);
     let ownership = directory.ownership();
     let others = ownership
         .signers()

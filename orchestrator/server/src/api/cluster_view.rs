@@ -57,6 +57,9 @@ impl ClusterView {
             Some(noted) if status.release.is_empty() => (noted.release.clone(), noted.format),
             Some(_) | None => (status.release, status.format),
         };
+        let is_current = |link: &v1::LinkProblem| {
+            reachable && ![node, link.node].into_iter().any(|it| self.cluster.has_just_reached(it))
+        };
         let led = self.statuses.iter().filter(|it| it.leader == Some(node));
         v1::ClusterNode {
             name: node_name(node),
@@ -74,7 +77,7 @@ impl ClusterView {
             records_problem: if reachable { status.records_problem } else { String::new() },
             limits_reached: if reachable { status.limits_reached } else { Vec::new() },
             certificate_problem: if reachable { status.certificate_problem } else { String::new() },
-            link_problems: if reachable { status.link_problems } else { Vec::new() },
+            link_problems: status.link_problems.into_iter().filter(is_current).collect(),
             clock_error_seconds: self.cluster.clock_error(node),
             connection_problem,
             gateway: is_gateway(record),

@@ -30,8 +30,6 @@ const PAUSE_PER_VIEWER: Duration = Duration::from_micros(25);
 /// The pause between two exchanges of figures, and what each cell adds to it.
 const EXCHANGE_INTERVAL: Duration = Duration::from_secs(1);
 const PAUSE_PER_CELL: Duration = Duration::from_millis(1);
-/// How long a node may take to answer. Its cells then count with their previous figures.
-const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The shortest time between two new shares. Each makes a cell plan its roots again.
 const SHARE_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a page waits for the owner to say whether the origin is full, and how long the answer counts.
@@ -137,7 +135,9 @@ async fn exchange(channel: &Channel, shares: &BTreeMap<u32, Share>) -> Vec<(u32,
         true => Some(exchange_here(channel, shares)),
         false => exchange_with(ownership.transport(node)?, channel, shares).await,
     };
-    let answers = join_all(owners.into_iter().map(|node| timeout(EXCHANGE_TIMEOUT, ask(node))));
+    // The cells of a node that does not answer count with their previous figures.
+    let limit = ownership.timing().answer();
+    let answers = join_all(owners.into_iter().map(|node| timeout(limit, ask(node))));
     answers.await.into_iter().filter_map(|answer| answer.ok().flatten()).flatten().collect()
 }
 

@@ -21,8 +21,6 @@ use crate::api::Opaque;
 use crate::channels::directory::Directory;
 use crate::owner::cell::HandleError;
 
-/// How long the other node may take to accept a stream.
-const ACCEPT_WITHIN: Duration = Duration::from_secs(3);
 /// The largest message from an owner, bytes. An assignment with as many children as a relay can
 /// have must fit.
 const MAX_MESSAGE: usize = 1024 * 1024;
@@ -30,7 +28,7 @@ const MAX_MESSAGE: usize = 1024 * 1024;
 /// Opens the stream and returns the owner's messages. The returned stream ends when the call ends,
 /// for any reason.
 pub(super) async fn open(
-    transport: Channel,
+    (transport, limit): (Channel, Duration),
     gateway: NodeId,
     shard: ShardId,
     (boot, opening): (u64, u64),
@@ -47,9 +45,9 @@ pub(super) async fn open(
     let outgoing = futures::stream::iter([first]).chain(rest);
     let mut client =
         GatewayLinkServiceClient::new(transport).max_decoding_message_size(MAX_MESSAGE);
-    let answer = tokio::time::timeout(ACCEPT_WITHIN, client.link(outgoing))
+    let answer = tokio::time::timeout(limit, client.link(outgoing))
         .await
-        .map_err(|_elapsed| format!("no answer within {ACCEPT_WITHIN:?}"))?
+        .map_err(|_elapsed| format!("no answer within {limit:?}"))?
         .map_err(|status| format!("{:?}: {}", status.code(), status.message()))?;
     let incoming = answer.into_inner().take_while(|message| {
         if let Err(status) = message {

@@ -246,7 +246,8 @@ impl ShardGateway {
             let accepted = local.accept_local(self, key, messages.boxed()).await;
             accepted.map_err(|refused| refused.to_string())
         } else if let Some(transport) = ownership.transport(node) {
-            remote_stream::open(transport, self.this, self.shard, key, messages).await
+            let way = (transport, ownership.timing().silence());
+            remote_stream::open(way, self.this, self.shard, key, messages).await
         } else {
             Err("it cannot be reached".to_owned())
         };

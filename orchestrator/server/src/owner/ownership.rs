@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
-use espalier_cluster::groups::Leadership;
+use espalier_cluster::groups::{Leadership, Timing};
 use espalier_cluster::{ClusterHandle, ShardGroup, is_gateway};
 use espalier_orchestrator_core::state::{NodePhase, PROGRAMS_FORMAT};
 use espalier_orchestrator_core::{ChannelId, NodeId, ShardId};
@@ -23,6 +23,10 @@ use crate::owner::cell::{GroupLog, Log};
 pub(crate) trait Ownership: Send + Sync + 'static {
     /// Returns this node's id.
     fn this(&self) -> NodeId;
+    /// Returns the time limits between nodes.
+    fn timing(&self) -> Timing {
+        Timing::default()
+    }
     /// Returns every shard.
     fn shards(&self) -> Vec<ShardId>;
     /// Returns the shard that a channel belongs to, or would belong to.
@@ -155,6 +159,10 @@ pub(crate) fn set<T: PartialEq>(sender: &watch::Sender<T>, now: T) {
 }
 
 impl Ownership for Clustered {
+    fn timing(&self) -> Timing {
+        self.cluster.timing()
+    }
+
     fn this(&self) -> NodeId {
         NodeId(self.cluster.identity().node)
     }

@@ -215,7 +215,7 @@ impl Site {
         identity.filter(|known| known.has_data && wanted && !refused).map(|known| known.node)
     }
 
-    fn heal(self: &Arc<Self>) {
+    pub(super) fn heal(self: &Arc<Self>) {
         self.audit.note(0x4ea1, || "everything works from now on".to_owned());
         self.set_healed(now());
         self.network.heal();

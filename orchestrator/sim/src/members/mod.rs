@@ -17,6 +17,7 @@ mod callers;
 mod channels;
 mod fault_injection;
 mod gateways;
+mod links;
 mod machine;
 mod missing;
 mod node;
@@ -37,6 +38,7 @@ use openraft::AsyncRuntime as _;
 use self::plan::Plan;
 use self::site::Site;
 use crate::audit::Audit;
+use crate::cluster::Kind;
 use crate::network::SimNetwork;
 use crate::planted::Bug;
 use crate::runtime::{NodeRuntime, now, spawn_in};
@@ -52,6 +54,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Plays a run until the cluster has settled or a rule is violated. Returns the number of API calls.
 pub(crate) async fn play(
     seed: &SimRng,
+    kind: Kind,
     (founders, gateways): (Option<u64>, u64),
     bug: Option<Bug>,
     audit: &Audit,
@@ -80,7 +83,10 @@ pub(crate) async fn play(
     spawn_in(None, fault_injection::run(Arc::clone(&site), seed.stream("faults", 0)));
     settle(&site).await;
     if audit.violation().is_none() {
-        site.move_majority();
+        match kind == Kind::Links {
+            true => links::play(&site, seed.stream("links", 0)).await,
+            false => site.move_majority(),
+        }
         settle(&site).await;
     }
     if gateways > 0 && audit.violation().is_none() {

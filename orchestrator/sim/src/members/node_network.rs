@@ -12,7 +12,7 @@ use bytes::Bytes;
 use espalier_cluster::groups::founding::FounderAnswer;
 use espalier_cluster::groups::reconcile::Step;
 use espalier_cluster::groups::{
-    AddressBook, GroupId, GroupStatus, ProposeError, RaftNodeId, Replica,
+    AddressBook, GroupId, GroupStatus, ProposeError, RaftNodeId, Replica, Timing,
 };
 use espalier_cluster::{
     ChangeError, ClusterNetwork, FounderReply, Identity, Opened, Report, Unopened,
@@ -30,10 +30,8 @@ use crate::disk::SimSnapshots;
 use crate::network::{Arrival, Listener};
 use crate::planted::Bug;
 use crate::replica::Audited;
-use crate::runtime::{NodeRuntime, ProcessLife, lock};
+use crate::runtime::{NodeRuntime, ProcessLife, lock, now};
 
-/// How long another node may take to answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval between two checks of a report for changes.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -68,7 +66,7 @@ impl NodeNetwork {
             Some(question(process).map(Ok).boxed())
         };
         let way = (self.life.node, address);
-        self.site.network.call(way, ANSWER_TIMEOUT, ask, |_| false).await.ok().flatten()
+        self.site.network.call(way, ask, |_| false).await.ok().flatten()
     }
 
     /// Asks another node whose groups run. `None` if there is no answer.
@@ -85,13 +83,15 @@ impl NodeNetwork {
     }
 
     /// Returns what another node reports to node `me`: the first report, and one after each change.
-    /// They end with that node's process. A cut link delays everything, also the end.
+    /// They end with that node's process. A cut link delays everything, until a ping times out.
     fn reports(&self, me: RaftNodeId, there: Arc<Node>) -> BoxStream<'static, Report> {
         let begun = (self.clone(), there, None);
         let next = move |(here, there, last): (Self, Arc<Node>, Option<Report>)| async move {
-            loop {
+            let (timing, mut heard) = (here.timing(), now());
+            while now() < heard + timing.probe() + timing.silence() {
                 let over = there.network.life.is_over();
                 if here.reaches(&there) {
+                    heard = now();
                     let report = (!over).then(|| there.report_to(me))?;
                     if last.as_ref() != Some(&report) {
                         return Some((report.clone(), (here, there, Some(report))));
@@ -106,13 +106,14 @@ impl NodeNetwork {
                 // The loop checks for changes in both cases.
                 let _ended = NodeRuntime::timeout(CHECK_INTERVAL, end).await;
             }
+            None
         };
         unfold(begun, next).boxed()
     }
 
     fn reaches(&self, there: &Node) -> bool {
         let (network, here, there) = (&self.site.network, self.life.node, there.network.life.node);
-        !network.is_cut(here, there) && !network.is_cut(there, here)
+        network.may_call(here, there) && !network.is_cut(there, here)
     }
 }
 
@@ -120,6 +121,10 @@ impl ClusterNetwork for NodeNetwork {
     type Runtime = NodeRuntime;
     type Snapshots = SimSnapshots;
     type Replicated<S: Replica> = Audited<S>;
+
+    fn timing(&self) -> Timing {
+        self.site.plan.settings.timing
+    }
 
     fn follow(&self, nodes: &BTreeMap<RaftNodeId, String>) {
         lock(&self.book).follow(nodes.clone());

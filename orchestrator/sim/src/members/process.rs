@@ -148,6 +148,8 @@ pub(super) async fn run(site: Arc<Site>, life: Arc<ProcessLife>) {
     let mut all = vec![
         tasks.membership,
         tasks.replacement,
+        tasks.heartbeats,
+        tasks.contact,
         removed.boxed(),
         channels::finish_all(Arc::clone(&node)).boxed(),
     ];

@@ -21,7 +21,6 @@ use crate::runtime::{NodeRuntime, lock};
 use crate::world::address;
 
 pub(super) const CELL_SIZE: CellSize = CellSize(5);
-const INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Default)]
 pub(super) struct Coordinator {
@@ -103,7 +102,7 @@ impl Coordinator {
             let (network, informed) = (context.network.clone(), Arc::clone(&self.informed));
             let way = (me.life.node, address(gateway));
             me.spawn(async move {
-                if network.call(way, INTERVAL, install, |_| false).await.is_ok() {
+                if network.call(way, install, |_| false).await.is_ok() {
                     lock(&informed).insert(gateway, boot);
                 }
             });

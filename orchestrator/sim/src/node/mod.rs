@@ -11,9 +11,10 @@ mod running;
 use std::sync::Arc;
 use std::time::Duration;
 
+use espalier_cluster::groups::Timing;
 use espalier_cluster::groups::leader_replacement::ConnectionEvent;
 use espalier_cluster::groups::{GroupId, Leadership, RaftNodeId};
-use espalier_cluster::replace_leaders;
+use espalier_cluster::{ManagedGroup, replace_leaders, send_heartbeats};
 use espalier_orchestrator_core::owner::OwnerEvent;
 use espalier_orchestrator_core::state::ShardState;
 use espalier_orchestrator_core::{CellId, ChannelId};
@@ -113,8 +114,10 @@ impl Node {
             task.tell(NodeEvent::Leadership(leadership));
         });
         let (lines, links) = mpsc::unbounded();
-        let (node, group) = (me.life.node, Arc::new(me.group.clone()));
-        me.spawn(async move { replace_leaders::<NodeRuntime>(node, &[group], links).await });
+        let (node, timing) = (me.life.node, Timing::default());
+        let groups: Arc<[Arc<dyn ManagedGroup>]> = Arc::new([Arc::new(me.group.clone())]);
+        me.spawn(send_heartbeats::<NodeRuntime>(Arc::clone(&groups), timing));
+        me.spawn(async move { replace_leaders::<NodeRuntime>(node, timing, &groups, links).await });
         Self {
             gateway: Gateway::new(me.clone(), context.id_of(&me.life)),
             owner: Owner::new(me.clone()),

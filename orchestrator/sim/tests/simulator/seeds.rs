@@ -219,3 +219,8 @@ fn each_further_gateway_adds_the_same_number_of_connections() {
     assert!(two > one);
     assert_eq!(hundred, one + 99 * (two - one));
 }
+
+#[test]
+fn a_connected_majority_works_with_distant_nodes_and_broken_links() {
+    nothing_is_violated(1..41, Run { kind: Kind::Links, ..Run::of(0) }, (50, 10));
+}

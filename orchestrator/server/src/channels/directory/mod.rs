@@ -15,7 +15,6 @@ mod refusing;
 mod restore;
 
 use core::num::NonZeroU32;
-use core::time::Duration;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -51,9 +50,6 @@ use crate::owner::cell::Arbiters;
 use crate::owner::ownership::Ownership;
 use crate::privacy::Streams;
 
-/// How long a committed channel may take until it runs at every node that is connected to the
-/// cluster.
-const RUNS_WITHIN: Duration = Duration::from_secs(2);
 /// The most channels that are changed at the same time.
 const CHANGED_AT_ONCE: usize = 256;
 /// The most new channels per minute whose origins are read although nobody watches them.
@@ -217,7 +213,7 @@ impl Directory {
                 tokio::time::sleep(follow::INTERVAL).await;
             }
         };
-        let found = tokio::time::timeout(RUNS_WITHIN, runs_here).await;
+        let found = tokio::time::timeout(self.ownership().timing().answer(), runs_here).await;
         found.map(Some).map_err(|_elapsed| RegistryError::NoLeader)
     }
 

@@ -1,7 +1,6 @@
 //! Creates, updates and deletes channels, and compares a shard's state with the channels that run
 //! here.
 
-use core::time::Duration;
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -18,9 +17,6 @@ use openraft::async_runtime::WatchReceiver as _;
 use super::record::{self, ChannelRecord, RecordError};
 use super::{Registry, RegistryError};
 use crate::events::Event;
-
-/// How long a deletion waits for another node to finish it.
-const FINISH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A channel that is new, or whose record has changed.
 pub(crate) struct Changed {
@@ -276,7 +272,7 @@ impl Registry {
             }
             Some(())
         };
-        tokio::time::timeout(FINISH_TIMEOUT, gone)
+        tokio::time::timeout(self.cluster.timing().call(), gone)
             .await
             .ok()
             .flatten()

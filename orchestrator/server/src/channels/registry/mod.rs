@@ -19,7 +19,6 @@ mod refusals;
 mod restoring;
 mod secrets;
 
-use core::time::Duration;
 use std::sync::{Arc, Mutex};
 
 use espalier_cluster::groups::{GroupId, LogPosition, ReadError, Types};
@@ -43,10 +42,6 @@ pub use secrets::SecretsError;
 
 use crate::access::seal::Sealer;
 use crate::access::{Accounts, ApiToken};
-
-/// How long to wait for a node that has just started to report the formats that it reads, and for
-/// the cluster to record that all nodes read a newer one.
-const START_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Reports the position up to which this node has applied a group's entries.
 pub(crate) type Applied = WatchReceiverOf<Types<TokioRuntime>, Option<LogPosition>>;
@@ -139,7 +134,7 @@ impl Registry {
             }
             Some(())
         };
-        let raised = tokio::time::timeout(START_TIMEOUT, raised).await;
+        let raised = tokio::time::timeout(self.cluster.timing().silence(), raised).await;
         let refused = RegistryError::Refused(Refusal::UnsupportedByCluster);
         raised.ok().flatten().ok_or(refused)
     }
