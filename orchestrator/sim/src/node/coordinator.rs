@@ -21,6 +21,7 @@ use crate::runtime::{NodeRuntime, lock};
 use crate::world::address;
 
 pub(super) const CELL_SIZE: CellSize = CellSize(5);
+const INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Default)]
 pub(super) struct Coordinator {
@@ -102,7 +103,8 @@ impl Coordinator {
             let (network, informed) = (context.network.clone(), Arc::clone(&self.informed));
             let way = (me.life.node, address(gateway));
             me.spawn(async move {
-                if network.call(way, install, |_| false).await.is_ok() {
+                let call = network.call(way, install, |_| false);
+                if let Ok(Ok(_)) = NodeRuntime::timeout(INTERVAL, call).await {
                     lock(&informed).insert(gateway, boot);
                 }
             });
