@@ -10,6 +10,7 @@ use espalier_cluster::{Outline, Outliner};
 use espalier_orchestrator_core::channel::{CellMembers, CellSize, Division};
 use espalier_orchestrator_core::state::{ShardOp, ShardState, incarnation_of_cell};
 use espalier_orchestrator_core::{CellId, ChannelId, Locality};
+use openraft::AsyncRuntime as _;
 
 use super::{NodeContext, SHARD};
 use crate::context::Context;
