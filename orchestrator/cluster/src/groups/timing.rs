@@ -66,3 +66,20 @@ impl Timing {
         self.call() * 2
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_idle_follower_keeps_its_leader_with_any_timeout() {
+        for election in [300, 1_000, 5_000, 10_000].map(Duration::from_millis) {
+            let timing = Timing { election };
+            assert!(timing.heartbeat() + election * 2 < timing.lease(), "{election:?}");
+            assert!(
+                timing.lease() + timing.heartbeat() + election * 2 < timing.silence(),
+                "{election:?}"
+            );
+        }
+    }
+}

@@ -5,6 +5,7 @@
 
 mod alone;
 mod founders;
+mod links;
 mod members;
 mod outages;
 mod support;
