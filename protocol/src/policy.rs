@@ -67,9 +67,8 @@ macro_rules! policy_settings {
                     "overhead_permille = 1100  # bytes sent per 1000 bytes of the stream";
                 /// Maximum number of children.
                 ///
-                /// The maximum number of children of a peer, whatever its upload. The default for
-                /// relays is 256. It counts whole copies of the stream, or single stripes if
-                /// `stripes` is set too.
+                /// The maximum number of children of a peer, whatever its upload. Each stripe counts.
+                /// Only the default, 256 for relays, is multiplied by the number of stripes.
                 max_children: Number [16] [1, 4096] "max_children"
                     "max_children = 16";
                 /// CDN fallback rate, bit/s.

@@ -106,16 +106,13 @@ impl Policy {
     fn complete(draft: &PolicyDraft) -> Self {
         let mut cdn_budget_by_region = draft.cdn_budget_by_region.clone();
         cdn_budget_by_region.sort_by_key(|budget| budget.region);
-        // A policy that sets both numbers counts a child once in each stripe.
-        let copies =
-            draft.max_children.map(|most| most.div_ceil(draft.stripes.unwrap_or(1).max(1)));
         Self {
             target_roots: draft.target_roots(),
             max_planned_roots: draft.max_planned_roots,
             max_depth: draft.max_depth(),
             overhead_permille: draft.overhead_permille(),
-            max_children: copies.unwrap_or(draft.max_children()),
-            max_relay_children: copies.unwrap_or(MAX_RELAY_CHILDREN),
+            max_children: draft.max_children(),
+            max_relay_children: draft.max_children.unwrap_or(MAX_RELAY_CHILDREN),
             cdn_lease_bps: draft.cdn_lease_bps,
             // `validate` refuses numbers that do not fit.
             stripes: draft.stripes.map_or(1, |it| u8::try_from(it).unwrap_or(1)),
@@ -179,14 +176,27 @@ impl Policy {
     }
 
     /// Returns the largest number of children that one peer has in all its trees, whatever its upload
-    /// is. More stripes allow more children, so that a peer can send as many copies.
+    /// is. The default grows with the stripes, so that a peer can send as many copies.
     pub fn max_children(&self, role: PeerRole) -> u32 {
         let whole = match role {
             PeerRole::Contributor => self.max_children,
             PeerRole::Relay => self.max_relay_children,
             PeerRole::Consumer => 0,
         };
-        whole.saturating_mul(self.stripes.into()).min(MAX_EDGES)
+        let factor = if self.limits_children() { 1 } else { self.stripes.into() };
+        whole.saturating_mul(factor).min(MAX_EDGES)
+    }
+
+    /// Whether the operator has set `max_children`. Log entries have no field for this, but only the
+    /// defaults differ between the roles.
+    fn limits_children(&self) -> bool {
+        self.max_children == self.max_relay_children
+    }
+
+    /// Returns the most stripes that the planner may choose. A child counts once in each stripe, and
+    /// trees only branch if `max_children` lets a peer send two copies.
+    pub(crate) fn most_stripes(&self) -> u8 {
+        u8::try_from(self.max_children / 2).unwrap_or(u8::MAX).max(1)
     }
 
     /// Returns the number of stripes of each track, 1 to 8.

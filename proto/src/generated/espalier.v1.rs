@@ -4717,8 +4717,8 @@ pub struct Policy {
     /// 1100.
     #[prost(uint32, optional, tag = "4")]
     pub overhead_permille: ::core::option::Option<u32>,
-    /// The maximum number of children of a peer, whatever its upload. The default for relays is 256. It counts whole
-    /// copies of the stream, or single stripes if `stripes` is set too. From 1 to 4096. Default: 16.
+    /// The maximum number of children of a peer, whatever its upload. Each stripe counts. Only the default, 256 for
+    /// relays, is multiplied by the number of stripes. From 1 to 4096. Default: 16.
     #[prost(uint32, optional, tag = "5")]
     pub max_children: ::core::option::Option<u32>,
     /// The rate at which one peer may download from the CDN while its sources are failing. The default is four times the

@@ -23,7 +23,7 @@ export const POLICY_SETTINGS = [
   {
     name: "max_children", kind: "Number", default: "16", limits: [1, 4096],
     label: "Maximum number of children",
-    help: "The maximum number of children of a peer, whatever its upload. The default for relays is 256. It counts whole copies of the stream, or single stripes if `stripes` is set too.",
+    help: "The maximum number of children of a peer, whatever its upload. Each stripe counts. Only the default, 256 for relays, is multiplied by the number of stripes.",
   },
   {
     name: "cdn_lease_bps", kind: "Rate", default: "", limits: [64000, 10000000000],

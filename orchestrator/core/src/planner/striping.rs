@@ -13,7 +13,7 @@
 //!   [`SLOW_TRACK`] gets half as many.
 //!
 //! If the CDN ignores ranges, the root of each stripe reads the whole stream. A small audience then gets
-//! one stripe.
+//! one stripe. A low `max_children` limits the number too: see [`Policy::most_stripes`].
 //!
 //! What a new viewer claims counts until its reports show what it has.
 //!
@@ -190,6 +190,7 @@ impl Forest {
         if are_few && self.striping.lacked_ranges_at.is_some_and(|at| now < at + SLOW_COUNTS) {
             best = 1;
         }
+        best = best.min(self.policy.most_stripes());
         let before = self.striping.candidate.filter(|(number, _)| *number == best);
         let since = before.map_or(now, |(_, since)| since);
         let peers = u64::from(count(peers));

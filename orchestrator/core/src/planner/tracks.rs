@@ -141,16 +141,18 @@ impl Forest {
     /// Replaces the policy and adapts all trees to it.
     pub(crate) fn change_policy(&mut self, mut policy: Policy) {
         if policy.leaves_stripes_to_planner() {
-            policy.stripes = self.stripes_to_start_with();
+            policy.stripes = self.stripes_to_start_with().min(policy.most_stripes());
         }
         // Entries do not have these settings, and rounds apply them.
         self.policy.stripe_choice = policy.stripe_choice;
         self.policy.latency_target_ms = policy.latency_target_ms;
         self.policy.origin_capacity_bps = policy.origin_capacity_bps;
         self.policy.office_capacity_bps = policy.office_capacity_bps;
-        self.striping.is_inherited = false;
+        // An owner of release 0.4 allows more children under the same policy.
+        let is_exceeded = core::mem::take(&mut self.striping.is_inherited)
+            && self.peers().into_iter().any(|peer| self.is_overloaded(peer));
         let learned = self.policy.learn_upload();
-        if self.policy != policy {
+        if self.policy != policy || is_exceeded {
             self.plan_with_policy(policy);
         }
         if learned != self.policy.learn_upload() {

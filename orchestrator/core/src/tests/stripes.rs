@@ -77,10 +77,17 @@ fn another_number_of_stripes_makes_other_trees() {
 }
 
 #[test]
-fn stripes_lower_the_copies_that_a_peer_sends_only_if_the_policy_sets_both_numbers() {
-    for (stripes, max_children, copies) in
-        [(None, Some(2), 2), (Some(4), None, 16), (Some(4), Some(8), 2)]
-    {
+fn max_children_is_a_hard_limit_if_it_is_set_and_otherwise_counts_copies() {
+    for (stripes, max_children, trees, copies) in [
+        (None, Some(1), 1, 1),
+        (None, Some(2), 1, 2),
+        (None, Some(16), 4, 4),
+        (None, None, 4, 16),
+        (Some(4), None, 4, 16),
+        (Some(4), Some(8), 4, 2),
+        (Some(2), Some(3), 2, 1),
+        (Some(4), Some(2), 4, 0),
+    ] {
         let mut world = World::empty(
             Policy::validate(&PolicyDraft {
                 stripes,
@@ -93,7 +100,9 @@ fn stripes_lower_the_copies_that_a_peer_sends_only_if_the_policy_sets_both_numbe
         world.event(CellEvent::TracksChanged { tracks: vec![info(0, 8_000_000)] });
         world.join(1, PeerRole::Contributor, 1_000_000_000);
         (2..=copies + 2).for_each(|id| world.join(id, PeerRole::Consumer, 0));
-        assert_eq!(world.assignment(1).tracks.len(), 4);
+        assert_eq!(world.assignment(1).tracks.len(), trees);
+        let edges = world.engine.topology().iter().filter(|row| row.source == under(1)).count();
+        assert_eq!(edges, max_children.unwrap_or(64) as usize);
         assert_eq!(world.roots(), [1, copies + 2].map(peer).into(), "{stripes:?}");
     }
 }
