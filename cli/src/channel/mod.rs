@@ -67,7 +67,7 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
         channel: Some(v1::Channel {
             origin_uri: args.origin.to_string(),
             signer_uri: args.signer.map(String::from).unwrap_or_default(),
-            policy,
+            policy: policy.clone(),
             labels: args.labels.into_iter().collect(),
             origin_headers: headers(&args.headers)?,
             ..v1::Channel::default()
@@ -75,7 +75,9 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
     };
     let mut channels = args.connection.connect().await?.channels();
     let created = channels.create_channel(request).await;
-    show(created.or_refused(format!("{} was not created", args.name))?, args.format)
+    let created = created.or_refused(format!("{} was not created", args.name))?;
+    policy_record::check_stored(policy, &created)?;
+    show(created, args.format)
 }
 
 fn headers(args: &OriginHeaderArgs) -> Result<Vec<v1::OriginHeader>, Failure> {
@@ -151,8 +153,10 @@ async fn update(args: UpdateArgs) -> Result<(), Failure> {
         Some(_) => Some(policy_of(&mut channels, &name).await),
         None => None,
     };
+    let sent = request.channel.as_ref().and_then(|it| it.policy.clone());
     let changed = channels.update_channel(request).await;
     let changed = changed.or_refused(format!("{name} was not changed"))?;
+    policy_record::check_stored(sent, &changed)?;
     if let Some(before) = before {
         let after = changed.policy.clone().unwrap_or_default();
         output::say(policy_record::policy_changes(before, after));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use espalier_process::BitRate;
+use espalier_process::{BitRate, Failure};
 use espalier_proto::v1;
 use serde::Serialize;
 
@@ -30,6 +30,12 @@ macro_rules! record {
             pub(super) fn settings(&self) -> Vec<String> {
                 let settings = [$($(setting_text($key, stringify!($name), &self.$name),)*)*];
                 settings.into_iter().flatten().collect()
+            }
+
+            /// Returns the names of the settings that have a value.
+            fn keys(&self) -> Vec<&'static str> {
+                let keys = [$($(setting_text($key, stringify!($name), &self.$name).map(|_| $key),)*)*];
+                keys.into_iter().flatten().collect()
             }
 
             /// Describes each setting that has another value in `after`.
@@ -61,6 +67,19 @@ pub(super) fn policy_changes(before: Option<v1::Policy>, after: v1::Policy) -> S
         changes if changes.is_empty() => "the file has changed no setting".to_owned(),
         changes => format!("the file has changed these settings:\n  {}", changes.join("\n  ")),
     }
+}
+
+/// Checks that a channel has all settings that were sent. A node skips those of later releases.
+pub(super) fn check_stored(sent: Option<v1::Policy>, channel: &v1::Channel) -> Result<(), Failure> {
+    let [mut missing, stored] =
+        [sent, channel.policy.clone()].map(|it| PolicyRecord::from(it.unwrap_or_default()).keys());
+    missing.retain(|key| !stored.contains(key));
+    if missing.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::failed(format!("the channel was stored without `{}`", missing.join("`, `")))
+        .because("a node runs an older release")
+        .next("upgrade all nodes, then use `espalier channel update`"))
 }
 
 fn change_text<T: Serialize>(key: &str, name: &str, values: [&T; 2]) -> Option<String> {
@@ -151,6 +170,16 @@ pub(super) struct SiteRecord {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_setting_that_the_node_has_skipped_is_a_failure() {
+        let known = v1::Policy { max_depth: Some(6), ..Default::default() };
+        let channel = v1::Channel { policy: Some(known.clone()), ..Default::default() };
+        assert!(check_stored(None, &channel).is_ok());
+        assert!(check_stored(Some(known.clone()), &channel).is_ok());
+        let failure = check_stored(Some(v1::Policy { public: Some(true), ..known }), &channel);
+        assert!(failure.unwrap_err().to_json().contains("without `public`"));
+    }
 
     #[test]
     fn the_changes_of_a_policy_are_named() {

@@ -21,7 +21,7 @@ use tonic::{Request, Response, Status};
 
 use super::Opaque;
 use super::cluster_view::{ClusterView, count, node_name};
-use super::forward::{answer, forwarded_for, is_forwarded};
+use super::forward::{answer, check_understood, forwarded_for, is_forwarded};
 use super::watch;
 use crate::access::Caller;
 use crate::api::status::{ClusterError, invalid};
@@ -155,6 +155,7 @@ impl ClusterService for Opaque<ClusterApi> {
                 return Err(not_led().into());
             }
             let transport = self.cluster.transport(leader).ok_or_else(not_led)?;
+            check_understood(&self.directory, NodeId(leader), request.get_ref())?;
             let request = forwarded_for(&caller, request.into_inner());
             let mut client = ClusterServiceClient::new(transport);
             return answer(client.transfer_shard(request).await);
@@ -250,6 +251,7 @@ impl ClusterService for Opaque<ClusterApi> {
             for node in restored.elsewhere {
                 let transport = self.cluster.transport(node.0).ok_or(HandleError::NoOwner)?;
                 let message = v1::RestoreRequest { sealed: sealed.clone() };
+                check_understood(&self.directory, node, &message)?;
                 let request = forwarded_for(&caller, message);
                 let answered = answer(ClusterServiceClient::new(transport).restore(request).await);
                 channels += answered?.into_inner().channels;

@@ -8,8 +8,9 @@ use core::time::Duration;
 use std::error::Error as _;
 use std::sync::Arc;
 
-use espalier_orchestrator_core::{ChannelId, ShardId};
+use espalier_orchestrator_core::{ChannelId, NodeId, ShardId};
 use futures::{Stream, StreamExt as _};
+use prost::Message;
 use tokio::time::Instant;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
@@ -18,7 +19,7 @@ use tonic_types::StatusExt as _;
 
 use super::access_service::reaching;
 use crate::access::Caller;
-use crate::api::status::NO_OWNER;
+use crate::api::status::{NO_OWNER, unknown_to_node};
 use crate::channels::directory::Directory;
 use crate::channels::registry::RegistryError;
 use crate::owner::cell::HandleError;
@@ -40,8 +41,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// # Errors
 /// PERMISSION_DENIED if the caller's token is not valid for the channel. UNAVAILABLE with a retry
 /// delay if the channel has no owner after the wait, or if another node forwarded the call here and
-/// this node does not become the owner.
-pub(super) async fn elsewhere<T: Clone + Sync>(
+/// this node does not become the owner. See also [`check_understood`].
+pub(super) async fn elsewhere<T: Clone + Message>(
     directory: &Directory,
     channel: &ChannelId,
     request: &Request<T>,
@@ -50,7 +51,7 @@ pub(super) async fn elsewhere<T: Clone + Sync>(
 }
 
 /// The same for a call about a cell of the channel that is in this shard.
-pub(super) async fn elsewhere_in<T: Clone + Sync>(
+pub(super) async fn elsewhere_in<T: Clone + Message>(
     directory: &Directory,
     channel: &ChannelId,
     shard: ShardId,
@@ -70,8 +71,25 @@ pub(super) async fn elsewhere_in<T: Clone + Sync>(
         return Ok(None);
     }
     let transport = ownership.transport(owner).ok_or(HandleError::NoOwner)?;
+    check_understood(directory, owner, request.get_ref())?;
     let request = forwarded_for(&caller, request.get_ref().clone());
     Ok(Some((transport, request)))
+}
+
+/// Checks that another node knows everything in a caller's request.
+///
+/// # Errors
+/// FAILED_PRECONDITION if the node's release would ignore a field.
+pub(super) fn check_understood(
+    directory: &Directory,
+    node: NodeId,
+    request: &impl Message,
+) -> Result<(), Status> {
+    let release = directory.ownership().older_release(node);
+    match release.and_then(|release| release.unknown_field(request)) {
+        Some(field) => Err(unknown_to_node(node.0, &field)),
+        None => Ok(()),
+    }
 }
 
 /// Whether another node forwarded this call.

@@ -464,6 +464,14 @@ fn plain(code: Code, message: impl Into<String>, reason: &str) -> Status {
     failed(code, message, info(reason, []))
 }
 
+/// Returns the status for a call that a node of an older release would carry out only in part.
+pub(super) fn unknown_to_node(node: u64, field: &str) -> Status {
+    let message = format!(
+        "node {node} handles this call, but its release does not support `{field}`: upgrade all nodes first"
+    );
+    plain(Code::FailedPrecondition, message, "REFUSED")
+}
+
 /// Returns a status with a reason, and the time after which the client may try again.
 fn later(code: Code, message: impl Into<String>, reason: &str, after: Duration) -> Status {
     retry(code, message, info(reason, []), after)

@@ -62,7 +62,7 @@ enum Answerer<T> {
 }
 
 impl TopologyApi {
-    async fn answerer<T: Clone + Sync>(
+    async fn answerer<T: Clone + prost::Message>(
         &self,
         name: &str,
         request: &Request<T>,

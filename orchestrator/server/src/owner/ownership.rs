@@ -16,6 +16,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use tokio::sync::watch;
 use tonic::transport::Channel;
 
+use crate::api::OlderRelease;
 use crate::channels::registry::Registry;
 use crate::owner::cell::{GroupLog, Log};
 
@@ -43,6 +44,10 @@ pub(crate) trait Ownership: Send + Sync + 'static {
     /// node that passes it on.
     fn next_hop(&self, to: NodeId) -> NodeId {
         to
+    }
+    /// Returns another node's release, if it may be older than this one's.
+    fn older_release(&self, _node: NodeId) -> Option<&'static OlderRelease> {
+        None
     }
     /// Whether this node is a gateway.
     fn is_gateway(&self) -> bool {
@@ -189,6 +194,16 @@ impl Ownership for Clustered {
 
     fn next_hop(&self, to: NodeId) -> NodeId {
         NodeId(self.cluster.next_hop(to.0))
+    }
+
+    fn older_release(&self, node: NodeId) -> Option<&'static OlderRelease> {
+        let format =
+            self.cluster.meta().read(|_, state| state.cluster().map_or(0, |it| it.version));
+        let neighbours = self.cluster.neighbours();
+        let neighbours = neighbours.borrow();
+        // A node that was out of reach may have been rolled back since its last report.
+        let status = neighbours.get(&node.0).filter(|it| it.reachable).map(|it| &it.status);
+        OlderRelease::of(status.map(|it| it.release.as_str()).filter(|it| !it.is_empty()), format)
     }
 
     fn is_gateway(&self) -> bool {
