@@ -33,7 +33,7 @@ use crate::outlines::send_outlines;
 use crate::progress::Progress;
 use crate::snapshots::DiskSnapshots;
 use crate::start::{Starter, founders, identity, listen, open_store, prepare};
-use crate::tls::Certificates;
+use crate::tls::{Certificates, NodeName};
 
 /// A Raft group, as nodes run it.
 pub type NodeGroup<R> = Group<TokioRuntime, R, DiskSnapshots>;
@@ -120,6 +120,10 @@ impl Cluster {
         match started {
             Ok(mut cluster) => {
                 cluster.tasks.extend(listener);
+                if let Some(certificates) = cluster.certificates() {
+                    let name = NodeName { cluster: config.cluster, node: cluster.identity().node };
+                    certificates.require_member(name, &config.advertise);
+                }
                 Ok(cluster)
             }
             Err(error) => {

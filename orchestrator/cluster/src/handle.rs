@@ -280,6 +280,11 @@ impl<N: ClusterNetwork> ClusterHandle<N> {
         self.status.send_modify(|own| own.records_problem = problem);
     }
 
+    /// Tells the other nodes what is wrong with this one's certificate files; empty: nothing.
+    pub fn publish_certificate_problem(&self, problem: String) {
+        self.status.send_if_modified(|own| replace(&mut own.certificate_problem, problem));
+    }
+
     /// Tells the other nodes which limits clients have reached at this one lately.
     pub fn publish_limits(&self, reached: Vec<String>) {
         self.status.send_if_modified(|own| replace(&mut own.limits_reached, reached));

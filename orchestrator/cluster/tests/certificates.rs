@@ -86,6 +86,12 @@ async fn certificates_are_reloaded_unless_the_new_files_are_invalid() {
     let followed =
         Certificates::follow("certificate", Some(&tls), stopping.clone()).unwrap().unwrap();
     assert_eq!(days_until(followed.expires()), 19);
+    // Meanwhile, another node gets a certificate from the wrong authority.
+    let other_dir = tempfile::tempdir().unwrap();
+    let foreign = Authority::new().certificate(1, 90);
+    let foreign = CertificatePems { authority: tls.pems.authority.clone(), ..foreign };
+    let tls = TlsConfig { files: Some(write(other_dir.path(), &foreign)), ..tls };
+    let other = Certificates::follow("certificate", Some(&tls), stopping.clone()).unwrap().unwrap();
     // The certificate is replaced before its key, so for a moment they do not match.
     let second = authority.certificate(1, 90);
     std::fs::write(&files.certificate, &second.certificate).unwrap();
@@ -93,6 +99,9 @@ async fn certificates_are_reloaded_unless_the_new_files_are_invalid() {
     assert_eq!(days_until(followed.expires()), 19);
     std::fs::write(&files.key, &second.key).unwrap();
     until("the new certificate", || days_until(followed.expires()) == 89).await;
+    assert_eq!(followed.problem(), None);
+    until("the refusal", || other.problem().is_some_and(|it| it.contains("not signed"))).await;
+    assert_eq!(days_until(other.expires()), 19);
     stopping.cancel();
 }
 

@@ -1,12 +1,12 @@
 //! Loads certificates, and reloads them from their files while the node runs.
 //!
-//! New files take effect only if they are valid, because a certificate and its key are rarely
-//! replaced at the same moment, and a wrong file must not cut the node off. Open connections are
-//! not affected.
+//! New files take effect only if others would accept them, because a certificate and its key are
+//! rarely replaced at the same moment, and a wrong file must not cut the node off. Open connections
+//! are not affected.
 
 use std::collections::BTreeSet;
-use std::io;
-use std::sync::{Arc, Mutex};
+use std::path::Path;
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use crate::groups::{RaftNodeId, lock};
@@ -20,7 +20,8 @@ use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 use x509_parser::parse_x509_certificate;
 use x509_parser::prelude::Pem;
 
-use super::{CertificateFiles, CertificatePems, TlsConfig};
+use super::renewal::{Credentials, Known};
+use super::{CertificateFiles, CertificatePems, NodeName, TlsConfig};
 
 /// The interval between two checks of the files.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -40,11 +41,14 @@ pub struct CertificateError(String);
 pub struct Certificates {
     loaded: watch::Receiver<Arc<Loaded>>,
     removed: Arc<Mutex<BTreeSet<RaftNodeId>>>,
+    known: Arc<OnceLock<Known>>,
+    problem: watch::Receiver<Option<String>>,
 }
 
 /// Validated certificates.
 pub(crate) struct Loaded {
     pems: CertificatePems,
+    credentials: Credentials,
     server: Arc<ServerConfig>,
     /// When the first of the certificates expires.
     expires: SystemTime,
@@ -65,10 +69,35 @@ impl Certificates {
         let Some(TlsConfig { pems, files }) = tls.cloned() else {
             return Ok(None);
         };
-        let (now, followed) = watch::channel(Arc::new(Loaded::new(pems)?));
-        let reloader = Reloader { what, files, now };
+        let loaded = Loaded::new(pems)?;
+        if parse_x509_certificate(&loaded.credentials.certificate).is_ok_and(|(_, it)| it.is_ca()) {
+            tracing::warn!(
+                "a certificate of this node is marked as a CA certificate, so peers and \
+                 `espalier` refuse it: create it with `openssl req -x509 -addext \
+                 basicConstraints=critical,CA:FALSE`"
+            );
+        }
+        // There are no older files to keep, and the node may get correct ones while it runs.
+        if let Err(why) = loaded.credentials.check() {
+            tracing::warn!("others will refuse the {what}: {why}");
+        }
+        let (now, followed) = watch::channel(Arc::new(loaded));
+        let (known, (reported, problem)) = (Arc::default(), watch::channel(None));
+        let reloader = Reloader { what, files, now, known: Arc::clone(&known), reported };
         tokio::spawn(async move { stopping.run_until_cancelled(reloader.run()).await });
-        Ok(Some(Self { loaded: followed, removed: Arc::default() }))
+        Ok(Some(Self { loaded: followed, removed: Arc::default(), known, problem }))
+    }
+
+    /// Requires of new files that the cluster still accepts this member at its advertised address.
+    pub(crate) fn require_member(&self, name: NodeName, advertise: &str) {
+        let host = advertise.rsplit_once(':').map_or(advertise, |(host, _port)| host);
+        self.known.get_or_init(|| Known { name, host: host.trim_matches(['[', ']']).to_owned() });
+    }
+
+    /// Returns why the current files are not in use.
+    #[must_use]
+    pub fn problem(&self) -> Option<String> {
+        self.problem.borrow().clone()
     }
 
     /// Returns when the first certificate expires, of the chain and its authority.
@@ -104,7 +133,7 @@ pub fn days_until(then: SystemTime) -> i64 {
 impl Loaded {
     /// Returns the node that the certificate names.
     pub(crate) fn node(&self) -> Option<RaftNodeId> {
-        Some(super::NodeName::of(read_all(&self.pems.certificate).ok()?.first()?)?.node)
+        Some(NodeName::of(&self.credentials.certificate)?.node)
     }
 
     /// Returns the configuration for accepting connections.
@@ -130,30 +159,22 @@ impl Loaded {
             .min()
             .ok_or_else(|| fault("it contains no certificate"))?;
         let chain = read_all(&pems.certificate)?;
-        let first = chain.first().and_then(|it| parse_x509_certificate(it).ok());
-        if first.is_some_and(|(_, certificate)| certificate.is_ca()) {
-            tracing::warn!(
-                "a certificate of this node is marked as a CA certificate, so peers and \
-                 `espalier` refuse it: create it with `openssl req -x509 -addext \
-                 basicConstraints=critical,CA:FALSE`"
-            );
-        }
+        let (first, rest) =
+            chain.split_first().ok_or_else(|| fault("it contains no certificate"))?;
+        let roots = pems.authority.as_deref().map(read_roots).transpose()?;
+        let credentials =
+            Credentials { certificate: first.clone(), intermediates: rest.to_vec(), roots };
         let key = PrivateKeyDer::from_pem_slice(&pems.key)
             .map_err(|error| fault(&format!("the private key cannot be read: {error}")))?;
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .map_err(|error| fault(&error.to_string()))?;
-        let builder = match &pems.authority {
+        let builder = match &credentials.roots {
             None => builder.with_no_client_auth(),
-            Some(authority) => {
-                let mut roots = RootCertStore::empty();
-                for certificate in read_all(authority)? {
-                    let added = roots.add(certificate);
-                    added.map_err(|error| fault(&format!("the authority: {error}")))?;
-                }
+            Some(roots) => {
                 let verifier =
-                    WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
+                    WebPkiClientVerifier::builder_with_provider(Arc::clone(roots), provider)
                         .build()
                         .map_err(|error| fault(&error.to_string()))?;
                 builder.with_client_cert_verifier(verifier)
@@ -162,8 +183,16 @@ impl Loaded {
         let mut server =
             builder.with_single_cert(chain, key).map_err(|error| fault(&error.to_string()))?;
         server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        Ok(Self { pems, server: Arc::new(server), expires })
+        Ok(Self { pems, credentials, server: Arc::new(server), expires })
     }
+}
+
+fn read_roots(pem: &[u8]) -> Result<Arc<RootCertStore>, CertificateError> {
+    let mut roots = RootCertStore::empty();
+    for certificate in read_all(pem)? {
+        roots.add(certificate).map_err(|error| fault(&format!("the authority: {error}")))?;
+    }
+    Ok(Arc::new(roots))
 }
 
 fn read_all(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
@@ -181,6 +210,11 @@ fn expiry(pem: &[u8]) -> Option<SystemTime> {
     Some(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds))
 }
 
+async fn read(path: &Path) -> Result<Vec<u8>, CertificateError> {
+    let content = tokio::fs::read(path).await;
+    content.map_err(|error| fault(&format!("{} cannot be read: {error}", path.display())))
+}
+
 fn fault(text: &str) -> CertificateError {
     CertificateError(text.to_owned())
 }
@@ -189,60 +223,62 @@ struct Reloader {
     what: &'static str,
     files: Option<CertificateFiles>,
     now: watch::Sender<Arc<Loaded>>,
+    known: Arc<OnceLock<Known>>,
+    reported: watch::Sender<Option<String>>,
 }
 
 impl Reloader {
     async fn run(self) {
         let mut reported_at = None::<tokio::time::Instant>;
-        let mut refused = None::<(CertificatePems, bool)>;
+        let mut had_problem = false;
         loop {
             if reported_at.is_none_or(|reported_at| reported_at.elapsed() >= WARNING_INTERVAL) {
                 self.log_expiry();
                 reported_at = Some(tokio::time::Instant::now());
             }
             tokio::time::sleep(CHECK_INTERVAL).await;
-            let Some(Ok(pems)) = self.read().await else {
-                continue;
+            let problem = match self.reload().await {
+                Ok(true) => {
+                    reported_at = None;
+                    None
+                }
+                Ok(false) => None,
+                Err(error) => Some(format!("the new {} cannot be used: {error}", self.what)),
             };
-            if pems == self.now.borrow().pems {
-                refused = None;
-                continue;
-            }
-            match Loaded::new(pems.clone()) {
-                Ok(loaded) => {
-                    let days = days_until(loaded.expires);
-                    self.now.send_replace(Arc::new(loaded));
-                    tracing::info!(days, "the new {} is used from now on", self.what);
-                    (reported_at, refused) = (None, None);
-                }
-                Err(error) => {
-                    // The files have not changed since the last check, so they are not being
-                    // written any more.
-                    let again = refused.as_ref().is_some_and(|(before, _)| *before == pems);
-                    let logged = refused.as_ref().is_some_and(|(_, logged)| *logged);
-                    if again && !logged {
-                        tracing::warn!(%error, "the new {} cannot be used; the old one stays in use", self.what);
-                    }
-                    refused = Some((pems, again));
-                }
-            }
+            // At the first check, the files may still have been written.
+            let lasts = std::mem::replace(&mut had_problem, problem.is_some());
+            self.report(problem.filter(|_| lasts));
         }
     }
 
-    async fn read(&self) -> Option<io::Result<CertificatePems>> {
-        let files = self.files.clone()?;
-        let read = async {
-            let authority = match &files.authority {
-                Some(path) => Some(tokio::fs::read(path).await?),
-                None => None,
-            };
-            Ok(CertificatePems {
-                authority,
-                certificate: tokio::fs::read(&files.certificate).await?,
-                key: tokio::fs::read(&files.key).await?,
-            })
+    /// Puts the files into use if they have changed. Returns whether they have.
+    async fn reload(&self) -> Result<bool, CertificateError> {
+        let Some(files) = &self.files else { return Ok(false) };
+        let authority = match &files.authority {
+            Some(path) => Some(read(path).await?),
+            None => None,
         };
-        Some(read.await)
+        let (certificate, key) = (read(&files.certificate).await?, read(&files.key).await?);
+        let pems = CertificatePems { authority, certificate, key };
+        let old = Arc::clone(&self.now.borrow());
+        if pems == old.pems {
+            return Ok(false);
+        }
+        let new = Loaded::new(pems)?;
+        new.credentials
+            .check_renewal(&old.credentials, self.known.get())
+            .map_err(CertificateError)?;
+        tracing::info!(days = days_until(new.expires), "the new {} is used from now on", self.what);
+        self.now.send_replace(Arc::new(new));
+        Ok(true)
+    }
+
+    fn report(&self, problem: Option<String>) {
+        if self.reported.send_replace(problem.clone()) != problem
+            && let Some(problem) = problem
+        {
+            tracing::warn!("{problem}; the old one stays in use");
+        }
     }
 
     fn log_expiry(&self) {

@@ -2,6 +2,7 @@
 
 mod certificates;
 mod names;
+mod renewal;
 
 use std::path::PathBuf;
 

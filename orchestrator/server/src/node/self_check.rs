@@ -33,6 +33,8 @@ impl SelfCheck {
         let PeerDrain { directory, cluster, .. } = &self.drain;
         cluster.publish_sessions(u32::try_from(directory.sessions()).unwrap_or(u32::MAX));
         cluster.publish_expiry(self.expiry());
+        let problems: Vec<_> = self.all_certificates().filter_map(Certificates::problem).collect();
+        cluster.publish_certificate_problem(problems.join("; "));
         cluster.publish_problem();
         cluster.publish_limits(super::metrics::recent_limits());
         let ahead = cluster.clock_error(cluster.identity().node);
@@ -69,8 +71,10 @@ impl SelfCheck {
     /// Returns when the first of the node's certificates expires, in seconds since the Unix epoch;
     /// 0: it has none.
     fn expiry(&self) -> u64 {
-        let shown = [self.certificates.as_ref(), self.drain.cluster.certificates()];
-        let expires = shown.into_iter().flatten().map(Certificates::expires).min();
-        expires.map_or(0, unix_seconds)
+        self.all_certificates().map(Certificates::expires).min().map_or(0, unix_seconds)
+    }
+
+    fn all_certificates(&self) -> impl Iterator<Item = &Certificates> {
+        self.certificates.iter().chain(self.drain.cluster.certificates())
     }
 }
