@@ -33,6 +33,16 @@ pub trait Engine: Send + 'static {
     /// later.
     fn commit(&mut self, batch: &Batch) -> impl Future<Output = Result<(), CommitError>> + Send;
 
+    /// Returns the space of deleted records, if that is worthwhile. `live_bytes` is the size of the
+    /// remaining ones.
+    ///
+    /// # Errors
+    ///
+    /// When the engine cannot continue. Committed data are kept.
+    fn shrink(&mut self, _live_bytes: u64) -> Result<(), CommitError> {
+        Ok(())
+    }
+
     /// Waits for a short time before a commit is repeated after a full disk.
     fn pause(&mut self) -> impl Future<Output = ()> + Send;
 

@@ -46,6 +46,8 @@ pub struct StoreOptions {
     /// 0, the free space is not checked. A full disk is then only noticed when sled fails to write,
     /// and the database must be opened again.
     pub reserve_bytes: u64,
+    /// A database file of more bytes is replaced with a copy when few records are left in it.
+    pub shrink_above_bytes: u64,
     /// Limits for operations that wait for the disk.
     pub limits: QueueLimits,
     /// Approximate size of the newest entries that each group keeps in memory, in bytes.
@@ -58,8 +60,9 @@ impl Default for StoreOptions {
             create: true,
             snapshots_required: true,
             format: FIRST_FORMAT,
-            cache_bytes: 64 << 20,
+            cache_bytes: 16 << 20,
             reserve_bytes: 32 << 20,
+            shrink_above_bytes: 32 << 20,
             limits: QueueLimits::default(),
             recent_bytes: 4 << 20,
         }

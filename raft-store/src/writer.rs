@@ -76,7 +76,15 @@ impl<E: Engine> Writer<E> {
                 self.fail(pending, &why);
                 break;
             }
+            let has_deleted_all = pending.batch.deletes > 0 && self.records.pending_deletes() == 0;
             self.acknowledge(pending);
+            // The next commit deals with a full disk.
+            if has_deleted_all
+                && let Err(CommitError::Failed(why)) = self.engine.shrink(self.records.live_bytes())
+            {
+                self.fail(PendingBatch::default(), &why.into());
+                break;
+            }
         }
         self.shared.set_health(Health::Closed);
         self.engine.close().await;

@@ -26,6 +26,8 @@ const BENCHES: &[Bench] = &[
             commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-media", "--bench=mpd"])] },
     Bench { name: "store", what: "the disk space of Raft logs that are purged continuously, and the time to open a long one",
             commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-raft-store", "--bench=disk"])] },
+    Bench { name: "churn", what: "memory, disk space and restart time over a month of joins and leaves for 1,000 viewers",
+            commands: &[Cargo(&["bench", "--profile=release", "--package=espalier-cluster", "--bench=churn"])] },
     Bench { name: "planner", what: "the planner's CPU time in a full cell, and its trees compared with the stored results",
             commands: &[
                 Cargo(&["run", "--release", "--package=espalier-planner-bench", "--", "run", "region-loss", "--peers=4000", "--replay-from-snapshot"]),

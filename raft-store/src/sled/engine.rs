@@ -12,13 +12,14 @@ use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::batch::{Batch, Seal};
 use crate::engine::{CommitError, Engine, ReadError, Reader};
 use crate::key::Key;
 use crate::load::load;
 use crate::sled::ack_file::AckFile;
+use crate::sled::rewrite;
 use crate::sync;
 
 /// Pause before the writer checks the free space again.
@@ -27,6 +28,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// pause between them.
 const LOCK_TRIES: u32 = 1000;
 const LOCK_PAUSE: Duration = Duration::from_millis(10);
+/// The most live data that are copied to shrink the database. Commits wait meanwhile.
+const MAX_COPIED_BYTES: u64 = 2 << 20;
 
 /// The sled engine. See the module documentation.
 pub(crate) struct SledEngine {
@@ -36,6 +39,7 @@ pub(crate) struct SledEngine {
     pub(crate) path: PathBuf,
     pub(crate) cache_bytes: u64,
     pub(crate) reserve_bytes: u64,
+    pub(crate) shrink_above_bytes: u64,
     pub(crate) database: Database,
     pub(crate) ack_file: AckFile,
     /// Seal of the last commit that is known to be in the database.
@@ -43,19 +47,22 @@ pub(crate) struct SledEngine {
 }
 
 /// The reason why sled could not open a database.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum SledOpenError {
     /// The disk is full.
+    #[error("{0}")]
     Full(String),
     /// The operating system returned an error that is not caused by the data.
+    #[error(transparent)]
     Io(std::io::Error),
     /// The data cannot be read.
+    #[error("{0}")]
     Unreadable(String),
 }
 
 impl SledEngine {
     fn commit_now(&mut self, batch: &Batch) -> Result<(), CommitError> {
-        self.check_free_space(batch)?;
+        self.check_free_space(batch.bytes as u64)?;
         self.ensure_open(batch)?;
         if self.committed == batch.seal {
             return Ok(());
@@ -81,12 +88,12 @@ impl SledEngine {
         }
     }
 
-    fn check_free_space(&self, batch: &Batch) -> Result<(), CommitError> {
+    fn check_free_space(&self, bytes: u64) -> Result<(), CommitError> {
         if self.reserve_bytes == 0 {
             return Ok(());
         }
         // sled sometimes rewrites a page with all its values, hence the factor.
-        let needed = self.reserve_bytes + 4 * batch.bytes as u64;
+        let needed = self.reserve_bytes + 4 * bytes;
         match free_bytes(&self.dir) {
             Ok(free) if free < needed => Err(CommitError::Full(format!(
                 "{free} bytes are free, but {needed} are needed before a write"
@@ -104,6 +111,14 @@ impl SledEngine {
         if slot.is_some() {
             return Ok(());
         }
+        let (db, found) = self.reopen(batch.seal)?;
+        *slot = Some(db);
+        drop(slot);
+        self.record_commit(found)
+    }
+
+    /// Opens and checks the database, which must be at the last commit or at the `attempted` one.
+    fn reopen(&self, attempted: Seal) -> Result<(sled::Db, Seal), CommitError> {
         let db = open_sled(&self.path, self.cache_bytes).map_err(|error| match error {
             SledOpenError::Full(what) => CommitError::Full(what),
             SledOpenError::Io(error) => CommitError::Failed(error.to_string()),
@@ -112,9 +127,9 @@ impl SledEngine {
         let loaded =
             load(&Database::new(&db)).map_err(|damage| CommitError::Failed(damage.to_string()))?;
         let found = loaded.records.seal();
-        if found != self.committed && found != batch.seal {
+        if found != self.committed && found != attempted {
             return Err(CommitError::Failed(format!(
-                "after a full disk, the database is at commit {} instead of {}",
+                "the reopened database is at commit {} instead of {}",
                 found.sequence, self.committed.sequence
             )));
         }
@@ -122,9 +137,25 @@ impl SledEngine {
         std::fs::File::open(self.path.join("db"))
             .and_then(|file| file.sync_all())
             .map_err(|error| CommitError::Failed(format!("cannot sync the database: {error}")))?;
-        *slot = Some(db);
-        drop(slot);
-        self.record_commit(found)
+        Ok((db, found))
+    }
+
+    fn copy(&self) -> Result<(), String> {
+        let slot = self.database.read();
+        let db = slot.as_ref().ok_or("the database is not open")?;
+        guarded(|| rewrite::copy(&self.dir, db, self.committed, self.cache_bytes))?
+            .map_err(|error| error.to_string())
+    }
+
+    /// Continues with the copy. Readers wait meanwhile.
+    fn switch_to_copy(&self) -> Result<(), CommitError> {
+        let mut slot = self.database.write();
+        guarded(|| drop(slot.take())).map_err(CommitError::Failed)?;
+        rewrite::switch(&self.dir).map_err(|error| {
+            CommitError::Failed(format!("cannot replace the database: {error}"))
+        })?;
+        *slot = Some(self.reopen(self.committed)?.0);
+        Ok(())
     }
 
     fn write(&self, batch: &Batch) -> Result<(), sled::Error> {
@@ -153,6 +184,26 @@ impl SledEngine {
 impl Engine for SledEngine {
     fn commit(&mut self, batch: &Batch) -> impl Future<Output = Result<(), CommitError>> + Send {
         std::future::ready(self.commit_now(batch))
+    }
+
+    fn shrink(&mut self, live_bytes: u64) -> Result<(), CommitError> {
+        let file_bytes = self.path.join("db").metadata().map_or(0, |file| file.len());
+        if file_bytes <= self.shrink_above_bytes || live_bytes > MAX_COPIED_BYTES {
+            return Ok(());
+        }
+        self.check_free_space(live_bytes)?;
+        let begun = Instant::now();
+        let copied = self.copy();
+        if copied.is_ok() {
+            self.switch_to_copy()?;
+        }
+        match copied.and(rewrite::tidy(&self.dir).map_err(|error| error.to_string())) {
+            Ok(()) => {
+                tracing::info!(file_bytes, live_bytes, took = ?begun.elapsed(), "shrank the store")
+            }
+            Err(error) => tracing::warn!(%error, "the store could not be shrunk"),
+        }
+        Ok(())
     }
 
     fn pause(&mut self) -> impl Future<Output = ()> + Send {

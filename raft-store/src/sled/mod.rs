@@ -3,3 +3,4 @@
 pub(crate) mod ack_file;
 pub(crate) mod engine;
 pub(crate) mod open;
+mod rewrite;

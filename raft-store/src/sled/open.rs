@@ -17,11 +17,12 @@ use crate::sled::ack_file::{ACK_FILE, AckFile};
 use crate::sled::engine::{
     Database, SledEngine, SledOpenError, commit_first, free_bytes, open_sled,
 };
+use crate::sled::rewrite;
 use crate::store::StoreOptions;
 use crate::sync;
 
-const DATABASE: &str = "log";
-const NEW_DATABASE: &str = "log.new";
+pub(super) const DATABASE: &str = "log";
+pub(super) const NEW_DATABASE: &str = "log.new";
 
 /// An open and checked database, and its content.
 pub(crate) struct Opened {
@@ -35,6 +36,7 @@ pub(crate) struct Opened {
 pub(crate) fn open_database(dir: &Path, options: &StoreOptions) -> Result<Opened, OpenError> {
     let database = dir.join(DATABASE);
     let acknowledged = open_ack_file(dir, options.format)?;
+    rewrite::tidy(dir).map_err(|source| io_error("clean up", dir, source))?;
     check_free_space(dir, options.reserve_bytes)?;
     match (database.exists(), acknowledged.is_some()) {
         (false, true) => return Err(damaged(dir, Damage::DatabaseMissing)),
@@ -58,6 +60,7 @@ pub(crate) fn open_database(dir: &Path, options: &StoreOptions) -> Result<Opened
         path: database,
         cache_bytes: options.cache_bytes,
         reserve_bytes: options.reserve_bytes,
+        shrink_above_bytes: options.shrink_above_bytes,
         database: Database::new(&db),
         ack_file,
         committed: seal,
@@ -117,7 +120,7 @@ fn create(dir: &Path, options: &StoreOptions) -> Result<(), OpenError> {
         .map_err(|source| io_error("name", &database, source))
 }
 
-fn sync_tree(dir: &Path) -> io::Result<()> {
+pub(super) fn sync_tree(dir: &Path) -> io::Result<()> {
     for entry in std::fs::read_dir(dir)? {
         let entry = entry?;
         if entry.file_type()?.is_dir() {

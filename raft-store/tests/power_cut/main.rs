@@ -17,7 +17,7 @@ use std::path::Path;
 use common::options;
 use common::reporting_writer::{Expected, GROUPS, write_group};
 use disk::Disk;
-use espalier_raft_store::Store;
+use espalier_raft_store::{Store, StoreOptions};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use recorder::Event;
@@ -31,7 +31,10 @@ fn record(root: &Path) -> Vec<Event> {
     recorder::start(root);
     for term in 1..=3 {
         runtime.block_on(async {
-            let store = Store::open(root, &options()).expect("opened");
+            // In the last run, every deletion replaces the database with a copy.
+            let shrink_above_bytes = if term == 3 { 0 } else { u64::MAX };
+            let store = Store::open(root, &StoreOptions { shrink_above_bytes, ..options() })
+                .expect("opened");
             recorder::note("open");
             let mut tasks = Vec::new();
             for group in 1..=GROUPS {
@@ -80,6 +83,8 @@ fn a_power_cut_loses_no_acknowledged_data() {
     let events = record(root.path());
     let syncs = events.iter().filter(|event| matches!(event, Event::Sync { .. })).count();
     assert!(syncs > 100, "only {syncs} syncs were recorded");
+    let is_switch = |it: &Event| matches!(it, Event::Rename { to, .. } if to.ends_with("log.old"));
+    assert!(events.iter().any(is_switch), "the database was never replaced");
 
     let mut acknowledged = 0;
     for seed in 0..CUTS {

@@ -259,7 +259,7 @@ impl<Rt: AsyncRuntime, R: Replica, S: SnapshotStore> Group<Rt, R, S> {
     ///
     /// When the storage fails. The group continues without the snapshot.
     pub async fn snapshot(&self) -> std::io::Result<()> {
-        group_task::snapshot(&self.inner).await
+        super::compaction::snapshot(&self.inner).await
     }
 
     /// Stops this node's part. Repeated calls have no effect.

@@ -1,12 +1,7 @@
-//! A group's background task. It publishes the current leadership, and writes a snapshot when the
-//! log has grown enough.
+//! A group's background task. It publishes the current leadership, and compacts the log.
 //!
 //! Invariant: the task ends when the group stops, and then publishes [`Leadership::Stopped`].
-//!
-//! Invariant: a failed snapshot does not stop the group. It is retried when the log has grown by
-//! another eighth.
 
-use std::io;
 use std::sync::Arc;
 
 use openraft::async_runtime::{Select2, WatchReceiver, WatchSender};
@@ -15,8 +10,7 @@ use openraft::{AsyncRuntime, ServerState};
 
 use crate::groups::group::Inner;
 use crate::groups::{
-    Leadership, LogPosition, RaftNodeId, Replica, Settings, SnapshotFile, SnapshotStore, Types,
-    lock,
+    Leadership, LogPosition, RaftNodeId, Replica, Settings, SnapshotStore, Types, compaction, lock,
 };
 
 pub(crate) fn spawn<Rt: AsyncRuntime, R: Replica, S: SnapshotStore>(
@@ -32,14 +26,22 @@ pub(crate) fn spawn<Rt: AsyncRuntime, R: Replica, S: SnapshotStore>(
 async fn run<Rt: AsyncRuntime, R: Replica, S: SnapshotStore>(
     inner: Arc<Inner<Rt, R, S>>,
     settings: Settings,
-    leadership: WatchSenderOf<Types<Rt>, Leadership>,
+    mut leadership: WatchSenderOf<Types<Rt>, Leadership>,
+) {
+    futures::future::join(publish(&inner, &mut leadership), compaction::run(&inner, settings))
+        .await;
+    leadership.send_if_different(Leadership::Stopped);
+}
+
+async fn publish<Rt: AsyncRuntime, R: Replica, S: SnapshotStore>(
+    inner: &Inner<Rt, R, S>,
+    leadership: &mut WatchSenderOf<Types<Rt>, Leadership>,
 ) {
     // This needs the full metrics. The server metrics combine the vote on disk with the known
     // leader, so with a slow disk they would show a new leader under an old term.
     let mut metrics = inner.raft.metrics();
     let mut applied = inner.applied.clone();
     let mut heard = lock(&inner.heard).subscribe();
-    let mut due = settings.snapshot_log_bytes.max(latest_size(&inner).await);
     loop {
         let now = {
             let metrics = metrics.borrow_and_update();
@@ -59,22 +61,12 @@ async fn run<Rt: AsyncRuntime, R: Replica, S: SnapshotStore>(
             }
         };
         leadership.send_if_different(now);
-        if lock(&inner.shared.state).log_bytes > due {
-            due = match snapshot(&inner).await {
-                Ok(()) => settings.snapshot_log_bytes.max(latest_size(&inner).await),
-                Err(error) => {
-                    tracing::error!(group = %inner.id, %error, "a snapshot could not be written");
-                    due + due / 8
-                }
-            };
-        }
         let own = Rt::select2(metrics.changed(), applied.changed());
         match Rt::select2(own, heard.changed()).await {
             Select2::First(Select2::First(Err(_)) | Select2::Second(Err(_))) => break,
             Select2::First(_) | Select2::Second(_) => {}
         }
     }
-    leadership.send_if_different(Leadership::Stopped);
 }
 
 fn leadership_of(
@@ -93,38 +85,6 @@ fn leadership_of(
     match leader {
         Some(leader) if leader != me => Leadership::Follower { leader, term },
         Some(_) | None => Leadership::Unknown,
-    }
-}
-
-/// Writes and publishes a snapshot of the current state, then notifies openraft.
-pub(crate) async fn snapshot<Rt: AsyncRuntime, R: Replica, S: SnapshotStore>(
-    inner: &Inner<Rt, R, S>,
-) -> io::Result<()> {
-    let (meta, frozen, covered) = {
-        let state = lock(&inner.shared.state);
-        let (meta, frozen) = state.freeze();
-        (meta, frozen, state.log_bytes)
-    };
-    if meta.last_log_id.is_none() {
-        return Ok(());
-    }
-    inner.shared.snapshots.write::<Rt, R>(meta, frozen).await?;
-    {
-        let mut state = lock(&inner.shared.state);
-        state.log_bytes = state.log_bytes.saturating_sub(covered);
-    }
-    inner.raft.trigger().snapshot().await.map_err(|error| io::Error::other(error.to_string()))
-}
-
-async fn latest_size<Rt: AsyncRuntime, R: Replica, S: SnapshotStore>(
-    inner: &Inner<Rt, R, S>,
-) -> u64 {
-    match inner.shared.snapshots.latest::<Rt>().await {
-        Ok(latest) => latest.map_or(0, |latest| latest.snapshot.size()),
-        Err(error) => {
-            tracing::warn!(group = %inner.id, %error, "the latest snapshot cannot be read");
-            0
-        }
     }
 }
 

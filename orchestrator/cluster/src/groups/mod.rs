@@ -12,6 +12,7 @@
 mod addresses;
 mod answers;
 pub mod balance;
+mod compaction;
 pub mod comparison;
 mod errors;
 pub mod founding;

@@ -21,17 +21,17 @@ const PAYLOAD_ENTRIES: u64 = 256;
 pub struct Settings {
     /// The time limits.
     pub timing: Timing,
-    /// A snapshot is due when the commands since the last one exceed both this number of bytes and
-    /// the size of that snapshot.
+    /// A snapshot is due early when the commands since the last one exceed both this number of bytes
+    /// and the size of that snapshot.
     pub snapshot_log_bytes: u64,
-    /// The number of entries kept before a snapshot, so that a follower that is slightly behind
+    /// The most entries kept before a snapshot, so that a follower that is slightly behind
     /// needs no snapshot.
     pub kept_entries: u64,
 }
 
 impl Default for Settings {
     fn default() -> Self {
-        Settings { timing: Timing::default(), snapshot_log_bytes: 64 << 20, kept_entries: 1_024 }
+        Settings { timing: Timing::default(), snapshot_log_bytes: 4 << 20, kept_entries: 1_024 }
     }
 }
 

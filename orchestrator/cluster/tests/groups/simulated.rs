@@ -139,3 +139,28 @@ fn after_a_refused_connection_the_others_elect_at_once() {
         assert!(took < Duration::from_millis(300), "{took:?}: less than any timeout");
     });
 }
+
+#[test]
+fn a_log_stays_short_and_disappears_when_the_group_is_idle() {
+    SimRuntime::with_seed(1).block_on(async {
+        let settings = Settings { snapshot_log_bytes: 4_096, ..Settings::default() };
+        let mut cluster = Cluster::<SimRuntime>::start(3, settings).await;
+        let (leader, term) = cluster.leader().await;
+        let absent = leader % 3 + 1;
+        cluster.kill(absent).await;
+        // These are far fewer entries than openraft would keep, but large ones.
+        for _ in 0..8 {
+            cluster.running[&leader].propose(term, vec![7; 5_000].into()).await.unwrap();
+        }
+        cluster.until("a purge", |cluster| cluster.running[&leader].status().purged).await;
+        let last = cluster.write("small").await;
+        SimRuntime::sleep(Duration::from_secs(61)).await;
+        for group in cluster.running.values() {
+            assert_eq!(group.status().purged, Some(last));
+        }
+        cluster.kill(leader).await;
+        cluster.boot(leader).await;
+        cluster.boot(absent).await;
+        cluster.converged(last.index).await;
+    });
+}
