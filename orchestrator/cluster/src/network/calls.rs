@@ -152,6 +152,7 @@ impl ClusterNetwork for Connections {
         // Try plain TCP first, because errors from TLS and HTTP would hide a refused connection.
         let probe = self.resolver.connect(&address, self.timing.probe()).await;
         drop(probe.map_err(|error| {
+            self.renew(node);
             if error.kind() == ErrorKind::ConnectionRefused {
                 Unopened::Refused
             } else if error.kind() == ErrorKind::NotFound {

@@ -175,9 +175,14 @@ impl Connections {
         Ok(connections)
     }
 
-    /// Closes the connections to a node that has left.
-    pub(super) fn forget(&self, node: RaftNodeId, address: &str) {
+    /// Lets further calls to a node use new connections. After an outage, TCP pauses the old ones for long.
+    pub(super) fn renew(&self, node: RaftNodeId) {
         lock(&self.inner.nodes).remove(&node);
+    }
+
+    /// Forgets a node that has left.
+    pub(super) fn forget(&self, node: RaftNodeId, address: &str) {
+        self.renew(node);
         self.measured.forget(node);
         self.resolver.forget(address);
     }
