@@ -106,3 +106,24 @@ fn max_children_is_a_hard_limit_if_it_is_set_and_otherwise_counts_copies() {
         assert_eq!(world.roots(), [1, copies + 2].map(peer).into(), "{stripes:?}");
     }
 }
+
+#[test]
+fn a_new_owner_removes_the_children_that_an_older_release_has_allowed() {
+    let limited = |most| PolicyDraft { max_children: Some(most), ..policy(2) };
+    let mut world = World::new(limited(8));
+    world.join(1, Contributor, 1_000_000_000);
+    (2..=5).for_each(|id| world.join(id, PeerRole::Consumer, 0));
+    // Release 0.4 stores these eight edges with a limit of four copies.
+    let policy = with_known_uploads(&limited(4));
+    let entry = state::Entry {
+        version: world.entries[0].version,
+        incarnation: 1,
+        policy: Some(Box::new(policy.clone())),
+        ..Default::default()
+    };
+    world.state.apply(&entry, state::LogPosition { term: 1, index: world.index + 1 }).unwrap();
+    let mut engine = world.rebuilt();
+    assert!(!engine.check().is_empty());
+    engine.handle(CellEvent::PolicyChanged { policy }, world.now);
+    assert_eq!(engine.check(), []);
+}
