@@ -49,29 +49,23 @@ pub(crate) struct MembershipController<N: ClusterNetwork> {
 }
 
 impl<N: ClusterNetwork> MembershipController<N> {
-    /// Runs for as long as the future is polled.
-    pub(crate) async fn run(mut self) {
-        let mut hand_over = LedGroup::hand_over(self.me());
+    /// Runs for as long as the future is polled. Leaders must move even while a change waits for a broken link.
+    pub(crate) async fn run(self) {
+        futures::future::join(move_leaders(self.handle.clone()), self.maintain()).await;
+    }
+
+    async fn maintain(mut self) {
         let mut lost = LostGateways::default();
-        let handle = self.handle.clone();
-        let mut poorly_linked = PoorlyLinked::new(handle.timing().answer());
         let started = Clock::<N>::now();
         loop {
             let next = Clock::<N>::now() + INTERVAL;
-            self.reconcile(|statuses, eligible| {
-                let (links, now) = (handle.links_of(eligible.iter().copied()), started.elapsed());
-                hand_over(statuses, &(eligible - &poorly_linked.update(&links, now)), now)
-            })
-            .await;
+            self.reconcile().await;
             self.remove_lost_gateways(&mut lost, started.elapsed()).await;
             N::Runtime::sleep_until(next).await;
         }
     }
 
-    async fn reconcile(
-        &mut self,
-        hand_over: impl FnMut(&[GroupStatus], &BTreeSet<RaftNodeId>) -> Vec<Move>,
-    ) {
+    async fn reconcile(&mut self) {
         let state = self.handle.meta_client.state();
         let statuses = self.handle.statuses();
         self.publish_addresses(&state, &statuses);
@@ -102,7 +96,6 @@ impl<N: ClusterNetwork> MembershipController<N> {
                 apply_step::<N>(&**group, step, network.timing().operation()).await;
             }
         }
-        self.balance(&state, &statuses, hand_over).await;
     }
 
     async fn remove_lost_gateways(&self, lost: &mut LostGateways, now: Duration) {
@@ -205,19 +198,22 @@ impl<N: ClusterNetwork> MembershipController<N> {
         }
         changed.is_ok()
     }
+}
 
-    async fn balance(
-        &self,
-        state: &MetaState,
-        statuses: &[GroupStatus],
-        mut hand_over: impl FnMut(&[GroupStatus], &BTreeSet<RaftNodeId>) -> Vec<Move>,
-    ) {
-        for step in hand_over(statuses, &self.handle.may_lead(state)) {
-            if let Some(group) = self.handle.group(step.group) {
+async fn move_leaders<N: ClusterNetwork>(handle: ClusterHandle<N>) {
+    let mut hand_over = LedGroup::hand_over(handle.identity.node);
+    let mut poorly_linked = PoorlyLinked::new(handle.timing().answer());
+    let started = Clock::<N>::now();
+    loop {
+        let (able, now) = (handle.may_lead(&handle.meta_client.state()), started.elapsed());
+        let eligible = &able - &poorly_linked.update(&handle.links_of(able.iter().copied()), now);
+        for step in hand_over(&handle.statuses(), &eligible, now) {
+            if let Some(group) = handle.group(step.group) {
                 tracing::info!(group = %step.group, to = step.to, "a leadership is transferred");
                 group.transfer(step.to).await;
             }
         }
+        N::Runtime::sleep(INTERVAL).await;
     }
 }
 
