@@ -20,19 +20,28 @@ pub struct AddressBook {
     /// Newer addresses that nodes have reported themselves. The cluster can record them only while
     /// a leader reaches a majority, and the leader may need exactly these addresses for that.
     learned: BTreeMap<RaftNodeId, String>,
+    /// The address that each node had before it reported another.
+    former: BTreeMap<RaftNodeId, String>,
 }
 
 impl AddressBook {
-    /// Replaces the recorded addresses. A node's own report is dropped if its recorded address has
-    /// changed.
+    /// Replaces the recorded addresses. A node's own report is dropped if the cluster records a new
+    /// address. Its former one does not count, because the request of an ended process can be committed late.
     pub fn follow(&mut self, nodes: BTreeMap<RaftNodeId, String>) {
-        self.learned.retain(|node, _| self.known.get(node) == nodes.get(node));
+        self.former.retain(|node, _| nodes.contains_key(node));
+        self.learned.retain(|node, own| {
+            let recorded = nodes.get(node);
+            recorded == self.known.get(node)
+                || recorded.is_some_and(|it| it == own || Some(it) == self.former.get(node))
+        });
         self.known = nodes;
     }
 
     /// Records an address that a node has reported. An empty address is ignored.
     pub fn learn(&mut self, node: RaftNodeId, address: String) {
         if !address.is_empty() {
+            let former = self.of(node).filter(|it| *it != address).map(str::to_owned);
+            self.former.extend(former.map(|it| (node, it)));
             self.learned.insert(node, address);
         }
     }
@@ -158,8 +167,10 @@ mod tests {
         book.learn(1, "new".to_owned());
         book.learn(1, String::new());
         assert_eq!(book.of(1), Some("new"));
-        book.follow(nodes("old"));
-        assert_eq!(book.of(1), Some("new"));
+        for recorded in ["old", "new", "old"] {
+            book.follow(nodes(recorded));
+            assert_eq!(book.of(1), Some("new"));
+        }
         book.follow(nodes("newer"));
         assert_eq!(book.of(1), Some("newer"));
         assert_eq!(book.of(2), None);
