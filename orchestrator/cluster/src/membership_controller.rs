@@ -206,7 +206,13 @@ async fn move_leaders<N: ClusterNetwork>(handle: ClusterHandle<N>) {
     let started = Clock::<N>::now();
     loop {
         let (able, now) = (handle.may_lead(&handle.meta_client.state()), started.elapsed());
-        let eligible = &able - &poorly_linked.update(&handle.links_of(able.iter().copied()), now);
+        let meta_leader = handle.groups[0].leadership().other();
+        let is_near_meta = |node, links: &[RaftNodeId]| match handle.follows_meta() {
+            true => meta_leader.is_none_or(|it| links.contains(&it)),
+            false => node != handle.identity.node,
+        };
+        let links = handle.links_of(able.iter().copied());
+        let eligible = &able - &poorly_linked.update(&links, is_near_meta, now);
         for step in hand_over(&handle.statuses(), &eligible, now) {
             if let Some(group) = handle.group(step.group) {
                 tracing::info!(group = %step.group, to = step.to, "a leadership is transferred");

@@ -2,7 +2,8 @@
 //!
 //! A node serves viewers only if it is linked to every leader. So the groups move to the node with the most
 //! links, and to those with exactly the same ones. Every node ranks the same reports in the same order, so
-//! a group never moves in a circle.
+//! a group never moves in a circle. Two nodes that do not see each other can both seem best, so the shards
+//! follow the meta group, which their leaders must reach.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -26,9 +27,13 @@ impl PoorlyLinked {
     pub(crate) fn update(
         &mut self,
         links: &BTreeMap<RaftNodeId, Vec<RaftNodeId>>,
+        is_near_meta: impl Fn(RaftNodeId, &[RaftNodeId]) -> bool,
         now: Duration,
     ) -> BTreeSet<RaftNodeId> {
-        let best = links.values().max_by_key(|it| (it.len(), *it));
+        let best = links
+            .iter()
+            .max_by_key(|(node, it)| (is_near_meta(**node, it), it.len(), *it))
+            .map(|it| it.1);
         // An older release reports no links, and would hand the groups back.
         let all_report = links.values().all(|it| !it.is_empty());
         let worse = links.iter().filter(|(_, it)| all_report && Some(*it) != best);
@@ -57,8 +62,9 @@ mod tests {
         for (links, expected) in table {
             let links = (1..).zip(links.iter().map(|it| it.to_vec())).collect();
             let mut nodes = PoorlyLinked::new(Duration::from_secs(2));
-            let found =
-                [5, 6, 7].map(|it| Vec::from_iter(nodes.update(&links, Duration::from_secs(it))));
+            let found = [5, 6, 7].map(|it| {
+                Vec::from_iter(nodes.update(&links, |_, _| true, Duration::from_secs(it)))
+            });
             assert_eq!(found, [&[], &[], expected]);
         }
     }

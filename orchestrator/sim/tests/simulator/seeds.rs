@@ -222,5 +222,10 @@ fn each_further_gateway_adds_the_same_number_of_connections() {
 
 #[test]
 fn a_connected_majority_works_with_distant_nodes_and_broken_links() {
-    nothing_is_violated(1..41, Run { kind: Kind::Links, ..Run::of(0) }, (50, 10));
+    let run = Run { kind: Kind::Links, ..Run::of(0) };
+    nothing_is_violated(1..41, run, (50, 10));
+    // In these, a change of membership hangs, two nodes seem best linked, and an old address is recorded late.
+    for seed in [936, 1_324, 1_296] {
+        assert_eq!(Run { seed, ..run }.play().violation, None, "seed {seed}");
+    }
 }
