@@ -177,9 +177,14 @@ impl RelayEngine {
             return Some(Estimate { source, time, cost: Cost::Planned });
         }
         let is_due = outlook.deadline <= time + transfer / 2 + outlook.cdn_lead;
+        // A new parent pushes only the next object, but may well have this one.
+        let awaits_parent = stripe.parent().is_some_and(|it| {
+            self.is_alive(it) && matches!(object.offers.get(&it), None | Some(Offer::Sought))
+        });
         // Others wait for this peer, and nobody in its LAN offers the chunk.
         let is_first = (stripe.forwards() || stripe.is_root)
             && waited > track.patience()
+            && !awaits_parent
             && !object.offers.iter().any(|(peer, it)| it.has(chunk) && self.is_near(*peer));
         let is_hopeless = !is_owed && (is_first || !outlook.has_supplier);
         (is_due || is_hopeless).then_some(Estimate { source, time, cost: Cost::Cdn })

@@ -128,10 +128,17 @@ export class Outlook {
       return { ...estimate, cost: COST.planned };
     const lead = Math.min(track.patience / 2, this.#whole * 2);
     const isDue = deadline <= estimate.time + queues.transfer / 2 + lead;
+    // A new parent pushes only the next object, but may well have this one.
+    const { parent } = track.stripeOf(chunk);
+    const awaitsParent =
+      parent !== undefined &&
+      isAlive(this.e, parent) &&
+      (this.object.offers.get(parent) ?? "sought") === "sought";
     // Others wait for this peer, and nobody in its LAN offers the chunk.
     const isFirst =
       (forwards || isRoot) &&
       this.#waited > track.patience &&
+      !awaitsParent &&
       ![...this.object.offers.keys()].some(
         (peer) => this.object.isOfferedBy(peer, chunk) && isInLan(this.e, peer),
       );
