@@ -5,8 +5,9 @@ use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 
+use crate::process::{execute, output};
 use crate::tools;
 
 /// The packages whose programs users run.
@@ -61,10 +62,7 @@ pub(crate) fn workspace() -> &'static Path {
 pub(crate) fn build_programs(profile: Profile) -> Result<PathBuf> {
     let packages = PROGRAMS.iter().flat_map(|package| ["--package", *package]);
     let release = (profile == Profile::Release).then_some("--release");
-    let status = cargo(["build"].into_iter().chain(release).chain(packages))
-        .status()
-        .context("cargo build did not run")?;
-    ensure!(status.success(), "the build failed: see above");
+    execute(&mut cargo(["build"].into_iter().chain(release).chain(packages)))?;
     profile.directory()
 }
 
@@ -80,22 +78,27 @@ pub(crate) enum Profile {
 impl Profile {
     /// Returns the directory of the programs.
     pub(crate) fn directory(self) -> Result<PathBuf> {
-        let dev = programs_directory()?;
-        Ok(if self == Self::Dev { dev } else { dev.with_file_name("release") })
+        in_target(if self == Self::Dev { "debug" } else { "release" })
     }
 }
 
 /// Returns the directory of the programs that the demo and the checks use. It depends on the
 /// environment and on cargo's configuration.
 pub(crate) fn programs_directory() -> Result<PathBuf> {
-    let output = cargo(["metadata", "--no-deps", "--format-version=1"])
-        .output()
-        .context("cargo metadata did not run")?;
-    ensure!(output.status.success(), "cargo metadata: {}", String::from_utf8_lossy(&output.stderr));
-    let metadata: serde_json::Value = serde_json::from_slice(&output.stdout)
-        .context("the output of cargo metadata is not JSON")?;
+    Profile::Dev.directory()
+}
+
+/// Returns a path in cargo's target directory.
+pub(crate) fn in_target(name: &str) -> Result<PathBuf> {
+    let metadata = metadata("--no-deps")?;
     let target = metadata["target_directory"].as_str().context("there is no target directory")?;
-    Ok(Path::new(target).join("debug"))
+    Ok(Path::new(target).join(name))
+}
+
+/// Returns what `cargo metadata` prints with this option.
+pub(crate) fn metadata(option: &str) -> Result<serde_json::Value> {
+    let printed = output(&mut cargo(["metadata", option, "--format-version=1"]))?;
+    serde_json::from_str(&printed).context("the output of cargo metadata is not JSON")
 }
 
 #[cfg(test)]

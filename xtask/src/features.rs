@@ -11,8 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use crate::cargo::{PROGRAMS, cargo};
+use crate::cargo::{PROGRAMS, cargo, metadata};
 use crate::console::say;
+use crate::process::output;
 
 /// The command that fixes the findings of the check.
 const MEND: &str = "cargo install --locked cargo-hakari && cargo hakari generate";
@@ -57,11 +58,7 @@ pub(crate) fn check() -> Result<()> {
 
 /// Returns the names of the workspace's packages.
 fn packages() -> Result<Vec<String>> {
-    let output = cargo(["metadata", "--no-deps", "--format-version=1"])
-        .output()
-        .context("cargo metadata did not run")?;
-    let metadata: Value = serde_json::from_slice(&output.stdout)
-        .context("the output of cargo metadata is not JSON")?;
+    let metadata = metadata("--no-deps")?;
     let packages = metadata["packages"].as_array().context("no packages")?;
     let names = packages.iter().filter_map(|package| package["name"].as_str());
     Ok(names.map(str::to_owned).collect())
@@ -72,16 +69,8 @@ fn packages() -> Result<Vec<String>> {
 fn units(selection: &[&str]) -> Result<BTreeSet<Unit>> {
     let words = ["build", "--unit-graph", "-Zunstable-options"];
     // `--unit-graph` is unstable. `RUSTC_BOOTSTRAP` makes a stable cargo accept it.
-    let output = cargo(words.into_iter().chain(selection.iter().copied()))
-        .env("RUSTC_BOOTSTRAP", "1")
-        .output()
-        .context("cargo build --unit-graph did not run")?;
-    ensure!(
-        output.status.success(),
-        "cargo build --unit-graph: {}",
-        String::from_utf8_lossy(&output.stderr)
-    );
-    let graph: Value = serde_json::from_slice(&output.stdout)
+    let printed = output(cargo(words).args(selection).env("RUSTC_BOOTSTRAP", "1"))?;
+    let graph: Value = serde_json::from_str(&printed)
         .context("the output of cargo build --unit-graph is not JSON")?;
     let units = graph["units"].as_array().context("no units")?;
     let libraries =

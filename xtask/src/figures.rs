@@ -3,7 +3,6 @@
 //! A section of that page has an indented command and a table. The command prints a Markdown table, whose
 //! rows replace those on the page. The page's own head row chooses the columns.
 
-use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 
@@ -11,6 +10,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::cargo::{Profile, build_programs, workspace};
 use crate::console::say;
+use crate::files::read;
 use crate::pages;
 use crate::tools::{self, Needed};
 
@@ -24,8 +24,7 @@ const HEADING: &str = "\n## ";
 /// When there is no such section, or its command fails or lacks a column.
 pub(crate) fn write(word: Option<&str>) -> Result<()> {
     let (file, word) = (workspace().join(PAGE), word.unwrap_or_default().to_lowercase());
-    let read = || fs::read_to_string(&file).with_context(|| format!("read {PAGE}"));
-    let page = read()?;
+    let page = read(PAGE)?;
     let (chosen, others): (Vec<_>, Vec<_>) = page
         .split(HEADING)
         .filter_map(|section| Some((section.lines().next()?, command_of(section)?)))
@@ -42,11 +41,10 @@ pub(crate) fn write(word: Option<&str>) -> Result<()> {
         say(format!("\n==> {heading}: {command}"));
         let printed = run(command)?;
         // The page may have been edited during the measurement.
-        let page = read()?;
+        let page = read(PAGE)?;
         let section = page.split(HEADING).find(|it| command_of(it) == Some(command));
         let section = section.with_context(|| format!("{PAGE} no longer has `{command}`"))?;
-        fs::write(&file, page.replace(section, &with_rows(section, &printed)?))
-            .with_context(|| format!("write {PAGE}"))?;
+        crate::files::write(&file, page.replace(section, &with_rows(section, &printed)?))?;
     }
     Ok(())
 }

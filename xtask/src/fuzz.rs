@@ -1,11 +1,11 @@
 //! Runs the targets of `fuzz/` with libFuzzer, one after the other.
 
-use std::fs;
+use anyhow::{Result, ensure};
 
-use anyhow::{Context, Result, ensure};
-
-use crate::cargo::{cargo, programs_directory, workspace};
+use crate::cargo::{cargo, in_target, workspace};
 use crate::console::say;
+use crate::files::create;
+use crate::process::{execute, output};
 use crate::tools;
 
 /// How long each target runs in `cargo xtask test --all`.
@@ -34,18 +34,17 @@ pub(crate) fn check() -> Result<()> {
 /// When a target fails. libFuzzer prints the path of the input.
 pub(crate) fn run(args: &FuzzArgs) -> Result<()> {
     tools::set_up_only(&["cargo-fuzz", "g++"])?;
-    let listed = cargo(["fuzz", "list"]).output().context("cargo fuzz did not run")?;
-    let listed = String::from_utf8_lossy(&listed.stdout);
+    let listed = output(&mut cargo(["fuzz", "list"]))?;
     let all = || listed.lines().map(str::to_owned).collect();
     let targets = if args.targets.is_empty() { all() } else { args.targets.clone() };
     ensure!(!targets.is_empty(), "`cargo fuzz list` names no target");
-    let (sources, built) = (workspace().join("fuzz"), programs_directory()?.with_file_name("fuzz"));
+    let (sources, built) = (workspace().join("fuzz"), in_target("fuzz")?);
     for target in &targets {
         say(format!("fuzzing {target} for {} s", args.seconds));
         let corpus = built.join("corpus").join(target);
-        fs::create_dir_all(&corpus).with_context(|| format!("create {}", corpus.display()))?;
+        create(&corpus)?;
         // The parsers have no unsafe code, and sanitizers need a nightly toolchain.
-        tools::run(
+        execute(
             cargo(["fuzz", "run", "--sanitizer=none", "--target-dir"])
                 .args([
                     built.as_path(),

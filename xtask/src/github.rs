@@ -5,19 +5,20 @@ use std::process::Command;
 use anyhow::Result;
 
 use crate::cargo::{cargo, workspace};
-use crate::dist::deployment::conda_program;
+use crate::process::execute;
+use crate::tools::conda_program;
 use crate::{pages, tools};
 
 /// Checks the workflow files with actionlint.
 pub(crate) fn check_workflows() -> Result<()> {
-    tools::run(Command::new(conda_program("actionlint", "1.7.12")?).current_dir(workspace()))
+    execute(Command::new(conda_program("actionlint", "1.7.12")?).current_dir(workspace()))
 }
 
 /// Looks for advisories about our dependencies. It is not a check, because it needs the internet.
 pub(crate) fn advisories() -> Result<()> {
     tools::set_up_only(&["cargo-deny", "node", "npm"])?;
-    let crates = tools::run(&mut cargo(["deny", "check", "advisories"]));
+    let crates = execute(&mut cargo(["deny", "check", "advisories"]));
     // Development dependencies count too: the player page ships three of them.
-    let packages = pages::PACKAGES.map(|package| pages::npm(package, &["audit"]));
+    let packages = pages::PACKAGES.map(|package| execute(&mut pages::npm(package, &["audit"])));
     packages.into_iter().fold(crates, Result::and)
 }

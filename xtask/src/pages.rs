@@ -12,6 +12,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::cargo::workspace;
 use crate::console::say;
+use crate::process::execute;
 use crate::tools;
 
 /// Directories in which npm runs. The client, the loaders and the player are one npm workspace. The
@@ -45,8 +46,8 @@ pub(crate) fn check() -> Result<()> {
 /// When npm is missing or fails.
 pub(crate) fn make() -> Result<()> {
     for package in PACKAGES {
-        npm(package, INSTALL)?;
-        npm(package, BUILD)?;
+        execute(&mut npm(package, INSTALL))?;
+        execute(&mut npm(package, BUILD))?;
     }
     Ok(())
 }
@@ -58,7 +59,7 @@ pub(crate) fn make() -> Result<()> {
 /// When npm is missing or fails.
 pub(crate) fn install(package: &str) -> Result<()> {
     if is_stale(package) {
-        npm(package, INSTALL)?;
+        execute(&mut npm(package, INSTALL))?;
     }
     Ok(())
 }
@@ -77,7 +78,7 @@ pub(crate) fn refresh() -> Result<()> {
     say("building the dashboard and the player page");
     for package in PACKAGES {
         install(package)?;
-        npm(package, BUNDLE)?;
+        execute(&mut npm(package, BUNDLE))?;
     }
     Ok(())
 }
@@ -118,13 +119,9 @@ fn is_stale(package: &str) -> bool {
     installed.is_none() || installed < changed(directory.join("package-lock.json"))
 }
 
-pub(crate) fn npm(package: &str, arguments: &[&str]) -> Result<()> {
-    let status = Command::new("npm")
-        .args(arguments)
-        .current_dir(workspace().join(package))
-        .env("PATH", tools::path())
-        .status()
-        .context("npm did not run")?;
-    ensure!(status.success(), "npm {} failed in {package}: see above", arguments.join(" "));
-    Ok(())
+/// Returns an npm command in a package's directory.
+pub(crate) fn npm(package: &str, arguments: &[&str]) -> Command {
+    let mut npm = Command::new("npm");
+    npm.args(arguments).current_dir(workspace().join(package)).env("PATH", tools::path());
+    npm
 }

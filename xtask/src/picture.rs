@@ -5,7 +5,6 @@
 //! whenever the demo's output changes.
 
 use std::fmt::Write;
-use std::path::Path;
 use std::process::Command;
 use std::thread::sleep;
 use std::time::Duration;
@@ -14,6 +13,8 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::cargo::{programs_directory, workspace};
 use crate::console::say;
+use crate::files::write;
+use crate::process::output;
 
 const COLUMNS: usize = 128;
 const ROWS: usize = 26;
@@ -41,9 +42,7 @@ pub(crate) fn take(after: Duration) -> Result<()> {
     let session = Session;
     let screen = session.screen_after(after)?;
     drop(session);
-    let path = workspace().join(PLACE);
-    std::fs::create_dir_all(path.parent().unwrap_or(Path::new(".")))?;
-    std::fs::write(&path, svg(&screen)).with_context(|| format!("{}", path.display()))?;
+    write(&workspace().join(PLACE), svg(&screen))?;
     say(format!("{PLACE} now shows the demo after {} s", after.as_secs()));
     Ok(())
 }
@@ -72,12 +71,7 @@ impl Drop for Session {
 }
 
 fn tmux(arguments: &[&str]) -> Result<String> {
-    let output = Command::new("tmux")
-        .args(arguments)
-        .output()
-        .context("tmux did not run: apt-get install tmux")?;
-    ensure!(output.status.success(), "tmux: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    output(Command::new("tmux").args(arguments)).context("the picture needs tmux")
 }
 
 /// The style of characters, as set by the preceding escape sequences.

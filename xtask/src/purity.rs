@@ -1,10 +1,11 @@
 //! Checks that the pure crates do not depend on an async runtime or on network code, directly or
 //! indirectly.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 
 use crate::cargo::cargo;
 use crate::console::say;
+use crate::process::output;
 
 /// Crates that make decisions and do no IO.
 const PURE: [&str; 3] = ["espalier-media", "espalier-orchestrator-core", "espalier-peer-core"];
@@ -27,15 +28,8 @@ const MORE: [(&str, &str); 1] = [("espalier-orchestrator-core", "espalier-proto"
 pub(crate) fn check() -> Result<()> {
     let mut offences = Vec::new();
     for package in PURE {
-        let output = cargo(["tree", "--package", package, "--edges=normal", "--prefix=none"])
-            .output()
-            .context("cargo tree did not run")?;
-        ensure!(
-            output.status.success(),
-            "cargo tree for {package}: {}",
-            String::from_utf8_lossy(&output.stderr)
-        );
-        let tree = String::from_utf8_lossy(&output.stdout);
+        let tree =
+            output(&mut cargo(["tree", "--package", package, "--edges=normal", "--prefix=none"]))?;
         offences.extend(impure(package, &tree).into_iter().map(|reached| {
             format!(
                 "{package} depends on {reached}: cargo tree -p {package} -e normal -i {reached}"
@@ -43,14 +37,7 @@ pub(crate) fn check() -> Result<()> {
         }));
         say(format!("{package}: {} crates", names(&tree).len()));
     }
-    ensure!(
-        offences.is_empty(),
-        "{}",
-        offences.join(
-            "
-"
-        )
-    );
+    ensure!(offences.is_empty(), "{}", offences.join("\n"));
     Ok(())
 }
 

@@ -2,10 +2,11 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 
 use crate::cargo::cargo;
 use crate::console::say;
+use crate::process::execute;
 
 /// The limits of the runs, and the first seed.
 #[derive(Debug, clap::Args)]
@@ -46,9 +47,7 @@ pub(crate) fn run(args: &SoakArgs) -> Result<()> {
         words.extend(["--report", report]);
     }
     say(format!("seeds {seeds}: cargo {}", words.join(" ")));
-    let status = cargo(words).status().context("cargo run did not run")?;
-    ensure!(status.success(), "a run with a seed in {seeds} failed");
-    Ok(())
+    execute(&mut cargo(words)).with_context(|| format!("a run with a seed in {seeds} failed"))
 }
 
 /// Returns a seed that is far from the small seeds of the tests, and that changes every

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use crate::cargo::{cargo, programs_directory, workspace};
+use crate::cargo::{cargo, programs_directory};
 use crate::dist::{apps, deployment, installation, quick_start};
 use crate::{docs, features, fuzz, github, pages, purity, tools};
 
@@ -154,11 +154,7 @@ impl Action {
                 Some(cargo(arguments.iter().copied()))
             }
             Npm(package, arguments) => {
-                let mut command = Command::new("npm");
-                command
-                    .env("PATH", tools::path())
-                    .current_dir(workspace().join(package))
-                    .args(*arguments);
+                let mut command = pages::npm(package, arguments);
                 if let Ok(programs) = programs_directory() {
                     command.env("ESPALIER_BIN_DIR", programs);
                 }

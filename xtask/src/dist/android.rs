@@ -6,12 +6,12 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use super::documents::copy_all;
+use super::VERSION;
 use super::foreign::Package;
 use super::library::FILE;
-use super::{VERSION, output};
 use crate::cargo::workspace;
-use crate::tools::run;
+use crate::files::copy;
+use crate::process::{execute, output};
 
 /// Each ABI with its Rust target and its compiler. 24 is the Gradle module's `minSdk`, and the first
 /// API level with `getifaddrs`.
@@ -31,17 +31,19 @@ pub(crate) fn package() -> Result<()> {
     output(Command::new("gradle").arg("--version")).context("install Gradle 8.11")?;
     let package = Package::new(format!("maven-espalier-android-{VERSION}"))?;
     for sources in ["android", "kotlin"] {
-        copy_all(&workspace().join("peer/library").join(sources), &package.staging.join(sources))?;
+        copy(&workspace().join("peer/library").join(sources), &package.staging.join(sources))?;
     }
     let module = package.staging.join("android");
     for (abi, triple, compiler) in ABIS {
         let library = build(&package, triple, &ndk.join(compiler))?;
-        copy_all(&library, &module.join("src/main/jniLibs").join(abi).join(FILE))?;
+        copy(&library, &module.join("src/main/jniLibs").join(abi).join(FILE))?;
     }
     package.write_licences(ABIS[0].1, &module.join("src/main/resources/META-INF/espalier"))?;
     let version = format!("-Pversion={VERSION}");
-    run(Command::new("gradle").args(["--no-daemon", &version, "publish"]).current_dir(&module))?;
-    copy_all(&module.join("build/repository"), &package.content())?;
+    execute(
+        Command::new("gradle").args(["--no-daemon", &version, "publish"]).current_dir(&module),
+    )?;
+    copy(&module.join("build/repository"), &package.content())?;
     let aar = format!("espalier/espalier-android/{VERSION}/espalier-android-{VERSION}.aar");
     ensure!(package.content().join(&aar).is_file(), "Gradle did not publish {aar}");
     package.finish()

@@ -5,11 +5,11 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use super::documents::copy_all;
+use super::VERSION;
 use super::foreign::Package;
-use super::{VERSION, create, output};
 use crate::cargo::workspace;
-use crate::tools::run;
+use crate::files::{copy, create};
+use crate::process::{execute, output};
 
 const ARCHIVE: &str = "libespalier.a";
 
@@ -29,14 +29,14 @@ pub(crate) fn package() -> Result<()> {
     output(Command::new("xcodebuild").arg("-version")).context("this needs a Mac with Xcode")?;
     let package = Package::new(format!("swift-espalier-{VERSION}"))?;
     let content = package.content();
-    copy_all(&workspace().join("peer/library/swift"), &content)?;
+    copy(&workspace().join("peer/library/swift"), &content)?;
     package.write_licences("aarch64-apple-darwin", &content)?;
     let mut xcodebuild = Command::new("xcodebuild");
     xcodebuild.arg("-create-xcframework");
     for (platform, triples) in PLATFORMS {
         xcodebuild.arg("-library").arg(universal_library(&package, platform, triples)?);
     }
-    run(xcodebuild.arg("-output").arg(content.join("EspalierLibrary.xcframework")))?;
+    execute(xcodebuild.arg("-output").arg(content.join("EspalierLibrary.xcframework")))?;
     check(&package)?;
     package.finish()
 }
@@ -51,19 +51,19 @@ fn universal_library(package: &Package, platform: &str, triples: &[&str]) -> Res
     }
     let directory = package.staging.join(platform);
     create(&directory)?;
-    run(lipo.args(["-create", "-output"]).arg(directory.join(ARCHIVE)))?;
+    execute(lipo.args(["-create", "-output"]).arg(directory.join(ARCHIVE)))?;
     Ok(directory.join(ARCHIVE))
 }
 
 /// Builds a copy of the package for each platform, and links the test app for this Mac.
 fn check(package: &Package) -> Result<()> {
-    let (copy, app) = (package.staging.join("swift"), package.staging.join("tests/swift-app"));
-    copy_all(&package.content(), &copy)?;
-    copy_all(&workspace().join("peer/library/tests/swift-app"), &app)?;
+    let (swift, app) = (package.staging.join("swift"), package.staging.join("tests/swift-app"));
+    copy(&package.content(), &swift)?;
+    copy(&workspace().join("peer/library/tests/swift-app"), &app)?;
     for (platform, _) in PLATFORMS {
         let mut xcodebuild = Command::new("xcodebuild");
         xcodebuild.args(["-scheme", "Espalier", "CODE_SIGNING_ALLOWED=NO", "-destination"]);
-        run(xcodebuild.arg(format!("generic/platform={platform}")).current_dir(&copy))?;
+        execute(xcodebuild.arg(format!("generic/platform={platform}")).current_dir(&swift))?;
     }
-    run(Command::new("swift").arg("build").current_dir(app))
+    execute(Command::new("swift").arg("build").current_dir(app))
 }

@@ -6,12 +6,14 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use super::deployment::{from_conda_forge, unittest};
-use super::{PROGRAMS, apple, bill, documents, host, library, output, write};
-use crate::cargo::{Profile, build_programs, cargo, programs_directory, workspace};
+use super::deployment::unittest;
+use super::{PROGRAMS, apple, bill, documents, host, library};
+use crate::cargo::{Profile, build_programs, cargo, in_target, workspace};
 use crate::console::say;
+use crate::files::{read, remove, write};
 use crate::output::run_tests;
-use crate::tools::{as_root, run};
+use crate::process::{execute, output};
+use crate::tools::{as_root, from_conda_forge};
 
 /// The systems whose programs are run, under qemu and Wine, and those that have no linker here.
 const BUILT: [&str; 2] = ["aarch64-unknown-linux-gnu", "x86_64-pc-windows-gnu"];
@@ -24,7 +26,7 @@ fn tests(module: &str) -> Result<Command> {
 /// Builds the programs for speed and the library for size, and returns a directory with all of them.
 pub(super) fn build_release() -> Result<PathBuf> {
     let built = build_programs(Profile::Release)?;
-    run(&mut cargo(["build", "--profile=library", "--package=espalier-library"]))?;
+    execute(&mut cargo(["build", "--profile=library", "--package=espalier-library"]))?;
     fs::rename(built.with_file_name("library").join(library::FILE), built.join(library::FILE))
         .context("move the library to the programs")?;
     Ok(built)
@@ -36,23 +38,20 @@ pub(super) fn build_release() -> Result<PathBuf> {
 ///
 /// When the committed header was out of date, or a test fails.
 pub(crate) fn check() -> Result<()> {
-    let tool = programs_directory()?.with_file_name("cbindgen");
+    let tool = in_target("cbindgen")?;
     if !tool.join("bin/cbindgen").exists() {
-        run(cargo(["install", "--locked", "--debug", "cbindgen@0.29.4", "--root"]).arg(&tool))?;
+        execute(cargo(["install", "--locked", "--debug", "cbindgen@0.29.4", "--root"]).arg(&tool))?;
     }
     let folder = workspace().join("peer/library");
     let mut cbindgen = Command::new(tool.join("bin/cbindgen"));
     let header =
         output(cbindgen.args(["--config=cbindgen.toml", "src/lib.rs"]).current_dir(&folder))?;
     let path = folder.join("include/espalier.h");
-    let committed = fs::read_to_string(&path).context("read the header")?;
+    let committed = read(&path)?;
     write(&path, &header)?;
     ensure!(header == committed, "{} was out of date: commit the new one", path.display());
     // Debian's ProGuard cannot read the classes of a current JDK.
-    let java = tool.with_file_name("java8");
-    if !java.join("bin/java").exists() {
-        from_conda_forge("openjdk=8", &java)?;
-    }
+    let java = from_conda_forge("openjdk=8", "java8", "bin/java")?;
     let compilers = [("JAVA_HOME", library::kotlin()?), ("ESPALIER_JAVA_8", java)];
     run_tests(tests("test_viewer")?.arg("test_android").envs(compilers))
 }
@@ -64,7 +63,7 @@ pub(crate) fn check() -> Result<()> {
 ///
 /// When Swift cannot be installed, or a test fails.
 pub(crate) fn check_swift() -> Result<()> {
-    let system = programs_directory()?.with_file_name("swift");
+    let system = in_target("swift")?;
     if !system.join("usr/bin/swift").exists() {
         say(format!("installing Debian 13 with Swift in {}", system.display()));
         // An interrupted run leaves an incomplete system.
@@ -84,10 +83,8 @@ pub(crate) fn check_swift() -> Result<()> {
 /// When a package cannot be made, or a test fails.
 pub(crate) fn check_players() -> Result<()> {
     let built = super::programs::built()?;
-    let packages = programs_directory()?.with_file_name("apps");
-    if packages.exists() {
-        fs::remove_dir_all(&packages).context("remove the old packages")?;
-    }
+    let packages = in_target("apps")?;
+    remove(&packages)?;
     let documents = packages.join("documents");
     documents::collect(&bill::components(&host()?)?, &documents)?;
     library::packages(&built, &documents, &packages, &packages)?;
@@ -104,7 +101,7 @@ pub(crate) fn check_players() -> Result<()> {
 ///
 /// When it cannot be built, or a player fails.
 pub(crate) fn measure() -> Result<()> {
-    run(tests("figures")?.env(PROGRAMS, build_release()?))
+    execute(tests("figures")?.env(PROGRAMS, build_release()?))
 }
 
 /// Compiles the native peer and the library for other systems, and runs them where that is possible.
@@ -113,11 +110,8 @@ pub(crate) fn measure() -> Result<()> {
 ///
 /// When a build or a test fails.
 pub(crate) fn check_systems() -> Result<()> {
-    let sources = programs_directory()?.with_file_name("rust-src");
-    let standard_library = sources.join("lib/rustlib/src/rust/library");
-    if !standard_library.exists() {
-        from_conda_forge("rust-src=1.95.0", &sources)?;
-    }
+    let sources = "lib/rustlib/src/rust/library";
+    let standard_library = from_conda_forge("rust-src=1.95.0", "rust-src", sources)?.join(sources);
     let compile = |verb, target| {
         let mut cargo = cargo([verb, "-Zbuild-std", "--profile=cross", "--target", target]);
         cargo.arg("--package=espalier-library");
@@ -127,21 +121,25 @@ pub(crate) fn check_systems() -> Result<()> {
         cargo
     };
     for target in BUILT {
-        run(compile("build", target).arg("--package=espalier-peer"))?;
+        execute(compile("build", target).arg("--package=espalier-peer"))?;
     }
     for target in CHECKED {
         // The C code of ring would need the system's SDK.
-        run(compile("check", target)
-            .arg("--package=espalier-peer")
-            .arg(format!("--config=target.{target}.ring_core_0_17_14_.rustc-link-lib=[]")))?;
+        execute(
+            compile("check", target)
+                .arg("--package=espalier-peer")
+                .arg(format!("--config=target.{target}.ring_core_0_17_14_.rustc-link-lib=[]")),
+        )?;
     }
     // A static library needs no linker, and ring needs only one header of Apple's SDK.
     let sdk = workspace().join("peer/library/tests/ios-sdk");
-    run(compile("rustc", "aarch64-apple-ios")
-        .arg("--crate-type=staticlib")
-        .envs(apple::DEPLOYMENT)
-        .envs([("TARGET_CC", "clang"), ("TARGET_AR", "llvm-ar")])
-        .env("TARGET_CFLAGS", "-nostdlibinc -DRING_CORE_NOSTDLIBINC=1 -iwithsysroot /")
-        .env("SDKROOT", sdk))?;
-    run_tests(tests("test_systems")?.env("ESPALIER_TARGETS", sources.with_file_name("")))
+    execute(
+        compile("rustc", "aarch64-apple-ios")
+            .arg("--crate-type=staticlib")
+            .envs(apple::DEPLOYMENT)
+            .envs([("TARGET_CC", "clang"), ("TARGET_AR", "llvm-ar")])
+            .env("TARGET_CFLAGS", "-nostdlibinc -DRING_CORE_NOSTDLIBINC=1 -iwithsysroot /")
+            .env("SDKROOT", sdk),
+    )?;
+    run_tests(tests("test_systems")?.env("ESPALIER_TARGETS", in_target("")?))
 }

@@ -8,11 +8,13 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use serde_json::{Value, json};
 
-use super::{VERSION, output};
-use crate::cargo::{PROGRAMS, cargo, workspace};
+use super::VERSION;
+use crate::cargo::{PROGRAMS, cargo};
+use crate::files::read_json;
+use crate::process::output;
 
 /// The lock files of the pages that the orchestrator embeds.
 const PAGES: [&str; 2] = ["web/package-lock.json", "web/dashboard/package-lock.json"];
@@ -35,9 +37,7 @@ pub(super) fn components(triple: &str) -> Result<Components> {
         .args(PROGRAMS.iter().flat_map(|package| ["--package", package]));
     let mut components = crates(&output(&mut tree)?);
     for lock in PAGES {
-        let text = std::fs::read_to_string(workspace().join(lock)).context(lock)?;
-        let lock = serde_json::from_str(&text).context(lock)?;
-        components.extend(npm_packages(&lock));
+        components.extend(npm_packages(&read_json(lock.as_ref())?));
     }
     Ok(components)
 }

@@ -12,11 +12,13 @@ use std::process::{Child, Command};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
+use super::image;
 use super::stream::{open, read_byte};
-use super::system::{Program, eventually};
-use super::{create, image, output};
+use super::system::Program;
 use crate::cargo::workspace;
 use crate::console::say;
+use crate::files::{create, read, read_json};
+use crate::process::{eventually, output};
 
 /// An unpacked image.
 struct Image {
@@ -111,9 +113,9 @@ impl Image {
     fn unpack(archive: &Path, directory: &Path) -> Result<Self> {
         let (layout, root) = (directory.join("layout"), directory.join("root"));
         extract(archive, &layout)?;
-        let index = read(&layout.join("index.json"))?;
-        let manifest = read(&blob(&layout, &index["manifests"][0])?)?;
-        let config = read(&blob(&layout, &manifest["config"])?)?;
+        let index = read_json(&layout.join("index.json"))?;
+        let manifest = read_json(&blob(&layout, &index["manifests"][0])?)?;
+        let config = read_json(&blob(&layout, &manifest["config"])?)?;
         for layer in manifest["layers"].as_array().context("no layers")? {
             extract(&blob(&layout, layer)?, &root)?;
         }
@@ -211,7 +213,7 @@ impl Container {
     fn stop(&self, outer: &mut Child) -> Result<()> {
         let id = outer.id();
         let children = self.root.join(format!("proc/{id}/task/{id}/children"));
-        let first = fs::read_to_string(children).context("find the node's process")?;
+        let first = read(children)?;
         output(Command::new("kill").arg(first.trim()))?;
         let status = outer.wait().context("wait for the node")?;
         ensure!(status.success(), "the node ended with {status}");
@@ -245,11 +247,6 @@ fn bind(from: &Path, to: &Path, access: &str) -> Result<()> {
 fn mount<const N: usize>(arguments: [&str; N], at: &Path) -> Result<()> {
     output(Command::new("mount").args(arguments).arg(at))?;
     Ok(())
-}
-
-fn read(file: &Path) -> Result<Value> {
-    let text = fs::read_to_string(file).with_context(|| format!("read {}", file.display()))?;
-    serde_json::from_str(&text).with_context(|| format!("parse {}", file.display()))
 }
 
 fn words(list: &Value) -> Result<Vec<String>> {

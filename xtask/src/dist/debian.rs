@@ -5,15 +5,16 @@
 //! dpkg runs.
 
 use std::env;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use super::{VERSION, copy, create, output, programs, source_time, write};
+use super::{VERSION, programs, source_time};
 use crate::cargo::workspace;
 use crate::console::say;
+use crate::files::{copy, read, write};
+use crate::process::output;
 
 /// The systemd unit of the node.
 pub(super) const UNIT: &str = "usr/lib/systemd/system/espalier-orchestrator.service";
@@ -48,7 +49,7 @@ pub(super) fn package(
 ) -> Result<PathBuf> {
     let root = staging.join("debian");
     for name in programs::NAMES {
-        install(&programs.join(name), &root.join("usr/bin").join(name))?;
+        copy(&programs.join(name), &root.join("usr/bin").join(name))?;
     }
     output(Command::new("cp").arg("-r").args([share, &root.join("usr")]))?;
     output(
@@ -57,11 +58,11 @@ pub(super) fn package(
             .arg(root.join("usr/share/man")),
     )?;
     adapt("deploy/espalier-orchestrator.service", UNIT_CHANGES, &root.join(UNIT))?;
-    install(&workspace().join("deploy/node.toml"), &root.join("etc/espalier/node.toml"))?;
+    copy(&workspace().join("deploy/node.toml"), &root.join("etc/espalier/node.toml"))?;
     add_documents(documents, &root.join("usr/share/doc/espalier"))?;
     for script in ["postinst", "prerm", "postrm"] {
         let from = workspace().join("deploy/debian").join(script);
-        install(&from, &root.join("DEBIAN").join(script))?;
+        copy(&from, &root.join("DEBIAN").join(script))?;
     }
     verify_unit(&root)?;
 
@@ -69,7 +70,7 @@ pub(super) fn package(
     let architecture = architecture.trim();
     let size = output(Command::new("du").args(["-sk", "--apparent-size"]).arg(&root))?;
     let size = size.split_whitespace().next().context("du prints no size")?;
-    write(&root.join("DEBIAN/control"), &control(architecture, libraries, size))?;
+    write(&root.join("DEBIAN/control"), control(architecture, libraries, size))?;
     write(&root.join("DEBIAN/conffiles"), "/etc/espalier/node.toml\n")?;
     let sums = output(
         Command::new("sh")
@@ -147,15 +148,13 @@ fn maintainer() -> String {
 /// Copies the documents, and writes the two files that every Debian package has: `copyright` and
 /// the changelog.
 fn add_documents(documents: &Path, directory: &Path) -> Result<()> {
-    super::documents::copy_all(documents, directory)?;
-    let licence = workspace().join("LICENSE-MIT");
-    let licence = fs::read_to_string(&licence).context("read LICENSE-MIT")?;
-    write(&directory.join("copyright"), &copyright(&licence)?)?;
+    copy(documents, directory)?;
+    write(&directory.join("copyright"), &copyright(&read("LICENSE-MIT")?)?)?;
     let time = source_time().map_or_else(|| "now".to_owned(), |time| format!("@{time}"));
     let mut date = Command::new("date");
     date.env("LC_ALL", "C").args(["--utc", "--rfc-email", "--date", &time]);
     let changelog = directory.join("changelog");
-    write(&changelog, &changes(&output(&mut date)?))?;
+    write(&changelog, changes(&output(&mut date)?))?;
     output(Command::new("gzip").args(["--best", "--no-name"]).arg(changelog))?;
     Ok(())
 }
@@ -195,9 +194,7 @@ fn copyright(mit: &str) -> Result<String> {
 
 /// Copies a file from the workspace with some of its text replaced.
 pub(super) fn adapt(from: &str, changes: &[(&str, &str)], to: &Path) -> Result<()> {
-    let text =
-        fs::read_to_string(workspace().join(from)).with_context(|| format!("read {from}"))?;
-    write(to, &changed(&text, changes).context(from.to_owned())?)
+    write(to, &changed(&read(from)?, changes).context(from.to_owned())?)
 }
 
 fn changed(text: &str, changes: &[(&str, &str)]) -> Result<String> {
@@ -215,11 +212,6 @@ fn verify_unit(root: &Path) -> Result<()> {
     command.args(["verify", "--man=no", "--recursive-errors=no"]);
     command.arg(format!("--root={}", root.display()));
     output(command.arg(root.join(UNIT))).map(drop)
-}
-
-fn install(from: &Path, to: &Path) -> Result<()> {
-    to.parent().map_or(Ok(()), create)?;
-    copy(from, to)
 }
 
 #[cfg(test)]

@@ -5,25 +5,23 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use super::{bill, create, create_empty, documents, output, say_sizes};
-use crate::cargo::{cargo, programs_directory};
-use crate::tools::run;
+use super::{bill, documents, say_sizes};
+use crate::cargo::{cargo, in_target};
+use crate::files::{create, create_empty};
+use crate::process::{execute, output};
 
 /// A package that becomes `target/dist/NAME.tar.gz`.
 pub(super) struct Package {
     name: String,
-    /// Cargo's target directory.
-    pub(super) target: PathBuf,
     /// A directory for intermediate files, which is empty at first.
     pub(super) staging: PathBuf,
 }
 
 impl Package {
     pub(super) fn new(name: String) -> Result<Self> {
-        let target = programs_directory()?.with_file_name("");
-        let staging = target.join("dist-staging");
+        let staging = in_target("dist-staging")?;
         create_empty(&staging)?;
-        Ok(Self { name, target, staging })
+        Ok(Self { name, staging })
     }
 
     /// Returns the directory that is packed.
@@ -37,11 +35,11 @@ impl Package {
         triple: &str,
         adjust: impl FnOnce(&mut Command),
     ) -> Result<PathBuf> {
-        run(Command::new("rustup").args(["target", "add", triple]))?;
+        execute(Command::new("rustup").args(["target", "add", triple]))?;
         let mut build = cargo(["rustc", "--profile=library", "--package=espalier-library"]);
         adjust(build.args(["--lib", "--target", triple]));
-        run(&mut build)?;
-        Ok(self.target.join(triple).join("library"))
+        execute(&mut build)?;
+        Ok(in_target(triple)?.join("library"))
     }
 
     pub(super) fn write_licences(&self, triple: &str, to: &Path) -> Result<()> {
@@ -51,7 +49,7 @@ impl Package {
     }
 
     pub(super) fn finish(self) -> Result<()> {
-        let dist = self.target.join("dist");
+        let dist = in_target("dist")?;
         create(&dist)?;
         // `pack` needs GNU tar, which macOS does not have.
         let mut tar = Command::new("tar");

@@ -16,7 +16,9 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
-use super::{VERSION, copy, create, debian, documents, output, programs, source_time};
+use super::{VERSION, debian, documents, programs, source_time};
+use crate::files::{copy, create, write};
+use crate::process::output;
 
 /// The name of the image. With `localhost`, engines do not look for an image of others if this one
 /// is missing.
@@ -101,10 +103,13 @@ pub(super) fn image(
     let name = format!("{NAME}:{VERSION}");
     manifest["annotations"] = json!({ "org.opencontainers.image.ref.name": name });
     manifest["platform"] = json!({ "architecture": architecture, "os": "linux" });
-    write(&layout.join("index.json"), &json!({ "schemaVersion": 2, "manifests": [manifest] }))?;
-    write(&layout.join("oci-layout"), &json!({ "imageLayoutVersion": "1.0.0" }))?;
+    write_json(
+        &layout.join("index.json"),
+        &json!({ "schemaVersion": 2, "manifests": [manifest] }),
+    )?;
+    write_json(&layout.join("oci-layout"), &json!({ "imageLayoutVersion": "1.0.0" }))?;
     // Older releases of Docker only read this file, which the OCI specification does not have.
-    write(
+    write_json(
         &layout.join("manifest.json"),
         &json!([{
             "Config": path(&config),
@@ -145,14 +150,11 @@ fn add_package(package: &str, architecture: &str, root: &Path) -> Result<()> {
         to.parent().map_or(Ok(()), create)?;
         output(Command::new("cp").arg("--no-dereference").args([Path::new(file), to.as_path()]))?;
     }
-    let documents = format!("usr/share/doc/{package}");
-    create(&root.join(&documents))?;
-    let licence = format!("{documents}/copyright");
+    let licence = format!("usr/share/doc/{package}/copyright");
     copy(&Path::new("/").join(&licence), &root.join(&licence))?;
     let descriptions = root.join("var/lib/dpkg/status.d");
-    create(&descriptions)?;
     let description = output(Command::new("dpkg-query").args(["--status", package]))?;
-    fs::write(descriptions.join(package), description).context("write a package's description")
+    write(&descriptions.join(package), description)
 }
 
 /// Returns whether the image needs a file of a package. Plug-ins of the C library are left out:
@@ -182,23 +184,19 @@ fn add_links(root: &Path) -> Result<()> {
     for name in names.lines().filter(|name| *name != "busybox") {
         symlink("busybox", root.join("usr/bin").join(name)).context("make a link")?;
     }
-    create(&root.join("etc"))?;
     copy(Path::new("/etc/os-release"), &root.join("etc/os-release"))
 }
 
 /// Adds the programs with their licences, their configuration and their user.
 pub(super) fn add_programs(stripped: &Path, documents: &Path, root: &Path) -> Result<()> {
     documents::copy_licences(documents, &root.join("usr/share/doc/espalier"))?;
-    create(&root.join("usr/bin"))?;
     for name in programs::NAMES {
         copy(&stripped.join(name), &root.join("usr/bin").join(name))?;
     }
-    create(&root.join("etc/espalier"))?;
     debian::adapt("deploy/node.toml", CONFIGURATION_CHANGES, &root.join("etc/espalier/node.toml"))?;
     let users = format!("root:x:0:0::/:/bin/sh\nespalier:x:{USER}::/{DATA}:/bin/sh\n");
-    fs::write(root.join("etc/passwd"), users).context("write the list of users")?;
-    fs::write(root.join("etc/group"), "root:x:0:\nespalier:x:65532:\n")
-        .context("write the list of groups")
+    write(&root.join("etc/passwd"), users)?;
+    write(&root.join("etc/group"), "root:x:0:\nespalier:x:65532:\n")
 }
 
 /// Adds a layer to the layout. Returns the digest of the archive before its compression, and the
@@ -219,15 +217,11 @@ fn layer(
 /// Packs a directory, with the same owner and mode for everything in it.
 fn pack(root: &Path, content: &str, (owner, mode): (&str, &str), archive: &Path) -> Result<()> {
     let (user, group) = owner.split_once(':').context("an owner has a group")?;
-    let mut tar = Command::new("tar");
-    tar.args(["--create", "--sort=name", "--format=gnu", "--numeric-owner"])
+    let mut tar = super::reproducible_tar(root, archive);
+    tar.arg("--numeric-owner")
         .arg(format!("--owner={user}"))
         .arg(format!("--group={group}"))
         .arg(format!("--mode={mode}"));
-    if let Some(time) = source_time() {
-        tar.arg(format!("--mtime=@{time}"));
-    }
-    tar.arg("--file").arg(archive).arg("--directory").arg(root);
     output(tar.arg(content))?;
     Ok(())
 }
@@ -270,7 +264,7 @@ fn config(architecture: &str, differences: &[String]) -> Result<Value> {
 
 fn add_json(value: &Value, layout: &Path) -> Result<Blob> {
     let file = layout.join("new.json");
-    write(&file, value)?;
+    write_json(&file, value)?;
     add(&file, layout)
 }
 
@@ -295,8 +289,8 @@ pub(super) fn digest(file: &Path) -> Result<String> {
     Ok(format!("sha256:{}", sum.context("sha256sum prints no sum")?))
 }
 
-fn write(file: &Path, value: &Value) -> Result<()> {
-    fs::write(file, value.to_string()).with_context(|| format!("write {}", file.display()))
+fn write_json(file: &Path, value: &Value) -> Result<()> {
+    write(file, value.to_string())
 }
 
 #[cfg(test)]

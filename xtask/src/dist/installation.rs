@@ -11,16 +11,18 @@
 use std::env;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 
 use super::stream::{open, read_byte, segment};
-use super::system::{Program, System, eventually};
-use super::{DistArgs, PROGRAMS, container, create, debian, output, readme};
-use crate::cargo::{programs_directory, workspace};
+use super::system::{Program, System};
+use super::{DistArgs, PROGRAMS, container, debian, readme};
+use crate::cargo::{in_target, workspace};
 use crate::console::{say, time};
+use crate::files::{create, read, remove, write};
+use crate::process::{eventually, execute, output};
 use crate::tools::as_root;
 
 /// The Debian release that the package is for.
@@ -61,7 +63,7 @@ pub(crate) struct InsideArgs {
 pub(crate) fn check() -> Result<()> {
     let programs = super::programs::built()?;
     let packages = super::run(&DistArgs { programs: Some(programs) })?;
-    let directory = programs_directory()?.with_file_name("debian");
+    let directory = in_target("debian")?;
     let root = directory.join("root");
     create(&root)?;
     let archive = clean_system(&directory, "systemd-sysv")?;
@@ -74,9 +76,7 @@ pub(crate) fn check() -> Result<()> {
         .arg(this)
         .arg("installation")
         .args([archive, root, packages.debian, newer, packages.image]);
-    let status = command.status().context("unshare did not run")?;
-    ensure!(status.success(), "a test of the packages failed");
-    Ok(())
+    execute(&mut command).context("a test of the packages failed")
 }
 
 /// Plays the scene of `espalier setup` on a clean system.
@@ -87,7 +87,7 @@ pub(crate) fn check() -> Result<()> {
 pub(crate) fn check_setup() -> Result<()> {
     let programs = super::programs::built()?;
     let packages = super::run(&DistArgs { programs: Some(programs.clone()) })?;
-    let directory = programs_directory()?.with_file_name("debian");
+    let directory = in_target("debian")?;
     create(&directory)?;
     let variables = [
         ("PATH", crate::tools::path().into()),
@@ -133,19 +133,16 @@ fn clean_system(directory: &Path, packages: &str) -> Result<PathBuf> {
 /// Makes a copy of the package with a higher version.
 fn newer(package: &Path, directory: &Path) -> Result<PathBuf> {
     let (content, newer) = (directory.join("newer"), directory.join("newer.deb"));
-    if content.exists() {
-        fs::remove_dir_all(&content).context("remove the unpacked package")?;
-    }
+    remove(&content)?;
     let mut unpack = Command::new("dpkg-deb");
     output(unpack.arg("--raw-extract").args([package, &content]))?;
     let control = content.join("DEBIAN/control");
-    let text = fs::read_to_string(&control).context("read the package's description")?;
+    let text = read(&control)?;
     let version = text.lines().find(|line| line.starts_with("Version: "));
     let version = version.context("the package has no version")?;
-    fs::write(&control, text.replace(version, &format!("{version}+newer")))
-        .context("write the package's description")?;
+    write(&control, text.replace(version, &format!("{version}+newer")))?;
     debian::build(&content, &newer, &["-Znone"])?;
-    fs::remove_dir_all(&content).context("remove the unpacked package")?;
+    remove(&content)?;
     Ok(newer)
 }
 
@@ -189,11 +186,11 @@ pub(crate) fn run(args: &InsideArgs) -> Result<()> {
     node.stop()?;
 
     let configuration = system.path("etc/espalier/node.toml");
-    let text = fs::read_to_string(&configuration).context("read the configuration")?;
+    let text = read(&configuration)?;
     let own = format!("{text}# A change of the administrator.\n");
-    fs::write(&configuration, &own).context("change the configuration")?;
+    write(&configuration, &own)?;
     system.run(&["apt-get", "install", "-y", "/newer.deb"])?;
-    let kept = fs::read_to_string(&configuration).context("read the configuration")?;
+    let kept = read(&configuration)?;
     ensure!(kept == own, "the upgrade changed the configuration");
     let mut node = start_node(&system)?;
     espalier(&system, &["channel", "get", "news"]).context("the upgrade lost the channel")?;
@@ -214,13 +211,13 @@ pub(crate) fn run(args: &InsideArgs) -> Result<()> {
 
 /// Starts the node as the unit does, and waits until it serves.
 fn start_node(system: &System) -> Result<Program> {
-    let unit = fs::read_to_string(system.path(debian::UNIT)).context("read the unit")?;
+    let unit = read(system.path(debian::UNIT))?;
     let value = |key: &str| {
         let value = unit.lines().find_map(|line| line.strip_prefix(key));
         value.with_context(|| format!("the unit has no {key}"))
     };
     let command: Vec<&str> = value("ExecStart=")?.split_whitespace().collect();
-    let mut node = system.start(value("User=")?, &command, None)?;
+    let mut node = system.start(value("User=")?, &command, Stdio::null())?;
     node.announced("ESPALIER_ENDPOINT")?;
     Ok(node)
 }
@@ -228,7 +225,7 @@ fn start_node(system: &System) -> Result<Program> {
 /// Runs `espalier` with the token that the node has made, and returns what it prints.
 fn espalier(system: &System, arguments: &[&str]) -> Result<String> {
     let token = system.path("var/lib/espalier/admin.token");
-    let token = fs::read_to_string(token).context("read the node's token")?;
+    let token = read(token)?;
     let variable = format!("ESPALIER_TOKEN={}", token.trim());
     let command = ["env", &variable, "espalier"];
     system.run(&[&command, arguments].concat())
@@ -249,11 +246,11 @@ fn run_example(system: &System, commands: &str) -> Result<()> {
 fn play(system: &System, first_steps: &str) -> Result<()> {
     let mut encoder = Command::new("ffmpeg")
         .args(STREAM.split_whitespace())
-        .stdout(std::process::Stdio::piped())
+        .stdout(Stdio::piped())
         .spawn()
         .context("ffmpeg did not run")?;
     let stream = encoder.stdout.take().context("ffmpeg has no output")?;
-    let mut origin = system.start("nobody", &["espalier", "origin"], Some(stream.into()))?;
+    let mut origin = system.start("nobody", &["espalier", "origin"], stream.into())?;
     let address = origin.announced("ESPALIER_ORIGIN")?;
     eventually("the origin has a segment", || segment(&address))?;
     ensure!(
@@ -265,7 +262,7 @@ fn play(system: &System, first_steps: &str) -> Result<()> {
     let mut viewer = ["espalier-peer", "play", "--channel", "news", "--token"].to_vec();
     viewer.extend([token.trim(), "--orchestrator", "http://127.0.0.1:7300"]);
     viewer.extend(["--listen", "127.0.0.1:0", "--bind", "127.0.0.1"]);
-    let mut viewer = system.start("nobody", &viewer, None)?;
+    let mut viewer = system.start("nobody", &viewer, Stdio::null())?;
     let address = viewer.announced("ESPALIER_URL")?;
     read_byte(&address)?;
     viewer.stop()?;

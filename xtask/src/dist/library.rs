@@ -1,16 +1,17 @@
 //! Packs libespalier for this machine: an archive for C, a wheel, and a Maven repository.
 
-use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 
-use super::deployment::from_conda_forge;
-use super::documents::{copy_all, copy_licences};
-use super::{VERSION, create, host, output, pack, write};
-use crate::cargo::{programs_directory, workspace};
+use super::documents::copy_licences;
+use super::{VERSION, host, pack};
+use crate::cargo::workspace;
 use crate::console::say;
+use crate::files::{copy, create, read, write};
+use crate::process::output;
+use crate::tools::from_conda_forge;
 
 pub(super) const FILE: &str = "libespalier.so";
 const SUMMARY: &str = "Shares a live stream with other viewers";
@@ -19,11 +20,7 @@ const KOTLIN: &str = "2.3.20";
 
 /// Returns the directory of Kotlin's compiler and a JDK. The first call installs them.
 pub(super) fn kotlin() -> Result<PathBuf> {
-    let directory = programs_directory()?.with_file_name("kotlin");
-    if !directory.join("libexec/kotlin/bin/kotlinc").exists() {
-        from_conda_forge(&format!("kotlin={KOTLIN}"), &directory)?;
-    }
-    Ok(directory)
+    from_conda_forge(&format!("kotlin={KOTLIN}"), "kotlin", "libexec/kotlin/bin/kotlinc")
 }
 
 /// Makes the three packages of the library in `built`.
@@ -49,15 +46,15 @@ struct Packer<'a> {
 
 impl Packer<'_> {
     fn archive(&self, name: &str) -> Result<()> {
-        pack(self.staging, OsStr::new(name), &self.dist.join(format!("{name}.tar.gz")))
+        pack(self.staging, name, &self.dist.join(format!("{name}.tar.gz")))
     }
 
     fn for_c(&self) -> Result<()> {
         let name = format!("libespalier-{VERSION}-{}", host()?);
         let content = self.staging.join(&name);
         copy_licences(self.documents, &content)?;
-        copy_all(&self.sources.join("include"), &content.join("include"))?;
-        copy_all(&self.library, &content.join("lib").join(FILE))?;
+        copy(&self.sources.join("include"), &content.join("include"))?;
+        copy(&self.library, &content.join("lib").join(FILE))?;
         let description = format!(
             "prefix=${{pcfiledir}}/../..\n\nName: espalier\nDescription: {SUMMARY}\nVersion: {VERSION}\n\
              Cflags: -I${{prefix}}/include\nLibs: -L${{prefix}}/lib -lespalier\n"
@@ -69,9 +66,9 @@ impl Packer<'_> {
     fn wheel(&self) -> Result<()> {
         let content = self.staging.join("wheel");
         for file in ["espalier/__init__.py", "espalier/py.typed"] {
-            copy_all(&self.sources.join("python").join(file), &content.join(file))?;
+            copy(&self.sources.join("python").join(file), &content.join(file))?;
         }
-        copy_all(&self.library, &content.join("espalier").join(FILE))?;
+        copy(&self.library, &content.join("espalier").join(FILE))?;
         let info = content.join(format!("espalier-{VERSION}.dist-info"));
         copy_licences(self.documents, &info)?;
         let metadata = format!(
@@ -82,7 +79,7 @@ impl Packer<'_> {
         let tag = format!("py3-none-linux_{}", std::env::consts::ARCH);
         write(
             &info.join("WHEEL"),
-            &format!("Wheel-Version: 1.0\nRoot-Is-Purelib: false\nTag: {tag}\n"),
+            format!("Wheel-Version: 1.0\nRoot-Is-Purelib: false\nTag: {tag}\n"),
         )?;
         let mut wheel = Command::new("/usr/bin/python3");
         output(wheel.args(["-m", "wheel", "pack", "--dest-dir"]).args([self.dist, &content]))
@@ -107,10 +104,10 @@ impl Packer<'_> {
         )?;
         // JNA finds the library in this folder of a jar.
         let folder = format!("linux-{}", std::env::consts::ARCH.replace('_', "-"));
-        copy_all(&self.library, &classes.join(folder).join(FILE))?;
+        copy(&self.library, &classes.join(folder).join(FILE))?;
         copy_licences(self.documents, &classes.join("META-INF/espalier"))?;
         let rules = self.sources.join("kotlin/espalier.pro");
-        copy_all(&rules, &classes.join("META-INF/proguard/espalier.pro"))?;
+        copy(&rules, &classes.join("META-INF/proguard/espalier.pro"))?;
         let name = format!("maven-espalier-{VERSION}");
         let folder = self.staging.join(&name).join("espalier/espalier").join(VERSION);
         create(&folder)?;
@@ -121,8 +118,7 @@ impl Packer<'_> {
                 .arg(".")
                 .current_dir(classes),
         )?;
-        let pom =
-            std::fs::read_to_string(self.sources.join("kotlin/pom.xml")).context("read pom.xml")?;
+        let pom = read(self.sources.join("kotlin/pom.xml"))?;
         let pom = pom.replace("@VERSION@", VERSION).replace("@KOTLIN@", KOTLIN);
         write(&folder.join(format!("espalier-{VERSION}.pom")), &pom)?;
         self.archive(&name)

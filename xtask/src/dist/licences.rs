@@ -6,11 +6,10 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use serde_json::Value;
 
 use super::bill::Components;
-use super::output;
-use crate::cargo::{cargo, workspace};
+use crate::cargo::metadata;
+use crate::files::{list, read};
 
 /// The name of the file in the packages.
 pub(super) const FILE: &str = "licences.txt";
@@ -25,8 +24,7 @@ const PAGES: [&str; 2] =
 ///
 /// When cargo cannot list the packages, or a file cannot be read.
 pub(super) fn texts(components: &Components) -> Result<String> {
-    let metadata = output(&mut cargo(["metadata", "--locked", "--format-version=1"]))?;
-    let metadata: Value = serde_json::from_str(&metadata).context("parse cargo's metadata")?;
+    let metadata = metadata("--locked")?;
     let mut names = BTreeMap::<String, Vec<String>>::new();
     for package in metadata["packages"].as_array().into_iter().flatten() {
         let of = |key: &str| package[key].as_str().unwrap_or_default();
@@ -47,7 +45,7 @@ pub(super) fn texts(components: &Components) -> Result<String> {
         .collect();
     parts.sort();
     for page in PAGES {
-        parts.push(fs::read_to_string(workspace().join(page)).context(page)?);
+        parts.push(read(page)?);
     }
     Ok(parts.join(&format!("\n{}\n\n", "-".repeat(80))))
 }
@@ -56,19 +54,16 @@ pub(super) fn texts(components: &Components) -> Result<String> {
 /// or one that does not ask for its text.
 fn licences_in(directory: &Path) -> Result<Vec<String>> {
     let mut texts = Vec::new();
-    for entry in fs::read_dir(directory).with_context(|| format!("list {}", directory.display()))? {
-        let path = entry?.path();
-        if path.is_file()
-            && path.file_name().is_some_and(|name| is_licence(&name.to_string_lossy()))
-        {
+    for name in list(directory)? {
+        let path = directory.join(&name);
+        if path.is_file() && is_licence(&name) {
             let text = fs::read(&path).with_context(|| format!("read {}", path.display()))?;
             let text = String::from_utf8_lossy(&text).replace("\r\n", "\n");
             texts.push(text.trim().to_owned());
         }
     }
     if texts.is_empty() {
-        let apache = fs::read_to_string(workspace().join("LICENSE-APACHE"));
-        texts.push(apache.context("read LICENSE-APACHE")?.trim().to_owned());
+        texts.push(read("LICENSE-APACHE")?.trim().to_owned());
     }
     Ok(texts)
 }
@@ -82,6 +77,8 @@ fn is_licence(name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cargo::cargo;
+    use crate::process::output;
     use serde_json::json;
 
     #[test]

@@ -11,7 +11,6 @@ pub(crate) mod android;
 pub(crate) mod apple;
 pub(crate) mod apps;
 mod bill;
-mod browser;
 mod container;
 mod debian;
 pub(crate) mod deployment;
@@ -28,15 +27,16 @@ pub(crate) mod stream;
 mod system;
 mod unit;
 
-use std::ffi::OsStr;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 
-use crate::cargo::{Profile, build_programs, cargo, programs_directory, workspace};
+use crate::cargo::{Profile, build_programs, cargo, in_target, workspace};
 use crate::console::say;
+use crate::files::{copy, create_empty, list, remove, write};
+use crate::pages;
+use crate::process::{execute, output};
 use crate::tools;
 
 /// The version of the packages, which is that of the workspace.
@@ -75,8 +75,7 @@ pub(crate) fn run(args: &DistArgs) -> Result<Packages> {
             apps::build_release()?
         }
     };
-    let target = programs_directory()?.with_file_name("");
-    let (dist, staging) = (target.join("dist"), target.join("dist-staging"));
+    let (dist, staging) = (in_target("dist")?, in_target("dist-staging")?);
     create_empty(&dist)?;
     create_empty(&staging)?;
     let triple = host()?;
@@ -85,7 +84,7 @@ pub(crate) fn run(args: &DistArgs) -> Result<Packages> {
     programs::write_documentation(&stripped, &share)?;
     let components = bill::components(&triple)?;
     let bill = dist.join(format!("espalier-{VERSION}-{triple}.cdx.json"));
-    write(&bill, &bill::of_materials(&components))?;
+    write(&bill, bill::of_materials(&components))?;
     let documents = staging.join("documents");
     documents::collect(&components, &documents)?;
 
@@ -93,11 +92,14 @@ pub(crate) fn run(args: &DistArgs) -> Result<Packages> {
     let libraries = debian::libraries(&stripped, &staging.join("libraries"))?;
     let debian = debian::package(&stripped, &share, &documents, &libraries, &staging, &dist)?;
     let image = image::image(&stripped, &documents, &libraries, &staging, &dist)?;
-    browser::chart(&dist)?;
-    browser::packages(&dist)?;
+    let chart = dist.join(format!("espalier-chart-{VERSION}.tgz"));
+    pack(&workspace().join("deploy/helm"), "espalier", &chart)?;
+    pages::install("web")?;
+    let mut npm = pages::npm("web", &["pack", "--silent", "--workspace=client", "--workspace=hls"]);
+    output(npm.arg("--pack-destination").arg(&dist))?;
     library::packages(&built, &documents, &staging, &dist)?;
     checksums(&dist)?;
-    fs::remove_dir_all(&staging).with_context(|| format!("remove {}", staging.display()))?;
+    remove(&staging)?;
     say_sizes(&dist)?;
     Ok(Packages { debian, image })
 }
@@ -108,13 +110,13 @@ pub(crate) fn peer(triple: &str) -> Result<()> {
     if is_windows {
         tools::set_up_only(&["x86_64-w64-mingw32-gcc"])?;
     }
-    tools::run(Command::new("rustup").args(["target", "add", triple]))?;
+    execute(Command::new("rustup").args(["target", "add", triple]))?;
     let mut build = cargo(["build", "--release", "--package=espalier-peer", "--target", triple]);
-    tools::run(build.env("CARGO_PROFILE_RELEASE_STRIP", "symbols"))?;
+    execute(build.env("CARGO_PROFILE_RELEASE_STRIP", "symbols"))?;
 
     let package = foreign::Package::new(format!("espalier-peer-{VERSION}-{triple}"))?;
     let program = if is_windows { "espalier-peer.exe" } else { "espalier-peer" };
-    let built = package.target.join(triple).join("release");
+    let built = in_target(triple)?.join("release");
     package.write_licences(triple, &package.content())?;
     copy(&built.join(program), &package.content().join(program))?;
     package.finish()
@@ -124,7 +126,7 @@ pub(crate) fn peer(triple: &str) -> Result<()> {
 pub(crate) fn image_root(args: DistArgs) -> Result<()> {
     tools::set_up_only(&["make", "strip", "dpkg-shlibdeps", "busybox"])?;
     let built = args.programs.map_or_else(|| build_programs(Profile::Release), Ok)?;
-    let staging = programs_directory()?.with_file_name("image");
+    let staging = in_target("image")?;
     create_empty(&staging)?;
     let (documents, root) = (staging.join("documents"), staging.join("root"));
     let stripped = programs::strip(&built, &staging.join("programs"))?;
@@ -143,52 +145,42 @@ fn tarball(
 ) -> Result<()> {
     let name = format!("espalier-{VERSION}-{triple}");
     let content = staging.join(&name);
-    documents::copy_all(documents, &content)?;
+    copy(documents, &content)?;
     for program in programs::NAMES {
         copy(&programs.join(program), &content.join(program))?;
     }
-    pack(staging, OsStr::new(&name), &dist.join(format!("{name}.tar.gz")))
+    pack(staging, &name, &dist.join(format!("{name}.tar.gz")))
 }
 
 /// Packs a directory inside another one. The same files always make the same archive.
-fn pack(inside: &Path, name: &OsStr, archive: &Path) -> Result<()> {
+fn pack(inside: &Path, name: &str, archive: &Path) -> Result<()> {
+    let options = ["--gzip", "--owner=root:0", "--group=root:0", "--mode=u=rwX,go=rX", name];
+    output(reproducible_tar(inside, archive).args(options)).map(drop)
+}
+
+/// Returns a command that creates an archive with a fixed order and fixed times.
+fn reproducible_tar(inside: &Path, archive: &Path) -> Command {
     let mut tar = Command::new("tar");
-    tar.args(["--create", "--gzip", "--sort=name", "--format=gnu"]).args([
-        "--owner=root:0",
-        "--group=root:0",
-        "--mode=u=rwX,go=rX",
-    ]);
-    if let Some(time) = source_time() {
-        tar.arg(format!("--mtime=@{time}"));
-    }
-    tar.arg("--file").arg(archive);
-    tar.arg("--directory").args([inside.as_os_str(), name]);
-    output(&mut tar).map(drop)
+    tar.args(["--create", "--sort=name", "--format=gnu"]);
+    tar.args(source_time().map(|time| format!("--mtime=@{time}")));
+    tar.arg("--file").arg(archive).arg("--directory").arg(inside);
+    tar
 }
 
 /// Writes `SHA256SUMS`, which `sha256sum --check` reads.
 fn checksums(dist: &Path) -> Result<()> {
-    let names = names(dist)?;
+    let names = list(dist)?;
     let sums = output(Command::new("sha256sum").current_dir(dist).args(names))?;
-    fs::write(dist.join("SHA256SUMS"), sums).context("write SHA256SUMS")
+    write(&dist.join("SHA256SUMS"), sums)
 }
 
 fn say_sizes(dist: &Path) -> Result<()> {
-    for name in names(dist)? {
+    for name in list(dist)? {
         let path = dist.join(name);
         let size = path.metadata().with_context(|| format!("read {}", path.display()))?;
         say(format!("{:>10} bytes  {}", size.len(), path.display()));
     }
     Ok(())
-}
-
-fn names(directory: &Path) -> Result<Vec<String>> {
-    let entries = fs::read_dir(directory).with_context(|| format!("{}", directory.display()))?;
-    let mut names = entries
-        .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
-        .collect::<Result<Vec<String>>>()?;
-    names.sort();
-    Ok(names)
 }
 
 /// Returns the target triple of this machine.
@@ -210,39 +202,4 @@ fn source_time() -> Option<String> {
     git.current_dir(workspace()).args(["log", "-1", "--format=%ct"]);
     // Outside of a git repository, files keep the time at which they were made.
     output(&mut git).ok().map(|time| time.trim().to_owned())
-}
-
-fn create(directory: &Path) -> Result<()> {
-    fs::create_dir_all(directory).with_context(|| format!("create {}", directory.display()))
-}
-
-pub(crate) fn create_empty(directory: &Path) -> Result<()> {
-    if directory.exists() {
-        fs::remove_dir_all(directory).with_context(|| format!("remove {}", directory.display()))?;
-    }
-    create(directory)
-}
-
-fn copy(from: &Path, to: &Path) -> Result<()> {
-    fs::copy(from, to)
-        .with_context(|| format!("copy {} to {}", from.display(), to.display()))
-        .map(drop)
-}
-
-pub(crate) fn write(path: &Path, text: &str) -> Result<()> {
-    path.parent().map_or(Ok(()), create)?;
-    fs::write(path, text).with_context(|| format!("write {}", path.display()))
-}
-
-/// Runs a command and returns what it prints on stdout.
-pub(crate) fn output(command: &mut Command) -> Result<String> {
-    let shown = format!("{command:?}");
-    let output = command.output().with_context(|| format!("{shown} did not run"))?;
-    ensure!(
-        output.status.success(),
-        "{shown} failed:\n{}{}",
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr)
-    );
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

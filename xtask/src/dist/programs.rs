@@ -5,9 +5,11 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use super::{PROGRAMS, VERSION, create, output};
+use super::{PROGRAMS, VERSION};
 use crate::cargo::programs_directory;
 use crate::console::say;
+use crate::files::create;
+use crate::process::output;
 
 /// The programs that packages contain.
 pub(crate) const NAMES: [&str; 4] =

@@ -2,19 +2,19 @@
 //!
 //! Each test runs the demo with the installed programs until a viewer has the first verified byte.
 
-use std::env;
-use std::fs;
 use std::io::{BufRead, BufReader, Lines, Read};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
 
 use super::stream::{open, read_byte};
-use super::{PROGRAMS, bill, create, documents, host, output, programs, readme, tarball};
-use crate::cargo::{cargo, programs_directory, workspace};
+use super::{bill, documents, host, programs, readme, tarball};
+use crate::cargo::{cargo, in_target, workspace};
 use crate::console::{say, time};
+use crate::files::{create_empty, remove};
+use crate::process::{execute, output};
 
 /// The packages that the README installs with cargo.
 const PACKAGES: [&str; 3] = ["espalier-cli", "espalier-orchestrator", "espalier-peer"];
@@ -25,24 +25,21 @@ const PACKAGES: [&str; 3] = ["espalier-cli", "espalier-orchestrator", "espalier-
 ///
 /// When the tarball cannot be made, or the commands do not show a live stream.
 pub(crate) fn check_tarball() -> Result<()> {
-    let directory = empty("quick-start")?;
-    let built = match env::var_os(PROGRAMS) {
-        Some(programs) => PathBuf::from(programs),
-        None => programs_directory()?,
-    };
+    let directory = in_target("quick-start")?;
+    create_empty(&directory)?;
     let staging = directory.join("staging");
-    let stripped = programs::strip(&built, &staging.join("programs"))?;
+    let stripped = programs::strip(&programs::built()?, &staging.join("programs"))?;
     let (triple, documents) = (host()?, staging.join("documents"));
     documents::collect(&bill::components(&triple)?, &documents)?;
     tarball(&stripped, &documents, &staging, &directory, &triple)?;
-    fs::remove_dir_all(&staging).context("remove the staging directory")?;
+    remove(&staging)?;
 
     let script = script(readme::commands("tar -xf")?)?;
     say(&script);
     let mut shell = Command::new("sh");
     shell.arg("-ec").arg(script).current_dir(&directory);
     play(&mut shell, &directory)?;
-    fs::remove_dir_all(&directory).context("remove the unpacked tarball")
+    remove(&directory)
 }
 
 /// Installs the last commit with `cargo install --git`, and runs the demo from there.
@@ -51,13 +48,15 @@ pub(crate) fn check_tarball() -> Result<()> {
 ///
 /// When a package cannot be installed, or the demo does not show a live stream.
 pub(crate) fn check_cargo_install() -> Result<()> {
-    let directory = empty("cargo-install")?;
+    let directory = in_target("cargo-install")?;
+    create_empty(&directory)?;
     let clone = directory.join("espalier-clone");
     let mut git = Command::new("git");
     git.args(["clone", "--quiet", "--bare"]);
     output(git.args([workspace(), &clone]))?;
-    let target = programs_directory()?.with_file_name("cargo-install-build");
-    let status = cargo(["install", "--locked", "--git"])
+    let target = in_target("cargo-install-build")?;
+    let mut install = cargo(["install", "--locked", "--git"]);
+    install
         .arg(format!("file://{}", clone.display()))
         .args(PACKAGES)
         .arg("--root")
@@ -66,23 +65,10 @@ pub(crate) fn check_cargo_install() -> Result<()> {
         // built. This one is kept, so that dependencies are built only once.
         .env("CARGO_TARGET_DIR", &target)
         // Git copies a repository on the same machine much faster than cargo's own code.
-        .env("CARGO_NET_GIT_FETCH_WITH_CLI", "true")
-        .status()
-        .context("cargo install did not run")?;
-    ensure!(status.success(), "cargo install failed: see above");
+        .env("CARGO_NET_GIT_FETCH_WITH_CLI", "true");
+    execute(&mut install)?;
     play(Command::new(directory.join("bin/espalier")).arg("demo"), &directory)?;
-    fs::remove_dir_all(&directory).context("remove the installed programs")
-}
-
-/// Returns an empty directory below the target directory.
-fn empty(name: &str) -> Result<PathBuf> {
-    let directory = programs_directory()?.with_file_name(name);
-    if directory.exists() {
-        fs::remove_dir_all(&directory)
-            .with_context(|| format!("remove {}", directory.display()))?;
-    }
-    create(&directory)?;
-    Ok(directory)
+    remove(&directory)
 }
 
 /// Returns the commands as a script. The last one replaces the shell, so that signals reach it.

@@ -1,10 +1,8 @@
 //! Reads the commands of the README's examples, so that the tests run what users read.
 
-use std::fs;
-
 use anyhow::{Context, Result};
 
-use crate::cargo::workspace;
+use crate::files::read;
 
 /// Returns the commands of the README's first example that contains a text.
 ///
@@ -12,7 +10,7 @@ use crate::cargo::workspace;
 ///
 /// When no example contains it.
 pub(super) fn commands(text: &str) -> Result<Vec<String>> {
-    let readme = fs::read_to_string(workspace().join("README.md")).context("read the README")?;
+    let readme = read("README.md")?;
     commands_in(&readme, text)
 }
 

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use anyhow::{Context, Result, ensure};
 
-use super::system::{DEADLINE, eventually};
+use crate::process::{DEADLINE, eventually};
 
 /// Waits until a viewer serves the first byte of a segment. `master` is the address of its
 /// playlist.

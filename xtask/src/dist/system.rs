@@ -4,15 +4,11 @@ use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Lines};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
-use std::thread::sleep;
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::{copy, output};
-
-/// The maximum time until a condition holds.
-pub(super) const DEADLINE: Duration = Duration::from_secs(60);
+use crate::files::copy;
+use crate::process::{output, terminate};
 
 /// A system that is unpacked to memory.
 pub(super) struct System {
@@ -56,17 +52,12 @@ impl System {
 
     /// Starts a program as a user. Its log goes to a file, which [`Program::announced`] shows if
     /// the program fails.
-    pub(super) fn start(
-        &self,
-        user: &str,
-        command: &[&str],
-        input: Option<Stdio>,
-    ) -> Result<Program> {
+    pub(super) fn start(&self, user: &str, command: &[&str], input: Stdio) -> Result<Program> {
         let path = command.first().context("a command has a program")?;
         let name = path.rsplit('/').next().unwrap_or(path);
         let log = self.path(&format!("tmp/{name}.log"));
         let mut chroot = self.chroot(user);
-        chroot.stdin(input.unwrap_or_else(Stdio::null));
+        chroot.stdin(input);
         Program::start(name, chroot.args(command), log)
     }
 
@@ -121,23 +112,8 @@ impl Program {
 
     /// Stops the program with SIGTERM, and checks that its exit code is 0.
     pub(super) fn stop(&mut self) -> Result<()> {
-        output(Command::new("kill").arg(self.child.id().to_string()))?;
-        let status = self.child.wait().with_context(|| self.name.clone())?;
+        let status = terminate(&mut self.child)?;
         ensure!(status.success(), "{} ended with {status}", self.name);
         Ok(())
-    }
-}
-
-/// Repeats an attempt until it succeeds, for at most [`DEADLINE`].
-pub(super) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-    let started = Instant::now();
-    loop {
-        match attempt() {
-            Ok(value) => return Ok(value),
-            Err(error) if started.elapsed() > DEADLINE => {
-                return Err(error.context(format!("gave up waiting until {what}")));
-            }
-            Err(_) => sleep(Duration::from_millis(20)),
-        }
     }
 }

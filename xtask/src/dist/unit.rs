@@ -8,8 +8,9 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, ensure};
 
 use super::system::System;
-use super::{output, write};
 use crate::console::say;
+use crate::files::write;
+use crate::process::output;
 
 /// The service that runs the test. The system ends with it, and with its exit code.
 const SERVICE: &str = "\

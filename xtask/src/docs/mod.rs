@@ -6,18 +6,16 @@
 pub(crate) mod reference;
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, anyhow};
 
 use crate::cargo::workspace;
 use crate::console::say;
-use crate::dist::deployment::conda_program;
-use crate::dist::documents::copy_all;
-use crate::dist::{create_empty, output, write};
-use crate::tools::run;
+use crate::files::{copy, create_empty, read, write};
+use crate::process::{execute, output};
+use crate::tools::conda_program;
 
 /// The directories that `book.toml` names.
 const SOURCES: &str = "target/book-sources";
@@ -38,7 +36,7 @@ pub(crate) fn build() -> Result<()> {
         }
     }
     write(&sources.join("SUMMARY.md"), &summary)?;
-    run(Command::new(conda_program("mdbook", "0.5.2")?).arg("build").arg(workspace()))?;
+    execute(Command::new(conda_program("mdbook", "0.5.2")?).arg("build").arg(workspace()))?;
     say(format!("open {SITE}/index.html in a browser"));
     Ok(())
 }
@@ -49,9 +47,7 @@ pub(crate) fn check_links() -> Result<()> {
     let check = |pages: &[PathBuf], options: &[&str]| {
         let mut lychee = Command::new(&program);
         lychee.args(["--offline", "--include-fragments", "--no-progress"]).current_dir(workspace());
-        let status = lychee.args(options).args(pages).status().context("lychee did not run")?;
-        ensure!(status.success(), "links are broken: see above");
-        Ok(())
+        execute(lychee.args(options).args(pages)).map_err(|_| anyhow!("lychee failed: see above"))
     };
     let pages: Vec<PathBuf> = files_in(Path::new("."))?.filter(|it| is_markdown(it)).collect();
     check(&pages, &[])?;
@@ -79,7 +75,7 @@ fn copy_reachable(mut waiting: Vec<PathBuf>, to: &Path) -> Result<BTreeSet<PathB
             write(&to.join(&path).join("index.html"), &list)?;
             continue;
         }
-        copy_all(&workspace().join(&path), &to.join(&path))?;
+        copy(&workspace().join(&path), &to.join(&path))?;
         if is_markdown(&path) {
             waiting.extend(linked_from(&path)?);
         }
@@ -111,8 +107,4 @@ fn files_in(directory: &Path) -> Result<impl Iterator<Item = PathBuf>> {
 
 fn is_markdown(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == "md")
-}
-
-fn read(path: &Path) -> Result<String> {
-    fs::read_to_string(workspace().join(path)).with_context(|| format!("read {}", path.display()))
 }

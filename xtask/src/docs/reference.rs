@@ -6,9 +6,11 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 
-use super::{files_in, read};
+use super::files_in;
 use crate::cargo::workspace;
-use crate::dist::{output, programs, write};
+use crate::dist::programs;
+use crate::files::{read, write};
+use crate::process::output;
 use crate::samples::commands::subcommands;
 
 const CONFIGURATION: &str = "deploy/node.toml";
@@ -25,7 +27,7 @@ pub(crate) fn check() -> Result<()> {
         let path = format!("docs/reference/{name}.md");
         let note = format!("Generated from `{source}` by `cargo xtask test --only reference`.");
         let page = format!("# {title}\n\n{note}\n{body}");
-        if !read(Path::new(&path)).is_ok_and(|old| old == page) {
+        if !read(&path).is_ok_and(|old| old == page) {
             write(&workspace().join(&path), &page)?;
             stale.push(path);
         }
@@ -66,7 +68,7 @@ fn commands(directory: &Path) -> Result<String> {
 /// Returns the sample configuration, with a heading for each top-level key and table.
 fn configuration() -> Result<String> {
     let mut page = String::new();
-    for paragraph in read(Path::new(CONFIGURATION))?.split("\n\n") {
+    for paragraph in read(CONFIGURATION)?.split("\n\n") {
         let lines: Vec<&str> = paragraph.lines().collect();
         let key = lines.iter().enumerate().find_map(|(index, line)| {
             let name = line.trim_start_matches("# ").split(" = ").next()?;
@@ -87,7 +89,7 @@ fn grpc() -> Result<String> {
     let mut page = String::new();
     for file in files_in(Path::new(PROTOS))? {
         page += &format!("\n## {}\n", file.display());
-        let text = read(&Path::new(PROTOS).join(file))?;
+        let text = read(Path::new(PROTOS).join(file))?;
         let lines: Vec<&str> = text.lines().collect();
         let ends_item = |line: &&str| !line.starts_with([' ', '/']) && line.ends_with(['}', ';']);
         for item in lines.split_inclusive(ends_item) {

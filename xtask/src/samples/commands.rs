@@ -7,9 +7,8 @@ use std::path::Path;
 use anyhow::{Context, Result};
 
 use super::programs::{Programs, text_of};
-use super::{read, write};
-use crate::cargo::workspace;
 use crate::dist::programs::NAMES;
+use crate::files::{read, write};
 
 /// An address at which nothing listens. The test replaces it by one of its own.
 const NOBODY: &str = "http://127.0.0.1:1";
@@ -20,7 +19,7 @@ pub(super) fn sample(programs: &Programs, into: &Path) -> Result<()> {
         |what| format!("# {what} of release {}. This file never changes.\n", programs.version);
     let (mut commands, mut codes) =
         (head("Commands, options, variables and values"), head("Exit codes"));
-    let first = read(&workspace().join("cli/tests/released/0.1.0/exit-codes.txt"))?;
+    let first = read("cli/tests/released/0.1.0/exit-codes.txt")?;
     let tried = first.lines().skip(1).filter_map(|line| line.trim_start().split_once(' '));
     let mut tried: BTreeSet<String> = tried.map(|(_, line)| line.to_owned()).collect();
     let mut waiting: Vec<String> = NAMES.into_iter().rev().map(str::to_owned).collect();

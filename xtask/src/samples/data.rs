@@ -7,9 +7,9 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use super::programs::{Api, Programs, Running, text_of, until};
-use super::{read, write};
-use crate::tools;
+use super::programs::{Api, Programs, Running, text_of};
+use crate::files::{read, write};
+use crate::process::{eventually, execute};
 
 const POLICY: &str = "target_roots = 1\nmax_depth = 6\nmax_children = 3\ncdn_lease = \"8mbit\"\n\
                       stripes = 1\nlearn_upload = false\n";
@@ -47,7 +47,7 @@ pub(super) fn sample(programs: &Programs, work: &Path, sets: &Path, output: &Pat
         drop((nodes, viewers));
         let mut tar = Command::new("tar");
         tar.args(["--owner=root:0", "--group=root:0", "-czf"]).arg(set.join("data.tar.gz"));
-        tools::run(tar.args((1..=count).map(|node| format!("n{node}"))).current_dir(homes))?;
+        execute(tar.args((1..=count).map(|node| format!("n{node}"))).current_dir(homes))?;
     }
     Ok(())
 }
@@ -58,7 +58,7 @@ fn start<'a>(programs: &'a Programs, homes: &Path, count: u32) -> Result<(Vec<Ru
     if count == 1 {
         let nodes = vec![programs.node(&first, 1, "")?];
         let api = programs.api(1, &first.join("data/admin.token"))?;
-        write(&first.join("admin.token"), read(&first.join("data/admin.token"))?)?;
+        write(&first.join("admin.token"), read(first.join("data/admin.token"))?)?;
         return Ok((nodes, api));
     }
     text_of(programs.command("espalier cluster init --dir").arg(&first))?;
@@ -81,7 +81,7 @@ fn start<'a>(programs: &'a Programs, homes: &Path, count: u32) -> Result<(Vec<Ru
 fn fill(api: &Api<'_>, work: &Path, set: &Path) -> Result<Vec<Running>> {
     let (origin, policy) = (&api.programs.origin, work.join("policy.toml"));
     write(&policy, POLICY)?;
-    until("the channel exists", || {
+    eventually("the channel exists", || {
         api.run(&format!("channel create live --origin {origin} --policy {}", policy.display()))
     })?;
     for number in 1..=5 {
@@ -125,7 +125,7 @@ fn fill_platform(api: &Api<'_>, work: &Path, token: &str) -> Result<Vec<String>>
     api.run("channel update other-3 --label team=sport")?;
     api.run("experiment start other-2 --share 30")?;
     let viewer = api.playing_viewer(token)?;
-    until("the viewer has reported", || {
+    eventually("the viewer has reported", || {
         ensure!(
             api.json("channel get live")?["audience"]["bytes_from_cdn"].as_u64() > Some(0),
             "no bytes"
@@ -133,7 +133,7 @@ fn fill_platform(api: &Api<'_>, work: &Path, token: &str) -> Result<Vec<String>>
         Ok(())
     })?;
     viewer.stop()?;
-    let end = until("the viewer is in the records", || {
+    let end = eventually("the viewer is in the records", || {
         let report = api.json("report live")?;
         ensure!(report["total"]["sessions"] == 1, "{report}");
         Ok(report["end_time"].clone())

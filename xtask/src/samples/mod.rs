@@ -14,11 +14,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 
 use self::programs::Programs;
-use crate::cargo::{Profile, build_programs, programs_directory, workspace};
+use crate::cargo::{Profile, build_programs, in_target, workspace};
 use crate::console::say;
+use crate::files::{create, read, remove, write};
+use crate::process::execute;
 use crate::{pages, tools};
 
 /// Which release to sample.
@@ -44,16 +46,14 @@ pub(crate) struct SamplesArgs {
 pub(crate) fn run(args: &SamplesArgs) -> Result<()> {
     let directory = args.programs.clone().map_or_else(|| build_programs(Profile::Release), Ok)?;
     let programs = Programs::new(&directory)?;
-    let (version, work) = (&programs.version, programs_directory()?.with_file_name("samples"));
+    let (version, work) = (&programs.version, in_target("samples")?);
     let known = workspace().join("proto/released").join(version);
     ensure!(!known.exists(), "{} exists: samples are never made again", known.display());
-    if work.exists() {
-        fs::remove_dir_all(&work).with_context(|| format!("remove {}", work.display()))?;
-    }
+    remove(&work)?;
     let (source, made) = (work.join("source"), work.join("made"));
     unpack(&args.commit, &source)?;
     ensure!(
-        read(&source.join("Cargo.toml"))?.contains(&format!("\nversion = \"{version}\"")),
+        read(source.join("Cargo.toml"))?.contains(&format!("\nversion = \"{version}\"")),
         "the programs have version {version}, but {} has another: name their commit with --commit",
         args.commit
     );
@@ -64,7 +64,7 @@ pub(crate) fn run(args: &SamplesArgs) -> Result<()> {
         &proto.join("descriptors.binpb"),
         fs::read(source.join("proto/src/generated/descriptors.bin"))?,
     )?;
-    write(&node.join("node.toml"), every_key(&read(&source.join("deploy/node.toml"))?))?;
+    write(&node.join("node.toml"), every_key(&read(source.join("deploy/node.toml"))?))?;
     commands::sample(&programs, &cli)?;
     say("the exports for browsers");
     exports(&source, &web)?;
@@ -75,19 +75,17 @@ pub(crate) fn run(args: &SamplesArgs) -> Result<()> {
     let sets =
         if workspace().join(&format).exists() { work.join("known") } else { made.join(format) };
     data::sample(&programs, &work.join("nodes"), &sets, &cli.join("json"))?;
-    tools::run(Command::new("cp").arg("-rn").arg(made.join(".")).arg(workspace()))?;
+    execute(Command::new("cp").arg("-rn").arg(made.join(".")).arg(workspace()))?;
     say("done: `git status` shows the new files, and the tests use them from now on");
-    fs::remove_dir_all(&work).with_context(|| format!("remove {}", work.display()))
+    remove(&work)
 }
 
 fn unpack(commit: &str, into: &Path) -> Result<()> {
     let archive = into.join("source.tar");
-    fs::create_dir_all(into).with_context(|| format!("create {}", into.display()))?;
+    create(into)?;
     let mut git = Command::new("git");
-    tools::run(
-        git.current_dir(workspace()).args(["archive", "--output"]).arg(&archive).arg(commit),
-    )?;
-    tools::run(Command::new("tar").arg("-xf").arg(&archive).current_dir(into))
+    execute(git.current_dir(workspace()).args(["archive", "--output"]).arg(&archive).arg(commit))?;
+    execute(Command::new("tar").arg("-xf").arg(&archive).current_dir(into))
 }
 
 /// Turns the keys that the sample configuration shows in comments into real ones.
@@ -118,28 +116,15 @@ fn exports(source: &Path, into: &Path) -> Result<()> {
     pages::install("web")?;
     let (web, old) = (workspace().join("web"), source.join("web"));
     std::os::unix::fs::symlink(web.join("node_modules"), old.join("node_modules"))?;
-    let mut npm = Command::new("npm");
-    tools::run(
-        npm.args(["run", "--silent", "generate"]).env("PATH", tools::path()).current_dir(&old),
-    )?;
-    fs::create_dir_all(into).with_context(|| format!("create {}", into.display()))?;
-    tools::run(
+    execute(pages::npm("web", &["run", "--silent", "generate"]).current_dir(&old))?;
+    create(into)?;
+    execute(
         Command::new("node")
             .arg("exports.mjs")
             .args([&old, into])
             .env("PATH", tools::path())
             .current_dir(web),
     )
-}
-
-fn read(path: &Path) -> Result<String> {
-    fs::read_to_string(path).with_context(|| format!("read {}", path.display()))
-}
-
-fn write(path: &Path, content: impl AsRef<[u8]>) -> Result<()> {
-    let written =
-        path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(path, content));
-    written.with_context(|| format!("write {}", path.display()))
 }
 
 #[cfg(test)]

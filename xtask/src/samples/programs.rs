@@ -5,15 +5,14 @@ use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
-use super::{read, write};
 use crate::dist::stream::read_byte;
-
-const TIMEOUT: Duration = Duration::from_secs(90);
+use crate::files::{read, write};
+use crate::process::{eventually, output, terminate};
 
 /// The programs of a release.
 pub(super) struct Programs {
@@ -30,8 +29,7 @@ pub(super) struct Running(Child);
 impl Running {
     /// Ends the process in order.
     pub(super) fn stop(mut self) -> Result<()> {
-        crate::tools::run(Command::new("kill").arg(self.0.id().to_string()))?;
-        Ok(self.0.wait().map(drop)?)
+        terminate(&mut self.0).map(drop)
     }
 }
 
@@ -98,7 +96,7 @@ impl Programs {
 
     /// Waits until a node answers to the token in this file.
     pub(super) fn api(&self, node: u32, token: &Path) -> Result<Api<'_>> {
-        until("the node answers", || {
+        eventually("the node answers", || {
             let token = read(token)?.trim().to_owned();
             let api = Api { programs: self, address: format!("{}:7300", self.host(node)), token };
             ensure!(
@@ -144,7 +142,7 @@ impl Api<'_> {
 
     /// Waits until so many viewers receive the channel `live`, in a tree with one root.
     pub(super) fn tree_of(&self, count: usize) -> Result<Value> {
-        until("the viewers form a tree", || {
+        eventually("the viewers form a tree", || {
             let tree = self.json("channel tree live")?;
             let active = tree.as_array().into_iter().flatten().filter(|it| it["state"] == "active");
             let roots = active.clone().filter(|it| it["source"] == "cdn").count();
@@ -154,23 +152,9 @@ impl Api<'_> {
     }
 }
 
-/// Repeats an attempt until it succeeds.
-pub(super) fn until<T>(what: &str, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        match attempt() {
-            Err(_) if Instant::now() < deadline => thread::sleep(Duration::from_millis(200)),
-            outcome => return outcome.with_context(|| format!("gave up waiting until {what}")),
-        }
-    }
-}
-
 /// Runs a command that must succeed, and returns what it prints.
 pub(super) fn text_of(command: &mut Command) -> Result<String> {
-    let name = command.get_program().display().to_string();
-    let output = command.output().with_context(|| format!("{name} did not run"))?;
-    ensure!(output.status.success(), "{name}: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(String::from_utf8(output.stdout)?.trim().to_owned())
+    Ok(output(command)?.trim().to_owned())
 }
 
 /// Serves a live stream without pictures for as long as this process runs. Returns its address.

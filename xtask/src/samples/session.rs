@@ -11,8 +11,8 @@ use std::thread;
 use anyhow::{Context, Result};
 
 use super::programs::Programs;
-use super::write;
 use crate::dist::stream;
+use crate::files::write;
 
 /// The length of what a client sends before its first frame (RFC 9113, section 3.4).
 const PREFACE: usize = 24;

@@ -5,9 +5,11 @@ use std::io::IsTerminal;
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
+use nix::unistd::geteuid;
 
-use super::{find, run};
+use super::find;
 use crate::console::say;
+use crate::process::{execute, output};
 
 /// Installs Debian packages.
 ///
@@ -25,21 +27,26 @@ pub(super) fn install(packages: &[&str]) -> Result<()> {
             "this system has no apt-get: install the packages named above in another way, then repeat the command"
         );
     }
-    let root = root().with_context(|| format!("as root, run: {by_hand}"))?;
+    ensure!(
+        geteuid().is_root() || find("sudo").is_some(),
+        "sudo is missing. As root, run: {by_hand}"
+    );
+    // Without a terminal, nobody can answer a password prompt.
+    let may_ask = env::var_os("CI").is_none() && std::io::stdin().is_terminal();
     say(format!("installing with apt-get: {}", packages.join(", ")));
     let services = [("nginx-light", "nginx"), ("prometheus", "prometheus")].into_iter();
     let is_new =
         |(package, service): &(&str, &str)| packages.contains(package) && find(service).is_none();
     let services: Vec<&str> = services.filter(is_new).map(|(_, service)| service).collect();
-    run(root.command("apt-get").args(["update", "-q"]))?;
+    execute(sudo("apt-get", may_ask).args(["update", "-q"]))?;
     let options = ["DEBIAN_FRONTEND=noninteractive", "apt-get", "install", "-y", "-q"];
-    run(root.command("env").args(options).arg("--no-install-recommends").args(packages))?;
+    execute(sudo("env", may_ask).args(options).arg("--no-install-recommends").args(packages))?;
     if !services.is_empty() && find("systemctl").is_some() {
         say(format!("disabling services that the checks do not need: {}", services.join(", ")));
         // In a container, systemctl may exist without a running systemd. Then the service was not
         // started either.
         let _nothing_runs =
-            root.command("systemctl").args(["disable", "--now"]).args(services).status();
+            sudo("systemctl", may_ask).args(["disable", "--now"]).args(services).status();
     }
     Ok(())
 }
@@ -49,45 +56,17 @@ pub(super) fn install(packages: &[&str]) -> Result<()> {
 /// # Errors
 ///
 /// When this process is not root, and sudo is missing or wants a password.
-pub(super) fn as_root(program: &str) -> Result<Command> {
-    if nix::unistd::geteuid().is_root() {
-        return Ok(Root::Already.command(program));
-    }
-    let sudo = Root::Sudo(&["-n"]);
-    let permitted = sudo.command("true").output();
-    ensure!(
-        permitted.is_ok_and(|output| output.status.success()),
-        "this needs root, or sudo without a password"
-    );
-    Ok(sudo.command(program))
+pub(crate) fn as_root(program: &str) -> Result<Command> {
+    output(&mut sudo("true", false)).context("this needs root, or sudo without a password")?;
+    Ok(sudo(program, false))
 }
 
-/// The way to get root access.
-enum Root {
-    Already,
-    Sudo(&'static [&'static str]),
-}
-
-impl Root {
-    fn command(&self, program: &str) -> Command {
-        match self {
-            Self::Already => Command::new(program),
-            Self::Sudo(options) => {
-                let mut command = Command::new("sudo");
-                command.args(*options).arg(program);
-                command
-            }
-        }
+/// Returns a command that uses sudo, unless this process is root.
+fn sudo(program: &str, may_ask: bool) -> Command {
+    if geteuid().is_root() {
+        return Command::new(program);
     }
-}
-
-fn root() -> Result<Root> {
-    if nix::unistd::geteuid().is_root() {
-        return Ok(Root::Already);
-    }
-    ensure!(find("sudo").is_some(), "installing packages needs root, and sudo is not installed");
-    // Without a terminal, nobody can answer a password prompt.
-    let silent = env::var_os("CI").is_some() || !std::io::stdin().is_terminal();
-    let options: &[&str] = if silent { &["-n"] } else { &[] };
-    Ok(Root::Sudo(options))
+    let mut sudo = Command::new("sudo");
+    sudo.args((!may_ask).then_some("-n")).arg(program);
+    sudo
 }

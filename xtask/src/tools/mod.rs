@@ -3,14 +3,18 @@
 mod debian;
 mod wheels;
 
+pub(crate) use debian::as_root;
+pub(crate) use wheels::{conda_program, from_conda_forge, from_pypi};
+
 use std::env;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 
 use crate::console::say;
+use crate::process::{execute, output};
 
 /// A program with its source and the checks that need it.
 struct Tool {
@@ -133,8 +137,9 @@ pub(crate) fn set_up_only(programs: &[&str]) -> Result<()> {
 }
 
 /// Installs pip if it is missing.
-pub(crate) fn set_up_pip() -> Result<()> {
-    if has_pip() { Ok(()) } else { debian::install(&["python3-pip"]) }
+fn set_up_pip() -> Result<()> {
+    let has_pip = output(Command::new("python3").args(["-m", "pip", "--version"])).is_ok();
+    if has_pip { Ok(()) } else { debian::install(&["python3-pip"]) }
 }
 
 fn install(needed: impl Iterator<Item = &'static Tool>) -> Result<()> {
@@ -159,12 +164,11 @@ fn install(needed: impl Iterator<Item = &'static Tool>) -> Result<()> {
     }
     debian::install(&packages)?;
     if missing.iter().any(|tool| matches!(tool.from, Wheel | Module)) {
-        set_up_pip()?;
         wheels::install()?;
     }
     for tool in &missing {
         if let Toolchain(name) = tool.from {
-            run(Command::new("rustup").args(["component", "add", name]))?;
+            execute(Command::new("rustup").args(["component", "add", name]))?;
         }
     }
     for tool in missing {
@@ -204,15 +208,6 @@ pub(crate) fn set_up_packaging() -> Result<()> {
     ])
 }
 
-/// Returns a command that runs a program as root, without asking for a password.
-///
-/// # Errors
-///
-/// When this process is not root, and sudo is missing or wants a password.
-pub(crate) fn as_root(program: &str) -> Result<Command> {
-    debian::as_root(program)
-}
-
 /// Returns whether ffmpeg is installed. The demo also works without it.
 pub(crate) fn has_ffmpeg() -> bool {
     find("ffmpeg").is_some()
@@ -242,7 +237,7 @@ impl Tool {
         match self.from {
             // rustup also provides programs with these names for components that are not installed.
             // So the program must run successfully.
-            Toolchain(_) => answers(self.program),
+            Toolchain(_) => output(Command::new(self.program).arg("--version")).is_ok(),
             Wheel if self.program == "node" => has_node(),
             Module => wheels::has_module(self.program),
             Wheel | Debian(_) => find(self.program).is_some(),
@@ -250,23 +245,9 @@ impl Tool {
     }
 }
 
-fn has_pip() -> bool {
-    let asked = Command::new("python3").args(["-m", "pip", "--version"]).output();
-    asked.is_ok_and(|output| output.status.success())
-}
-
-fn answers(program: &str) -> bool {
-    let asked = Command::new(program).arg("--version").output();
-    asked.is_ok_and(|output| output.status.success())
-}
-
 fn has_node() -> bool {
-    node_version().is_some_and(|version| version >= NODE)
-}
-
-fn node_version() -> Option<(u32, u32)> {
-    let output = Command::new(find("node")?).arg("--version").output().ok()?;
-    version_in(&String::from_utf8_lossy(&output.stdout))
+    let printed = find("node").and_then(|node| output(Command::new(node).arg("--version")).ok());
+    printed.and_then(|text| version_in(&text)) >= Some(NODE)
 }
 
 /// Parses the major and the minor version number from text such as `v20.19.1`.
@@ -281,13 +262,6 @@ pub(crate) fn find(program: &str) -> Option<PathBuf> {
         .chain(["/usr/sbin", "/sbin"].map(PathBuf::from))
         .map(|directory| directory.join(program))
         .find(|path| path.is_file())
-}
-
-pub(crate) fn run(command: &mut Command) -> Result<()> {
-    let shown = format!("{command:?}");
-    let status = command.status().with_context(|| format!("{shown} did not run"))?;
-    ensure!(status.success(), "{shown} failed");
-    Ok(())
 }
 
 #[cfg(test)]
