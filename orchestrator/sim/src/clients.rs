@@ -8,6 +8,7 @@ use espalier_cluster::MetaError;
 use espalier_orchestrator_core::owner::OwnerEvent;
 use espalier_orchestrator_core::state::{ChannelSettings, ShardOp};
 use espalier_orchestrator_core::{ChannelId, Policy, PolicyDraft};
+use espalier_virtual_time::SimRuntime;
 use futures::channel::oneshot;
 use openraft::{AsyncRuntime as _, ReadPolicy};
 
@@ -16,7 +17,6 @@ use crate::context::{Context, Event, TaskMessage};
 use crate::linear::{self, Operation, Request, Response};
 use crate::node::{NodeContext, NodeEvent, ShardGroup};
 use crate::planted::Bug;
-use crate::runtime::NodeRuntime;
 use espalier_peer_network::SimRng;
 
 /// How long a client waits for an answer.
@@ -100,7 +100,7 @@ impl Clients {
             _ => ReadPolicy::ReadIndex,
         };
         me.spawn(async move {
-            NodeRuntime::sleep(there).await;
+            SimRuntime::sleep(there).await;
             let response = match request {
                 Request::Read => {
                     let known = read(&process.group, &channel, policy).await;
@@ -109,7 +109,7 @@ impl Clients {
                 Request::Write(value) => write(&process, channel, None, value).await,
                 Request::Swap(old, value) => write(&process, channel, Some(old), value).await,
             };
-            NodeRuntime::sleep(back).await;
+            SimRuntime::sleep(back).await;
             let answer = TaskMessage::Client(client, Answer { invoked, response });
             // Sending fails only when the run is over.
             drop(process.mail.unbounded_send(answer));

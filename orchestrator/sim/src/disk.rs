@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use espalier_cluster::groups::memory::{MemorySnapshot, MemorySnapshots};
 use espalier_cluster::groups::{GroupId, LogId, SnapshotStore, Types, Vote};
+use espalier_virtual_time::SimRuntime as Rt;
 use futures::StreamExt as _;
 use futures::channel::{mpsc, oneshot};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
@@ -23,10 +24,9 @@ use openraft::type_config::alias::EntryOf;
 use openraft::{AsyncRuntime, RaftLogReader};
 
 use crate::planted::Bug;
-use crate::runtime::{NodeRuntime, lock, now};
+use crate::runtime::{lock, now};
 use espalier_peer_network::SimRng;
 
-type Rt = NodeRuntime;
 type Entry = EntryOf<Types<Rt>>;
 
 /// The stored data of one group.

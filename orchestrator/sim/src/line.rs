@@ -13,6 +13,7 @@ use espalier_cluster::groups::memory::MemorySnapshot;
 use espalier_cluster::groups::{
     GroupId, NodeInfo, RaftNodeId, SnapshotFile as _, SnapshotStore as _, Stopped, Types, Vote,
 };
+use espalier_virtual_time::SimRuntime as Rt;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, Stream, StreamExt as _};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -26,9 +27,7 @@ use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 
 use crate::network::{Endpoint, Lost, SimNetwork};
 use crate::pipe::Route;
-use crate::runtime::NodeRuntime;
 
-type Rt = NodeRuntime;
 /// The answers to a stream of appends.
 type Appends<'s> =
     openraft::base::BoxStream<'s, Result<AppendResult<Types<Rt>>, RPCError<Types<Rt>>>>;

@@ -9,15 +9,15 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use espalier_cluster::groups::{GroupId, Inbound, RaftNodeId, Stopped, Timing};
+use espalier_virtual_time::SimRuntime as Rt;
 use futures::channel::{mpsc, oneshot};
 use futures::future::BoxFuture;
 use openraft::AsyncRuntime as _;
 
 use crate::disk::SimSnapshots;
-use crate::runtime::{NodeRuntime, ProcessLife, lock, now, spawn_in};
+use crate::runtime::{ProcessLife, lock, now, spawn_in};
 use espalier_peer_network::SimRng;
 
-type Rt = NodeRuntime;
 pub(crate) type Endpoint = Arc<dyn Inbound<Rt, SimSnapshots>>;
 
 /// The shortest time that a packet takes.

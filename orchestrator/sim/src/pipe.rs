@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use espalier_cluster::groups::{AppendAnswer, GroupId, OpenAppends, RaftNodeId, Timing, Types};
+use espalier_virtual_time::SimRuntime as Rt;
 use futures::channel::mpsc;
 use futures::future::ready;
 use futures::stream::BoxStream;
@@ -14,9 +15,8 @@ use openraft::errors::{NetworkError, RPCError};
 use openraft::raft::{AppendEntriesRequest, AppendResult};
 
 use crate::network::{Arrival, Endpoint, SimNetwork};
-use crate::runtime::{NodeRuntime, ProcessLife, now, spawn_in};
+use crate::runtime::{ProcessLife, now, spawn_in};
 
-type Rt = NodeRuntime;
 type Request = AppendEntriesRequest<Types<Rt>>;
 type Answer = AppendAnswer<Rt>;
 type Rpc = RPCError<Types<Rt>>;

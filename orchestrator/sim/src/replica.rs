@@ -11,12 +11,13 @@ use espalier_cluster::groups::{
     Group, GroupId, Halt, Leadership, LogPosition, Placement, RaftNodeId, Replica, StartError,
 };
 use espalier_orchestrator_core::state::{ShardEntry, ShardOp};
+use espalier_virtual_time::SimRuntime;
 use openraft::async_runtime::WatchReceiver as _;
 
 use crate::audit::Audit;
 use crate::disk::{Mounted, SimSnapshots};
 use crate::line::Lines;
-use crate::runtime::{NodeRuntime, ProcessLife, spawn_in};
+use crate::runtime::{ProcessLife, spawn_in};
 
 /// One node's replica of a group.
 #[derive(Clone)]
@@ -28,7 +29,7 @@ pub(crate) struct Audited<R> {
 }
 
 /// A group of the simulation.
-pub(crate) type GroupOf<R> = Group<NodeRuntime, Audited<R>, SimSnapshots>;
+pub(crate) type GroupOf<R> = Group<SimRuntime, Audited<R>, SimSnapshots>;
 
 /// Starts one node's replica of a group. Must be called in a task of the node's process.
 pub(crate) async fn start_group<R: Replica + Default>(

@@ -8,6 +8,7 @@ use std::time::Duration;
 use espalier_cluster::groups::leader_replacement::ConnectionEvent;
 use espalier_cluster::groups::{NodeInfo, Placement, RaftNodeId};
 use espalier_orchestrator_core::{CellId, ChannelId, PeerId, TrackIndex, TrackInfo};
+use espalier_virtual_time::SimRuntime;
 use futures::StreamExt as _;
 use futures::channel::mpsc;
 use futures::future::{Either, select};
@@ -26,7 +27,7 @@ use crate::network::SimNetwork;
 use crate::node::{Clock, Node, NodeContext, NodeEvent, SHARD, ShardGroup};
 use crate::planted::Bug;
 use crate::replica::start_group;
-use crate::runtime::{NodeRuntime, ProcessLife, now, spawn_in};
+use crate::runtime::{ProcessLife, now, spawn_in};
 use crate::state_checks;
 use espalier_peer_network::{EventQueue, SimRng};
 
@@ -187,9 +188,9 @@ impl World {
             }
             let due = self.context.agenda.next_time().unwrap_or(until).min(until);
             let wait = due.saturating_sub(now());
-            let sleep = NodeRuntime::sleep(wait);
+            let sleep = SimRuntime::sleep(wait);
             let messages = select(self.messages.next(), self.fatal.next());
-            let woken = NodeRuntime::select2(messages, sleep).await;
+            let woken = SimRuntime::select2(messages, sleep).await;
             self.context.now = now();
             match woken {
                 Select2::First(Either::Left((Some(message), _))) => self.handle_message(message),

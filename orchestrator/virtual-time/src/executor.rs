@@ -6,6 +6,7 @@ use std::future::Future;
 use std::mem;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 
 use futures::future::BoxFuture;
@@ -25,7 +26,9 @@ pub(crate) struct Run {
     pub(crate) now: SimInstant,
     pub(crate) random: SmallRng,
     pub(crate) timers: BTreeMap<(SimInstant, u64), Waker>,
-    tasks: BTreeMap<u64, (BoxFuture<'static, ()>, Waker)>,
+    /// The kill switch of the task that is being polled. The tasks that it spawns inherit it.
+    pub(crate) killed: Option<Arc<AtomicBool>>,
+    tasks: BTreeMap<u64, Task>,
     /// Ordered by id, because tokio's watch channels wake their tasks in a random order.
     woken: BTreeSet<u64>,
     last_id: u64,
@@ -46,9 +49,13 @@ impl Run {
         self.last_id
     }
 
-    pub(crate) fn spawn(&mut self, task: BoxFuture<'static, ()>) {
+    pub(crate) fn spawn(
+        &mut self,
+        future: BoxFuture<'static, ()>,
+        killed: Option<Arc<AtomicBool>>,
+    ) {
         let id = self.new_id();
-        self.tasks.insert(id, (task, Arc::new(TaskId(id)).into()));
+        self.tasks.insert(id, Task { future, waker: Arc::new(TaskId(id)).into(), killed });
         self.woken.insert(id);
     }
 
@@ -57,6 +64,24 @@ impl Run {
         (self.now, _) = *self.timers.keys().next().expect("all tasks wait, and no timer is set");
         let due = self.timers.extract_if(..=(self.now, u64::MAX), |_, _| true);
         due.map(|(_, waker)| waker).collect()
+    }
+}
+
+struct Task {
+    future: BoxFuture<'static, ()>,
+    waker: Waker,
+    killed: Option<Arc<AtomicBool>>,
+}
+
+impl Task {
+    fn poll(&mut self) -> Poll<()> {
+        if self.killed.as_ref().is_some_and(|killed| killed.load(Ordering::Relaxed)) {
+            return Poll::Pending;
+        }
+        Run::with(|run| run.killed = self.killed.take());
+        let polled = self.future.as_mut().poll(&mut Context::from_waker(&self.waker));
+        self.killed = Run::with(|run| run.killed.take());
+        polled
     }
 }
 
@@ -91,6 +116,7 @@ pub(crate) fn block_on<T>(
         now: SimInstant::START,
         random: SmallRng::seed_from_u64(seed),
         timers: BTreeMap::new(),
+        killed: None,
         tasks: BTreeMap::new(),
         woken: BTreeSet::from([MAIN]),
         last_id: MAIN,
@@ -109,10 +135,10 @@ pub(crate) fn block_on<T>(
                 if let Poll::Ready(value) = main.as_mut().poll(&mut Context::from_waker(&waker)) {
                     return value;
                 }
-            } else if let Some((mut task, waker)) = Run::with(|run| run.tasks.remove(&id))
-                && task.as_mut().poll(&mut Context::from_waker(&waker)).is_pending()
+            } else if let Some(mut task) = Run::with(|run| run.tasks.remove(&id))
+                && task.poll().is_pending()
             {
-                Run::with(|run| run.tasks.insert(id, (task, waker)));
+                Run::with(|run| run.tasks.insert(id, task));
             }
         }
     }

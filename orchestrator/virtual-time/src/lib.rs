@@ -5,10 +5,13 @@ mod time;
 
 use std::future::{Future, ready};
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::channel::oneshot;
+use futures::future::BoxFuture;
 use openraft::{AsyncRuntime, Instant as _, OptionalSend};
 use openraft_rt_tokio::TokioRuntime;
 use rand::SeedableRng as _;
@@ -29,6 +32,12 @@ impl SimRuntime {
     #[must_use]
     pub fn with_seed(seed: u64) -> Self {
         Self { seed, trace: None }
+    }
+
+    /// Spawns a task that stops without any clean-up once `killed` is set, as do all tasks that it
+    /// spawns. With `None`, it outlives its spawner.
+    pub fn spawn_killable(task: BoxFuture<'static, ()>, killed: Option<Arc<AtomicBool>>) {
+        Run::with(|run| run.spawn(task, killed));
     }
 
     /// Sets whether to record when each task is polled.
@@ -62,7 +71,7 @@ impl AsyncRuntime for SimRuntime {
     {
         let (result, handle) = oneshot::channel();
         let task = future.map(|value| drop(result.send(value))).boxed();
-        Run::with(|run| run.spawn(task));
+        Run::with(|run| run.spawn(task, run.killed.clone()));
         handle
     }
 

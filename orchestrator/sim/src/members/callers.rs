@@ -6,11 +6,11 @@ use std::sync::Arc;
 use espalier_cluster::MetaError;
 use espalier_orchestrator_core::ChannelId;
 use espalier_orchestrator_core::state::Refusal;
+use espalier_virtual_time::SimRuntime;
 use openraft::AsyncRuntime as _;
 
 use super::node::{Node, at};
 use super::site::Site;
-use crate::runtime::NodeRuntime;
 use espalier_peer_network::SimRng;
 
 /// How often a caller repeats a request before it gives up.
@@ -28,7 +28,7 @@ struct Channels {
 pub(super) async fn call(site: Arc<Site>, caller: u64, mut rng: SimRng) {
     let mut channels = Channels::default();
     while !site.is_calm() {
-        NodeRuntime::sleep(rng.millis(20, 500)).await;
+        SimRuntime::sleep(rng.millis(20, 500)).await;
         if rng.chance(400) && !channels.made.is_empty() {
             let which = rng.below(channels.made.len() as u64);
             let channel = channels.made.remove(usize::try_from(which).unwrap_or(0));
@@ -62,7 +62,7 @@ async fn create(site: &Arc<Site>, rng: &mut SimRng, channel: &ChannelId) -> bool
             site.acknowledged.created(channel, made);
             return true;
         }
-        NodeRuntime::sleep(rng.millis(20, 400)).await;
+        SimRuntime::sleep(rng.millis(20, 400)).await;
     }
     false
 }
@@ -85,7 +85,7 @@ async fn delete(site: &Arc<Site>, rng: &mut SimRng, channel: &ChannelId) -> bool
                 Some(Err(_)) | None => asked = true,
             }
         }
-        NodeRuntime::sleep(rng.millis(20, 400)).await;
+        SimRuntime::sleep(rng.millis(20, 400)).await;
     }
     false
 }

@@ -8,6 +8,7 @@ use espalier_cluster::MetaError;
 use espalier_cluster::groups::GroupId;
 use espalier_orchestrator_core::state::{ChannelStep, Refusal, create_channel, delete_channel};
 use espalier_orchestrator_core::{ChannelId, Policy, ShardId};
+use espalier_virtual_time::SimRuntime;
 use openraft::AsyncRuntime as _;
 
 use super::node::Node;
@@ -15,7 +16,6 @@ use crate::audit::digest;
 use crate::clients::settings;
 use crate::planted::Bug;
 use crate::replica::{GroupOf, propose};
-use crate::runtime::NodeRuntime;
 
 /// The interval between two checks for shards that this node has started to lead.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -128,6 +128,6 @@ pub(super) async fn finish_all(node: Arc<Node>) {
                 }
             }
         }
-        NodeRuntime::sleep(CHECK_INTERVAL).await;
+        SimRuntime::sleep(CHECK_INTERVAL).await;
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use espalier_cluster::groups::RaftNodeId;
+use espalier_virtual_time::SimRuntime;
 use openraft::AsyncRuntime as _;
 
 use super::machine::{Machine, MachineId, Work};
@@ -12,7 +13,7 @@ use super::node::Node;
 use super::operator;
 use super::plan::Fault;
 use super::site::Site;
-use crate::runtime::{NodeRuntime, now, spawn_in};
+use crate::runtime::{now, spawn_in};
 use espalier_peer_network::SimRng;
 
 /// How often an operator looks for machines whose nodes may not run.
@@ -29,10 +30,10 @@ pub(super) async fn run(site: Arc<Site>, mut rng: SimRng) {
         if now() + wait >= end {
             break;
         }
-        NodeRuntime::sleep(wait).await;
+        SimRuntime::sleep(wait).await;
         site.inject(fault);
     }
-    NodeRuntime::sleep(end.saturating_sub(now())).await;
+    SimRuntime::sleep(end.saturating_sub(now())).await;
     site.heal();
 }
 
@@ -40,7 +41,7 @@ pub(super) async fn run(site: Arc<Site>, mut rng: SimRng) {
 /// back into service.
 async fn rounds(site: Arc<Site>) {
     loop {
-        NodeRuntime::sleep(ROUND).await;
+        SimRuntime::sleep(ROUND).await;
         for machine in site.wanted() {
             if site.is_out_of_order(machine) {
                 let replacing = operator::replace(Arc::clone(&site), machine);
@@ -180,7 +181,7 @@ impl Site {
             operator::remove(&site, id).await;
             // The node learns of its removal only if another one reports it in this time.
             let wait = site.rng(|rng| rng.millis(0, 4_000));
-            NodeRuntime::sleep(wait).await;
+            SimRuntime::sleep(wait).await;
             site.crash(machine, true);
             site.empty(machine);
             site.want(machine, false);

@@ -7,6 +7,7 @@ use std::time::Duration;
 use espalier_cluster::groups::{GroupId, RaftNodeId};
 use espalier_orchestrator_core::state::MetaState;
 use espalier_peer_network::SimRng;
+use espalier_virtual_time::SimRuntime;
 use openraft::AsyncRuntime as _;
 
 use super::machine::{Machine, MachineId};
@@ -15,7 +16,7 @@ use super::site::Site;
 use super::{CHECK_INTERVAL, SETTLE_TIMEOUT};
 use crate::disk::Disk;
 use crate::faults::{down, lines};
-use crate::runtime::{NodeRuntime, lock, now, spawn_in};
+use crate::runtime::{lock, now, spawn_in};
 
 /// The number of the first gateway's machine.
 const FIRST_MACHINE: MachineId = 1_000;
@@ -38,7 +39,7 @@ pub(super) async fn play(site: &Arc<Site>, count: u64, seed: &SimRng) {
     }
     let (mut rng, machines) = (seed.stream("gateways", 0), site.wanted());
     for _ in 0..FAULTS {
-        NodeRuntime::sleep(rng.millis(10, 1_500)).await;
+        SimRuntime::sleep(rng.millis(10, 1_500)).await;
         site.network.heal();
         let machine = rng.pick(&machines).copied().unwrap_or(FIRST_MACHINE);
         if rng.chance(300) {
@@ -54,7 +55,7 @@ pub(super) async fn play(site: &Arc<Site>, count: u64, seed: &SimRng) {
     while site.audit.violation().is_none()
         && !site.audit.is_settled(unsettled_reason(site, &voters), latest)
     {
-        NodeRuntime::sleep(CHECK_INTERVAL).await;
+        SimRuntime::sleep(CHECK_INTERVAL).await;
     }
     let (nodes, watches) = (site.with_gateways(), lock(&site.watches));
     let runs = |id: &RaftNodeId| nodes.iter().any(|node| node.id == *id);
@@ -79,7 +80,7 @@ async fn keep_running(site: Arc<Site>, id: MachineId) {
                 at(node, async move |node| node.add_gateway(&address).await).await;
             }
         }
-        NodeRuntime::sleep(PAUSE).await;
+        SimRuntime::sleep(PAUSE).await;
     }
 }
 

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use espalier_peer_network::SimRng;
+use espalier_virtual_time::SimRuntime;
 use openraft::AsyncRuntime as _;
 
 use super::node::{Node, at};
 use super::site::Site;
 use crate::network::NetworkQuality;
-use crate::runtime::{NodeRuntime, now};
+use crate::runtime::now;
 
 /// How long the cluster may take to adapt to the faults.
 const RECOVERY: Duration = Duration::from_secs(10);
@@ -38,12 +39,12 @@ pub(super) async fn play(site: &Arc<Site>, mut rng: SimRng) {
             site.boot(one);
         }
     }
-    NodeRuntime::sleep(RECOVERY).await;
+    SimRuntime::sleep(RECOVERY).await;
     for round in 0..ROUNDS {
         if let Err(why) = serve(site, round).await {
             return site.audit.violated("a connected majority makes progress", why);
         }
-        NodeRuntime::sleep(rng.millis(0, 1_000)).await;
+        SimRuntime::sleep(rng.millis(0, 1_000)).await;
     }
     site.heal();
 }

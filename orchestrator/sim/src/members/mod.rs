@@ -31,6 +31,7 @@ mod state_checks;
 use std::sync::Arc;
 use std::time::Duration;
 
+use espalier_virtual_time::SimRuntime;
 use futures::StreamExt as _;
 use futures::channel::mpsc;
 use openraft::AsyncRuntime as _;
@@ -41,7 +42,7 @@ use crate::audit::Audit;
 use crate::cluster::Kind;
 use crate::network::SimNetwork;
 use crate::planted::Bug;
-use crate::runtime::{NodeRuntime, now, spawn_in};
+use crate::runtime::{now, spawn_in};
 use espalier_peer_network::SimRng;
 
 /// How long a healed cluster may take to settle.
@@ -100,7 +101,7 @@ pub(crate) async fn play(
 /// Waits until the cluster has settled or a rule is violated.
 async fn settle(site: &Site) {
     while site.audit.violation().is_none() && !is_over(site) {
-        NodeRuntime::sleep(CHECK_INTERVAL).await;
+        SimRuntime::sleep(CHECK_INTERVAL).await;
     }
 }
 

@@ -9,6 +9,7 @@ use espalier_cluster::groups::{GroupId, LogPosition, Placement, RaftNodeId, Repl
 use espalier_cluster::{ClusterHandle, Identity, Member, MemberTasks, Report};
 use espalier_orchestrator_core::NodeId;
 use espalier_orchestrator_core::state::{MetaState, NEWEST_FORMAT, NodeAddresses};
+use espalier_virtual_time::SimRuntime;
 use futures::channel::oneshot;
 use openraft::AsyncRuntime as _;
 
@@ -20,7 +21,7 @@ use crate::line::Lines;
 use crate::network::Listener;
 use crate::planted::Bug;
 use crate::replica::{GroupOf, follow_leadership, start_group, write_snapshot};
-use crate::runtime::{NodeRuntime, spawn_in};
+use crate::runtime::spawn_in;
 
 /// How long a caller or an operator waits for a node's answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(12);
@@ -172,5 +173,5 @@ where
     let life = Arc::clone(&node.network.life);
     let asking = ask(node);
     spawn_in(Some(life), async move { drop(sender.send(asking.await)) });
-    NodeRuntime::timeout(ANSWER_TIMEOUT, receiver).await.ok()?.ok()
+    SimRuntime::timeout(ANSWER_TIMEOUT, receiver).await.ok()?.ok()
 }

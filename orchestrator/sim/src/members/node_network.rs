@@ -18,6 +18,7 @@ use espalier_cluster::{
     ChangeError, ClusterNetwork, FounderReply, Identity, Opened, Report, Unopened,
 };
 use espalier_orchestrator_core::state::NEWEST_FORMAT;
+use espalier_virtual_time::SimRuntime;
 use futures::future::{BoxFuture, pending, ready};
 use futures::stream::{BoxStream, unfold};
 use futures::{FutureExt as _, StreamExt as _};
@@ -30,7 +31,7 @@ use crate::disk::SimSnapshots;
 use crate::network::{Arrival, Listener};
 use crate::planted::Bug;
 use crate::replica::Audited;
-use crate::runtime::{NodeRuntime, ProcessLife, lock, now};
+use crate::runtime::{ProcessLife, lock, now};
 
 /// The interval between two checks of a report for changes.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -104,7 +105,7 @@ impl NodeNetwork {
                     }
                 };
                 // The loop checks for changes in both cases.
-                let _ended = NodeRuntime::timeout(CHECK_INTERVAL, end).await;
+                let _ended = SimRuntime::timeout(CHECK_INTERVAL, end).await;
             }
             None
         };
@@ -118,7 +119,7 @@ impl NodeNetwork {
 }
 
 impl ClusterNetwork for NodeNetwork {
-    type Runtime = NodeRuntime;
+    type Runtime = SimRuntime;
     type Snapshots = SimSnapshots;
     type Replicated<S: Replica> = Audited<S>;
 
@@ -203,7 +204,7 @@ impl ClusterNetwork for NodeNetwork {
     ) -> Result<Opened, Unopened> {
         let (site, address) = (&self.site, self.address_of(node));
         let address = address.unwrap_or_else(|| otherwise.to_owned());
-        NodeRuntime::sleep(site.network.delay()).await;
+        SimRuntime::sleep(site.network.delay()).await;
         let there = match site.network.reach(self.life.node, &address) {
             Arrival::There(there) => site.process(&there.life).and_then(|it| it.node()),
             Arrival::Refused => return Err(Unopened::Refused),

@@ -8,12 +8,12 @@ use std::time::Duration;
 use espalier_cluster::ChangeError;
 use espalier_cluster::groups::RaftNodeId;
 use espalier_orchestrator_core::state::NodePhase;
+use espalier_virtual_time::SimRuntime;
 use openraft::AsyncRuntime as _;
 
 use super::machine::MachineId;
 use super::node::{Node, at};
 use super::site::Site;
-use crate::runtime::NodeRuntime;
 
 /// The pause before an operator repeats a request.
 const RETRY_INTERVAL: Duration = Duration::from_millis(300);
@@ -41,7 +41,7 @@ pub(super) async fn add(site: &Arc<Site>, machine: MachineId) {
         let adding = |node: Arc<Node>| async move { node.add_node(&address).await };
         let added = through(site, adding).await;
         site.audit.note(machine, || format!("machine {machine} is added: {added:?}"));
-        NodeRuntime::sleep(RETRY_INTERVAL).await;
+        SimRuntime::sleep(RETRY_INTERVAL).await;
     }
 }
 
@@ -57,7 +57,7 @@ pub(super) async fn remove(site: &Arc<Site>, id: RaftNodeId) {
             Some(Err(ChangeError::UnknownNode(_))) => return,
             Some(Err(_)) | None => {}
         }
-        NodeRuntime::sleep(RETRY_INTERVAL).await;
+        SimRuntime::sleep(RETRY_INTERVAL).await;
     }
 }
 
@@ -68,7 +68,7 @@ pub(super) async fn drain(site: Arc<Site>, id: RaftNodeId, lasts: Duration) {
     site.audit.note(id, || format!("node {id} is drained: {drained:?}"));
     if matches!(drained, Some(Ok(()))) {
         site.acknowledged.turned(id, NodePhase::Draining);
-        NodeRuntime::sleep(lasts).await;
+        SimRuntime::sleep(lasts).await;
         site.acknowledged.turning(id);
     }
     take_back(site, id).await;
@@ -80,7 +80,7 @@ pub(super) async fn take_back(site: Arc<Site>, id: RaftNodeId) {
         let taking = |node: Arc<Node>| async move { node.drain_node(id, true).await };
         match through(&site, taking).await {
             Some(Ok(()) | Err(ChangeError::UnknownNode(_))) => return,
-            Some(Err(_)) | None => NodeRuntime::sleep(RETRY_INTERVAL).await,
+            Some(Err(_)) | None => SimRuntime::sleep(RETRY_INTERVAL).await,
         }
     }
 }

@@ -12,6 +12,7 @@ use espalier_cluster::groups::{AddressBook, RaftNodeId};
 use espalier_cluster::{Identity, Waiting, may_begin};
 use espalier_orchestrator_core::NodeId;
 use espalier_orchestrator_core::state::{MetaOp, NodePhase};
+use espalier_virtual_time::SimRuntime;
 use futures::channel::mpsc;
 use futures::{FutureExt as _, StreamExt as _};
 use openraft::AsyncRuntime as _;
@@ -22,7 +23,7 @@ use super::node::Node;
 use super::node_network::NodeNetwork;
 use super::site::Site;
 use crate::planted::Bug;
-use crate::runtime::{NodeRuntime, ProcessLife, lock, spawn_in};
+use crate::runtime::{ProcessLife, lock, spawn_in};
 
 /// The interval at which the planted bug writes the node's record.
 const WRITE_INTERVAL: Duration = Duration::from_millis(200);
@@ -193,6 +194,6 @@ async fn write_record(node: Arc<Node>) {
             // Most of these are refused, whatever the phase is.
             let _refused = node.change(ops.collect()).await;
         }
-        NodeRuntime::sleep(WRITE_INTERVAL).await;
+        SimRuntime::sleep(WRITE_INTERVAL).await;
     }
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use espalier_cluster::Identity;
 use espalier_cluster::groups::LogPosition;
 use espalier_orchestrator_core::state::MetaState;
+use espalier_virtual_time::SimRuntime;
 use openraft::AsyncRuntime as _;
 
 use super::acknowledged::Acknowledged;
@@ -22,7 +23,7 @@ use crate::audit::Audit;
 use crate::disk::Disk;
 use crate::network::SimNetwork;
 use crate::planted::Bug;
-use crate::runtime::{NodeRuntime, ProcessLife, lock, spawn_in};
+use crate::runtime::{ProcessLife, lock, spawn_in};
 use espalier_peer_network::SimRng;
 
 /// All machines, and the state that they share.
@@ -98,7 +99,7 @@ impl Site {
     {
         let site = Arc::clone(self);
         spawn_in(None, async move {
-            NodeRuntime::sleep(wait).await;
+            SimRuntime::sleep(wait).await;
             happens(&site);
         });
     }

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use espalier_cluster::groups::{GroupId, GroupStatus, RaftNodeId};
 use espalier_orchestrator_core::state::{MetaState, NodePhase};
+use espalier_virtual_time::SimRuntime;
 use openraft::AsyncRuntime as _;
 
 use super::node::Node;
 use super::site::Site;
-use crate::runtime::{NodeRuntime, spawn_in};
+use crate::runtime::spawn_in;
 
 /// The interval between two comparisons of the states, and between two checks of the promises.
 const CHECK_INTERVAL: Duration = Duration::from_millis(150);
@@ -19,7 +20,7 @@ const ACKNOWLEDGED_INTERVAL: Duration = Duration::from_millis(250);
 /// Compares the states of all groups on all nodes, at regular intervals.
 pub(super) async fn check_states(site: Arc<Site>) {
     loop {
-        NodeRuntime::sleep(CHECK_INTERVAL).await;
+        SimRuntime::sleep(CHECK_INTERVAL).await;
         let _newest = site.newest();
         for node in site.nodes() {
             for (group, seen) in (0..).map(GroupId).zip(node.seen()) {
@@ -35,7 +36,7 @@ pub(super) async fn check_states(site: Arc<Site>) {
 pub(super) async fn check_acknowledged(site: Arc<Site>) {
     let mut turn = 0;
     loop {
-        NodeRuntime::sleep(ACKNOWLEDGED_INTERVAL).await;
+        SimRuntime::sleep(ACKNOWLEDGED_INTERVAL).await;
         let nodes = site.nodes();
         let Some(node) = nodes.get(turn % nodes.len().max(1)).cloned() else {
             continue;

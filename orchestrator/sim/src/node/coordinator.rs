@@ -10,6 +10,7 @@ use espalier_cluster::{Outline, Outliner};
 use espalier_orchestrator_core::channel::{CellMembers, CellSize, Division};
 use espalier_orchestrator_core::state::{ShardOp, ShardState, incarnation_of_cell};
 use espalier_orchestrator_core::{CellId, ChannelId, Locality};
+use espalier_virtual_time::SimRuntime;
 use openraft::AsyncRuntime as _;
 
 use super::{NodeContext, SHARD};
@@ -18,7 +19,7 @@ use crate::line::install;
 use crate::network::Listener;
 use crate::planted::Bug;
 use crate::replica::propose;
-use crate::runtime::{NodeRuntime, lock};
+use crate::runtime::lock;
 use crate::world::address;
 
 pub(super) const CELL_SIZE: CellSize = CellSize(5);
@@ -29,7 +30,7 @@ pub(super) struct Coordinator {
     next: Duration,
     divisions: BTreeMap<ChannelId, Division>,
     outliner: Option<Outliner>,
-    outline: Option<Outline<NodeRuntime>>,
+    outline: Option<Outline<SimRuntime>>,
     /// The process of each gateway that has confirmed this outline.
     informed: Arc<Mutex<BTreeMap<u64, u64>>>,
 }
@@ -105,7 +106,7 @@ impl Coordinator {
             let way = (me.life.node, address(gateway));
             me.spawn(async move {
                 let call = network.call(way, install, |_| false);
-                if let Ok(Ok(_)) = NodeRuntime::timeout(INTERVAL, call).await {
+                if let Ok(Ok(_)) = SimRuntime::timeout(INTERVAL, call).await {
                     lock(&informed).insert(gateway, boot);
                 }
             });

@@ -18,6 +18,7 @@ use espalier_cluster::{ManagedGroup, replace_leaders, send_heartbeats};
 use espalier_orchestrator_core::owner::OwnerEvent;
 use espalier_orchestrator_core::state::ShardState;
 use espalier_orchestrator_core::{CellId, ChannelId};
+use espalier_virtual_time::SimRuntime;
 use futures::channel::{mpsc, oneshot};
 
 pub(crate) use clock::Clock;
@@ -29,7 +30,7 @@ use self::running::Proposal;
 use crate::connections::{ConnectionId, End, Payload, Side};
 use crate::context::{Context, Event, TaskMessage};
 use crate::replica::{GroupOf, follow_leadership};
-use crate::runtime::{NodeRuntime, ProcessLife, spawn_in};
+use crate::runtime::{ProcessLife, spawn_in};
 
 /// How often a node compares the shard's channels with its actors.
 const FOLLOW: Duration = Duration::from_millis(50);
@@ -116,8 +117,8 @@ impl Node {
         let (lines, links) = mpsc::unbounded();
         let (node, timing) = (me.life.node, Timing::default());
         let groups: Arc<[Arc<dyn ManagedGroup>]> = Arc::new([Arc::new(me.group.clone())]);
-        me.spawn(send_heartbeats::<NodeRuntime>(Arc::clone(&groups), timing));
-        me.spawn(async move { replace_leaders::<NodeRuntime>(node, timing, &groups, links).await });
+        me.spawn(send_heartbeats::<SimRuntime>(Arc::clone(&groups), timing));
+        me.spawn(async move { replace_leaders::<SimRuntime>(node, timing, &groups, links).await });
         Self {
             gateway: Gateway::new(me.clone(), context.id_of(&me.life)),
             owner: Owner::new(me.clone()),

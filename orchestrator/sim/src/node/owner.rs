@@ -10,6 +10,7 @@ use espalier_cluster::groups::Timing;
 use espalier_orchestrator_core::owner::{OwnerEvent, ShardTerm, TermCommand};
 use espalier_orchestrator_core::stream::ToOwner;
 use espalier_orchestrator_core::{CellId, ChannelId};
+use espalier_virtual_time::SimRuntime;
 use futures::channel::oneshot;
 use openraft::AsyncRuntime as _;
 
@@ -19,7 +20,6 @@ use crate::connections::{ConnectionId, Side};
 use crate::context::Context;
 use crate::planted::Bug;
 use crate::replica::propose;
-use crate::runtime::NodeRuntime;
 
 pub(super) struct Owner {
     me: NodeContext,
@@ -229,7 +229,7 @@ impl Owner {
     fn spawn_settling(&self, term: u64, after: Duration, context: &Context) {
         let (me, audit) = (self.me.clone(), context.audit.clone());
         self.me.spawn(async move {
-            NodeRuntime::sleep(after).await;
+            SimRuntime::sleep(after).await;
             let proposed = propose(&me.group, &audit, term, Vec::new()).await;
             me.tell(NodeEvent::Settled(term, proposed.is_ok()));
         });
