@@ -79,7 +79,6 @@ fn read_section(mut section: Section<'_>, is_gateway: bool) -> Option<ClusterSet
         Some("plain") if tls.is_none() => {}
         Some(_) => section.mistake("between_nodes", "must be \"plain\", and cannot be combined with tls"),
     }
-    section.finish();
     Some(ClusterSettings {
         key: key?,
         listen,

@@ -124,7 +124,6 @@ impl Limits {
         if let Some(ms) = section.number("stop_grace_ms", 0..=3_600_000) {
             limits.stop_grace = Duration::from_millis(ms);
         }
-        section.finish();
         limits
     }
 }

@@ -38,7 +38,6 @@ pub(super) fn read(mut section: Section<'_>) -> LocalityConfig {
     let proxies =
         proxies.iter().filter_map(|(key, text)| section.parse(key, text, SUBNET)).collect();
     let rules: Vec<_> = section.sections("sites").into_iter().filter_map(site).collect();
-    section.finish();
     LocalityConfig {
         sites: SiteTable::new(&rules),
         proxies,
@@ -64,7 +63,6 @@ fn site(mut section: Section<'_>) -> Option<SiteRule> {
         section.mistake("site", "is missing");
     }
     let region = region(&mut section);
-    section.finish();
     Some(SiteRule { subnet: subnet?, site, region: region? })
 }
 

@@ -109,7 +109,7 @@ pub(super) fn read(mut section: Section<'_>) -> OnDemandConfig {
         }
         idle
     });
-    let config = OnDemandConfig {
+    OnDemandConfig {
         patterns: texts
             .iter()
             .filter_map(|(key, text)| section.parse(key, text, expected))
@@ -126,9 +126,7 @@ pub(super) fn read(mut section: Section<'_>) -> OnDemandConfig {
             .into_iter()
             .map(|it| it.1)
             .collect(),
-    };
-    section.finish();
-    config
+    }
 }
 
 #[cfg(test)]

@@ -5,10 +5,7 @@ use espalier_signer::{OriginPlace, OriginRules};
 use super::reader::Section;
 
 pub(super) fn read(mut section: Section<'_>) -> OriginRules {
-    let rules =
-        OriginRules { allow: places(&mut section, "allow"), deny: places(&mut section, "deny") };
-    section.finish();
-    rules
+    OriginRules { allow: places(&mut section, "allow"), deny: places(&mut section, "deny") }
 }
 
 fn places(section: &mut Section<'_>, key: &str) -> Vec<OriginPlace> {

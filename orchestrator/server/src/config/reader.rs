@@ -149,13 +149,6 @@ impl<'a> Section<'a> {
             .collect()
     }
 
-    /// Reports every key that has not been read.
-    pub(super) fn finish(self) {
-        for key in self.table.keys() {
-            self.mistake(key, "is not a key that espalier-orchestrator knows");
-        }
-    }
-
     fn array(&mut self, key: &str) -> Vec<Value> {
         let Some(value) = self.table.remove(key) else {
             return Vec::new();
@@ -195,5 +188,14 @@ impl<'a> Section<'a> {
             key,
             format!("expected {expected}, found a value of type {}", found.type_str()),
         );
+    }
+}
+
+/// Reports the keys that nobody has read.
+impl Drop for Section<'_> {
+    fn drop(&mut self) {
+        for key in self.table.keys() {
+            self.mistake(key, "is not a key that espalier-orchestrator knows");
+        }
     }
 }

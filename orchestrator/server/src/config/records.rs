@@ -58,7 +58,6 @@ pub(super) fn read(mut section: Section<'_>, base: &Path) -> RecordsConfig {
     if has_options && !matches!(target, Some(Target::Bucket { .. })) {
         section.mistake("s3", "needs a `target` that begins with s3://");
     }
-    section.finish();
     RecordsConfig { target, retention, is_off }
 }
 

@@ -33,7 +33,6 @@ pub(super) fn read(mut section: Section<'_>) -> StunConfig {
     if host.contains(['/', ' ', ':']) {
         section.mistake("host", format!("`{host}` is not a host name or an IPv4 address"));
     }
-    section.finish();
     StunConfig { listen, second_port, host }
 }
 

@@ -39,9 +39,7 @@ impl NodeConfig {
             ConfigMistakes(vec![Mistake { key: "the file".to_owned(), problem }])
         })?;
         let mistakes = RefCell::new(Vec::new());
-        let mut root = Section::root(table, base, &mistakes);
-        let config = read(&mut root, base);
-        root.finish();
+        let config = read(&mut Section::root(table, base, &mistakes), base);
         let mistakes = mistakes.into_inner();
         if mistakes.is_empty() { Ok(config) } else { Err(ConfigMistakes(mistakes)) }
     }
@@ -91,7 +89,6 @@ pub(super) fn tls(mut section: Section<'_>, authority: bool) -> Option<TlsConfig
     let authority = authority.then(|| pem(&mut section, "authority", "CERTIFICATE"));
     let certificate = pem(&mut section, "certificate", "CERTIFICATE");
     let key = pem(&mut section, "key", "PRIVATE KEY");
-    section.finish();
     let (authority, authority_pem) = match authority {
         Some(read) => Some(read?),
         None => None,
@@ -128,7 +125,7 @@ fn contains(bytes: &[u8], part: &[u8]) -> bool {
 fn issuer(mut section: Section<'_>) -> Option<VerifierKey> {
     let public = section.text("public_key");
     let secret = section.text("secret_file");
-    let key = match (&public, &secret) {
+    match (&public, &secret) {
         (Some(path), None) => section
             .file("public_key", path, |path| described(path, VerifierKey::from_pem_file(path))),
         (None, Some(path)) => section
@@ -144,9 +141,7 @@ fn issuer(mut section: Section<'_>) -> Option<VerifierKey> {
             );
             None
         }
-    };
-    section.finish();
-    key
+    }
 }
 
 fn described(path: &Path, read: Result<VerifierKey, KeyError>) -> Result<VerifierKey, String> {

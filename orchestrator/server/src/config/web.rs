@@ -74,7 +74,6 @@ pub(super) fn read(mut section: Section<'_>) -> WebOrigins {
             ),
         }
     }
-    section.finish();
     match (any, listed) {
         (true, _) => WebOrigins::Any,
         (false, true) => WebOrigins::Listed(origins),

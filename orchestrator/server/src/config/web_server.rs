@@ -37,6 +37,5 @@ pub(super) fn read(mut section: Section<'_>, base: &Path) -> Option<WebServerCon
     let public = public.filter_map(|(key, it)| section.parse::<Url>(&key, &it, "a URL"));
     let public = public.map(String::from).collect();
     let marks = section.text("marks").map(|it| base.join(it));
-    section.finish();
     Some(WebServerConfig { url: url?, upstream, listen: listen?, whole_folders, public, marks })
 }
