@@ -10,6 +10,7 @@ use espalier_proto::v1::channel_service_client::ChannelServiceClient;
 use espalier_proto::v1::channel_service_server::ChannelService;
 use espalier_token::{Claims, issue};
 use futures::Stream;
+use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -22,7 +23,7 @@ use super::channel_requests::{
     check_create, check_fixed, check_role, check_ttl, given_policy, invalid,
 };
 use super::channel_view::{describe_now, describe_with_census};
-use super::forward::{answer, answers, elsewhere, is_forwarded, retry_without_owner};
+use super::forward::{answer, elsewhere, is_forwarded, retry_without_owner};
 use super::policies::check_policy;
 use super::predictions::predict;
 use super::resource::channel_id;
@@ -254,7 +255,7 @@ impl ChannelService for Opaque<ChannelApi> {
         let id = channel_id("name", &request.get_ref().name)?;
         if let Some((owner, request)) = elsewhere(&self.directory, &id, &request).await? {
             let states = answer(Client::new(owner).watch_channel(request).await)?;
-            return Ok(Response::new(Box::pin(answers(states.into_inner()))));
+            return Ok(Response::new(Box::pin(states.into_inner().map(answer))));
         }
         let channel = self.directory.find_current(&id).await?;
         let states = watch::states(channel, |channel, summary| {

@@ -19,19 +19,17 @@ use futures::Stream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
+use super::MAX_BACKUP_PART;
 use super::Opaque;
+use super::channel_requests::invalid;
 use super::cluster_view::{ClusterView, count, node_name};
 use super::forward::{answer, check_understood, forwarded_for, is_forwarded};
 use super::watch;
 use crate::access::Caller;
-use crate::api::status::{ClusterError, invalid};
+use crate::api::status::{ChannelError, ClusterError};
 use crate::channels::directory::Directory;
 use crate::channels::registry::{Part, RegistryError};
 use crate::owner::cell::HandleError;
-use espalier_proto::convert::Faults;
-
-/// The largest part of a backup that a gateway passes on. `espalier` accepts no larger one.
-const MAX_BACKUP_PART: usize = 16 << 20;
 
 /// Implements the service.
 #[derive(Clone)]
@@ -266,28 +264,24 @@ impl ClusterService for Opaque<ClusterApi> {
     }
 }
 
-fn bad(field: &str, problem: String) -> Status {
-    invalid(Faults::one(field, problem))
-}
-
-fn node_id(field: &str, name: &str) -> Result<RaftNodeId, Status> {
+fn node_id(field: &str, name: &str) -> Result<RaftNodeId, ChannelError> {
     let id = name.strip_prefix("nodes/").and_then(|id| id.parse().ok());
     // Accepts only the canonical form, without leading zeros or signs.
     id.filter(|id| node_name(*id) == name)
-        .ok_or_else(|| bad(field, "must be of the form nodes/{id}".to_owned()))
+        .ok_or_else(|| invalid(field, "must be of the form nodes/{id}"))
 }
 
-fn group_id(name: &str) -> Result<GroupId, Status> {
+fn group_id(name: &str) -> Result<GroupId, ChannelError> {
     let id = match name.strip_prefix("shards/") {
         Some("meta") => Some(0),
         Some(number) => number.parse().ok().filter(|number| *number > 0),
         None => None,
     };
     let form = "must be shards/meta or of the form shards/{number}";
-    id.map(GroupId).ok_or_else(|| bad("name", form.to_owned()))
+    id.map(GroupId).ok_or_else(|| invalid("name", form))
 }
 
-fn check_address(address: &str) -> Result<(), Status> {
+fn check_address(address: &str) -> Result<(), ChannelError> {
     let host_and_port = address.rsplit_once(':').is_some_and(|(host, port)| {
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
         let host_is = match bare {
@@ -298,10 +292,9 @@ fn check_address(address: &str) -> Result<(), Status> {
     });
     match host_and_port {
         true => Ok(()),
-        false => Err(bad(
-            "cluster_address",
-            "must be a host and a port, such as 10.0.0.4:7301".to_owned(),
-        )),
+        false => {
+            Err(invalid("cluster_address", "must be a host and a port, such as 10.0.0.4:7301"))
+        }
     }
 }
 

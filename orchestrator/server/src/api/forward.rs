@@ -9,12 +9,11 @@ use std::error::Error as _;
 use std::sync::Arc;
 
 use espalier_orchestrator_core::{ChannelId, NodeId, ShardId};
-use futures::{Stream, StreamExt as _};
 use prost::Message;
 use tokio::time::Instant;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
-use tonic::{Code, Request, Status, Streaming};
+use tonic::{Code, Request, Status};
 use tonic_types::StatusExt as _;
 
 use super::access_service::reaching;
@@ -157,11 +156,6 @@ pub(crate) fn answer<T>(answer: Result<T, Status>) -> Result<T, Status> {
             status
         }
     })
-}
-
-/// Translates a stream of answers from another node. See [`answer`].
-pub(super) fn answers<T>(answers: Streaming<T>) -> impl Stream<Item = Result<T, Status>> {
-    answers.map(answer)
 }
 
 /// Whether a status stands for a lost connection instead of an answer. Such a status has a source,

@@ -17,7 +17,7 @@ use tonic::transport::Channel as Transport;
 use tonic::{Request, Response, Status};
 
 use super::Opaque;
-use super::forward::{answer, answers, elsewhere, elsewhere_in, forwarded_for};
+use super::forward::{answer, elsewhere, elsewhere_in, forwarded_for};
 use super::resource::{cell_name, channel_or_cell};
 use super::topology_changes::only_changes;
 use super::{MAX_ANSWER, topology_view, watch};
@@ -179,7 +179,7 @@ impl TopologyService for Opaque<TopologyApi> {
         let (id, cell) = channel_or_cell("channel", &request.get_ref().channel)?;
         if let Some((owner, request)) = elsewhere(&self.directory, &id, &request).await? {
             let states = answer(client(owner).watch_topology(request).await)?;
-            return Ok(Response::new(Box::pin(answers(states.into_inner()))));
+            return Ok(Response::new(Box::pin(states.into_inner().map(answer))));
         }
         let caller = Caller::of(&request)?.clone();
         let v1::WatchTopologyRequest { peer, changes, .. } = request.into_inner();

@@ -8,6 +8,7 @@ use tonic::{Code, Status};
 use tonic_types::ErrorDetails;
 
 use super::{NO_OWNER, failed, info, invalid, later, outcome_unknown, plain, retry};
+use crate::api::cluster_view::node_name;
 
 /// The retry delay for errors that end when a new leader is elected.
 const SOON: Duration = Duration::from_millis(500);
@@ -22,10 +23,10 @@ impl From<ClusterError> for Status {
         let message = error.to_string();
         match error {
             ChangeError::Meta(error) => meta(&error),
-            ChangeError::UnknownNode(node) => absent("ClusterNode", &name(node), message),
+            ChangeError::UnknownNode(node) => absent("ClusterNode", &node_name(node), message),
             ChangeError::UnknownGroup(group) => absent("Shard", &shard_name(group.0), message),
             ChangeError::Present { node, .. } => {
-                let node = [("node", name(node))];
+                let node = [("node", node_name(node))];
                 failed(Code::AlreadyExists, message, info("NODE_PRESENT", node))
             }
             ChangeError::Unanswered { address, .. } => {
@@ -34,13 +35,15 @@ impl From<ClusterError> for Status {
             }
             ChangeError::Unfit { address, .. } => refused("NODE_UNFIT", &address, message),
             ChangeError::NoMajority { node, .. } => {
-                refused("NO_MAJORITY_LEFT", &name(node), message)
+                refused("NO_MAJORITY_LEFT", &node_name(node), message)
             }
-            ChangeError::NoOtherNode(node) => refused("NOBODY_ELSE", &name(node), message),
+            ChangeError::NoOtherNode(node) => refused("NOBODY_ELSE", &node_name(node), message),
             ChangeError::NotInService { node, .. } => {
-                refused("NOT_IN_SERVICE", &name(node), message)
+                refused("NOT_IN_SERVICE", &node_name(node), message)
             }
-            ChangeError::CannotLead { node, .. } => refused("CANNOT_LEAD", &name(node), message),
+            ChangeError::CannotLead { node, .. } => {
+                refused("CANNOT_LEAD", &node_name(node), message)
+            }
             ChangeError::NotLeader(_) => later(Code::Unavailable, message, NO_OWNER, SOON),
             ChangeError::NotMoved { .. } => later(Code::Unavailable, message, "NOT_MOVED", SOON),
         }
@@ -84,10 +87,6 @@ pub(crate) fn shard_name(group: u32) -> String {
         0 => "shards/meta".to_owned(),
         number => format!("shards/{number}"),
     }
-}
-
-fn name(node: u64) -> String {
-    format!("nodes/{node}")
 }
 
 fn absent(kind: &str, name: &str, message: String) -> Status {
