@@ -13,11 +13,9 @@ use espalier_proto::v1::rehearsal_service_client::RehearsalServiceClient;
 use espalier_proto::v1::report_service_client::ReportServiceClient;
 use espalier_proto::v1::site_service_client::SiteServiceClient;
 use espalier_proto::v1::topology_service_client::TopologyServiceClient;
-use tonic::metadata::{Ascii, MetadataValue};
-use tonic::service::Interceptor;
-use tonic::service::interceptor::InterceptedService;
+use tonic::Status;
+use tonic::codegen::http::HeaderValue;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
-use tonic::{Request, Status};
 
 use crate::nodes::Nodes;
 use crate::status;
@@ -64,32 +62,13 @@ pub(crate) struct ConnectionArgs {
 #[derive(Clone)]
 pub(crate) struct Connection {
     channel: Nodes,
-    token: BearerToken,
     /// The address that was reached first.
     pub(crate) endpoint: String,
 }
 
-/// Adds the API token to each call.
-#[derive(Clone)]
-pub(crate) struct BearerToken(Option<MetadataValue<Ascii>>);
-
-impl Interceptor for BearerToken {
-    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Some(value) = &self.0 {
-            request.metadata_mut().insert("authorization", value.clone());
-        }
-        Ok(request)
-    }
-}
-
-pub(crate) type Accesses = AccessServiceClient<InterceptedService<Nodes, BearerToken>>;
-pub(crate) type Channels = ChannelServiceClient<InterceptedService<Nodes, BearerToken>>;
-pub(crate) type Clusters = ClusterServiceClient<InterceptedService<Nodes, BearerToken>>;
-pub(crate) type Events = EventServiceClient<InterceptedService<Nodes, BearerToken>>;
-pub(crate) type Rehearsals = RehearsalServiceClient<InterceptedService<Nodes, BearerToken>>;
-pub(crate) type Reports = ReportServiceClient<InterceptedService<Nodes, BearerToken>>;
-pub(crate) type Sites = SiteServiceClient<InterceptedService<Nodes, BearerToken>>;
-pub(crate) type Topologies = TopologyServiceClient<InterceptedService<Nodes, BearerToken>>;
+pub(crate) type Channels = ChannelServiceClient<Nodes>;
+pub(crate) type Clusters = ClusterServiceClient<Nodes>;
+pub(crate) type Events = EventServiceClient<Nodes>;
 
 impl ConnectionArgs {
     /// Connects to the orchestrator, so that an unreachable one is reported before the first call.
@@ -99,7 +78,7 @@ impl ConnectionArgs {
     /// Returns a usage failure for an invalid endpoint or token, and a failure with exit code 69 if
     /// the orchestrator cannot be reached.
     pub(crate) async fn connect(&self) -> Result<Connection, Failure> {
-        let token = BearerToken(self.token.as_deref().map(bearer).transpose()?);
+        let token = self.token.as_deref().map(bearer).transpose()?;
         let texts: Vec<&str> = self.endpoint.split(',').map(str::trim).collect();
         let endpoints: Vec<Endpoint> = texts
             .iter()
@@ -114,8 +93,7 @@ impl ConnectionArgs {
                     let mut lines: Vec<_> = endpoints.iter().map(Endpoint::connect_lazy).collect();
                     lines[index] = line;
                     return Ok(Connection {
-                        channel: Nodes::new(lines, index),
-                        token,
+                        channel: Nodes::new(lines, index, token),
                         endpoint: texts[index].to_owned(),
                     });
                 }
@@ -131,38 +109,38 @@ impl ConnectionArgs {
 }
 
 impl Connection {
-    pub(crate) fn access(&self) -> Accesses {
-        AccessServiceClient::with_interceptor(self.channel.clone(), self.token.clone())
+    pub(crate) fn access(&self) -> AccessServiceClient<Nodes> {
+        AccessServiceClient::new(self.channel.clone())
     }
 
     pub(crate) fn channels(&self) -> Channels {
-        ChannelServiceClient::with_interceptor(self.channel.clone(), self.token.clone())
+        ChannelServiceClient::new(self.channel.clone())
     }
 
     pub(crate) fn clusters(&self) -> Clusters {
-        ClusterServiceClient::with_interceptor(self.channel.clone(), self.token.clone())
+        ClusterServiceClient::new(self.channel.clone())
             // A part of a backup may contain a channel with a long window.
             .max_decoding_message_size(16 << 20)
     }
 
     pub(crate) fn events(&self) -> Events {
-        EventServiceClient::with_interceptor(self.channel.clone(), self.token.clone())
+        EventServiceClient::new(self.channel.clone())
     }
 
-    pub(crate) fn rehearsals(&self) -> Rehearsals {
-        RehearsalServiceClient::with_interceptor(self.channel.clone(), self.token.clone())
+    pub(crate) fn rehearsals(&self) -> RehearsalServiceClient<Nodes> {
+        RehearsalServiceClient::new(self.channel.clone())
     }
 
-    pub(crate) fn reports(&self) -> Reports {
-        ReportServiceClient::with_interceptor(self.channel.clone(), self.token.clone())
+    pub(crate) fn reports(&self) -> ReportServiceClient<Nodes> {
+        ReportServiceClient::new(self.channel.clone())
     }
 
-    pub(crate) fn sites(&self) -> Sites {
-        SiteServiceClient::with_interceptor(self.channel.clone(), self.token.clone())
+    pub(crate) fn sites(&self) -> SiteServiceClient<Nodes> {
+        SiteServiceClient::new(self.channel.clone())
     }
 
-    pub(crate) fn topologies(&self) -> Topologies {
-        TopologyServiceClient::with_interceptor(self.channel.clone(), self.token.clone())
+    pub(crate) fn topologies(&self) -> TopologyServiceClient<Nodes> {
+        TopologyServiceClient::new(self.channel.clone())
             // A topology of a hundred thousand peers does not fit into the default 4 MiB.
             .max_decoding_message_size(64 << 20)
     }
@@ -292,8 +270,8 @@ fn tls(ca: Option<&Path>) -> Result<ClientTlsConfig, Failure> {
     Ok(ClientTlsConfig::new().ca_certificate(Certificate::from_pem(pem)))
 }
 
-fn bearer(token: &str) -> Result<MetadataValue<Ascii>, Failure> {
-    let mut value: MetadataValue<Ascii> = format!("Bearer {}", token.trim())
+fn bearer(token: &str) -> Result<HeaderValue, Failure> {
+    let mut value: HeaderValue = format!("Bearer {}", token.trim())
         .parse()
         .map_err(|_| Failure::usage("the API token contains invalid characters"))?;
     value.set_sensitive(true);

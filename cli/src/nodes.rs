@@ -13,7 +13,7 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, poll_fn};
 use tokio::time::{Instant, sleep};
 use tonic::body::Body;
-use tonic::codegen::http::{Request, Response};
+use tonic::codegen::http::{HeaderValue, Request, Response, header};
 use tonic::codegen::{Service, StdError};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
@@ -30,6 +30,8 @@ pub(crate) struct Nodes {
     lines: Arc<[Channel]>,
     /// The index of the node that has answered last.
     current: Arc<AtomicUsize>,
+    /// The header with the API token, which every call gets.
+    authorization: Option<HeaderValue>,
 }
 
 /// What to do after an attempt.
@@ -44,12 +46,17 @@ enum Next {
 }
 
 impl Nodes {
-    pub(crate) fn new(lines: Vec<Channel>, current: usize) -> Self {
-        Self { lines: lines.into(), current: Arc::new(current.into()) }
+    pub(crate) fn new(
+        lines: Vec<Channel>,
+        current: usize,
+        authorization: Option<HeaderValue>,
+    ) -> Self {
+        Self { lines: lines.into(), current: Arc::new(current.into()), authorization }
     }
 
     async fn send(self, request: Request<Body>) -> Result<Response<Body>, StdError> {
-        let (head, body) = request.into_parts();
+        let (mut head, body) = request.into_parts();
+        head.headers.extend(self.authorization.map(|value| (header::AUTHORIZATION, value)));
         let body = axum::body::to_bytes(axum::body::Body::new(body), usize::MAX).await?;
         let (until, mut failed) = (Instant::now() + PATIENCE, 0);
         loop {
