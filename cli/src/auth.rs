@@ -9,9 +9,8 @@ use serde::Serialize;
 
 use crate::args::{AccountArgs, ListArgs, RecordFormat};
 use crate::channel::rfc3339;
-use crate::connection::ConnectionArgs;
+use crate::connection::{Answer as _, ConnectionArgs};
 use crate::output;
-use crate::status::failure;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AuthCommand {
@@ -126,8 +125,7 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
     let made = access
         .create_api_token(request)
         .await
-        .map_err(|error| failure(&format!("{} was not created", args.name), &error))?
-        .into_inner();
+        .or_refused(format!("{} was not created", args.name))?;
     match args.format {
         RecordFormat::Text => output::print(made.token),
         RecordFormat::Json => output::print_json(&TokenRecord {
@@ -142,8 +140,7 @@ async fn list(args: ListArgs) -> Result<(), Failure> {
     let tokens = access
         .list_api_tokens(v1::ListApiTokensRequest {})
         .await
-        .map_err(|error| failure("the API tokens cannot be listed", &error))?
-        .into_inner()
+        .or_refused("the API tokens cannot be listed")?
         .api_tokens
         .into_iter();
     let records: Vec<_> = tokens.map(TokenRecord::from).collect();
@@ -156,10 +153,7 @@ async fn revoke(args: AccountArgs) -> Result<(), Failure> {
         name: args.name.clone(),
         customer: args.customer.unwrap_or_default(),
     };
-    access
-        .revoke_api_token(request)
-        .await
-        .map_err(|error| failure(&format!("{} was not revoked", args.name), &error))?;
+    access.revoke_api_token(request).await.or_refused(format!("{} was not revoked", args.name))?;
     Ok(())
 }
 

@@ -2,8 +2,10 @@
 
 use std::fmt::Display;
 use std::io::{self, ErrorKind, Write};
+use std::time::Duration;
 
 use espalier_process::{Failure, OrFail, lines, one_line};
+use indicatif::ProgressBar;
 use serde::Serialize;
 
 use crate::args::RecordFormat;
@@ -91,4 +93,11 @@ fn ignore_closed(outcome: io::Result<()>) -> io::Result<()> {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
         other => other,
     }
+}
+
+/// Starts a spinner, which disappears when it is dropped. Without a terminal, it is hidden.
+pub(crate) fn spinner() -> ProgressBar {
+    let spinner = ProgressBar::new_spinner();
+    spinner.enable_steady_tick(Duration::from_millis(100));
+    spinner
 }

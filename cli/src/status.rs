@@ -68,24 +68,12 @@ pub(crate) fn is_unreachable(status: &Status) -> bool {
 /// Returns the exit code for a status. Scripts can distinguish invalid arguments and an unreachable
 /// orchestrator from other failures.
 fn exit_code(status: &Status) -> ExitCode {
-    match status.code() {
-        _ if is_unreachable(status) => ExitCode::Unreachable,
-        Code::InvalidArgument | Code::OutOfRange => ExitCode::Usage,
-        Code::Ok
-        | Code::Unavailable
-        | Code::Cancelled
-        | Code::Unknown
-        | Code::DeadlineExceeded
-        | Code::NotFound
-        | Code::AlreadyExists
-        | Code::PermissionDenied
-        | Code::ResourceExhausted
-        | Code::FailedPrecondition
-        | Code::Aborted
-        | Code::Unimplemented
-        | Code::Internal
-        | Code::DataLoss
-        | Code::Unauthenticated => ExitCode::Failed,
+    if is_unreachable(status) {
+        ExitCode::Unreachable
+    } else if matches!(status.code(), Code::InvalidArgument | Code::OutOfRange) {
+        ExitCode::Usage
+    } else {
+        ExitCode::Failed
     }
 }
 
@@ -124,12 +112,6 @@ fn reasons(status: &Status) -> Vec<String> {
     lines
 }
 
-/// Returns whether a change was refused, or its outcome is unknown, because the shard of the channel
-/// has no leader that can store changes.
-fn is_temporary(status: &Status) -> bool {
-    has_reason(status, "NO_OWNER") || has_reason(status, "OUTCOME_UNKNOWN")
-}
-
 /// Returns whether the details of a status have this reason.
 pub(crate) fn has_reason(status: &Status, reason: &str) -> bool {
     status.get_details_error_info().is_some_and(|info| info.reason == reason)
@@ -138,6 +120,9 @@ pub(crate) fn has_reason(status: &Status, reason: &str) -> bool {
 fn advice_for_reason(reason: &str) -> Option<&'static str> {
     Some(match reason {
         "NO_MAJORITY" => WITHOUT_MAJORITY,
+        "NO_OWNER" | "OUTCOME_UNKNOWN" => {
+            "try again; if the message stays the same, `espalier status` shows what is missing"
+        }
         "CLOCK" => {
             "synchronize the clock of that node, for example with `timedatectl set-ntp true`"
         }
@@ -153,6 +138,33 @@ fn advice_for_reason(reason: &str) -> Option<&'static str> {
         "WEBHOOK_NOT_FOUND" | "WEBHOOK_EXISTS" => "`espalier webhook list` shows the webhooks",
         "VIEWER_AWAY" => "repeat the command, or revoke the token with `espalier token revoke`",
         "EVENTS_GONE" => "`--after 0` begins with the oldest event that is kept",
+        "NODE_PRESENT" => {
+            "`espalier cluster status` shows the node; to replace it with an empty one, first run `espalier cluster remove`"
+        }
+        "NODE_UNANSWERED" => {
+            "start that node with this cluster's key and no `bootstrap` in its [cluster] section, check the address \
+             and its certificate, and try again"
+        }
+        "NODE_UNFIT" => {
+            "a node can only be added if it has this cluster's key, no `bootstrap` in its [cluster] section, and no data \
+             of another cluster in its data_dir"
+        }
+        "NO_MAJORITY_LEFT" => {
+            "start the nodes that cannot be reached, or remove those instead; `espalier cluster status` shows them"
+        }
+        "NOBODY_ELSE" => {
+            "start another node, or put a drained one back into service with `espalier cluster drain ID --undo`"
+        }
+        "NOT_IN_SERVICE" => {
+            "`espalier cluster status` shows the state of the node; wait until the current change is complete, and try again"
+        }
+        "CANNOT_LEAD" => {
+            "choose another node: `espalier cluster status` shows which nodes are active and can be reached"
+        }
+        "BACKUP_UNFIT" => {
+            "start a new cluster with the cluster.key of the old one, and restore the backup there"
+        }
+        "NOT_FOUND" => "`espalier cluster status` shows the existing nodes and shards",
         _ => return None,
     })
 }
@@ -163,9 +175,6 @@ fn advice(status: &Status) -> Option<&'static str> {
         return Some(next);
     }
     match status.code() {
-        _ if is_temporary(status) => Some(
-            "try again; if the message stays the same, `espalier status` shows what is missing",
-        ),
         // A server that expects TLS often just closes the connection.
         _ if is_unreachable(status) && status.source().is_some() => Some(
             "check that the node is running, and whether its URL begins with https://, and try \

@@ -13,11 +13,10 @@ use tonic::{Code, Status};
 
 use super::args::{BackupArgs, RestoreArgs};
 use super::backup_file::{Reader, Writer};
-use super::failure::failure;
 use crate::args::RecordFormat;
 use crate::connection::Clusters;
 use crate::output;
-use crate::status::is_unreachable;
+use crate::status::{failure, is_unreachable};
 
 /// The maximum number of parts that are sent at the same time.
 const PARALLEL: usize = 8;

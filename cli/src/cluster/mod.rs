@@ -5,7 +5,6 @@ mod args;
 mod backup;
 mod backup_file;
 mod certificates;
-mod failure;
 mod files;
 mod record;
 mod wait;
@@ -21,13 +20,12 @@ pub(crate) use args::ClusterCommand;
 use args::{
     AddArgs, CertsArgs, DrainArgs, InitArgs, RemoveArgs, StatusArgs, TransferArgs, WaitArgs,
 };
-use failure::failure;
 use record::{ClusterRecord, ShardRecord};
 pub(crate) use record::{NodeRecord, node_id};
 use wait::Wanted;
 
 use crate::args::RecordFormat;
-use crate::connection::Clusters;
+use crate::connection::{Answer as _, Clusters};
 use crate::output;
 
 pub(crate) async fn run(command: ClusterCommand) -> Result<(), Failure> {
@@ -99,20 +97,17 @@ async fn cluster_status(args: StatusArgs) -> Result<(), Failure> {
     let cluster = clusters
         .get_cluster(v1::GetClusterRequest { local: args.local })
         .await
-        .map_err(|refused| failure("the cluster cannot be shown", &refused))?;
-    let record = ClusterRecord::from(cluster.into_inner());
+        .or_refused("the cluster cannot be shown")?;
+    let record = ClusterRecord::from(cluster);
     output::show(args.format, &record, record::text)
 }
 
 async fn add(args: AddArgs) -> Result<(), Failure> {
     let mut clusters = args.connection.connect().await?.clusters();
     let request = v1::AddNodeRequest { cluster_address: args.address.clone() };
-    let node = clusters
-        .add_node(request)
-        .await
-        .map_err(|refused| failure(&format!("{} was not added", args.address), &refused))?;
-    let node = settled(&mut clusters, node.into_inner(), Wanted::Active, args.wait).await?;
-    output::show(args.format, &node, record::node_text)
+    let node =
+        clusters.add_node(request).await.or_refused(format!("{} was not added", args.address))?;
+    show_settled(&mut clusters, node, Wanted::Active, args.wait, args.format).await
 }
 
 async fn remove(args: RemoveArgs) -> Result<(), Failure> {
@@ -121,9 +116,8 @@ async fn remove(args: RemoveArgs) -> Result<(), Failure> {
     let node = clusters
         .remove_node(request)
         .await
-        .map_err(|refused| failure(&format!("node {} was not removed", args.node), &refused))?;
-    let node = settled(&mut clusters, node.into_inner(), Wanted::Gone, args.wait).await?;
-    output::show(args.format, &node, record::node_text)
+        .or_refused(format!("node {} was not removed", args.node))?;
+    show_settled(&mut clusters, node, Wanted::Gone, args.wait, args.format).await
 }
 
 async fn transfer(args: TransferArgs) -> Result<(), Failure> {
@@ -132,11 +126,11 @@ async fn transfer(args: TransferArgs) -> Result<(), Failure> {
         name: format!("shards/{}", args.shard),
         node: node_name(args.to),
     };
-    let shard = clusters.transfer_shard(request).await.map_err(|refused| {
-        let what = format!("shard {} was not moved to node {}", args.shard, args.to);
-        failure(&what, &refused)
-    })?;
-    let record = ShardRecord::from(shard.into_inner());
+    let shard = clusters
+        .transfer_shard(request)
+        .await
+        .or_refused(format!("shard {} was not moved to node {}", args.shard, args.to))?;
+    let record = ShardRecord::from(shard);
     output::show(args.format, &record, record::shard_text)
 }
 
@@ -146,30 +140,29 @@ async fn drain(args: DrainArgs) -> Result<(), Failure> {
     let node = clusters
         .drain_node(request)
         .await
-        .map_err(|refused| failure(&format!("node {} was not changed", args.node), &refused))?;
+        .or_refused(format!("node {} was not changed", args.node))?;
     let wanted = match args.undo {
         true => Wanted::Active,
         false => Wanted::Drained,
     };
-    let node = settled(&mut clusters, node.into_inner(), wanted, args.wait).await?;
-    output::show(args.format, &node, record::node_text)
-}
-
-/// Returns the current state of the node. With `--wait`, first waits until the requested state is
-/// reached.
-async fn settled(
-    clusters: &mut Clusters,
-    node: v1::ClusterNode,
-    wanted: Wanted,
-    args: WaitArgs,
-) -> Result<NodeRecord, Failure> {
-    let node = NodeRecord::from(node);
-    match args.wait {
-        true => wait::until(clusters, node, wanted, args.timeout).await,
-        false => Ok(node),
-    }
+    show_settled(&mut clusters, node, wanted, args.wait, args.format).await
 }
 
 fn node_name(id: u64) -> String {
     format!("nodes/{id}")
+}
+
+/// Shows a node after a change. With `--wait`, first waits until the change is complete.
+async fn show_settled(
+    clusters: &mut Clusters,
+    node: v1::ClusterNode,
+    wanted: Wanted,
+    args: WaitArgs,
+    format: RecordFormat,
+) -> Result<(), Failure> {
+    let mut node = NodeRecord::from(node);
+    if args.wait {
+        node = wait::until(clusters, node, wanted, args.timeout).await?;
+    }
+    output::show(format, &node, record::node_text)
 }

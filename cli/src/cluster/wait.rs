@@ -1,18 +1,15 @@
 //! Waits until a node has reached the requested state, and shows the progress.
 
-use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use espalier_process::{Failure, format_duration};
 use espalier_proto::v1;
-use indicatif::ProgressBar;
 use tokio::time::{Instant, sleep};
 
-use super::failure::failure;
 use super::record::NodeRecord;
 use crate::connection::Clusters;
 use crate::output;
-use crate::status::is_unreachable;
+use crate::status::{failure, is_unreachable};
 
 /// The interval at which the state of the cluster is requested.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -64,7 +61,7 @@ pub(super) async fn until(
     let until = Instant::now() + within;
     let id = seen.node;
     let mut last = seen;
-    let mut progress = Progress::new(id);
+    let spinner = output::spinner();
     loop {
         let asked = clusters.get_cluster(v1::GetClusterRequest::default()).await;
         let missing = match asked {
@@ -81,55 +78,21 @@ pub(super) async fn until(
             Err(status) => return Err(failure("the cluster cannot be watched", &status)),
         };
         let Some(missing) = missing else {
-            progress.end();
             return Ok(last);
         };
         if Instant::now() >= until {
-            progress.end();
             let waited = format_duration(within);
             return Err(Failure::failed(format!("the change of node {id} is not complete yet"))
                 .because(format!("after {waited}, {missing}"))
                 .next("the change continues. To wait for it, run the command again with a longer --timeout"));
         }
-        progress.show(&missing);
+        let progress = format!("node {id}: {missing}");
+        // Without a terminal, each change gets a line.
+        if spinner.is_hidden() && spinner.message() != progress {
+            output::say(&progress);
+        }
+        spinner.set_message(progress);
         sleep(INTERVAL).await;
-    }
-}
-
-/// Shows the progress on stderr: on a terminal as one line that changes, otherwise as one line for
-/// each change.
-struct Progress {
-    node: u64,
-    bar: Option<ProgressBar>,
-    said: String,
-}
-
-impl Progress {
-    fn new(node: u64) -> Self {
-        let bar = std::io::stderr().is_terminal().then(|| {
-            let bar = ProgressBar::new_spinner();
-            bar.enable_steady_tick(Duration::from_millis(100));
-            bar
-        });
-        Self { node, bar, said: String::new() }
-    }
-
-    fn show(&mut self, missing: &str) {
-        if self.said == missing {
-            return;
-        }
-        missing.clone_into(&mut self.said);
-        let text = format!("node {}: {missing}", self.node);
-        match &self.bar {
-            Some(bar) => bar.set_message(text),
-            None => output::say(text),
-        }
-    }
-
-    fn end(&self) {
-        if let Some(bar) = &self.bar {
-            bar.finish_and_clear();
-        }
     }
 }
 

@@ -9,21 +9,15 @@ pub(crate) mod rehearse;
 pub(crate) mod report;
 mod span;
 
-use std::time::Duration;
-
 use espalier_process::one_line;
 use espalier_records::text::TextTable;
-use indicatif::ProgressBar;
 
 use crate::output;
 
 /// Shows on a terminal that the node is at work, until it has answered.
 async fn waiting<T>(answer: impl Future<Output = T>) -> T {
-    let spinner = ProgressBar::new_spinner().with_message("reading the records");
-    spinner.enable_steady_tick(Duration::from_millis(100));
-    let answer = answer.await;
-    spinner.finish_and_clear();
-    answer
+    let _spinner = output::spinner().with_message("reading the records");
+    answer.await
 }
 
 fn table<const N: usize>(table: TextTable<N>) -> String {
