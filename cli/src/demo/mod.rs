@@ -39,7 +39,6 @@ use crate::terminal::live_view;
 use crate::topology::count;
 
 use leadership::Leadership;
-use observer::Observer;
 use picture::Picture;
 use progress::Progress;
 use report::Report;
@@ -48,14 +47,6 @@ use stage::Stage;
 /// The duration of a headless run without `--duration`.
 const HEADLESS: Duration = Duration::from_secs(60);
 
-/// The reason why the demo ended.
-enum Ending {
-    /// The time was up, or the user ended the demo.
-    Over,
-    /// A signal arrived before everything had started.
-    Interrupted,
-}
-
 pub(crate) async fn run(mut args: DemoArgs) -> Result<(), Failure> {
     args.headless |= !std::io::stdout().is_terminal();
     args.report.as_deref().map_or(Ok(()), check_report)?;
@@ -63,29 +54,25 @@ pub(crate) async fn run(mut args: DemoArgs) -> Result<(), Failure> {
     let mut stage = Stage::new()?;
     let outcome = tokio::select! {
         outcome = perform(&mut stage, &args) => outcome,
-        _ = &mut end => Ok(Ending::Interrupted),
+        _ = &mut end => Ok(()),
     };
     // The picture is read before the child processes stop, and evaluated after they have ended.
     let picture = stage.last_picture();
     stage.stop().await;
-    match outcome? {
-        Ending::Interrupted if picture.is_none() => {
-            Err(Failure::failed("the demo was stopped before it had started"))
-        }
-        Ending::Interrupted | Ending::Over => conclude(&args, picture),
-    }
+    outcome?;
+    let too_early = || Failure::failed("the demo was stopped before it had started");
+    conclude(&args, picture.ok_or_else(too_early)?)
 }
 
-async fn perform(stage: &mut Stage, args: &DemoArgs) -> Result<Ending, Failure> {
+async fn perform(stage: &mut Stage, args: &DemoArgs) -> Result<(), Failure> {
     let progress = Progress::new(args.headless);
-    let nodes = stage.start(args, &progress).await?;
-    let (observer, mut picture) = Observer::start(stage, nodes);
-    stage.observe(observer, picture.clone());
+    stage.start(args, &progress).await?;
+    let mut picture = stage.picture.subscribe();
     progress.step(format!("the tree of {} peers is forming", args.peers));
     if args.headless {
         let duration = args.duration.unwrap_or(HEADLESS);
         wait_for(&mut picture, &progress, duration).await;
-        return Ok(Ending::Over);
+        return Ok(());
     }
     progress.finish();
     let duration = args.duration;
@@ -96,8 +83,7 @@ async fn perform(stage: &mut Stage, args: &DemoArgs) -> Result<Ending, Failure> 
         }
     };
     let restart = || stage.node_processes.restart_ended();
-    live_view(&mut picture, view::draw, time_up, restart).await?;
-    Ok(Ending::Over)
+    live_view(&mut picture, view::draw, time_up, restart).await
 }
 
 /// Runs without a screen until the time is up. Reports when the tree has formed and what happens to
@@ -150,8 +136,7 @@ fn check_report(path: &Path) -> Result<(), Failure> {
 }
 
 /// Writes the report and prints a summary. Returns a failure if a headless run never formed a tree.
-fn conclude(args: &DemoArgs, picture: Option<Picture>) -> Result<(), Failure> {
-    let picture = picture.unwrap_or_default();
+fn conclude(args: &DemoArgs, picture: Picture) -> Result<(), Failure> {
     let report = Report::of(&picture);
     if let Some(path) = &args.report {
         let text = serde_json::to_string_pretty(&report).or_fail("cannot write the report")?;

@@ -10,8 +10,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use espalier_process::{Failure, OrFail, free_address};
 use espalier_token::ClusterKey;
+use tokio::process::Command;
 
-use super::process::{CommandLine, Output, Process};
+use super::process::{Output, Process, supervised};
 use super::programs::Programs;
 
 /// The process of a node.
@@ -30,18 +31,11 @@ pub(crate) struct NodeProcesses(Arc<Mutex<Vec<Member>>>);
 #[derive(Debug)]
 struct Member {
     number: u64,
-    setup: NodeSetup,
+    endpoint: String,
+    command: Command,
+    directory: PathBuf,
     process: Process,
     starts: u32,
-}
-
-/// The location of a node and what is needed to start it.
-#[derive(Debug, Clone)]
-struct NodeSetup {
-    config: PathBuf,
-    endpoint: String,
-    programs: Programs,
-    directory: PathBuf,
 }
 
 /// What is needed to connect to the nodes.
@@ -80,15 +74,19 @@ impl NodeProcesses {
             let config = directory.join(format!("node-{number}.toml"));
             let text = configuration(number, *listen, *own, between);
             std::fs::write(&config, text).or_fail(problem)?;
-            let setup = NodeSetup {
-                config,
-                endpoint: format!("http://{listen}"),
-                programs: programs.clone(),
-                directory: directory.to_owned(),
-            };
-            let process = setup.start(number, 1)?;
+            let mut command = supervised(&programs.espalier, &programs.orchestrator);
+            command.arg("--config").arg(config);
+            let process = Process::spawn(&format!("node-{number}-1"), &mut command, directory)?;
+            let (endpoint, directory) = (format!("http://{listen}"), directory.to_owned());
             outputs.push(process.output());
-            self.members().push(Member { number, setup, process, starts: 1 });
+            self.members().push(Member {
+                number,
+                endpoint,
+                command,
+                directory,
+                process,
+                starts: 1,
+            });
         }
         Ok(Founded { token, outputs })
     }
@@ -98,7 +96,7 @@ impl NodeProcesses {
         let look = |member: &mut Member| NodeProcess {
             number: member.number,
             pid: (!member.process.has_ended()).then(|| member.process.id()).flatten(),
-            endpoint: member.setup.endpoint.clone(),
+            endpoint: member.endpoint.clone(),
         };
         self.members().iter_mut().map(look).collect()
     }
@@ -112,7 +110,9 @@ impl NodeProcesses {
         for member in self.members().iter_mut() {
             if member.process.has_ended() {
                 member.starts += 1;
-                member.process = member.setup.start(member.number, member.starts)?;
+                // Each start has its own log file.
+                let name = format!("node-{}-{}", member.number, member.starts);
+                member.process = Process::spawn(&name, &mut member.command, &member.directory)?;
             }
         }
         Ok(())
@@ -126,16 +126,6 @@ impl NodeProcesses {
 
     fn members(&self) -> MutexGuard<'_, Vec<Member>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl NodeSetup {
-    fn start(&self, number: u64, start: u32) -> Result<Process, Failure> {
-        // Each start has its own log file.
-        let name = format!("node-{number}-{start}");
-        let arguments = ["--config".as_ref(), self.config.as_os_str()];
-        let command_line = CommandLine::new(name, &self.programs.orchestrator, arguments);
-        Process::spawn(&self.programs.espalier, &command_line, &self.directory)
     }
 }
 

@@ -5,7 +5,6 @@ use std::time::Duration;
 use espalier_proto::v1;
 use futures::future::join_all;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::leadership::Leads;
@@ -27,33 +26,14 @@ const NODES_INTERVAL: Duration = Duration::from_millis(200);
 /// The time that a node has to report which node leads which shard.
 const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The tasks that keep a [`Picture`] up to date. They end when this is dropped.
-pub(crate) struct Observer {
-    tasks: [JoinHandle<()>; 3],
-}
-
-impl Observer {
-    /// Starts to observe everything that the stage has started.
-    pub(crate) fn start(stage: &Stage, nodes: Vec<Connection>) -> (Self, watch::Receiver<Picture>) {
-        let mut first = Picture::new(stage.addresses.len(), stage.stream.clone());
-        first.own_segment = stage.traffic().is_none().then_some(stage.segment);
-        first.dashboard = stage.dashboard.clone();
-        first.player = stage.player.clone();
-        let (publish, picture) = watch::channel(first);
-        let tasks = [
-            tokio::spawn(follow_trees(nodes.clone(), publish.clone())),
-            tokio::spawn(follow_nodes(stage.node_processes.clone(), nodes, publish.clone())),
-            tokio::spawn(measure(stage.addresses.clone(), stage.traffic(), publish)),
-        ];
-        (Self { tasks }, picture)
-    }
-}
-
-impl Drop for Observer {
-    fn drop(&mut self) {
-        for task in &self.tasks {
-            task.abort();
-        }
+impl Stage {
+    /// Starts the tasks that update the picture.
+    pub(super) fn observe(&mut self, nodes: Vec<Connection>) {
+        let traffic = self.origin.as_ref().map(|origin| origin.traffic().clone());
+        let picture = &self.picture;
+        self.observers.spawn(follow_trees(nodes.clone(), picture.clone()));
+        self.observers.spawn(follow_nodes(self.node_processes.clone(), nodes, picture.clone()));
+        self.observers.spawn(measure(self.addresses.clone(), traffic, picture.clone()));
     }
 }
 
@@ -97,7 +77,8 @@ async fn follow_trees(nodes: Vec<Connection>, picture: watch::Sender<Picture>) {
     let tell = |news| {
         picture.send_modify(|picture| match news {
             Ok(topology) => {
-                picture.topology = with_fresh_figures(topology, picture);
+                picture.topology = topology;
+                picture.refresh_health();
                 picture.problem = None;
             }
             Err(problem) => picture.problem = Some(problem),
@@ -142,17 +123,6 @@ async fn ask_who_leads(node: &Connection) -> Option<Leads> {
 fn unix_ms() -> i64 {
     let now = time::OffsetDateTime::now_utc().unix_timestamp_nanos() / 1_000_000;
     i64::try_from(now).unwrap_or(i64::MAX)
-}
-
-/// Replaces the peers' figures in the topology with those that the peers report themselves, because
-/// the orchestrator's are older.
-fn with_fresh_figures(mut topology: Topology, picture: &Picture) -> Topology {
-    for node in &mut topology.nodes {
-        if let Some(stats) = picture.stats.get(&node.peer) {
-            node.health = Some(stats.health());
-        }
-    }
-    topology
 }
 
 #[cfg(test)]

@@ -93,11 +93,7 @@ impl Picture {
         self.traffic = traffic;
         // The last figures of a peer that does not respond are kept.
         self.stats.extend(stats);
-        for node in &mut self.topology.nodes {
-            if let Some(stats) = self.stats.get(&node.peer) {
-                node.health = Some(stats.health());
-            }
-        }
+        self.refresh_health();
         let now = self.received();
         if self.rates.len() == HISTORY {
             self.rates.pop_front();
@@ -107,6 +103,15 @@ impl Picture {
         if self.formed_after.is_none() && self.is_formed() {
             self.formed_after = Some(elapsed);
             self.received_when_formed = now;
+        }
+    }
+
+    /// Puts the peers' own figures into the trees. They are newer than the orchestrator's.
+    pub(crate) fn refresh_health(&mut self) {
+        for node in &mut self.topology.nodes {
+            if let Some(stats) = self.stats.get(&node.peer) {
+                node.health = Some(stats.health());
+            }
         }
     }
 

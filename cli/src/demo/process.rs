@@ -1,7 +1,6 @@
 //! Runs a child process of the demo.
 
 use std::collections::BTreeMap;
-use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -25,37 +24,6 @@ const LAST_LINES: usize = 5;
 /// The values that a child has printed as `KEY=value`.
 type Announced = BTreeMap<String, String>;
 
-/// The program to run and its arguments.
-#[derive(Debug, Clone)]
-pub(crate) struct CommandLine {
-    pub(crate) name: String,
-    pub(crate) program: PathBuf,
-    pub(crate) arguments: Vec<OsString>,
-    pub(crate) environment: Vec<(&'static str, OsString)>,
-}
-
-impl CommandLine {
-    pub(crate) fn new<A: AsRef<OsStr>>(
-        name: impl Into<String>,
-        program: &Path,
-        arguments: impl IntoIterator<Item = A>,
-    ) -> Self {
-        Self {
-            name: name.into(),
-            program: program.to_owned(),
-            arguments: arguments.into_iter().map(|word| word.as_ref().to_owned()).collect(),
-            environment: Vec::new(),
-        }
-    }
-
-    /// Adds an environment variable. Secrets must be passed this way, because every user of the
-    /// machine can read the arguments.
-    pub(crate) fn env(mut self, name: &'static str, value: impl AsRef<OsStr>) -> Self {
-        self.environment.push((name, value.as_ref().to_owned()));
-        self
-    }
-}
-
 /// A child process that ends with this process at the latest.
 #[derive(Debug)]
 pub(crate) struct Process {
@@ -72,30 +40,24 @@ pub(crate) struct Output {
 }
 
 impl Process {
-    /// Starts a child through `supervise`. The child gets its own process group, so that Ctrl-C
+    /// Starts a [`supervised`] command. The child gets its own process group, so that Ctrl-C
     /// reaches only this program. Its stderr and its temporary files go to `directory`.
     ///
     /// # Errors
     ///
     /// Returns a failure if the child cannot be started.
     pub(crate) fn spawn(
-        supervise: &Path,
-        command_line: &CommandLine,
+        name: &str,
+        command: &mut Command,
         directory: &Path,
     ) -> Result<Self, Failure> {
-        let what = || format!("{} did not start", command_line.name);
-        let log = directory.join(format!("{}.log", command_line.name));
+        let what = || format!("{name} did not start");
+        let log = directory.join(format!("{name}.log"));
         let stderr = File::create(&log).or_fail(what())?;
-        let mut child = Command::new(supervise)
-            .arg("supervise")
-            .arg(format!("--parent={}", std::process::id()))
-            .arg("--")
-            .arg(&command_line.program)
-            .args(&command_line.arguments)
+        let mut child = command
             .env("TMPDIR", directory)
             // All addresses that the demo's programs use are on this machine.
             .env("NO_PROXY", "127.0.0.1")
-            .envs(command_line.environment.iter().map(|(name, value)| (name, value)))
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(stderr)
@@ -107,8 +69,7 @@ impl Process {
         if let Some(stdout) = child.stdout.take() {
             tokio::spawn(listen(stdout, publish));
         }
-        let name = command_line.name.clone();
-        Ok(Self { child, output: Output { name, log, announced } })
+        Ok(Self { child, output: Output { name: name.to_owned(), log, announced } })
     }
 
     /// Returns the output of the child.
@@ -165,6 +126,13 @@ impl Output {
     }
 }
 
+/// Returns a command that runs a program through `espalier supervise`.
+pub(crate) fn supervised(espalier: &Path, program: &Path) -> Command {
+    let mut command = Command::new(espalier);
+    command.args(["supervise", &format!("--parent={}", std::process::id()), "--"]).arg(program);
+    command
+}
+
 /// Asks all children to end, and kills those that do not.
 pub(crate) async fn stop(mut processes: Vec<Process>) {
     for process in &processes {
@@ -212,9 +180,9 @@ mod tests {
     }
 
     fn shell(directory: &Path, script: &str) -> Process {
-        let command_line =
-            CommandLine::new("child", Path::new("/bin/sh"), ["-c", script]).env("GREETING", "hi");
-        Process::spawn(&supervise(directory), &command_line, directory).unwrap()
+        let mut shell = supervised(&supervise(directory), Path::new("/bin/sh"));
+        Process::spawn("child", shell.args(["-c", script]).env("GREETING", "hi"), directory)
+            .unwrap()
     }
 
     const SOON: Duration = Duration::from_secs(20);

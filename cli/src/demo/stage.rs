@@ -1,25 +1,24 @@
 //! Starts all processes of the demo and stops them in order.
 
-use std::path::Path;
 use std::time::Duration;
 
 use espalier_process::Failure;
 use espalier_proto::v1;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 
 use super::audience::{Uplinks, Viewer, audience};
 use super::nodes::NodeProcesses;
-use super::observer::Observer;
 use super::own_stream;
 use super::picture::Picture;
-use super::process::{self, CommandLine, Process};
+use super::process::{self, Process, supervised};
 use super::programs::Programs;
 use super::progress::Progress;
 use super::scratch::Scratch;
-use super::stream::{LiveStream, SEGMENT};
+use super::stream::LiveStream;
 use crate::args::DemoArgs;
 use crate::connection::{Answer as _, Connection, ConnectionArgs};
-use crate::origin::{OriginServer, Traffic};
+use crate::origin::OriginServer;
 
 /// The name of the demo's channel.
 pub(crate) const CHANNEL: &str = "demo";
@@ -33,19 +32,14 @@ const TOKEN_LIFETIME: prost_types::Duration = prost_types::Duration { seconds: 8
 /// Everything that the demo has started. All temporary data is below `directory`.
 pub(crate) struct Stage {
     directory: Scratch,
-    origin: Option<OriginServer>,
+    pub(super) origin: Option<OriginServer>,
     encoder: Option<Process>,
     pub(super) node_processes: NodeProcesses,
     peers: Vec<Process>,
     pub(super) addresses: Vec<PeerAddress>,
-    pub(super) stream: String,
-    /// The duration of the stream's segments.
-    pub(super) segment: Duration,
-    observer: Option<(Observer, watch::Receiver<Picture>)>,
-    /// The URL of the first node's dashboard, including a login.
-    pub(super) dashboard: Option<String>,
-    /// The URL of the first node's player page, including a login.
-    pub(super) player: Option<String>,
+    /// The tasks that update the picture. There are none until everything has started.
+    pub(super) observers: JoinSet<()>,
+    pub(super) picture: watch::Sender<Picture>,
 }
 
 /// The id and the URL of a peer.
@@ -71,17 +65,13 @@ impl Stage {
             node_processes: NodeProcesses::default(),
             peers: Vec::new(),
             addresses: Vec::new(),
-            stream: String::new(),
-            segment: SEGMENT,
-            observer: None,
-            dashboard: None,
-            player: None,
+            observers: JoinSet::new(),
+            picture: watch::Sender::default(),
         })
     }
 
-    /// Starts everything in order, and returns connections to the nodes of the orchestrator. Each
-    /// process is stored in the stage as soon as it has started, so that it is stopped even if this
-    /// method is cancelled.
+    /// Starts everything in order, and begins to observe it. Each process is stored in the stage as
+    /// soon as it has started, so that it is stopped even if this method is cancelled.
     ///
     /// # Errors
     ///
@@ -90,50 +80,53 @@ impl Stage {
         &mut self,
         args: &DemoArgs,
         progress: &Progress,
-    ) -> Result<Vec<Connection>, Failure> {
+    ) -> Result<(), Failure> {
         let programs = Programs::find()?;
         progress.doing("starting the live stream");
-        let (origin_url, uplinks) = self.start_stream(args, &programs).await?;
-        progress.step(format!("live stream: {} at {origin_url}", self.stream));
+        let (origin_url, uplinks, description) = self.start_stream(args, &programs).await?;
+        progress.step(format!("live stream: {description} at {origin_url}"));
+        let mut picture = Picture::new(args.peers.into(), description);
 
         progress.doing("starting the orchestrator");
-        let connections = self.start_nodes(args.nodes, &programs).await?;
+        let (connections, token) = self.start_nodes(args.nodes, &programs).await?;
         for node in self.node_processes.look() {
             let pid = node.pid.map_or_else(|| "ended".to_owned(), |pid| pid.to_string());
             let (number, endpoint) = (node.number, node.endpoint);
             progress.step(format!("node {number}: pid {pid} at {endpoint}"));
         }
 
-        if let Some(dashboard) = &self.dashboard {
-            progress.step(format!("dashboard: {dashboard}"));
-        }
-        if let Some(player) = &self.player {
-            progress.step(format!("watch in a browser: {player}"));
-        }
+        // Browsers do not send the fragment of a URL, so the token stays in the browser.
+        let first = &connections[0].endpoint;
+        let dashboard = format!("{first}/?channel={CHANNEL}#token={token}");
+        let player = format!("{first}/watch/{CHANNEL}#token={token}");
+        progress.step(format!("dashboard: {dashboard}"));
+        progress.step(format!("watch in a browser: {player}"));
+        (picture.dashboard, picture.player) = (Some(dashboard), Some(player));
 
         progress.doing("creating the channel");
         let viewer_token = create_channel(&connections[0], origin_url).await?;
         if args.origin.is_some() {
             progress.doing("reading your stream");
-            self.segment = own_stream::wait_until_live(&connections[0]).await?;
+            picture.own_segment = Some(own_stream::wait_until_live(&connections[0]).await?);
         }
         progress.step(format!("channel: {CHANNEL}"));
 
         let viewers = audience(args.peers, uplinks);
         self.start_peers(&programs, &viewer_token, &viewers, progress).await?;
         progress.step(format!("{} peers are attached", viewers.len()));
-        Ok(connections)
+        self.picture.send_replace(picture);
+        self.observe(connections);
+        Ok(())
     }
 
-    /// Returns the stream's address, and the uplinks that its viewers get.
+    /// Returns the stream's address, the uplinks that its viewers get, and its description.
     async fn start_stream(
         &mut self,
         args: &DemoArgs,
         programs: &Programs,
-    ) -> Result<(String, Uplinks), Failure> {
+    ) -> Result<(String, Uplinks, String), Failure> {
         if let Some(own) = &args.origin {
-            "your own stream".clone_into(&mut self.stream);
-            return Ok((own.to_string(), own_stream::UPLINKS));
+            return Ok((own.to_string(), own_stream::UPLINKS, "your own stream".to_owned()));
         }
         let directory = self.directory.path();
         let stream = if args.low_latency {
@@ -142,30 +135,25 @@ impl Stage {
             LiveStream::start(args.stream, programs, directory).await?
         };
         self.encoder = stream.encoder;
-        self.stream = stream.description;
         let origin = self.origin.insert(OriginServer::start(stream.content).await?);
-        Ok((origin.url("master.m3u8"), stream.uplinks))
+        Ok((origin.url("master.m3u8"), stream.uplinks, stream.description))
     }
 
+    /// Returns connections to the nodes, and the admin token.
     async fn start_nodes(
         &mut self,
         count: u8,
         programs: &Programs,
-    ) -> Result<Vec<Connection>, Failure> {
+    ) -> Result<(Vec<Connection>, String), Failure> {
         let directory = self.directory.path();
         let founded = self.node_processes.found(usize::from(count), programs, directory)?;
         let mut connections = Vec::new();
         for output in founded.outputs {
             let [endpoint] = output.announced(["ESPALIER_ENDPOINT"], READY).await?;
-            // Browsers do not send the fragment of a URL, so the token stays in the browser.
-            let login = || format!("{endpoint}/?channel={CHANNEL}#token={}", founded.token);
-            self.dashboard.get_or_insert_with(login);
-            let watch = || format!("{endpoint}/watch/{CHANNEL}#token={}", founded.token);
-            self.player.get_or_insert_with(watch);
             let access = ConnectionArgs { endpoint, token: Some(founded.token.clone()), ca: None };
             connections.push(access.connect().await?);
         }
-        Ok(connections)
+        Ok((connections, founded.token))
     }
 
     /// Starts all peers before waiting for the first one, so that they start in parallel.
@@ -179,12 +167,20 @@ impl Stage {
         let nodes = self.node_processes.look();
         let mut endpoints: Vec<String> = nodes.into_iter().map(|node| node.endpoint).collect();
         for (number, viewer) in (1..).zip(viewers) {
-            let command_line =
-                peer_command_line(&programs.peer, number, &endpoints, token, *viewer);
+            let mut command = supervised(&programs.espalier, &programs.peer);
+            command.args(["play", "--orchestrator", &endpoints.join(","), "--channel", CHANNEL]);
+            // The token is not an argument, because every user of the machine can read those.
+            command.args(["--listen", "127.0.0.1:0"]).env("ESPALIER_TOKEN", token);
+            if viewer.consumer {
+                command.arg("--consumer");
+            } else {
+                command.args(["--upload", &viewer.upload.to_string()]);
+            }
             // Each peer knows all nodes and connects to the first of its list. The rotation
             // distributes the peers over the nodes.
             endpoints.rotate_left(1);
-            let process = Process::spawn(&programs.espalier, &command_line, self.directory.path())?;
+            let process =
+                Process::spawn(&format!("peer-{number}"), &mut command, self.directory.path())?;
             self.peers.push(process);
         }
         for (number, process) in (1..).zip(&mut self.peers) {
@@ -196,25 +192,15 @@ impl Stage {
         Ok(())
     }
 
-    /// Stores the observer and its picture until the end.
-    pub(crate) fn observe(&mut self, observer: Observer, picture: watch::Receiver<Picture>) {
-        self.observer = Some((observer, picture));
-    }
-
     /// Returns the last picture, or `None` if the demo did not get that far.
     pub(crate) fn last_picture(&self) -> Option<Picture> {
-        self.observer.as_ref().map(|(_, picture)| picture.borrow().clone())
-    }
-
-    /// Returns the origin's counters; `None` if the stream is the user's own.
-    pub(crate) fn traffic(&self) -> Option<Traffic> {
-        self.origin.as_ref().map(|origin| origin.traffic().clone())
+        (!self.observers.is_empty()).then(|| self.picture.borrow().clone())
     }
 
     /// Stops everything. The peers stop first, so that they can still sign off from the
     /// orchestrator.
     pub(crate) async fn stop(mut self) {
-        drop(self.observer.take());
+        self.observers.abort_all();
         process::stop(std::mem::take(&mut self.peers)).await;
         let nodes = self.node_processes.dismiss().into_iter();
         process::stop(nodes.chain(self.encoder.take()).collect()).await;
@@ -223,25 +209,6 @@ impl Stage {
             tracing::warn!(path = %path.display(), %error, "temporary files were left behind");
         }
     }
-}
-
-fn peer_command_line(
-    program: &Path,
-    number: usize,
-    endpoints: &[String],
-    token: &str,
-    viewer: Viewer,
-) -> CommandLine {
-    let endpoints = endpoints.join(",");
-    let upload = viewer.upload.to_string();
-    let mut arguments =
-        vec!["play", "--orchestrator", &endpoints, "--channel", CHANNEL, "--listen", "127.0.0.1:0"];
-    if viewer.consumer {
-        arguments.push("--consumer");
-    } else {
-        arguments.extend(["--upload", &upload]);
-    }
-    CommandLine::new(format!("peer-{number}"), program, arguments).env("ESPALIER_TOKEN", token)
 }
 
 async fn create_channel(connection: &Connection, origin_uri: String) -> Result<String, Failure> {

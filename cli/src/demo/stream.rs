@@ -8,7 +8,7 @@ use time::OffsetDateTime;
 use tokio::time::Instant;
 
 use super::audience::Uplinks;
-use super::process::{CommandLine, Process};
+use super::process::{Process, supervised};
 use super::programs::{Programs, in_path};
 use crate::args::StreamSource;
 use crate::origin::{Content, LiveParts, LoopedSample, PART};
@@ -87,8 +87,9 @@ impl LiveStream {
             "{PICTURE} -profile:v baseline -f mp4 -flush_packets 1 -frag_duration {fragment} \
              -movflags frag_keyframe+empty_moov+default_base_moof tcp://{address}"
         );
-        let command_line = CommandLine::new("ffmpeg", &ffmpeg, arguments.split_whitespace());
-        let mut encoder = Process::spawn(&programs.espalier, &command_line, directory)?;
+        let mut command = supervised(&programs.espalier, &ffmpeg);
+        let mut encoder =
+            Process::spawn("ffmpeg", command.args(arguments.split_whitespace()), directory)?;
         until_live(&mut encoder, || parts.is_live()).await?;
         Ok(Self {
             content: Content::Parts(parts),
@@ -135,8 +136,8 @@ async fn encode(programs: &Programs, directory: &Path) -> Result<LiveStream, Fai
     let ffmpeg = ffmpeg("run the demo with --stream sample")?;
     let media = directory.join("media");
     std::fs::create_dir(&media).or_fail("cannot create a directory for the stream")?;
-    let command_line = CommandLine::new("ffmpeg", &ffmpeg, arguments(&media));
-    let mut encoder = Process::spawn(&programs.espalier, &command_line, directory)?;
+    let mut command = supervised(&programs.espalier, &ffmpeg);
+    let mut encoder = Process::spawn("ffmpeg", command.args(arguments(&media)), directory)?;
     until_live(&mut encoder, || is_live(&media)).await?;
     Ok(LiveStream {
         content: Content::Directory(media),
