@@ -1,7 +1,5 @@
 //! Reads the keys that a live view supports.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
@@ -23,49 +21,23 @@ pub(crate) enum Key {
     Redraw,
 }
 
-/// The keyboard. A separate thread reads it, because reading the terminal blocks.
-pub(crate) struct Keys {
-    keys: mpsc::Receiver<Key>,
-    closed: Arc<AtomicBool>,
+/// Starts to read keys, until the receiver is dropped or the keyboard fails. The terminal must be in
+/// raw mode. A separate thread reads it, because that blocks.
+pub(crate) fn open() -> mpsc::Receiver<Key> {
+    let (sender, keys) = mpsc::channel(16);
+    std::thread::spawn(move || read(&sender));
+    keys
 }
 
-impl Keys {
-    /// Starts to read keys. The terminal must be in raw mode.
-    pub(crate) fn open() -> Self {
-        let (sender, keys) = mpsc::channel(16);
-        let closed = Arc::new(AtomicBool::new(false));
-        let stop = Arc::clone(&closed);
-        std::thread::spawn(move || read(&sender, &stop));
-        Self { keys, closed }
-    }
-
-    /// Waits for the next key. Returns `None` if the keyboard can no longer be read.
-    pub(crate) async fn next(&mut self) -> Option<Key> {
-        self.keys.recv().await
-    }
-}
-
-impl Drop for Keys {
-    fn drop(&mut self) {
-        self.closed.store(true, Ordering::Relaxed);
-    }
-}
-
-fn read(sender: &mpsc::Sender<Key>, stop: &AtomicBool) {
-    while !stop.load(Ordering::Relaxed) {
-        match event::poll(POLL) {
-            Ok(false) => {}
-            Ok(true) => {
-                let Ok(event) = event::read() else { return };
-                if let Some(key) = meaning(&event)
-                    && sender.blocking_send(key).is_err()
-                {
-                    return;
-                }
-            }
-            Err(_) => return,
+fn read(sender: &mpsc::Sender<Key>) -> Option<()> {
+    while !sender.is_closed() {
+        if event::poll(POLL).ok()?
+            && let Some(key) = meaning(&event::read().ok()?)
+        {
+            sender.blocking_send(key).ok()?;
         }
     }
+    Some(())
 }
 
 fn meaning(event: &Event) -> Option<Key> {

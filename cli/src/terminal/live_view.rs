@@ -1,11 +1,10 @@
 //! Shows a picture that changes, until a key ends the view.
 
-use espalier_process::Failure;
+use espalier_process::{Failure, OrFail, silence_terminal_logs};
 use ratatui::Frame;
 use tokio::sync::watch;
 
-use super::keys::{Key, Keys};
-use super::screen::Screen;
+use super::keys::{self, Key};
 
 /// Shows the picture until a key or `end` ends the view. `draw` gets the first visible row, and
 /// corrects it if there are fewer. `restart` runs when the user presses the key for it.
@@ -20,15 +19,20 @@ pub(crate) async fn live_view<P: Clone>(
     restart: impl Fn() -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let mut end = std::pin::pin!(end);
-    let mut screen = Screen::open()?;
-    let mut keys = Keys::open();
+    let mut screen = ratatui::try_init().or_fail("the terminal cannot show a live view")?;
+    let _restore = RestoreTerminal;
+    // Log lines would overwrite the picture.
+    silence_terminal_logs(true);
+    let mut keys = keys::open();
     let mut scroll = 0_u16;
     loop {
         let now = picture.borrow_and_update().clone();
-        screen.draw(|frame| draw(frame, &now, &mut scroll))?;
+        screen
+            .draw(|frame| draw(frame, &now, &mut scroll))
+            .or_fail("cannot draw on the terminal")?;
         tokio::select! {
             changed = picture.changed() => if changed.is_err() { return Ok(()) },
-            key = keys.next() => match key {
+            key = keys.recv() => match key {
                 Some(Key::Quit) | None => return Ok(()),
                 Some(Key::Up) => scroll = scroll.saturating_sub(1),
                 Some(Key::Down) => scroll = scroll.saturating_add(1),
@@ -37,5 +41,15 @@ pub(crate) async fn live_view<P: Clone>(
             },
             () = &mut end => return Ok(()),
         }
+    }
+}
+
+/// Leaves raw mode and the alternate screen when dropped.
+struct RestoreTerminal;
+
+impl Drop for RestoreTerminal {
+    fn drop(&mut self) {
+        silence_terminal_logs(false);
+        ratatui::restore();
     }
 }

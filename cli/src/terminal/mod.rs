@@ -9,7 +9,6 @@
 pub(crate) mod channel_view;
 mod keys;
 mod live_view;
-mod screen;
 pub(crate) mod tree_table;
 
 pub(crate) use live_view::live_view;
