@@ -9,7 +9,9 @@ use axum::http::header::{
     ACCEPT_ENCODING, ACCEPT_RANGES, ACCESS_CONTROL_ALLOW_ORIGIN, CACHE_CONTROL, CONTENT_ENCODING,
     CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, RANGE, VARY,
 };
-use axum::http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
+use axum::http::{HeaderMap, Method, Response, StatusCode};
+use axum::middleware::map_response;
+use axum::response::IntoResponse as _;
 use axum::routing::get;
 use bytes::Bytes;
 use espalier_process::{Failure, OrFail, RequestedRange, accepts_gzip, gzip, requested_range};
@@ -60,6 +62,10 @@ impl OriginServer {
         let traffic = Traffic::default();
         let app = Router::new()
             .route("/{file}", get(serve))
+            // Players in web pages need this to read from the origin.
+            .layer(map_response(async |it: Response<Body>| {
+                ([(ACCESS_CONTROL_ALLOW_ORIGIN, "*")], it)
+            }))
             .with_state(Shared { content, traffic: traffic.clone() });
         let task = tokio::spawn(async move {
             if let Err(error) = axum::serve(listener, app).await {
@@ -93,7 +99,7 @@ async fn serve(
     headers: HeaderMap,
 ) -> Response<Body> {
     let Some(mut file) = shared.content.find(&name, &query.unwrap_or_default()).await else {
-        return answer(StatusCode::NOT_FOUND, &[], Body::from("no such file\n"));
+        return (StatusCode::NOT_FOUND, Body::from("no such file\n")).into_response();
     };
     let who = header(&headers, "x-peer-id");
     let counter = shared.traffic.counter(who, file.playlist);
@@ -104,11 +110,8 @@ async fn serve(
         return respond(file, range, is_head, counter);
     }
     file.body = gzip(&file.body).into();
-    let mut response = respond(file, None, is_head, counter);
-    let fields = response.headers_mut();
-    fields.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
-    fields.insert(VARY, HeaderValue::from_static("accept-encoding"));
-    response
+    let fields = [(CONTENT_ENCODING, "gzip"), (VARY, "accept-encoding")];
+    (fields, respond(file, None, is_head, counter)).into_response()
 }
 
 fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
@@ -124,42 +127,28 @@ fn respond(file: File, range: Option<&str>, head: bool, counter: Counter) -> Res
             (
                 StatusCode::PARTIAL_CONTENT,
                 file.body.slice(index(part.start)..index(part.end)),
-                Some(shown),
+                Some([(CONTENT_RANGE, shown)]),
             )
         }
         RequestedRange::Unsatisfiable => {
-            let shown = format!("bytes */{length}");
-            let fields = [(CONTENT_RANGE.as_str(), shown.as_str())];
-            return answer(StatusCode::RANGE_NOT_SATISFIABLE, &fields, Body::empty());
+            let fields = [(CONTENT_RANGE, format!("bytes */{length}"))];
+            return (StatusCode::RANGE_NOT_SATISFIABLE, fields).into_response();
         }
     };
     let length = body.len().to_string();
     let caching = if file.playlist { "no-cache" } else { "max-age=60" };
-    let mut fields = vec![
-        (CONTENT_TYPE.as_str(), file.content_type),
-        (CONTENT_LENGTH.as_str(), length.as_str()),
-        (ACCEPT_RANGES.as_str(), "bytes"),
-        (CACHE_CONTROL.as_str(), caching),
+    let fields = [
+        (CONTENT_TYPE, file.content_type),
+        (CONTENT_LENGTH, length.as_str()),
+        (ACCEPT_RANGES, "bytes"),
+        (CACHE_CONTROL, caching),
     ];
-    if let Some(content_range) = &content_range {
-        fields.push((CONTENT_RANGE.as_str(), content_range));
-    }
-    answer(status, &fields, if head { Body::empty() } else { counted(body, counter) })
+    let body = if head { Body::empty() } else { counted(body, counter) };
+    (status, fields, content_range, body).into_response()
 }
 
 fn index(position: u64) -> usize {
     usize::try_from(position).expect("invariant: a part lies within a file in memory")
-}
-
-fn answer(status: StatusCode, fields: &[(&str, &str)], body: Body) -> Response<Body> {
-    let mut response = Response::builder()
-        .status(status)
-        // Players in web pages need this to read from the origin.
-        .header(ACCESS_CONTROL_ALLOW_ORIGIN, "*");
-    for (name, value) in fields {
-        response = response.header(*name, *value);
-    }
-    response.body(body).expect("invariant: every header field is made of printable ASCII")
 }
 
 /// Returns a body that counts the bytes as they are sent. If the client disconnects early, the rest
@@ -179,6 +168,7 @@ fn counted(body: Bytes, counter: Counter) -> Body {
 mod tests {
     use super::*;
     use crate::origin::LoopedSample;
+    use axum::http::HeaderValue;
     use time::OffsetDateTime;
 
     async fn origin() -> OriginServer {
