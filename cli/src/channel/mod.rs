@@ -3,6 +3,7 @@
 mod batches;
 mod cells;
 mod changes;
+mod check;
 mod plan;
 mod policy_record;
 mod record;
@@ -24,9 +25,8 @@ use crate::connection::{Answer as _, Channels, Connection};
 use crate::topology::{self, Topology};
 use crate::{output, policy, status};
 
-pub(crate) use record::{
-    ChannelRecord, ExceededBudgetRecord, exceeded_text, origin_state, rfc3339,
-};
+pub(crate) use record::text::exceeded_text;
+pub(crate) use record::{ChannelRecord, ExceededBudgetRecord, origin_state, rfc3339};
 
 /// The number of channels that are requested per page.
 const PAGE: i32 = 500;
@@ -135,7 +135,7 @@ async fn list(wanted: ChannelListArgs) -> Result<(), Failure> {
         });
         return Ok(());
     }
-    output::show(args.format, &records[..], record::table)
+    output::show(args.format, &records[..], record::text::table)
 }
 
 async fn get(args: RecordArgs) -> Result<(), Failure> {
@@ -264,8 +264,8 @@ async fn check(args: RecordArgs) -> Result<(), Failure> {
         .check_topology(request)
         .await
         .or_refused(format!("{name} was not checked"))?;
-    let record = record::CheckRecord::from(&answer);
-    output::show(args.format, &record, |_| record::check_text(&name, &answer))?;
+    let record = check::CheckRecord::from(&answer);
+    output::show(args.format, &record, |_| check::check_text(&name, &answer))?;
     match answer.findings.len() {
         0 => Ok(()),
         1 => Err(Failure::failed(format!("{name} breaks an invariant"))),
@@ -287,7 +287,7 @@ async fn plan(args: PlanArgs) -> Result<(), Failure> {
 }
 
 fn show(channel: v1::Channel, format: RecordFormat) -> Result<(), Failure> {
-    output::show(format, &ChannelRecord::from(channel), record::text)
+    output::show(format, &ChannelRecord::from(channel), record::text::text)
 }
 
 /// Follows a channel's trees. If the connection to one of the nodes fails, continues with the next

@@ -2,22 +2,16 @@
 //!
 //! This is a pure function of what was read.
 
+mod channel;
+mod cluster;
+
 use serde::Serialize;
 
 use super::access::Access;
 use super::channel::ChannelStatus;
-use super::limits;
-use super::links::of_links;
-use super::observation::{ClusterStatus, Observation};
-use crate::channel::exceeded_text;
-use crate::cluster::NodeRecord;
-use crate::status::{FIND_TOKEN, WITHOUT_MAJORITY};
+use super::observation::Observation;
+use crate::status::FIND_TOKEN;
 
-/// A certificate needs attention from this number of days before it expires. From then on, nodes
-/// also log a warning.
-const CERTIFICATE_DAYS: i64 = 30;
-/// Viewer tokens permit this difference between clocks.
-const CLOCK_SECONDS: u64 = 10;
 /// The number of names that a text contains at most.
 const NAMES: usize = 3;
 
@@ -72,12 +66,12 @@ impl Finding {
 pub(super) fn findings(seen: &Observation) -> Vec<Finding> {
     let mut findings = of_access(&seen.access);
     if let Some(cluster) = &seen.cluster {
-        findings.extend(of_cluster(cluster));
+        findings.extend(cluster::of_cluster(cluster));
     }
     let Some(channels) = &seen.channels else {
         return findings;
     };
-    findings.extend(channels.iter().flat_map(of_channel));
+    findings.extend(channels.iter().flat_map(channel::of_channel));
     // Without a majority no channel has an owner, which is already reported.
     let decides = seen.cluster.as_ref().is_none_or(|it| it.problem.is_none());
     findings.extend(without_owner(channels).filter(|_| decides));
@@ -102,244 +96,6 @@ fn of_access(access: &Access) -> Vec<Finding> {
         )
     };
     lacked.map(finding).collect()
-}
-
-fn of_cluster(cluster: &ClusterStatus) -> Vec<Finding> {
-    let links: Vec<_> = cluster.nodes.iter().flat_map(|it| of_links(it, &cluster.nodes)).collect();
-    let undecided = cluster.problem.as_ref().map(|problem| {
-        let next = if links.is_empty() {
-            WITHOUT_MAJORITY
-        } else {
-            "repair the links that are named below"
-        };
-        Finding::problem("the cluster cannot commit changes", next).because(Some(problem.clone()))
-    });
-    let nodes = cluster.nodes.iter();
-    let mut findings: Vec<_> = undecided
-        .into_iter()
-        .chain(links)
-        .chain(nodes.flat_map(|node| of_node(node, cluster.problem.is_none())))
-        .collect();
-    if cluster.nodes.len() > 1 {
-        findings.extend(cluster.nodes.iter().filter_map(unregistered));
-    }
-    // These come last, because they often concern all nodes.
-    findings.extend(cluster.nodes.iter().filter_map(old_certificate));
-    findings
-}
-
-/// Returns a finding about a node that the others reach, but whose own calls they refuse. Each node
-/// registers its public address itself, so this one has none.
-fn unregistered(node: &NodeRecord) -> Option<Finding> {
-    let id = node.node;
-    if !node.reachable || node.state != "active" || !node.public_uri.is_empty() {
-        return None;
-    }
-    let what = format!("node {id} cannot register its public address");
-    let why = "the other nodes refuse a certificate for another id, such as that of the node that it replaces";
-    let next = format!(
-        "create its own certificate with `espalier cluster certs --node {id}=HOST`, and install it in place of the old one"
-    );
-    Some(Finding::problem(what, next).because(Some(why.to_owned())))
-}
-
-/// Returns the findings about a node. A cluster that cannot decide cannot remove nodes either.
-fn of_node(node: &NodeRecord, decides: bool) -> Vec<Finding> {
-    let id = node.node;
-    let mut findings = Vec::new();
-    findings.extend(wrong_clock(node));
-    // A failed lookup has a finding of its own, and does not show that the node runs.
-    if let Some(problem) =
-        node.connection_problem.as_ref().filter(|it| !node.reachable && !it.contains("DNS lookup"))
-    {
-        findings.push(unconnected(node, problem));
-    // A node that leaves ends by itself, and the cluster removes a gateway that has ended.
-    } else if !node.reachable && node.state != "leaving" && !node.gateway {
-        let what = format!("node {id} ({}) is down or cannot be reached", node.cluster_address);
-        let mut next =
-            "start it on its machine: `systemctl start espalier-orchestrator`".to_owned();
-        if decides {
-            let remove = format!("; if it is lost for good: `espalier cluster remove {id}`");
-            next.push_str(&remove);
-        }
-        findings.push(Finding::problem(what, next));
-    }
-    if let Some(problem) = &node.problem {
-        let what = format!("node {id} stores no changes");
-        let next = "free some space on its disk; the node then continues by itself";
-        findings.push(Finding::problem(what, next).because(Some(problem.clone())));
-    }
-    if node.certificate_problem.is_some() {
-        let what =
-            format!("node {id} has refused its new certificate files, and still uses the old ones");
-        let next = "install correct files before the node restarts";
-        findings.push(Finding::problem(what, next).because(node.certificate_problem.clone()));
-    }
-    if node.records_problem.is_some() {
-        let next = "let it write to `records.target`; until then, the rows wait in its memory";
-        findings.push(
-            Finding::problem(format!("node {id} cannot store its records"), next)
-                .because(node.records_problem.clone()),
-        );
-    }
-    findings.extend(node.limits_reached.iter().map(|name| {
-        let (why, next) = limits::explain(name);
-        Finding::step(format!("clients have reached the limit `{name}` at node {id}"), next)
-            .because(why)
-    }));
-    if node.state == "draining" {
-        let next = format!("when it should serve again: `espalier cluster drain {id} --undo`");
-        findings.push(Finding::step(format!("node {id} is drained"), next));
-    }
-    findings
-}
-
-/// Returns a finding about a node that runs, but to which no connection can be opened.
-fn unconnected(node: &NodeRecord, problem: &str) -> Finding {
-    let id = node.node;
-    let what = format!("node {id} ({}) runs, but cannot be reached", node.cluster_address);
-    let says = |word| problem.to_lowercase().contains(word);
-    let next = if says("alert") && says("certificate") {
-        "it refuses the certificate of the node that answered: renew that one with `espalier cluster certs`".to_owned()
-    } else if says("certificate") {
-        format!(
-            "create a new certificate with `espalier cluster certs --node {id}=HOST` and install it, or correct the clocks"
-        )
-    } else if says("one direction") {
-        format!("check the routes and firewalls to {}", node.cluster_address)
-    } else {
-        "its /ready and its log show what it waits for".to_owned()
-    };
-    Finding::problem(what, next).because(Some(problem.to_owned()))
-}
-
-fn wrong_clock(node: &NodeRecord) -> Option<Finding> {
-    let seconds = Some(node.clock_error_seconds.unsigned_abs()).filter(|it| *it > CLOCK_SECONDS)?;
-    let direction = if node.clock_error_seconds > 0 { "ahead of" } else { "behind" };
-    let what =
-        format!("the clock of node {} is {seconds} seconds {direction} the others", node.node);
-    let finding =
-        Finding::problem(what, "synchronize it, for example with `timedatectl set-ntp true`");
-    Some(
-        finding.because(Some(
-            "if another node fails, tokens expire at the wrong time there".to_owned(),
-        )),
-    )
-}
-
-/// Returns a finding about a node whose certificate has expired or will soon.
-fn old_certificate(node: &NodeRecord) -> Option<Finding> {
-    let id = node.node;
-    let days = node.certificate_days.filter(|days| *days < CERTIFICATE_DAYS)?;
-    let what = match days {
-        ..0 => format!("a certificate of node {id} has expired"),
-        _ => format!("a certificate of node {id} expires in {days} days"),
-    };
-    let next = "install a new one: `espalier cluster certs` creates the certificates between nodes, and your own authority \
-                the one for peers and API clients ([tls])";
-    Some(Finding::problem(what, next))
-}
-
-fn of_channel(channel: &ChannelStatus) -> Vec<Finding> {
-    let name = &channel.name;
-    let mut findings = Vec::new();
-    findings.extend(of_origin(channel));
-    if channel.degraded {
-        let what = format!("{name}: an event was dropped, because the planner failed on it twice");
-        let next = format!("`espalier channel check {name}` verifies the trees");
-        findings.push(Finding::problem(what, next));
-    }
-    for exceeded in &channel.exceeded_budgets {
-        let what = format!("{name}: the CDN feeds more than the policy plans for");
-        let next = format!(
-            "raise the limit, or add relays; `espalier channel plan {name} --policy FILE` shows what another policy would do"
-        );
-        findings.push(Finding::problem(what, next).because(Some(exceeded_text(exceeded))));
-    }
-    if channel.late > 0 {
-        let what = format!("{name}: {} viewers miss the latency target", channel.late);
-        let why = "they are deep in the tree, and the policy's budgets do not let the CDN feed more peers";
-        let next = "raise `max_planned_roots` or `latency_target_ms`, or add relays";
-        findings.push(Finding::problem(what, next).because(Some(why.to_owned())));
-    }
-    if channel.trees_off {
-        let what = format!("{name}: the trees are off for new viewers in browsers");
-        let why = "in the experiment, more viewers stalled in the trees than with the CDN alone";
-        let next = format!(
-            "`espalier experiment report {name}` has the figures; `espalier experiment stop {name}` turns the trees on again"
-        );
-        findings.push(Finding::problem(what, next).because(Some(why.to_owned())));
-    }
-    findings.extend(of_mismatches(channel));
-    findings.extend(of_marks(channel));
-    findings.into_iter().map(|it| it.of(channel)).collect()
-}
-
-/// Returns a finding if peers have read objects from the CDN that differ from the signed ones.
-fn of_mismatches(channel: &ChannelStatus) -> Option<Finding> {
-    let (name, count) = (&channel.name, channel.origin_mismatches);
-    let finding = Finding::problem(
-        format!("{name}: the CDN delivers segments that differ from the signed ones"),
-        format!(
-            "make the CDN return the same bytes to every client, at each URL that {} lists: purge \
-             its cache, and turn off what changes segments for single viewers, such as ad \
-             insertion",
-            channel.origin
-        ),
-    );
-    let why = format!(
-        "segments were replaced after they were signed, or differ between clients; peers do not relay them, so the CDN serves them to each viewer (reported so far: {count})"
-    );
-    (count > 0).then(|| finding.because(Some(why)))
-}
-
-fn of_marks(channel: &ChannelStatus) -> Option<Finding> {
-    let finding = Finding::problem(
-        format!("{}: the stream is marked per viewer, so it cannot be shared", channel.name),
-        "if the marks are intended, play this stream without Espalier; otherwise turn them off at the CDN".to_owned(),
-    );
-    let why = "viewers got their own bytes for the same segments, as with a forensic watermark; they keep playing from the CDN";
-    channel.marked_per_viewer.then(|| finding.because(Some(why.to_owned())))
-}
-
-fn of_origin(channel: &ChannelStatus) -> Option<Finding> {
-    let name = &channel.name;
-    let finding = match channel.origin_state {
-        _ if channel.off_air => return None,
-        "unreachable"
-            if channel.origin_problem.as_ref().is_some_and(|it| it.contains("HTTP 502")) =>
-        {
-            Finding::problem(
-                format!("{name}: the origin is unreachable"),
-                format!(
-                    "check the media server behind {}; after `espalier setup`: `systemctl status espalier-media`",
-                    channel.origin
-                ),
-            )
-        }
-        state @ ("unreachable" | "invalid" | "frozen") => Finding::problem(
-            format!("{name}: the origin is {state}"),
-            format!(
-                "check {}; if the stream has moved: `espalier channel update {name} --origin URL`",
-                channel.origin
-            ),
-        ),
-        "ended" => Finding::step(
-            format!("{name}: the stream has ended"),
-            format!(
-                "`espalier channel delete {name}`, or `espalier channel update {name} --origin URL` for the next one"
-            ),
-        ),
-        // Segments are signed only for viewers who can share them.
-        "live" if matches!(channel.peers, Some(0 | 1)) => return None,
-        "starting" | "live" if !channel.signing => Finding::step(
-            format!("{name}: no segment is signed yet"),
-            "run `espalier status` again in a few seconds",
-        ),
-        // If the state is `unknown`, nobody needs the origin, and the nodes do not read it.
-        _ => return None,
-    };
-    Some(finding.because(channel.origin_problem.clone()))
 }
 
 fn no_channel(access: &Access) -> Finding {
