@@ -3,7 +3,7 @@
 {{- /* The ConfigMap has a file for each node. `kubectl scale` does not change it, unlike the StatefulSet. */ -}}
 {{- $installed := len ((lookup "v1" "ConfigMap" .Release.Namespace $name).data | default dict) -}}
 {{- if and $installed (ne $installed (int .Values.nodes)) -}}
-{{- fail (printf "the release has nodes=%d, which an upgrade cannot change to %d: the first nodes of a cluster and the number of its shards are fixed when it is created. Set nodes=%d again, or install a second release and restore a backup there (docs/guides/install.md, \"Another number of nodes\")" $installed (int .Values.nodes) $installed) -}}
+{{- fail (printf "the release has nodes=%d, which an upgrade cannot change to %d: the first nodes of a cluster and the number of its shards are fixed when it is created. Set nodes=%d again, or install a second release and restore a backup there (docs/guides/install.md, \"Grow from one node to three\")" $installed (int .Values.nodes) $installed) -}}
 {{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
