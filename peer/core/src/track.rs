@@ -257,6 +257,11 @@ impl Track {
         self.stripes.iter().any(Stripe::forwards)
     }
 
+    /// Returns how much earlier the children need an object than this peer's own player.
+    pub(crate) fn lead(&self) -> Duration {
+        if self.forwards() { self.playout.lag } else { Duration::ZERO }
+    }
+
     /// Returns whether an object is still in the origin's playlist; `None` if that is not known.
     pub(crate) fn is_listed(&self, key: &ObjectKey) -> Option<bool> {
         let window = u64::from(self.header()?.window_segments);

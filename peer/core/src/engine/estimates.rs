@@ -70,6 +70,8 @@ impl RelayEngine {
             true => track.reserve() * 3 / 8,
             false => (track.reserve() / 8).min(whole * 2),
         };
+        // A parent whose player is behind those of its children already has that much more buffered.
+        let kept = kept.saturating_sub(track.lead());
         let after = |time: Duration| (object.wanted_at + time).saturating_sub(self.now);
         let mut deadline = left.saturating_sub(track.margin() + kept);
         if self.mesh.cdn == CdnAccess::Seed {

@@ -190,6 +190,8 @@ impl RelayEngine {
     pub fn handle(&mut self, event: Event, now: Duration) {
         self.now = self.now.max(now);
         self.close_links_after_sleep();
+        let is_due = self.uplink.ready_at().is_some_and(|at| at <= self.now);
+        let (is_routine, held) = (!is_due && self.is_routine(&event), self.ring.bytes());
         match event {
             Event::SessionWelcomed(welcome) => self.on_welcome(welcome),
             Event::SessionLost => self.mesh.cdn = CdnAccess::Open,
@@ -220,6 +222,8 @@ impl RelayEngine {
         }
         if self.dirty || self.now >= self.next_tick.min(self.last_tick + TICK_AGAIN) {
             self.tick();
+        } else if is_routine && self.ring.bytes() == held {
+            return;
         }
         self.pump();
     }

@@ -156,7 +156,6 @@ impl RelayEngine {
         // An init section is needed with the first segment after the start.
         let key = track.start.filter(|_| !key.is_played()).map_or(*key, |it| it.max(*key));
         let position = self.ring.at_or_after(&key).map_or(playout.end(), |(_, it)| it.position);
-        let lag = if track.forwards() { playout.lag } else { Duration::ZERO };
-        Some(position.saturating_sub(playout.position(self.now)? + lag))
+        Some(position.saturating_sub(playout.position(self.now)? + track.lead()))
     }
 }

@@ -14,7 +14,10 @@ use espalier_protocol::{CdnAccess, PeerId};
 use crate::cdn_speed::micros;
 use crate::command::Command;
 use crate::downstream::Next;
-use crate::frame::{DATA_HEADER_LENGTH, DataHeader, Frame, OutgoingFrame, Ping, StatementPart};
+use crate::event::Event;
+use crate::frame::{
+    DATA_HEADER_LENGTH, DataHeader, Frame, FrameKind, OutgoingFrame, Ping, StatementPart,
+};
 use crate::link::{Link, Sending};
 use crate::liveness::Health;
 use crate::track::Track;
@@ -51,6 +54,23 @@ impl RelayEngine {
         }
         let whole = self.tracks.iter().filter(|track| track.stripes.len() == 1);
         self.uplink.need(whole.map(|track| track.copy_bps).sum(), self.now);
+    }
+
+    /// Returns whether an event leaves nothing more to send, unless it completes a chunk. Most events do.
+    pub(super) fn is_routine(&self, event: &Event) -> bool {
+        if let Event::Buffered { peer, .. } = event {
+            let has_room = |it: &Link| {
+                it.in_flight + (self.uplink.fragment() + DATA_HEADER_LENGTH) as u64
+                    <= self.chunk_limit()
+            };
+            return self.links.get(peer).is_some_and(has_room);
+        }
+        matches!(event, Event::Frame { bytes, .. } if bytes.first() == Some(&(FrameKind::Data as u8)))
+    }
+
+    /// Returns how many bytes of chunks a link may have in flight.
+    fn chunk_limit(&self) -> u64 {
+        self.config.link_limit_bytes.saturating_sub(RESERVES.0).min(self.uplink.most_in_flight())
     }
 
     /// Sends all data that can be sent now.
@@ -184,11 +204,7 @@ impl RelayEngine {
     /// Returns whether there is data to send to a child, and room for it on the link.
     fn has_data_for(&mut self, peer: PeerId) -> bool {
         let (now, fragment) = (self.now, self.uplink.fragment());
-        let limit = self
-            .config
-            .link_limit_bytes
-            .saturating_sub(RESERVES.0)
-            .min(self.uplink.most_in_flight());
+        let limit = self.chunk_limit();
         loop {
             let behind = self.is_behind_on_statements(peer);
             let Some(link) = self.links.get_mut(&peer) else {

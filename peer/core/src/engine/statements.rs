@@ -304,6 +304,10 @@ impl RelayEngine {
         // A player cannot start with a part in the middle of a segment.
         let start = newest.beginning();
         self.start_at(t, start);
+        // Suppliers soon deliver it. A player that is about to begin needs older segments first.
+        if !self.mesh.suppliers.is_empty() {
+            return;
+        }
         let now = self.now;
         let init = self.ring.init_of(&newest);
         let first: Vec<ObjectKey> = self

@@ -69,7 +69,9 @@ export class Outlook {
     this.#whole = e.cdnSpeed.transferTime(object.descriptor, e.now);
     const eighth = track.reserve / 8;
     const wanted = e.hadOutage ? eighth * 3 : Math.min(eighth, this.#whole * 2);
-    const kept = this.isClosed || track.isInParts || track.shift ? 0 : wanted;
+    // A parent whose player is behind those of its children already has that much more buffered.
+    const lacking = Math.max(0, wanted - track.lead);
+    const kept = this.isClosed || track.isInParts || track.shift ? 0 : lacking;
     const most = cdn === "seed" ? track.target - this.#waited : Infinity;
     this.deadline = Math.max(0, Math.min(left - track.margin - kept, most));
   }

@@ -134,5 +134,5 @@ export function timeTo(e: RelayEngine, track: Track, key: ObjectKey): number | u
   if (at === undefined) return undefined;
   // An init section is needed with the first segment after the start.
   const next = e.ring.atOrAfter(isPlayed(key) || track.isWanted(key) ? key : start);
-  return Math.max(0, (next?.position ?? playout.end) - at - (track.forwards ? playout.lag : 0));
+  return Math.max(0, (next?.position ?? playout.end) - at - track.lead);
 }

@@ -90,6 +90,11 @@ export class Track {
     return this.stripes.some((stripe) => stripe.forwards);
   }
 
+  /** How much earlier the children need an object than this peer's own player. */
+  get lead(): number {
+    return this.forwards ? this.playout.lag : 0;
+  }
+
   get isRoot(): boolean {
     return this.stripes.every((stripe) => stripe.isRoot);
   }

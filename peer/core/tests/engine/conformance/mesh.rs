@@ -12,6 +12,7 @@ const SUPPLIER: u64 = SECOND;
 pub(super) fn all() -> Vec<Value> {
     let mut cases = vec![in_time(), pulled(), paused_cdn(), sought(true), sought(false)];
     cases.extend(["open", "seed", "closed", "no session", "no neighbour"].map(access));
+    cases.extend([newcomer(), late_parent(Some(12_000))]);
     cases
 }
 
@@ -85,6 +86,23 @@ fn access(kind: &'static str) -> Value {
     script.answer(1, segment(3), LENGTH).done()
 }
 
+fn newcomer() -> Value {
+    let mut script = Script::new("a newcomer without a player pulls the newest segment");
+    script.step(json!({ "type": "welcome" })).assign(json!(id(PARENT)), Value::Null, &[]);
+    script.mesh(json!({ "suppliers": [id(SUPPLIER)] })).feed("opened");
+    script.said("master").said("header").said("s3").feed("caught_up");
+    script.idle(400).link_with(SUPPLIER, 3).frame(SUPPLIER, &have(3, 0b111));
+    script.idle(100).chunks(SUPPLIER, segment(3), LENGTH).done()
+}
+
+/// The parent sends no chunk of a segment, which the player needs `within` so many milliseconds.
+fn late_parent(within: Option<u64>) -> Value {
+    let name = "a parent whose player is further behind needs no extra margin";
+    let mut script = Script::under_parent(name, Value::Null, &[CHILD]);
+    wants(script.statement(PARENT, "s3"), 3, within);
+    script.idle_with(PARENT, 6_000).done()
+}
+
 fn frames(case: &Value, peer: u64, kind: u8) -> Vec<u64> {
     times(case, &format!("frame {} {kind:02x}", id(peer)))
 }
@@ -127,4 +145,17 @@ fn a_neighbour_that_has_not_delivered_gets_no_chunk_back_from_the_cdn() {
     assert!(!frames(&script.done(), SUPPLIER, 7).is_empty());
     assert!(times(&script.done(), " fetch ")[0] < 4_700);
     assert!(times(&script.done(), "cancel_fetch").is_empty());
+}
+
+#[test]
+fn a_newcomer_with_suppliers_downloads_nothing_before_its_player_asks() {
+    assert!(times(&newcomer(), " fetch ").is_empty());
+    assert_eq!(times(&newcomer(), "publish complete").len(), 1);
+}
+
+#[test]
+fn a_parents_larger_buffer_counts_towards_its_margin() {
+    // Only in the first case are the children's players ahead of the parent's.
+    let [behind, level] = [Some(12_000), None].map(|it| times(&late_parent(it), " fetch ")[0]);
+    assert!(behind > level + 200, "{behind}, {level}");
 }
