@@ -10,6 +10,7 @@ use espalier_protocol::{CdnAccess, Mesh, PeerId, PeerReport, Span};
 use twox_hash::XxHash3_64;
 
 use super::guest_network::{Purpose, Standing};
+use super::place::FAR;
 use super::records::{NodeRef, PeerRef};
 use super::upload::MIN_START_BPS;
 use super::{Forest, count};
@@ -196,6 +197,19 @@ impl Forest {
             && self.can_supply(supplier)
             && self.can_reach(taker, supplier)
             && self.is_allowed(taker, supplier)
+    }
+
+    /// Returns the free slots of a viewer's nearby suppliers and parents. One without the mesh gets none,
+    /// because only different parents protect its stripes.
+    pub(super) fn linked_slots(&self, node: NodeRef) -> impl Iterator<Item = NodeRef> {
+        let (record, mesh) = (&self[node], &self.peer_of(node).mesh);
+        let stripes =
+            self.nodes_of(record.peer).filter(|_| self.has_mesh && mesh.pulls != Some(false));
+        let parents = stripes.filter_map(|it| Some(self[self[it].parent()?].peer));
+        let linked = parents.chain(mesh.suppliers.iter().copied());
+        linked.filter_map(|it| self.node_in(it, record.tree)).filter(move |it| {
+            self[*it].listing.is_open && self[*it].has_data && self.distance(*it, node) < FAR
+        })
     }
 
     /// Returns how many suppliers and takers a peer has.

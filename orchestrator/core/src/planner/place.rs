@@ -19,6 +19,9 @@ use crate::policy::Privacy;
 const LEVEL: u64 = 100;
 /// The cost of a parent in another region. One in the same region may be a level deeper.
 pub(super) const FAR: u64 = 150;
+/// The discount for a parent that is a neighbour already. It needs no handshake, and none of the few
+/// contacts that a guest may make.
+const LINKED: u64 = 150;
 /// The cost of a parent that has no data yet.
 const NO_DATA: u64 = 100;
 /// With more newcomers than this that wait for their first data, a crowd is arriving.
@@ -66,7 +69,16 @@ impl Forest {
         });
         let mut lists: Vec<_> = warm.chain(cold).collect();
         lists.sort_by_key(|(cost, ..)| *cost);
-        let mut best = (u64::MAX, None);
+        // In a tree of parts, a further level costs more than a handshake.
+        let linked = self
+            .linked_slots(node)
+            .filter(|it| !tree.key.track.is_parts() && depths.contains(&self[*it].depth));
+        let rated = linked.filter(|it| is_legal(*it)).map(|it| {
+            let sum =
+                cost(self[it].depth) + self.distance(it, node) + self.cost_of_parent(it, node);
+            (sum.saturating_sub(LINKED), Some(it))
+        });
+        let mut best = rated.min_by_key(|it| it.0).unwrap_or((u64::MAX, None));
         for (cost, depth, slots) in lists {
             if cost < best.0 {
                 self.search_depth(node, slots, (cost, depth), &is_legal, &mut best);

@@ -9,8 +9,9 @@
 //!   several others. The median uplink decides, in copies of what the viewer itself receives: see
 //!   [`suitable`].
 //! - **Rest.** What is left of an uplink below the cost of a stripe is lost. If the uplinks together
-//!   cannot carry a track to all of its viewers, [`MAX_STRIPES`] lose the least. A track below
-//!   [`SLOW_TRACK`] gets half as many.
+//!   cannot carry a track to all of its viewers, [`MAX_STRIPES`] lose the least.
+//!
+//! A track below [`SLOW_TRACK`] gets at most half of [`MAX_STRIPES`].
 //!
 //! If the CDN ignores ranges, the root of each stripe reads the whole stream. A small audience then gets
 //! one stripe. A low `max_children` limits the number too: see [`Policy::most_stripes`].
@@ -129,6 +130,12 @@ fn better_for(current: u8, mut uplinks: Vec<u64>) -> u8 {
     at(uplinks.len() / 2).max(at(uplinks.len().saturating_sub(1) / 2).min(current))
 }
 
+/// The most stripes that a track's segments have enough chunks for.
+fn most_useful(tree: &Tree) -> u8 {
+    let is_slow = tree.track.rate_bps < SLOW_TRACK && !tree.key.track.is_parts();
+    if is_slow { MAX_STRIPES / 2 } else { MAX_STRIPES }
+}
+
 impl Forest {
     /// Takes a child's report that its parent is late. The links count as slow if half of the
     /// viewers report this, and not all about the same parent. A quarter do so with Wi-Fi alone.
@@ -174,11 +181,7 @@ impl Forest {
         // A number between the two would change whenever the uplinks are measured anew.
         // More stripes mean more parents, so they must carry a twentieth more.
         let more = |tree: &Tree| {
-            let most = if tree.track.rate_bps < SLOW_TRACK && !tree.key.track.is_parts() {
-                MAX_STRIPES / 2
-            } else {
-                MAX_STRIPES
-            };
+            let most = most_useful(tree);
             (self.carried(tree, most) * 20 > self.carried(tree, least) * 21).then_some(most)
         };
         let mut best = self.watched_trees().filter_map(more).fold(least, u8::max);
@@ -226,7 +229,7 @@ impl Forest {
         let tree =
             self.watched_trees().max_by_key(|it| it.size()).filter(|it| it.track.measured)?;
         if self.striping.has_slow_links(self.now) {
-            return Some(MAX_STRIPES);
+            return self.watched_trees().map(most_useful).max();
         }
         let dearest =
             self.watched_trees().map(|it| self.policy.edge_cost(it.track.rate_bps)).max()?;

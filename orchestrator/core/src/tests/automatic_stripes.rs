@@ -203,12 +203,25 @@ fn slow_links_of_many_viewers_get_the_smallest_stripes_for_a_while() {
         world.report_link(child, parent, LinkState::Late);
     }
     world.run(15);
-    assert_eq!(stripes(&world), 8);
-    for (seconds, expected) in [(1_700, 8), (200, 1)] {
+    assert_eq!(stripes(&world), 4, "these segments have too few chunks for more");
+    for (seconds, expected) in [(1_700, 4), (200, 1)] {
         world.run(seconds);
         world.attach(1);
         assert_eq!(stripes(&world), expected);
     }
+}
+
+#[test]
+fn slow_links_get_eight_stripes_if_there_are_enough_chunks() {
+    let mut world = viewers(draft(None), &[WIDE; 12], 0);
+    world.run(60);
+    for row in world.engine.topology() {
+        if let Some(Source::Peer(parent)) = row.source {
+            world.report_link(row.peer.0, parent.0, LinkState::Late);
+        }
+    }
+    world.run(15);
+    assert_eq!(stripes(&world), 8);
 }
 
 #[test]

@@ -143,3 +143,18 @@ fn a_viewer_behind_live_is_supplied_by_those_who_have_its_position() {
         assert_eq!(suppliers, expected);
     }
 }
+
+#[test]
+fn viewers_with_a_late_parent_go_to_a_supplier_with_a_free_slot() {
+    let mut world = audience(None);
+    report(&mut world, 30, |_, _, _| {});
+    for id in 13..=20 {
+        world.join(id, Consumer, 0);
+        report(&mut world, 1, |_, _, _| {});
+        let parent = world.row(id).source.and_then(Source::peer).expect("a parent");
+        let suppliers = mesh(&world, id).suppliers.clone();
+        world.report_link(id, parent.0, LinkState::Late);
+        let new = world.row(id).source.and_then(Source::peer).expect("another parent");
+        assert!(new != parent && suppliers.contains(&new), "{id}: {new}, {suppliers:?}");
+    }
+}
