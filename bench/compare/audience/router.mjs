@@ -25,6 +25,8 @@ export class Router extends Home {
         `oif uplink meta l4proto udp ${line.nat === "no-udp" ? "drop" : "accept"}`,
       ),
     ];
+    const forward = `iif uplink meta l4proto { tcp, udp } th dport ${line.port} dnat to ${this.lan}.2`;
+    if (line.port) chains.push(chain("nat", "prerouting", forward));
     await this.inside(
       "echo 1 > /proc/sys/net/ipv4/ip_forward",
       "ip link add lan up type bridge",

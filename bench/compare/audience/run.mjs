@@ -80,6 +80,7 @@ export async function run(scene, seed, withEspalier) {
       const source = peer
         ? [...peer, "--device", visit.isTelephone ? "mobile" : "desktop"]
         : [stream.playlist];
+      if (peer && visit.line.port) source.push("--port", String(visit.line.port));
       const player = n < scene.browsers ? [PAGE, stream.playlist] : [PLAYER];
       const [program, ...words] = device.command(process.execPath, ...player, ...source);
       visit.player = new Program(program, words, { stdio: "pipe" });

@@ -7,6 +7,7 @@ export const SCENES = {
   office: { scale: 2, homes: 4, office: 20, arrival: 10, steady: 50, seconds: 70, isMixed: false },
   crowd: { scale: 4, homes: 30, office: 0, arrival: 20, steady: 30, seconds: 60, originCopies: 6 },
 };
+SCENES["mapped-ports"] = { ...SCENES.homes, ports: 3 };
 
 /** The uplinks of every twentieth home, as in the simulator's scene `homes`. */
 const UPLINKS = [
@@ -38,7 +39,7 @@ export class Dice {
 }
 
 /** Returns all visits. Those in the office have the same `line`. */
-export function visitsOf({ scale, homes, office, arrival, seconds, isMixed }, seed) {
+export function visitsOf({ scale, homes, office, arrival, seconds, isMixed, ports = 0 }, seed) {
   const dice = new Dice(seed, "visits");
   const [starts, uplinks, nats, devices, radios] = Array.from({ length: 5 }, () =>
     dice.ranks(homes),
@@ -49,11 +50,12 @@ export function visitsOf({ scale, homes, office, arrival, seconds, isMixed }, se
     const down = Math.min(1_000, Math.max(25, up * 5));
     const nat = !isMixed || nats[n] >= 0.18 ? "usual" : nats[n] < 0.04 ? "no-udp" : "symmetric";
     const kind = isMixed && { isTelephone: devices[n] < 0.4, hasWifi: radios[n] < 0.7 };
+    const port = nat === "usual" && !kind.isTelephone && ports-- > 0 ? 7400 : undefined;
     // Whoever leaves is followed by a viewer of the same kind in another home.
     for (let from = starts[n] * arrival; from + 5 < seconds;) {
       const stay = isMixed ? 90 * Math.exp(1.54 * dice.normal()) : seconds;
       const to = Math.min(seconds, from + stay);
-      const line = { up: up / scale, down: down / scale, nat };
+      const line = { up: up / scale, down: down / scale, nat, port };
       visits.push({ ...kind, line, from, to, vanishes: dice.fraction() < 1 / 3 });
       from = to + 4 * dice.fraction();
     }
@@ -66,9 +68,10 @@ export function visitsOf({ scale, homes, office, arrival, seconds, isMixed }, se
 }
 
 /** Returns the possible offload in percent. The CDN feeds one root, and all whom nobody can reach. */
-export function possible({ steady, seconds }, visits) {
+export function possible({ steady, seconds, ports }, visits) {
   const watched = (some) =>
     some.reduce((sum, { from, to }) => sum + Math.max(0, to - Math.max(from, steady)), 0);
-  const fed = seconds - steady + watched(visits.filter(({ line }) => line.nat !== "usual"));
+  const fed =
+    seconds - steady + watched(visits.filter(({ line }) => !ports && line.nat !== "usual"));
   return 100 * (1 - fed / watched(visits));
 }
