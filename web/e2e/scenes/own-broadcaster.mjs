@@ -120,8 +120,10 @@ export default async function broadcaster(stage, say) {
       tabs[1].evaluate("/marked/.test(espalier.diagnose())"),
     );
     await until("the adapter leaves", () => tabs[0].evaluate("!espalier.hasSession"));
+    // The text has only five findings, and the origins of earlier scenes are gone.
+    const status = () => stage.cli("status", "--format", "json").catch(({ stdout }) => stdout);
     await until("the status says so", async () =>
-      /marked per viewer/.test(await stage.cli("status").catch(({ stdout }) => stdout)),
+      /marks: .*marked per viewer/.test(await status()),
     );
     await playOn(tabs, 3);
   });
