@@ -1,6 +1,6 @@
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { NatClass } from "../src/gen/espalier/v1/peer_pb.js";
-import { natClass } from "../src/shell/nat.js";
+import { localIpv4, natClass, observeNat } from "../src/shell/nat.js";
 
 const candidate = (type: "host" | "srflx", foundation: string, port: number) => ({
   type,
@@ -37,4 +37,29 @@ test.each([
   ["nothing could be asked", [], 0, NatClass.UNSPECIFIED],
 ] as const)("%s", (_, candidates, failed, expected) => {
   expect(natClass({ candidates, failed })).toBe(expected);
+});
+
+test("the local address is kept until a new search has ended without one", async () => {
+  const between: number[] = [];
+  const search = (...addresses: string[]) => {
+    class Connection {
+      onicecandidate = vi.fn();
+      createDataChannel = vi.fn();
+      close = vi.fn();
+      setLocalDescription() {
+        for (const address of addresses) {
+          this.onicecandidate({ candidate: { ...host, candidate: "candidate", address } });
+          between.push(localIpv4);
+        }
+        this.onicecandidate({ candidate: null });
+      }
+    }
+    vi.stubGlobal("RTCPeerConnection", Connection);
+    return observeNat("node", [], vi.fn());
+  };
+  await search("10.0.0.2");
+  await search("fd00::2", "10.0.0.3");
+  expect(between).toEqual([0x0a000002, 0x0a000002, 0x0a000003]);
+  await search("1f4712db.local");
+  expect(localIpv4).toBe(0);
 });

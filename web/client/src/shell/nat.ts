@@ -70,8 +70,10 @@ export async function observeNat(
         ({ type, address }) => type === "host" && /^[\d.]+$/.test(address ?? ""),
       );
       const [own, another] = new Set(hosts.map(({ address }) => address));
-      localIpv4 =
-        own && !another ? own.split(".").reduce((sum, byte) => sum * 256 + Number(byte), 0) : 0;
+      // An IPv6 candidate may come first, which does not mean that the known address is gone.
+      if (own || !candidate)
+        localIpv4 =
+          own && !another ? own.split(".").reduce((sum, byte) => sum * 256 + Number(byte), 0) : 0;
       if (isBlocked && isAnswered()) meanwhile(NatClass.UNSPECIFIED);
     };
   });

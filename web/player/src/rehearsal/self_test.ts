@@ -48,6 +48,8 @@ function lookForAddress(seen: Seen): void {
 
 function run(seen: Seen, code: number, isSecond: boolean): void {
   const [started, device] = [Date.now(), new Device(() => undefined)];
+  // Behind a company's exit, the node grants no session before it knows the local address.
+  if (!seen.obstacle) void device.observeLine(location.hostname, []);
   const request = { invitation: "self-test", code, isSecond };
   const attendee = new Attendee([location.origin], request, (onlyReceives) =>
     observers(seen, onlyReceives ? seen.received : seen.sent),
