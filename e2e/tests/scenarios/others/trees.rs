@@ -19,6 +19,8 @@ fn a_tree_of_twelve_with_two_renditions() -> Result<()> {
         let tree = tree_of_twelve(scene, Coming::InWaves)?;
         let track = watch_everyone(scene, &tree)?;
         let player = Player::at(scene, &scene.peers[11], Duration::from_secs(12))?;
+        // When a player with a choice of renditions starts, its peer measures the CDN's speed.
+        scene.play_on(3)?;
         expect_steady(scene, &tree, &track, "v0", 6)?;
         player.expect_flawless(Duration::from_secs(40))?;
         scene.expect_flawless("v0")?;
