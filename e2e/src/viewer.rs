@@ -36,6 +36,11 @@ pub struct Received {
 
 #[derive(Debug, Default)]
 struct Book {
+    playlist_url: String,
+    /// The playlist to continue with.
+    next_url: Option<String>,
+    /// The epoch and sequence number of the last segment, from any playlist.
+    last: Option<(u32, u64)>,
     received: Vec<Received>,
     problems: Vec<String>,
     inits: BTreeMap<String, String>,
@@ -44,7 +49,6 @@ struct Book {
 #[derive(Debug)]
 struct Shared {
     http: Http,
-    playlist_url: String,
     book: Mutex<Book>,
 }
 
@@ -61,10 +65,15 @@ impl Viewer {
     /// # Errors
     /// When the thread cannot be started.
     pub fn start(name: &str, http: &Http, url: &str) -> Result<Self> {
-        let shared =
-            Shared { http: http.clone(), playlist_url: url.to_owned(), book: Mutex::default() };
+        let book = Book { playlist_url: url.to_owned(), ..Book::default() };
+        let shared = Shared { http: http.clone(), book: Mutex::new(book) };
         let worker = Worker::start(format!("viewer-{name}"), shared, Shared::run)?;
         Ok(Self { name: name.to_owned(), worker })
+    }
+
+    /// Continues with the next segment in another rendition, and forgets the received ones.
+    pub fn switch_to(&self, url: String) {
+        self.worker.shared.book().next_url = Some(url);
     }
 
     /// Returns the viewer's name, which is the id of its peer.
@@ -143,9 +152,19 @@ impl Shared {
         }
     }
 
+    fn next_playlist(&self) -> String {
+        let mut book = self.book();
+        if let Some(url) = book.next_url.take() {
+            book.playlist_url = url;
+            book.received.clear();
+            book.inits.clear();
+        }
+        book.playlist_url.clone()
+    }
+
     /// Reads the playlist once and downloads all new segments.
     fn follow(&self, stop: &Stop) -> Result<()> {
-        let text = self.http.get_whole(&self.playlist_url, RESPONSE_TIMEOUT)?;
+        let text = self.http.get_whole(&self.next_playlist(), RESPONSE_TIMEOUT)?;
         let text = String::from_utf8(text).context("the playlist")?;
         let playlist = playlist::parse(&text).with_context(|| format!("no playlist: {text}"))?;
         for segment in self.new_segments(playlist.segments)? {
@@ -160,8 +179,7 @@ impl Shared {
     /// Returns the segments after the last received one. The first call returns only the newest
     /// segment.
     fn new_segments(&self, listed: Vec<Listed>) -> Result<Vec<Listed>> {
-        let last = self.book().received.last().map(|last| (last.epoch, last.sequence));
-        let Some((epoch, sequence)) = last else {
+        let Some((epoch, sequence)) = self.book().last else {
             return Ok(listed.into_iter().next_back().into_iter().collect());
         };
         let mut new = Vec::new();
@@ -206,6 +224,7 @@ impl Shared {
             book.problems.push(repeated);
         }
         book.received.push(received);
+        book.last = Some((epoch, sequence));
         Ok(())
     }
 
@@ -220,7 +239,8 @@ impl Shared {
     }
 
     fn resolve(&self, uri: &str) -> String {
-        let base = self.playlist_url.rsplit_once('/').map_or("", |(base, _)| base);
+        let book = self.book();
+        let base = book.playlist_url.rsplit_once('/').map_or("", |(base, _)| base);
         format!("{base}/{uri}")
     }
 }

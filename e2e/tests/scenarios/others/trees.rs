@@ -24,7 +24,6 @@ fn a_tree_of_twelve_with_two_renditions() -> Result<()> {
         expect_steady(scene, &tree, &track, "v0", 6)?;
         player.expect_flawless(Duration::from_secs(40))?;
         scene.expect_flawless("v0")?;
-        scene.viewers.clear();
         both_renditions(scene)
     })
 }
@@ -42,13 +41,10 @@ fn twelve_at_once_form_one_tree() -> Result<()> {
 fn both_renditions(scene: &mut Scene) -> Result<()> {
     let ids: Vec<String> = scene.peers.iter().map(|peer| peer.id.clone()).collect();
     let (first, second) = ids.split_at(6);
-    for id in first {
-        scene.watch(id, 0)?;
-    }
-    for id in second {
-        scene.watch(id, 1)?;
-    }
     let other = scene.track_name(&scene.peers[0], 1)?;
+    for viewer in &scene.viewers[first.len()..] {
+        viewer.switch_to(scene.peer(viewer.name())?.track_url(&other));
+    }
     let tree =
         scene.wait_for_tree("six peers in the second rendition's tree", FORMING, |tree| {
             tree.places().iter().filter(|place| place.track == other).count() == second.len()
