@@ -81,6 +81,8 @@ pub(crate) struct Object {
     pub(crate) is_restored: bool,
     /// When the peer began to receive the object.
     pub(crate) wanted_at: Duration,
+    /// When a chunk of it last arrived.
+    pub(crate) grown_at: Duration,
     /// Whether the player has asked for the object.
     pub(crate) is_asked_for: bool,
     /// When the player needs it, if it has said so.
@@ -107,6 +109,7 @@ impl Object {
             listed: false,
             is_restored: false,
             wanted_at: arrived,
+            grown_at: Duration::ZERO,
             is_asked_for: false,
             needed_at: None,
             failed_fetches: 0,

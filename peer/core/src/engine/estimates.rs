@@ -105,7 +105,9 @@ impl RelayEngine {
         } else {
             let peer = self.tracks[t].sender(object, chunk)?;
             let link = self.links.get(&peer).filter(|_| self.is_alive(peer))?;
-            let upstream = (self.now - object.wanted_at) * object.is_lacked_by(peer, chunk).into();
+            // A parent that relays a segment as it arrives lacks the rest too, but is not late.
+            let pause = self.now - object.wanted_at.max(object.grown_at);
+            let upstream = pause * object.is_lacked_by(peer, chunk).into();
             let is_arriving =
                 link.assembly.as_ref().is_some_and(|it| (it.object, it.chunk.0) == (key, chunk));
             let interval = if is_arriving { Duration::ZERO } else { link.pace.interval };

@@ -207,6 +207,7 @@ impl RelayEngine {
         };
         *count += source.map_or(0, |_| length);
         object.claims[index.0 as usize] = claim;
+        object.grown_at = self.now;
         self.dirty |= !core::mem::replace(&mut track.has_flowed, true);
         let is_complete = object.status() == Status::Complete;
         if object.listed {

@@ -304,10 +304,6 @@ impl RelayEngine {
         // A player cannot start with a part in the middle of a segment.
         let start = newest.beginning();
         self.start_at(t, start);
-        // Suppliers soon deliver it. A player that is about to begin needs older segments first.
-        if !self.mesh.suppliers.is_empty() {
-            return;
-        }
         let now = self.now;
         let init = self.ring.init_of(&newest);
         let first: Vec<ObjectKey> = self
@@ -316,7 +312,7 @@ impl RelayEngine {
             .map(|(key, _)| *key)
             .filter(|key| (start..=newest).contains(key))
             .collect();
-        // Playback must start quickly.
+        // Playback must start quickly. Without a player, only this download shows the CDN's speed.
         for key in first.into_iter().chain(init) {
             if let Some(object) = self.ring.get_mut(&key) {
                 object.needed_at = Some(now);

@@ -89,7 +89,9 @@ export class Outlook {
     } else if (link && isAlive(e, source)) {
       const { assembly, pace } = link;
       const isArriving = assembly?.chunk === chunk && sameKey(assembly.object, object.key);
-      time = Math.max(object.isLackedBy(source, chunk) ? this.#waited : 0, pace.silence(e.now));
+      // A parent that relays a segment as it arrives lacks the rest too, but is not late.
+      const pause = Math.min(this.#waited, e.now - object.grownAt);
+      time = Math.max(object.isLackedBy(source, chunk) ? pause : 0, pace.silence(e.now));
       time += (isArriving ? 0 : pace.interval) * this.queues.add(source);
     } else return undefined;
     const aim = Math.min(Math.max(0, track.target / 2 - this.#waited), this.deadline);

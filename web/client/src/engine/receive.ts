@@ -182,6 +182,7 @@ export function accept(
   }
   const isPushed = peer !== undefined && track.stripeOf(index).parent === peer;
   object.claims[index] = isPushed ? PUSHED : (peer ?? OPEN);
+  object.grownAt = e.now;
   if (peer) from[isPushed ? "parentBytes" : "standbyBytes"] += bytes.length;
   else if (source) from.cdnBytes += bytes.length;
   e.dirty ||= !track.hasFlowed;

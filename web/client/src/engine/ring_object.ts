@@ -41,6 +41,8 @@ export class RingObject {
   listed = false;
   /** When the peer began to receive the object. */
   wantedAt = 0;
+  /** When a chunk of it last arrived. */
+  grownAt = 0;
   /** When the real player needs the object, if it has said so. */
   neededAt = Infinity;
   isAskedFor = false;

@@ -248,8 +248,7 @@ export function startAtNewest(e: RelayEngine, track: Track): void {
   // A player may have the newest object. Without one, a part in the middle of a segment is of no use.
   const start = e.hasPlayer ? behind(newest) : { ...newest, part: 0 };
   startAt(e, track, start);
-  // Suppliers soon deliver it. A player that is about to begin needs older segments first.
-  if (e.hasPlayer || e.mesh.suppliers.length > 0) return;
+  if (e.hasPlayer) return;
   const object = e.ring.get(newest);
   const init = object && initOf(object.descriptor);
   const first = e.ring

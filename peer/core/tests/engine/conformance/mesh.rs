@@ -12,7 +12,7 @@ const SUPPLIER: u64 = SECOND;
 pub(super) fn all() -> Vec<Value> {
     let mut cases = vec![in_time(), pulled(), paused_cdn(), sought(true), sought(false)];
     cases.extend(["open", "seed", "closed", "no session", "no neighbour"].map(access));
-    cases.extend([newcomer(), late_parent(Some(12_000))]);
+    cases.extend([newcomer(), late_parent(Some(12_000)), relaying_parent()]);
     cases
 }
 
@@ -87,12 +87,20 @@ fn access(kind: &'static str) -> Value {
 }
 
 fn newcomer() -> Value {
-    let mut script = Script::new("a newcomer without a player pulls the newest segment");
+    let mut script = Script::new("a newcomer without a player measures the CDN");
     script.step(json!({ "type": "welcome" })).assign(json!(id(PARENT)), Value::Null, &[]);
     script.mesh(json!({ "suppliers": [id(SUPPLIER)] })).feed("opened");
     script.said("master").said("header").said("s3").feed("caught_up");
-    script.idle(400).link_with(SUPPLIER, 3).frame(SUPPLIER, &have(3, 0b111));
-    script.idle(100).chunks(SUPPLIER, segment(3), LENGTH).done()
+    script.answer(1, segment(3), LENGTH).done()
+}
+
+fn relaying_parent() -> Value {
+    let mut script = Script::new("a parent that relays a segment as it arrives keeps its chunks");
+    script.step(json!({ "type": "welcome" })).assign(json!(id(PARENT)), Value::Null, &[]);
+    script.link_with(PARENT, 3).statement(PARENT, "master").statement(PARENT, "header");
+    wants(script.whole(PARENT, 2).idle_with(PARENT, 2_000).statement(PARENT, "s3"), 3, Some(4_000));
+    script.idle_with(PARENT, 750).data(PARENT, 3, 0).idle_with(PARENT, 500).data(PARENT, 3, 1);
+    script.frame(PARENT, &have(3, 0b011)).idle_with(PARENT, 500).idle(100).data(PARENT, 3, 2).done()
 }
 
 /// The parent sends no chunk of a segment, which the player needs `within` so many milliseconds.
@@ -148,9 +156,15 @@ fn a_neighbour_that_has_not_delivered_gets_no_chunk_back_from_the_cdn() {
 }
 
 #[test]
-fn a_newcomer_with_suppliers_downloads_nothing_before_its_player_asks() {
-    assert!(times(&newcomer(), " fetch ").is_empty());
+fn a_newcomer_without_a_player_measures_the_cdn_although_it_has_suppliers() {
+    assert_eq!(times(&newcomer(), " fetch "), [0]);
     assert_eq!(times(&newcomer(), "publish complete").len(), 1);
+}
+
+#[test]
+fn a_parent_that_is_still_receiving_a_segment_does_not_count_as_late() {
+    assert!(times(&relaying_parent(), " fetch ").is_empty());
+    assert_eq!(times(&relaying_parent(), "publish complete").len(), 2);
 }
 
 #[test]
