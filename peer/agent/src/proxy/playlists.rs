@@ -32,6 +32,7 @@ const STEERING_WAIT: Duration = Duration::from_millis(500);
 impl Proxy {
     /// Returns the playlist with which a player begins.
     pub(super) async fn master(&self, asked: &Asked) -> Result<String, CdnError> {
+        self.requests.send_replace(());
         if !(self.is_app && self.state().catalogue.is_bare) {
             let mut entered = self.enter(asked, false).await;
             // Few players repeat their first request.

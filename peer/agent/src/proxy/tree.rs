@@ -214,10 +214,12 @@ impl Proxy {
     pub(crate) async fn follow(self: Arc<Self>, tree: Arc<Tree>) {
         let (mut requests, mut store) = (self.requests.subscribe(), tree.store.clone());
         let (mut had_player, mut told, mut since) = (false, None, None);
+        // Without a player, the engine downloads the newest segment, which would delay the first frame.
+        let mut awaits_player = self.source.is_some();
         loop {
             let (master, now) = (store.borrow().master.clone(), Instant::now());
             let mut tracks = self.state().tracks(self.is_app, now);
-            let is_expected = self.source.is_some() && now < tree.identity.started + STARTING;
+            let is_expected = awaits_player && now < tree.identity.started + STARTING;
             let is_present = self.is_app || is_expected || self.state().latency().is_some();
             if std::mem::replace(&mut had_player, is_present) != is_present {
                 drop(tree.engine.events.send(Event::Player { is_present }).await);
@@ -241,7 +243,7 @@ impl Proxy {
             }
             tokio::select! {
                 () = sleep(TICK) => {}
-                _ = requests.changed() => {}
+                _ = requests.changed() => awaits_player = true,
                 true = async { store.wait_for(|it| it.master.is_some()).await.is_ok() }, if master.is_none() => {}
             }
         }
