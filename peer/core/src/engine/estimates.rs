@@ -216,7 +216,9 @@ impl RelayEngine {
     /// Returns how long it takes until the player needs an object.
     pub(super) fn time_left(&self, t: usize, key: &ObjectKey) -> Duration {
         let modelled = self.time_to(t, key).unwrap_or(self.tracks[t].target() * 2);
-        let told = self.ring.get(key).and_then(|object| object.needed_at);
+        // Once there is a player, only its own requests are urgent.
+        let object = self.ring.get(key).filter(|it| it.is_asked_for || !self.has_player);
+        let told = object.and_then(|it| it.needed_at);
         // The playhead says nothing about a player that has jumped to before the peer's start.
         let most = if self.tracks[t].is_wanted(key) || !key.is_played() {
             modelled

@@ -168,7 +168,10 @@ export function transferTime(e: RelayEngine, object: RingObject): number {
 /** Returns how long it takes until the player needs an object. */
 export function timeLeft(e: RelayEngine, track: Track, key: ObjectKey): number {
   const modelled = timeTo(e, track, key) ?? track.target * 2;
-  const told = Math.max(0, (e.ring.get(key)?.neededAt ?? Infinity) - e.now);
+  const object = e.ring.get(key);
+  // Once there is a player, only its own requests are urgent.
+  const isTold = object && (object.isAskedFor || !e.hasPlayer);
+  const told = isTold ? Math.max(0, object.neededAt - e.now) : Infinity;
   // The playhead says nothing about a player that has jumped to before the peer's start.
   const hasJumped = told < Infinity && isPlayed(key) && !track.isWanted(key);
   return hasJumped ? told : Math.min(told, modelled);

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::replay::key_text;
 use super::schedule::{lines, wants};
-use super::script::{CHILD, LENGTH, PARENT, Script, id, segment};
+use super::script::{CHILD, CHUNK, LENGTH, PARENT, Script, id, segment};
 
 /// Creates a peer with a player that knows three segments.
 pub(super) fn joined(name: &'static str, source: Value, first: &str) -> Script {
@@ -48,6 +48,28 @@ pub(super) fn idle_root() -> Value {
 fn a_root_fetches_only_what_its_player_or_a_child_needs() {
     assert_fetches(&idle_root(), &[5, 6]);
     assert!(lines(&idle_root(), "cancel_fetch").is_empty());
+}
+
+pub(super) fn comes_late() -> Value {
+    let mut script = Script::new("a player's segments come before one that was begun without it");
+    script.step(json!({ "type": "welcome" })).assign(json!("cdn"), Value::Null, &[]).feed("opened");
+    for statement in ["master", "header", "s1", "s2", "s3"] {
+        script.said(statement);
+    }
+    script.feed("caught_up").step(json!({ "type": "player", "isPresent": true }));
+    script.step(
+        json!({ "type": "player_measured", "length": LENGTH, "latency": 20, "transfer": 1_200 }),
+    );
+    wants(script.assign(json!("cdn"), Value::Null, &[CHILD]), 1, Some(0));
+    script.wait(20).started(2, false).idle(500).body(2, 1, 0, CHUNK);
+    script.idle(750).body(2, 1, CHUNK, LENGTH - CHUNK).fetch(2, "end");
+    wants(&mut script, 2, Some(2_000));
+    script.idle(250).done()
+}
+
+#[test]
+fn on_a_narrow_connection_the_newest_segment_waits_for_those_of_a_late_player() {
+    assert_fetches(&comes_late(), &[3, 1, 2]);
 }
 
 pub(super) fn own_fetch() -> Value {
