@@ -35,8 +35,13 @@ macro_rules! release {
     };
 }
 
-static RELEASES: [OlderRelease; 4] =
-    [release!("0.1", 1), release!("0.2", 2), release!("0.3", 3), release!("0.4", 4)];
+static RELEASES: [OlderRelease; 5] = [
+    release!("0.1", 1),
+    release!("0.2", 2),
+    release!("0.3", 3),
+    release!("0.4", 4),
+    release!("0.5", 5),
+];
 static CURRENT: LazyLock<Schema> =
     LazyLock::new(|| Schema::new(espalier_proto::FILE_DESCRIPTOR_SET));
 
