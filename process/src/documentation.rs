@@ -59,14 +59,15 @@ pub(crate) fn write_to(share: &Path, command: &Command) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns a command with all its options, and without the subcommands that are hidden. Completions
-/// would offer them.
+/// Returns a command without the subcommands that are hidden, because completions would offer them.
+/// It keeps all options, and the groups that their conflicts name.
 fn without_hidden(command: &Command) -> Command {
     // clap only takes static names. The program ends when the documentation is written.
     let name: &'static str = command.get_name().to_owned().leak();
     let visible = command.get_subcommands().filter(|it| !it.is_hide_set());
     let copy = Command::new(name)
         .args(command.get_arguments().cloned())
+        .groups(command.get_groups().cloned())
         .subcommands(visible.map(without_hidden));
     match command.get_about() {
         Some(about) => copy.about(about.clone()),
@@ -119,6 +120,9 @@ mod tests {
         let command = Command::new("tool")
             .version("1.2")
             .subcommand(Command::new("plant").after_help("Examples:\n  tool plant"))
+            .arg(clap::Arg::new("wide").long("wide"))
+            .group(clap::ArgGroup::new("size").arg("wide"))
+            .arg(clap::Arg::new("dry").long("dry").conflicts_with("size"))
             .subcommand(hidden);
         write_to(&share, &command).unwrap();
         for (file, text) in [
