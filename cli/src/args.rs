@@ -540,10 +540,9 @@ pub(crate) fn label(text: &str) -> Result<(String, String), String> {
 }
 
 pub(crate) fn web_url(text: &str) -> Result<Url, String> {
-    if espalier_process::has_invisible(text) {
-        return Err(
-            "it has spaces around it, or invisible characters such as direction marks".to_owned()
-        );
+    // Scripts often pass a line's end along, and the parser ignores it.
+    if espalier_process::has_invisible(text.trim_ascii()) {
+        return Err("it has invisible characters, such as direction marks".to_owned());
     }
     let url = Url::parse(text).ok();
     let url = url.filter(|url| matches!(url.scheme(), "http" | "https") && url.has_host());

@@ -63,6 +63,17 @@ fn help_and_version_end_with_0_and_every_help_has_examples() {
 }
 
 #[test]
+fn the_man_pages_and_completions_of_the_packages_can_be_written() {
+    let share = tempfile::tempdir().unwrap();
+    let output = espalier().arg("--write-documentation").arg(share.path()).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    for file in ["man/man1/espalier-setup.1", "zsh/vendor-completions/_espalier"] {
+        let text = std::fs::read_to_string(share.path().join(file)).unwrap();
+        assert!(text.contains("Remove this stream"), "{file}");
+    }
+}
+
+#[test]
 fn bad_usage_ends_with_64() {
     let table = [
         "",
@@ -71,6 +82,8 @@ fn bad_usage_ends_with_64() {
         "channel create NEWS --origin http://127.0.0.1/",
         "channel create news --origin nonsense",
         "channel create news --origin http://127.0.0.1/ --policy /no/such/file",
+        "channel create news --origin http://127.0.0.1/\u{200e}",
+        "channel update news --origin-header @/dev/null",
         "channel list --endpoint 127.0.0.1:7300",
         "channel list --log-level a=b=c",
         "token issue --channel news --ttl 1",

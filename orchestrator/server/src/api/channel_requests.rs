@@ -139,8 +139,8 @@ pub(super) fn check_uri(faults: &mut Faults, field: &str, text: &str) {
         "is missing".to_owned()
     } else if text.chars().any(char::is_control) {
         "contains control characters".to_owned()
-    } else if espalier_process::has_invisible(text) {
-        "has spaces around it, or invisible characters such as direction marks".to_owned()
+    } else if espalier_process::has_invisible(text.trim_ascii()) {
+        "has invisible characters, such as direction marks".to_owned()
     } else if text.len() > MAX_URI {
         format!("is longer than {MAX_URI} bytes")
     } else if !Url::parse(text).is_ok_and(is_web) {
@@ -168,7 +168,8 @@ mod tests {
     fn uris_are_http_with_a_host() {
         for (uri, good) in [
             ("http://example.org/live.m3u8", true),
-            (" http://example.org/live.m3u8", false),
+            (" http://example.org/live.m3u8 ", true),
+            ("\u{a0}http://example.org/live.m3u8", false),
             ("http://example.org/live.m3u8\u{200e}", false),
             ("https://[::1]:8443/a?b=c", true),
             ("", false),
