@@ -143,10 +143,9 @@ pub(super) fn subnet(text: &str) -> Result<IpNet, String> {
     let parsed = text.parse().ok().or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from));
     let parsed: IpNet =
         parsed.ok_or_else(|| format!("`{text:.60}` is not a subnet such as 10.1.0.0/16"))?;
-    // Routers show their own address, such as 10.1.0.1/16. Any other surplus bits point to a typo.
-    let without_host =
-        IpNet::new(parsed.addr(), parsed.prefix_len().max(parsed.max_prefix_len() - 8));
-    if without_host.is_ok_and(|it| it.network() != parsed.network()) {
+    // Routers show a subnet with their own address, such as 10.1.255.254/16. No company has more than a
+    // /8, so a shorter prefix after such an address has lost a digit, and would let strangers into the site.
+    if parsed.prefix_len() < 8 && parsed != parsed.trunc() {
         return Err(format!("`{text}` would mean {}: check its prefix length", parsed.trunc()));
     }
     Ok(parsed.trunc())

@@ -15,6 +15,7 @@ use espalier_process::{Failure, OrFail as _};
 use espalier_proto::v1;
 use ipnet::IpNet;
 use serde_json::json;
+use tonic::{Code, Response, Status};
 
 use crate::connection::{Answer as _, ConnectionArgs};
 use crate::output;
@@ -23,6 +24,7 @@ use crate::output;
 const MAX_FILE: u64 = 16;
 /// How many wrong rows are named.
 const MAX_NAMED: usize = 20;
+const NOT_LISTED: &str = "the sites cannot be listed";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SitesCommand {
@@ -98,9 +100,11 @@ pub(crate) struct OwnerArgs {
 pub(crate) async fn run(command: SitesCommand) -> Result<(), Failure> {
     match command {
         SitesCommand::Import(args) => import(args).await,
-        SitesCommand::List { format, owner } => list(&get(&owner).await?, format),
+        SitesCommand::List { format, owner } => {
+            list(&request_sites(&owner).await?.or_refused(NOT_LISTED)?, format)
+        }
         SitesCommand::Clear(owner) => {
-            output::print(totals(&set(owner, v1::Sites::default()).await?))
+            output::print(totals(&set(owner, v1::Sites::default(), false).await?))
         }
     }
 }
@@ -109,18 +113,20 @@ async fn import(args: ImportArgs) -> Result<(), Failure> {
     let subnets = read(&args.file, args.encoding)?;
     let keeps_exits = args.exit.is_empty() && !args.no_exits;
     let before = match get(&args.owner).await {
-        Err(failure) if keeps_exits && !args.dry_run => return Err(failure),
-        // A dry run needs no node, and a complete list no right to read.
-        before => before.ok(),
+        // A dry run needs no node.
+        before if args.dry_run => before.ok().flatten(),
+        before => before?,
     };
-    let kept = before.as_ref().filter(|_| keeps_exits).map(|it| it.exits.clone());
+    // Nodes before 0.6.0 cannot keep the exits themselves, so they are sent again if they are known.
+    let kept = before.as_ref().filter(|_| keeps_exits).map(|sites| sites.exits.clone());
+    let node_keeps_exits = keeps_exits && kept.is_none();
     let exits = kept.unwrap_or_else(|| args.exit.iter().map(IpNet::to_string).collect());
     let sites = v1::Sites { subnets, exits };
     let changes = before.map(|it| changes(&it, &sites));
     output::print(if args.dry_run {
         table(&sites)
     } else {
-        totals(&set(args.owner, sites).await?)
+        totals(&set(args.owner, sites, node_keeps_exits).await?)
     })?;
     if !args.exit.is_empty() {
         output::say(
@@ -229,15 +235,24 @@ fn read(path: &Path, given: Option<&'static Encoding>) -> Result<Vec<v1::SiteSub
     })
 }
 
-async fn get(owner: &OwnerArgs) -> Result<v1::Sites, Failure> {
-    let request = v1::GetSitesRequest { customer: owner.customer.clone().unwrap_or_default() };
-    let listed = owner.connection.connect().await?.sites().get_sites(request).await;
-    listed.or_refused("the sites cannot be listed")
+/// Returns the present sites, or `None` if the API token may not read them. An import needs only the
+/// right to write.
+async fn get(owner: &OwnerArgs) -> Result<Option<v1::Sites>, Failure> {
+    match request_sites(owner).await? {
+        Err(status) if status.code() == Code::PermissionDenied => Ok(None),
+        listed => listed.or_refused(NOT_LISTED).map(Some),
+    }
 }
 
-async fn set(owner: OwnerArgs, sites: v1::Sites) -> Result<v1::Sites, Failure> {
-    let request =
-        v1::SetSitesRequest { customer: owner.customer.unwrap_or_default(), sites: Some(sites) };
+/// Returns the node's answer. It is a failure only if no node can be reached.
+async fn request_sites(owner: &OwnerArgs) -> Result<Result<Response<v1::Sites>, Status>, Failure> {
+    let request = v1::GetSitesRequest { customer: owner.customer.clone().unwrap_or_default() };
+    Ok(owner.connection.connect().await?.sites().get_sites(request).await)
+}
+
+async fn set(owner: OwnerArgs, sites: v1::Sites, keep_exits: bool) -> Result<v1::Sites, Failure> {
+    let customer = owner.customer.unwrap_or_default();
+    let request = v1::SetSitesRequest { customer, sites: Some(sites), keep_exits };
     let set = owner.connection.connect().await?.sites().set_sites(request).await;
     set.or_refused("the sites were not changed")
 }

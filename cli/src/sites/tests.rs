@@ -43,6 +43,20 @@ format!("{PLAIN}# Bern,10.3.0.0/16,On").replace('ü', "u\u{308}\u{200b}"),
 }
 
 #[test]
+fn a_subnet_may_be_written_with_any_address_in_it() {
+    for (written, meant) in [
+        ("10.1.0.1/16", "10.1.0.0/16"),
+        ("10.1.255.254/16", "10.1.0.0/16"),
+        ("10.255.255.254/8", "10.0.0.0/8"),
+        ("2001:db8:1:7::1/48", "2001:db8:1::/48"),
+        ("0.0.0.0/0", "0.0.0.0/0"),
+    ] {
+        let read = parse(format!("Oslo,{written},On").as_bytes()).unwrap();
+        assert_eq!(read[0].subnet, meant);
+    }
+}
+
+#[test]
 fn a_wrong_row_is_named_by_its_line() {
     for (row, problem) in [
         ("Oslo,10.3.0.0/33,On", "`10.3.0.0/33` is not a subnet such as 10.1.0.0/16"),

@@ -1,7 +1,6 @@
-//! Tests the commands for customers, events and many channels with a cluster of real nodes, one of
-//! which is killed.
+//! Tests the commands for customers, events, sites and many channels with a cluster of real nodes.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, assert_fails, espalier, free_port};
 
@@ -47,4 +46,43 @@ fn a_customer_imports_channels_right_after_a_node_was_killed() {
     let events: Vec<Value> = events.lines().map(|it| serde_json::from_str(it).unwrap()).collect();
     assert_eq!(events.len(), 22);
     assert!(events.iter().all(|event| event["api_token"] == "sport/admin"));
+}
+
+/// The jobs were written for release 0.4.0.
+#[test]
+fn jobs_that_may_only_write_import_sites_and_create_channels() {
+    let cluster = Cluster::new();
+    let nodes = cluster.found();
+    let ok = |token: &str, words: &[&str]| {
+        let mut command = espalier(words);
+        command.env("ESPALIER_ENDPOINT", format!("http://127.0.0.1:{}", nodes[0].public));
+        let output = command.env("ESPALIER_TOKEN", token).output().unwrap();
+        assert!(output.status.success(), "{words:?}: {output:?}");
+        String::from_utf8(output.stdout).unwrap().trim().to_owned()
+    };
+    let admin = cluster.token();
+    let job = ok(&admin, &["auth", "create", "job", "--can", "channels:write"]);
+    let file = cluster.secret("subnets.csv");
+    let import = |token: &str, row: &str, options: &[&str]| {
+        std::fs::write(&file, format!("Group Id,Subnets,P2P\n{row},On\n")).unwrap();
+        ok(token, &[&["sites", "import", file.to_str().unwrap()], options].concat());
+        let listed = ok(&admin, &["sites", "list", "--format", "json"]);
+        let listed: Value = serde_json::from_str(&listed).unwrap();
+        json!([listed["subnets"][0]["subnet"], listed["exits"]])
+    };
+    let exit = "203.0.113.0/28";
+    assert_eq!(
+        import(&job, "Oslo,10.1.255.254/16", &["--exit", exit]),
+        json!(["10.1.0.0/16", [exit]])
+    );
+    assert_eq!(import(&job, "Oslo,10.2.0.0/16", &[]), json!(["10.2.0.0/16", [exit]]));
+    assert_eq!(import(&admin, "Oslo,10.3.0.0/16", &[]), json!(["10.3.0.0/16", [exit]]));
+    assert_eq!(import(&job, "Oslo,10.4.0.0/16", &["--no-exits"]), json!(["10.4.0.0/16", []]));
+
+    let origin = format!("http://127.0.0.1:{}/news.m3u8", free_port());
+    ok(&job, &["channel", "create", "news", "--origin", &format!(" {origin}\r")]);
+    assert!(
+        ok(&admin, &["channel", "get", "news", "--format", "json"])
+            .contains(&format!("\"{origin}\""))
+    );
 }

@@ -7637,6 +7637,9 @@ pub struct SetSitesRequest {
     pub customer: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "2")]
     pub sites: ::core::option::Option<Sites>,
+    /// Keeps the present exits, and ignores those in `sites`. Nodes before 0.6.0 ignore this field.
+    #[prost(bool, tag = "3")]
+    pub keep_exits: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Sites {

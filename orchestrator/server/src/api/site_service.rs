@@ -42,8 +42,9 @@ impl SiteService for SiteApi {
         let owner = owner(&accounts, caller, &wanted.customer)?;
         let sites =
             wanted.sites.as_ref().ok_or_else(|| invalid(Faults::one("sites", "is missing")))?;
-        let list =
-            read(sites, accounts.sites(owner).unwrap_or(&SiteList::default())).map_err(invalid)?;
+        let none = SiteList::default();
+        let before = accounts.sites(owner).unwrap_or(&none);
+        let list = read(sites, before, wanted.keep_exits).map_err(invalid)?;
         let text = format!("replaced the sites by {} subnets", sites.subnets.len());
         let event = caller.event("sites.updated", &text).of_customer(owner);
         let record = Sites { customer: owner.map(str::to_owned), list };
@@ -64,7 +65,11 @@ fn owner<'a>(
 }
 
 /// Checks a list, up to its first wrong entry.
-fn read(sites: &v1::Sites, before: &SiteList) -> Result<SiteList, Vec<Violation>> {
+fn read(
+    sites: &v1::Sites,
+    before: &SiteList,
+    keep_exits: bool,
+) -> Result<SiteList, Vec<Violation>> {
     let lengths = [
         ("sites.subnets", sites.subnets.len(), convert::MAX_SITE_SUBNETS),
         ("sites.exits", sites.exits.len(), MAX_EXITS),
@@ -95,7 +100,11 @@ fn read(sites: &v1::Sites, before: &SiteList) -> Result<SiteList, Vec<Violation>
     let exit = |(index, text): (usize, &String)| {
         parse(text).map_err(|problem| Faults::one(format!("sites.exits[{index}]"), problem))
     };
-    let exits: Vec<_> = sites.exits.iter().enumerate().map(exit).collect::<Result<_, _>>()?;
+    let exits: Vec<_> = if keep_exits {
+        before.exits().collect()
+    } else {
+        sites.exits.iter().enumerate().map(exit).collect::<Result<_, _>>()?
+    };
     Ok(before.replaced(subnets, &exits))
 }
 

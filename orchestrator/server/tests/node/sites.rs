@@ -28,7 +28,11 @@ async fn set(node: &TestNode, token: &str, customer: &str, sites: v1::Sites) -> 
     let mut client =
         SiteServiceClient::with_interceptor(node.transport.clone(), Bearer::new(token));
     client
-        .set_sites(v1::SetSitesRequest { customer: customer.to_owned(), sites: Some(sites) })
+        .set_sites(v1::SetSitesRequest {
+            customer: customer.to_owned(),
+            sites: Some(sites),
+            keep_exits: false,
+        })
         .await
         .map(drop)
 }
