@@ -60,7 +60,7 @@ export async function nginxRtmp(stage) {
     rtmp { access_log off; server { listen ${HUB}:${rtmp}; application live {
       live on; hls on; hls_path ${cwd}/hls; hls_fragment 2s; hls_playlist_length 20s; hls_fragment_naming system; } } }
     http { access_log off; server { listen ${HUB}:${http}; root ${cwd};
-      add_header Cache-Control no-cache; add_header Access-Control-Allow-Origin * always; } }`,
+      add_header Cache-Control no-cache always; add_header Access-Control-Allow-Origin * always; } }`,
   );
   stage.start("/usr/sbin/nginx", ["-e", "stderr", "-p", cwd, "-c", "nginx.conf"]);
   return addresses(rtmp, http, "/hls/show.m3u8");

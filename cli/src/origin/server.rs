@@ -99,7 +99,9 @@ async fn serve(
     headers: HeaderMap,
 ) -> Response<Body> {
     let Some(mut file) = shared.content.find(&name, &query.unwrap_or_default()).await else {
-        return (StatusCode::NOT_FOUND, Body::from("no such file\n")).into_response();
+        // The file may exist in a moment, so no cache may remember this answer.
+        let fields = [(CACHE_CONTROL, "no-store")];
+        return (StatusCode::NOT_FOUND, fields, Body::from("no such file\n")).into_response();
     };
     let who = header(&headers, "x-peer-id");
     let counter = shared.traffic.counter(who, file.playlist);

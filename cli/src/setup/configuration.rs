@@ -24,6 +24,17 @@ const TO_NODE: &str = "\thandle {
 \t}
 ";
 
+/// Cloudflare keeps a 404 without `Cache-Control` for three minutes, so anybody could block a segment for
+/// everybody by asking for it early. These lines forbid that for a media server's errors.
+const UNCACHED_ERRORS: &str = include_str!("uncached_errors.caddy");
+
+/// The same for Caddy's own errors, such as a file that is missing.
+const OWN_ERRORS: &str = "\thandle_errors {
+\t\theader Cache-Control no-store
+\t\trespond \"\" {http.error.status_code}
+\t}
+";
+
 /// Returns the folder in which the node marks the public files. With services, it is in memory.
 fn marks(site: &Website) -> &'static str {
     if site.has_services { "/run/espalier-public" } else { "public" }
@@ -53,7 +64,11 @@ pub(super) fn caddy(site: &Website) -> String {
             false => "[a-z0-9-]+".to_owned(),
         };
         whip = format!(include_str!("whip.caddy"), names = names);
-        let server = format!(include_str!("mediamtx.caddy"), segments = site.segments());
+        let server = format!(
+            include_str!("mediamtx.caddy"),
+            segments = site.segments(),
+            uncached_errors = UNCACHED_ERRORS
+        );
         routes.push((format!("^/live/{names}/[^/]*$"), server));
     }
     routes.extend(site.streams.iter().filter_map(own_server));
@@ -71,7 +86,7 @@ pub(super) fn caddy(site: &Website) -> String {
     let marks =
         (!routes.is_empty()).then(|| format!(include_str!("marks.caddy"), marks = marks(site)));
     format!(
-        "{HEAD}\n{start}{whip}{}{TO_NODE}}}\n{}",
+        "{HEAD}\n{start}{whip}{}{TO_NODE}{OWN_ERRORS}}}\n{}",
         Vec::from_iter(media).concat(),
         marks.unwrap_or_default()
     )
@@ -84,7 +99,7 @@ fn own_server(stream: &Stream) -> Option<(String, String)> {
     Some((
         format!("^({}|{}/.*\\.({MEDIA}))$", escaped(path), escaped(folder)),
         format!(
-            "\t\t\treverse_proxy {server} {{\n\t\t\t\theader_up Host {{upstream_hostport}}\n\t\t\t}}\n"
+            "\t\t\treverse_proxy {server} {{\n\t\t\t\theader_up Host {{upstream_hostport}}\n{UNCACHED_ERRORS}\t\t\t}}\n"
         ),
     ))
 }

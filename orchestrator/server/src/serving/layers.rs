@@ -13,7 +13,8 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use espalier_cluster::ConnectionInfo;
 use espalier_process::Counted;
-use http::HeaderMap;
+use http::header::CACHE_CONTROL;
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tonic::Status;
@@ -139,6 +140,18 @@ pub(crate) async fn limit_requests(
     let response = limit_calls(limiter, request, next).await;
     let refused = Status::from_header_map(response.headers());
     refused.map_or(response, |status| status::refusal(&status).into_response())
+}
+
+/// Forbids caches to keep a response unless its route allows that. Cloudflare keeps a 404 without
+/// `Cache-Control` for three minutes, so one request for a coming segment would block it for everybody.
+pub(crate) async fn forbid_caching_by_default(request: Request, next: Next) -> Response {
+    let is_cacheable = matches!(*request.method(), Method::GET | Method::HEAD);
+    let mut response = next.run(request).await;
+    // The headers of a 304 replace those of the stored response.
+    if is_cacheable && response.status() != StatusCode::NOT_MODIFIED {
+        response.headers_mut().entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
+    }
+    response
 }
 
 /// When a call ends because its caller does not wait any longer.

@@ -11,7 +11,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use axum::middleware::from_fn_with_state;
+use axum::middleware::{from_fn, from_fn_with_state};
 use espalier_cluster::{Certificates, ClusterHandle, Connection, UntrustedConnections};
 use espalier_proto::cluster::v1::cell_service_server::CellServiceServer;
 use espalier_proto::cluster::v1::gateway_link_service_server::GatewayLinkServiceServer;
@@ -261,12 +261,13 @@ pub(crate) fn routes(
         let (address, patterns) = (site.listen, config.on_demand.patterns.clone());
         let check = WebServerCheck::new(site, patterns, privacy, Arc::clone(access), locator);
         shared.spawn(Arc::clone(&check).remove_old_marks());
-        (address, check.router())
+        (address, check.router().layer(from_fn(layers::forbid_caching_by_default)))
     });
     let public = web::public(public, plain, Arc::clone(access), limiter, allowed);
     let from_nodes = from_fn_with_state(Arc::clone(access), authorize_forwarded);
+    let public = public.merge(pages.route_layer(from_fn_with_state(for_pages, limit_requests)));
     Ok(ListenerRoutes {
-        public: public.merge(pages.route_layer(from_fn_with_state(for_pages, limit_requests))),
+        public: public.layer(from_fn(layers::forbid_caching_by_default)),
         nodes: nodes.into_axum_router().layer(from_nodes),
         web_server,
     })

@@ -265,3 +265,18 @@ async fn a_recording_has_the_current_password_of_its_stream() {
     expect([200; 3]).await;
     site.node.node.shutdown().await;
 }
+
+#[tokio::test]
+async fn no_cache_may_remember_that_a_file_is_missing() {
+    let site = Site::start().await;
+    let for_web_server = reqwest::Client::new().get(&site.check);
+    for request in [
+        site.recorded("club-rec-000000000000", "0-17.mp4"),
+        site.request(Method::HEAD, "/player/recordings/club-rec-000000000000/0-17.mp4"),
+        site.request(Method::GET, "/live/next-week/seg1.mp4"),
+        for_web_server.header("x-forwarded-uri", "/live/next-week/seg1.mp4"),
+    ] {
+        let answer = request.send().await.unwrap();
+        assert_eq!(answer.headers()["cache-control"], "no-store", "{answer:?}");
+    }
+}
