@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::recording::INFIX;
-use crate::{Folder, Recording, mp4};
+use crate::{Folder, Recording, Website, mp4};
 
 /// The name of the archive's folder in the node's data directory.
 pub const RECORDINGS: &str = "recordings";
@@ -31,18 +31,30 @@ impl Archive {
     /// Reads the indexes, and calls `damaged` for each folder that it has to leave out.
     pub fn open(path: PathBuf, mut damaged: impl FnMut(&str, io::Error)) -> Self {
         let archive = Self { path, recordings: Mutex::default() };
-        let entries = fs::read_dir(&archive.path).into_iter().flatten().flatten();
-        let names = entries.filter_map(|it| it.file_name().into_string().ok());
-        for id in names.filter(|it| it.contains(INFIX)) {
-            let index = archive.folder(&id).read(INDEX);
-            match index.and_then(|it| toml::from_slice(&it).map_err(io::Error::other)) {
-                Ok(recording) => archive.list(Recording { id, ..recording }),
+        for id in archive.folder_names().unwrap_or_default() {
+            match archive.read_index(&id) {
+                Ok(recording) => archive.list(recording),
                 // A crash has interrupted its first segment, or its deletion.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => drop(archive.delete(&id)),
                 Err(error) => damaged(&id, error),
             }
         }
         archive
+    }
+
+    /// Reads the indexes and changes nothing, so a node may be recording meanwhile.
+    ///
+    /// # Errors
+    /// The folder or an index cannot be read.
+    pub fn inspect(path: PathBuf) -> io::Result<Self> {
+        let archive = Self { path, recordings: Mutex::default() };
+        for id in archive.folder_names()? {
+            match archive.read_index(&id) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                read => archive.list(read?),
+            }
+        }
+        Ok(archive)
     }
 
     /// Finds a recording by its id.
@@ -66,14 +78,17 @@ impl Archive {
 
     /// Returns the recordings that have to go so that the others fit into a limit.
     pub fn beyond(&self, limit_bytes: u64) -> Vec<Arc<Recording>> {
-        let (mut all, mut bytes) = (self.all(), 0);
-        let kept = all.iter().rev().take(MAX_RECORDINGS).take_while(|it| {
-            bytes += it.bytes;
-            bytes <= limit_bytes
-        });
-        let kept = kept.count();
-        all.truncate(all.len() - kept);
-        all
+        oldest_beyond(self.all(), limit_bytes)
+    }
+
+    /// Returns the recordings that a website does not keep: those of removed streams, and the oldest of
+    /// the others beyond its limit. A later stream of the same name would show the former without their
+    /// password.
+    pub fn unwanted(&self, website: &Website) -> Vec<Arc<Recording>> {
+        let is_orphan = |recording: &Arc<Recording>| website.stream(&recording.stream).is_none();
+        let (mut unwanted, others): (Vec<_>, _) = self.all().into_iter().partition(is_orphan);
+        unwanted.extend(oldest_beyond(others, website.recording_limit_bytes()));
+        unwanted
     }
 
     /// Returns how much more the disk can take, if that is known.
@@ -140,6 +155,21 @@ impl Archive {
         joined.ok_or_else(|| io::Error::other("a segment is damaged"))
     }
 
+    fn folder_names(&self) -> io::Result<Vec<String>> {
+        let entries = match fs::read_dir(&self.path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            entries => entries?.flatten(),
+        };
+        let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+        Ok(names.filter(|name| name.contains(INFIX)).collect())
+    }
+
+    fn read_index(&self, id: &str) -> io::Result<Recording> {
+        let index = self.folder(id).read(INDEX)?;
+        let recording = toml::from_slice(&index).map_err(io::Error::other)?;
+        Ok(Recording { id: id.to_owned(), ..recording })
+    }
+
     fn list(&self, recording: Recording) {
         self.lock().insert(recording.id.clone(), Arc::new(recording));
     }
@@ -147,6 +177,18 @@ impl Archive {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Recording>>> {
         self.recordings.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Keeps only the recordings that have to go. They are given in the order of their deletion.
+fn oldest_beyond(mut recordings: Vec<Arc<Recording>>, limit_bytes: u64) -> Vec<Arc<Recording>> {
+    let mut bytes = 0;
+    let fits = |recording: &&Arc<Recording>| {
+        bytes += recording.bytes;
+        bytes <= limit_bytes
+    };
+    let kept = recordings.iter().rev().take(MAX_RECORDINGS).take_while(fits).count();
+    recordings.truncate(recordings.len() - kept);
+    recordings
 }
 
 #[cfg(test)]

@@ -69,7 +69,7 @@ pub(crate) struct SetupArgs {
     /// Show the changes without making them
     #[arg(long)]
     pub(super) dry_run: bool,
-    /// Do not ask for confirmation
+    /// Do not ask for confirmation. Without a terminal, a run that deletes recordings needs this
     #[arg(long, short)]
     pub(super) yes: bool,
 }

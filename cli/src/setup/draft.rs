@@ -7,6 +7,7 @@ use std::{fmt, fs, io};
 use espalier_process::{Failure, OrFail as _};
 use espalier_website::{DESCRIPTION, Folder, KEY, MEDIAMTX, Poster, Stream, Website};
 
+use super::deletion::Deletion;
 use super::{SetupArgs, plan, takeover};
 
 pub(super) struct Draft {
@@ -44,6 +45,22 @@ impl Draft {
     /// Returns the stream that this run is about.
     pub(super) fn stream(&self) -> &Stream {
         &self.site.streams[self.chosen]
+    }
+
+    /// Returns the recordings that the node would delete because of this run.
+    pub(super) fn deletion(&self) -> Result<Option<Deletion>, Failure> {
+        let keeps_all = self.stored.as_ref().is_some_and(|old| {
+            old.recording_limit_bytes() <= self.site.recording_limit_bytes()
+                && old.streams.iter().all(|stream| self.site.stream(&stream.name).is_some())
+        });
+        if keeps_all {
+            return Ok(None);
+        }
+        let data_dir =
+            if self.site.has_services { plan::data_dir()? } else { self.folder.0.join(plan::DATA) };
+        let deletion = Deletion::of(&data_dir, |archive| archive.unwanted(&self.site));
+        // A first run may come from a user who cannot read the node's data, and there are rarely recordings.
+        Ok(deletion.filter(|found| self.stored.is_some() || matches!(found, Deletion::Known(_))))
     }
 
     pub(super) fn store(&self) -> Result<(), Failure> {

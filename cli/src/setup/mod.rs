@@ -3,10 +3,13 @@
 //! MediaMTX takes the stream, and Caddy gets the certificate and stands in front of it and of the node.
 //!
 //! Invariant: the only existing file that changes is Caddy's own, which gets one line.
+//!
+//! Invariant: no recording is deleted without an answer or `--yes`.
 
 mod args;
 mod channel;
 mod configuration;
+mod deletion;
 mod draft;
 mod faults;
 mod instructions;
@@ -18,10 +21,11 @@ use std::io::{IsTerminal as _, stdin};
 use std::path::Path;
 
 use espalier_process::{Failure, OrFail as _};
-use espalier_website::{Folder, RECORDINGS, Stream, Website};
+use espalier_website::{Archive, Folder, RECORDINGS, Stream, Website};
 
 pub(crate) use self::args::SetupArgs;
 use self::args::capacity;
+use self::deletion::Deletion;
 use self::draft::Draft;
 use self::plan::Plan;
 use crate::output::{print, say};
@@ -71,8 +75,9 @@ async fn undo(args: &SetupArgs) -> Result<(), Failure> {
         );
     }
     let plan = Plan::undo()?;
-    let changes = format!("{plan}  delete the channels that it has created, and all recordings");
-    if ask(&changes, args, false)? != Answer::Yes {
+    let changes = format!("{plan}  delete the channels that it has created");
+    let deletion = Deletion::of(&plan::data_dir()?, Archive::all);
+    if ask(&changes, deletion.as_ref(), args, false)? != Answer::Yes {
         return Ok(());
     }
     plan.apply(|| Ok(()))?;
@@ -119,7 +124,7 @@ fn agreed_plan(
         let lacks_capacity = draft.stream().is_served_here() && draft.site.capacity_mbps.is_none();
         let changes = Some(format!("{draft}{plan}")).filter(|it| !it.is_empty());
         let changes = changes.as_deref().map_or("  leave all files as they are", str::trim_end);
-        match ask(changes, args, lacks_capacity)? {
+        match ask(changes, draft.deletion()?.as_ref(), args, lacks_capacity)? {
             Answer::Yes => return Ok(Some(plan)),
             Answer::DryRun => return Ok(None),
             Answer::Capacity(mbps) => draft.site.capacity_mbps = Some(mbps),
@@ -135,14 +140,27 @@ enum Answer {
 }
 
 /// Shows the changes. A person is asked whether to make them. The question about the capacity shares that
-/// prompt, because scripts answer only once.
-fn ask(changes: &str, args: &SetupArgs, lacks_capacity: bool) -> Result<Answer, Failure> {
+/// prompt, because scripts answer only once. Without a terminal, only a deletion needs `--yes`.
+fn ask(
+    changes: &str,
+    deletion: Option<&Deletion>,
+    args: &SetupArgs,
+    lacks_capacity: bool,
+) -> Result<Answer, Failure> {
+    let loss = deletion.map(|what| format!("\n  permanently delete {what}")).unwrap_or_default();
     if args.dry_run {
-        return print(format!("This would:\n{changes}")).map(|()| Answer::DryRun);
+        return print(format!("This would:\n{changes}{loss}")).map(|()| Answer::DryRun);
     }
-    say(format!("This will:\n{changes}"));
-    if args.yes || !stdin().is_terminal() {
+    say(format!("This will:\n{changes}{loss}"));
+    if args.yes {
         return Ok(Answer::Yes);
+    }
+    if !stdin().is_terminal() {
+        return deletion.map_or(Ok(Answer::Yes), |what| {
+            Err(Failure::usage("nothing was changed")
+                .because(format!("this would delete {what}, and there is no terminal to ask"))
+                .next("download what you want to keep from the dashboard, then add --yes"))
+        });
     }
     if lacks_capacity {
         say(
@@ -152,12 +170,13 @@ fn ask(changes: &str, args: &SetupArgs, lacks_capacity: bool) -> Result<Answer, 
             "crowd does not overload it. Without one, Espalier learns the limit from slow downloads.",
         );
     }
-    say("Continue? [Y/n]");
+    say(if deletion.is_some() { "Delete and continue? [y/N]" } else { "Continue? [Y/n]" });
     let mut answer = String::new();
     let length = stdin().read_line(&mut answer).or_fail("cannot read the answer")?;
     let refusal = Failure::failed("nothing was changed");
     match answer.trim().to_lowercase().as_str() {
-        "" | "y" | "yes" if length > 0 => Ok(Answer::Yes),
+        "y" | "yes" => Ok(Answer::Yes),
+        "" if length > 0 && deletion.is_none() => Ok(Answer::Yes),
         text if lacks_capacity && text.starts_with(char::is_numeric) => {
             capacity(text).map(Answer::Capacity).map_err(|reason| refusal.because(reason))
         }

@@ -19,6 +19,8 @@ pub(super) const SITE: &str = "/etc/espalier/setup/site";
 /// The user's configuration, and the one that is made from it. Relative paths mean the same in both.
 const OWN_NODE: &str = "/etc/espalier/node.toml";
 pub(super) const NODE: &str = "/etc/espalier/node-setup.toml";
+/// The node's data directory in a folder of `--files`.
+pub(super) const DATA: &str = "data";
 const NODE_UNIT: &str = "/etc/systemd/system/espalier-orchestrator.service.d/setup.conf";
 const CADDYFILE: &str = "/etc/caddy/Caddyfile";
 /// With a pattern, Caddy also starts if the folder has been removed.
@@ -123,7 +125,7 @@ impl Plan {
 
     /// Plans the configurations of programs that run in `folder`.
     pub(super) fn files(site: &Website, folder: &Path) -> Result<Self, Failure> {
-        let own = toml::toml! { data_dir = "data" listen = "127.0.0.1:7300" };
+        let own = toml::toml! { data_dir = DATA listen = "127.0.0.1:7300" };
         let mut plan = Self::default();
         plan.change(folder.join("node.toml"), Some(configuration::node(site, own)?))?;
         plan.change(folder.join("Caddyfile"), Some(configuration::caddy(site)))?;

@@ -1,12 +1,14 @@
 //! Tests `espalier setup --files`. The scene `setup` in `web/e2e` has the real services.
 
 use std::fs;
+use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
+use std::process::{Command, Stdio};
 
-use espalier_website::{Folder, Stream, Website};
+use espalier_website::{Archive, Folder, RECORDINGS, Recording, Stream, Website};
 
-use crate::cluster::espalier;
+use crate::cluster::{assert_fails, espalier};
 
 #[test]
 fn the_key_is_secret_and_stays_and_foreign_files_are_kept() {
@@ -120,4 +122,72 @@ fn recording_is_one_setting_and_restarts_nothing() {
     }
     assert!(run("--title Club").1.streams[0].is_recorded);
     assert!(!run("--no-record").1.streams[0].is_recorded);
+}
+
+/// Sets up three streams. `club` has three shows of 30 minutes and 1 GB, `youth` has one, and `board` none.
+fn website_with_recordings() -> tempfile::TempDir {
+    let folder = tempfile::tempdir().unwrap();
+    for options in ["tv.test --channel club", "--channel youth", "--channel board"] {
+        set_up(folder.path(), options);
+    }
+    let archive = Archive::inspect(folder.path().join("data").join(RECORDINGS)).unwrap();
+    for (started_ms, stream) in (1..).zip(["club", "club", "youth", "club"]) {
+        let show = Recording {
+            started_ms,
+            has_ended: true,
+            bytes: 1_000_000_000,
+            durations_ms: vec![vec![1_800_000]],
+            ..Recording::new(stream)
+        };
+        archive.store(show, &[]).unwrap();
+    }
+    folder
+}
+
+#[test]
+fn without_a_terminal_only_a_run_that_deletes_recordings_needs_yes() {
+    for (options, loss) in [
+        ("--recording-limit 2500mb", Some("delete 2 recordings (1h, 2.0 GB)")),
+        ("--channel youth --remove", Some("delete 1 recording (30m, 1.0 GB)")),
+        ("--channel youth --remove --recording-limit 2gb", Some("delete 2 recordings")),
+        ("--recording-limit 4gb", None),
+        ("--channel board --remove", None),
+        ("--channel club --no-record --title Club", None),
+    ] {
+        let folder = website_with_recordings();
+        let description = || Folder(folder.path().into()).load().unwrap();
+        let run = |more: &[&str]| {
+            let mut command = espalier(&["setup", "--files"]);
+            command.arg(folder.path()).args(options.split(' ')).args(more).output().unwrap()
+        };
+        let before = description();
+        let mut done = run(&[]);
+        if let Some(loss) = loss {
+            assert_fails(&done, 64, &[loss, "--yes"]);
+            assert!(String::from_utf8_lossy(&run(&["--dry-run"]).stdout).contains(loss));
+            assert_eq!(description(), before, "{options}");
+            done = run(&["--yes"]);
+        }
+        assert!(done.status.success(), "{options}: {done:?}");
+        assert_ne!(description(), before, "{options}");
+    }
+}
+
+#[test]
+fn at_a_terminal_enter_deletes_no_recording() {
+    let folder = website_with_recordings();
+    for (answer, code) in [("\n", 1), ("n\n", 1), ("y\n", 0)] {
+        // `script` gives the command a terminal, and types its own input there.
+        let line = r#""$PROGRAM" setup --recording-limit 1gb --files ."#;
+        let mut script = Command::new("script");
+        script.args(["--quiet", "--return", "--command", line, "/dev/null"]);
+        script.env("PROGRAM", env!("CARGO_BIN_EXE_espalier")).current_dir(folder.path());
+        let mut child = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        let mut keyboard = child.stdin.take().unwrap();
+        keyboard.write_all(answer.as_bytes()).unwrap();
+        let output = child.wait_with_output().unwrap();
+        let said = String::from_utf8_lossy(&output.stdout);
+        assert!(said.contains("delete 3 recordings") && said.contains("[y/N]"), "{said}");
+        assert_eq!(output.status.code(), Some(code), "{answer:?}: {said}");
+    }
 }

@@ -27,6 +27,8 @@ fn a_crash_or_a_damaged_index_costs_no_other_recording() {
     let path = |it: &Recording| archive.folder(&it.id).0;
     fs::remove_file(path(&unlisted).join(INDEX)).unwrap();
     fs::write(path(&damaged).join(INDEX), "id =").unwrap();
+    assert!(Archive::inspect(folder.path().into()).is_err());
+    assert!(path(&unlisted).exists(), "a node may be writing its first segment");
     let mut reported = Vec::new();
     let reopened = Archive::open(folder.path().into(), |id, _| reported.push(id.to_owned()));
     assert!(!path(&unlisted).exists() && path(&damaged).exists());

@@ -151,14 +151,12 @@ impl WebsiteHost {
     }
 
     async fn tidy(&self, site: &Website) -> Result<(), Status> {
-        // A later stream of the same name would show them without their password.
-        for recording in self.archive.all() {
-            if site.stream(&recording.stream).is_none() {
-                self.delete_recording(recording, "its stream was removed").await?;
-            }
-        }
-        for recording in self.archive.beyond(site.recording_limit_bytes()) {
-            self.delete_recording(recording, "the limit is reached").await?;
+        for recording in self.archive.unwanted(site) {
+            let reason = match site.stream(&recording.stream) {
+                Some(_) => "the limit is reached",
+                None => "its stream was removed",
+            };
+            self.delete_recording(recording, reason).await?;
         }
         Ok(())
     }
