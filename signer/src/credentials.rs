@@ -170,7 +170,13 @@ fn credentials(url: &Url) -> Option<HeaderValue> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::{Arc, Mutex};
+
+    use axum::http::Uri;
+    use axum::response::Redirect;
+
     use super::*;
+    use crate::OriginClient;
 
     fn shown(uri: &str, headers: &[(&str, &str)]) -> Option<Shown> {
         Shown::new(&Origin {
@@ -201,6 +207,55 @@ mod tests {
         let headers = shown.at(&"https://a.example/1.ts".parse().unwrap()).unwrap();
         assert_eq!(headers[AUTHORIZATION], "Basic bWU6cGFzcyB3b3Jk");
         assert!(Shown::new(&Origin::open("https://a.example/live.m3u8")).is_none());
+    }
+
+    /// The credentials in each request.
+    type Log = Arc<Mutex<Vec<String>>>;
+
+    /// Starts a server that redirects to the URL in a request's query.
+    async fn server(log: &Log) -> String {
+        let log = Arc::clone(log);
+        let answer = move |uri: Uri, headers: HeaderMap| async move {
+            let names = ["authorization", "cookie", "x-key", "referer"];
+            let values = names.into_iter().filter_map(|name| headers.get(name)?.to_str().ok());
+            log.lock().unwrap().push(values.collect::<Vec<_>>().join(" "));
+            uri.query().map(Redirect::temporary).ok_or("the end")
+        };
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/", listener.local_addr().unwrap());
+        tokio::spawn(axum::serve(listener, axum::Router::new().fallback(answer)).into_future());
+        url
+    }
+
+    #[tokio::test]
+    async fn credentials_reach_only_their_origin_however_requests_are_redirected() {
+        let log = Log::default();
+        let own = server(&log).await;
+        let other = server(&log).await;
+        let origin = Origin {
+            uri: own.replace("://", "://me:secret@"),
+            headers: OriginHeaders::new([("Cookie", "s=1"), ("X-Key", "key")]).unwrap(),
+        };
+        let client = OriginClient::new(None).unwrap().for_origin(&origin);
+        let body = client.file(&format!("{}?{other}?{other}?{own}", origin.uri)).await;
+        assert_eq!(body.unwrap(), b"the end");
+        client.file(&other).await.unwrap();
+        let all = "Basic bWU6c2VjcmV0 s=1 key";
+        assert_eq!(*log.lock().unwrap(), [all, "", "", all, ""]);
+    }
+
+    #[tokio::test]
+    async fn a_webhook_gets_only_its_own_headers_and_is_not_redirected() {
+        let log = Log::default();
+        let own = server(&log).await;
+        let other = server(&log).await;
+        let headers = OriginHeaders::new([("Cookie", "site")]).unwrap();
+        let site = Origin { uri: own.clone(), headers };
+        let client = OriginClient::new(None).unwrap().showing(Some(&site));
+        let signature = vec![("x-key", "signature".to_owned())];
+        let failure = client.post(&format!("{own}?{other}"), signature, String::new()).await;
+        assert!(failure.unwrap_err().contains("307"));
+        assert_eq!(*log.lock().unwrap(), ["signature"]);
     }
 
     #[test]

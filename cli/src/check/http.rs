@@ -1,18 +1,22 @@
 //! Requests as a page makes them, and what any answer shows: HTTPS, CORS and the server's clock.
+//!
+//! Invariant: the token and the password reach only the link's scheme, host and port. reqwest's own
+//! handling of redirects does not ensure that, so they are followed here.
 
 use std::error::Error;
 use std::time::{Duration, SystemTime};
 
 use espalier_process::{Failure, OrFail as _, one_line};
 use espalier_signer::{Origin, OriginClient, OriginHeaders, OriginRules, is_same_origin};
-use reqwest::header::{ACCESS_CONTROL_ALLOW_ORIGIN, DATE, ORIGIN};
-use reqwest::{Client, Method, RequestBuilder, Response};
+use reqwest::header::{ACCESS_CONTROL_ALLOW_ORIGIN, DATE, LOCATION, ORIGIN};
+use reqwest::{Client, Method, RequestBuilder, Response, redirect};
 use url::{Host, Url};
 
 use super::finding::Finding;
 
 /// MediaMTX holds a first request until it has a segment.
 const TIMEOUT: Duration = Duration::from_secs(20);
+const MAX_REDIRECTS: usize = 10;
 /// The header `Date` has whole seconds.
 const SAME_TIME: Duration = Duration::from_secs(3);
 
@@ -32,7 +36,9 @@ impl Browser {
             url::form_urlencoded::parse(link.fragment().unwrap_or_default().as_bytes());
         let token =
             fragment.find(|(key, _)| key == "token").map(|it| (link.clone(), it.1.into_owned()));
-        Ok(Self { client: Client::builder().timeout(TIMEOUT).build()?, origin, token })
+        let client =
+            Client::builder().timeout(TIMEOUT).redirect(redirect::Policy::none()).build()?;
+        Ok(Self { client, origin, token })
     }
 
     /// Exchanges the viewers' password for a token.
@@ -44,8 +50,13 @@ impl Browser {
     ) -> Result<(), Failure> {
         let url = format!("{}/player/login", link.origin().ascii_serialization());
         let request = self.client.post(url).query(&[("channel", channel)]).body(password);
-        let body =
-            beginning(request.send().await.or_fail("the node does not answer")?, 4_096).await;
+        let answer = request.send().await.or_fail("the node does not answer")?;
+        if let Some(target) = redirected(&answer) {
+            let target = target.origin().ascii_serialization();
+            return Err(Failure::failed(format!("the node redirects the password to {target}"))
+                .next("if the node is there, use a link that begins with this address"));
+        }
+        let body = beginning(answer, 4_096).await;
         let answer: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
         let refusal = || {
             Failure::failed(format!(
@@ -57,7 +68,26 @@ impl Browser {
         Ok(())
     }
 
-    pub(super) fn request(&self, method: Method, url: &str) -> RequestBuilder {
+    /// Sends a request as `prepare` has changed it, and follows redirects. If there are too many, the
+    /// last one is the answer.
+    pub(super) async fn send(
+        &self,
+        mut method: Method,
+        url: &str,
+        prepare: impl Fn(RequestBuilder) -> RequestBuilder,
+    ) -> reqwest::Result<Response> {
+        let mut answer = prepare(self.request(method.clone(), url)).send().await?;
+        for _ in 0..MAX_REDIRECTS {
+            let Some(target) = redirected(&answer) else { break };
+            if matches!(answer.status().as_u16(), 301..=303) {
+                method = Method::GET;
+            }
+            answer = prepare(self.request(method.clone(), target.as_str())).send().await?;
+        }
+        Ok(answer)
+    }
+
+    fn request(&self, method: Method, url: &str) -> RequestBuilder {
         let token = self.token.iter().filter(|(link, _)| is_same_origin(link.as_str(), url));
         let request = self.client.request(method, url).header(ORIGIN, &self.origin);
         token.fold(request, |request, (_, token)| request.bearer_auth(token))
@@ -106,6 +136,13 @@ impl Browser {
             )
         }
     }
+}
+
+/// Returns the URL to which an answer redirects.
+fn redirected(answer: &Response) -> Option<Url> {
+    let has_moved = matches!(answer.status().as_u16(), 301..=303 | 307 | 308);
+    let location = answer.headers().get(LOCATION).filter(|_| has_moved)?;
+    answer.url().join(&String::from_utf8_lossy(location.as_bytes())).ok()
 }
 
 /// Explains a request that got no answer.
@@ -163,4 +200,57 @@ pub(super) async fn beginning(mut answer: Response, length: usize) -> Vec<u8> {
         bytes.extend(more);
     }
     bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Arc, Mutex};
+
+    use axum::http::{HeaderMap, StatusCode, Uri};
+    use axum::response::{IntoResponse as _, Redirect};
+
+    use super::*;
+
+    /// The `Authorization`, the `Referer` and the body of each request.
+    type Log = Arc<Mutex<Vec<String>>>;
+
+    /// Starts a server that redirects to whatever follows the first `=` in a request's query.
+    async fn server(log: &Log) -> String {
+        let log = Arc::clone(log);
+        let answer = move |uri: Uri, headers: HeaderMap, body: String| async move {
+            let value = |name| headers.get(name).map_or("", |value| value.to_str().unwrap());
+            log.lock().unwrap().push([value("authorization"), value("referer"), &body].concat());
+            match url::form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes()).next() {
+                Some((_, target)) => Redirect::temporary(&target).into_response(),
+                None => StatusCode::OK.into_response(),
+            }
+        };
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/", listener.local_addr().unwrap());
+        tokio::spawn(axum::serve(listener, axum::Router::new().fallback(answer)).into_future());
+        url
+    }
+
+    #[tokio::test]
+    async fn the_token_reaches_only_the_links_origin_however_requests_are_redirected() {
+        let log = Log::default();
+        let own = server(&log).await;
+        let other = server(&log).await;
+        let browser = Browser::new(&format!("{own}#token=T").parse().unwrap(), None).unwrap();
+        let url = format!("{own}?to={other}?to={other}?to={own}");
+        let answer = browser.send(Method::GET, &url, |request| request).await.unwrap();
+        assert_eq!(answer.url().as_str(), own);
+        assert_eq!(*log.lock().unwrap(), ["Bearer T", "", "", "Bearer T"]);
+    }
+
+    #[tokio::test]
+    async fn the_password_follows_no_redirect() {
+        let log = Log::default();
+        let link = server(&log).await.parse().unwrap();
+        let other = server(&log).await;
+        let mut browser = Browser::new(&link, None).unwrap();
+        // The channel's name is in the query, so the server redirects to it.
+        assert!(browser.log_in(&link, &other, "secret".to_owned()).await.is_err());
+        assert_eq!(*log.lock().unwrap(), ["secret"]);
+    }
 }

@@ -46,9 +46,12 @@ pub(super) async fn check(
     channel: &str,
     findings: &mut Vec<Finding>,
 ) -> Result<(Url, bool), Finding> {
-    let address = format!("{}/stream", link.origin().ascii_serialization());
-    let request = browser.request(Method::POST, &address).query(&[("channel", channel)]);
-    let answer = request.send().await.map_err(|error| unanswered(&error))?;
+    let query = url::form_urlencoded::Serializer::new(String::new())
+        .append_pair("channel", channel)
+        .finish();
+    let address = format!("{}/stream?{query}", link.origin().ascii_serialization());
+    let answer = browser.send(Method::POST, &address, |request| request).await;
+    let answer = answer.map_err(|error| unanswered(&error))?;
     findings.push(browser.https("the node", link));
     findings.extend(clock("the node", &answer));
     let (status, may_call, origin) = (answer.status(), browser.may_read(&answer), &browser.origin);

@@ -6,7 +6,7 @@ use espalier_media::ByteRange;
 use espalier_media::hls::{MediaPlaylist, Playlist, Segment, Variables};
 use espalier_signer::OriginClient;
 use reqwest::header::{RANGE, SERVER};
-use reqwest::{Method, Response, StatusCode};
+use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use url::Url;
 
 use super::finding::Finding;
@@ -114,10 +114,12 @@ async fn get(
     url: &str,
     range: Option<ByteRange>,
 ) -> Result<Response, Finding> {
-    let request = range
-        .iter()
-        .fold(browser.request(Method::GET, url), |it, range| it.header(RANGE, range.http_value()));
-    let answer = request.send().await.map_err(|error| unanswered(&error))?;
+    let ranged = |request: RequestBuilder| match range {
+        Some(range) => request.header(RANGE, range.http_value()),
+        None => request,
+    };
+    let answer =
+        browser.send(Method::GET, url, ranged).await.map_err(|error| unanswered(&error))?;
     let change = match answer.status().as_u16() {
         200..=299 => return Ok(answer),
         401 | 403 => {
@@ -233,6 +235,6 @@ async fn download(browser: &Browser, segment: &Segment) -> Result<(Vec<u8>, Vec<
 /// Whether an address is MediaMTX's from version 1.18 on, which also shows that without a stream.
 pub(crate) async fn has_mediamtx_sessions(url: &str) -> bool {
     let Ok(Ok(browser)) = Url::parse(url).map(|it| Browser::new(&it, None)) else { return false };
-    let answer = browser.request(Method::GET, url).send().await;
+    let answer = browser.send(Method::GET, url, |request| request).await;
     answer.is_ok_and(|it| it.url().query_pairs().any(|(key, _)| key == "cookieCheck"))
 }
