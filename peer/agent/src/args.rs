@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use espalier_peer::transport::{TransportConfig, is_stun_uri};
-use espalier_peer::{AgentConfig, DeviceClass, DiskConfig, PeerProfile, PublicPort};
+use espalier_peer::{AgentConfig, DeviceClass, DiskConfig, PeerProfile, PublicPort, TrustedOrigin};
 use espalier_peer_core::PeerRole;
 use espalier_process::{BitRate, LogArgs, parse_duration, parse_size};
 
@@ -67,6 +67,10 @@ pub(crate) struct PlayArgs {
     /// The maximum upload rate to other viewers [default: the uplink's spare bandwidth]
     #[arg(long, value_name = "RATE")]
     upload: Option<BitRate>,
+    /// Send the player's credentials to this origin too, not only to that of the stream's URL; may be
+    /// repeated
+    #[arg(long, value_name = "URL", value_delimiter = ',')]
+    send_credentials_to: Vec<TrustedOrigin>,
     /// Watch without serving other viewers
     #[arg(long)]
     consumer: bool,
@@ -226,7 +230,12 @@ impl From<PlayArgs> for AgentConfig {
     fn from(play: PlayArgs) -> Self {
         let role = if play.consumer { PeerRole::Consumer } else { PeerRole::Contributor };
         let port = play.port.or_mapped(play.map_port);
-        Self { listen: Some(play.listen), port, ..play.common.into_config(role, play.upload) }
+        Self {
+            listen: Some(play.listen),
+            port,
+            send_credentials_to: play.send_credentials_to,
+            ..play.common.into_config(role, play.upload)
+        }
     }
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use espalier_protocol::{PeerId, PeerProfile, PeerRole};
 
 use crate::app::AppSession;
+use crate::cdn::TrustedOrigin;
 use crate::port::PublicPort;
 use crate::transport::TransportConfig;
 
@@ -41,6 +42,8 @@ pub struct AgentConfig {
     pub tracks: Vec<String>,
     /// This viewer's own URL of the stream, for a CDN that gives each viewer a different one.
     pub source: Option<String>,
+    /// The origins that get the player's credentials, beside that of the stream's URL.
+    pub send_credentials_to: Vec<TrustedOrigin>,
     /// In a rehearsal, the URL that precedes the file names of the segments.
     pub generated_at: Option<String>,
     /// Where the local HTTP server listens. `None`: there is no server.
@@ -78,6 +81,7 @@ impl AgentConfig {
             profile: PeerProfile::default(),
             tracks: Vec::new(),
             source: None,
+            send_credentials_to: Vec::new(),
             generated_at: None,
             listen: None,
             transport: TransportConfig::default(),

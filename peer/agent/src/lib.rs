@@ -38,6 +38,7 @@ pub mod transport;
 
 pub use agent::{Agent, StartError};
 pub use attendee::Attendee;
+pub use cdn::TrustedOrigin;
 pub use config::AgentConfig;
 pub use disk::DiskConfig;
 pub use endpoint::EndpointError;

@@ -131,7 +131,12 @@ impl SupportArgs {
             .or_fail("--ca is no PEM file")?;
         let builder =
             authorities.into_iter().fold(Client::builder(), |it, ca| it.add_root_certificate(ca));
-        builder.timeout(INTERVAL).build().or_fail("the HTTP client cannot be created")
+        // A query contains the stream's URL, which a `Referer` would show to the target of a redirect.
+        builder
+            .referer(false)
+            .timeout(INTERVAL)
+            .build()
+            .or_fail("the HTTP client cannot be created")
     }
 
     /// Returns the channel's id, or `None` if it is created when the show begins.
@@ -234,7 +239,32 @@ fn amount(bytes: u64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use axum::http::HeaderMap;
+    use axum::response::Redirect;
+    use axum::routing::post;
+    use clap::Parser as _;
+
     use super::*;
+
+    #[tokio::test]
+    async fn a_redirect_shows_no_query_to_its_target() {
+        #[derive(clap::Parser)]
+        struct Command {
+            #[command(flatten)]
+            args: SupportArgs,
+        }
+        let referer =
+            |headers: HeaderMap| async move { headers.contains_key("referer").to_string() };
+        let router = axum::Router::new()
+            .route("/stream", post(Redirect::temporary("/moved")))
+            .route("/moved", post(referer));
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let link = format!("http://{}/watch/news", listener.local_addr().unwrap());
+        tokio::spawn(axum::serve(listener, router).into_future());
+        let args = Command::parse_from(["support", &link]).args;
+        let client = args.client().unwrap();
+        assert_eq!(args.ask(&client, "source", "live.m3u8?token=1").await.unwrap(), false);
+    }
 
     #[test]
     fn links_are_read_as_people_paste_them() {

@@ -10,7 +10,7 @@ use crate::failure::Failure;
 
 /// The longest address of a stream, in bytes.
 const MAX_SOURCE: usize = 2_800;
-const NAMES: &str = "source, endpoints, channel, token, consent, device, metered, on_battery, upload, player, measure, port, map_port, ca";
+const NAMES: &str = "source, endpoints, channel, token, consent, device, metered, on_battery, upload, player, measure, port, map_port, ca, send_credentials_to";
 
 pub(crate) struct Options {
     pub(crate) config: AgentConfig,
@@ -75,6 +75,11 @@ impl Options {
             }
             "map_port" => config.port = is_on()?.then_some(PublicPort::Mapped),
             "ca" => config.authorities = Some(value.into()),
+            "send_credentials_to" => {
+                let origins = value.replace(',', " ");
+                config.send_credentials_to =
+                    origins.split_whitespace().map(str::parse).collect::<Result<_, _>>()?;
+            }
             _ => return Err(format!("unknown; the options are {NAMES}")),
         }
         Ok(())

@@ -27,6 +27,7 @@ fn a_wrong_option_is_named() {
         (&["endpoints", "tv.example"], "\"tv.example\" is not of the form http://host:port"),
         (&["source", "a.m3u8"], "must be the http:// or https:// URL"),
         (&["source", &long], "is longer than 2800 bytes"),
+        (&["send_credentials_to", "https://a, b"], "must be a URL without a path"),
         (&["token"], "the value of `token` is null"),
     ] {
         let error = start(&[&NEEDED, more].concat()).expect_err(expected);

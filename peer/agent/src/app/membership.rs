@@ -132,7 +132,7 @@ impl Membership {
         if consent == Consent::Receive {
             (config.role, config.upload_bps) = (PeerRole::Consumer, 0);
         }
-        self.shared.proxy.client.borrow().show_token(&config);
+        self.shared.proxy.client.borrow().set_credentials(&config);
         match Agent::start(config).await {
             Ok(agent) => {
                 self.shared.proxy.state().presence.taken();

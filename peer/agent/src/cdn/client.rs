@@ -1,22 +1,27 @@
 //! Sends a viewer's requests to the CDN, with its cookies and its player's headers.
 //!
+//! Redirects are followed here, so that each hop gets only the headers that `credentials` allows for it.
+//! reqwest compares a hop only with the one before it, ignores the scheme, and knows no custom headers.
+//!
 //! The engine's downloads share one back-off for each server. If the master playlist names several CDNs,
 //! one that fails goes to the next.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 use espalier_media::dash::Known;
 use espalier_media::{MasterHeader, Statement};
 use espalier_peer_core::PeerId;
 use reqwest::cookie::{CookieStore as _, Jar};
-use reqwest::header::{COOKIE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
-use reqwest::{ClientBuilder, RequestBuilder, Response, StatusCode, Url};
+use reqwest::header::{COOKIE, HeaderMap, HeaderName, HeaderValue, LOCATION, RETRY_AFTER};
+use reqwest::{ClientBuilder, RequestBuilder, Response, StatusCode, Url, redirect};
 use tokio::time::Instant;
 
-use crate::AgentConfig;
+use super::credentials::Credentials;
+use super::response::CdnError;
 use crate::retry_limiter::{RetryLimiter, server};
+use crate::{AgentConfig, lock};
 
 /// How long a CDN that has failed is asked after the others.
 const AVOIDED_FOR: Duration = Duration::from_secs(30);
@@ -25,13 +30,7 @@ const AVOIDED_FOR: Duration = Duration::from_secs(30);
 const SILENCE: Duration = Duration::from_secs(60);
 /// The header that tells an origin which peer sent a request.
 pub(super) const PEER_HEADER: &str = "x-peer-id";
-/// For how many servers the player's headers are kept.
-const MAX_SERVERS: usize = 64;
-/// How the names of headers begin that belong to one request or one connection.
-const NOT_REPEATED: &str =
-    "host connection keep-alive proxy- upgrade http2- transfer- content- accept-encoding range if-";
-/// How the names of headers begin that do not say who the viewer is.
-const ANONYMOUS: &str = "accept user-agent origin referer sec- cache-control pragma priority dnt icy- cmcd- x-peer-id x-playback-session-id";
+const MAX_REDIRECTS: usize = 10;
 
 /// An HTTP client that waits for failing servers. Clones share what they know.
 #[derive(Debug, Clone)]
@@ -39,6 +38,7 @@ pub(crate) struct CdnClient {
     http: reqwest::Client,
     peer: Option<PeerId>,
     jar: Arc<Jar>,
+    credentials: Arc<Mutex<Credentials>>,
     retry_limiter: Arc<RetryLimiter>,
     cdns: Arc<Mutex<Cdns>>,
     pub(super) mpd: Arc<super::playlist::Mpd>,
@@ -48,12 +48,6 @@ pub(crate) struct CdnClient {
 struct Cdns {
     master: Option<MasterHeader>,
     signed: Known,
-    /// The headers that a player has last sent to each server.
-    headers: HashMap<String, HeaderMap>,
-    /// The server whose URL had a user and a password, and the header with them.
-    login: Option<(String, HeaderMap)>,
-    /// The servers of the nodes, and the headers with the viewer's token.
-    token: (Vec<String>, HeaderMap),
     /// When each server has failed last.
     failed: HashMap<String, Instant>,
 }
@@ -67,77 +61,51 @@ impl CdnClient {
             http,
             peer,
             jar,
+            credentials: Arc::default(),
             retry_limiter: Arc::default(),
             cdns: Arc::default(),
             mpd: Arc::default(),
         })
     }
 
-    /// Keeps a player's headers for all further requests to a server, also those of the engine.
-    pub(crate) fn remember(&self, uri: &str, headers: Option<&HeaderMap>) {
-        let Some(headers) = headers else { return };
-        // A browser's cookies belong to other programs on this host.
-        let is_foreign =
-            |name: &HeaderName| name == COOKIE && headers.contains_key("sec-fetch-mode");
-        let kept =
-            headers.iter().filter(|(name, _)| !is_among(name, NOT_REPEATED) && !is_foreign(name));
-        let all = &mut self.cdns().headers;
-        if all.len() > MAX_SERVERS {
-            all.clear();
-        }
-        all.insert(
-            server(uri).to_owned(),
-            kept.map(|(name, value)| (name.clone(), value.clone())).collect(),
-        );
+    /// Takes the viewer's token, and the origins that get its player's credentials.
+    pub(crate) fn set_credentials(&self, config: &AgentConfig) {
+        self.credentials().configure(config);
     }
 
-    /// Keeps a URL's user and password for all requests to its server, and returns it without them.
+    /// Keeps a player's headers for all further requests to a server, also those of the engine.
+    pub(crate) fn remember(&self, uri: &str, headers: Option<&HeaderMap>) {
+        if let Some((url, headers)) = web_url(uri).zip(headers) {
+            self.credentials().remember(&url, headers);
+        }
+    }
+
+    /// Sets the stream's URL, and returns it without its user and password. All requests to its server
+    /// get them.
     pub(crate) fn log_in(&self, uri: &str) -> String {
         let Ok(request) = self.http.get(uri).build() else { return uri.to_owned() };
-        let (url, headers) = (request.url().to_string(), request.headers());
-        self.cdns().login =
-            (!headers.is_empty()).then(|| (server(&url).to_owned(), headers.clone()));
-        url
+        self.credentials().log_in(request.url(), request.headers().clone());
+        request.url().to_string()
     }
 
     /// Returns whether a request gets credentials here that the player does not have.
     pub(crate) fn holds_credentials(&self, uri: &str) -> bool {
-        let has_token = |(nodes, token): &(Vec<String>, HeaderMap)| {
-            !token.is_empty() && nodes.iter().any(|it| it == server(uri))
-        };
-        self.has_session(uri) || has_token(&self.cdns().token)
+        web_url(uri).is_some_and(|url| self.has_cookies(&url) || self.credentials().adds_any(&url))
     }
 
-    /// Returns whether a request tells the CDN who the viewer is.
+    /// Returns whether a request goes without credentials that the player has sent for it.
+    pub(crate) fn withholds_credentials(&self, uri: &str) -> bool {
+        web_url(uri).is_some_and(|url| self.credentials().withholds_any(&url))
+    }
+
+    /// Returns whether the CDN's answer may depend on who the viewer is.
     pub(crate) fn identifies_viewer(&self, uri: &str) -> bool {
-        let is_personal = |headers: &HeaderMap| headers.keys().any(|it| !is_among(it, ANONYMOUS));
-        self.has_session(uri) || self.cdns().headers.get(server(uri)).is_some_and(is_personal)
+        web_url(uri)
+            .is_some_and(|url| self.has_cookies(&url) || self.credentials().are_personal(&url))
     }
 
-    fn cookies(&self, uri: &str) -> Option<HeaderValue> {
-        self.jar.cookies(&Url::parse(uri).ok().filter(|_| uri.starts_with("http"))?)
-    }
-
-    fn has_session(&self, uri: &str) -> bool {
-        self.cookies(uri).is_some()
-            || self.cdns().login.as_ref().is_some_and(|it| it.0 == server(uri))
-    }
-
-    /// Shows the viewer's token to a stream's server that is a node's too, as after `espalier setup`.
-    pub(crate) fn show_token(&self, config: &AgentConfig) {
-        let nodes = config.orchestrators.iter().filter_map(|it| Url::parse(it).ok());
-        let shown = [
-            ("authorization", format!("Bearer {}", config.token)),
-            (PEER_HEADER, config.peer.to_string()),
-        ];
-        let shown =
-            shown.into_iter().filter(|_| config.token != "public").filter_map(|(name, value)| {
-                let mut value = HeaderValue::try_from(value).ok()?;
-                value.set_sensitive(true);
-                Some((HeaderName::from_static(name), value))
-            });
-        self.cdns().token =
-            (nodes.map(|it| it.origin().ascii_serialization()).collect(), shown.collect());
+    fn has_cookies(&self, url: &Url) -> bool {
+        self.jar.cookies(url).is_some()
     }
 
     /// Returns a client that knows the same, and uses other connections.
@@ -155,23 +123,36 @@ impl CdnClient {
         Ok(Self { http, retry_limiter: Arc::default(), ..self.clone() })
     }
 
-    /// Prepares a request that does not wait for a failing server.
-    pub(crate) fn request(&self, uri: &str) -> RequestBuilder {
-        let cdns = self.cdns();
-        let mut headers = cdns.headers.get(server(uri)).cloned();
+    /// Sends a request as `prepare` has changed it, and follows redirects. Does not wait for a failing
+    /// server.
+    pub(crate) async fn send(
+        &self,
+        uri: &str,
+        prepare: impl Fn(RequestBuilder) -> RequestBuilder,
+    ) -> Result<Response, CdnError> {
+        let first = web_url(uri).ok_or(CdnError::Unusable("the URL is invalid"))?;
+        let mut hop = first.clone();
+        for _ in 0..=MAX_REDIRECTS {
+            let headers = self.headers(&first, &hop);
+            let response = prepare(self.http.get(hop).headers(headers)).send().await?;
+            match redirected(&response) {
+                Some(next) => hop = next,
+                None => return Ok(response),
+            }
+        }
+        Err(CdnError::Unusable("there are too many redirects"))
+    }
+
+    fn headers(&self, first: &Url, hop: &Url) -> HeaderMap {
+        let mut headers = self.credentials().headers(first, hop);
         // The jar is not consulted for a request that has cookies already.
-        if let Some(own) = headers.as_mut().and_then(|it| it.get_mut(COOKIE))
-            && let Some(kept) = self.cookies(uri)
+        if let Some(own) = headers.get_mut(COOKIE)
+            && let Some(kept) = self.jar.cookies(hop)
             && let Ok(both) = [kept.as_bytes(), b"; ", own.as_bytes()].concat().try_into()
         {
             *own = both;
         }
-        let login = cdns.login.clone().filter(|it| it.0 == server(uri)).map(|it| it.1);
-        let token = cdns.token.0.iter().any(|it| it == server(uri)).then(|| cdns.token.1.clone());
-        [token, login, headers]
-            .into_iter()
-            .flatten()
-            .fold(self.http.get(uri), RequestBuilder::headers)
+        headers
     }
 
     /// Learns the channel's CDNs, and the numbers of an MPD's segments.
@@ -196,13 +177,13 @@ impl CdnClient {
         is_urgent: bool,
         begins: impl Future,
         prepare: impl Fn(RequestBuilder) -> RequestBuilder,
-    ) -> reqwest::Result<Response> {
+    ) -> Result<Response, CdnError> {
         let addresses = self.addresses(uri);
         let (mut uri, mut others) = (&addresses[0], addresses[1..].iter());
         self.retry_limiter.permit(uri, is_urgent).await;
         begins.await;
         loop {
-            let answer = prepare(self.request(uri)).send().await;
+            let answer = self.send(uri, &prepare).await;
             self.record(uri, &answer);
             if answer.as_ref().is_ok_and(|it| it.status().is_success()) {
                 return answer;
@@ -217,7 +198,7 @@ impl CdnClient {
     }
 
     /// Records whether a server has answered.
-    fn record(&self, uri: &str, answer: &reqwest::Result<Response>) {
+    fn record(&self, uri: &str, answer: &Result<Response, CdnError>) {
         let is_troubled =
             |it: StatusCode| it.is_server_error() || it == StatusCode::TOO_MANY_REQUESTS;
         match answer {
@@ -226,7 +207,7 @@ impl CdnClient {
                 let asked = value.and_then(|it| espalier_process::retry_after(it.as_bytes(), now));
                 self.retry_limiter.failed(uri, asked);
             }
-            Err(error) if !error.is_redirect() => self.retry_limiter.failed(uri, None),
+            Err(CdnError::Http(_)) => self.retry_limiter.failed(uri, None),
             Ok(_) | Err(_) => self.retry_limiter.answered(uri),
         }
     }
@@ -241,9 +222,12 @@ impl CdnClient {
         all
     }
 
-    /// No code panics while it holds the lock, so the data behind a poisoned lock is consistent.
     fn cdns(&self) -> MutexGuard<'_, Cdns> {
-        self.cdns.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.cdns)
+    }
+
+    fn credentials(&self) -> MutexGuard<'_, Credentials> {
+        lock(&self.credentials)
     }
 }
 
@@ -257,9 +241,16 @@ fn connections(peer: Option<PeerId>, jar: &Arc<Jar>) -> ClientBuilder {
         .cookie_provider(Arc::clone(jar))
         .connect_timeout(SILENCE)
         .read_timeout(SILENCE)
-        .referer(false)
+        .redirect(redirect::Policy::none())
 }
 
-fn is_among(name: &HeaderName, prefixes: &str) -> bool {
-    prefixes.split(' ').any(|it| name.as_str().starts_with(it))
+fn web_url(uri: &str) -> Option<Url> {
+    Url::parse(uri).ok().filter(|url| matches!(url.scheme(), "http" | "https"))
+}
+
+/// Returns the URL to which a response redirects.
+fn redirected(response: &Response) -> Option<Url> {
+    let has_moved = matches!(response.status().as_u16(), 301..=303 | 307 | 308);
+    let location = response.headers().get(LOCATION).filter(|_| has_moved)?;
+    web_url(response.url().join(&String::from_utf8_lossy(location.as_bytes())).ok()?.as_str())
 }

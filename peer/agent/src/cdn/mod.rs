@@ -10,10 +10,12 @@
 //! | this one | starts and cancels reads, and reports their results to the engine |
 //! | `reader` | makes the reads, and limits them |
 //! | `client` | sends requests, and waits for failing servers |
+//! | `credentials` | decides which headers a request gets |
 //! | `response` | checks whether a response fits its request |
 //! | `playlist` | reads the text of playlists |
 
 mod client;
+mod credentials;
 mod playlist;
 mod reader;
 mod response;
@@ -26,6 +28,7 @@ use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
 pub(crate) use client::CdnClient;
+pub use credentials::TrustedOrigin;
 pub(crate) use playlist::{read_body, read_playlist, read_text};
 pub(crate) use response::CdnError;
 

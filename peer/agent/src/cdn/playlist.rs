@@ -1,6 +1,6 @@
 //! Reads the text of playlists. An MPD becomes playlists, and is loaded once for all tracks.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use espalier_media::dash::{Answer, Reader, is_mpd, is_track};
 use espalier_media::limits::MAX_PLAYLIST_LEN;
@@ -21,10 +21,11 @@ pub(crate) async fn read_playlist(
     uri: &str,
     refuses_drm: bool,
 ) -> Result<(Vec<u8>, String), CdnError> {
-    let get = |uri: String, timeout| Box::pin(read_text(http.request(&uri).timeout(timeout)));
+    let get =
+        |uri: String, limit| Box::pin(async move { read_text(http, &uri, Some(limit)).await });
     let first = match is_track(uri) {
         true => None,
-        false => match read_text(http.request(uri)).await? {
+        false => match read_text(http, uri, None).await? {
             answer if is_mpd(&answer.body) => Some(answer),
             answer => return Ok((answer.body, answer.url.into())),
         },
@@ -51,8 +52,15 @@ pub(crate) async fn read_playlist(
     Ok((text.into(), uri.to_owned()))
 }
 
-pub(crate) async fn read_text(request: RequestBuilder) -> Result<Answer, CdnError> {
-    let (sent, response) = (SystemTime::now(), request.send().await?);
+/// Reads a text. The time `limit` applies to each hop.
+pub(crate) async fn read_text(
+    http: &CdnClient,
+    uri: &str,
+    limit: Option<Duration>,
+) -> Result<Answer, CdnError> {
+    let sent = SystemTime::now();
+    let limited = |request| limit.into_iter().fold(request, RequestBuilder::timeout);
+    let response = http.send(uri, limited).await?;
     if !response.status().is_success() {
         return Err(CdnError::Status(response.status()));
     }

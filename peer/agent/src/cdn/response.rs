@@ -44,6 +44,11 @@ impl CdnError {
         self.status().is_some_and(|it| matches!(it.as_u16(), 401 | 403 | 404 | 410))
     }
 
+    /// Returns whether the server does not let this viewer in.
+    pub(crate) fn is_refusal(&self) -> bool {
+        self.status().is_some_and(|status| matches!(status.as_u16(), 401 | 403))
+    }
+
     pub(super) fn into_update(self) -> FetchUpdate {
         let status = self.status().map(|it| it.as_u16());
         FetchUpdate::Failed { status, reason: error_chain(&self) }

@@ -10,8 +10,11 @@ use espalier_peer_core::{FetchId, FetchRequest};
 use tokio::time::{Instant, sleep};
 
 use super::demand::Playhead;
+use super::transfer::successful;
 use super::urls::{Field, Urls, by_analogy, split};
 use super::{Asked, Proxy, State};
+use crate::cdn::CdnError;
+use crate::error_chain;
 use crate::retry_limiter::server;
 
 /// How often, and at what interval, a playlist is searched for an object that the signer has seen first.
@@ -90,12 +93,13 @@ impl Proxy {
         let request = FetchRequest { id: FetchId(0), object, uri, range: None };
         let Some(url) = self.own_url(&request).await else { return };
         let start = async {
-            self.fetch(&url, Some("bytes=0-1023")).await?.error_for_status()?.chunk().await
+            let mut response = successful(self.fetch(&url, Some("bytes=0-1023")).await?)?;
+            Ok::<_, CdnError>(response.chunk().await?)
         };
         match start.await {
             Ok(bytes) => self.state().plain_bytes += bytes.map_or(0, |it| it.len() as u64),
             Err(error) => {
-                let error = error.without_url();
+                let error = error_chain(&error);
                 tracing::warn!(%error, "cannot fetch media from the CDN; check --source");
             }
         }

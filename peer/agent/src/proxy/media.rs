@@ -83,7 +83,10 @@ impl Proxy {
         let response = self.fetch(&uri, listed.as_deref().or(partial)).await?;
         let (status, mut headers) = (response.status(), passed_on(&response));
         if !status.is_success() {
-            return Ok((status, headers).into_response());
+            // The player does not know an object's range in its file.
+            let is_file = own.byte_range.is_none();
+            let referral = is_file.then(|| self.referral(&uri, &CdnError::Status(status)));
+            return Ok(referral.flatten().unwrap_or_else(|| (status, headers).into_response()));
         }
         let is_redirected = response.url().as_str() != uri;
         let witness =

@@ -85,6 +85,8 @@ pub(crate) struct State {
     pub(crate) buffer: Option<(Duration, Instant)>,
     /// Why the player was redirected to the CDN.
     pub(crate) redirected: Option<String>,
+    /// Whether that has ever happened for want of its credentials.
+    has_referred: bool,
     /// Media bytes that came from the CDN without the engine.
     pub(crate) plain_bytes: u64,
     /// The engine's downloads that are answered with such bytes, which must not count twice.
@@ -103,7 +105,7 @@ struct Asked {
 impl Proxy {
     pub(crate) fn new(config: &AgentConfig, is_app: bool) -> Result<Arc<Self>, StartError> {
         let client = CdnClient::new((!is_app).then_some(config.peer))?;
-        client.show_token(config);
+        client.set_credentials(config);
         Ok(Arc::new(Self {
             folder: if is_app {
                 format!("{:032x}", rand::random::<u128>())

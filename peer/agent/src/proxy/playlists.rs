@@ -109,7 +109,7 @@ impl Proxy {
             with_query(steering.uri.as_ref().ok_or(NOT_FOUND)?, &steering.report(&asked.query))
         };
         self.client().remember(&uri, asked.headers.as_ref());
-        let answer = read_text(self.client().request(&uri)).await?;
+        let answer = read_text(&self.client(), &uri, None).await?;
         let manifest = self.state().steering.update(&answer.body, &answer.url);
         manifest.ok_or(CdnError::Unusable("the steering manifest is invalid"))
     }

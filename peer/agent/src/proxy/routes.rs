@@ -9,6 +9,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
+use espalier_media::dash;
 use espalier_media::hls::{self, Resource};
 use espalier_media::limits::MAX_OBJECT_LEN;
 use espalier_process::{accepts_gzip, gzip};
@@ -20,6 +21,7 @@ use super::urls::{split, with_query};
 use super::{Asked, Proxy};
 use crate::cdn::{CdnError, read_body};
 use crate::error_chain;
+use crate::retry_limiter::server;
 
 pub(super) const NOT_FOUND: CdnError = CdnError::Status(StatusCode::NOT_FOUND);
 
@@ -62,7 +64,13 @@ async fn answer(
             manifest.map(|it| ([(header::CONTENT_TYPE, "application/json")], it).into_response())
         }
         ["-", signature, uri, _] => proxy.forward(signature, uri, &asked).await,
-        [name, "index.m3u8"] => proxy.playlist(name, &asked).await.map(|it| playlist(&asked, it)),
+        [name, "index.m3u8"] => match proxy.playlist(name, &asked).await {
+            Ok(text) => Ok(playlist(&asked, text)),
+            Err(error) => {
+                let uri = proxy.state().catalogue.renditions.get(name).map(|own| own.uri.clone());
+                uri.and_then(|uri| proxy.referral(&uri, &error)).ok_or(error)
+            }
+        },
         [name, file] => proxy.media(name, file, &asked, method == Method::GET).await,
         _ => Err(NOT_FOUND),
     };
@@ -101,13 +109,32 @@ impl Proxy {
     /// Redirects an app's player to the CDN if it may succeed there, with its own cookies, certificates
     /// or DRM system. It would stay there, so passing errors are not a reason.
     fn leave_to_cdn(&self, error: CdnError) -> Result<Response, CdnError> {
-        let may_succeed = error.status().is_none_or(|it| matches!(it.as_u16(), 401 | 403));
+        let may_succeed = error.status().is_none() || error.is_refusal();
         let Some(source) = self.source.as_ref().filter(|_| self.is_app && may_succeed) else {
             return Err(error);
         };
         self.state().redirected =
             Some(format!("the player was sent to the CDN: {}", error_chain(&error)));
         Ok(Redirect::temporary(source).into_response())
+    }
+
+    /// Redirects the player to a server that has refused a request without the player's credentials. It
+    /// then sees the server's name, and decides itself what to send there.
+    pub(super) fn referral(&self, uri: &str, error: &CdnError) -> Option<Response> {
+        // The URL of an MPD's track is one that only the proxy can read.
+        let may_succeed =
+            error.is_refusal() && !dash::is_track(uri) && self.client().withholds_credentials(uri);
+        may_succeed.then(|| {
+            if !std::mem::replace(&mut self.state().has_referred, true) {
+                let reason = format!(
+                    "the player was sent to {}, which refuses requests without its credentials",
+                    server(uri)
+                );
+                tracing::warn!("{reason}; see --send-credentials-to");
+                self.state().redirected = Some(format!("{reason}; see `send_credentials_to`"));
+            }
+            Redirect::temporary(uri).into_response()
+        })
     }
 
     /// Returns a local URL for a key or the like, if it needs credentials that only the proxy has.
@@ -132,6 +159,9 @@ impl Proxy {
         let uri = with_query(&String::from_utf8_lossy(&uri), &asked.query);
         self.client().remember(&uri, asked.headers.as_ref());
         let response = self.fetch(&uri, asked.header(&header::RANGE)).await?;
+        if let Some(referral) = self.referral(&uri, &CdnError::Status(response.status())) {
+            return Ok(referral);
+        }
         let (status, headers, base) =
             (response.status(), passed_on(&response), response.url().clone());
         let body = read_body(response, MAX_OBJECT_LEN).await?;

@@ -12,6 +12,7 @@ use reqwest::{Response, StatusCode};
 use tokio::time::Instant;
 
 use super::Proxy;
+use crate::cdn::CdnError;
 
 /// How often a response is continued.
 const MAX_CONTINUED: u32 = 3;
@@ -66,8 +67,7 @@ impl Transfer {
             let last = self.end.map(|end| (end - 1).to_string()).unwrap_or_default();
             let response =
                 self.proxy.fetch(&self.uri, Some(&format!("bytes={}-{last}", self.position))).await;
-            let response =
-                response.and_then(Response::error_for_status).map_err(io::Error::other)?;
+            let response = response.and_then(successful).map_err(io::Error::other)?;
             self.source = self.proxy.source(response, self.position);
         }
         Ok(None)
@@ -76,7 +76,7 @@ impl Transfer {
 
 impl Proxy {
     /// Requests media. They must not be compressed, so that positions in them are known.
-    pub(super) async fn fetch(&self, uri: &str, range: Option<&str>) -> reqwest::Result<Response> {
+    pub(super) async fn fetch(&self, uri: &str, range: Option<&str>) -> Result<Response, CdnError> {
         let prepare = |request: reqwest::RequestBuilder| {
             let request = request.header(header::ACCEPT_ENCODING, "identity");
             range.into_iter().fold(request, |request, range| request.header(header::RANGE, range))
@@ -91,7 +91,7 @@ impl Proxy {
         self.persist(|client| async move {
             match is_dash {
                 true => client.get(uri, true, async {}, prepare).await,
-                false => prepare(client.request(uri)).send().await,
+                false => client.send(uri, prepare).await,
             }
         })
         .await
@@ -124,6 +124,11 @@ impl Proxy {
         });
         counted.boxed()
     }
+}
+
+pub(super) fn successful(response: Response) -> Result<Response, CdnError> {
+    let status = response.status();
+    if status.is_success() { Ok(response) } else { Err(CdnError::Status(status)) }
 }
 
 /// Returns the position in the resource at which a response begins. Some servers state the requested
