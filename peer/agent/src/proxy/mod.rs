@@ -10,8 +10,10 @@
 //! - The player reads the viewer's own playlists, and notices nothing when an agent comes or goes.
 //! - Only URLs that these playlists name are requested, so the proxy is not an open one.
 
+mod blocking;
 mod catalogue;
 mod copies;
+mod delta;
 mod demand;
 mod downloads;
 mod listing;
@@ -21,6 +23,7 @@ mod playlists;
 mod presence;
 mod rate;
 mod routes;
+mod segment_lines;
 mod shift;
 mod steering;
 #[cfg(test)]
@@ -73,6 +76,8 @@ pub(crate) struct State {
     catalogue: catalogue::Catalogue,
     steering: steering::Steering,
     demand: demand::Demand,
+    /// The delta updates of each media playlist.
+    deltas: HashMap<String, delta::Deltas>,
     matchers: HashMap<TrackKind, Matcher>,
     /// When the master playlist was last loaded to get a new session.
     renewed_at: Option<Instant>,
@@ -100,6 +105,15 @@ pub(crate) struct State {
 struct Asked {
     headers: Option<HeaderMap>,
     query: String,
+}
+
+impl Asked {
+    /// Returns the same request without the parameters that begin with one of these texts.
+    fn without(&self, prefixes: &[&str]) -> Self {
+        let is_kept = |pair: &&str| !prefixes.iter().any(|prefix| pair.starts_with(prefix));
+        let pairs: Vec<_> = self.query.split('&').filter(is_kept).collect();
+        Self { headers: self.headers.clone(), query: pairs.join("&") }
+    }
 }
 
 impl Proxy {

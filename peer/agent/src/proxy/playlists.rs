@@ -11,9 +11,10 @@ use espalier_media::hls::{self, Playlist, Resource};
 use reqwest::StatusCode;
 use tokio::time::{Instant, timeout, timeout_at};
 
+use super::blocking::awaited;
 use super::routes::NOT_FOUND;
 use super::urls::{split, with_query};
-use super::{Asked, Proxy};
+use super::{Asked, Proxy, delta};
 use crate::cdn::{CdnError, read_playlist, read_text};
 use crate::retry_limiter::server;
 
@@ -116,6 +117,20 @@ impl Proxy {
 
     /// Returns a media playlist for the player.
     pub(super) async fn playlist(&self, name: &str, asked: &Asked) -> Result<String, CdnError> {
+        let text = self.held_playlist(name, asked).await?;
+        self.await_newest(name).await;
+        Ok(text)
+    }
+
+    /// Reloads a media playlist for the player. Returns the last good one while the origin fails.
+    pub(super) async fn current_playlist(
+        &self,
+        name: &str,
+        asked: &Asked,
+    ) -> Result<String, CdnError> {
+        if let Some(deltas) = self.state().deltas.get_mut(name) {
+            deltas.are_wanted = asked.query.contains("_HLS_skip=");
+        }
         let failure = self.refresh(name, asked).await.err();
         let text = {
             let (state, now) = (&mut *self.state(), Instant::now());
@@ -137,7 +152,6 @@ impl Proxy {
             rendition.loaded.clone().ok_or(UNAVAILABLE)?.0
         };
         self.requests.send_replace(());
-        self.await_newest(name).await;
         Ok(text)
     }
 
@@ -218,7 +232,7 @@ impl Proxy {
                 own.is_cut,
             )
         };
-        // A delta update would lack segments that the listing needs.
+        // Whether a delta update is possible depends on what the proxy knows, not the player.
         let dropped = if is_cut { "_HLS_" } else { "_HLS_skip=" };
         let pairs = asked.query.split('&');
         let part = pairs.clone().find_map(|it| it.strip_prefix("_HLS_part=")?.parse().ok());
@@ -232,7 +246,8 @@ impl Proxy {
             Asked { headers: asked.headers.clone(), query: pairs.collect::<Vec<_>>().join("&") };
         let mut outcome = Err(NOT_FOUND);
         for url in urls {
-            let loaded = timeout(patience.unwrap_or(STALE), self.load(&url, &asked)).await;
+            let loaded =
+                timeout(patience.unwrap_or(STALE), self.load_media(name, &url, &asked)).await;
             let mut loaded = loaded.unwrap_or(Err(UNAVAILABLE));
             // Only a second look shows whether the first playlist was still being written.
             if patience.is_none() && loaded.as_ref().is_ok_and(|it| !it.0.ends_with(b"\n")) {
@@ -243,7 +258,7 @@ impl Proxy {
             {
                 *body = text.into();
             }
-            outcome = loaded.and_then(|(body, base)| self.accept(name, &body, &base));
+            outcome = loaded.and_then(|(body, base)| self.accept(name, &url, &body, &base));
             if outcome.is_ok() {
                 break;
             }
@@ -278,10 +293,12 @@ impl Proxy {
         }
     }
 
-    fn accept(&self, name: &str, body: &[u8], base: &str) -> Result<(), CdnError> {
+    /// Takes a media playlist that was requested from `url`, and came from `base` after redirects.
+    fn accept(&self, name: &str, url: &str, body: &[u8], base: &str) -> Result<(), CdnError> {
         let body = self.state().catalogue.renditions.get_mut(name).ok_or(NOT_FOUND)?.written(body);
         let variables = self.state().catalogue.variables.clone();
         let mut update = hls::parse_update(body, base, &variables, None)?;
+        self.state().deltas.entry(name.to_owned()).or_default().keep(url, &update, Instant::now());
         if let Some(own) = self.state().catalogue.renditions.get(name) {
             own.listing.count_discontinuities(&mut update.playlist);
         }
@@ -323,15 +340,37 @@ impl Proxy {
         Ok(())
     }
 
+    /// Loads a whole media playlist, by way of a delta update if possible.
+    async fn load_media(
+        &self,
+        name: &str,
+        url: &str,
+        asked: &Asked,
+    ) -> Result<(Vec<u8>, String), CdnError> {
+        let basis =
+            self.state().deltas.get(name).and_then(|deltas| deltas.basis(url, Instant::now()));
+        if let Some(known) = basis {
+            // Caches expect directives last and in lexical order.
+            let query = format!("{}&{}", asked.query, delta::DIRECTIVE);
+            let query = query.trim_start_matches('&').to_owned();
+            let skipping = Asked { headers: asked.headers.clone(), query };
+            let (body, base) = self.load(url, &skipping).await?;
+            let variables = self.state().catalogue.variables.clone();
+            let whole = delta::complete(&body, &base, &variables, &known);
+            if let Some(deltas) = self.state().deltas.get_mut(name) {
+                deltas.record(whole.is_some(), Instant::now());
+            }
+            if let Some(whole) = whole {
+                return Ok((whole, base));
+            }
+        }
+        self.load(url, asked).await
+    }
+
     /// Loads a playlist with the player's headers and parameters. Returns it and its URL after redirects.
     async fn load(&self, uri: &str, asked: &Asked) -> Result<(Vec<u8>, String), CdnError> {
         self.client().remember(uri, asked.headers.as_ref());
         let uri = &with_query(uri, if dash::is_track(uri) { "" } else { &asked.query });
         self.persist(|client| async move { read_playlist(&client, uri, self.is_app).await }).await
     }
-}
-
-/// Parses the parameter that names the segment for which a blocking reload waits.
-fn awaited(parameter: &str) -> Option<u64> {
-    parameter.strip_prefix("_HLS_msn=")?.parse().ok()
 }
