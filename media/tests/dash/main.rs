@@ -4,6 +4,7 @@
 
 mod forms;
 mod limits;
+mod packagers;
 mod presentations;
 mod support;
 mod updates;
