@@ -33,6 +33,9 @@ pub(crate) struct Reload {
     known: Option<Known>,
     /// The failures of delta updates.
     useless: FailureLimit,
+    /// Whether the origin ends its playlists with a line break, so that one without it is incomplete.
+    ends_lines: bool,
+    last_length: usize,
 }
 
 /// A segment or a part of one.
@@ -140,7 +143,18 @@ impl Reload {
     ) -> Result<Update, PlaylistError> {
         // A cache may send a delta update that was requested by another client.
         let known = self.known.take().map(|known| known.playlist);
-        hls::parse_update(text, uri, variables, known)
+        hls::parse_update(self.written(text), uri, variables, known)
+    }
+
+    /// Returns a playlist without the line that the packager was still writing. Its beginning would
+    /// count as a missing segment, and all later ones would be requested late.
+    fn written<'a>(&mut self, text: &'a [u8]) -> &'a [u8] {
+        // A playlist that stays as it is was complete.
+        let has_changed = std::mem::replace(&mut self.last_length, text.len()) != text.len();
+        self.ends_lines = text.ends_with(b"\n") || self.ends_lines && has_changed;
+        let may_be_cut = self.ends_lines && !text.ends_with(b"#EXT-X-ENDLIST");
+        let last_break = text.iter().rposition(|byte| may_be_cut && *byte == b'\n');
+        last_break.map_or(text, |end| &text[..=end])
     }
 
     /// Returns whether the origin answered with this playlist before it should have.
@@ -317,6 +331,25 @@ mod tests {
             assert!(!reload.retreat(Duration::ZERO), "it asked for nothing else");
             reload.request(URI, None, Duration::ZERO);
             read(&mut reload, &playlist(9), Duration::ZERO).expect("a playlist");
+        }
+    }
+
+    #[test]
+    fn an_unfinished_line_is_left_out_unless_the_origin_never_finishes_it() {
+        for (ends, expected) in [
+            (["1.ts\n", "1.", "1.ts\n"], [1, 0, 1]),
+            (["1.ts", "1.ts", "10.ts"], [1, 1, 1]),
+            (["1.ts\n", "1.ts", "1.ts"], [1, 0, 1]),
+        ] {
+            let mut reload = Reload::default();
+            let newest = ends.map(|end| {
+                let text = format!(
+                    "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXTINF:2,\n0.ts\n#EXTINF:2,\n{end}"
+                );
+                let update = reload.parse(text.as_bytes(), "http://a.example/", &Variables::new());
+                update.expect("a playlist").playlist.last_sequence()
+            });
+            assert_eq!(newest, expected.map(Some), "{ends:?}");
         }
     }
 }
