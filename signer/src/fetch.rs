@@ -234,6 +234,11 @@ impl OriginClient {
         }
     }
 
+    /// Lets more urgent requests go first, if the origin limits them.
+    pub(crate) async fn give_way(&self) {
+        self.throttle.give_way().await;
+    }
+
     /// Sends a request when it is its turn, and again if the origin answers that there are too many.
     async fn get(
         &self,

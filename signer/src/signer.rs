@@ -205,9 +205,12 @@ impl Shell {
 
     fn execute(&mut self, command: Command) {
         match command {
-            Command::FetchPlaylist { request, uri, etag } => {
+            Command::FetchPlaylist { request, uri, etag, gives_way } => {
                 let (client, cutter) = (self.client.clone(), Arc::clone(&self.cutter));
                 self.requests.spawn(async move {
+                    if gives_way {
+                        client.give_way().await;
+                    }
                     let playlist = cutter.playlist(&client, &uri, etag.as_deref());
                     Answer::Playlist(request, playlist.await)
                 });

@@ -6,7 +6,8 @@
 //! twentieth wider than that, and the spacing shrinks slowly again.
 //!
 //! Requests take their turns in order. A track waits for its playlist before it requests another
-//! one, so with few turns each playlist brings several segments.
+//! one, so with few turns each playlist brings several segments. The playlists of tracks that nobody
+//! shares give way, because viewers wait only a moment for a descriptor.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -31,6 +32,8 @@ const RECOVERY: u32 = 4_000;
 pub(crate) struct Throttle {
     started: Instant,
     queue: Semaphore,
+    /// The requests that give way join the queue one at a time.
+    side_queue: Semaphore,
     allowance: Mutex<Allowance>,
 }
 
@@ -51,7 +54,12 @@ struct Allowance {
 
 impl Default for Throttle {
     fn default() -> Self {
-        Self { started: Instant::now(), queue: Semaphore::new(1), allowance: Mutex::default() }
+        Self {
+            started: Instant::now(),
+            queue: Semaphore::new(1),
+            side_queue: Semaphore::new(1),
+            allowance: Mutex::default(),
+        }
     }
 }
 
@@ -64,6 +72,16 @@ impl Throttle {
             if wait.is_zero() || wait > LONGEST_WAIT {
                 return wait.is_zero();
             }
+            tokio::time::sleep(wait).await;
+        }
+    }
+
+    /// Waits until the requests in the queue have had their turns, and the next one has come.
+    pub(crate) async fn give_way(&self) {
+        let _only = self.side_queue.acquire().await;
+        let _first = self.queue.acquire().await;
+        let wait = self.lock().next.saturating_sub(self.started.elapsed());
+        if !wait.is_zero() && wait <= LONGEST_WAIT {
             tokio::time::sleep(wait).await;
         }
     }
@@ -187,5 +205,23 @@ mod tests {
             assert_eq!(allowance.take(now), pause * SECOND);
             now += pause * SECOND;
         }
+    }
+
+    #[tokio::test]
+    async fn an_urgent_request_overtakes_those_that_give_way() {
+        let throttle = Throttle::default();
+        let spacing = Duration::from_millis(50);
+        *throttle.lock() = Allowance { next: spacing, spacing, ..Allowance::default() };
+        let order = Mutex::new(Vec::new());
+        let request = async |is_urgent: bool| {
+            if !is_urgent {
+                throttle.give_way().await;
+            }
+            assert!(throttle.turn().await);
+            order.lock().expect("the order").push(is_urgent);
+        };
+        futures::future::join_all([false, false, false, false, true].map(&request)).await;
+        let place = order.lock().expect("the order").iter().position(|is_urgent| *is_urgent);
+        assert!(matches!(place, Some(0 | 1)), "{place:?}");
     }
 }

@@ -188,6 +188,11 @@ impl TrackWatcher {
         }
     }
 
+    /// Returns whether all of the track's segments or parts are read.
+    pub(crate) fn is_read(&self) -> bool {
+        [self.pipeline.reading, self.parts.pipeline.reading].contains(&Reading::All)
+    }
+
     /// Ignores the answer to the poll in flight, because the poll used an old URL.
     pub(crate) fn forget_poll(&mut self) {
         self.poll = None;

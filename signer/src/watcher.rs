@@ -46,7 +46,13 @@ const STATE_INTERVAL: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub(crate) enum Command {
     /// Fetch a playlist. With an entity tag, fetch it only if it has changed.
-    FetchPlaylist { request: RequestId, uri: String, etag: Option<String> },
+    FetchPlaylist {
+        request: RequestId,
+        uri: String,
+        etag: Option<String>,
+        /// Whether other requests should go first, because no viewer waits for the answer.
+        gives_way: bool,
+    },
     /// Fetch an object and hash it.
     FetchObject {
         request: RequestId,
@@ -364,7 +370,12 @@ impl OriginWatcher {
             && let Some(uri) = self.steering.start(now)
         {
             let request = self.request(Purpose::Steering);
-            self.commands.push_back(Command::FetchPlaylist { request, uri, etag: None });
+            self.commands.push_back(Command::FetchPlaylist {
+                request,
+                uri,
+                etag: None,
+                gives_way: false,
+            });
         }
         self.update_status(now);
         self.publish_state(now);
@@ -388,13 +399,19 @@ impl OriginWatcher {
         let request = self.request(Purpose::Poll(self.tracks[at].track.index));
         let track = &mut self.tracks[at];
         let Poll { uri, etag } = track.start_poll(request, now);
-        self.commands.push_back(Command::FetchPlaylist { request, uri, etag });
+        let gives_way = !track.is_read();
+        self.commands.push_back(Command::FetchPlaylist { request, uri, etag, gives_way });
     }
 
     fn start_probe(&mut self, at: usize, now: Duration) {
         if let Some(uri) = self.tracks[at].start_probe(now) {
             let request = self.request(Purpose::Probe(self.tracks[at].track.index));
-            self.commands.push_back(Command::FetchPlaylist { request, uri, etag: None });
+            self.commands.push_back(Command::FetchPlaylist {
+                request,
+                uri,
+                etag: None,
+                gives_way: false,
+            });
         }
     }
 

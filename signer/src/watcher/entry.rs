@@ -46,7 +46,12 @@ impl OriginWatcher {
         let request = self.request(Purpose::Master);
         self.master.sent(now);
         let uri = self.origin_uri.clone();
-        self.commands.push_back(Command::FetchPlaylist { request, uri, etag: None });
+        self.commands.push_back(Command::FetchPlaylist {
+            request,
+            uri,
+            etag: None,
+            gives_way: false,
+        });
     }
 
     pub(super) fn master_answered(
