@@ -135,6 +135,21 @@ impl Numbering {
         Continuation::Same
     }
 
+    /// Returns how many segments at the start of a playlist were already read under other numbers.
+    /// Servers behind a load balancer may count differently.
+    pub(crate) fn repeated(&self, playlist: &MediaPlaylist) -> usize {
+        let was_read = |segment: &Segment| {
+            let seen = recognise(segment);
+            let mut alike = self.segments.iter().filter(|known| known.digest == seen.digest);
+            // A name that occurs twice is used in a cycle.
+            let only = alike.next().filter(|_| alike.next().is_none());
+            only.is_some_and(|known| {
+                known.bytes.is_some() && known.sequence != seen.sequence && is_same(known, &seen)
+            })
+        };
+        playlist.segments.iter().rposition(was_read).map_or(0, |last| last + 1)
+    }
+
     /// Records the digest of a segment's bytes.
     pub(crate) fn read(&mut self, sequence: u64, bytes: u64) {
         self.is_unread = false;
@@ -352,6 +367,20 @@ mod tests {
         let verdicts = judge(&[playlist(3, 5, "a"), playlist(3, 6, "b"), playlist(3, 6, "b")]);
         assert_eq!(verdicts[1], Continuation::Doubtful { last: 8, newest: 7 });
         assert_eq!(verdicts[2], Continuation::Renumbered);
+    }
+
+    #[test]
+    fn only_segments_that_were_read_under_other_numbers_are_repeated() {
+        let mut numbering = Numbering::default();
+        numbering.judge(&playlist(3, 5, "a"), Duration::ZERO);
+        (3..7).for_each(|sequence| numbering.read(sequence, sequence));
+        for (name, shift, expected) in [("a", -2, 3), ("a", 2, 3), ("a", 0, 0), ("b", 2, 0)] {
+            let mut next = playlist(4, 5, name);
+            for segment in &mut next.segments {
+                segment.sequence = segment.sequence.saturating_add_signed(shift);
+            }
+            assert_eq!(numbering.repeated(&next), expected, "{name} {shift}");
+        }
     }
 
     #[test]

@@ -263,7 +263,7 @@ impl TrackWatcher {
         }
         match self.numbering.judge(playlist, now) {
             Continuation::Same => {
-                self.go_on(playlist, sent, now);
+                self.go_on(playlist, 0, sent, now);
                 Polled::Fine
             }
             Continuation::Compare(sequence) => {
@@ -288,9 +288,10 @@ impl TrackWatcher {
                 Polled::Fine
             }
             Continuation::Renumbered => {
+                let repeated = self.numbering.repeated(playlist);
                 self.start_epoch();
                 self.numbering.judge(playlist, now);
-                self.go_on(playlist, sent, now);
+                self.go_on(playlist, repeated, sent, now);
                 Polled::Renumbered
             }
         }
@@ -363,8 +364,9 @@ impl TrackWatcher {
         self.pipeline.abandon(comparison.and_then(|it| it.request));
     }
 
-    /// Passes the new segments and parts to the pipelines, and plans the next poll.
-    fn go_on(&mut self, playlist: &MediaPlaylist, sent: Duration, now: Duration) {
+    /// Passes the new segments and parts to the pipelines, and plans the next poll. The playlist's
+    /// first `repeated` segments were signed in the epoch before.
+    fn go_on(&mut self, playlist: &MediaPlaylist, repeated: usize, sent: Duration, now: Duration) {
         self.failing = None;
         self.note_read(Read::Playlist, false);
         self.ended = playlist.ended;
@@ -382,7 +384,9 @@ impl TrackWatcher {
             if !new.is_empty() {
                 self.listing = Some(playlist.segments.iter().map(|it| self.outline(it)).collect());
             }
-            self.list_all(new, before, playlist.target_duration, now);
+            // Every viewer would receive repeated segments again. But an epoch needs a first one.
+            let fresh = (playlist.segments.len() - repeated).max(1);
+            self.list_all(new, fresh, before, playlist.target_duration, now);
             self.offer_trial(new, before, if was_held { now } else { self.last_seen }..now);
         }
         self.last_seen = sent;
@@ -463,15 +467,28 @@ impl TrackWatcher {
         }
     }
 
-    /// Passes new segments to the pipeline. `before` discontinuities have left the playlist uncounted.
-    fn list_all(&mut self, new: &[Segment], before: u64, target: Duration, now: Duration) {
+    /// Passes the last `fresh` of the new segments to the pipeline, and the init sections of all, which
+    /// every signer must number alike. `before` discontinuities have left the playlist uncounted.
+    fn list_all(
+        &mut self,
+        new: &[Segment],
+        fresh: usize,
+        before: u64,
+        target: Duration,
+        now: Duration,
+    ) {
         // A segment has been listed for about as long as the later ones last.
         let mut age: Duration = new.iter().map(|segment| segment.duration).sum();
-        for segment in new {
+        for (at, segment) in new.iter().enumerate() {
             age -= segment.duration;
             let mut segment = segment.clone();
             segment.discontinuity_sequence = segment.discontinuity_sequence.saturating_add(before);
-            self.list(segment, age, target, now);
+            let init_sequence = self.list_init(&segment, age, target, now);
+            if new.len() - at <= fresh {
+                let key = ObjectKey::segment(self.track.index, self.epoch, segment.sequence);
+                self.pipeline.object(key, Listed::Segment { segment, init_sequence }, None);
+                self.pipeline.time_newest(age, target, now);
+            }
         }
     }
 
@@ -492,23 +509,21 @@ impl TrackWatcher {
         }
     }
 
-    fn list(&mut self, segment: Segment, age: Duration, target: Duration, now: Duration) {
-        let (index, epoch, sequence) = (self.track.index, self.epoch, segment.sequence);
-        let discontinuity = segment.discontinuity_sequence;
-        let need = segment
-            .init
-            .as_ref()
-            .map(|init| (init, self.inits.need(sequence, discontinuity, init)));
-        let init_sequence = need.as_ref().map(|(_, need)| need.sequence);
-        if let Some((init, need)) = need
-            && need.new
-        {
-            let key = ObjectKey::init(index, epoch, need.sequence);
+    /// Passes a segment's init section to the pipeline if it is new. Returns its number.
+    fn list_init(
+        &mut self,
+        segment: &Segment,
+        age: Duration,
+        target: Duration,
+        now: Duration,
+    ) -> Option<u64> {
+        let init = segment.init.as_ref()?;
+        let need = self.inits.need(segment.sequence, segment.discontinuity_sequence, init);
+        if need.new {
+            let key = ObjectKey::init(self.track.index, self.epoch, need.sequence);
             self.pipeline.object(key, Listed::Init(init.clone()), need.read);
             self.pipeline.time_newest(age, target, now);
         }
-        let key = ObjectKey::segment(index, epoch, sequence);
-        self.pipeline.object(key, Listed::Segment { segment, init_sequence }, None);
-        self.pipeline.time_newest(age, target, now);
+        Some(need.sequence)
     }
 }

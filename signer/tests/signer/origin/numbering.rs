@@ -4,7 +4,7 @@ use espalier_media::ObjectKind;
 use espalier_signer::{FeedEvent, OriginState};
 
 use super::{cmaf, start, start_with, until_state};
-use crate::support::{Live, Origin, Reader, descriptors, headers, segments, wait_for};
+use crate::support::{Live, Origin, Reader, Resource, descriptors, headers, segments, wait_for};
 
 #[tokio::test]
 async fn a_restarted_numbering_is_a_new_epoch() {
@@ -49,6 +49,26 @@ async fn reused_numbers_are_a_new_epoch_too() {
     live.publish(0..5);
     reader.until_segment(1, 4).await;
     assert_eq!(reader.segment_numbers(1), [0, 1, 2, 3, 4]);
+}
+
+#[tokio::test]
+async fn segments_that_get_other_numbers_are_not_signed_again() {
+    let origin = Origin::start().await;
+    let mut live = cmaf(&origin).remove(0);
+    live.publish(10..16);
+    let signer = start(live.url());
+    let mut reader = Reader::new(&signer);
+    reader.until_segment(0, 15).await;
+    origin.put(&live.segment_path(16), Resource::Bytes(live.segment_bytes(16)));
+    let text = live.text().replace("SEQUENCE:10", "SEQUENCE:8") + "#EXTINF:1.000,\nseg16.ts\n";
+    origin.put_text(&live.path(), &text);
+    reader.until_segment(1, 14).await;
+    assert_eq!(reader.segment_numbers(1), [14]);
+    let newest = segments(&reader.events).last().expect("a segment");
+    assert_eq!(newest.uri, origin.url(&live.segment_path(16)));
+    // A signer that signs all segments has the same header and the same init section.
+    let header = headers(&reader.events).last().expect("a header");
+    assert_eq!((header.from_sequence, newest.init_sequence), (8, Some(8)));
 }
 
 #[tokio::test]
