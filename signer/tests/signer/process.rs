@@ -9,11 +9,19 @@ use std::process::{Child, Command, Output, Stdio};
 use espalier_signer::{RemoteConfig, RemoteSigner};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use tonic::transport::server::TcpIncoming;
+use tonic::transport::{Identity, Server, ServerTlsConfig};
 
 use crate::support::{Live, Origin, Reader, anywhere, wait_for};
 
+/// A certificate for the loopback address, and the private authority that has issued it.
+const KEYS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../orchestrator/server/tests/keys");
+
+/// Returns the command, on a system that trusts the private authority.
 fn command() -> Command {
-    Command::new(env!("CARGO_BIN_EXE_espalier-signer"))
+    let mut command = Command::new(env!("CARGO_BIN_EXE_espalier-signer"));
+    command.env("SSL_CERT_FILE", format!("{KEYS}/ca.pem"));
+    command
 }
 
 fn run(args: &[&str]) -> Output {
@@ -135,4 +143,30 @@ async fn a_restarted_signer_continues_with_its_key_and_epoch() {
     );
     let second = mirror(url);
     Reader::new(&second).until_segment(1, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_origin_may_have_its_certificate_from_an_authority_that_only_the_system_trusts() {
+    let read = |name| std::fs::read(format!("{KEYS}/{name}")).expect("a file");
+    let identity = Identity::from_pem(read("server.pem"), read("server.key"));
+    let server = Server::builder().tls_config(ServerTlsConfig::new().identity(identity));
+    let incoming = TcpIncoming::bind((Ipv4Addr::LOCALHOST, 0).into()).expect("a port");
+    let origin = format!("https://{}/live.m3u8", incoming.local_addr().expect("an address"));
+    // The playlist also serves as its segment.
+    let playlist = "#EXTM3U\n#EXT-X-TARGETDURATION:1\n#EXT-X-MEDIA-SEQUENCE:7\n#EXTINF:1,\n7.ts\n";
+    let routes = axum::Router::new().fallback(move || async move { playlist });
+    tokio::spawn(server.expect("TLS").add_routes(routes.into()).serve_with_incoming(incoming));
+    assert!(anywhere().file(&origin).await.is_err(), "this process does not trust it");
+
+    let folder = tempfile::tempdir().expect("a folder");
+    let (_running, endpoint) = start(&origin, &folder.path().join("key.pem"));
+    let info = RemoteSigner::describe(&endpoint, "", &anywhere()).await.expect("it answers");
+    let config = RemoteConfig {
+        endpoint,
+        channel: String::new(),
+        keys: info.keys,
+        origin_uri: info.origin_uri,
+    };
+    let mirror = RemoteSigner::connect(config).expect("a mirror");
+    Reader::new(&mirror).until_segment(0, 7).await;
 }

@@ -2,6 +2,7 @@
 
 mod faults;
 mod first_answers;
+mod kinds;
 mod numbering;
 mod objects;
 mod polls;

@@ -50,6 +50,8 @@ pub(crate) struct Hit {
     pub(crate) path: String,
     /// The `X-Peer-Id` header.
     pub(crate) peer: String,
+    /// The `User-Agent` header.
+    pub(crate) agent: String,
     /// The `X-Key` header.
     pub(crate) key: String,
     /// The `Cookie` header.
@@ -172,6 +174,7 @@ async fn answer(State(shared): State<Arc<Shared>>, request: Request) -> Response
     let hit = Hit {
         path,
         peer: text("x-peer-id").unwrap_or_default(),
+        agent: text("user-agent").unwrap_or_default(),
         key: text("x-key").unwrap_or_default(),
         cookie: text("cookie").unwrap_or_default(),
         waits_for,
