@@ -9,7 +9,7 @@ const { cases } = JSON.parse(readFileSync(file, "utf8"));
 
 const filled = (text: string | null | undefined, n: number) =>
   text
-    ?.replace("{n}", `${n}`)
+    ?.replace(/\{n\}/g, `${n}`)
     .replace("{cycle}", `${n % 3}`)
     .replace("{token}", "x".repeat(n));
 

@@ -8,6 +8,7 @@
 //!
 //! Each kind of track needs its own matcher: equal audio says nothing about the video.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
@@ -22,6 +23,10 @@ const PROOFS: u32 = 6;
 const MAX_EVIDENCE: (usize, usize) = (8, 24 << 20);
 /// Dates within the first of these times are equal. Up to the second they may have drifted.
 const DATES_MS: (u64, u64) = (1_000, 10_000);
+/// How many of the newest objects show how a track's names change.
+const EXAMPLES: usize = 4;
+/// A player follows the live edge if it has had one of so many newest segments.
+const FOLLOWED: u64 = 3;
 
 /// The segments or the parts of a track, in order.
 type Objects = [Arc<Descriptor>];
@@ -89,7 +94,7 @@ impl Matcher {
             return Verdict::Cdn(None);
         }
         let Some(object) = self.find(request, objects, false) else {
-            return objects.last().map_or(Verdict::Cdn(None), |it| self.place(request, it));
+            return self.place(request, objects);
         };
         let key = object.key;
         let is_past = self
@@ -199,19 +204,9 @@ impl Matcher {
     }
 
     /// Places a request without an object before or after the newest one.
-    fn place(&self, request: &Requested, newest: &Arc<Descriptor>) -> Verdict {
-        let rest = self.unexplained(request, newest);
-        let compare =
-            |it: &Difference| Some(it.own.parse::<u128>().ok()?.cmp(&it.other.parse().ok()?));
-        let [own, other] =
-            [request.range, newest.byte_range].map(|it| it.map_or(0, |it| it.offset));
-        let numbers: Option<Vec<_>> = rest.iter().map(compare).collect();
-        let by_name = numbers.map(|it| it.first().copied().unwrap_or(own.cmp(&other)));
-        // Names without numbers can only be ordered by their dates.
-        let is_beside = rest.iter().all(|it| matches!(it.field, Field::Word { .. }));
-        let by_date =
-            later(request, newest).filter(|_| is_beside && !is_same_date(request, newest));
-        let order = by_name.filter(|it| it.is_ne()).unwrap_or(by_date.unwrap_or(0).cmp(&0));
+    fn place(&self, request: &Requested, objects: &Objects) -> Verdict {
+        let Some(newest) = objects.last() else { return Verdict::Cdn(None) };
+        let order = self.order(request, newest, &self.changes(newest, objects));
         let is_plain =
             !request.has_credentials && self.pair.as_ref().is_none_or(|it| it.fields.is_empty());
         if order.is_lt() {
@@ -224,6 +219,54 @@ impl Matcher {
         } else {
             Verdict::Cdn(None)
         }
+    }
+
+    /// Compares a request with the newest object. `Equal` means that nothing shows their order.
+    fn order(&self, request: &Requested, newest: &Descriptor, changes: &[Difference]) -> Ordering {
+        // Timestamps, hashes and signatures are new in each name, and say nothing about the order.
+        let is_erratic = |field: &Field| {
+            changes
+                .iter()
+                .any(|change| change.field.belongs_with(field) && change.order().is_none())
+        };
+        let (erratic, rest): (Vec<_>, Vec<_>) = self
+            .unexplained(request, newest)
+            .into_iter()
+            .partition(|difference| is_erratic(&difference.field));
+        let [own, other] =
+            [request.range, newest.byte_range].map(|range| range.map_or(0, |range| range.offset));
+        let numbers: Option<Vec<_>> = rest.iter().map(Difference::order).collect();
+        let by_name = numbers.map(|orders| orders.first().copied().unwrap_or(own.cmp(&other)));
+        if let Some(order) = by_name.filter(|order| order.is_ne()) {
+            return order;
+        }
+        // Names without numbers are ordered by their dates, or else players request them in turn.
+        let is_beside =
+            rest.iter().all(|difference| matches!(difference.field, Field::Word { .. }));
+        let has_no_counter = changes.iter().all(|change| is_erratic(&change.field));
+        match later(request, newest) {
+            Some(ms) if is_beside && !is_same_date(request, newest) => ms.cmp(&0),
+            None if has_no_counter && rest.is_empty() && !erratic.is_empty() => Ordering::Greater,
+            Some(_) | None => Ordering::Equal,
+        }
+    }
+
+    /// Returns how the newest names differ from each other. There is nothing to learn from them unless
+    /// the player follows them.
+    fn changes(&self, newest: &Descriptor, objects: &Objects) -> Vec<Difference> {
+        let had = [self.last, self.pair.as_ref().map(|pair| pair.object.key)];
+        let is_followed = had.iter().flatten().any(|key| {
+            (key.track, key.epoch) == (newest.key.track, newest.key.epoch)
+                && newest.key.sequence.saturating_sub(key.sequence) < FOLLOWED
+        });
+        if !is_followed {
+            return Vec::new();
+        }
+        let examples = objects.iter().rev().take(EXAMPLES);
+        examples
+            .filter(|example| example.discontinuity_sequence == newest.discontinuity_sequence)
+            .flat_map(|example| self.urls.differences(&example.uri, &newest.uri))
+            .collect()
     }
 
     fn is_proven(&self, request: &Requested, object: &Descriptor) -> bool {

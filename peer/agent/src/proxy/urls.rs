@@ -1,6 +1,7 @@
 //! Splits URLs into fields, and compares them. Pure. `web/client/src/players/urls.ts` does the same.
 
 use std::cell::RefCell;
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -31,6 +32,23 @@ pub(super) struct Difference {
     pub(super) field: Field,
     pub(super) own: String,
     pub(super) other: String,
+}
+
+impl Field {
+    /// Returns whether both are the same field, or the text and the number of the same word.
+    pub(super) fn belongs_with(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Word { at, .. }, Self::Word { at: other, .. }) => at == other,
+            _ => self == other,
+        }
+    }
+}
+
+impl Difference {
+    /// Compares the two values, if both are numbers.
+    pub(super) fn order(&self) -> Option<Ordering> {
+        Some(self.own.parse::<u128>().ok()?.cmp(&self.other.parse().ok()?))
+    }
 }
 
 #[derive(Debug, Default)]

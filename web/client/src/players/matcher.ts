@@ -29,6 +29,10 @@ const SEARCHED = 512;
 const MAX_EVIDENCE = 8;
 /** Dates within the first of these times are equal. Up to the second they may have drifted. In ms. */
 const DATES = { equal: 1_000, drifted: 10_000 };
+/** How many of the newest objects show how a track's names change. */
+const EXAMPLES = 4;
+/** A player follows the live edge if it has had one of so many newest segments. */
+const FOLLOWED = 3;
 
 export interface Requested {
   readonly url: string;
@@ -178,22 +182,54 @@ export class Matcher {
     for (const kind of ["segment", "part"]) {
       const object = findLast(objects, ({ key }) => key.kind === kind);
       if (!object) continue;
-      const rest = this.#unexplained(request, object);
-      const [first] = rest;
-      const byName = first
-        ? Number(first.own) - Number(first.other)
-        : (request.range?.offset ?? 0) - (object.byteRange?.offset ?? 0);
-      const areNumbers = rest.every(({ own, other }) => /^\d+ \d+$/.test(`${own} ${other}`));
-      // Names without numbers can only be ordered by their dates.
-      const isInSameFolder = rest.every(({ field }) => field.startsWith("."));
-      const byDate = isInSameFolder && !isSameDate(request, object) ? later(request, object) : 0;
-      const order = (areNumbers && byName) || byDate;
+      const order = this.#order(request, object, this.#changes(object, objects));
       if (order < 0) return { verdict: "past" };
       const isPlain = !request.hasCredentials && !this.#pair?.fields.size;
       if (order > 0 && !object.isUnread && (isPlain || this.#isProven(request, object)))
         return { verdict: "wait", object };
     }
     return { verdict: "cdn" };
+  }
+
+  /** Compares a request with the newest object. 0 means that nothing shows their order. */
+  #order(request: Requested, newest: Descriptor, changes: Difference[]): number {
+    // Timestamps, hashes and signatures are new in each name, and say nothing about the order.
+    const erratic = changes.filter((change) => !areNumbers(change)).map(wholeField);
+    const isErratic = (difference: Difference): boolean => erratic.includes(wholeField(difference));
+    const all = this.#unexplained(request, newest);
+    const rest = all.filter((difference) => !isErratic(difference));
+    const [first] = rest;
+    const byName = first
+      ? Number(first.own) - Number(first.other)
+      : (request.range?.offset ?? 0) - (newest.byteRange?.offset ?? 0);
+    if (rest.every(areNumbers) && byName !== 0) return byName;
+    // Names without numbers are ordered by their dates, or else players request them in turn.
+    const byDate = later(request, newest);
+    if (Number.isNaN(byDate)) return changes.every(isErratic) && !first && all.length > 0 ? 1 : 0;
+    const isInSameFolder = rest.every(({ field }) => field.startsWith("."));
+    return isInSameFolder && !isSameDate(request, newest) ? byDate : 0;
+  }
+
+  /**
+   * Returns how the newest names differ from each other. There is nothing to learn from them unless the
+   * player follows them.
+   */
+  #changes(
+    { key: newest, uri, discontinuitySequence }: Descriptor,
+    objects: Descriptor[],
+  ): Difference[] {
+    const isFollowed = [this.#last, this.#pair?.object.key].some(
+      (key) =>
+        key?.track === newest.track &&
+        key.epoch === newest.epoch &&
+        Number(newest.sequence - key.sequence) < FOLLOWED,
+    );
+    if (!isFollowed) return [];
+    return objects
+      .filter(({ key }) => key.kind === newest.kind)
+      .slice(-EXAMPLES)
+      .filter((example) => example.discontinuitySequence === discontinuitySequence)
+      .flatMap((example) => this.urls.differences(example.uri, uri));
   }
 
   #isProven(request: Requested, object: Descriptor): boolean {
@@ -237,6 +273,11 @@ function current(track: readonly Descriptor[]): Descriptor[] {
 }
 
 const isQuery = (field: string): boolean => field.startsWith("?");
+
+const areNumbers = ({ own, other }: Difference): boolean => /^\d+ \d+$/.test(`${own} ${other}`);
+
+/** Returns the same name for the text and the number of a word. */
+const wholeField = ({ field }: Difference): string => field.replace(/^(\.\d+)#$/, "$1");
 
 const isLaterSegment = (one: ObjectKey, other: ObjectKey): boolean =>
   one.sequence !== other.sequence && compareKeys(one, other) > 0;
