@@ -5,6 +5,7 @@
 //! begins, whose numbers continue after a discontinuity.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use espalier_media::hls::{DeclaredInit, MediaPlaylist, Renumbering, Resource, Segment, Update};
@@ -47,6 +48,8 @@ pub(super) struct Listing {
     pub(super) has_breaks: bool,
     pub(super) has_ended: bool,
     pub(super) grown_at: Option<Instant>,
+    /// The time before the newest segments were listed, if it was unusually long.
+    pub(super) pause: Option<Range<Instant>>,
     /// The last number of the first playlist that has gone back.
     setback: Option<u64>,
     /// The playlist's URL, and whether a segment has kept its file name from one reload there to the next.
@@ -83,6 +86,8 @@ impl Listing {
         self.is_live |= !playlist.ended;
         self.has_breaks |= playlist.segments.iter().any(|it| it.discontinuity_sequence > 0);
         if self.newest().map(|it| it.key) != before {
+            let paused_at = self.grown_at.filter(|at| now > *at + self.target * 3 / 2);
+            self.pause = paused_at.map(|at| at..now);
             (self.grown_at, self.setback) = (Some(now), None);
         }
         true

@@ -25,6 +25,8 @@ const TICK: Duration = Duration::from_millis(500);
 const OPENING: Duration = Duration::from_secs(1);
 /// How long a player may take to begin with all of its tracks.
 const STARTING: Duration = Duration::from_secs(3);
+/// By how many target durations a signer may be ahead of the viewer's playlist, or behind it.
+const SIGNER_LAG: u32 = 2;
 /// While the CDN is closed, the engine has the last resort. Timeouts then only guard against its faults.
 const WATCHDOG: Duration = Duration::from_secs(20);
 
@@ -186,7 +188,7 @@ impl Proxy {
             if store.borrow().left.contains(&newest.key.track) {
                 return None;
             }
-            let is_silent = store.borrow().is_silent(newest.key);
+            let is_silent = self.state().is_signer_silent(tree, &wanted.playlist, newest.key);
             let left = patience.saturating_sub(began.elapsed());
             if is_silent
                 || !timeout(left, store.wait_for(|it| it.listed != listed))
@@ -253,6 +255,20 @@ impl Proxy {
 impl State {
     pub(super) fn is_fed_by_peers(&self) -> bool {
         self.tree.as_ref().is_some_and(|it| it.store.borrow().is_fed_by_peers)
+    }
+
+    /// Returns whether no descriptor will soon follow the `newest`. The engine cannot tell a failed signer
+    /// from an origin that lists nothing new, as behind a cache. But the viewer's own playlist shows it.
+    fn is_signer_silent(&self, tree: &Tree, playlist: &str, newest: ObjectKey) -> bool {
+        let store = tree.store.borrow();
+        let has_origin_resumed = || {
+            let listing = &self.catalogue.renditions.get(playlist)?.listing;
+            let pause = listing.pause.as_ref()?;
+            let lag = listing.target * SIGNER_LAG;
+            let had_kept_up = store.object(newest)?.listed_at + lag > pause.start;
+            Some(had_kept_up && Instant::now() < pause.end + lag)
+        };
+        store.is_silent(newest) && has_origin_resumed() != Some(true)
     }
 
     fn verdict(

@@ -47,7 +47,7 @@ pub(crate) struct Object {
     pub(crate) chunks: BTreeMap<ChunkIndex, Bytes>,
     /// Whether the engine has given it up.
     pub(crate) is_lost: bool,
-    listed_at: Instant,
+    pub(crate) listed_at: Instant,
     first_chunk_unix_ms: Option<u64>,
 }
 
