@@ -12,7 +12,8 @@ use espalier_media::hls::{DeclaredInit, MediaPlaylist, Renumbering, Resource, Se
 use espalier_media::{Descriptor, ObjectHasher, ObjectKey, ObjectKind, TrackIndex};
 use tokio::time::Instant;
 
-use super::urls::split;
+use super::drift;
+use super::urls::file_name;
 use crate::whole_ms;
 
 /// The keys of a listing belong to no track of the tree.
@@ -20,7 +21,7 @@ pub(super) const LOCAL: TrackIndex = TrackIndex(0);
 /// How many objects can still be requested after they have left the playlist.
 const KEPT: usize = 128;
 /// By how many segments a cache may lag.
-const LAG: u64 = 3;
+pub(super) const LAG: u64 = 3;
 
 /// The time between two restarts of the packager.
 #[derive(Debug, Clone, Copy, Default)]
@@ -40,6 +41,8 @@ pub(super) struct Listing {
     /// The descriptors have the viewer's URLs, and no hashes.
     pub(super) objects: BTreeMap<ObjectKey, Descriptor>,
     pub(super) run: Run,
+    /// What is added to the numbers of the origin's latest playlist, so that segments keep their keys.
+    pub(super) drift: i64,
     pub(super) target: Duration,
     /// The hinted part. It is among the objects unless its range is still unknown.
     pub(super) hint: Option<ObjectKey>,
@@ -93,8 +96,20 @@ impl Listing {
         true
     }
 
+    /// Corrects the numbers of a playlist that does not count as the earlier ones did.
+    pub(super) fn align(&mut self, playlist: &mut MediaPlaylist, now: Instant) {
+        self.drift = drift::measure(self, playlist, now).unwrap_or(0);
+        drift::apply(self.drift, playlist);
+        self.count_discontinuities(playlist);
+    }
+
+    /// Returns what is added to the origin's sequence numbers for the player. It wraps around.
+    pub(super) fn shift(&self) -> u64 {
+        self.run.shift.wrapping_add_signed(self.drift)
+    }
+
     /// Adds the discontinuities that have left a playlist which does not count them, such as nginx-rtmp's.
-    pub(super) fn count_discontinuities(&self, playlist: &mut MediaPlaylist) {
+    fn count_discontinuities(&self, playlist: &mut MediaPlaylist) {
         let Some(first) = playlist.segments.first().filter(|_| !playlist.counts_discontinuities)
         else {
             return;
@@ -138,15 +153,18 @@ impl Listing {
 
     /// Returns the file name for a URL in the latest playlist.
     pub(super) fn name(&self, resource: Resource, playlist: &MediaPlaylist) -> Option<String> {
-        let segment = |sequence| ObjectKey::segment(LOCAL, self.run.epoch, sequence);
+        let aligned = |sequence: u64| sequence.saturating_add_signed(self.drift);
         let key = match resource {
-            Resource::Segment(sequence) => segment(sequence),
+            Resource::Segment(sequence) => {
+                ObjectKey::segment(LOCAL, self.run.epoch, aligned(sequence))
+            }
             Resource::Part(sequence, part) => {
+                let sequence = aligned(sequence);
                 playlist.parts.binary_search_by_key(&sequence, |it| it.sequence).ok()?;
                 ObjectKey::part(LOCAL, self.run.epoch, sequence, part)
             }
             Resource::NextPart => self.hint?,
-            Resource::Init(sequence) => self.first_of(sequence)?.init_key()?,
+            Resource::Init(sequence) => self.first_of(aligned(sequence))?.init_key()?,
             Resource::Playlist | Resource::IFrames | Resource::Steering | Resource::Other => {
                 return None;
             }
@@ -158,8 +176,8 @@ impl Listing {
         let is_recounted = |it: &Segment| {
             !playlist.counts_discontinuities && it.discontinuity_sequence > breaks(it)
         };
-        let first =
-            playlist.segments.first().filter(|it| self.run.epoch > 0 || is_recounted(it))?;
+        let is_shifted = self.run.epoch > 0 || self.drift != 0;
+        let first = playlist.segments.first().filter(|first| is_shifted || is_recounted(first))?;
         let begins_run =
             self.run.epoch > 0 && first.sequence == self.run.first && breaks(first) == 0;
         let discontinuity = first.discontinuity_sequence.wrapping_add(self.run.discontinuities);
@@ -180,8 +198,7 @@ impl Listing {
         let (newest, waited) = (known.key.sequence, now - grown_at);
         let due = whole_ms(waited) / whole_ms(known.duration.min(last.duration)).max(1);
         let same = self.objects.get(&ObjectKey::segment(LOCAL, self.run.epoch, first.sequence));
-        let file = |uri: &str| split(uri).0.rsplit('/').next().map(str::to_owned);
-        let is_renamed = same.map(|it| file(&it.uri) != file(&first.uri));
+        let is_renamed = same.map(|it| file_name(&it.uri) != file_name(&first.uri));
         let is_redated = same
             .and_then(|it| it.program_date_time_ms.zip(first.program_date_time_ms))
             .map(|(old, new)| old.abs_diff(new) > whole_ms(self.target));

@@ -16,6 +16,7 @@ mod copies;
 mod delta;
 mod demand;
 mod downloads;
+mod drift;
 mod listing;
 mod matcher;
 mod media;

@@ -225,12 +225,7 @@ impl Proxy {
             let own = state.catalogue.renditions.get(name).ok_or(NOT_FOUND)?;
             let patience =
                 own.loaded.as_ref().map(|_| FIRST_WAIT.max(own.listing.target * PATIENCE));
-            (
-                state.steering.urls(&own.uri, &own.pathway),
-                own.listing.run.shift,
-                patience,
-                own.is_cut,
-            )
+            (state.steering.urls(&own.uri, &own.pathway), own.listing.shift(), patience, own.is_cut)
         };
         // Whether a delta update is possible depends on what the proxy knows, not the player.
         let dropped = if is_cut { "_HLS_" } else { "_HLS_skip=" };
@@ -299,8 +294,8 @@ impl Proxy {
         let variables = self.state().catalogue.variables.clone();
         let mut update = hls::parse_update(body, base, &variables, None)?;
         self.state().deltas.entry(name.to_owned()).or_default().keep(url, &update, Instant::now());
-        if let Some(own) = self.state().catalogue.renditions.get(name) {
-            own.listing.count_discontinuities(&mut update.playlist);
+        if let Some(own) = self.state().catalogue.renditions.get_mut(name) {
+            own.listing.align(&mut update.playlist, Instant::now());
         }
         let (state, now, playlist) = (&mut *self.state(), Instant::now(), &update.playlist);
         // Without sequence numbers, names are stable only if no segment is removed. The signer checks that.

@@ -120,6 +120,12 @@ pub(super) fn split(url: &str) -> (&str, String) {
     (path, query.split('&').filter(|it| !it.starts_with("CMCD=")).collect::<Vec<_>>().join("&"))
 }
 
+/// Returns the file name at the end of a URL's path.
+pub(super) fn file_name(url: &str) -> &str {
+    let path = url.split(['?', '#']).next().unwrap_or(url);
+    path.rsplit('/').next().unwrap_or(path)
+}
+
 /// Appends parameters to a URL's query.
 pub(super) fn with_query(url: &str, query: &str) -> String {
     if query.is_empty() {
