@@ -15,11 +15,12 @@ use super::response::CdnError;
 pub(super) type Mpd = tokio::sync::Mutex<(Reader, Option<Instant>)>;
 
 /// Reads a playlist. Returns its text, and its URL after redirects. Playlists cannot describe an MPD's
-/// DRM systems, so a caller with an alternative `refuses_drm`.
+/// DRM systems, so a caller with an alternative `refuses_drm`. An MPD's segments are listed after a `delay`.
 pub(crate) async fn read_playlist(
     http: &CdnClient,
     uri: &str,
     refuses_drm: bool,
+    delay: impl Fn() -> Duration,
 ) -> Result<(Vec<u8>, String), CdnError> {
     let get =
         |uri: String, limit| Box::pin(async move { read_text(http, &uri, Some(limit)).await });
@@ -48,7 +49,7 @@ pub(crate) async fn read_playlist(
         }
         *loaded = Some(Instant::now());
     }
-    let text = reader.playlist(uri, &http.signed(), usize::MAX, SystemTime::now())?;
+    let text = reader.playlist(uri, &http.signed(), usize::MAX, SystemTime::now() - delay())?;
     Ok((text.into(), uri.to_owned()))
 }
 

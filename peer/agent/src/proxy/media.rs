@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
-use espalier_media::{ByteRange, Descriptor, ObjectKey, ObjectKind};
+use espalier_media::{ByteRange, Descriptor, ObjectKey, ObjectKind, dash};
 use espalier_peer_core::Event;
 use espalier_process::{RequestedRange, requested_range};
 use futures::stream::{self, StreamExt as _};
@@ -20,7 +20,7 @@ use super::rate::TELLING;
 use super::routes::NOT_FOUND;
 use super::transfer::{Source, Transfer, offset, passed_on};
 use super::urls::with_query;
-use super::{Asked, Proxy, Tree};
+use super::{Asked, Proxy, Tree, uploads};
 use crate::cdn::{CdnError, read_body};
 
 /// How many bytes are sampled at the start of an object, where its headers are, and at the end.
@@ -33,6 +33,10 @@ const FRESH: Duration = Duration::from_secs(2);
 const HEAD_WAIT: Duration = Duration::from_secs(5);
 /// A probe of the CDN's speed has at most this fraction of a segment.
 const PROBE_DIVISOR: u64 = 6;
+/// A segment within so many target durations of the end of its playlist may still be on its way to the CDN.
+const UPLOADING: u32 = 4;
+/// How servers refuse a segment that they do not have yet. Object stores answer 403.
+const NOT_YET: [u16; 4] = [403, 404, 412, 425];
 
 /// A request for a segment or a part.
 #[derive(Debug, Clone)]
@@ -79,8 +83,10 @@ impl Proxy {
         }
         // ffmpeg requests whole files like this.
         let partial = range.filter(|it| *it != "bytes=0-");
-        let (listed, sent) = (own.byte_range.map(|it| it.http_value()), Instant::now());
-        let response = self.fetch(&uri, listed.as_deref().or(partial)).await?;
+        let listed = own.byte_range.map(|it| it.http_value());
+        let is_awaited = wanted.as_ref().is_some_and(|wanted| self.may_be_uploading(wanted));
+        let until = if is_awaited { began + uploads::PATIENCE } else { began };
+        let (response, sent) = self.fetch_until(&uri, listed.as_deref().or(partial), until).await?;
         let (status, mut headers) = (response.status(), passed_on(&response));
         if !status.is_success() {
             // The player does not know an object's range in its file.
@@ -105,6 +111,41 @@ impl Proxy {
             (self.source(response, position), length.map(|it| position.saturating_add(it)));
         let transfer = Transfer { proxy: Arc::clone(self), uri, position, end, source, witness };
         Ok((status, headers, transfer.into_body()).into_response())
+    }
+
+    /// Returns whether a segment may have been listed before the CDN has it. An HLS player would get the
+    /// same error without the proxy, but the playlists of an MPD are the proxy's own claim.
+    fn may_be_uploading(&self, Wanted { playlist, position, .. }: &Wanted) -> bool {
+        let state = self.state();
+        let rendition = state.catalogue.renditions.get(playlist);
+        rendition.is_some_and(|rendition| dash::is_track(&rendition.uri))
+            && !position.is_shifted
+            && position.behind <= position.target * UPLOADING
+    }
+
+    /// Requests media until the CDN has them, at most `until` a time. Also returns when the last request
+    /// was sent.
+    async fn fetch_until(
+        &self,
+        uri: &str,
+        range: Option<&str>,
+        until: Instant,
+    ) -> Result<(reqwest::Response, Instant), CdnError> {
+        let mut was_missing = false;
+        loop {
+            let sent = Instant::now();
+            let response = self.fetch(uri, range).await?;
+            let now = Instant::now();
+            if was_missing && response.status().is_success() {
+                self.state().uploads.arrived(now);
+            }
+            was_missing = NOT_YET.contains(&response.status().as_u16());
+            if !was_missing || now + uploads::RETRY > until {
+                return Ok((response, sent));
+            }
+            self.state().uploads.missing(now);
+            sleep_until(now + uploads::RETRY).await;
+        }
     }
 
     /// Looks an object up in the viewer's playlist, which is reloaded if the object may be new.

@@ -31,6 +31,7 @@ mod steering;
 mod tests;
 mod transfer;
 mod tree;
+mod uploads;
 mod urls;
 
 use std::collections::HashMap;
@@ -79,6 +80,7 @@ pub(crate) struct State {
     demand: demand::Demand,
     /// The delta updates of each media playlist.
     deltas: HashMap<String, delta::Deltas>,
+    uploads: uploads::Uploads,
     matchers: HashMap<TrackKind, Matcher>,
     /// When the master playlist was last loaded to get a new session.
     renewed_at: Option<Instant>,

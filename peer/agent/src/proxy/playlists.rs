@@ -366,6 +366,8 @@ impl Proxy {
     async fn load(&self, uri: &str, asked: &Asked) -> Result<(Vec<u8>, String), CdnError> {
         self.client().remember(uri, asked.headers.as_ref());
         let uri = &with_query(uri, if dash::is_track(uri) { "" } else { &asked.query });
-        self.persist(|client| async move { read_playlist(&client, uri, self.is_app).await }).await
+        let delay = || self.state().uploads.delay(Instant::now());
+        self.persist(|client| async move { read_playlist(&client, uri, self.is_app, delay).await })
+            .await
     }
 }
