@@ -137,7 +137,8 @@ export function mistakeIn({
 }: Partial<Record<keyof EspalierOptions, unknown>>): string | undefined {
   if (!Array.isArray(endpoints) || endpoints.length === 0)
     return '`endpoints` must be a list of URLs, such as ["https://node.example"]';
-  const wrong: unknown = endpoints.find((url) => !/^https?:\/\//i.test(String(url)));
+  // A URL may be relative to the page, but `node.example:8443` is never meant as a path.
+  const wrong: unknown = endpoints.find((url) => !/^(https?:\/|\.{0,2})\//i.test(String(url)));
   if (typeof wrong === "string")
     return `the node's URL "${wrong}" has no scheme; it must begin with https:// or http://`;
   if (typeof channel !== "string" || channel === "") return "`channel` is missing";

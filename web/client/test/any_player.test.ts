@@ -71,6 +71,9 @@ test("the question follows the page's language, and the page's own words come fi
 
 test("a node's URL without a scheme, or with a path, is named as the mistake", () => {
   expect(mistakeIn({ endpoints: ["node.example:8443"], channel: "news" })).toContain("no scheme");
+  expect(mistakeIn({ endpoints: ["//node.example", "/", "./node"], channel: "news" })).toBe(
+    undefined,
+  );
   const problem = (url: string) => problemOf(url, new Error("status 404"), false);
   expect(problem("https://node.example/dashboard")).toMatch(/no path.*https:\/\/node.example$/);
   expect(problem("https://node.example/")).toBe("status 404");

@@ -30,6 +30,13 @@ async function sharesByDefault(tab, link) {
   await state(tab, ALONE);
 }
 
+async function playsUnattended(tab, link) {
+  await tab.goto(`${link}#consent=off`);
+  await shows(tab);
+  await state(tab, ALONE);
+  assert.equal(await tab.locator("#choice").isVisible(), false);
+}
+
 async function sparesAFullServer(tab, link) {
   const about = {};
   await tell(tab, about);
@@ -76,6 +83,7 @@ export default async function pageChoice(stage) {
   for (const part of [
     isRememberedAndChanged,
     sharesByDefault,
+    playsUnattended,
     sparesAFullServer,
     needsNeitherStorageNorPolls,
     playsMutedIfAudioIsRefused,

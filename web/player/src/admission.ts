@@ -18,7 +18,10 @@ export const isEmbedded = route === "embed";
 // A link may have the token in its fragment, which browsers never send. The token is
 // removed from the address bar.
 const fragment = new URLSearchParams(location.hash.slice(1));
-if (fragment.has("token")) history.replaceState(null, "", location.pathname);
+/** A link for unattended screens can refuse to share. Only the viewer can agree. */
+export const linkRefusesSharing = fragment.get("consent") === "off";
+if (fragment.has("token"))
+  history.replaceState(null, "", location.pathname + (linkRefusesSharing ? "#consent=off" : ""));
 
 /** The page is loaded again for another player, and must still know what its link said. */
 const keptToken = new Kept("sessionStorage", `espalier-${route}-token`);

@@ -2,6 +2,7 @@
 import type { Consent } from "@espalier/client";
 import Hls from "hls.js";
 import type { About } from "./about.js";
+import { linkRefusesSharing } from "./admission.js";
 import { get, reveal, write } from "./dom.js";
 import { Kept } from "@espalier/client/internal";
 import { words } from "./words.js";
@@ -13,7 +14,7 @@ const remembered = () => (["off", "receive", "share"] as const).find((it) => it 
 export const canShare = Hls.isSupported();
 
 export class Choice {
-  private chosen = remembered();
+  private chosen = remembered() ?? (linkRefusesSharing ? "off" : undefined);
   private isHintClosed = false;
 
   constructor(

@@ -303,7 +303,8 @@ export class EngineShell {
     const { kind } = message;
     if (kind.case === "welcome") {
       const { stunUris, stunHost, stunPorts, reportIntervalMs } = kind.value;
-      const host = stunHost || new URL(this.#session.endpoint).hostname;
+      const page = globalThis.location as Location | undefined;
+      const host = stunHost || new URL(this.#session.endpoint, page?.href).hostname;
       const urls = [...stunUris, ...stunPorts.slice(0, 1).map((port) => `stun:${host}:${port}`)];
       const named = urls.length > 0 ? [{ urls }] : [];
       this.#links.iceServers = [...(this.options.iceServers ?? []), ...named];
