@@ -28,7 +28,7 @@ jobs:
       options: --privileged --init --shm-size=2g
     steps:
       - uses: actions/checkout@v5
-      - run: cargo xtask test --keep-going
+      - run: cargo xtask test --ci --keep-going
 
   advisories:
     runs-on: ubuntu-24.04

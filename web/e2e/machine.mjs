@@ -2,7 +2,7 @@
 import { execFile } from "node:child_process";
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { get } from "node:https";
-import { text } from "node:stream/consumers";
+import { buffer, text } from "node:stream/consumers";
 import { promisify } from "node:util";
 import { run } from "./namespaces.mjs";
 import { HUB, Line } from "./network.mjs";
@@ -11,10 +11,31 @@ import { until } from "./processes.mjs";
 export const NAME = "tv.espalier.test";
 export const ACME = `https://${HUB}:14000/dir`;
 const SUBNET = "10.74.0";
-export const ADDRESS = `${SUBNET}.2`;
+const ADDRESS = `${SUBNET}.2`;
+
+/** Returns what `espalier setup` has printed for the streamer. */
+export function printedBySetup(printed) {
+  const value = (name) => new RegExp(`^  ${name} +(.*)`, "m").exec(printed)?.[1];
+  return {
+    link: /https:\S+watch\S+/.exec(printed)[0],
+    rtmp: `${value("Server")}/${value("Stream Key")}`.replace(NAME, ADDRESS),
+    dashboard: /https:\S+dashboard\S*/.exec(printed)[0],
+    srt: value("SRT")?.replace(NAME, ADDRESS),
+    whip: [value("WHIP"), value("its token")],
+  };
+}
 
 export class Machine {
-  static async make(stage) {
+  /** Makes a machine for a scene. If the scene fails, it prints the machine's journal. */
+  static async use(stage, say, scene) {
+    const machine = await Machine.#make(stage);
+    await scene(machine).catch(async (error) => {
+      say(await machine.run("journalctl -n 60 -o cat"));
+      throw error;
+    });
+  }
+
+  static async #make(stage) {
     const root = `${stage.directory}/machine`;
     const line = await Line.make(stage.directory, SUBNET);
     stage.lines.push(line);
@@ -57,7 +78,8 @@ export class Machine {
       new Promise((resolve, reject) =>
         get(`https://${HUB}:15000/roots/0`, { ca }, resolve).on("error", reject),
       );
-    await writeFile(`${trusted}/root.crt`, await text(await until("pebble answers", ask)));
+    this.authority = await text(await until("pebble answers", ask));
+    await writeFile(`${trusted}/root.crt`, this.authority);
     await mkdir(`${home}/.pki/nssdb`, { recursive: true });
     await run(`certutil -d sql:${home}/.pki/nssdb -A -t C,, -n root -i ${trusted}/root.crt`);
   }
@@ -87,6 +109,16 @@ export class Machine {
         env: { PATH: "/usr/local/bin:/usr/sbin:/usr/bin" },
       })
     ).stdout;
+  }
+
+  /** Requests a path from the machine's web server. Returns `status`, `headers` and `body`. */
+  async get(path) {
+    const headers = { host: NAME };
+    const options = { host: ADDRESS, servername: NAME, ca: this.authority, path, headers };
+    const response = await new Promise((resolve, reject) =>
+      get({ ...options, agent: false }, resolve).on("error", reject),
+    );
+    return { status: response.statusCode, headers: response.headers, body: await buffer(response) };
   }
 
   /** Starts a browser in another network, which knows the machine's name and trusts its authority. */

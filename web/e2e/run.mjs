@@ -1,5 +1,6 @@
-// Plays scenes in real browsers with a real node. `node e2e/run.mjs` plays the main scenes, and
-// `--others` all the others. With names, it plays the scenes whose names begin with them.
+// Plays scenes in real browsers with a real node. `node e2e/run.mjs page low` plays the scenes whose
+// names begin with these words; after `--exactly`, the words are whole names. xtask/src/steps.rs says
+// which check plays which scene.
 import { readdir } from "node:fs/promises";
 import { enter } from "./namespaces.mjs";
 import { makeHub } from "./network.mjs";
@@ -7,29 +8,18 @@ import { Stage } from "./stage.mjs";
 
 const files = (await readdir(new URL("scenes/", import.meta.url))).sort();
 const asked = process.argv.slice(2);
-/**
- * The main scenes: browsers and native peers in one tree, the same with Firefox, the player page, the
- * one-line script, a parent that is killed, the same near live, and a parent that alters what it relays.
- */
-const PROMISED = [
-  "corrupt",
-  "firefox",
-  "low-latency",
-  "mixed",
-  "one-line",
-  "page",
-  "parent-killed",
+const all = files.map((file) => file.replace(/\.mjs$/, ""));
+const isExact = asked[0] === "--exactly";
+const names = [
+  ...new Set(
+    asked.slice(isExact ? 1 : 0).flatMap((word) => {
+      const found = all.filter((name) => (isExact ? name === word : name.startsWith(word)));
+      if (found.length === 0) throw new Error(`there is no scene ${word}: ${all.join(", ")}`);
+      return found;
+    }),
+  ),
 ];
-/** These scenes only print figures. They are played when they are named. */
-const isMeasurement = (name) => name.startsWith("figures");
-const chosen = files
-  .map((file) => file.replace(/\.mjs$/, ""))
-  .filter((name) => {
-    if (asked.length === 0) return PROMISED.includes(name);
-    if (asked[0] === "--others") return !PROMISED.includes(name) && !isMeasurement(name);
-    return asked.some((start) => name.startsWith(start));
-  });
-if (chosen.length === 0) throw new Error(`there is no such scene: ${files.join(", ")}`);
+if (names.length === 0) throw new Error(`name the scenes to play: ${all.join(", ")}`);
 
 /** Scenes whose names begin with these words need a variable that names their programs. */
 const NEEDED = {
@@ -38,14 +28,10 @@ const NEEDED = {
   servers: "ESPALIER_MEDIAMTX",
   setup: "ESPALIER_SYSTEM",
 };
-const needed = (name) => NEEDED[name.split("-")[0]];
-const canPlay = (name) => !needed(name) || process.env[needed(name)];
-const names = chosen.filter(canPlay);
-if (names.length < chosen.length) {
-  const skipped = chosen.filter((name) => !canPlay(name));
-  const reason = skipped.map((name) => `${name} is skipped: ${needed(name)} is not set`).join("\n");
-  if (names.length === 0) throw new Error(reason);
-  console.log(reason);
+for (const name of names) {
+  const variable = NEEDED[name.split("-")[0]];
+  if (variable && !process.env[variable])
+    throw new Error(`${name} needs ${variable}, which its check in \`cargo xtask test\` sets`);
 }
 
 /** Scenes that run alone, because they disturb the node for others or need the whole machine. */
@@ -68,9 +54,7 @@ const ALONE = [
   "tv",
 ];
 const playsAlone = (name) =>
-  ALONE.includes(name) ||
-  /^(low-latency|rehearsal|self-test|servers)/.test(name) ||
-  isMeasurement(name);
+  ALONE.includes(name) || /^(figures|low-latency|rehearsal|self-test|servers|setup)/.test(name);
 /** How many scenes run at the same time. Most of a scene is waiting for the live stream. */
 const LANES = 2;
 

@@ -2,11 +2,11 @@
 
 use anyhow::{Context, Result, bail, ensure};
 
+use crate::action::Action::{self, Cargo, CargoBesideReleased, CargoWith, Npm, Own};
 use crate::cargo::Profile;
 use crate::console::say;
 use crate::dist::{apps, deployment};
 use crate::pages;
-use crate::steps::Action::{self, Cargo, CargoBesideReleased, CargoWith, Npm, Own};
 use crate::tools::{self, Needed};
 
 struct Bench {
@@ -102,7 +102,7 @@ pub(crate) fn run(name: Option<&str>) -> Result<()> {
         let names: Vec<&str> = BENCHES.iter().map(|bench| bench.name).collect();
         bail!("there is no such benchmark. The benchmarks are: {}", names.join(", "));
     }
-    tools::set_up(Needed::All)?;
+    tools::set_up(&Needed::FOR_BENCHMARKS.into())?;
     for bench in chosen {
         say(format!("\n==> {}: {}", bench.name, bench.what));
         for action in bench.commands {
@@ -117,7 +117,7 @@ pub(crate) fn run(name: Option<&str>) -> Result<()> {
                 function()?;
                 continue;
             }
-            let mut command = action.command().context("there is no command")?;
+            let mut command = action.command()?;
             command.env("ESPALIER_BIN_DIR", Profile::Release.directory()?);
             let status = command.status().with_context(|| format!("{shown} did not run"))?;
             ensure!(status.success(), "{} failed: {shown}", bench.name);

@@ -32,7 +32,7 @@ pub(crate) fn write(word: Option<&str>) -> Result<()> {
     let headings: Vec<&str> = others.iter().map(|(heading, _)| *heading).collect();
     ensure!(!chosen.is_empty(), "there is no such section. {PAGE} has: {}", headings.join("; "));
     if std::env::var_os("ESPALIER_BIN_DIR").is_none() {
-        tools::set_up(Needed::All)?;
+        tools::set_up(&Needed::FOR_BENCHMARKS.into())?;
         pages::make()?;
         build_programs(Profile::Release)?;
         run("npm --prefix bench/compare ci")?;

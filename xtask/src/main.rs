@@ -3,6 +3,7 @@
 //! Both install missing tools, after printing what they install and why. Neither skips anything
 //! silently. This is the only list of checks: `.ci/run` calls `cargo xtask test`.
 
+mod action;
 mod bench;
 mod cargo;
 mod console;
@@ -19,11 +20,16 @@ mod output;
 mod pages;
 mod picture;
 mod process;
+mod progress;
 mod purity;
+mod released;
 mod runner;
 mod samples;
+mod scenes;
+mod selection;
 mod soak;
 mod steps;
+mod summary;
 mod tools;
 
 use std::process::ExitCode;
@@ -44,6 +50,7 @@ Examples:
   cargo xtask demo
   cargo xtask demo --peers 20 --duration 2m
   cargo xtask test
+  cargo xtask test --slice 3
   cargo xtask test --all
   cargo xtask test --only lint
   cargo xtask bench datapath
@@ -62,9 +69,9 @@ enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<String>,
     },
-    /// Run the checks: formatting, lints, documentation, licences and tests; with `--all`, also
-    /// those that take long
-    Test(runner::TestArgs),
+    /// Run the checks: formatting, lints, documentation, licences and tests; with `--slice` or
+    /// `--all`, those that take long
+    Test(selection::TestArgs),
     /// Run all benchmarks, or one of them
     Bench {
         /// The name of the benchmark; without it, all benchmarks run

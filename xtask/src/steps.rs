@@ -1,258 +1,282 @@
-//! The list of all checks, in the order in which they run. Fast checks come first.
+//! The list of all checks, in the order in which they run: the default ones, and the slices.
+//!
+//! CI runs the default checks and one slice. So that it ends in time, a slice takes at most 15 minutes on
+//! two slow cores, with the installation of its tools. The summary of a run prints that time.
 
-use std::path::Path;
-use std::process::Command;
-
-use anyhow::Result;
-
-use crate::cargo::{cargo, programs_directory};
-use crate::dist::{apps, deployment, installation, quick_start};
-use crate::{docs, features, fuzz, github, pages, purity, tools};
+use crate::action::Action::{
+    self, AsRoot, Cargo, CargoBesideReleased, CargoWith, Npm, OnX86, Own, Scenes, SetUp,
+};
+use crate::action::LINT_DIRECTORY;
+use crate::dist::{apps, deployment, installation, quick_start, systems};
+use crate::tools::Needed;
+use crate::{docs, features, fuzz, github, pages, purity};
 
 /// A check with a name.
 pub(crate) struct Step {
     pub(crate) name: &'static str,
-    /// Whether the check also runs without `--all`.
-    pub(crate) always: bool,
     pub(crate) what: &'static str,
     pub(crate) action: Action,
+    /// The large tools that only this check and a few others need.
+    more_tools: Option<Needed>,
 }
 
-/// What a check does.
-pub(crate) enum Action {
-    /// Installs missing tools.
-    SetUp,
-    /// Runs cargo with these arguments.
-    Cargo(&'static [&'static str]),
-    /// Runs cargo with these arguments and one environment variable.
-    CargoWith(&'static [&'static str], (&'static str, &'static str)),
-    /// Calls a function of xtask.
-    Own(fn() -> Result<()>),
-    /// Calls a function of xtask that needs root.
-    AsRoot(fn() -> Result<()>),
-    /// Calls a function of xtask that only works on x86-64.
-    OnX86(fn() -> Result<()>),
-    /// Runs npm with these arguments in a directory.
-    Npm(&'static str, &'static [&'static str]),
-    /// Runs cargo with these arguments. The check needs the programs of the previous release, whose
-    /// directory is given by [`RELEASED`].
-    CargoBesideReleased(&'static [&'static str]),
-}
+/// The default checks whose output a slice uses.
+pub(crate) const PREPARATIONS: [&str; 3] = ["tools", "web: packages", "build"];
 
-/// The environment variable that names the directory with the programs of the previous release.
-const RELEASED: &str = "ESPALIER_RELEASED";
+/// CI takes turns with the slices up to this number. The others need Wine or a release build, and
+/// have no time limit.
+pub(crate) const TURNS: usize = SLICES.len() - 2;
 
-/// Cargo locks its target directory, so the checks that run beside others have a separate one.
-const LINT_DIRECTORY: &str = "--target-dir=target/lint";
-
-/// Selects the long tests that only add seeds and random events to those of the default run.
-macro_rules! more_seeds {
+/// Selects the tests of the cluster simulator, the audience simulator and the planner's simulator, and the
+/// planner's longest random test.
+macro_rules! simulations {
     () => {
-        "test(/after_many_random_events|fixed_seeds_(second|third|fourth)_part/)"
+        "(package(espalier-sim) & binary(simulator) | binary(audience) | package(espalier-planner-bench) \
+         | test(after_many_random_events))"
     };
 }
 
-use Action::{AsRoot, Cargo, CargoBesideReleased, CargoWith, Npm, OnX86, Own, SetUp};
+/// Selects the upgrade that every run does.
+macro_rules! upgrade {
+    () => {
+        "test(=releases::a_cluster_is_upgraded_with_a_step_back_while_a_stream_plays)"
+    };
+}
 
+/// Selects the scenarios in which nodes and their connections fail.
+macro_rules! node_faults {
+    () => {
+        "test(/^others::(backup|cells|cluster|disks|lines)::/)"
+    };
+}
+
+/// Returns the arguments that run the tests of a filter.
+macro_rules! tests {
+    ($($filter:expr),+) => {
+        &["nextest", "run", "--workspace", "--status-level=pass", "--filterset", concat!($($filter),+)]
+    };
+}
+
+/// The same for scenarios with real processes.
+macro_rules! scenarios {
+    ($($filter:expr),+) => {
+        &["nextest", "run", "--workspace", "--status-level=pass", "--test-threads=2",
+          "--filterset", concat!("binary(scenarios) & ", $($filter),+)]
+    };
+}
+
+/// The checks of every run. Fast ones come first.
 #[rustfmt::skip]
-pub(crate) const STEPS: &[Step] = &[
-    Step { name: "tools", always: true, what: "the tools that the checks need are installed", action: SetUp },
-    Step { name: "format", always: true, what: "rustfmt has nothing to change",
-           action: Cargo(&["fmt", "--all", "--check"]) },
-    Step { name: "purity", always: true, what: "the pure crates depend on no async runtime and no network code", action: Own(purity::check) },
-    Step { name: "features", always: true, what: "no selection of packages compiles a shared dependency again",
-           action: Own(features::check) },
-    Step { name: "deny", always: true, what: "licences, bans and sources of every dependency",
-           action: Cargo(&["deny", "--log-level=error", "check", "bans", "licenses", "sources"]) },
-    Step { name: "links", always: true, what: "no link or anchor is broken, in Markdown files or in the manual's site",
-           action: OnX86(docs::check_links) },
-    Step { name: "workflows", always: true, what: "actionlint accepts the GitHub workflows",
-           action: OnX86(github::check_workflows) },
-    Step { name: "web: packages", always: true, what: "the web packages can be built, and the committed pages are up to date",
-           action: Own(pages::check) },
-    Step { name: "protocols", always: true, what: "the protocols are compatible with those of released programs",
-           action: Npm("web", &["run", "protocols"]) },
+pub(crate) const DEFAULT: &[Step] = &[
+    step("tools", "the tools that the checks need are installed", SetUp),
+    step("format", "rustfmt has nothing to change", Cargo(&["fmt", "--all", "--check"])),
+    step("purity", "the pure crates depend on no async runtime and no network code", Own(purity::check)),
+    step("features", "no selection of packages compiles a shared dependency again", Own(features::check)),
+    step("deny", "licences, bans and sources of every dependency",
+         Cargo(&["deny", "--log-level=error", "check", "bans", "licenses", "sources"])),
+    step("links", "no link or anchor is broken, in Markdown files or in the manual's site", OnX86(docs::check_links)),
+    step("workflows", "actionlint accepts the GitHub workflows", OnX86(github::check_workflows)),
+    step("web: packages", "the web packages can be built, and the committed pages are up to date", Own(pages::check)),
+    step("protocols", "the protocols are compatible with those of released programs", Npm("web", &["run", "protocols"])),
     // Clippy checks the benchmarks. Only `cargo xtask bench` builds them.
-    Step { name: "build", always: true, what: "the programs and tests can be built",
-           action: Cargo(&["build", "--workspace", "--lib", "--bins", "--tests"]) },
-    Step { name: "reference", always: true, what: "the generated pages in docs/reference are up to date",
-           action: Own(docs::reference::check) },
-    Step { name: "unit", always: true, what: "unit, property and integration tests",
-           action: Cargo(&["nextest", "run", "--workspace", "--status-level=pass",
-                           "--filterset", concat!("not binary(scenarios) & not ", more_seeds!())]) },
-    Step { name: "doctests", always: true, what: "the examples in the documentation work",
-           action: Cargo(&["test", "--workspace", "--doc"]) },
-    Step { name: "web: lint", always: true, what: "TypeScript's compiler, eslint and prettier have no findings",
-           action: Npm("web", &["run", "lint"]) },
-    Step { name: "web: unit", always: true, what: "unit, vector and conformance tests in TypeScript",
-           action: Npm("web", &["test"]) },
-    Step { name: "quick start", always: true, what: "the README's first commands work with the tarball in an empty directory",
-           action: Own(quick_start::check_tarball) },
-    Step { name: "e2e", always: true, what: "what the README promises, with real processes",
-           action: Cargo(&["nextest", "run", "--workspace", "--status-level=pass", "--test-threads=2",
-                           "--filterset", "binary(scenarios) & test(/^promises::/)"]) },
+    step("build", "the programs and tests can be built", Cargo(&["build", "--workspace", "--lib", "--bins", "--tests"])),
+    step("reference", "the generated pages in docs/reference are up to date", Own(docs::reference::check)),
+    step("unit", "unit, property and integration tests", Cargo(tests!("not binary(scenarios) & not ", simulations!()))),
+    step("doctests", "the examples in the documentation work", Cargo(&["test", "--workspace", "--doc"])),
+    step("web: lint", "TypeScript's compiler, eslint and prettier have no findings", Npm("web", &["run", "lint"])),
+    step("web: unit", "unit, vector and conformance tests in TypeScript", Npm("web", &["test"])),
+    step("quick start", "the README's first commands work with the tarball in an empty directory", Own(quick_start::check_tarball)),
+    step("upgrade", "a cluster of the previous release is upgraded node by node while a stream plays",
+         CargoBesideReleased(scenarios!(upgrade!()))),
     // Browsers start sessions of their own. Linux shares the CPU equally between sessions, whatever
     // the priorities within them, so the head starts must end before the browsers' checks.
-    Step { name: "lint", always: true, what: "clippy has no warnings",
-           action: Cargo(&["clippy", LINT_DIRECTORY, "--workspace", "--all-targets", "--", "-D", "warnings"]) },
-    Step { name: "docs", always: true, what: "rustdoc has no warnings",
-           action: CargoWith(&["doc", LINT_DIRECTORY, "--workspace", "--no-deps"], ("RUSTDOCFLAGS", "-D warnings")) },
-    Step { name: "web: browser", always: true, what: "viewers in Chromium, in Firefox and native ones in one tree, and the player page",
-           action: Npm("web", &["run", "browser"]) },
-    Step { name: "web: dashboard", always: true, what: "the dashboard in Chromium",
-           action: Npm("web/dashboard", &["run", "browser"]) },
-    Step { name: "more seeds", always: false, what: "further seeds of the cluster simulator, and the planner's longest random test",
-           action: Cargo(&["nextest", "run", "--workspace", "--status-level=pass", "--filterset", more_seeds!()]) },
-    Step { name: "fuzz", always: false, what: "libFuzzer finds no input for which a parser fails or needs too much",
-           action: Own(fuzz::check) },
-    Step { name: "web: more", always: false, what: "all other scenarios in Chromium and Firefox",
-           action: Npm("web", &["run", "browser", "--", "--others"]) },
-    Step { name: "web: packager", always: false, what: "DASH players share an encrypted stream from Shaka Packager",
-           action: OnX86(deployment::check_packager) },
-    Step { name: "web: servers", always: false, what: "the player page with MediaMTX and nginx-rtmp",
-           action: OnX86(deployment::check_servers) },
-    Step { name: "setup", always: false, what: "`espalier setup` on a clean system, up to two browsers that share over HTTPS",
-           action: AsRoot(installation::check_setup) },
-    Step { name: "web: demo", always: false, what: "the demo of three nodes in the dashboard",
-           action: Npm("web/dashboard", &["run", "demo"]) },
-    Step { name: "web: installation", always: false, what: "the browser packages in a new project: from files and from git, with Vite and without",
-           action: Npm("web", &["run", "installation"]) },
-    Step { name: "apps", always: false, what: "libespalier's header is up to date, and a stream plays through an app's whole life, also in Java",
-           action: Own(apps::check) },
-    Step { name: "apps: swift", always: false, what: "an app with the Swift package feeds another viewer, on Linux",
-           action: AsRoot(apps::check_swift) },
-    Step { name: "apps: players", always: false, what: "the library's packages in new projects: mpv, GStreamer, the JVM and a browser in one tree",
-           action: Own(apps::check_players) },
-    Step { name: "apps: systems", always: false, what: "the peer and the library run under qemu and Wine, and compile for macOS, iOS and Android",
-           action: OnX86(apps::check_systems) },
-    Step { name: "package", always: false, what: "the container image, and the Debian package on a clean system from the installation to the purge",
-           action: AsRoot(installation::check) },
-    Step { name: "chart", always: false, what: "kube-apiserver accepts the chart, and its configurations form a cluster",
-           action: OnX86(deployment::check_chart) },
-    Step { name: "monitoring", always: false, what: "the alert rules and the dashboard's queries work in Prometheus",
-           action: Own(deployment::check_monitoring) },
-    Step { name: "proxies", always: false, what: "sessions last behind nginx, Traefik and Envoy",
-           action: OnX86(deployment::check_proxies) },
-    Step { name: "records", always: false, what: "DuckDB and ClickHouse read the records as documented, and a node keeps them in S3",
-           action: OnX86(deployment::check_records) },
-    Step { name: "cargo install", always: false, what: "the programs that cargo installs from the repository's address work",
-           action: Own(quick_start::check_cargo_install) },
-    Step { name: "e2e: more", always: false, what: "all other scenarios with real processes",
-           action: Cargo(&["nextest", "run", "--workspace", "--status-level=pass", "--test-threads=2",
-                           "--filterset", "binary(scenarios) & not test(/^(promises|figures|releases)::/)"]) },
-    Step { name: "e2e: releases", always: false, what: "programs of the previous release and of this one: nodes in a cluster, peers in a tree",
-           action: CargoBesideReleased(&["nextest", "run", "--workspace", "--status-level=pass", "--test-threads=2",
-                                         "--filterset", "binary(scenarios) & test(/^releases::/)"]) },
+    step("lint", "clippy has no warnings",
+         Cargo(&["clippy", LINT_DIRECTORY, "--workspace", "--all-targets", "--", "-D", "warnings"])),
+    step("docs", "rustdoc has no warnings",
+         CargoWith(&["doc", LINT_DIRECTORY, "--workspace", "--no-deps"], ("RUSTDOCFLAGS", "-D warnings"))),
+    step("web: browser", "viewers in Chromium and native ones in one tree, and a parent that alters what it relays",
+         Scenes(&["corrupt", "mixed"])),
+    step("debian", "the Debian package on a clean system, and `espalier setup` up to one viewer", Scenes(&["setup-package"])),
 ];
 
-impl Action {
-    /// Returns the command, or `None` for checks that xtask implements itself.
-    pub(crate) fn command(&self) -> Option<Command> {
-        match self {
-            SetUp | Own(_) | AsRoot(_) | OnX86(_) => None,
-            Cargo(arguments) | CargoBesideReleased(arguments) => {
-                Some(cargo(arguments.iter().copied()))
-            }
-            Npm(package, arguments) => {
-                let mut command = pages::npm(package, arguments);
-                if let Ok(programs) = programs_directory() {
-                    command.env("ESPALIER_BIN_DIR", programs);
-                }
-                Some(command)
-            }
-            CargoWith(arguments, (name, value)) => {
-                let mut command = cargo(arguments.iter().copied());
-                command.env(name, value);
-                Some(command)
-            }
-        }
-    }
+/// The other checks. The first slice has the number 1.
+#[rustfmt::skip]
+pub(crate) const SLICES: &[&[Step]] = &[
+    &[
+        step("sim: cluster", "simulated clusters under faults", Cargo(tests!("package(espalier-sim) & ", simulations!()))),
+    ],
+    &[
+        step("sim: audiences", "simulated audiences, and the planner alone",
+             Cargo(tests!("not package(espalier-sim) & ", simulations!()))),
+    ],
+    &[
+        step("e2e", "what the README promises, with real processes", Cargo(scenarios!("test(/^promises::/)"))),
+        step("e2e: releases", "programs of the previous release and of this one: nodes in a cluster, peers in a tree",
+             CargoBesideReleased(scenarios!("test(/^releases::/) & not ", upgrade!()))),
+        step("web: releases", "native peers of the previous release below browsers", Scenes(&["released-low-latency"])),
+    ],
+    &[
+        step("e2e: faults", "real nodes that lose their disks, connections and neighbours", Cargo(scenarios!(node_faults!()))),
+    ],
+    &[
+        step("e2e: more", "all other scenarios with real processes",
+             Cargo(scenarios!("not test(/^(promises|figures|releases)::/) & not ", node_faults!()))),
+    ],
+    &[
+        step("web: script", "the script and its worker with any player", Scenes(&[
+            "any-broadcast", "any-encrypted", "any-firefox", "any-mpd", "any-players", "any-requests", "any-sites", "any-worker",
+            "one-line",
+        ])),
+        step("web: packager", "DASH players share an encrypted stream from Shaka Packager", Scenes(&["packager-clearkey"])),
+    ],
+    &[
+        step("web: streams", "streams with ads, keys, tokens, renditions and troubled origins", Scenes(&[
+            "apart", "budget", "cdn-troubled", "cut-segments", "encrypted", "example", "long-window", "oldest-hls", "origin-moves",
+            "own-ads", "own-broadcaster", "own-bytes", "own-links", "renditions", "seek", "signed-elsewhere", "token-expires",
+        ])),
+    ],
+    &[
+        step("web: trees", "browsers that arrive, leave, hide, and lose their parent or node", Scenes(&[
+            "churn", "flash-crowd", "full-origin", "hidden", "hidden-addresses", "hidden-without-worker", "late-links", "leaves",
+            "leaves-player", "node-killed", "node-silent", "parent-killed", "regional", "rolled-back", "spares", "supporter", "tls",
+            "together", "without-webrtc",
+        ])),
+    ],
+    &[
+        step("web: low latency", "streams in parts", Scenes(&[
+            "low-latency", "low-latency-ads", "low-latency-any", "low-latency-apart", "low-latency-changes",
+            "low-latency-encrypted", "low-latency-mixed", "low-latency-outage", "low-latency-restart",
+        ])),
+    ],
+    &[
+        step("web: pages", "the player page", Scenes(&[
+            "demo", "page", "page-choice", "page-controls", "page-hooks", "page-iphone", "page-menu", "page-restart", "page-states",
+            "public",
+        ])),
+        step("web: dashboard", "the dashboard in Chromium", Npm("web/dashboard", &["run", "browser"])),
+        step("web: demo", "the demo of three nodes in the dashboard", Npm("web/dashboard", &["run", "demo"])),
+    ],
+    &[
+        step("web: other browsers", "Firefox, and the Chromium of TVs", Scenes(&[
+            "firefox", "firefox-crowd", "firefox-dashboard", "firefox-page", "firefox-together", "tv",
+        ])),
+        step("web: records", "the records of browsers", Scenes(&["records", "records-cmcd", "records-players"])),
+    ],
+    &[
+        step("web: offices", "offices, rehearsals and the self-test", Scenes(&[
+            "office", "office-exit", "rehearsal-company", "rehearsal-cpu", "rehearsal-pages", "self-test-browsers", "self-test-pair",
+        ])),
+    ],
+    &[
+        step("web: time shift", "viewers who start over, replay and watch a recording", Scenes(&["time-shift"])),
+    ],
+    &[
+        step("web: servers", "the player page with MediaMTX and nginx-rtmp", Scenes(&[
+            "servers-encoders", "servers-mediamtx", "servers-nginx", "servers-recordings", "servers-sessions", "servers-small-audience",
+        ])),
+    ],
+    &[
+        step("setup", "`espalier setup` on a clean system, up to two browsers that share over HTTPS", Scenes(&["setup"])),
+        step("package", "all packages, the container image, and the Debian package from the installation to the purge",
+             AsRoot(installation::check)),
+    ],
+    &[
+        step("web: installation", "the browser packages in a new project: from files and from git, with Vite and without",
+             Npm("web", &["run", "installation"])),
+        step("chart", "kube-apiserver accepts the chart, and its configurations form a cluster", OnX86(deployment::check_chart)),
+        step("monitoring", "the alert rules and the dashboard's queries work in Prometheus", Own(deployment::check_monitoring)),
+        step("proxies", "sessions last behind nginx, Traefik and Envoy", OnX86(deployment::check_proxies)),
+        step("records", "DuckDB and ClickHouse read the records as documented, and a node keeps them in S3", OnX86(deployment::check_records)),
+    ],
+    &[
+        step("apps", "libespalier's header is up to date, and a stream plays through an app's whole life, also in Java",
+             Own(apps::check)).with(Needed::Apps),
+        step("apps: players", "the library's packages in new projects: mpv, GStreamer, the JVM and a browser in one tree",
+             Own(apps::check_players)).with(Needed::Apps),
+    ],
+    &[
+        step("apps: swift", "an app with the Swift package feeds another viewer, on Linux", AsRoot(apps::check_swift)),
+    ],
+    &[
+        step("apps: arm", "the peer and the library run on ARM, under qemu", OnX86(systems::check_arm)).with(Needed::Cross),
+    ],
+    &[
+        step("apps: ios", "the library compiles for iOS", OnX86(systems::check_ios)).with(Needed::Cross),
+    ],
+    &[
+        step("apps: macos, android", "the peer and the library pass `cargo check` for macOS and Android",
+             OnX86(systems::check_macos_and_android)),
+    ],
+    &[
+        step("fuzz", "libFuzzer finds no input for which a parser fails or needs too much", Own(fuzz::check)),
+    ],
+    // CI has no turns for these two.
+    &[
+        step("apps: windows", "the peer and the library run under Wine", OnX86(systems::check_windows)).with(Needed::Windows),
+    ],
+    &[
+        step("cargo install", "the programs that cargo installs from the repository's address work", Own(quick_start::check_cargo_install)),
+    ],
+];
 
-    /// Returns whether the command can run in the background of other checks.
-    pub(crate) fn can_start_early(&self) -> bool {
-        matches!(self, Cargo(words) | CargoWith(words, _) if words.contains(&LINT_DIRECTORY))
-    }
-
-    /// Returns whether the command is a test runner, which must run at least one test.
-    pub(crate) fn runs_tests(&self) -> bool {
-        matches!(
-            self,
-            Cargo(["nextest" | "test", ..])
-                | CargoBesideReleased(_)
-                | Npm(_, ["test", ..] | ["run", "browser" | "demo", ..])
-        )
-    }
-
-    /// Returns the reason why the check cannot run on this machine, if there is one. The summary
-    /// prints it.
-    pub(crate) fn left_out(&self) -> Option<String> {
-        if matches!(self, AsRoot(_)) {
-            return tools::as_root("true").err().map(|why| why.to_string());
-        }
-        if matches!(self, OnX86(_)) && !cfg!(target_arch = "x86_64") {
-            return Some("it needs x86-64".to_owned());
-        }
-        let there = std::env::var_os(RELEASED).is_some_and(|path| Path::new(&path).is_dir());
-        (matches!(self, CargoBesideReleased(_)) && !there).then(|| {
-            format!(
-                "{RELEASED} does not name the directory with the programs of the previous release"
-            )
-        })
-    }
-
-    /// Returns the command as a person would type it.
-    pub(crate) fn shown(&self, name: &str) -> String {
-        match self {
-            SetUp | Own(_) | AsRoot(_) | OnX86(_) => {
-                format!("cargo xtask test --only '{name}'")
-            }
-            Cargo(arguments) => format!("cargo {}", words(arguments)),
-            CargoBesideReleased(arguments) => {
-                format!("{RELEASED}=DIR cargo {}", words(arguments))
-            }
-            Npm(package, arguments) => format!("(cd {package} && npm {})", words(arguments)),
-            CargoWith(arguments, (name, value)) => {
-                format!("{name}='{value}' cargo {}", words(arguments))
-            }
-        }
-    }
+/// Returns all checks.
+pub(crate) fn all() -> impl Iterator<Item = &'static Step> {
+    DEFAULT.iter().chain(SLICES.iter().copied().flatten())
 }
 
-fn words(arguments: &[&str]) -> String {
-    let quoted = |word: &&str| {
-        if word.contains([' ', '(']) { format!("'{word}'") } else { (*word).to_owned() }
-    };
-    arguments.iter().map(quoted).collect::<Vec<_>>().join(" ")
+const fn step(name: &'static str, what: &'static str, action: Action) -> Step {
+    Step { name, what, action, more_tools: None }
+}
+
+impl Step {
+    const fn with(self, tools: Needed) -> Self {
+        Self { more_tools: Some(tools), ..self }
+    }
+
+    /// Returns the number of its slice, or `None` for a default check.
+    pub(crate) fn slice(&self) -> Option<usize> {
+        let has_it = |slice: &&[Step]| slice.iter().any(|step| step.name == self.name);
+        SLICES.iter().position(has_it).map(|index| index + 1)
+    }
+
+    /// Returns the kinds of tools that it needs.
+    pub(crate) fn tools(&self) -> impl Iterator<Item = Needed> {
+        let of_slices = self.slice().map(|_| Needed::Slices);
+        [Some(Needed::Test), of_slices, self.more_tools].into_iter().flatten()
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
+    use crate::cargo::workspace;
+    use crate::files::list;
 
     #[test]
-    fn names_are_unique_and_tools_come_first_and_scenes_last() {
-        for (index, step) in STEPS.iter().enumerate() {
-            assert!(STEPS[..index].iter().all(|other| other.name != step.name));
-        }
-        assert_eq!(STEPS.first().map(|step| step.name), Some("tools"));
-        let last = |always| STEPS.iter().rfind(|step| step.always == always);
-        assert_eq!(last(true).map(|step| step.name), Some("web: dashboard"));
-        assert_eq!(last(false).map(|step| step.name), Some("e2e: releases"));
+    fn names_are_unique() {
+        let names: BTreeSet<&str> = all().map(|step| step.name).collect();
+        assert_eq!(names.len(), all().count());
     }
 
     #[test]
-    fn a_command_can_be_typed_again() {
-        let shown =
-            |name: &str| STEPS.iter().find(|step| step.name == name).unwrap().action.shown(name);
-        assert_eq!(shown("format"), "cargo fmt --all --check");
-        assert_eq!(
-            shown("docs"),
-            "RUSTDOCFLAGS='-D warnings' cargo doc --target-dir=target/lint --workspace --no-deps"
-        );
-        assert!(shown("unit").ends_with(concat!(
-            "--filterset 'not binary(scenarios) & not ",
-            more_seeds!(),
-            "'"
-        )));
+    fn only_wine_and_the_release_build_have_no_turn() {
+        let names: Vec<&str> =
+            SLICES[TURNS..].iter().copied().flatten().map(|step| step.name).collect();
+        assert_eq!(names, ["apps: windows", "cargo install"]);
+    }
+
+    /// The scenes named `figures-…` are benchmarks.
+    #[test]
+    fn each_scene_is_played_by_one_check() {
+        let files = list(&workspace().join("web/e2e/scenes")).unwrap();
+        let names = files.iter().map(|file| file.trim_end_matches(".mjs"));
+        let mut scenes: Vec<&str> = names.filter(|name| !name.starts_with("figures-")).collect();
+        let played_by = |step: &Step| if let Scenes(names) = step.action { names } else { &[] };
+        let mut played: Vec<&str> = all().flat_map(played_by).copied().collect();
+        scenes.sort_unstable();
+        played.sort_unstable();
+        assert_eq!(played, scenes);
     }
 }

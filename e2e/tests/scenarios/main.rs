@@ -1,10 +1,10 @@
 //! The end-to-end scenarios. They share one test program, so that it is only linked once.
 //!
-//! - [`promises`]: run by `cargo xtask test`
-//! - [`others`]: run by `cargo xtask test --all`
+//! - [`promises`]: the main features
+//! - [`others`]: slower scenarios
 //! - [`figures`]: mainly measurements, run by `cargo xtask bench e2e`
-//! - [`releases`]: run by `cargo xtask test --all`, but only if `ESPALIER_RELEASED` names a
-//!   directory with the programs of an earlier release
+//! - [`releases`]: this build beside the programs of an earlier release, whose directory
+//!   `ESPALIER_RELEASED` names
 
 mod demo;
 mod elections;

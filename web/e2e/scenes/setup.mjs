@@ -1,7 +1,7 @@
 // `espalier setup` on a clean Debian, from its refusals to its undoing. The two browsers hide their
 // addresses in different networks, so they need the node's STUN service.
 import assert from "node:assert/strict";
-import { ACME, ADDRESS, Machine, NAME } from "../machine.mjs";
+import { ACME, Machine, NAME, printedBySetup } from "../machine.mjs";
 import { encoder, nginxRtmp } from "../media_servers.mjs";
 import { until } from "../processes.mjs";
 import { guest, says, share, shows, text } from "../watching.mjs";
@@ -10,18 +10,6 @@ const SETUP = `espalier setup ${NAME} --acme ${ACME}`;
 const ADMIN = "ESPALIER_TOKEN=$(cat /var/lib/espalier/admin.token) espalier";
 const FILES = "find /etc/espalier /etc/caddy /etc/systemd -type f | sort | xargs sha256sum";
 const PROCESSES = "systemctl show -p MainPID caddy espalier-media espalier-orchestrator";
-
-/** Returns what the command has printed for the streamer. */
-function read(printed) {
-  const value = (name) => new RegExp(`^  ${name} +(.*)`, "m").exec(printed)?.[1];
-  return {
-    link: /https:\S+watch\S+/.exec(printed)[0],
-    rtmp: `${value("Server")}/${value("Stream Key")}`.replace(NAME, ADDRESS),
-    dashboard: /https:\S+dashboard\S*/.exec(printed)[0],
-    srt: value("SRT")?.replace(NAME, ADDRESS),
-    whip: [value("WHIP"), value("its token")],
-  };
-}
 
 /** Runs in a page, and publishes a canvas. Returns the server's status. */
 async function publishByWhip([address, token]) {
@@ -112,7 +100,7 @@ async function privateWins(machine, tabs, link) {
 /** Runs while the first stream is live. The dashboard then locks the viewers and the encoder out. */
 async function secondStream(stage, machine, send, tabs) {
   const processes = await machine.run(PROCESSES);
-  const board = read(
+  const board = printedBySetup(
     await machine.run(
       "espalier setup --channel board --title 'Board meeting' --password 'open sesame'",
     ),
@@ -157,7 +145,7 @@ async function play(stage, say, machine) {
   const time = () => `${((performance.now() - begun) / 1000).toFixed(0)} s`;
   const printed = await machine.run(`${SETUP} --capacity 100 --title 'Cup final'`);
   say(`the command took ${time()}: ${printed}`);
-  const site = read(printed);
+  const site = printedBySetup(printed);
   const tabs = await Promise.all(browsers.map((browser) => guest(stage, site.link, { browser })));
   const watch = async (what, address, link) => {
     const sender = send(address);
@@ -194,7 +182,7 @@ async function play(stage, say, machine) {
   await machine.run("espalier setup --no-proxy");
 
   const own = await nginxRtmp(stage);
-  const { link } = read(
+  const { link } = printedBySetup(
     await machine.run(`${SETUP} --origin '${own.source.replace("show", "{name}")}'`),
   );
   await watch("nginx-rtmp on demand", own.ingest, new URL("show", link).href);
@@ -203,7 +191,7 @@ async function play(stage, say, machine) {
 
   // This is what deploy/compose.yaml runs.
   await machine.run("systemctl stop caddy espalier-orchestrator");
-  const plain = read(await machine.run(`${SETUP} --files /srv --low-latency`));
+  const plain = printedBySetup(await machine.run(`${SETUP} --files /srv --low-latency`));
   for (const command of [
     "espalier-orchestrator --config node.toml",
     "mediamtx mediamtx.yml",
@@ -214,10 +202,4 @@ async function play(stage, say, machine) {
   await watch("--files --low-latency", plain.rtmp, plain.link);
 }
 
-export default async function setup(stage, say) {
-  const machine = await Machine.make(stage);
-  await play(stage, say, machine).catch(async (error) => {
-    say(await machine.run("journalctl -n 60 -o cat"));
-    throw error;
-  });
-}
+export default (stage, say) => Machine.use(stage, say, (machine) => play(stage, say, machine));

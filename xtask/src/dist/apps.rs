@@ -1,4 +1,4 @@
-//! Checks libespalier: its header, its packages with real players, and its builds for other systems.
+//! Checks libespalier: its header, and its packages with real players.
 
 use std::fs;
 use std::path::PathBuf;
@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 use super::deployment::unittest;
-use super::{PROGRAMS, apple, bill, documents, host, library};
+use super::{PROGRAMS, bill, documents, host, library};
 use crate::cargo::{Profile, build_programs, cargo, in_target, workspace};
 use crate::console::say;
 use crate::files::{read, remove, write};
@@ -15,11 +15,7 @@ use crate::output::run_tests;
 use crate::process::{execute, output};
 use crate::tools::{as_root, from_conda_forge};
 
-/// The systems whose programs are run, under qemu and Wine, and those that have no linker here.
-const BUILT: [&str; 2] = ["aarch64-unknown-linux-gnu", "x86_64-pc-windows-gnu"];
-const CHECKED: [&str; 2] = ["aarch64-apple-darwin", "aarch64-linux-android"];
-
-fn tests(module: &str) -> Result<Command> {
+pub(super) fn tests(module: &str) -> Result<Command> {
     unittest(&workspace().join("peer/library/tests"), module)
 }
 
@@ -102,44 +98,4 @@ pub(crate) fn check_players() -> Result<()> {
 /// When it cannot be built, or a player fails.
 pub(crate) fn measure() -> Result<()> {
     execute(tests("figures")?.env(PROGRAMS, build_release()?))
-}
-
-/// Compiles the native peer and the library for other systems, and runs them where that is possible.
-///
-/// # Errors
-///
-/// When a build or a test fails.
-pub(crate) fn check_systems() -> Result<()> {
-    let sources = "lib/rustlib/src/rust/library";
-    let standard_library = from_conda_forge("rust-src=1.95.0", "rust-src", sources)?.join(sources);
-    let compile = |verb, target| {
-        let mut cargo = cargo([verb, "-Zbuild-std", "--profile=cross", "--target", target]);
-        cargo.arg("--package=espalier-library");
-        // The standard library is built from sources outside the toolchain, which stays as it is.
-        cargo.env("RUSTC_BOOTSTRAP", "1").env("__CARGO_TESTS_ONLY_SRC_ROOT", &standard_library);
-        cargo.env("CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER", "aarch64-linux-gnu-gcc");
-        cargo
-    };
-    for target in BUILT {
-        execute(compile("build", target).arg("--package=espalier-peer"))?;
-    }
-    for target in CHECKED {
-        // The C code of ring would need the system's SDK.
-        execute(
-            compile("check", target)
-                .arg("--package=espalier-peer")
-                .arg(format!("--config=target.{target}.ring_core_0_17_14_.rustc-link-lib=[]")),
-        )?;
-    }
-    // A static library needs no linker, and ring needs only one header of Apple's SDK.
-    let sdk = workspace().join("peer/library/tests/ios-sdk");
-    execute(
-        compile("rustc", "aarch64-apple-ios")
-            .arg("--crate-type=staticlib")
-            .envs(apple::DEPLOYMENT)
-            .envs([("TARGET_CC", "clang"), ("TARGET_AR", "llvm-ar")])
-            .env("TARGET_CFLAGS", "-nostdlibinc -DRING_CORE_NOSTDLIBINC=1 -iwithsysroot /")
-            .env("SDKROOT", sdk),
-    )?;
-    run_tests(tests("test_systems")?.env("ESPALIER_TARGETS", in_target("")?))
 }

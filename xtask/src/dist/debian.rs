@@ -5,7 +5,7 @@
 //! dpkg runs.
 
 use std::env;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
@@ -33,21 +33,19 @@ const UNIT_CHANGES: &[(&str, &str)] = &[
     ("DynamicUser=yes\n", "User=espalier\nRemoveIPC=yes\nRestrictSUIDSGID=yes\n"),
 ];
 
-/// Makes the package and returns its path. `documents` belong into every package, and `libraries`
-/// are its dependencies.
+/// Writes the package's files to `root`, and returns its file name. `documents` belong into every
+/// package, and `libraries` are its dependencies.
 ///
 /// # Errors
 ///
 /// When a file cannot be copied, the unit is not valid, or one of dpkg's tools fails.
-pub(super) fn package(
+pub(super) fn lay_out(
     programs: &Path,
     share: &Path,
     documents: &Path,
     libraries: &str,
-    staging: &Path,
-    dist: &Path,
-) -> Result<PathBuf> {
-    let root = staging.join("debian");
+    root: &Path,
+) -> Result<String> {
     for name in programs::NAMES {
         copy(&programs.join(name), &root.join("usr/bin").join(name))?;
     }
@@ -64,29 +62,29 @@ pub(super) fn package(
         let from = workspace().join("deploy/debian").join(script);
         copy(&from, &root.join("DEBIAN").join(script))?;
     }
-    verify_unit(&root)?;
+    verify_unit(root)?;
 
     let architecture = output(Command::new("dpkg").arg("--print-architecture"))?;
     let architecture = architecture.trim();
-    let size = output(Command::new("du").args(["-sk", "--apparent-size"]).arg(&root))?;
+    let size = output(Command::new("du").args(["-sk", "--apparent-size"]).arg(root))?;
     let size = size.split_whitespace().next().context("du prints no size")?;
     write(&root.join("DEBIAN/control"), control(architecture, libraries, size))?;
     write(&root.join("DEBIAN/conffiles"), "/etc/espalier/node.toml\n")?;
     let sums = output(
         Command::new("sh")
             .args(["-ec", "find usr -type f | LC_ALL=C sort | xargs md5sum"])
-            .current_dir(&root),
+            .current_dir(root),
     )?;
     write(&root.join("DEBIAN/md5sums"), &sums)?;
+    Ok(format!("espalier_{VERSION}_{architecture}.deb"))
+}
 
-    let package = dist.join(format!("espalier_{VERSION}_{architecture}.deb"));
-    build(&root, &package, &[])?;
+pub(super) fn warn_without_maintainer() {
     if env::var_os("DEBEMAIL").is_none() {
         say(
             "the Debian package does not contain the address of a maintainer: set DEBFULLNAME and DEBEMAIL before you publish it",
         );
     }
-    Ok(package)
 }
 
 /// Packs a directory that contains `DEBIAN/control`.

@@ -18,8 +18,8 @@ use anyhow::{Context, Result, ensure};
 
 use super::stream::{open, read_byte, segment};
 use super::system::{Program, System};
-use super::{DistArgs, PROGRAMS, container, debian, readme};
-use crate::cargo::{in_target, workspace};
+use super::{DistArgs, container, debian, readme};
+use crate::cargo::in_target;
 use crate::console::{say, time};
 use crate::files::{create, read, remove, write};
 use crate::process::{eventually, execute, output};
@@ -79,31 +79,15 @@ pub(crate) fn check() -> Result<()> {
     execute(&mut command).context("a test of the packages failed")
 }
 
-/// Plays the scene of `espalier setup` on a clean system.
+/// Returns an archive of a clean system for the scenes of `espalier setup`.
 ///
 /// # Errors
 ///
-/// When the package or the system cannot be made, or the scene fails.
-pub(crate) fn check_setup() -> Result<()> {
-    let programs = super::programs::built()?;
-    let packages = super::run(&DistArgs { programs: Some(programs.clone()) })?;
+/// When the system cannot be made.
+pub(crate) fn system_with_caddy() -> Result<PathBuf> {
     let directory = in_target("debian")?;
     create(&directory)?;
-    let variables = [
-        ("PATH", crate::tools::path().into()),
-        (PROGRAMS, programs),
-        (
-            "ESPALIER_SYSTEM",
-            clean_system(&directory, "systemd-sysv,ca-certificates,iproute2,caddy")?,
-        ),
-        ("ESPALIER_PACKAGE", packages.debian),
-        ("ESPALIER_MEDIAMTX", super::deployment::mediamtx()?),
-    ];
-    let mut command = as_root("env")?;
-    command.args(variables.map(|(name, path)| format!("{name}={}", path.display())));
-    crate::output::run_tests(
-        command.args(["node", "e2e/run.mjs", "setup"]).current_dir(workspace().join("web")),
-    )
+    clean_system(&directory, "systemd-sysv,ca-certificates,iproute2,caddy")
 }
 
 /// Returns an archive of a minimal Debian with these packages. The first call downloads them.
@@ -201,11 +185,17 @@ pub(crate) fn run(args: &InsideArgs) -> Result<()> {
     system.expect("usr/bin/espalier", false)?;
     system.expect("etc/espalier/node.toml", true)?;
     system.expect("var/lib/espalier/admin.token", true)?;
-    system.run(&["apt-get", "purge", "-y", "espalier"])?;
+    write(&system.path("var/lib/espalier/recordings/show/0-0.ts"), "a show")?;
+    let said = system.run(&["apt-get", "purge", "-y", "espalier"])?;
+    let kept = said.split_whitespace().find(|word| word.contains("espalier-recordings-"));
+    let kept = kept.context("the purge does not say where the recordings are")?;
+    system.expect(&format!("{}/recordings/show/0-0.ts", kept.trim_matches(['/', '.'])), true)?;
     for path in ["etc/espalier", "var/lib/espalier", debian::UNIT] {
         system.expect(path, false)?;
     }
-    say("removing the package keeps the configuration and the data, and purging it deletes them");
+    say(
+        "removing the package keeps the configuration and the data, and purging it only the recordings",
+    );
     super::unit::check(&system, &args.package, &args.newer)
 }
 

@@ -25,6 +25,7 @@ pub(crate) mod quick_start;
 mod readme;
 pub(crate) mod stream;
 mod system;
+pub(crate) mod systems;
 mod unit;
 
 use std::path::{Path, PathBuf};
@@ -90,7 +91,11 @@ pub(crate) fn run(args: &DistArgs) -> Result<Packages> {
 
     tarball(&stripped, &documents, &staging, &dist, &triple)?;
     let libraries = debian::libraries(&stripped, &staging.join("libraries"))?;
-    let debian = debian::package(&stripped, &share, &documents, &libraries, &staging, &dist)?;
+    let root = staging.join("debian");
+    let name = debian::lay_out(&stripped, &share, &documents, &libraries, &root)?;
+    let debian = dist.join(name);
+    debian::build(&root, &debian, &[])?;
+    debian::warn_without_maintainer();
     let image = image::image(&stripped, &documents, &libraries, &staging, &dist)?;
     let chart = dist.join(format!("espalier-chart-{VERSION}.tgz"));
     pack(&workspace().join("deploy/helm"), "espalier", &chart)?;
@@ -102,6 +107,30 @@ pub(crate) fn run(args: &DistArgs) -> Result<Packages> {
     remove(&staging)?;
     say_sizes(&dist)?;
     Ok(Packages { debian, image })
+}
+
+/// Makes only the Debian package, from the programs of the checks, and returns its path. It is not
+/// compressed, which would take minutes for these large programs.
+///
+/// # Errors
+///
+/// When a program is missing, or when a tool fails.
+pub(crate) fn debian_for_checks() -> Result<PathBuf> {
+    let directory = in_target("debian-for-checks")?;
+    create_empty(&directory)?;
+    let staging = directory.join("staging");
+    let stripped = programs::strip(&programs::built()?, &staging.join("programs"))?;
+    let share = staging.join("share");
+    programs::write_documentation(&stripped, &share)?;
+    let documents = staging.join("documents");
+    documents::collect(&bill::components(&host()?)?, &documents)?;
+    let libraries = debian::libraries(&stripped, &staging.join("libraries"))?;
+    let root = staging.join("debian");
+    let package =
+        directory.join(debian::lay_out(&stripped, &share, &documents, &libraries, &root)?);
+    debian::build(&root, &package, &["-Znone"])?;
+    remove(&staging)?;
+    Ok(package)
 }
 
 /// Builds the native peer for another system, and packs it with the licences.

@@ -6,6 +6,7 @@ mod wheels;
 pub(crate) use debian::as_root;
 pub(crate) use wheels::{conda_program, from_conda_forge, from_pypi};
 
+use std::collections::BTreeSet;
 use std::env;
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -35,16 +36,26 @@ enum Origin {
     Toolchain(&'static str),
 }
 
-/// The purpose that requires a tool. The second one includes the first.
+/// The purpose that requires a tool. Large tools have their own, so that a slice installs only what it uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Needed {
-    /// `cargo xtask test`.
+    /// Every run of checks.
     Test,
-    /// `cargo xtask test --all` and the benchmarks.
-    All,
+    /// Every slice, and the benchmarks.
+    Slices,
+    /// The checks of libespalier with players and on the JVM.
+    Apps,
+    /// The builds for ARM and for Apple's systems.
+    Cross,
+    /// The build for Windows.
+    Windows,
 }
 
-use Needed::{All, Test};
+impl Needed {
+    pub(crate) const FOR_BENCHMARKS: [Self; 3] = [Test, Slices, Apps];
+}
+
+use Needed::{Apps, Cross, Slices, Test, Windows};
 use Origin::{Debian, Module, Toolchain, Wheel};
 
 /// The oldest version of Node.js that can build the web packages.
@@ -63,69 +74,76 @@ const TOOLS: &[Tool] = &[
     Tool { program: "ip", from: Debian("iproute2"), needed: Test, why: "network namespaces for slow links" },
     Tool { program: "tc", from: Debian("iproute2"), needed: Test, why: "the rates of slow links" },
     Tool { program: "ss", from: Debian("iproute2"), needed: Test, why: "finding and cutting the connections of a node" },
-    Tool { program: "nft", from: Debian("nftables"), needed: All, why: "the NATs of viewers at home" },
-    Tool { program: "miniupnpd", from: Debian("miniupnpd-nftables"), needed: All, why: "routers that map ports" },
-    Tool { program: "WebKitWebDriver", from: Debian("webkit2gtk-driver"), needed: All, why: "the self-test in WebKit" },
-    Tool { program: "Xvfb", from: Debian("xvfb"), needed: All, why: "a display for WebKit" },
-    Tool { program: "ping", from: Debian("iputils-ping"), needed: All, why: "round-trip times in bench/compare" },
-    Tool { program: "strace", from: Debian("strace"), needed: All, why: "a node whose disk is slow" },
-    Tool { program: "etcd", from: Debian("etcd-server"), needed: All, why: "the comparison with the nodes' commits" },
-    Tool { program: "prometheus", from: Debian("prometheus"), needed: All, why: "the alert rules and the dashboard" },
-    Tool { program: "openssl", from: Debian("openssl"), needed: All, why: "the certificate of the proxies" },
-    Tool { program: "debootstrap", from: Debian("debootstrap"), needed: All, why: "a clean system to install the package in" },
-    Tool { program: "strip", from: Debian("binutils"), needed: All, why: "programs without symbols in the packages" },
-    Tool { program: "busybox", from: Debian("busybox"), needed: All, why: "the shell of the container image" },
-    Tool { program: "systemd-analyze", from: Debian("systemd"), needed: All, why: "checking the systemd unit" },
-    Tool { program: "dpkg-shlibdeps", from: Debian("dpkg-dev"), needed: All, why: "the dependencies of the Debian package" },
-    Tool { program: "systemd-nspawn", from: Debian("systemd-container"), needed: All, why: "booting that system" },
-    Tool { program: "pebble", from: Debian("pebble"), needed: All, why: "the ACME server for that system" },
-    Tool { program: "certutil", from: Debian("libnss3-tools"), needed: All, why: "a browser that trusts this server" },
-    Tool { program: "/usr/lib/nginx/modules/ngx_rtmp_module.so", from: Debian("libnginx-mod-rtmp"), needed: All, why: "a media server" },
-    Tool { program: "yq", from: Debian("yq"), needed: All, why: "the commands in compose.yaml" },
-    Tool { program: "mpv", from: Debian("mpv"), needed: All, why: "a player for apps" },
-    Tool { program: "/usr/include/mpv/client.h", from: Debian("libmpv-dev"), needed: All, why: "the example in C" },
-    Tool { program: "pkg-config", from: Debian("pkg-config"), needed: All, why: "the example in C" },
-    Tool { program: "/usr/lib/python3/dist-packages/gi/__init__.py", from: Debian("python3-gi"), needed: All, why: "the example in Python" },
-    Tool { program: "/usr/share/doc/gir1.2-gstreamer-1.0/copyright", from: Debian("gir1.2-gstreamer-1.0"), needed: All, why: "the example in Python" },
-    Tool { program: "/usr/share/doc/gstreamer1.0-plugins-bad/copyright", from: Debian("gstreamer1.0-plugins-bad"), needed: All, why: "the example in Python" },
-    Tool { program: "/usr/share/doc/gstreamer1.0-libav/copyright", from: Debian("gstreamer1.0-libav"), needed: All, why: "the example in Python" },
-    Tool { program: WHEEL, from: Debian("python3-wheel"), needed: All, why: "the library's wheel" },
-    Tool { program: JNA, from: Debian("libjna-java"), needed: All, why: "the wrapper for Kotlin" },
-    Tool { program: "/usr/share/java/proguard.jar", from: Debian("libproguard-java"), needed: All, why: "the AAR's rules for shrinking" },
-    Tool { program: "aapt2", from: Debian("aapt"), needed: All, why: "the AAR's manifest and resources" },
-    Tool { program: "/usr/share/android-framework-res/framework-res.apk", from: Debian("android-framework-res"), needed: All, why: "the AAR's manifest and resources" },
-    Tool { program: "clang", from: Debian("clang"), needed: All, why: "the library for iOS" },
-    Tool { program: "llvm-nm", from: Debian("llvm"), needed: All, why: "the library for iOS" },
-    Tool { program: "aarch64-linux-gnu-gcc", from: Debian("gcc-aarch64-linux-gnu"), needed: All, why: "programs for ARM" },
-    Tool { program: "/usr/aarch64-linux-gnu/include/stdio.h", from: Debian("libc6-dev-arm64-cross"), needed: All, why: "programs for ARM" },
-    Tool { program: "qemu-aarch64", from: Debian("qemu-user"), needed: All, why: "running them" },
-    Tool { program: "x86_64-w64-mingw32-gcc", from: Debian("gcc-mingw-w64-x86-64-win32"), needed: All, why: "programs for Windows" },
-    Tool { program: "wine", from: Debian("wine"), needed: All, why: "running them" },
+    Tool { program: "nft", from: Debian("nftables"), needed: Slices, why: "the NATs of viewers at home" },
+    Tool { program: "miniupnpd", from: Debian("miniupnpd-nftables"), needed: Slices, why: "routers that map ports" },
+    Tool { program: "WebKitWebDriver", from: Debian("webkit2gtk-driver"), needed: Slices, why: "the self-test in WebKit" },
+    Tool { program: "Xvfb", from: Debian("xvfb"), needed: Slices, why: "a display for WebKit" },
+    Tool { program: "ping", from: Debian("iputils-ping"), needed: Slices, why: "round-trip times in bench/compare" },
+    Tool { program: "strace", from: Debian("strace"), needed: Slices, why: "a node whose disk is slow" },
+    Tool { program: "etcd", from: Debian("etcd-server"), needed: Slices, why: "the comparison with the nodes' commits" },
+    Tool { program: "prometheus", from: Debian("prometheus"), needed: Slices, why: "the alert rules and the dashboard" },
+    Tool { program: "openssl", from: Debian("openssl"), needed: Test, why: "the certificates of the ACME server and the proxies" },
+    Tool { program: "debootstrap", from: Debian("debootstrap"), needed: Test, why: "a clean system to install the package in" },
+    Tool { program: "strip", from: Debian("binutils"), needed: Test, why: "programs without symbols in the packages" },
+    Tool { program: "busybox", from: Debian("busybox"), needed: Slices, why: "the shell of the container image" },
+    Tool { program: "systemd-analyze", from: Debian("systemd"), needed: Test, why: "checking the systemd unit" },
+    Tool { program: "dpkg-shlibdeps", from: Debian("dpkg-dev"), needed: Test, why: "the dependencies of the Debian package" },
+    Tool { program: "systemd-nspawn", from: Debian("systemd-container"), needed: Test, why: "booting that system" },
+    Tool { program: "pebble", from: Debian("pebble"), needed: Test, why: "the ACME server for that system" },
+    Tool { program: "certutil", from: Debian("libnss3-tools"), needed: Test, why: "a browser that trusts this server" },
+    Tool { program: "/usr/lib/nginx/modules/ngx_rtmp_module.so", from: Debian("libnginx-mod-rtmp"), needed: Slices, why: "a media server" },
+    Tool { program: "yq", from: Debian("yq"), needed: Slices, why: "the commands in compose.yaml" },
+    Tool { program: "mpv", from: Debian("mpv"), needed: Apps, why: "a player for apps" },
+    Tool { program: "/usr/include/mpv/client.h", from: Debian("libmpv-dev"), needed: Apps, why: "the example in C" },
+    Tool { program: "pkg-config", from: Debian("pkg-config"), needed: Apps, why: "the example in C" },
+    Tool { program: "/usr/lib/python3/dist-packages/gi/__init__.py", from: Debian("python3-gi"), needed: Apps, why: "the example in Python" },
+    Tool { program: "/usr/share/doc/gir1.2-gstreamer-1.0/copyright", from: Debian("gir1.2-gstreamer-1.0"), needed: Apps, why: "the example in Python" },
+    Tool { program: "/usr/share/doc/gstreamer1.0-plugins-bad/copyright", from: Debian("gstreamer1.0-plugins-bad"), needed: Apps, why: "the example in Python" },
+    Tool { program: "/usr/share/doc/gstreamer1.0-libav/copyright", from: Debian("gstreamer1.0-libav"), needed: Apps, why: "the example in Python" },
+    Tool { program: WHEEL, from: Debian("python3-wheel"), needed: Slices, why: "the library's wheel" },
+    Tool { program: JNA, from: Debian("libjna-java"), needed: Slices, why: "the wrapper for Kotlin" },
+    Tool { program: "/usr/share/java/proguard.jar", from: Debian("libproguard-java"), needed: Apps, why: "the AAR's rules for shrinking" },
+    Tool { program: "aapt2", from: Debian("aapt"), needed: Apps, why: "the AAR's manifest and resources" },
+    Tool { program: "/usr/share/android-framework-res/framework-res.apk", from: Debian("android-framework-res"), needed: Apps, why: "the AAR's manifest and resources" },
+    Tool { program: "clang", from: Debian("clang"), needed: Cross, why: "the library for iOS" },
+    Tool { program: "llvm-nm", from: Debian("llvm"), needed: Cross, why: "the library for iOS" },
+    Tool { program: "aarch64-linux-gnu-gcc", from: Debian("gcc-aarch64-linux-gnu"), needed: Cross, why: "programs for ARM" },
+    Tool { program: "/usr/aarch64-linux-gnu/include/stdio.h", from: Debian("libc6-dev-arm64-cross"), needed: Cross, why: "programs for ARM" },
+    Tool { program: "qemu-aarch64", from: Debian("qemu-user"), needed: Cross, why: "running them" },
+    Tool { program: "x86_64-w64-mingw32-gcc", from: Debian("gcc-mingw-w64-x86-64-win32"), needed: Windows, why: "programs for Windows" },
+    Tool { program: "wine", from: Debian("wine"), needed: Windows, why: "running them" },
+    Tool { program: "script", from: Debian("bsdutils"), needed: Test, why: "a terminal for commands that ask" },
     Tool { program: "setpriv", from: Debian("util-linux"), needed: Test, why: "child processes that end with their test" },
     Tool { program: "unshare", from: Debian("util-linux"), needed: Test, why: "network namespaces without root" },
     Tool { program: "nsenter", from: Debian("util-linux"), needed: Test, why: "programs inside network namespaces" },
     Tool { program: "chromium", from: Debian("chromium"), needed: Test, why: "viewers and the dashboard in a browser" },
     Tool { program: "firefox-esr", from: Debian("firefox-esr"), needed: Test, why: "viewers in another browser" },
-    Tool { program: "/usr/lib/python3/dist-packages/PyQt5/QtWebEngineWidgets.abi3.so", from: Debian("python3-pyqt5.qtwebengine"), needed: All, why: "viewers in Chromium 87" },
+    Tool { program: "/usr/lib/python3/dist-packages/PyQt5/QtWebEngineWidgets.abi3.so", from: Debian("python3-pyqt5.qtwebengine"), needed: Slices, why: "viewers in Chromium 87" },
     Tool { program: "node", from: Wheel, needed: Test, why: "the packages for browsers" },
     Tool { program: "npm", from: Wheel, needed: Test, why: "the dependencies of the packages for browsers" },
     Tool { program: "cargo-nextest", from: Wheel, needed: Test, why: "the test runner" },
     Tool { program: "cargo-deny", from: Wheel, needed: Test, why: "the check of licences, bans and sources" },
-    Tool { program: "cargo-fuzz", from: Wheel, needed: All, why: FUZZING },
-    Tool { program: "g++", from: Debian("g++"), needed: All, why: FUZZING },
+    Tool { program: "cargo-fuzz", from: Wheel, needed: Slices, why: FUZZING },
+    Tool { program: "g++", from: Debian("g++"), needed: Slices, why: FUZZING },
     Tool { program: "grpc_reflection", from: Module, needed: Test, why: "the integrator's client in Python" },
     Tool { program: "cargo-fmt", from: Toolchain("rustfmt"), needed: Test, why: "the formatting check" },
     Tool { program: "cargo-clippy", from: Toolchain("clippy"), needed: Test, why: "the lints" },
 ];
 
-/// Installs the missing tools for a purpose, after printing what is missing and why it is needed.
+/// Installs the missing tools for these purposes, after printing what is missing and why it is needed.
 ///
 /// # Errors
 ///
 /// When a tool is missing and cannot be installed. The error contains the command that installs it,
 /// if there is one.
-pub(crate) fn set_up(purpose: Needed) -> Result<()> {
-    install(TOOLS.iter().filter(|tool| tool.needed <= purpose))
+pub(crate) fn set_up(purposes: &BTreeSet<Needed>) -> Result<()> {
+    install(TOOLS.iter().filter(|tool| purposes.contains(&tool.needed)))
+}
+
+/// Fails on other processors than x86-64, for which some tools are not available.
+pub(crate) fn require_x86() -> Result<()> {
+    ensure!(cfg!(target_arch = "x86_64"), "it needs x86-64");
+    Ok(())
 }
 
 /// Does the same as [`set_up`] for the named tools.

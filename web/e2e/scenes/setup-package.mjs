@@ -1,0 +1,68 @@
+// The shortest way from the Debian package to a viewer, and the two things that must not happen on it: a
+// cache that blocks segments, and recordings that are deleted without a question.
+import assert from "node:assert/strict";
+import { EdgeCache } from "../edge_cache.mjs";
+import { serve } from "../http.mjs";
+import { ACME, Machine, NAME, printedBySetup } from "../machine.mjs";
+import { encoder } from "../media_servers.mjs";
+import { until } from "../processes.mjs";
+import { guest, shows } from "../watching.mjs";
+
+const RECORDINGS = "ls /var/lib/espalier/recordings";
+
+async function comingSegmentsStayAvailable(machine, cache) {
+  const master = String((await machine.get("/live/stream/index.m3u8")).body);
+  const variant = master.split("\n").find((line) => /^[^#].*m3u8/.test(line));
+  const recording = (await until("a recording", () => machine.run(RECORDINGS))).trim();
+  const [segment] = await Promise.all([
+    cache.survivesEarlyRequest(`/live/stream/${variant}`),
+    cache.survivesEarlyRequest(`/player/recordings/${recording}/0/index.m3u8`),
+  ]);
+  assert.ok((await cache.get(segment)).isHit, "a public segment may still be cached");
+}
+
+/** Caddy itself serves the lower rendition, and the user's own server may allow caching of everything. */
+async function otherSourcesForgetTheirErrors(stage, machine, cache) {
+  const own = await serve((request, response) =>
+    response.writeHead(404, { "cache-control": "max-age=60" }).end(),
+  );
+  stage.servers.push(own);
+  // Nothing is sent to this stream, so its ffmpeg never starts.
+  await machine.run("ln -s /usr/bin/true /usr/local/bin/ffmpeg");
+  await machine.run("espalier setup --channel low --lower-rendition");
+  await cache.forgetsMissing("/live/low/9.ts");
+  await machine.run(`espalier setup --channel own --origin ${own.uri}/own/index.m3u8`);
+  await cache.forgetsMissing("/own/index.m3u8");
+}
+
+async function recordingsNeedYes(machine) {
+  const recordings = await machine.run(RECORDINGS);
+  for (const options of ["--undo", "--channel stream --remove"])
+    await assert.rejects(
+      machine.run(`espalier setup ${options}`),
+      /delete 1 recording \(.*s, .* MB\).*--yes/s,
+    );
+  assert.equal(await machine.run(RECORDINGS), recordings);
+  await machine.run("espalier setup --undo --yes");
+  await assert.rejects(machine.run(RECORDINGS), /No such file/);
+}
+
+async function play(stage, machine) {
+  const send = await encoder(stage);
+  await machine.run("install /mediamtx /usr/local/bin");
+  const printed = printedBySetup(
+    await machine.run(`espalier setup ${NAME} --acme ${ACME} --record`),
+  );
+  const sender = send(printed.rtmp);
+  const tab = await guest(stage, printed.link, { browser: await machine.browser() });
+  await shows(tab, 180);
+  await tab.close();
+
+  const cache = new EdgeCache((path) => machine.get(path));
+  await comingSegmentsStayAvailable(machine, cache);
+  await sender.end();
+  await otherSourcesForgetTheirErrors(stage, machine, cache);
+  await recordingsNeedYes(machine);
+}
+
+export default (stage, say) => Machine.use(stage, say, (machine) => play(stage, machine));

@@ -1,0 +1,72 @@
+//! Compiles the native peer and the library for other systems, and runs them where that is possible.
+
+use std::process::Command;
+
+use anyhow::Result;
+
+use super::apple;
+use super::apps::tests;
+use crate::cargo::{cargo, in_target, workspace};
+use crate::output::run_tests;
+use crate::process::execute;
+use crate::tools::from_conda_forge;
+
+/// Builds for Linux on ARM, and runs the result under qemu.
+pub(crate) fn check_arm() -> Result<()> {
+    let mut build = compile("build", "aarch64-unknown-linux-gnu")?;
+    build.env("CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER", "aarch64-linux-gnu-gcc");
+    execute(build.arg("--package=espalier-peer"))?;
+    run_test("linux_on_arm")
+}
+
+/// Builds for Windows, and runs the result under Wine.
+pub(crate) fn check_windows() -> Result<()> {
+    execute(compile("build", "x86_64-pc-windows-gnu")?.arg("--package=espalier-peer"))?;
+    run_test("windows")
+}
+
+/// Checks the code for the systems that have no linker here.
+pub(crate) fn check_macos_and_android() -> Result<()> {
+    for target in ["aarch64-apple-darwin", "aarch64-linux-android"] {
+        // The C code of ring would need the system's SDK.
+        execute(
+            compile("check", target)?
+                .arg("--package=espalier-peer")
+                .arg(format!("--config=target.{target}.ring_core_0_17_14_.rustc-link-lib=[]")),
+        )?;
+    }
+    Ok(())
+}
+
+/// Builds a static library for iOS, which needs no linker, and looks at its symbols.
+pub(crate) fn check_ios() -> Result<()> {
+    // ring needs only one header of Apple's SDK.
+    let sdk = workspace().join("peer/library/tests/ios-sdk");
+    execute(
+        compile("rustc", "aarch64-apple-ios")?
+            .arg("--crate-type=staticlib")
+            .envs(apple::DEPLOYMENT)
+            .envs([("TARGET_CC", "clang"), ("TARGET_AR", "llvm-ar")])
+            .env("TARGET_CFLAGS", "-nostdlibinc -DRING_CORE_NOSTDLIBINC=1 -iwithsysroot /")
+            .env("SDKROOT", sdk),
+    )?;
+    run_test("ios")
+}
+
+/// Returns the cargo command for the library and a target.
+fn compile(verb: &str, target: &str) -> Result<Command> {
+    let sources = "lib/rustlib/src/rust/library";
+    let standard_library = from_conda_forge("rust-src=1.95.0", "rust-src", sources)?.join(sources);
+    let mut cargo = cargo([verb, "-Zbuild-std", "--profile=cross", "--target", target]);
+    cargo.arg("--package=espalier-library");
+    // The standard library is built from sources outside the toolchain, which stays as it is.
+    cargo.env("RUSTC_BOOTSTRAP", "1").env("__CARGO_TESTS_ONLY_SRC_ROOT", standard_library);
+    Ok(cargo)
+}
+
+/// Runs the test whose name begins with `test_` and this word.
+fn run_test(system: &str) -> Result<()> {
+    let mut python = tests("test_systems")?;
+    python.arg(format!("-ktest_{system}"));
+    run_tests(python.env("ESPALIER_TARGETS", in_target("")?))
+}
