@@ -10,6 +10,7 @@ use espalier_media::hls::{self, MediaPlaylist, Update, Variables};
 use tokio::time::Instant;
 
 use super::segment_lines;
+use super::urls::split;
 
 /// Date ranges are never skipped, which `v2` would allow.
 pub(super) const DIRECTIVE: &str = "_HLS_skip=YES";
@@ -87,7 +88,19 @@ pub(super) fn complete(
     if let Some(first) = skipped.first_mut() {
         first.lines.retain(|line| head.lines().all(|written| written.trim() != line));
     }
+    let folder = split(base).0.trim_end_matches(|letter| letter != '/');
+    for segment in skipped.iter_mut() {
+        segment.uri = relative(&segment.uri, folder).to_owned();
+    }
     Some([head, &segment_lines::write(skipped), tail].concat().into())
+}
+
+/// Returns a URL without the playlist's folder, if it then means the same. Absolute URLs take much longer
+/// to parse, and could make a long playlist exceed its limit.
+fn relative<'a>(url: &'a str, folder: &str) -> &'a str {
+    let is_path =
+        |rest: &&str| rest.starts_with(char::is_alphanumeric) && !split(rest).0.contains(':');
+    url.strip_prefix(folder).filter(is_path).unwrap_or(url)
 }
 
 #[cfg(test)]
@@ -140,6 +153,19 @@ mod tests {
                 known = parse(&text.unwrap());
                 assert_eq!(known, parse(whole.as_bytes()), "{update}");
             }
+        }
+    }
+
+    #[test]
+    fn a_url_is_shortened_only_if_it_still_means_the_same() {
+        for (url, expected) in [
+            ("http://cdn/a/v/1.ts?until=12:00", Some("v/1.ts?until=12:00")),
+            ("http://cdn/a/T12:00.ts", None),
+            ("http://cdn/a//1.ts", None),
+            ("http://cdn/a/?segment=1", None),
+            ("http://ads/a/1.ts", None),
+        ] {
+            assert_eq!(relative(url, "http://cdn/a/"), expected.unwrap_or(url));
         }
     }
 
