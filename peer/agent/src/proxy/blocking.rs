@@ -74,7 +74,7 @@ impl Proxy {
         let state = self.state();
         let listing = &state.catalogue.renditions.get(name)?.listing;
         let newest = listing.newest().filter(|_| !listing.has_ended)?;
-        Some((newest.key.sequence.wrapping_add(listing.run.shift), listing.target))
+        Some((newest.key.sequence.wrapping_add(listing.shift()), listing.target))
     }
 
     /// Waits until the signer has seen another segment of a playlist's track, if it has one.
