@@ -1,4 +1,7 @@
 //! Holds a few seeds of the simulated audiences to what the same viewers see with the CDN alone.
+//!
+//! Figures are judged over the seeds from 1 on, so that nobody picks good ones. A test with another seed
+//! keeps a case that once failed.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -115,16 +118,31 @@ fn an_origin_that_carries_three_viewers_serves_twenty() {
     assert!(with.stalled * 10 < control.stalled, "{:?}, {:?}", with.stalled, control.stalled);
 }
 
+/// Checks a crowd's stalls in the median seed and in the worst one, in seconds. The limits are about twice
+/// what the crowds reach. With the CDN alone, they stall for 2,400 s.
+fn crowd_stalls_at_most(scene: Scene, seeds: RangeInclusive<u64>, median: u64, worst: u64) {
+    let with: Figures = seeds.map(|seed| scene.run(seed, Delivery::Espalier)).sum();
+    let stalled = [50, 100].map(|percent| with.stalled_in_run(percent));
+    assert!(stalled[0] <= Duration::from_secs(median), "{stalled:?}");
+    assert!(stalled[1] <= Duration::from_secs(worst), "{stalled:?}");
+    assert_eq!(with.never_started, 0);
+    assert!(with.total_offload() > 84.0, "{}", with.total_offload());
+}
+
 #[test]
 fn a_crowd_plays_from_a_server_that_carries_a_fifth_of_it() {
-    let scene = scene("small-server");
-    let control = scene.run(1, Delivery::Cdn);
-    // With seed 13, the first viewers can upload little.
-    for (scene, seed) in [(scene, 1), (scene, 13), (scene.without_capacity(), 1)] {
-        let with = scene.run(seed, Delivery::Espalier);
-        assert!(with.stalled * 20 < control.stalled, "{:?}, {:?}", with.stalled, control.stalled);
-        assert!(with.never_started == 0 && with.offload() > 80.0, "{}", with.offload());
-    }
+    // An unlimited CDN stalls them for 2.6 s in the median, because of their Wi-Fi.
+    crowd_stalls_at_most(scene("small-server"), 1..=8, 6, 25);
+}
+
+#[test]
+fn a_crowd_plays_while_the_planner_learns_the_servers_capacity() {
+    crowd_stalls_at_most(scene("small-server").without_capacity(), 1..=4, 14, 60);
+}
+
+#[test]
+fn a_crowd_plays_although_its_first_viewers_can_upload_little() {
+    crowd_stalls_at_most(scene("small-server"), 13..=13, 70, 70);
 }
 
 #[test]
@@ -156,11 +174,15 @@ fn a_household_keeps_its_ping_and_its_upload() {
 
 #[test]
 fn the_trees_stay_consistent_while_viewers_come_and_go() {
-    let scene = scene("homes");
-    // With seed 119, a parent's own child takes its position. The run checks the planner's invariants.
     // One outage can decide the stalls of a single seed, so several are summed.
-    let (with, _) = compare_seeds(scene, 119..=125);
+    let (with, _) = compare("homes", 7);
     assert!(with.offload() >= 70.0, "{}", with.offload());
+}
+
+#[test]
+fn a_child_can_take_its_parents_position() {
+    // That happens with this seed. The run checks the planner's invariants.
+    assert_eq!(scene("homes").run(119, Delivery::Espalier).never_started, 0);
 }
 
 #[test]
@@ -204,5 +226,12 @@ fn faulty_guests_cost_the_others_little() {
 fn viewers_of_a_recording_feed_those_behind_them() {
     let (with, control) = compare("small-replay", 1);
     assert!(with.offload() >= 80.0, "{}", with.offload());
+    assert!(with.first_picture() <= control.first_picture().mul_f64(1.2));
+}
+
+#[test]
+fn a_hundred_viewers_who_come_and_go_share_a_recording() {
+    let (with, control) = compare_seeds(scene("replay").with_homes(100), 1..=1);
+    assert!(with.offload() >= 84.0, "{}", with.offload());
     assert!(with.first_picture() <= control.first_picture().mul_f64(1.2));
 }
