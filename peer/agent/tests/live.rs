@@ -4,6 +4,7 @@
 mod support;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
 use espalier_proto::v1::{self, peer_message::Kind};
 
@@ -112,6 +113,23 @@ async fn a_players_playlist_continues_when_the_packager_is_restarted() {
     let sequence = first.trim_start_matches("1-").trim_end_matches(".ts");
     let body = child.get(&format!("/demo/main/{first}")).await.bytes().await;
     assert_eq!(body.unwrap(), segment(sequence.parse().unwrap()));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn viewers_play_although_only_the_signer_gets_playlists() {
+    let origin = Origin::start().await;
+    origin.hides_playlists.store(true, Ordering::Relaxed);
+    let node = Node::start(&origin).await;
+    let (root, child) = root_and_child(&node).await;
+    for peer in [&root, &child] {
+        let (first, _) = play_newest(peer).await;
+        wait_for("the playlist goes on", || async {
+            let (sequence, played) = play_newest(peer).await;
+            assert!(played == segment(sequence), "segment {sequence}");
+            (sequence >= first + 4).then_some(())
+        })
+        .await;
+    }
 }
 
 /// Returns the number and the bytes of the newest segment in a peer's playlist.

@@ -75,6 +75,11 @@ impl Proxy {
             let source = self.paced(source, wanted, object.length, began);
             return Ok((status, headers, transfer(source, bytes, None).into_body()).into_response());
         }
+        if let Some((tree, init)) = self.offer_init(name, &own).await {
+            let (status, headers, bytes) = head(range, init.length, extension);
+            let source = tree.read(init.key, bytes.start, HEAD_WAIT);
+            return Ok((status, headers, transfer(source, bytes, None).into_body()).into_response());
+        }
         if let Some(Wanted { position, .. }) = &wanted {
             self.copies.expect(
                 position.kind,
@@ -173,7 +178,7 @@ impl Proxy {
             .ok_or(NOT_FOUND)
     }
 
-    /// Init sections never come from the tree, because packagers write new ones under the same name.
+    /// Init sections are not matched, because packagers write new ones under the same name.
     fn wanted(&self, name: &str, own: &Descriptor) -> Option<Wanted> {
         let request = Requested {
             url: own.uri.clone(),
@@ -245,7 +250,10 @@ impl Proxy {
         let (needed_at, began) = (self.note(wanted), Instant::now());
         let (is_part, target) =
             (wanted.position.key.kind == ObjectKind::Part, wanted.position.target);
-        let (tree, patience) = match wanted.position.is_near_live(Duration::ZERO) {
+        // A peer that writes the playlist has to stay at the live edge.
+        let is_live = wanted.position.is_near_live(Duration::ZERO)
+            || self.state().fallback.is_active(&wanted.playlist);
+        let (tree, patience) = match is_live {
             true => self.live_tree(wanted, needed_at - began).await?,
             false => (self.seek(wanted, needed_at - began).await?, Duration::ZERO),
         };

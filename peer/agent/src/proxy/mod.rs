@@ -7,7 +7,8 @@
 //! ```
 //!
 //! Invariants:
-//! - The player reads the viewer's own playlists, and notices nothing when an agent comes or goes.
+//! - The player reads the viewer's own playlists, and notices nothing when an agent comes or goes. The
+//!   tree's playlists stand in only for a viewer that cannot load the channel's (`fallback`).
 //! - Only URLs that these playlists name are requested, so the proxy is not an open one.
 
 mod blocking;
@@ -17,6 +18,7 @@ mod delta;
 mod demand;
 mod downloads;
 mod drift;
+mod fallback;
 mod listing;
 mod matcher;
 mod media;
@@ -26,6 +28,8 @@ mod rate;
 mod routes;
 mod segment_lines;
 mod shift;
+mod signed_playlist;
+mod sources;
 mod steering;
 #[cfg(test)]
 mod tests;
@@ -76,6 +80,7 @@ pub(crate) struct Proxy {
 #[derive(Debug, Default)]
 pub(crate) struct State {
     catalogue: catalogue::Catalogue,
+    fallback: fallback::Fallback,
     steering: steering::Steering,
     demand: demand::Demand,
     /// The delta updates of each media playlist.

@@ -18,9 +18,9 @@ use super::{Asked, Proxy, delta};
 use crate::cdn::{CdnError, read_playlist, read_text};
 use crate::retry_limiter::server;
 
-const UNAVAILABLE: CdnError = CdnError::Status(StatusCode::SERVICE_UNAVAILABLE);
-/// How long a request waits for a node to name the origin.
-const FIRST_WAIT: Duration = Duration::from_secs(10);
+pub(super) const UNAVAILABLE: CdnError = CdnError::Status(StatusCode::SERVICE_UNAVAILABLE);
+/// How long a request waits for a node to name the origin, or for the first statements.
+pub(super) const FIRST_WAIT: Duration = Duration::from_secs(10);
 /// How long the last good playlist stands in for a failing one.
 const STALE: Duration = Duration::from_secs(60);
 /// After so many target durations a playlist is frozen, and a refusal is final. Blocking reloads take three.
@@ -35,50 +35,61 @@ impl Proxy {
     pub(super) async fn master(&self, asked: &Asked) -> Result<String, CdnError> {
         self.requests.send_replace(());
         if !(self.is_app && self.state().catalogue.is_bare) {
-            let mut entered = self.enter(asked, false).await;
-            // Few players repeat their first request.
-            if entered.as_ref().is_err_and(|it| it.status().is_none_or(|it| it.is_server_error())) {
-                entered = self.enter(asked, false).await;
-            }
-            let catalogue = &self.state().catalogue;
-            if !(self.is_app && catalogue.is_bare) {
-                return entered.or_else(|error| catalogue.master.clone().ok_or(error));
+            let opened = Box::pin(self.open(asked)).await;
+            if !(self.is_app && self.state().catalogue.is_bare) {
+                return opened;
             }
         }
         let only = self.state().catalogue.renditions.keys().next().cloned();
         self.playlist(&only.unwrap_or_default(), asked).await
     }
 
-    /// Loads the source, and returns the master playlist for the player.
-    pub(super) async fn enter(&self, asked: &Asked, expired: bool) -> Result<String, CdnError> {
+    /// Returns the viewer's own URL of the stream, or else the channel's.
+    pub(super) async fn source_url(&self) -> Result<String, CdnError> {
         if self.source.is_none() {
             drop(timeout(FIRST_WAIT, self.origin.subscribe().wait_for(Option::is_some)).await);
         }
-        let source = self.source.clone().or(self.origin.borrow().clone()).ok_or(UNAVAILABLE)?;
+        self.source.clone().or(self.origin.borrow().clone()).ok_or(UNAVAILABLE)
+    }
+
+    /// Loads the source, and returns the master playlist for the player.
+    pub(super) async fn enter(&self, asked: &Asked, expired: bool) -> Result<String, CdnError> {
+        let source = self.source_url().await?;
         let (mut body, base) = self.load(&source, asked).await?;
         let is_bare = matches!(hls::parse(&body, &base)?, Playlist::Media(_));
         if is_bare {
             body = format!("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\n{source}\n").into();
         }
-        let master = hls::parse_master(&body, &base)?;
+        self.state().catalogue.is_bare = is_bare;
+        self.accept_master(&body, &base, asked, expired).await
+    }
+
+    /// Takes a master playlist, and returns the one for the player.
+    pub(super) async fn accept_master(
+        &self,
+        body: &[u8],
+        base: &str,
+        asked: &Asked,
+        expired: bool,
+    ) -> Result<String, CdnError> {
+        let master = hls::parse_master(body, base)?;
         let names = {
             let catalogue = &mut self.state().catalogue;
-            (catalogue.is_bare, catalogue.variables) = (is_bare, master.variables);
+            catalogue.variables = master.variables;
             catalogue.enter(&master.tracks, expired, Instant::now())
         };
         let root = self.root.get().map_or("", String::as_str);
         let (mut text, steering) = {
             let steering = Cell::new(None);
-            let text =
-                hls::rewrite(&body, &base, &hls::Variables::new(), None, |resource, uri| {
-                    if resource == Resource::Steering {
-                        steering.set(Some(uri.to_owned()));
-                        return Some(uri.to_owned());
-                    }
-                    let name = names.get(uri).filter(|_| resource == Resource::Playlist);
-                    name.map(|it| format!("{root}{it}/index.m3u8"))
-                        .or_else(|| self.forwarded(resource, uri))
-                })?;
+            let text = hls::rewrite(body, base, &hls::Variables::new(), None, |resource, uri| {
+                if resource == Resource::Steering {
+                    steering.set(Some(uri.to_owned()));
+                    return Some(uri.to_owned());
+                }
+                let name = names.get(uri).filter(|_| resource == Resource::Playlist);
+                name.map(|it| format!("{root}{it}/index.m3u8"))
+                    .or_else(|| self.forwarded(resource, uri))
+            })?;
             (text, steering.take())
         };
         if let Some(uri) = steering
@@ -155,12 +166,9 @@ impl Proxy {
         Ok(text)
     }
 
-    /// Reloads a media playlist, in a new session if its own has ended.
-    pub(super) async fn refresh(&self, name: &str, asked: &Asked) -> Result<(), CdnError> {
+    /// Reloads a media playlist from the CDN, in a new session if its own has ended.
+    pub(super) async fn refresh_own(&self, name: &str, asked: &Asked) -> Result<(), CdnError> {
         let plain = Asked { headers: asked.headers.clone(), query: String::new() };
-        if self.state().catalogue.master.is_none() {
-            self.enter(&plain, false).await?;
-        }
         let mut outcome = self.reload(name, asked).await;
         let status = outcome.as_ref().err().and_then(CdnError::status).map(|it| it.as_u16());
         // A packager that has restarted refuses to wait for the old numbers.
@@ -289,7 +297,13 @@ impl Proxy {
     }
 
     /// Takes a media playlist that was requested from `url`, and came from `base` after redirects.
-    fn accept(&self, name: &str, url: &str, body: &[u8], base: &str) -> Result<(), CdnError> {
+    pub(super) fn accept(
+        &self,
+        name: &str,
+        url: &str,
+        body: &[u8],
+        base: &str,
+    ) -> Result<(), CdnError> {
         let body = self.state().catalogue.renditions.get_mut(name).ok_or(NOT_FOUND)?.written(body);
         let variables = self.state().catalogue.variables.clone();
         let mut update = hls::parse_update(body, base, &variables, None)?;

@@ -280,6 +280,18 @@ impl State {
         let (store, run) =
             (tree.store.borrow(), self.catalogue.renditions.get(playlist)?.listing.run);
         let track = self.catalogue.track(playlist).filter(|_| position.key.epoch == run.epoch)?;
+        // The tree's playlist names the very objects, so there is nothing to match.
+        if self.fallback.is_active(playlist) && !request.has_credentials {
+            let objects = store.descriptors(track.index, position.key.kind, None);
+            let is_listed = |object: &Arc<Descriptor>| {
+                object.key.sequence == position.key.sequence && object.uri == request.url
+            };
+            if let Some(object) =
+                objects.into_iter().rfind(is_listed).filter(|object| !object.is_unread)
+            {
+                return Some(Verdict::Serve(object));
+            }
+        }
         let objects = store.descriptors(track.index, position.key.kind, run.since);
         let (mut request, newest) = (request.clone(), objects.last());
         // The base URLs of an MPD have the same files, and it is not the player that chooses among them.
@@ -331,7 +343,9 @@ impl State {
     fn tracks(&mut self, is_app: bool, now: Instant) -> Option<BTreeSet<String>> {
         // An app ends its session instead.
         let is_out = self.is_marked() || !is_app && self.presence.is_useless(now);
-        let tracks = self.demand.wanted(now)?.into_iter().filter_map(|it| self.catalogue.track(it));
+        let needed: Vec<_> = self.fallback.needed(now).collect();
+        let wanted = self.demand.wanted(now).or((!needed.is_empty()).then(Vec::new))?;
+        let tracks = wanted.into_iter().chain(needed).filter_map(|name| self.catalogue.track(name));
         Some(tracks.filter(|_| !is_out).map(|it| it.name.clone()).collect())
     }
 }

@@ -11,7 +11,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use espalier_media::{
     ByteRange, ChunkIndex, Descriptor, MasterHeader, ObjectKey, ObjectKind, Place, Statement,
-    TrackIndex, hls, parts_name,
+    TrackHeader, TrackIndex, hls, parts_name,
 };
 use espalier_peer_core::{Provenance, Publication, TrackName};
 use tokio::time::Instant;
@@ -24,6 +24,7 @@ const MAX_OBJECTS: usize = 512;
 #[derive(Debug, Default)]
 pub(crate) struct Store {
     pub(crate) master: Option<Arc<MasterHeader>>,
+    headers: BTreeMap<TrackIndex, TrackHeader>,
     tracks: BTreeMap<TrackIndex, BTreeMap<ObjectKey, Object>>,
     /// The tracks whose descriptors are overdue.
     bypassed: BTreeSet<TrackName>,
@@ -57,7 +58,7 @@ impl Store {
             Publication::Header(statement) | Publication::Listed(statement) => match &*statement {
                 Statement::Master(master) => self.master = Some(Arc::new(master.clone())),
                 Statement::Object(descriptor) => self.list(descriptor.clone()),
-                Statement::Track(_) => {}
+                Statement::Track(header) => drop(self.headers.insert(header.track, header.clone())),
             },
             Publication::Chunk { object, index, bytes } => self.change(object, |it| {
                 it.first_chunk_unix_ms.get_or_insert_with(unix_ms);
@@ -74,6 +75,16 @@ impl Store {
 
     pub(crate) fn object(&self, key: ObjectKey) -> Option<&Object> {
         self.tracks.get(&key.track)?.get(&key)
+    }
+
+    pub(crate) fn header(&self, track: TrackIndex) -> Option<&TrackHeader> {
+        self.headers.get(&track)
+    }
+
+    /// Returns whether the engine has described a track's segments, and has not left it since.
+    pub(crate) fn receives(&self, track: TrackIndex) -> bool {
+        let newest = self.descriptors(track, ObjectKind::Segment, None).pop();
+        newest.is_some_and(|segment| !self.left.contains(&segment.key.track))
     }
 
     /// Returns whether the engine has the descriptor at a place.
@@ -133,12 +144,13 @@ impl Store {
     /// Returns whether an object or a later one has begun to arrive, or never will.
     pub(crate) fn has_reached(&self, key: ObjectKey) -> bool {
         let mut later = self.tracks.get(&key.track).into_iter().flat_map(|it| it.range(key..));
-        later.any(|(key, it)| it.descriptor.is_unread || self.has_received(*key))
+        let has_begun = |key: ObjectKey| key.kind != ObjectKind::Init && self.has_received(key);
+        later.any(|(key, object)| object.descriptor.is_unread || has_begun(*key))
     }
 
     /// Returns the objects that hold an object's bytes: its parts, or the object itself.
     pub(crate) fn pieces(&self, key: ObjectKey) -> Vec<&Object> {
-        if key.is_played() {
+        if key.is_played() || key.kind == ObjectKind::Init {
             return self.object(key).into_iter().collect();
         }
         (0..)
@@ -187,7 +199,9 @@ impl Store {
         if track.len() > MAX_OBJECTS {
             // After a long jump back, the newest objects are the useless ones.
             let is_rewound = track.range(key..).nth(MAX_OBJECTS / 2).is_some();
-            drop(if is_rewound { track.pop_last() } else { track.pop_first() });
+            let useless =
+                if is_rewound { track.keys().next_back().copied() } else { oldest(track) };
+            drop(useless.map(|key| track.remove(&key)));
         }
     }
 
@@ -219,6 +233,14 @@ impl Store {
             (self.newest, self.is_fed_by_peers) = (place, from.cdn_bytes < from.total());
         }
     }
+}
+
+/// Returns a track's oldest object, apart from the init section that the next one needs.
+fn oldest(track: &BTreeMap<ObjectKey, Object>) -> Option<ObjectKey> {
+    let mut descriptors = track.values().map(|object| &object.descriptor);
+    let first = descriptors.next()?;
+    let dependent = descriptors.next().filter(|next| next.init_key() == Some(first.key));
+    Some(dependent.unwrap_or(first).key)
 }
 
 /// Returns the system clock's time, in milliseconds since the Unix epoch.

@@ -7,6 +7,7 @@ pub(crate) mod peer;
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -81,6 +82,8 @@ pub(crate) struct Origin {
     /// When the packager was restarted. It then counts from 0 again.
     restarted: Arc<Mutex<Option<tokio::time::Instant>>>,
     asked: Arc<Mutex<HashMap<String, Vec<Asked>>>>,
+    /// Whether only the signer gets playlists, as if they needed origin headers.
+    pub(crate) hides_playlists: Arc<AtomicBool>,
     pub(crate) uri: String,
 }
 
@@ -92,6 +95,7 @@ impl Origin {
             started: tokio::time::Instant::now(),
             restarted: Arc::default(),
             asked: Arc::default(),
+            hides_playlists: Arc::default(),
             uri,
         };
         let router = Router::new().fallback(Self::answer).with_state(origin.clone());
@@ -105,6 +109,7 @@ impl Origin {
             started: tokio::time::Instant::now(),
             restarted: Arc::default(),
             asked: Arc::default(),
+            hides_playlists: Arc::default(),
             uri,
         }
     }
@@ -157,6 +162,7 @@ impl Origin {
         let path = request.uri().path().to_owned();
         let peer = request.headers().get("x-peer-id").expect("every request names its peer");
         let peer = peer.to_str().unwrap().to_owned();
+        let is_hidden = peer != "signer" && origin.hides_playlists.load(Ordering::Relaxed);
         let range = range_of(&request);
         let asked = (path.clone(), range);
         origin.asked.lock().unwrap().entry(peer).or_default().push(asked);
@@ -165,7 +171,7 @@ impl Origin {
             let place = format!("/own/{}/live.m3u8", origin.ticket());
             return (StatusCode::FOUND, [(header::LOCATION, place)]).into_response();
         }
-        if origin.has_expired(&path) {
+        if origin.has_expired(&path) || is_hidden && path.ends_with(".m3u8") {
             return StatusCode::FORBIDDEN.into_response();
         }
         if path.ends_with("/live.m3u8") {
