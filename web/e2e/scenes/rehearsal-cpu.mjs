@@ -1,5 +1,6 @@
-// Prints the CPU time of a browser that plays 720p at 2 Mbit/s, and of one that rehearses it. A native peer
-// feeds each.
+// A browser that rehearses 720p at 2 Mbit/s needs much less CPU time than one that plays it, and next to none
+// while it waits. A native peer feeds each. Other programs change the time that passes, but not the CPU time.
+import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { run } from "../namespaces.mjs";
 import { Origin, SINGLE } from "../origin.mjs";
@@ -19,6 +20,7 @@ export default async function rehearsalCpu(stage, say) {
       0,
     );
     say(`${what}: ${((100 * used) / SECONDS).toFixed(1)} % of a core`);
+    return used;
   };
   const folder = await stage.folder();
   await run(
@@ -32,7 +34,7 @@ export default async function rehearsalCpu(stage, say) {
   const parent = await stage.native();
   const tab = await stage.viewer("tv", { way: "adapter", consent: "share" });
   await until("fed by a peer", () => tab.evaluate(() => window.espalier.totals.fromPeers > 2e6));
-  await measure("playing");
+  const playing = await measure("playing");
   await parent.end();
 
   const { link } = await rehearse(stage, "invite cpu-test");
@@ -43,7 +45,9 @@ export default async function rehearsalCpu(stage, say) {
   await until("the peer takes part", async () => (await result()).viewers);
   await tab.click("#agree");
   await until("they share", async () => (await result()).offload > 0.25);
-  await measure("rehearsing");
+  const rehearsing = await measure("rehearsing");
   await rehearse(stage, "stop cpu-test");
-  await measure("waiting");
+  const waiting = await measure("waiting");
+  assert.ok(rehearsing < playing / 2, "a rehearsal costs as much as half of the playback");
+  assert.ok(waiting < playing / 10, "waiting costs as much as a tenth of the playback");
 }

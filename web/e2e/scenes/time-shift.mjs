@@ -9,6 +9,8 @@ import { until } from "../processes.mjs";
 const SECONDS = 600;
 const CDN_DELAY_MS = 80;
 const SEEKS = 9;
+/** How far the API's time-shifted part may be from the pages'. Segments before a session count as live. */
+const TOLERANCE = 0.15;
 
 /** Lists a finished encoding as an event from `began` until `ended`, or else as a recording. */
 class EventOrigin extends Origin {
@@ -33,10 +35,15 @@ class EventOrigin extends Origin {
     await until("the event is encoded", () => !this.encoder.running, 180);
   }
 
+  /** The number of segments in the event so far. */
+  get count() {
+    return 4 + Math.floor(((this.ended ?? Date.now()) - this.began) / 2000);
+  }
+
   listed(text) {
     if (!this.began) return text.replace("EVENT", "VOD");
-    const count = 5 + ((this.ended ?? Date.now()) - this.began) / 2000;
-    return text.split("#EXTINF", count).join("#EXTINF") + (this.ended ? "#EXT-X-ENDLIST\n" : "");
+    const listed = text.split("#EXTINF", this.count + 1).join("#EXTINF");
+    return listed + (this.ended ? "#EXT-X-ENDLIST\n" : "");
   }
 
   async answer(request, response) {
@@ -54,16 +61,24 @@ const seek = (tab, to) =>
     return performance.now() - began;
   }, to);
 
-/** Returns the percentage of the segments from the first on that the page has not requested from the CDN. */
-const offload = (tab) =>
+/** Returns the segments that a page has received, and whether it has requested each from the CDN. */
+const fragmentsOf = (tab) =>
   tab.evaluate(() => {
     const requested = performance
       .getEntriesByType("resource")
       .map(({ name }) => name.split("#")[0]);
-    const all = window.state.fragments.map(({ uri }) => uri);
-    const played = all.slice(all.findIndex((uri) => uri.endsWith("seg-0.ts")));
-    return (100 * played.filter((uri) => !requested.includes(uri)).length) / played.length;
+    return window.state.fragments.map((fragment) => ({
+      ...fragment,
+      isFromCdn: requested.includes(fragment.uri),
+    }));
   });
+
+/** Returns the percentage of the segments from the first on that have come from other viewers. */
+async function offload(tab) {
+  const all = await fragmentsOf(tab);
+  const played = all.slice(all.findIndex(({ uri }) => uri.endsWith("seg-0.ts")));
+  return (100 * played.filter(({ isFromCdn }) => !isFromCdn).length) / played.length;
+}
 const isInTree = (tab) =>
   tab.evaluate("(window.espalier.viewer ?? window.espalier).statistics()?.sources.length");
 const reaches = (tab, time) =>
@@ -110,12 +125,49 @@ async function seeks(stage, page) {
   return times.map((all) => Math.round(all.sort((a, b) => a - b)[SEEKS >> 1]));
 }
 
+/**
+ * Returns the bytes that viewers have received, and those of them that came from other viewers. With `edge`,
+ * it counts only the segments before that one, from the viewer's first request for the beginning on.
+ */
+async function received(tabs, edge) {
+  const sum = (fragments) => fragments.reduce((total, { bytes }) => total + bytes, 0);
+  const number = ({ uri }) => Number(/(\d+)\.ts/.exec(uri)[1]);
+  const isBehind = (fragment, index, all) =>
+    number(fragment) < edge && index >= all.findIndex((other) => number(other) === 0);
+  const fragments = (await Promise.all(tabs.map(fragmentsOf))).flatMap((all) =>
+    edge === undefined ? all : all.filter(isBehind),
+  );
+  return { all: sum(fragments), fromPeers: sum(fragments.filter(({ isFromCdn }) => !isFromCdn)) };
+}
+
+/** Fails unless the API's time-shifted part of the traffic is what the pages have seen. */
+async function reportsShiftedPart(stage, all, shifted, say) {
+  const seen = [shifted.fromPeers / all.fromPeers, shifted.all / all.all];
+  const agree = async () => {
+    const { audience } = await ask(stage, "channel", "get");
+    const { total } = await ask(stage, "report");
+    const said = [
+      audience.shifted_bytes_from_peers / audience.bytes_from_peers,
+      total.shifted_bytes_received / total.bytes_received,
+    ];
+    const [api, pages] = [said, seen].map((parts) => parts.map((part) => part.toFixed(2)));
+    const words = `time-shifted part in the audience and the report: ${api}; by the pages: ${pages}`;
+    assert.ok(
+      said.every((part, index) => Math.abs(part - seen[index]) <= TOLERANCE),
+      words,
+    );
+    return words;
+  };
+  say(await until("the last reports have arrived", agree, 30));
+}
+
 async function event(stage, origin, page, say) {
   [origin.began, origin.ended] = [Date.now(), undefined];
   await stage.channel(`event-${page}`, origin);
   const live = await Promise.all([open(stage, page), open(stage, page)]);
   await reaches(live[0], 55);
   const late = await share(stage, origin, page, 2, say.bind(null, "start-over:"));
+  const edge = origin.count - 3;
   await seek(late[0], -6);
   await until("it is back in the tree", () => isInTree(late[0]));
   await playOn([late[0]], 3);
@@ -123,15 +175,12 @@ async function event(stage, origin, page, say) {
   origin.ended = Date.now();
   await until("the event ends", () => live[0].evaluate("video.ended"));
   const replaying = await share(stage, origin, page, 2, say.bind(null, "replay:"));
-  await close([...live, ...late, ...replaying]);
-  const { audience } = await ask(stage, "channel", "get");
-  const { total } = await ask(stage, "report");
-  const parts = [
-    audience.shifted_bytes_from_peers / audience.bytes_from_peers,
-    total.shifted_bytes_received / total.bytes_received,
-  ];
-  say("time-shifted part in the audience and the report:", ...parts.map((it) => it.toFixed(2)));
-  assert.ok(parts.every((it) => it > 0.2 && it < 0.9));
+  const tabs = [...live, ...late, ...replaying];
+  const all = await received(tabs);
+  const [before, after] = [await received(late, edge), await received(replaying, Infinity)];
+  const shifted = { all: before.all + after.all, fromPeers: before.fromPeers + after.fromPeers };
+  await close(tabs);
+  await reportsShiftedPart(stage, all, shifted, say);
 }
 
 async function recording(stage, origin, page, say) {
