@@ -176,7 +176,8 @@ fn a_household_keeps_its_ping_and_its_upload() {
 fn the_trees_stay_consistent_while_viewers_come_and_go() {
     // One outage can decide the stalls of a single seed, so several are summed.
     let (with, _) = compare("homes", 7);
-    assert!(with.offload() >= 70.0, "{}", with.offload());
+    // Without suppliers it is 71.5 %.
+    assert!(with.offload() >= 72.0, "{}", with.offload());
 }
 
 #[test]
