@@ -36,7 +36,7 @@ const plainFields = {
 };
 
 /** Returns a plugin that replaces some text in a dependency's file. */
-const patch = (filter, text, replacement) => ({
+export const patch = (filter, text, replacement) => ({
   name: "patch",
   setup({ onLoad }) {
     onLoad({ filter }, async ({ path }) => ({

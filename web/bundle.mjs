@@ -4,7 +4,7 @@ import { cp, readFile, readdir, rm, writeFile } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { gzipSync } from "node:zlib";
-import { LOADS_ANYWHERE } from "./browsers.mjs";
+import { LOADS_ANYWHERE, patch } from "./browsers.mjs";
 import { internalMembers } from "./mangled.mjs";
 import { licencesOf } from "./page.mjs";
 
@@ -64,6 +64,13 @@ const apart = {
   },
 };
 
+/** Removes the methods for types that `Scalar` in `client/src/media/protobuf.ts` does not allow. */
+const onlyOurScalars = patch(
+  /binary-encoding\.js$/,
+  /^ {4}(float|double|s?fixed\d+|sint\d+)\([^]*?^ {4}\}/gm,
+  "",
+);
+
 /**
  * Bundles a file. The bundle has no comment that names its source map, because every page loads
  * the bundle.
@@ -78,7 +85,7 @@ async function bundled(entry, outfile, plugins) {
     ...LOADS_ANYWHERE,
     external: ["hls.js"],
     alias: SOURCES,
-    plugins: [...LOADS_ANYWHERE.plugins, ...plugins],
+    plugins: [...LOADS_ANYWHERE.plugins, onlyOurScalars, ...plugins],
     // The client's own bundle exports the engine.
     mangleProps: entry === bundles[1].entry ? await internalMembers() : /^\$/,
     sourcemap: "external",
