@@ -1,5 +1,5 @@
-// The shortest way from the Debian package to a viewer, and the two things that must not happen on it: a
-// cache that blocks segments, and recordings that are deleted without a question.
+// The shortest way from the Debian package to the demo and to a viewer, and two things that must not happen:
+// a cache that blocks segments, and recordings that are deleted without a question.
 import assert from "node:assert/strict";
 import { EdgeCache } from "../edge_cache.mjs";
 import { serve } from "../http.mjs";
@@ -48,6 +48,8 @@ async function recordingsNeedYes(machine) {
 }
 
 async function play(stage, machine) {
+  // The demo fails if its tree does not form.
+  await machine.run("HOME=/root espalier demo --headless --peers 3 --duration 5s");
   const send = await encoder(stage);
   await machine.run("install /mediamtx /usr/local/bin");
   const printed = printedBySetup(
