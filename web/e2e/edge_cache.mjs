@@ -34,7 +34,8 @@ export class EdgeCache {
 
   /** Fails if the cache keeps the answer that a file is missing. */
   async forgetsMissing(path) {
-    assert.equal((await this.get(path)).status, 404, path);
+    // For a second after the node's restart, Caddy still takes it for down, and answers 503.
+    await until(`${path} is missing`, async () => (await this.get(path)).status === 404);
     assert.equal((await this.get(path)).isHit, false, `the cache has kept the 404 for ${path}`);
   }
 

@@ -10,6 +10,12 @@ import { guest, shows } from "../watching.mjs";
 
 const RECORDINGS = "ls /var/lib/espalier/recordings";
 
+async function demoFormsATree(machine) {
+  await machine.run("systemd-run --unit demo espalier demo --peers 3 --duration 10m");
+  await until("the demo's tree", () => machine.run("journalctl -u demo | grep 'tree has formed'"));
+  await machine.run("systemctl stop demo");
+}
+
 async function comingSegmentsStayAvailable(machine, cache) {
   const master = String((await machine.get("/live/stream/index.m3u8")).body);
   const variant = master.split("\n").find((line) => /^[^#].*m3u8/.test(line));
@@ -48,8 +54,7 @@ async function recordingsNeedYes(machine) {
 }
 
 async function play(stage, machine) {
-  // The demo fails if its tree does not form.
-  await machine.run("HOME=/root espalier demo --headless --peers 3 --duration 5s");
+  await demoFormsATree(machine);
   const send = await encoder(stage);
   await machine.run("install /mediamtx /usr/local/bin");
   const printed = printedBySetup(
