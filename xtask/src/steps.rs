@@ -1,7 +1,7 @@
 //! The list of all checks, in the order in which they run: the default ones, and the slices.
 //!
-//! CI runs the default checks and one slice. So that it ends in time, a slice takes at most 15 minutes on
-//! two slow cores, with the installation of its tools. The summary of a run prints that time.
+//! CI runs the default checks and one slice. So that it ends in time, a slice may take 15 minutes on
+//! two slow cores, with what its checks install and build. The summary of a run prints that time.
 
 use crate::action::Action::{
     self, AsRoot, Cargo, CargoBesideReleased, CargoWith, Npm, OnX86, Own, Scenes, SetUp,
