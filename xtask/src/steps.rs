@@ -131,8 +131,9 @@ pub(crate) const SLICES: &[&[Step]] = &[
     ],
     &[
         step("web: streams", "streams with ads, keys, tokens, renditions and troubled origins", Scenes(&[
-            "apart", "budget", "cdn-troubled", "cut-segments", "encrypted", "example", "long-window", "oldest-hls", "origin-moves",
-            "own-ads", "own-broadcaster", "own-bytes", "own-links", "renditions", "seek", "signed-elsewhere", "token-expires",
+            "apart", "budget", "cdn-troubled", "cut-segments", "encrypted", "example", "kept-tracks", "long-window", "oldest-hls",
+            "origin-moves", "own-ads", "own-broadcaster", "own-bytes", "own-links", "renditions", "seek", "signed-elsewhere",
+            "token-expires",
         ])),
     ],
     &[

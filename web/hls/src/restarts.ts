@@ -32,6 +32,7 @@ export function followRestarts(hls: Hls, { origin, lookUp, moves }: Channel): vo
       const plays = media && !media.paused;
       if (hls.url === null) return;
       moves(url);
+      keepTracks(hls);
       hls.loadSource(url);
       if (!hls.config.autoStartLoad) hls.startLoad();
       if (plays) media.play().catch(() => undefined);
@@ -65,6 +66,17 @@ export function followRestarts(hls: Hls, { origin, lookUp, moves }: Channel): vo
     queueMicrotask(() => {
       if (error.fatal && details.includes("Parsing")) reload(hls.url);
     });
+  });
+}
+
+/** Selects the present audio and subtitles again after the next load, in which hls.js forgets them. */
+function keepTracks(hls: Hls): void {
+  const audio = hls.audioTracks[hls.audioTrack]?.name;
+  const subtitles = hls.subtitleTracks[hls.subtitleTrack]?.name;
+  hls.once(classOf(hls).Events.LEVEL_LOADED, () => {
+    // hls.js ignores -1 for the audio, and turns the subtitles off for it.
+    hls.audioTrack = hls.audioTracks.findIndex(({ name }) => name === audio);
+    hls.subtitleTrack = hls.subtitleTracks.findIndex(({ name }) => name === subtitles);
   });
 }
 
