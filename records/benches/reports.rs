@@ -16,9 +16,10 @@ use std::time::Instant;
 use anyhow::{Context as _, Result, ensure};
 use espalier_proto::v1::{self, Measurement};
 use espalier_records::{
-    DAY, Experiment, HOUR, MINUTE, ParentChange, Recorder, Reports, Selection, Source, Store,
-    Table, Target, Term, Viewer, rfc3339,
+    ParentChange, Recorder, Reports, Selection, Source, Store, Table, Target, Term, Viewer,
 };
+use espalier_settings::Experiment;
+use espalier_settings::times::{DAY, HOUR, MINUTE, rfc3339};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 

@@ -7,12 +7,12 @@
 use std::collections::BTreeMap;
 
 use espalier_proto::v1::Money;
+use espalier_settings::times::{HOUR, MINUTE, floor, month_of};
+use espalier_settings::{GIGABYTE, Prices};
 
 use crate::batch::place;
-use crate::prices::{GIGABYTE, Prices};
 use crate::sums::Sums;
 use crate::terms::Terms;
-use crate::times::{HOUR, MINUTE, floor, month_of};
 
 /// A channel, and the customer that owned it.
 pub(crate) type Payer = (String, u64);

@@ -2,11 +2,12 @@
 
 use std::ops::Range;
 
+use espalier_report_text::text::clock;
+use espalier_settings::times::{DAY, MINUTE, rfc3339};
+
 use crate::report::Ledger;
 use crate::store::TOTALS_KEPT;
 use crate::terms::Terms;
-use crate::text::clock;
-use crate::times::{DAY, MINUTE, rfc3339};
 
 pub(crate) fn covered(ledger: &Ledger) -> String {
     let mut minutes = ledger.traffic.keys();

@@ -10,8 +10,9 @@
 use core::fmt;
 use std::collections::BTreeSet;
 
+use espalier_settings::times;
+
 use crate::rows::Table;
-use crate::times;
 
 /// The name of a file with records.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

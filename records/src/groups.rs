@@ -8,11 +8,11 @@ use core::fmt;
 use std::collections::BTreeMap;
 
 use espalier_proto::v1;
+use espalier_settings::times::{HOUR, timestamp};
 
 use crate::batch::NULL;
 use crate::comparison::{Ratio, Tuning, difference, is_unbalanced};
 use crate::sums::Tally;
-use crate::times::{HOUR, timestamp};
 use crate::verdict::conclusion;
 
 /// With so many, the intervals are 3 % wider than with single sessions.

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 
 use espalier_proto::v1;
+use espalier_settings::times::{HOUR, floor};
 
 use crate::batch::{Batch, NULL};
 use crate::file::Reading;
 use crate::rows::Table;
-use crate::times::{HOUR, floor};
 
 const MAX_EDGES: usize = 20_000;
 /// Deeper than any policy allows. It ends the cycles that the rows of a move can form for a moment.

@@ -12,19 +12,19 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use espalier_proto::v1::Measurement;
+use espalier_settings::Experiment;
+use espalier_settings::times::{DAY, HOUR, floor};
 use hmac::{Hmac, Mac as _};
 use sha2::Sha256;
 
 use crate::archive::{Archive as _, Listing, Wanted};
 use crate::batch::Batch;
-use crate::experiment::Experiment;
 use crate::file::encoded;
 use crate::file_name::FileName;
 use crate::notes::Note;
 use crate::rows::{Edge, Entry, Row, Table, Viewing};
 use crate::store::{LATEST, Store, StoreError};
 use crate::terms::{CLUSTER, Term};
-use crate::times::{DAY, HOUR, floor};
 use crate::viewer::{ParentChange, Source, Viewer};
 
 /// The most rows that wait in memory until the next flush.

@@ -4,18 +4,15 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 
 use espalier_proto::v1;
+use espalier_settings::times::{DAY, HOUR, MINUTE, floor, rfc3339, timestamp};
 
 use crate::batch::Batch;
 use crate::bill::{self, Payer, Volumes};
 use crate::notes::Note;
 use crate::site_lines::SiteLines;
 use crate::sums::{Piece, Sums, Tally};
-use crate::times::{DAY, HOUR, MINUTE, floor, rfc3339, timestamp};
 use crate::totals::DIMENSIONS;
 
-/// The parts that a report can have.
-pub const PARTS: [&str; 9] =
-    ["time", "country", "provider", "device", "player", "rendition", "site", "money", "experiment"];
 const MAX_STEPS: i64 = 400;
 const MAX_GROUPS: usize = 50;
 const MAX_SITES: usize = 1_000;
@@ -237,7 +234,7 @@ fn breakdown(
             sites.and_then(|it| Some(tally.sums.duration_ms as f64 / it.used_ms(key)? as f64));
         v1::Usage {
             copies: viewers
-                .zip(crate::text::offload(&usage))
+                .zip(espalier_report_text::text::offload(&usage))
                 .map(|(viewers, offload)| viewers * (1.0 - offload)),
             ..usage
         }

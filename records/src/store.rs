@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use espalier_settings::times::{DAY, HOUR};
 use futures::TryStreamExt as _;
 use object_store::aws::AmazonS3Builder;
 use object_store::local::LocalFileSystem;
@@ -19,7 +20,6 @@ use object_store::{ObjectStore, ObjectStoreExt as _, RetryConfig};
 
 use crate::file_name::{FileName, hour_path};
 use crate::rows::Table;
-use crate::times::{DAY, HOUR};
 
 /// The room that is left free on a disk, in bytes. The node's own data may be on the same one.
 const RESERVE: u128 = 512 << 20;

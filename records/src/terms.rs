@@ -6,8 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use espalier_settings::Prices;
+
 use crate::batch::Batch;
-use crate::prices::Prices;
 use crate::rows::Entry;
 
 /// Stands for the channel in the names of the files.

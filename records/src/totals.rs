@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 
+use espalier_settings::times::{HOUR, MINUTE, floor};
+
 use crate::batch::{Batch, NULL};
 use crate::file::Reading;
 use crate::groups::Unit;
 use crate::rows::Table;
 use crate::site_lines::SiteLines;
 use crate::sums::Sums;
-use crate::times::{HOUR, MINUTE, floor};
 
 /// The parts that divide the audience, and their columns.
 pub(crate) const DIMENSIONS: [(&str, &str); 6] = [

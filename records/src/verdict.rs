@@ -1,7 +1,9 @@
 //! Says in one sentence what an experiment has shown. While any figure is worse in the trees, the sentence
 //! names no figure of quality that is better.
 
-use espalier_proto::v1::Comparison;
+use espalier_proto::v1::{self, Comparison};
+use espalier_settings::Experiment;
+use espalier_settings::times::timestamp;
 
 /// By which share the first frame may be later, and the bitrate lower, before that counts as worse.
 /// A large audience shows even a difference of a millisecond beyond doubt.
@@ -96,6 +98,12 @@ pub(crate) fn conclusion(all: &[Comparison], is_unbalanced: bool) -> String {
     let mut sentence = clauses.join("; ") + ".";
     sentence[..1].make_ascii_uppercase();
     sentence
+}
+
+/// Returns whether a result is this experiment's, and shows beyond doubt that the trees are worse.
+pub fn are_trees_worse(experiment: &Experiment, result: &v1::ExperimentResult) -> bool {
+    result.start_time == Some(timestamp(experiment.start_ms))
+        && !harms(&result.comparisons).is_empty()
 }
 
 #[cfg(test)]

@@ -3,10 +3,10 @@
 //! Viewers can send any numbers. They are limited here, so that no sum overflows.
 
 use espalier_proto::v1::{self, ClientKind, DeviceClass, Measurement, PlaybackTotals};
+use espalier_settings::Experiment;
+use espalier_settings::times::{DAY, floor};
 
-use crate::experiment::Experiment;
 use crate::rows::Viewing;
-use crate::times::{DAY, floor};
 
 /// The longest name of a player or a rendition, in bytes.
 const MAX_NAME: usize = 64;

@@ -25,12 +25,6 @@ pub use self::recording::Recording;
 /// The first line of each generated file.
 pub const HEAD: &str =
     "# Written by `espalier setup`, which replaces this file when it runs again.";
-/// The label of a website's channels.
-pub const LABEL: &str = "espalier/setup";
-/// The label of a channel with a password. Its value is the [password's id](Password::id).
-pub const PASSWORD_LABEL: &str = "espalier/password";
-/// The label of a recording's channel. Its value is the name of the stream.
-pub const RECORDING_LABEL: &str = "espalier/recording";
 /// The name of a stream unless the user chooses one.
 pub const DEFAULT_STREAM: &str = "stream";
 /// The maximum number of streams.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use espalier_process::{Failure, parse_duration};
 use espalier_proto::v1;
-use espalier_records::{milliseconds, timestamp};
+use espalier_settings::times::{milliseconds, timestamp};
 
 use super::report::{self, ReportFormat};
 use crate::args::ChannelArgs;

@@ -2,7 +2,7 @@
 
 use espalier_process::{BitRate, Failure};
 use espalier_proto::v1;
-use espalier_records::text::{bytes, money, percent};
+use espalier_report_text::text::{bytes, money, percent};
 use serde_json::json;
 
 use super::formats::{money_json, usage_json};

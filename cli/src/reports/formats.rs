@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use espalier_process::one_line;
 use espalier_proto::v1;
-use espalier_records::text as words;
+use espalier_report_text::text as words;
 use serde_json::{Value, json};
 
 use super::table;

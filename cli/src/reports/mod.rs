@@ -10,7 +10,7 @@ pub(crate) mod report;
 mod span;
 
 use espalier_process::one_line;
-use espalier_records::text::TextTable;
+use espalier_report_text::text::TextTable;
 
 use crate::output;
 

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use espalier_process::{Failure, OrFail as _};
 use espalier_proto::v1;
-use espalier_records::Prices;
+use espalier_settings::Prices;
 
 use crate::args::ChannelArgs;
 use crate::channel::resource;

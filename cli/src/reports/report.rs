@@ -6,7 +6,7 @@ use clap::ValueEnum;
 use clap::builder::PossibleValuesParser;
 use espalier_process::Failure;
 use espalier_proto::v1;
-use espalier_records::PARTS;
+use espalier_report_text::PARTS;
 use prost_types::Timestamp;
 
 use super::span::{SpanArgs, moment};

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use espalier_process::{Failure, OrFail as _};
 use espalier_proto::v1;
-use espalier_website::{Folder, LABEL, PASSWORD_LABEL, Password, Stream, Website};
+use espalier_settings::{PASSWORD_LABEL, WEBSITE_LABEL};
+use espalier_website::{Folder, Password, Stream, Website};
 
 use super::plan;
 use crate::channel::all;
@@ -23,7 +24,8 @@ fn id(channel: &v1::Channel) -> &str {
 /// Refuses the name of a channel that the user has created. A node that is down is not waited for.
 pub(super) async fn check_name(site: &Website, stream: &Stream) -> Result<(), Failure> {
     let known = attempt().await.map(|it| it.1).unwrap_or_default();
-    let is_foreign = |it: &v1::Channel| id(it) == stream.name && !it.labels.contains_key(LABEL);
+    let is_foreign =
+        |it: &v1::Channel| id(it) == stream.name && !it.labels.contains_key(WEBSITE_LABEL);
     if site.pattern(stream).is_none() && known.iter().any(is_foreign) {
         return Err(Failure::usage(format!("you already have a channel `{}`", stream.name))
             .next("choose another name with --channel"));
@@ -49,7 +51,7 @@ pub(super) async fn publish(site: &Website, chosen: &Stream) -> Result<bool, Fai
                 viewer_address_parts,
                 ..Default::default()
             }),
-            labels: [(LABEL.to_owned(), String::new())].into(),
+            labels: [(WEBSITE_LABEL.to_owned(), String::new())].into(),
             ..Default::default()
         });
         let answer = match known.iter().find(|it| id(it) == stream.name) {
@@ -57,7 +59,7 @@ pub(super) async fn publish(site: &Website, chosen: &Stream) -> Result<bool, Fai
                 let channel_id = stream.name.clone();
                 api.create_channel(v1::CreateChannelRequest { channel_id, channel }).await
             }
-            Some(known) if known.labels.contains_key(LABEL) => {
+            Some(known) if known.labels.contains_key(WEBSITE_LABEL) => {
                 let update_mask = Some(prost_types::FieldMask { paths });
                 api.update_channel(v1::UpdateChannelRequest { channel, update_mask }).await
             }
@@ -71,7 +73,7 @@ pub(super) async fn publish(site: &Website, chosen: &Stream) -> Result<bool, Fai
 
 /// Returns the names and URLs of the channels of earlier runs.
 pub(super) async fn sources() -> Result<Vec<(String, String)>, Failure> {
-    let ours = connect(&[]).await?.1.into_iter().filter(|it| it.labels.contains_key(LABEL));
+    let ours = connect(&[]).await?.1.into_iter().filter(|it| it.labels.contains_key(WEBSITE_LABEL));
     Ok(ours.map(|it| (id(&it).to_owned(), it.origin_uri)).collect())
 }
 
@@ -80,7 +82,8 @@ pub(super) async fn withdraw(only: Option<&str>) -> Result<(), Failure> {
     let (mut api, known) = connect(&[]).await?;
     let has_own_patterns = plan::own_node()?.contains_key("on_demand");
     let is_ours = |it: &v1::Channel| {
-        it.labels.contains_key(LABEL) || it.labels.contains_key(ON_DEMAND) && !has_own_patterns
+        it.labels.contains_key(WEBSITE_LABEL)
+            || it.labels.contains_key(ON_DEMAND) && !has_own_patterns
     };
     for v1::Channel { name, .. } in
         known.into_iter().filter(|it| is_ours(it) && only.is_none_or(|name| name == id(it)))

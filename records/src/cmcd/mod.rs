@@ -6,9 +6,10 @@ mod session;
 use std::collections::HashMap;
 
 pub use self::event::{Event, parse};
+use espalier_settings::times::{HOUR, MINUTE};
+
 use self::session::Session;
 use crate::recorder::Recorder;
-use crate::times::{HOUR, MINUTE};
 use crate::viewer::Viewer;
 
 /// A session without events for this long has ended.

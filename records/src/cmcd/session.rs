@@ -6,11 +6,11 @@
 //! that is much older shows that the player's clock was set back.
 
 use espalier_proto::v1::{Measurement, PlaybackTotals};
+use espalier_settings::times::MINUTE;
 
 use super::{Event, SILENCE};
 use crate::notes::Note;
 use crate::recorder::Recorder;
-use crate::times::MINUTE;
 use crate::viewer::Viewer;
 
 /// As for pages, a shorter wait is no stall.

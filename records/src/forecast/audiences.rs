@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use espalier_proto::v1::{self, DeviceClass};
+use espalier_settings::times::{HOUR, MINUTE};
 
 use crate::batch::{Batch, NULL};
 use crate::file::Reading;
 use crate::report::Ledger;
 use crate::rows::Table;
 use crate::sums::Sums;
-use crate::times::{HOUR, MINUTE};
 
 const MOMENTS: usize = 8;
 /// The most viewers of a moment. With slow uplinks, the planner needs half a second for so many, and
@@ -178,9 +178,10 @@ fn sampled(batch: &Batch, row: usize) -> Sampled {
 #[cfg(test)]
 mod tests {
     use espalier_orchestrator_core::{Policy, PolicyDraft};
+    use espalier_settings::times::DAY;
 
     use super::*;
-    use crate::{Assumptions, DAY, Recorder, Store, Target, Viewer, read};
+    use crate::{Assumptions, Recorder, Store, Target, Viewer, read};
 
     #[tokio::test]
     async fn a_moment_has_at_most_250_viewers_with_their_rates() {

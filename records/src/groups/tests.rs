@@ -1,12 +1,12 @@
 //! Simulated events. The experiment is looked at after each minute, while sessions still run.
 
+use espalier_settings::Experiment;
+use espalier_settings::times::MINUTE;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
 use super::*;
-use crate::experiment::Experiment;
 use crate::sums::{Piece, Sums};
-use crate::times::MINUTE;
 
 const EVENTS: u64 = 1000;
 
@@ -122,7 +122,7 @@ fn count(event: Event) -> Counts {
                 misses("first_frame_ms", 0.0),
                 misses("cdn_bytes_per_hour", TRUE_BYTES_PER_HOUR),
                 result.unbalanced,
-                experiment.is_worse(result),
+                crate::are_trees_worse(&experiment, result),
                 interval("stall_share").is_some(),
             ];
             seen = std::array::from_fn(|index| seen[index] || now[index]);

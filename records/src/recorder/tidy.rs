@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use espalier_settings::times::HOUR;
 
 use super::Recorder;
 use crate::batch::Batch;
@@ -11,7 +12,6 @@ use crate::file_name::{FileName, without_merged};
 use crate::reports::compute;
 use crate::rows::Table;
 use crate::store::StoreError;
-use crate::times::HOUR;
 use crate::totals::Summing;
 
 /// The rows of a row group in a merged hour. They are in memory at once.

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use espalier_settings::times::{HOUR, MINUTE, floor};
 use futures::StreamExt as _;
 
 use super::{FETCHED_AHEAD, Reports, compute, damaged};
@@ -15,7 +16,6 @@ use crate::report::{Ledger, Place};
 use crate::rows::Table;
 use crate::store::{LATEST, StoreError};
 use crate::sums::Piece;
-use crate::times::{HOUR, MINUTE, floor};
 use crate::totals::Summing;
 
 const ROUNDED: &str = "Only hourly totals remain for this period, so it is rounded to hours.";

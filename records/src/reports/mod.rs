@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use espalier_proto::v1;
+use espalier_settings::times::month_of;
 use futures::StreamExt as _;
 use tokio::sync::Semaphore;
 
@@ -22,7 +23,6 @@ use crate::report::Ledger;
 use crate::rows::{Row as _, Table};
 use crate::store::StoreError;
 use crate::terms::{Term, Terms};
-use crate::times::month_of;
 use crate::{coverage, groups};
 
 /// The number of files that are fetched ahead.
@@ -97,7 +97,7 @@ impl<'a> Reports<'a> {
         }
     }
 
-    /// Returns a report with some of the [`PARTS`](crate::PARTS), or all if none is given.
+    /// Returns a report with some of the [`PARTS`](espalier_report_text::PARTS), or all if none is given.
     ///
     /// # Errors
     /// If a file cannot be fetched.

@@ -2,7 +2,8 @@
 
 use espalier_orchestrator_core::{Policy, PolicyDraft};
 use espalier_proto::v1::{DeviceClass, Measurement};
-use espalier_records::{Assumptions, DAY, HOUR, Reports, Selection, Viewer};
+use espalier_records::{Assumptions, Reports, Selection, Viewer};
+use espalier_settings::times::{DAY, HOUR};
 
 use crate::support::{Folder, NOON, minute, viewer};
 

@@ -1,9 +1,10 @@
 //! Reports and past trees.
 
 use espalier_proto::v1::{self, Measurement, PlaybackTotals};
-use espalier_records::{
-    Experiment, HOUR, MINUTE, ParentChange, Prices, Source, Term, TreeReading, Viewer, html,
-};
+use espalier_records::{ParentChange, Source, Term, TreeReading, Viewer};
+use espalier_report_text::html;
+use espalier_settings::times::{HOUR, MINUTE};
+use espalier_settings::{Experiment, Prices};
 
 use crate::support::{Folder, NOON, minute, viewer};
 

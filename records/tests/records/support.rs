@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use espalier_proto::v1::{ChannelReport, Measurement, PlaybackTotals};
 use espalier_records::{
-    Batch, DAY, FileName, HOUR, MINUTE, Reading, Recorder, Reports, Selection, Store, Table,
-    Target, Viewer, read, without_merged,
+    Batch, FileName, Reading, Recorder, Reports, Selection, Store, Table, Target, Viewer, read,
+    without_merged,
 };
+use espalier_settings::times::{DAY, HOUR, MINUTE};
 use tempfile::TempDir;
 
 /// 2026-03-01, 12:00 UTC.

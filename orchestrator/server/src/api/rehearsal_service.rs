@@ -7,7 +7,9 @@ use espalier_proto::v1::channel_service_server::ChannelService as _;
 use espalier_proto::v1::rehearsal_service_client::RehearsalServiceClient as Client;
 use espalier_proto::v1::rehearsal_service_server::RehearsalService;
 use espalier_proto::v1::{self, RehearsalState};
-use espalier_records::{DAY, HOUR, MINUTE, milliseconds, rehearsal, timestamp};
+use espalier_report_text::rehearsal;
+use espalier_settings::Run;
+use espalier_settings::times::{DAY, HOUR, MINUTE, milliseconds, timestamp};
 use espalier_signer::generated;
 use tonic::{Request, Response, Status};
 
@@ -21,7 +23,7 @@ use crate::access::{Caller, ClientAddress, Scope};
 use crate::channels::directory::{Channel, Directory};
 use crate::channels::registry::ChannelRecord;
 use crate::records::now;
-use crate::rehearsal::{Lobby, Run, SELF_TEST};
+use crate::rehearsal::{Lobby, SELF_TEST};
 
 /// The bitrate of the self-test, and of a rehearsal before its first run.
 const FIRST_BPS: u64 = 300_000;

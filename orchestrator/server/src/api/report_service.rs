@@ -7,9 +7,10 @@ use espalier_orchestrator_core::{ChannelId, PolicyDraft};
 use espalier_proto::v1;
 use espalier_proto::v1::report_service_client::ReportServiceClient as Client;
 use espalier_proto::v1::report_service_server::ReportService;
-use espalier_records::{
-    Assumptions, DAY, Experiment, PARTS, Prices, Selection, html, milliseconds,
-};
+use espalier_records::{Assumptions, Selection};
+use espalier_report_text::{PARTS, html};
+use espalier_settings::times::{DAY, milliseconds};
+use espalier_settings::{Experiment, Prices};
 use prost_types::Timestamp;
 use tonic::{Request, Response, Status};
 

@@ -30,7 +30,7 @@ pub use web::WebOrigins;
 pub use web_server::WebServerConfig;
 
 pub use espalier_cluster::TlsConfig;
-use espalier_records::Prices;
+use espalier_settings::Prices;
 use espalier_signer::OriginRules;
 use espalier_token::VerifierKey;
 

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use espalier_process::parse_duration;
-use espalier_records::{Prices, Target};
+use espalier_records::Target;
+use espalier_settings::Prices;
 
 use super::reader::Section;
 

@@ -4,7 +4,8 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use espalier_records::{Experiment, Selection};
+use espalier_records::{Selection, are_trees_worse};
+use espalier_settings::Experiment;
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -51,7 +52,7 @@ async fn look(
         .answer(all, |it| Box::pin(it.report(span.clone(), vec!["experiment".to_owned()])))
         .await?
         .experiment;
-    let Some(result) = result.filter(|it| experiment.is_worse(it)) else {
+    let Some(result) = result.filter(|result| are_trees_worse(&experiment, result)) else {
         return Ok(());
     };
     let turn_off = move |record: &mut ChannelRecord| {

@@ -7,7 +7,8 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use espalier_cluster::{ClusterHandle, is_gateway};
-use espalier_records::{HOUR, MINUTE, Store, StoreError, Target};
+use espalier_records::{Store, StoreError, Target};
+use espalier_settings::times::{HOUR, MINUTE};
 use futures::future::OptionFuture;
 
 use super::{Records, now};

@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 
 use espalier_orchestrator_core::NodeId;
 use espalier_proto::cluster::v1::KeepRecordFileRequest;
-use espalier_records::{Archive as _, DAY, Table, Wanted};
+use espalier_records::{Archive as _, Table, Wanted};
+use espalier_settings::times::DAY;
 
 use super::{Records, now};
 

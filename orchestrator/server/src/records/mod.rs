@@ -15,9 +15,9 @@ use std::sync::{Arc, Mutex};
 
 use espalier_cluster::{ClusterHandle, is_gateway};
 use espalier_records::cmcd::CmcdSessions;
-use espalier_records::{
-    Bounds, HOUR, MINUTE, Note, Prices, Recorder, Store, StoreError, Target, Term, Viewer,
-};
+use espalier_records::{Bounds, Note, Recorder, Store, StoreError, Target, Term, Viewer};
+use espalier_settings::Prices;
+use espalier_settings::times::{HOUR, MINUTE};
 use espalier_signer::{SignerHandle, is_same_origin};
 
 pub(crate) use self::alarm::watch_experiments;

@@ -10,7 +10,8 @@ use std::sync::Arc;
 use espalier_orchestrator_core::{PeerId, PeerRole, SessionOpened};
 use espalier_proto::convert;
 use espalier_proto::v1::{self, Measurement, PlaybackTotals, node_message, source};
-use espalier_records::{HOUR, MINUTE, ParentChange, Recorder, Source, Viewer};
+use espalier_records::{ParentChange, Recorder, Source, Viewer};
+use espalier_settings::times::{HOUR, MINUTE};
 use espalier_signer::SignerHandle;
 
 /// The record of one session.

@@ -11,7 +11,7 @@ use espalier_orchestrator_core::{PeerId, SiteMode};
 use espalier_process::{RequestedRange, requested_range};
 use espalier_proto::cluster::v1::Observation;
 use espalier_proto::v1;
-use espalier_records::timestamp;
+use espalier_settings::times::timestamp;
 use espalier_signer::generated::{MAX_BPS, Segment};
 use espalier_token::{Claims, issue};
 use hmac::Mac as _;

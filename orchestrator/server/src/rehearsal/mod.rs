@@ -21,10 +21,11 @@ use base64::engine::general_purpose::STANDARD;
 use espalier_orchestrator_core::{Locality, PeerId, SessionOpened, SiteList};
 use espalier_proto::cluster::v1::Observation;
 use espalier_proto::cluster::v1::cell_service_client::CellServiceClient;
-use espalier_proto::v1::{self, LinkState, RehearsalState, peer_message::Kind};
+use espalier_proto::v1::peer_message::Kind;
+use espalier_proto::v1::{self, LinkState};
+use espalier_settings::Run;
 use espalier_signer::generated;
 use prost::Message as _;
-use serde::{Deserialize, Serialize};
 use tonic::Status;
 
 pub(crate) use self::attendance::Attendance;
@@ -42,25 +43,6 @@ const ROOM_SHIFT: u32 = 40;
 const INTERVAL: Duration = Duration::from_secs(2);
 /// How long after the end of a run the owner waits for the last ones.
 const COLLECTING_MS: i64 = 3_000;
-
-/// One run of a rehearsal. Times are milliseconds since the Unix epoch.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Run {
-    pub(crate) start_ms: i64,
-    pub(crate) end_ms: i64,
-    /// An `espalier.v1.RehearsalResult` in base64.
-    pub(crate) result: Option<String>,
-}
-
-impl Run {
-    pub(crate) fn state(&self, now: i64) -> RehearsalState {
-        match self.result {
-            Some(_) => RehearsalState::Finished,
-            None if now < self.start_ms => RehearsalState::Scheduled,
-            None => RehearsalState::Running,
-        }
-    }
-}
 
 impl ChannelRecord {
     pub(crate) fn generated_bps(&self) -> Option<u64> {

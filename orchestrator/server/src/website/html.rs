@@ -1,6 +1,6 @@
 //! Writes the titles into the pages, because link previews run no scripts.
 
-use espalier_records::html::escaped;
+use espalier_report_text::html::escaped;
 use espalier_website::{Stream, Website};
 use http::HeaderMap;
 

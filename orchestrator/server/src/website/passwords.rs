@@ -9,8 +9,9 @@ use std::net::IpAddr;
 
 use espalier_proto::v1;
 use espalier_proto::v1::channel_service_server::ChannelService as _;
+use espalier_settings::{PASSWORD_LABEL, WEBSITE_LABEL};
 use espalier_token::{Claims, issue};
-use espalier_website::{LABEL, PASSWORD_LABEL, Password, Stream, Website};
+use espalier_website::{Password, Stream, Website};
 use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 use tonic::{Request, Status};
@@ -90,8 +91,9 @@ impl WebsiteHost {
         let (source, known) =
             (site.source(stream), record.as_ref().map(|it| it.origin_uri.clone()));
         // A channel that the user has created gets the password too, but keeps its URL.
-        let foreign = known.clone().filter(|it| *it != source && !labels.contains_key(LABEL));
-        labels.extend(foreign.is_none().then(|| (LABEL.to_owned(), String::new())));
+        let foreign =
+            known.clone().filter(|it| *it != source && !labels.contains_key(WEBSITE_LABEL));
+        labels.extend(foreign.is_none().then(|| (WEBSITE_LABEL.to_owned(), String::new())));
         let origin_uri = foreign.unwrap_or(source);
         let has_moved = wanted.is_some() && known.as_ref() != Some(&origin_uri);
         if labels.remove(PASSWORD_LABEL).as_deref() == wanted && !has_moved {

@@ -9,8 +9,9 @@ use std::sync::{Arc, Weak};
 use axum::body::{Body, Bytes};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse as _, Response};
+use espalier_settings::{PASSWORD_LABEL, RECORDING_LABEL, WEBSITE_LABEL};
 use espalier_token::{Claims, issue};
-use espalier_website::{LABEL, PASSWORD_LABEL, RECORDING_LABEL, Recording, Stream, Website};
+use espalier_website::{Recording, Stream, Website};
 use flate2::write::GzEncoder;
 use futures::StreamExt as _;
 use http::header::{
@@ -74,7 +75,8 @@ impl WebsiteHost {
                 continue;
             };
             let password = stream.password.as_ref().map(|it| (PASSWORD_LABEL, it.id()));
-            let labels = [(LABEL, ""), (RECORDING_LABEL, &stream.name)].into_iter().chain(password);
+            let labels =
+                [(WEBSITE_LABEL, ""), (RECORDING_LABEL, &stream.name)].into_iter().chain(password);
             let labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
             let is_public = self.is_open(site, stream);
             let is_current = self.directory.find(&recording.id).is_ok_and(|channel| {

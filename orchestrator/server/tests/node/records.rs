@@ -5,7 +5,7 @@ use espalier_proto::v1;
 use espalier_proto::v1::event_service_client::EventServiceClient;
 use espalier_proto::v1::peer_message::Kind as FromPeer;
 use espalier_proto::v1::report_service_client::ReportServiceClient;
-use espalier_records::{MINUTE, milliseconds, timestamp};
+use espalier_settings::times::{MINUTE, milliseconds, timestamp};
 use reqwest::StatusCode;
 use tonic::{Code, Status};
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-use espalier_records::{DAY, rfc3339};
+use espalier_settings::times::{DAY, rfc3339};
 
 use crate::members::{ClusterDir, Place};
 use crate::support::until;

@@ -83,7 +83,9 @@ impl Channel {
         let (origin, record) = (self.signer.status().origin, self.record.borrow());
         let is_absent = matches!(origin.state, OriginState::Frozen | OriginState::Ended)
             || origin.state == OriginState::Unreachable && origin.problem.contains("HTTP 404");
-        is_absent && (record.is_on_demand() || record.labels.contains_key(espalier_website::LABEL))
+        is_absent
+            && (record.is_on_demand()
+                || record.labels.contains_key(espalier_settings::WEBSITE_LABEL))
     }
 
     /// Returns the number of viewers in the trees.

@@ -9,14 +9,13 @@ use espalier_orchestrator_core::state::{
     REHEARSALS_FORMAT, Sealed, WIFI_FORMAT,
 };
 use espalier_orchestrator_core::{ChannelId, PeerId, PolicyDraft, SealedPolicy};
-use espalier_records::{Experiment, Prices};
+use espalier_settings::{Experiment, Prices, Run};
 use espalier_signer::{Origin, OriginHeaders};
 use serde::{Deserialize, Serialize};
 
 use super::Refusals;
 use crate::access::seal::{SealError, Sealer};
 use crate::access::secret;
-use crate::rehearsal::Run;
 
 /// Separates an etag from its revision.
 const REVISION: char = '.';

@@ -157,7 +157,7 @@ impl super::ChannelRecord {
             return Err(AccessError::EarlierChannel);
         }
         let password = claims.id.strip_prefix(EXPIRES).and_then(|it| it.split_once(PASSWORD));
-        let current = self.labels.get(espalier_website::PASSWORD_LABEL).map(String::as_str);
+        let current = self.labels.get(espalier_settings::PASSWORD_LABEL).map(String::as_str);
         let is_outdated = !self.policy.public() && password.is_some_and(|it| Some(it.1) != current);
         match is_outdated || self.refusals.refuse(&claims.id, peer) {
             true => Err(AccessError::Removed),

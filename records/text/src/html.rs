@@ -3,9 +3,9 @@
 //! The dashboard shows the page's `<main>` with its own styles, so the elements have only classes.
 
 use espalier_proto::v1;
+use espalier_settings::times::{self, milliseconds};
 
 use crate::text::{self, TextTable};
-use crate::times::{self, milliseconds};
 
 const STYLE: &str = "\
 body{font:15px/1.5 system-ui,sans-serif;color:#16181d;max-width:900px;margin:32px auto;padding:0 16px}\

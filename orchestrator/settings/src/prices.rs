@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use espalier_proto::v1;
 use serde::{Deserialize, Serialize};
 
-pub(crate) const GIGABYTE: f64 = 1e9;
+/// The bytes in a gigabyte, as CDNs count them.
+pub const GIGABYTE: f64 = 1e9;
 const MAX_PRICES: usize = 256;
 
 /// What the delivery of a channel costs. Files and a channel's settings have it in this form; the
@@ -13,14 +14,18 @@ const MAX_PRICES: usize = 256;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Prices {
-    pub(crate) currency: String,
+    /// The name or symbol of the currency.
+    pub currency: String,
     cdn: Vec<CdnPrice>,
+    /// What a gigabyte from a relay costs.
     #[serde(default)]
-    pub(crate) relay_per_gb: f64,
+    pub relay_per_gb: f64,
+    /// What a relay costs per hour.
     #[serde(default)]
-    pub(crate) relay_per_hour: f64,
+    pub relay_per_hour: f64,
+    /// What a node costs per hour.
     #[serde(default)]
-    pub(crate) node_per_hour: f64,
+    pub node_per_hour: f64,
 }
 
 /// Prices are only kept after [`Prices::checked`], so all their numbers are finite.
@@ -97,18 +102,19 @@ impl Prices {
         steps
     }
 
-    pub(crate) fn has_steps(&self) -> bool {
+    /// Returns whether any price depends on the volume.
+    pub fn has_steps(&self) -> bool {
         self.cdn.iter().any(|it| it.from_gb > 0.0)
     }
 
     /// Returns the first country of a country's region; empty for all other countries.
-    pub(crate) fn region_of(&self, country: &str) -> &str {
+    pub fn region_of(&self, country: &str) -> &str {
         let own = self.cdn.iter().find(|it| it.countries.contains(country));
         own.and_then(|it| it.countries.first()).map_or("", String::as_str)
     }
 
     /// Returns what the CDN charges in a region. Each gigabyte has the price of the step that it is in.
-    pub(crate) fn cdn_cost(&self, region: &str, bytes: f64) -> f64 {
+    pub fn cdn_cost(&self, region: &str, bytes: f64) -> f64 {
         let own = self.cdn.iter().find(|it| it.countries.contains(region));
         let (mut cost, mut volume) = (0.0, bytes / GIGABYTE);
         for step in self.steps(own.map_or(&BTreeSet::new(), |it| &it.countries)).into_iter().rev() {

@@ -1,10 +1,10 @@
 //! Puts a rehearsal into sentences and tables, for the terminal and for web pages alike.
 
 use espalier_proto::v1::{self, RehearsalState};
+use espalier_settings::times::{milliseconds, rfc3339};
 
 use crate::html::{document, escaped, paragraphs, table};
 use crate::text::{TextTable, clock, percent};
-use crate::times::{milliseconds, rfc3339};
 
 /// Returns the state and the main figures.
 pub fn summary(rehearsal: &v1::Rehearsal) -> Vec<String> {

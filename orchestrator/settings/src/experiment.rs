@@ -25,10 +25,11 @@ pub struct Experiment {
 
 /// The group of a viewer at some time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Draw {
-    pub(crate) tree: bool,
+pub struct Draw {
+    /// Whether the viewer is in the trees.
+    pub tree: bool,
     /// The beginning of the period, if periods are drawn.
-    pub(crate) period: Option<i64>,
+    pub period: Option<i64>,
 }
 
 impl Experiment {
@@ -59,12 +60,6 @@ impl Experiment {
         self.draw(viewer, now).is_some_and(|it| !it.tree)
     }
 
-    /// Returns whether a result is this experiment's, and shows beyond doubt that the trees are worse.
-    pub fn is_worse(&self, result: &v1::ExperimentResult) -> bool {
-        result.start_time == Some(timestamp(self.start_ms))
-            && !crate::verdict::harms(&result.comparisons).is_empty()
-    }
-
     /// Returns when the next period begins.
     pub fn next_period(&self, now: i64) -> Option<i64> {
         let length = self.period_ms.filter(|_| self.end_ms.is_none())?;
@@ -72,11 +67,12 @@ impl Experiment {
     }
 
     /// Returns the viewer's group, unless it is not the same one for the whole time.
-    pub(crate) fn draw_between(&self, viewer: u64, start: i64, end: i64) -> Option<Draw> {
+    pub fn draw_between(&self, viewer: u64, start: i64, end: i64) -> Option<Draw> {
         self.draw(viewer, start).filter(|it| Some(*it) == self.draw(viewer, end))
     }
 
-    pub(crate) fn draw(&self, viewer: u64, time: i64) -> Option<Draw> {
+    /// Returns the viewer's group, or `None` outside the experiment.
+    pub fn draw(&self, viewer: u64, time: i64) -> Option<Draw> {
         if time < self.start_ms || self.end_ms.is_some_and(|end| time > end) {
             return None;
         }

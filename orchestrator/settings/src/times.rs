@@ -12,7 +12,7 @@ pub const HOUR: i64 = 60 * MINUTE;
 pub const DAY: i64 = 24 * HOUR;
 
 /// Returns the beginning of the step that a time is in.
-pub(crate) fn floor(time: i64, step: i64) -> i64 {
+pub fn floor(time: i64, step: i64) -> i64 {
     time.saturating_sub(time.rem_euclid(step))
 }
 
@@ -37,13 +37,13 @@ pub fn rfc3339(time: i64) -> String {
 }
 
 /// Parses a time in RFC 3339.
-pub(crate) fn parse(text: &str) -> Option<i64> {
+pub fn parse(text: &str) -> Option<i64> {
     let time = OffsetDateTime::parse(text, &Rfc3339).ok()?;
     Some(time.unix_timestamp() * 1000)
 }
 
 /// Returns the beginning of the calendar month that a time is in.
-pub(crate) fn month_of(time: i64) -> i64 {
+pub fn month_of(time: i64) -> i64 {
     let day = OffsetDateTime::from_unix_timestamp(time.div_euclid(1000)).map_or(1, |it| it.day());
     floor(time, DAY) - i64::from(day - 1) * DAY
 }

@@ -1,8 +1,7 @@
 //! Puts reports into sentences and tables, for the terminal and for web pages alike.
 
 use espalier_proto::v1;
-
-use crate::times::{HOUR, milliseconds, rfc3339};
+use espalier_settings::times::{HOUR, milliseconds, rfc3339};
 
 /// A table for people.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,7 +26,7 @@ fn channel(report: &v1::ChannelReport) -> &str {
 }
 
 /// Shortens a time in RFC 3339 to its day and minute.
-pub(crate) fn clock(time: &str) -> String {
+pub fn clock(time: &str) -> String {
     time.get(..16).unwrap_or(time).replace('T', " ")
 }
 
