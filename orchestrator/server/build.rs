@@ -1,7 +1,7 @@
 //! Compresses the pages that the node embeds, and has the node built again when they change. The
 //! compiler alone does not notice new files.
 //!
-//! The result is a list of files in Rust, which `src/serving/pages.rs` includes.
+//! The result is a list of files in Rust, which `src/pages.rs` includes.
 
 use std::fmt::Write as _;
 use std::fs::{self, File};

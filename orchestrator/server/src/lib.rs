@@ -23,24 +23,33 @@
 mod access;
 mod api;
 mod channels;
+mod clock;
 mod config;
+mod credentials;
 mod events;
+mod forward;
 mod gateway;
+mod lookup;
+mod metrics;
+mod middleware;
 mod node;
 mod owner;
+mod pages;
 mod privacy;
+mod rates;
 mod records;
+mod registry;
 mod rehearsal;
-mod serving;
+mod secret;
+mod sessions;
+mod status;
+mod webhooks;
 mod website;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-pub use access::TokenHash;
-pub use access::seal::SealError;
-pub use api::status::ERROR_DOMAIN;
-pub use channels::registry::{RecordError, SecretsError};
 pub use channels::signing::SigningError;
+pub use config::TokenHash;
 pub use config::{
     ClusterSettings, ConfigMistakes, DEFAULT_ADMIN_PORT, DEFAULT_CLUSTER_PORT, DEFAULT_PORT,
     Limits, LocalityConfig, Mistake, NodeConfig, OnDemandConfig, RecordsConfig, StreamPattern,
@@ -48,11 +57,23 @@ pub use config::{
 };
 pub use node::store::StoreError;
 pub use node::{Node, StartError};
+pub use registry::seal::SealError;
+pub use registry::{RecordError, SecretsError};
+pub use status::ERROR_DOMAIN;
 
 /// Locks a mutex. No code of this crate panics while it holds a lock, so the data behind a poisoned
 /// one is intact.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Replaces a watched value. Receivers are notified only if it has changed.
+fn set_if_changed<T: PartialEq>(sender: &tokio::sync::watch::Sender<T>, now: T) {
+    sender.send_if_modified(|known| {
+        let changed = *known != now;
+        *known = now;
+        changed
+    });
 }
 
 /// Formats an error and its chain of sources on one line. Leaves out sources whose text is already

@@ -7,8 +7,8 @@ use espalier_orchestrator_core::ChannelId;
 use http::HeaderMap;
 use tonic::{Request, Status};
 
-use super::{Account, CallerSigner, Grant, Scope};
-use crate::api::status::AccessError;
+use super::CallerSigner;
+use crate::credentials::{AccessError, Account, Grant, Scope};
 use crate::events::Event;
 
 /// The caller of an API method. The access middleware adds it to the extensions of each request
@@ -88,4 +88,11 @@ impl Caller {
     pub(crate) fn event_in(&self, kind: &'static str, what: &str, channel: &ChannelId) -> Event {
         self.event(kind, &format!("{what} {channel}")).of_channel(channel)
     }
+}
+
+/// Returns the caller of a request after checking that its token is valid for this channel.
+pub(crate) fn reaching<T>(request: &Request<T>, channel: &ChannelId) -> Result<Caller, Status> {
+    let caller = Caller::of(request)?;
+    caller.may_reach(channel)?;
+    Ok(caller.clone())
 }

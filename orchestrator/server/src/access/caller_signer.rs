@@ -14,8 +14,10 @@ use hmac::Mac as _;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use serde::{Deserialize, Serialize};
 
-use super::{Caller, Grant, now, secret};
-use crate::api::status::AccessError;
+use super::Caller;
+use crate::clock::now;
+use crate::credentials::{AccessError, Grant};
+use crate::secret;
 
 const HEADER: HeaderName = HeaderName::from_static("espalier-caller");
 const LABEL: &[u8] = b"espalier.caller.v1\0";

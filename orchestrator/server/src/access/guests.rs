@@ -5,24 +5,24 @@
 
 use core::num::NonZeroU32;
 use core::time::Duration;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 
-use espalier_process::{Counted, NetworkCounts, network_of};
+use espalier_process::{Counted, NetworkCounts};
 use espalier_token::Claims;
 use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
 use hmac::Mac as _;
 use http::HeaderMap;
 
-use super::call_rates::forget_inactive;
-use super::{CallRates, ClientAddress, bearer, secret, time};
-use crate::api::status::AccessError;
+use super::{ClientAddress, bearer};
+use crate::clock::time;
 use crate::config::Limits;
-use crate::node::metrics::limit_reached;
+use crate::credentials::{AccessError, GUEST_ID};
+use crate::metrics::limit_reached;
+use crate::rates::{CallRates, forget_inactive};
+use crate::secret;
 
 /// What a guest sends as its token.
 const TOKEN: &str = "public";
-/// The beginning of the id in a guest's claims.
-const ID: &str = "espalier-guest.";
 const LABEL: &[u8] = b"espalier.guest.v1\0";
 /// A guest's claims do not expire during any session.
 const LIFETIME: Duration = Duration::from_secs(365 * 86_400);
@@ -41,11 +41,6 @@ const LEAST_PAUSE: Duration = Duration::from_millis(100);
 /// Returns whether a request is a guest's.
 pub(crate) fn is_guest(headers: &HeaderMap) -> bool {
     bearer(headers).is_ok_and(|token| token == TOKEN)
-}
-
-/// Returns whether this is the id in a guest's claims.
-pub(crate) fn is_guest_id(id: &str) -> bool {
-    id.starts_with(ID)
 }
 
 /// The guests at this node.
@@ -84,7 +79,7 @@ impl Guests {
     pub(super) fn claims(&self, channel: &str, address: ClientAddress) -> Claims {
         let named = format!("{channel} {}", address.network());
         let hash = secret::mac(&self.key, &[LABEL, named.as_bytes()]).finalize().into_bytes();
-        Claims { id: format!("{ID}{hash:.32x}"), ..Claims::new(channel, time(), LIFETIME) }
+        Claims { id: format!("{GUEST_ID}{hash:.32x}"), ..Claims::new(channel, time(), LIFETIME) }
     }
 
     /// Counts a session.
@@ -134,17 +129,5 @@ impl Guests {
     /// Forgets inactive addresses from time to time. Never returns.
     pub(crate) async fn tidy(&self) {
         tokio::join!(self.joins.tidy(), self.messages.tidy(), forget_inactive(&self.viewing));
-    }
-}
-
-impl ClientAddress {
-    /// Returns the address that the middleware has found.
-    pub(crate) fn of(extensions: &http::Extensions) -> Self {
-        extensions.get().copied().unwrap_or(Self(None))
-    }
-
-    /// Returns the address for limits. Clients that a proxy does not name share one.
-    pub(crate) fn network(self) -> IpAddr {
-        self.0.map_or(Ipv4Addr::UNSPECIFIED.into(), network_of)
     }
 }

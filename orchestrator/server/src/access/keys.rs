@@ -8,8 +8,8 @@ use ed25519_dalek::pkcs8::spki::der::pem::LineEnding;
 use espalier_token::{IssuerKey, VerifierKey};
 use tokio::sync::watch;
 
-use crate::access::ticket::TicketKey;
-use crate::channels::registry::NodeSecrets;
+use super::ticket::TicketKey;
+use crate::registry::NodeSecrets;
 
 /// The keys derived from the secrets that the nodes share and from this node's configuration.
 pub(crate) struct Keys {

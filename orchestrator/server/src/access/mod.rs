@@ -9,22 +9,13 @@
 //!
 //! Invariant: a token's text is never logged and never part of an error.
 
-mod accounts;
-mod call_rates;
 mod caller;
 mod caller_signer;
-mod clock;
-mod gate;
+mod client_address;
 mod guests;
 pub(crate) mod keys;
-mod methods;
 mod quotas;
-mod scope;
-pub(crate) mod seal;
-pub(crate) mod secret;
 pub(crate) mod ticket;
-mod token_file;
-mod tokens;
 
 use core::time::Duration;
 use std::net::IpAddr;
@@ -39,27 +30,15 @@ use futures::future::BoxFuture;
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
 
-pub(crate) use self::accounts::{
-    Account, Accounts, Customer, Granted, Issuer, Sites, StoredAccounts, Webhook,
-};
-pub(crate) use self::call_rates::{CallRates, forget_inactive};
-pub(crate) use self::caller::Caller;
+pub(crate) use self::caller::{Caller, reaching};
 pub(crate) use self::caller_signer::CallerSigner;
-pub(crate) use self::clock::{correct_clock, now, now_ms, time, unix_seconds};
-pub(crate) use self::gate::{ClientAddress, authorize_forwarded, authorize_public};
-pub(crate) use self::guests::{CountedGuest, Guests, is_guest, is_guest_id};
-pub(crate) use self::methods::{Authorization, required_authorization};
-pub(crate) use self::quotas::{CountedViewer, RequestRates};
-pub(crate) use self::scope::{Grant, Scope, matches};
-pub use self::token_file::TokenHash;
-pub(crate) use self::token_file::read_token_file;
-pub(crate) use self::tokens::{ApiToken, ApiTokens, TokenOrigin};
+pub(crate) use self::client_address::ClientAddress;
+pub(crate) use self::guests::{CountedGuest, Guests, is_guest};
+pub(crate) use self::quotas::RequestRates;
 use crate::access::keys::SharedKeys;
-use crate::api::status::AccessError;
-use crate::channels::registry::Registry;
-
-/// How long a viewer with a valid resume ticket may reattach after its token has expired.
-pub(crate) const RESUME_GRACE: Duration = Duration::from_secs(24 * 3600);
+use crate::clock::{now, time};
+use crate::credentials::{AccessError, Account as _, Accounts, Grant, Issuer, RESUME_GRACE};
+use crate::registry::Registry;
 
 /// The tokens and keys with which this node checks its callers.
 pub(crate) struct Access {
@@ -169,7 +148,7 @@ impl Access {
     }
 
     /// Admits a caller whom another node has admitted.
-    fn signed_caller(&self, headers: &HeaderMap) -> Result<Caller, AccessError> {
+    pub(crate) fn signed_caller(&self, headers: &HeaderMap) -> Result<Caller, AccessError> {
         if let Some(caller) = self.signer.read(headers) {
             return caller;
         }

@@ -1,15 +1,13 @@
-//! Enforces the limits of customers on requests and viewers.
+//! Enforces the limits of customers on requests.
 
 use core::num::NonZeroU32;
 use std::collections::HashMap;
 use std::sync::Mutex;
 
-use espalier_cluster::ClusterHandle;
 use governor::clock::{Clock as _, DefaultClock};
 use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
 
-use super::Customer;
-use crate::api::status::{AccessError, SessionError};
+use crate::credentials::{AccessError, Customer};
 
 /// The recent requests of each customer at this node, with the limit that applies to them.
 #[derive(Default)]
@@ -37,37 +35,5 @@ impl RequestRates {
             limit,
             wait: refused.wait_time_from(DefaultClock::default().now()),
         })
-    }
-}
-
-/// Counts as one viewer of a customer until it is dropped.
-pub(crate) struct CountedViewer {
-    cluster: ClusterHandle,
-    customer: String,
-}
-
-impl CountedViewer {
-    /// Counts a viewer. One that `returns` had a session before, and is not refused.
-    ///
-    /// # Errors
-    /// If the customer has too many viewers.
-    pub(crate) fn new(
-        cluster: &ClusterHandle,
-        customer: &Customer,
-        returns: bool,
-    ) -> Result<Box<Self>, SessionError> {
-        cluster.count_viewer(&customer.name, 1);
-        let counted = Box::new(Self { cluster: cluster.clone(), customer: customer.name.clone() });
-        let limit = customer.max_viewers;
-        match returns || cluster.viewers(&customer.name) <= limit {
-            true => Ok(counted),
-            false => Err(SessionError::TooManyViewers { limit }),
-        }
-    }
-}
-
-impl Drop for CountedViewer {
-    fn drop(&mut self) {
-        self.cluster.count_viewer(&self.customer, -1);
     }
 }

@@ -13,7 +13,8 @@ use espalier_orchestrator_core::{CellId, ChannelId};
 use hmac::{Hmac, Mac as _};
 use sha2::Sha256;
 
-use super::{secret, unix_seconds};
+use crate::clock::unix_seconds;
+use crate::secret;
 
 const VERSION: u8 = 1;
 const LABEL: &[u8] = b"espalier.ticket.v1\0";

@@ -9,6 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use espalier_orchestrator_core::ChannelId;
 use espalier_orchestrator_core::state::MetaOp;
+use espalier_proto::convert::Faults;
 use espalier_proto::v1;
 use espalier_proto::v1::access_service_server::AccessService;
 use sha2::{Digest as _, Sha256};
@@ -16,14 +17,13 @@ use tonic::{Request, Response, Status};
 
 use super::accounts;
 use super::customers::describe_issuer;
-use crate::access::secret;
-use crate::access::{
-    Access, Account as _, ApiToken, Caller, Customer, Grant, Scope, TokenOrigin, now,
-};
-use crate::api::status::AccountError;
+use crate::access::{Access, Caller};
+use crate::api::account_error::AccountError;
 use crate::api::topology_view::timestamp;
-use crate::channels::registry::Registry;
-use espalier_proto::convert::Faults;
+use crate::clock::now;
+use crate::credentials::{Account as _, ApiToken, Customer, Grant, Scope, TokenOrigin};
+use crate::registry::Registry;
+use crate::secret;
 
 /// The most channel patterns in one token.
 const MAX_CHANNELS: usize = 100;
@@ -203,7 +203,7 @@ fn check(
     if ttl.as_ref().is_some_and(|ttl| !ttl.as_ref().is_ok_and(|ttl| ttl.as_secs() > 0)) {
         faults.add("ttl", "is shorter than one second");
     }
-    let name = faults.result(name).map_err(crate::api::status::invalid)?;
+    let name = faults.result(name).map_err(crate::status::invalid)?;
     let grant = Grant {
         can,
         channels: Some(request.channels).filter(|it| !it.is_empty()).unwrap_or(most.channels),
@@ -228,11 +228,4 @@ fn describe(token: &ApiToken) -> v1::ApiToken {
         origin: origin.into(),
         customer: token.owner().unwrap_or_default().to_owned(),
     }
-}
-
-/// Returns the caller of a request after checking that its token is valid for this channel.
-pub(super) fn reaching<T>(request: &Request<T>, channel: &ChannelId) -> Result<Caller, Status> {
-    let caller = Caller::of(request)?;
-    caller.may_reach(channel)?;
-    Ok(caller.clone())
 }

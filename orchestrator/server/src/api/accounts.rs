@@ -6,8 +6,10 @@ use espalier_proto::convert::Faults;
 use tonic::Status;
 
 use super::resource::short;
-use super::status::{AccountError, invalid};
-use crate::access::{Account as _, Accounts, Caller, Customer, Grant, Granted};
+use crate::access::Caller;
+use crate::api::account_error::AccountError;
+use crate::credentials::{Account as _, Accounts, Customer, Grant, Granted};
+use crate::status::invalid;
 
 /// Checks a name. It has the same form as a channel's id.
 pub(super) fn check_name(field: &str, name: &str) -> Result<String, Status> {

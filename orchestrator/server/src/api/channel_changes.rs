@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use espalier_orchestrator_core::PolicyDraft;
+use espalier_proto::convert::Faults;
 use espalier_proto::v1;
 use espalier_signer::is_same_origin;
 
 use super::channel_requests::{check_headers, check_labels, check_uri, given_policy, invalid};
 use super::resource::short;
-use crate::api::status::ChannelError;
-use crate::channels::registry::{ChannelRecord, HeaderRecord};
-use espalier_proto::convert::Faults;
+use crate::channels::ChannelError;
+use crate::registry::{ChannelRecord, HeaderRecord};
 
 /// The changes that an update requests.
 #[derive(Debug)]
@@ -167,7 +167,7 @@ impl ChannelUpdate {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::channels::registry::{Refusals, SigningRecord};
+    use crate::registry::{Refusals, SigningRecord};
 
     fn record() -> ChannelRecord {
         ChannelRecord {

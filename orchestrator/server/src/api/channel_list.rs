@@ -13,10 +13,12 @@ use prost::Message as _;
 use tonic::Status;
 
 use super::channel_view::describe;
-use super::forward::forwarded_for;
-use super::{MAX_ANSWER, paging};
-use crate::access::{Caller, matches};
+use super::paging;
+use crate::access::Caller;
 use crate::channels::directory::{Channel, Directory, User};
+use crate::credentials::matches;
+use crate::forward::forwarded_for;
+use crate::owner::ownership::MAX_ANSWER;
 
 /// The largest page, in bytes. gRPC clients refuse more than 4 MiB by default.
 const MAX_PAGE_BYTES: usize = 3_000_000;

@@ -4,18 +4,17 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use espalier_orchestrator_core::PolicyDraft;
+use espalier_proto::convert::Faults;
 use espalier_proto::v1;
 use espalier_signer::OriginHeaders;
 use url::Url;
 
 use super::channel_changes::headers_in;
 use super::resource::short;
-use crate::api::policies::{check_policy, policy_in};
-use crate::api::status::ChannelError;
+use crate::api::policies::policy_in;
 use crate::channels::directory::NewChannel;
-use crate::channels::registry::MAX_TTL;
-use crate::channels::registry::{ChannelRecord, HeaderRecord};
-use espalier_proto::convert::Faults;
+use crate::channels::{ChannelError, check_policy};
+use crate::registry::{ChannelRecord, HeaderRecord, MAX_TTL};
 
 /// The longest URI that is accepted, in bytes.
 const MAX_URI: usize = 2_048;
@@ -33,7 +32,8 @@ pub(super) fn given_policy(
     faults.result(Some(given)).map_err(ChannelError::Invalid)
 }
 
-pub(super) fn invalid(field: &str, problem: &str) -> ChannelError {
+/// Returns the error for a request with one mistake.
+pub(crate) fn invalid(field: &str, problem: &str) -> ChannelError {
     ChannelError::Invalid(Faults::one(field, problem))
 }
 

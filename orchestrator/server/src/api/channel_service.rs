@@ -5,40 +5,34 @@ use core::time::Duration;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use espalier_orchestrator_core::PeerId;
+use espalier_proto::convert::Faults;
 use espalier_proto::v1;
 use espalier_proto::v1::channel_service_client::ChannelServiceClient;
 use espalier_proto::v1::channel_service_server::ChannelService;
 use espalier_token::{Claims, issue};
-use futures::Stream;
-use futures::StreamExt as _;
 use futures::stream::BoxStream;
+use futures::{Stream, StreamExt as _};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
-use super::Opaque;
-use super::access_service::reaching;
 use super::channel_changes::{check_mask, check_update};
 use super::channel_requests::{
     check_create, check_fixed, check_role, check_ttl, given_policy, invalid,
 };
 use super::channel_view::{describe_now, describe_with_census};
-use super::forward::{answer, elsewhere, is_forwarded, retry_without_owner};
-use super::policies::check_policy;
 use super::predictions::predict;
 use super::resource::channel_id;
-use super::{batches, channel_list, watch};
-use crate::access::{Access, Caller};
-use crate::api::statistics;
-use crate::api::status::ChannelError;
-use crate::api::topology_view;
+use super::{Opaque, batches, channel_list, watch};
+use crate::access::{Access, Caller, reaching};
+use crate::api::{statistics, topology_view};
 use crate::channels::directory::{Directory, Refused, User};
-use crate::channels::registry::{ChannelRecord, RegistryError, expiring_id};
-use crate::events::Condition;
-use crate::gateway::TOKEN_OF;
+use crate::channels::{ChannelError, Condition, check_policy};
+use crate::forward::{answer, elsewhere, is_forwarded, retry_without_owner};
 use crate::owner::cell::HandleError;
-use espalier_orchestrator_core::PeerId;
-use espalier_proto::convert::Faults;
+use crate::registry::{ChannelRecord, RegistryError, expiring_id};
+use crate::sessions::TOKEN_OF;
 
 /// The longest token id, in bytes.
 const MAX_TOKEN_ID: usize = 256;
@@ -300,7 +294,7 @@ impl ChannelService for Opaque<ChannelApi> {
             .ok_or_else(|| ChannelError::NotFound(id.to_string()))?;
         // A viewer is about to come, and should find statements.
         channel.demand.note(User::Viewer);
-        let claims = Claims::new(channel.id.as_str(), crate::access::time(), ttl);
+        let claims = Claims::new(channel.id.as_str(), crate::clock::time(), ttl);
         let claims = Claims {
             id: expiring_id(claims.expires_at, &claims.id),
             relay,

@@ -8,10 +8,10 @@ use espalier_proto::v1;
 use espalier_signer::OriginState;
 use tonic::Status;
 
-use crate::api::status::shard_name;
 use crate::api::{policies, statistics, topology_view};
 use crate::channels::directory::Channel;
-use crate::channels::registry::{HeaderRecord, public_etag};
+use crate::registry::{HeaderRecord, public_etag};
+use crate::status::shard_name;
 
 pub(super) async fn describe_now(channel: &Channel) -> Result<v1::Channel, Status> {
     let view = channel.actor()?.summary().await?;

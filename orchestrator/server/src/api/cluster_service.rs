@@ -19,17 +19,16 @@ use futures::Stream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
-use super::MAX_BACKUP_PART;
-use super::Opaque;
 use super::channel_requests::invalid;
-use super::cluster_view::{ClusterView, count, node_name};
-use super::forward::{answer, check_understood, forwarded_for, is_forwarded};
-use super::watch;
+use super::cluster_view::{ClusterView, count};
+use super::{MAX_BACKUP_PART, Opaque, watch};
 use crate::access::Caller;
-use crate::api::status::{ChannelError, ClusterError};
+use crate::channels::ChannelError;
 use crate::channels::directory::Directory;
-use crate::channels::registry::{Part, RegistryError};
+use crate::forward::{answer, check_understood, forwarded_for, is_forwarded};
 use crate::owner::cell::HandleError;
+use crate::registry::{Part, RegistryError};
+use crate::status::{ClusterError, node_name};
 
 /// Implements the service.
 #[derive(Clone)]

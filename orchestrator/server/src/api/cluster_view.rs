@@ -9,8 +9,8 @@ use espalier_orchestrator_core::NodeId;
 use espalier_orchestrator_core::state::{ChannelPhase, MetaState, NodePhase, NodeRecord};
 use espalier_proto::v1::{self, ClusterNodeState};
 
-use crate::api::status::shard_name;
 use crate::api::topology_view::timestamp;
+use crate::status::{node_name, shard_name};
 
 /// The state of the cluster as one node knows it.
 pub(super) struct ClusterView {
@@ -30,7 +30,7 @@ impl ClusterView {
             nodes: nodes.map(|(node, record)| self.of(node.0, record)).collect(),
             shards: self.statuses.iter().map(|it| self.shard(it)).collect(),
             answered_by: node_name(self.cluster.identity().node),
-            script_integrity: crate::serving::pages::script_integrity().to_owned(),
+            script_integrity: crate::pages::script_integrity().to_owned(),
         }
     }
 
@@ -104,11 +104,6 @@ impl ClusterView {
             channels: count(channels.count()),
         }
     }
-}
-
-/// Returns the resource name of a node.
-pub(super) fn node_name(node: RaftNodeId) -> String {
-    format!("nodes/{node}")
 }
 
 fn phase(phase: NodePhase) -> ClusterNodeState {

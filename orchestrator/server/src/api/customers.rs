@@ -8,9 +8,12 @@ use tonic::Status;
 
 use super::AccessApi;
 use super::accounts::{self, check_name};
-use super::status::{AccountError, invalid};
-use crate::access::{Account, Accounts, Caller, Customer, Grant, Issuer, Scope, now_ms};
-use crate::channels::registry::delivery_key;
+use crate::access::Caller;
+use crate::api::account_error::AccountError;
+use crate::clock::now_ms;
+use crate::credentials::{Account, Accounts, Customer, Grant, Issuer, Scope};
+use crate::registry::delivery_key;
+use crate::status::invalid;
 
 /// The longest name of a customer. It leaves room for the rest of a channel's id.
 const MAX_NAME: usize = 40;

@@ -19,11 +19,14 @@ use super::Opaque;
 use super::accounts::{self, check_name};
 use super::channel_requests::check_uri;
 use super::resource::short;
-use super::status::{ChannelError, events_gone, invalid};
 use super::topology_view::timestamp_ms;
-use crate::access::{Account as _, Caller, Grant, Scope, Webhook, matches, secret};
-use crate::channels::registry::{Registry, delivery_key};
-use crate::events::{Delivery, Event, TYPES};
+use crate::access::Caller;
+use crate::channels::ChannelError;
+use crate::credentials::{Account as _, Grant, Scope, Webhook, matches};
+use crate::events::{Event, TYPES};
+use crate::registry::{Delivery, Registry, delivery_key};
+use crate::secret;
+use crate::status::{events_gone, invalid};
 
 /// The most events in one message.
 const PAGE: usize = 500;

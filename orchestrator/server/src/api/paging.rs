@@ -5,7 +5,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use espalier_orchestrator_core::ChannelId;
 
 use super::channel_requests::invalid;
-use crate::api::status::ChannelError;
+use crate::channels::ChannelError;
 
 const DEFAULT_SIZE: usize = 100;
 const MAX_SIZE: usize = 1_000;

@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use espalier_cluster::ConnectionInfo;
 use espalier_orchestrator_core::state::MetaState;
-use espalier_proto::v1;
-use espalier_proto::v1::peer_message;
 use espalier_proto::v1::peer_service_client::PeerServiceClient;
 use espalier_proto::v1::peer_service_server::PeerService;
+use espalier_proto::v1::{self, peer_message};
 use espalier_signer::KEEPALIVE;
 use futures::stream::BoxStream;
 use futures::{FutureExt as _, StreamExt as _};
@@ -17,12 +16,12 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::Opaque;
-use super::forward::{answer, forwarded, is_forwarded};
 use crate::access::{ClientAddress, is_guest};
-use crate::api::status::SessionError;
-use crate::gateway::{Admission, PeerNode, SendOutcome, SendQueues, SessionSender};
-use crate::serving::layers::CallLimit;
-use crate::serving::webkit;
+use crate::forward::{answer, forwarded, is_forwarded};
+use crate::gateway::{SessionError, SessionSender};
+use crate::middleware::layers::CallLimit;
+use crate::middleware::webkit;
+use crate::sessions::{Admission, PeerNode, SendOutcome, SendQueues};
 
 /// The messages to a peer, and an empty one after each [`KEEPALIVE`] without another.
 type Messages = BoxStream<'static, Result<v1::NodeMessage, Status>>;

@@ -7,35 +7,14 @@
 use core::fmt::Display;
 
 use espalier_orchestrator_core::{
-    Policy, PolicyDraft, Privacy, RegionBudget, SiteRule, region_from, region_name,
+    PolicyDraft, Privacy, RegionBudget, SiteRule, region_from, region_name,
 };
-use espalier_proto::convert::{Faults, Violation};
+use espalier_proto::convert::Faults;
 use espalier_proto::v1;
-
-use super::status::ChannelError;
 
 /// The most rows of a table that are parsed. The limits that the core enforces are lower, so a
 /// longer table is refused anyway.
 const MOST_ROWS: usize = 2048;
-
-/// Checks a policy. Violations name the fields as the API's `Channel` does.
-pub(crate) fn check_policy(draft: &PolicyDraft) -> Result<Policy, ChannelError> {
-    let mut faults = Faults::default();
-    let policy = Policy::validate(draft).map_err(|error| {
-        let violations = error.mistakes.into_iter().map(|mistake| Violation {
-            field: format!("channel.policy.{}", mistake.key),
-            problem: mistake.problem,
-        });
-        ChannelError::Invalid(violations.collect())
-    })?;
-    for (row, part) in draft.viewer_address_parts.iter().enumerate() {
-        if regex::Regex::new(part).is_err() {
-            let field = format_args!("channel.policy.viewer_address_parts[{row}]");
-            faults.add(field, "is not a valid regular expression");
-        }
-    }
-    faults.result(Some(policy)).map_err(ChannelError::Invalid)
-}
 
 /// Converts the type of one field in both directions.
 trait Field<T> {
@@ -175,6 +154,7 @@ fn region_in(faults: &mut Faults, field: &dyn Display, text: &str) -> Option<u16
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::channels::{ChannelError, check_policy};
 
     fn full() -> PolicyDraft {
         PolicyDraft {

@@ -1,15 +1,19 @@
 //! Resource names: `channels/{channel}` and `channels/{channel}/cells/{number}`.
 
 use espalier_orchestrator_core::{CellId, ChannelId};
-
-use crate::api::status::ChannelError;
 use espalier_proto::convert::Faults;
+use tonic::{Request, Status};
+
+use crate::access::reaching;
+use crate::channels::ChannelError;
+use crate::channels::directory::Directory;
+use crate::registry::ChannelRecord;
 
 /// Parses the resource name of a channel.
 ///
 /// # Errors
 /// A violation of `field` if the name is invalid.
-pub(super) fn channel_id(field: &str, name: &str) -> Result<ChannelId, ChannelError> {
+pub(crate) fn channel_id(field: &str, name: &str) -> Result<ChannelId, ChannelError> {
     let id = name.strip_prefix("channels/").and_then(|id| id.parse().ok());
     id.ok_or_else(|| {
         let problem = format!("is not a channel name such as channels/news: `{}`", short(name));
@@ -21,7 +25,7 @@ pub(super) fn channel_id(field: &str, name: &str) -> Result<ChannelId, ChannelEr
 ///
 /// # Errors
 /// A violation of `field` if the name is invalid.
-pub(super) fn channel_or_cell(
+pub(crate) fn channel_or_cell(
     field: &str,
     name: &str,
 ) -> Result<(ChannelId, Option<u32>), ChannelError> {
@@ -33,13 +37,32 @@ pub(super) fn channel_or_cell(
 }
 
 /// Returns the resource name of a cell.
-pub(super) fn cell_name(cell: &CellId) -> String {
+pub(crate) fn cell_name(cell: &CellId) -> String {
     format!("channels/{}/cells/{}", cell.channel, cell.number)
 }
 
 /// Shortens a text for use in an error message.
-pub(super) fn short(text: &str) -> String {
+pub(crate) fn short(text: &str) -> String {
     text.chars().take(80).collect()
+}
+
+/// Returns the further channel that an optional field of a request names.
+pub(crate) async fn named_in<T>(
+    directory: &Directory,
+    request: &Request<T>,
+    field: &str,
+    name: &str,
+) -> Result<Option<ChannelRecord>, Status> {
+    if name.is_empty() {
+        return Ok(None);
+    }
+    let id = channel_id(field, name)?;
+    reaching(request, &id)?;
+    let channel = directory
+        .find_anywhere(&id)
+        .await?
+        .ok_or_else(|| ChannelError::NotFound(id.to_string()))?;
+    Ok(Some(channel.record.borrow().clone()))
 }
 
 #[cfg(test)]

@@ -14,14 +14,15 @@ use futures::future::{BoxFuture, OptionFuture};
 use futures::{FutureExt as _, Stream, StreamExt as _};
 use tonic::{Code, Request, Response, Status};
 
-use crate::access::{Access, ClientAddress, Scope, is_guest};
+use crate::access::{Access, ClientAddress, is_guest};
 use crate::api::Opaque;
 use crate::api::resource::short;
-use crate::api::status::{AccessError, ChannelError};
+use crate::channels::ChannelError;
 use crate::channels::directory::{Channel, Directory, User};
-use crate::channels::registry::ChannelRecord;
-use crate::node::metrics::limit_reached;
-use crate::serving::webkit;
+use crate::credentials::{AccessError, Scope};
+use crate::metrics::limit_reached;
+use crate::middleware::webkit;
+use crate::registry::ChannelRecord;
 
 type Feed = Pin<Box<dyn Stream<Item = Result<v1::FeedMessage, Status>> + Send>>;
 

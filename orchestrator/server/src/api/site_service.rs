@@ -11,9 +11,11 @@ use ipnet::IpNet;
 use tonic::{Request, Response, Status};
 
 use super::accounts;
-use super::status::{AccountError, invalid};
-use crate::access::{Accounts, Caller, Customer, Grant, Sites};
-use crate::channels::registry::Registry;
+use crate::access::Caller;
+use crate::api::account_error::AccountError;
+use crate::credentials::{Accounts, Customer, Grant, Sites};
+use crate::registry::Registry;
+use crate::status::invalid;
 
 const MAX_EXITS: usize = 1_000;
 

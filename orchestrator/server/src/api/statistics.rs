@@ -10,8 +10,8 @@ use espalier_proto::convert::{client_out, device_out, nat_out, role_out};
 use espalier_proto::v1;
 
 use crate::api::topology_view::timestamp;
-use crate::gateway::{UNKNOWN_SITE, UNKNOWN_SUBNET};
 use crate::owner::cell::AudienceHistory;
+use crate::sessions::{UNKNOWN_SITE, UNKNOWN_SUBNET};
 
 pub(crate) fn audience_out(audience: Audience) -> v1::Audience {
     v1::Audience {

@@ -16,15 +16,15 @@ use futures::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _};
 use tonic::transport::Channel as Transport;
 use tonic::{Request, Response, Status};
 
-use super::Opaque;
-use super::forward::{answer, elsewhere, elsewhere_in, forwarded_for};
 use super::resource::{cell_name, channel_or_cell};
 use super::topology_changes::only_changes;
-use super::{MAX_ANSWER, topology_view, watch};
+use super::{Opaque, topology_view, watch};
 use crate::access::Caller;
-use crate::api::status::ChannelError;
+use crate::channels::ChannelError;
 use crate::channels::directory::{Channel, Directory, LocalCell};
+use crate::forward::{answer, elsewhere, elsewhere_in, forwarded_for};
 use crate::owner::cell::HandleError;
+use crate::owner::ownership::MAX_ANSWER;
 
 /// The most viewers whose trees one answer contains.
 const MAX_VIEWERS: usize = 250_000;

@@ -5,6 +5,7 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use espalier_orchestrator_core::Summary;
+use espalier_signer::{KEEPALIVE, SignerStatus};
 use futures::Stream;
 use futures::future::BoxFuture;
 use tokio::sync::watch;
@@ -12,11 +13,10 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use crate::api::status::ChannelError;
+use crate::channels::ChannelError;
 use crate::channels::directory::{Channel, DemandGuard, User};
-use crate::channels::registry::{ChannelRecord, RegistryError};
 use crate::owner::cell::{CellHandle, HandleError};
-use espalier_signer::{KEEPALIVE, SignerStatus};
+use crate::registry::{ChannelRecord, RegistryError};
 
 /// How long to wait after a channel's actor has ended to find out whether the channel has been
 /// deleted.

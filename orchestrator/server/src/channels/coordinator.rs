@@ -14,14 +14,12 @@ use espalier_orchestrator_core::state::{CELLS_FORMAT, CellState, CellTable, Plac
 use espalier_orchestrator_core::{NodeId, Share, Summary};
 use espalier_proto::cluster::v1 as wire;
 use espalier_proto::cluster::v1::cell_service_client::CellServiceClient;
-use espalier_proto::cluster::v1::cell_service_server::CellService;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
-use tonic::{Request, Response, Status};
 
-use super::directory::{Channel, Directory, User};
-use crate::api::MAX_ANSWER;
+use super::directory::{Channel, User};
 use crate::owner::cell::CellHandle;
+use crate::owner::ownership::MAX_ANSWER;
 
 /// The pause between two plans of the cells.
 const PLAN_INTERVAL: Duration = Duration::from_millis(250);
@@ -191,31 +189,13 @@ async fn exchange_with(
     Some(decode(answer.into_inner().summaries).into_iter().collect())
 }
 
-/// Implements the gRPC service `espalier.cluster.v1.CellService`.
-pub(crate) struct CellApi {
-    pub(crate) directory: Arc<Directory>,
-}
-
-#[tonic::async_trait]
-impl CellService for CellApi {
-    async fn observe(
-        &self,
-        request: Request<wire::ObserveRequest>,
-    ) -> Result<Response<wire::ObserveResponse>, Status> {
-        let channel = self.directory.find(&request.get_ref().channel)?;
-        channel.attendance().merge(request.into_inner(), crate::records::now());
-        Ok(Response::new(wire::ObserveResponse {}))
-    }
-
-    async fn exchange_figures(
-        &self,
-        request: Request<wire::CellShares>,
-    ) -> Result<Response<wire::CellSummaries>, Status> {
-        let wire::CellShares { channel, shares } = request.into_inner();
-        let channel = self.directory.find(&channel)?;
-        let summaries = exchange_here(&channel, &decode(shares)).into_iter().collect();
-        Ok(Response::new(wire::CellSummaries { summaries: encode(&summaries) }))
-    }
+/// Passes the shares from the owner of cell 0 to the cells at this node, and returns their figures.
+pub(crate) fn answer_exchange(
+    channel: &Channel,
+    shares: BTreeMap<u32, Vec<u8>>,
+) -> wire::CellSummaries {
+    let summaries = exchange_here(channel, &decode(shares)).into_iter().collect();
+    wire::CellSummaries { summaries: encode(&summaries) }
 }
 
 fn encode<T: serde::Serialize>(cells: &BTreeMap<u32, T>) -> BTreeMap<u32, Vec<u8>> {

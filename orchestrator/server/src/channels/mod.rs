@@ -1,7 +1,18 @@
-//! The channels of this node: their records in the cluster's state, the running channels, their
-//! cells and their signers.
+//! The channels that run at this node, with their cells and their signers.
 
 pub(crate) mod coordinator;
 pub(crate) mod directory;
-pub(crate) mod registry;
+mod error;
+mod headcount;
+mod observer;
+mod policy_check;
 pub(crate) mod signing;
+mod stream_url;
+mod streams;
+
+pub(crate) use error::ChannelError;
+pub(crate) use headcount::Headcount;
+pub(crate) use observer::{Condition, Observer};
+pub(crate) use policy_check::check_policy;
+pub(crate) use stream_url::StreamUrl;
+pub(crate) use streams::{Stream, Streams};

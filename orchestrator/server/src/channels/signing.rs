@@ -20,11 +20,9 @@ use espalier_signer::{
 use tokio::sync::watch;
 use tonic::transport::Channel as Transport;
 
-use crate::api::status::ChannelError;
-use crate::channels::registry::{
-    ChannelRecord, PublicKeyRecord, Registry, RegistryError, SigningRecord,
-};
+use crate::channels::ChannelError;
 use crate::owner::cell::CellHandle;
+use crate::registry::{ChannelRecord, PublicKeyRecord, Registry, RegistryError, SigningRecord};
 
 /// Why a channel's signer did not start.
 #[derive(Debug, thiserror::Error)]

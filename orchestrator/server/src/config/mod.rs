@@ -12,6 +12,7 @@ mod origins;
 mod reader;
 mod records;
 mod stun;
+mod token_file;
 mod toml_file;
 mod web;
 mod web_server;
@@ -26,6 +27,7 @@ pub use on_demand::{OnDemandConfig, StreamPattern};
 pub use reader::{ConfigMistakes, Mistake};
 pub use records::RecordsConfig;
 pub use stun::StunConfig;
+pub use token_file::TokenHash;
 pub use web::WebOrigins;
 pub use web_server::WebServerConfig;
 
@@ -33,8 +35,6 @@ pub use espalier_cluster::TlsConfig;
 use espalier_settings::Prices;
 use espalier_signer::OriginRules;
 use espalier_token::VerifierKey;
-
-use crate::access::TokenHash;
 
 /// The default port for peers and the API.
 pub const DEFAULT_PORT: u16 = 7300;

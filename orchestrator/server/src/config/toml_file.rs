@@ -13,7 +13,8 @@ use super::{
     DEFAULT_ADMIN_PORT, DEFAULT_PORT, Limits, NodeConfig, TlsConfig, WebOrigins, cluster, locality,
     on_demand, origins, records, stun, web, web_server,
 };
-use crate::access::{TokenHash, read_token_file};
+use crate::config::TokenHash;
+use crate::config::token_file::read_token_file;
 
 impl NodeConfig {
     /// Reads and checks a configuration file and all files that it names. Relative paths are

@@ -17,11 +17,11 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::Status;
 
 use super::round_trip::RoundTrip;
-use crate::api::status::SessionError;
-use crate::lock;
-use crate::node::metrics;
+use crate::clock::unix_ms;
+use crate::gateway::SessionError;
 use crate::owner::cell::HandleError;
-use crate::records::{self, PeerRecord};
+use crate::records::PeerRecord;
+use crate::{lock, metrics};
 
 /// How a session ends.
 #[derive(Debug)]
@@ -58,7 +58,7 @@ struct Shared {
 impl Shared {
     fn record(&self, note: impl FnOnce(&mut PeerRecord, i64)) {
         if let Some(record) = self.record.get() {
-            note(&mut lock(record), records::now());
+            note(&mut lock(record), unix_ms());
         }
     }
 }
@@ -84,7 +84,7 @@ impl SessionSender {
     }
 
     /// Sends the peer's first message.
-    pub(super) fn welcome(&self, welcome: v1::Welcome) {
+    pub(crate) fn welcome(&self, welcome: v1::Welcome) {
         let kind = Some(v1::node_message::Kind::Welcome(welcome));
         let mut slots = lock(&self.shared.slots);
         (slots.is_welcomed, slots.welcome) = (true, Some(Box::new(v1::NodeMessage { kind })));
@@ -94,7 +94,7 @@ impl SessionSender {
 
     /// Sends an assignment after the messages that are already queued. It replaces one that has not
     /// been sent.
-    pub(super) fn assign(&self, assignment: v1::Assignment) {
+    pub(crate) fn assign(&self, assignment: v1::Assignment) {
         let kind = Some(v1::node_message::Kind::Assignment(assignment));
         lock(&self.shared.slots).assignment = Some(Box::new(v1::NodeMessage { kind }));
         self.shared.filled.wake();
@@ -120,7 +120,7 @@ impl SessionSender {
 
     /// Returns how many messages that could also wait may be queued now. Half of the queue is
     /// reserved for messages that cannot wait.
-    pub(super) fn room(&self) -> usize {
+    pub(crate) fn room(&self) -> usize {
         let half = self.queue.max_capacity() / 2;
         self.queue.capacity().saturating_sub(half)
     }
@@ -142,17 +142,17 @@ impl SessionSender {
     }
 
     /// Lets a record see all messages that are sent from now on.
-    pub(super) fn begin_record(&self, record: PeerRecord) {
+    pub(crate) fn begin_record(&self, record: PeerRecord) {
         self.shared.record.get_or_init(|| Box::new(Mutex::new(record)));
     }
 
     /// Passes the session's record and the time to `note`, if there is a record.
-    pub(super) fn record(&self, note: impl FnOnce(&mut PeerRecord, i64)) {
+    pub(crate) fn record(&self, note: impl FnOnce(&mut PeerRecord, i64)) {
         self.shared.record(note);
     }
 
     /// Returns the measurement of the peer's round trip.
-    pub(super) fn round_trip(&self) -> &RoundTrip {
+    pub(crate) fn round_trip(&self) -> &RoundTrip {
         &self.shared.round_trip
     }
 

@@ -18,7 +18,8 @@ use espalier_orchestrator_core::gateway::{
 use espalier_orchestrator_core::stream::{PeerUpdate, Refusal, ToGateway, ToOwner};
 use espalier_orchestrator_core::{CellId, NodeId, PeerId, PeerReport, SessionOpened, ShardId};
 use espalier_proto::convert;
-use espalier_proto::v1::{self, node_message::Kind, signal};
+use espalier_proto::v1::node_message::Kind;
+use espalier_proto::v1::{self, signal};
 use futures::future::OptionFuture;
 use futures::task::AtomicWaker;
 use futures::{FutureExt as _, Stream, StreamExt as _};
@@ -29,13 +30,12 @@ use super::move_pace::WITHIN;
 use super::remote_stream;
 use super::session_sender::{Closing, SessionSender};
 use super::signal_forwarder::SignalForwarder;
-use crate::access::now_ms;
-use crate::api::status::SessionError;
-use crate::lock;
-use crate::node::metrics;
+use crate::clock::now_ms;
+use crate::gateway::SessionError;
 use crate::owner::ShardOwner;
 use crate::owner::cell::HandleError;
 use crate::owner::ownership::Ownership;
+use crate::{lock, metrics};
 
 type Sessions = GatewaySessions<SessionHandle, v1::Signal>;
 

@@ -1,9 +1,12 @@
 //! A running node. `start` starts its parts in order; this module ends them in order.
 
-pub(crate) mod metrics;
+mod admin;
+mod deferred_routes;
+pub(crate) mod listeners;
 pub(crate) mod peer_drain;
 pub(crate) mod readiness;
 mod self_check;
+mod snapshot;
 mod start;
 pub(crate) mod store;
 pub(crate) mod stun;
@@ -24,12 +27,12 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::server::TcpIncoming;
 
 use crate::channels::directory::Directory;
-use crate::channels::registry::SecretsError;
 use crate::config::NodeConfig;
 use crate::node::readiness::Readiness;
 use crate::node::store::{DataDir, StoreError};
 use crate::owner::ownership::Ownership;
 use crate::records::Records;
+use crate::registry::SecretsError;
 
 /// How long peers get to reconnect when the node stops and there is no other node.
 const DRAIN: Duration = Duration::from_secs(2);

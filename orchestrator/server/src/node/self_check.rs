@@ -6,7 +6,7 @@ use espalier_cluster::Certificates;
 
 use super::peer_drain::PeerDrain;
 use super::readiness::Readiness;
-use crate::access::{correct_clock, now, unix_seconds};
+use crate::clock::{correct_clock, now, unix_seconds};
 
 const INTERVAL: Duration = Duration::from_millis(200);
 
@@ -36,7 +36,7 @@ impl SelfCheck {
         let problems: Vec<_> = self.all_certificates().filter_map(Certificates::problem).collect();
         cluster.publish_certificate_problem(problems.join("; "));
         cluster.publish_problem();
-        cluster.publish_limits(super::metrics::recent_limits());
+        cluster.publish_limits(crate::metrics::recent_limits());
         let ahead = cluster.clock_error(cluster.identity().node);
         let is_wrong = correct_clock(ahead);
         if is_wrong && !self.is_clock_wrong {

@@ -23,29 +23,32 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+use super::admin::{self, Admin};
+use super::deferred_routes::DeferredRoutes;
+use super::listeners::{
+    ListenerRoutes, ServiceContext, public_certificates, routes, serve, serve_http, serve_nodes,
+    untrusted_connections,
+};
 use super::peer_drain::PeerDrain;
 use super::readiness::Readiness;
 use super::self_check::SelfCheck;
 use super::store::{DataDir, on_disk};
 use super::stun::StunPorts;
-use super::{Node, StartError, TestOwnership, metrics};
+use super::{Node, StartError, TestOwnership};
 use crate::access::keys::{Keys, SharedKeys};
-use crate::access::{Access, ApiToken, CallerSigner, Grant, Guests, RequestRates, TokenOrigin};
+use crate::access::{Access, CallerSigner, Guests, RequestRates};
+use crate::channels::Streams;
 use crate::channels::directory::Directory;
-use crate::channels::registry::{NodeSecrets, Registry};
 use crate::config::NodeConfig;
-use crate::events::deliver_all;
-use crate::gateway::Locator;
+use crate::credentials::{ApiToken, Grant, TokenOrigin};
+use crate::metrics;
 use crate::owner::cell::Arbiters;
 use crate::owner::ownership::{Clustered, Ownership};
-use crate::privacy::{Streams, own_pass};
+use crate::privacy::own_pass;
 use crate::records::{Records, expire_records, watch_experiments};
-use crate::serving::admin::{self, Admin};
-use crate::serving::deferred_routes::DeferredRoutes;
-use crate::serving::{
-    ListenerRoutes, ServiceContext, public_certificates, routes, serve, serve_http, serve_nodes,
-    untrusted_connections,
-};
+use crate::registry::{NodeSecrets, Registry};
+use crate::sessions::Locator;
+use crate::webhooks::deliver_all;
 
 /// How long a starting node waits until every shard has an owner. After that it serves anyway.
 const SETTLE: Duration = Duration::from_secs(10);

@@ -9,7 +9,9 @@
 
 pub(crate) mod cell;
 mod gateway_streams;
+mod older_release;
 pub(crate) mod ownership;
 mod shard;
 
+pub(crate) use older_release::OlderRelease;
 pub(crate) use shard::{CellParent, ShardOwner};

@@ -16,9 +16,14 @@ use openraft::async_runtime::WatchReceiver as _;
 use tokio::sync::watch;
 use tonic::transport::Channel;
 
-use crate::api::OlderRelease;
-use crate::channels::registry::Registry;
+use crate::owner::OlderRelease;
 use crate::owner::cell::{GroupLog, Log};
+use crate::registry::Registry;
+use crate::set_if_changed;
+
+/// The largest answer that is accepted from another node, in bytes. The largest answers are
+/// topologies of channels with many peers.
+pub(crate) const MAX_ANSWER: usize = 256 * 1024 * 1024;
 
 /// The cluster as one of its nodes sees it.
 pub(crate) trait Ownership: Send + Sync + 'static {
@@ -135,8 +140,8 @@ impl Shard {
         tokio::spawn(async move {
             loop {
                 let leadership = *seen.borrow_and_update();
-                set(&leading_now, leadership.leading_term());
-                set(&owner_now, owner_of(leadership, this));
+                set_if_changed(&leading_now, leadership.leading_term());
+                set_if_changed(&owner_now, owner_of(leadership, this));
                 if leadership == Leadership::Stopped || seen.changed().await.is_err() {
                     return;
                 }
@@ -152,15 +157,6 @@ fn owner_of(leadership: Leadership, this: NodeId) -> Option<NodeId> {
         Leadership::Follower { leader, .. } => Some(NodeId(leader)),
         Leadership::Unknown | Leadership::Stopped => None,
     }
-}
-
-/// Replaces a watched value. Receivers are notified only if it has changed.
-pub(crate) fn set<T: PartialEq>(sender: &watch::Sender<T>, now: T) {
-    sender.send_if_modified(|known| {
-        let changed = *known != now;
-        *known = now;
-        changed
-    });
 }
 
 impl Ownership for Clustered {

@@ -10,7 +10,7 @@ use espalier_media::hls::Resource;
 use espalier_signer::ListedFiles;
 use tokio::time::Instant;
 
-use super::StreamUrl;
+use crate::channels::StreamUrl;
 
 /// How long a name belongs to a stream after its playlists have dropped it.
 const KEPT: Duration = Duration::from_secs(300);

@@ -10,7 +10,7 @@ use espalier_signer::OriginClient;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::files::Files;
-use super::{Stream, StreamUrl};
+use crate::channels::{Stream, StreamUrl};
 use crate::lock;
 
 const LEAST_PAUSE: Duration = Duration::from_millis(250);

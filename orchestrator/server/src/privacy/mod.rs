@@ -9,8 +9,6 @@
 mod files;
 mod listings;
 mod marks;
-mod stream_url;
-mod streams;
 mod tokens;
 mod web_server;
 
@@ -21,11 +19,10 @@ use futures::future::join_all;
 
 use self::files::Files;
 use self::listings::Listings;
-pub(crate) use self::stream_url::StreamUrl;
-pub(crate) use self::streams::{Stream, Streams};
 pub(crate) use self::tokens::{admit, has_pass, own_pass, token_cookie};
 pub(crate) use self::web_server::WebServerCheck;
 use crate::channels::directory::Directory;
+use crate::channels::{Stream, StreamUrl};
 
 /// How many streams are considered on each side of a URL.
 const NEIGHBOURS: usize = 8;

@@ -11,9 +11,10 @@ use http::{HeaderMap, HeaderValue};
 use sha2::{Digest as _, Sha256};
 use url::Url;
 
-use crate::access::{Access, RESUME_GRACE, bearer, secret};
-use crate::api::status::AccessError;
+use crate::access::{Access, bearer};
 use crate::channels::directory::Channel;
+use crate::credentials::{AccessError, RESUME_GRACE};
+use crate::secret;
 
 /// The header with which the node's own requests pass.
 const PASS: &str = "x-espalier-pass";

@@ -18,11 +18,13 @@ use url::Url;
 
 use super::files::split_number;
 use super::marks::Marks;
-use super::{MAX_AGE, NEIGHBOURS, Privacy, Stream, StreamUrl, tokens};
+use super::{MAX_AGE, NEIGHBOURS, Privacy, tokens};
 use crate::access::{Access, ClientAddress};
-use crate::api::status::{AccessError, refusal};
+use crate::channels::{Stream, StreamUrl};
 use crate::config::{StreamPattern, WebServerConfig};
-use crate::gateway::Locator;
+use crate::credentials::AccessError;
+use crate::sessions::Locator;
+use crate::status::refusal;
 
 /// How many of the folders above a file may be a stream's name in a pattern.
 const MAX_DEPTH: usize = 3;

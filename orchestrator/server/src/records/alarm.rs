@@ -9,10 +9,11 @@ use espalier_settings::Experiment;
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::{Records, now};
+use super::Records;
 use crate::access::Access;
 use crate::channels::directory::Channel;
-use crate::channels::registry::ChannelRecord;
+use crate::clock::unix_ms;
+use crate::registry::ChannelRecord;
 
 /// The shortest pause between two looks.
 const PAUSE: Duration = Duration::from_secs(15);
@@ -46,7 +47,7 @@ async fn look(
     experiment: Experiment,
 ) -> Result<(), Status> {
     // The times of rows are rounded down to a second.
-    let span = experiment.start_ms - 1000..now();
+    let span = experiment.start_ms - 1000..unix_ms();
     let all = Selection::of(Some(channel.id.as_str()));
     let result = records
         .answer(all, |it| Box::pin(it.report(span.clone(), vec!["experiment".to_owned()])))
@@ -57,7 +58,7 @@ async fn look(
     };
     let turn_off = move |record: &mut ChannelRecord| {
         if let Some(running) = record.experiment.as_mut().filter(|it| **it == experiment) {
-            (running.end_ms, running.trees_off) = (Some(now()), true);
+            (running.end_ms, running.trees_off) = (Some(unix_ms()), true);
         }
         Ok(())
     };

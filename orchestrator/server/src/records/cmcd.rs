@@ -7,7 +7,8 @@ use espalier_proto::cluster::v1::AddCmcdRequest;
 use espalier_records::cmcd::{CmcdError, parse};
 use espalier_records::{Note, Viewer};
 
-use super::{Records, now};
+use super::Records;
+use crate::clock::unix_ms;
 use crate::lock;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
@@ -15,7 +16,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 impl Records {
     /// Handles the body of a request. This node takes the events if the other one does not.
     pub(crate) async fn add_cmcd(&self, body: String, viewer: Viewer) -> Result<(), CmcdError> {
-        let refused = |_: &CmcdError| self.recorder.note(&viewer, Note::CmcdRefused, 1, now());
+        let refused = |_: &CmcdError| self.recorder.note(&viewer, Note::CmcdRefused, 1, unix_ms());
         let events = parse(&body).inspect_err(refused)?;
         let ownership = self.directory.ownership();
         let follower = events
@@ -34,6 +35,6 @@ impl Records {
                 return Ok(());
             }
         }
-        lock(&self.cmcd).add(&events, &viewer, &self.recorder, now()).inspect_err(refused)
+        lock(&self.cmcd).add(&events, &viewer, &self.recorder, unix_ms()).inspect_err(refused)
     }
 }

@@ -11,7 +11,8 @@ use espalier_records::{Store, StoreError, Target};
 use espalier_settings::times::{HOUR, MINUTE};
 use futures::future::OptionFuture;
 
-use super::{Records, now};
+use super::Records;
+use crate::clock::unix_ms;
 use crate::config::RecordsConfig;
 use crate::error_chain;
 
@@ -31,7 +32,7 @@ pub(crate) async fn expire_records(
     let mut last = None;
     loop {
         let wanted = || retention(&config, of_cluster(&cluster));
-        let due = wanted().map(|retention| (retention, (now() - MINUTE) / HOUR));
+        let due = wanted().map(|retention| (retention, (unix_ms() - MINUTE) / HOUR));
         // A node that was down may not know all voting nodes yet.
         if let Some((retention, _)) = due.filter(|_| due != last)
             && cluster.current_meta().await.is_ok()
@@ -60,8 +61,11 @@ async fn delete_older(
     }
     let retention = i64::try_from(retention.as_millis()).unwrap_or(i64::MAX);
     // Rows expire even if their totals cannot be written, as on a full disk.
-    let summed = OptionFuture::from(records.map(|it| it.recorder.add_totals(now()))).await;
-    Store::open(target)?.delete_before(now() - retention, now()).await.and(summed.unwrap_or(Ok(())))
+    let summed = OptionFuture::from(records.map(|it| it.recorder.add_totals(unix_ms()))).await;
+    Store::open(target)?
+        .delete_before(unix_ms() - retention, unix_ms())
+        .await
+        .and(summed.unwrap_or(Ok(())))
 }
 
 /// Returns the retention of the cluster in milliseconds, or this node's while that is unknown.

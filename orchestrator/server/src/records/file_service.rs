@@ -10,9 +10,10 @@ use espalier_proto::cluster::v1::record_file_service_server::{
 use espalier_records::{FileName, StoreError, Table, Viewer, Wanted, cmcd};
 use tonic::{Request, Response, Status};
 
+use super::Records;
+use super::error::ReportError;
 use super::files::MAX_FILE;
-use super::{Records, now};
-use crate::api::status::ReportError;
+use crate::clock::unix_ms;
 use crate::lock;
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -86,8 +87,9 @@ impl RecordFileService for FileService {
         let mut viewer: Viewer = serde_json::from_str(&sent.viewer)
             .map_err(|it| Status::invalid_argument(it.to_string()))?;
         viewer.profile.device = sent.device;
-        let added = cmcd::parse(&sent.events)
-            .and_then(|events| lock(&records.cmcd).add(&events, &viewer, &records.recorder, now()));
+        let added = cmcd::parse(&sent.events).and_then(|events| {
+            lock(&records.cmcd).add(&events, &viewer, &records.recorder, unix_ms())
+        });
         added.map_err(|it| Status::failed_precondition(it.to_string()))?;
         Ok(Response::new(nodes::AddCmcdResponse {}))
     }

@@ -15,8 +15,9 @@ use espalier_records::{Archive, FileName, Listing, Reports, Selection, StoreErro
 use futures::future::{BoxFuture, join_all};
 use tonic::Code;
 
-use super::{Records, expiry, now};
-use crate::api::status::ReportError;
+use super::error::ReportError;
+use super::{Records, expiry};
+use crate::clock::unix_ms;
 use crate::lock;
 
 /// How long a report waits for the list of another node.
@@ -51,7 +52,7 @@ impl Records {
         };
         let accounts = self.directory.registry().accounts();
         let ask = || {
-            let mut reports = Reports::new(&archive, selection.clone(), now());
+            let mut reports = Reports::new(&archive, selection.clone(), unix_ms());
             let older = accounts.stored.customers.iter().filter(|it| it.created_ms.is_none());
             reports.prefixes = older.map(|it| (it.prefix.clone(), it.name.clone())).collect();
             (reports.terms, reports.retention) = (self.terms(), expiry::known_ms(&self.cluster));

@@ -11,7 +11,8 @@ use espalier_proto::cluster::v1::KeepRecordFileRequest;
 use espalier_records::{Archive as _, Table, Wanted};
 use espalier_settings::times::DAY;
 
-use super::{Records, now};
+use super::Records;
+use crate::clock::unix_ms;
 
 /// How long the copying may take while the node runs, and at its end.
 const WITHIN: [Duration; 2] = [Duration::from_secs(600), Duration::from_secs(10)];
@@ -42,7 +43,7 @@ impl Records {
     async fn copy_to(&self, voter: NodeId, is_last: bool) -> Option<usize> {
         let tables = Table::ALL.into_iter().filter(|it| is_last || *it != Table::Terms).collect();
         let (wanted, store) =
-            (Wanted { tables, channel: None, span: 0..now() + DAY }, self.recorder.store());
+            (Wanted { tables, channel: None, span: 0..unix_ms() + DAY }, self.recorder.store());
         let known = BTreeSet::from_iter(self.list_at(voter, &wanted, "").await?.names);
         let mut names = store.find(wanted).await.ok()?.names;
         names.retain(|it| (is_last || it.is_final()) && !known.contains(&it.to_string()));

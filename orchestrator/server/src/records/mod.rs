@@ -3,11 +3,14 @@
 
 mod alarm;
 mod cmcd;
+mod error;
 mod expiry;
 mod file_service;
 mod files;
 mod handover;
+mod measurement_service;
 mod peer_record;
+mod report_service;
 
 use core::time::Duration;
 use std::sync::atomic::Ordering;
@@ -20,15 +23,17 @@ use espalier_settings::Prices;
 use espalier_settings::times::{HOUR, MINUTE};
 use espalier_signer::{SignerHandle, is_same_origin};
 
+use crate::clock::unix_ms;
+
 pub(crate) use self::alarm::watch_experiments;
 pub(crate) use self::expiry::expire_records;
 pub(crate) use self::file_service::FileService;
+pub(crate) use self::measurement_service::MeasurementApi;
 pub(crate) use self::peer_record::PeerRecord;
-use crate::access::secret;
+pub(crate) use self::report_service::ReportApi;
 use crate::channels::directory::Directory;
 use crate::config::geo::GeoDatabase;
-use crate::node::metrics;
-use crate::{NodeConfig, error_chain, lock};
+use crate::{NodeConfig, error_chain, lock, metrics, secret};
 
 /// The interval at which rows are written, in milliseconds.
 const FLUSH: i64 = 15_000;
@@ -61,11 +66,6 @@ pub(crate) fn bounds(signer: &SignerHandle) -> Bounds {
     let declared = signer.master().into_iter().flat_map(|it| it.tracks).map(|it| it.bandwidth_bps);
     let measured = signer.status().tracks.into_iter().map(|it| it.rate_bps);
     Bounds::new(declared.max().unwrap_or(0), measured.max().unwrap_or(0))
-}
-
-/// Returns the cluster's time in milliseconds since the Unix epoch.
-pub(crate) fn now() -> i64 {
-    i64::try_from(crate::access::now_ms()).unwrap_or(i64::MAX)
 }
 
 impl Records {
@@ -109,7 +109,7 @@ impl Records {
 
     async fn keep_writing(&self) {
         loop {
-            lock(&self.cmcd).expire(&self.recorder, now(), false);
+            lock(&self.cmcd).expire(&self.recorder, unix_ms(), false);
             self.write().await;
             sleep_until_next(FLUSH, FLUSH_AFTER).await;
         }
@@ -121,7 +121,7 @@ impl Records {
             let nodes: Vec<_> =
                 self.cluster.meta().read(|_, state| state.nodes().keys().map(|it| it.0).collect());
             let has_left = |node| !nodes.contains(&node);
-            if let Err(error) = self.recorder.tidy_for(now(), has_left).await {
+            if let Err(error) = self.recorder.tidy_for(unix_ms(), has_left).await {
                 tracing::warn!(error = error_chain(&error), "old records cannot be merged");
             }
             self.hand_over(false).await;
@@ -146,10 +146,10 @@ impl Records {
             {
                 let owner = accounts.owner_id(channel.id.as_str());
                 let signer = Viewer { channel: channel.id.to_string(), owner, ..Viewer::default() };
-                self.recorder.note(&signer, Note::SignerBytes, bytes, now());
+                self.recorder.note(&signer, Note::SignerBytes, bytes, unix_ms());
             }
         }
-        let error = self.recorder.flush(now()).await.err().map(|it| error_chain(&it));
+        let error = self.recorder.flush(unix_ms()).await.err().map(|it| error_chain(&it));
         metrics::records_failing(error.is_some());
         if error.is_some() == self.cluster.status().records_problem.is_empty() {
             match &error {
@@ -172,7 +172,7 @@ impl Records {
 
     /// Writes what is left when the node stops.
     pub(crate) async fn close(&self) {
-        lock(&self.cmcd).expire(&self.recorder, now(), true);
+        lock(&self.cmcd).expire(&self.recorder, unix_ms(), true);
         if !self.flush().await {
             tracing::warn!(
                 "the last records could not be written; those in `records-unsent` follow at the next start"
@@ -188,7 +188,7 @@ impl Records {
         } else {
             self.terms()
         };
-        self.recorder.terms(terms, now());
+        self.recorder.terms(terms, unix_ms());
     }
 
     fn terms(&self) -> Vec<Term> {
@@ -219,6 +219,6 @@ impl Records {
 
 /// Waits until the clock is next at `offset` after a multiple of `interval`.
 async fn sleep_until_next(interval: i64, offset: i64) {
-    let left = interval - (now() - offset).rem_euclid(interval);
+    let left = interval - (unix_ms() - offset).rem_euclid(interval);
     tokio::time::sleep(Duration::from_millis(left.unsigned_abs())).await;
 }

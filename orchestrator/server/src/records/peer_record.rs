@@ -146,7 +146,7 @@ impl PeerRecord {
         measured.last = last;
         self.viewer.bounds = Some(super::bounds(&self.signer));
         if !self.recorder.measured(&self.viewer, measured, *heard, None) {
-            crate::node::metrics::measurement_dropped();
+            crate::metrics::measurement_dropped();
         }
         (measured.before, *written) = (measured.after, *heard);
     }

@@ -20,11 +20,12 @@ use http::{HeaderMap, StatusCode};
 use tonic::Status;
 
 use super::{ROOM_SHIFT, Run, SELF_TEST};
-use crate::access::{Access, secret, time};
+use crate::access::Access;
 use crate::channels::directory::{Channel, Directory};
-use crate::channels::registry::ChannelRecord;
-use crate::gateway::{UNKNOWN_SITE, needs_local_address};
-use crate::records::now;
+use crate::clock::{time, unix_ms};
+use crate::registry::ChannelRecord;
+use crate::secret;
+use crate::sessions::{UNKNOWN_SITE, needs_local_address};
 
 /// How long a device's token outlasts its run.
 const TOKEN_MARGIN: Duration = Duration::from_secs(60);
@@ -80,7 +81,7 @@ impl Lobby {
             .device
             .parse()
             .map_err(|_| Status::invalid_argument("device is not 16 hexadecimal digits"))?;
-        let (accounts, now) = (self.access.registry.accounts(), now());
+        let (accounts, now) = (self.access.registry.accounts(), unix_ms());
         let site = accounts.sites_of(&channel.id).and_then(|list| {
             let subnet = list.find(seen?, sent.local_ipv4.into());
             if sent.local_ipv4 == 0 && needs_local_address(list, seen?.to_canonical(), subnet) {
@@ -136,7 +137,7 @@ impl Lobby {
             ..Observation::default()
         };
         channel.attendance().add(peer, measured);
-        let lifetime = Duration::from_millis(run.end_ms.abs_diff(now())) + TOKEN_MARGIN;
+        let lifetime = Duration::from_millis(run.end_ms.abs_diff(unix_ms())) + TOKEN_MARGIN;
         let claims = Claims::new(channel.id.as_str(), time(), lifetime);
         Some(v1::RehearsalSession {
             peer: PeerId(peer).to_string(),
@@ -164,7 +165,7 @@ impl Lobby {
         let record = channel.record.borrow();
         // The first segments of a run can have the bitrate of the previous one.
         let max_bps = if record.is_self_test() { record.generated_bps()? } else { MAX_BPS };
-        Segment::named(file, max_bps).filter(|_| record.is_rehearsing(now()))
+        Segment::named(file, max_bps).filter(|_| record.is_rehearsing(unix_ms()))
     }
 }
 

@@ -9,6 +9,7 @@ mod attendance;
 mod findings;
 mod lobby;
 mod network;
+mod service;
 #[cfg(test)]
 mod tests;
 
@@ -28,12 +29,14 @@ use espalier_signer::generated;
 use prost::Message as _;
 use tonic::Status;
 
+use crate::clock::unix_ms;
+
 pub(crate) use self::attendance::Attendance;
 pub(crate) use self::lobby::Lobby;
 use self::network::Network;
+pub(crate) use self::service::RehearsalApi;
 use crate::channels::directory::{Channel, Directory};
-use crate::channels::registry::ChannelRecord;
-use crate::records::now;
+use crate::registry::ChannelRecord;
 
 /// The id of the self-test's channel.
 pub(crate) const SELF_TEST: &str = "self-test";
@@ -73,7 +76,7 @@ impl ChannelRecord {
             let site = Locality::FIRST_NAMED_SITE | (opened.peer.0 >> ROOM_SHIFT) as u32;
             opened.profile.locality = Locality { site, lan: site.into(), ..Locality::default() };
             opened.is_guest = false;
-        } else if self.is_rehearsal() && !self.is_rehearsing(now()) {
+        } else if self.is_rehearsal() && !self.is_rehearsing(unix_ms()) {
             return Err(Status::unavailable("the rehearsal is not running"));
         }
         Ok(())
@@ -118,7 +121,7 @@ pub(crate) fn observe(
     if !channel.record.borrow().is_rehearsal() {
         return true;
     }
-    let (mut new, now) = (Observation::default(), now());
+    let (mut new, now) = (Observation::default(), unix_ms());
     if let &Kind::Report(v1::Report {
         bytes_from_cdn,
         bytes_from_peers,
@@ -154,7 +157,7 @@ pub(crate) async fn collect(directory: Arc<Directory>) {
             if !channel.record.borrow().is_rehearsal() {
                 continue;
             }
-            channel.attendance().expire(now());
+            channel.attendance().expire(unix_ms());
             if channel.actor().is_ok() {
                 finish(&directory, &channel).await;
             } else {
@@ -175,7 +178,7 @@ async fn send(channel: &Channel) -> Option<()> {
 }
 
 async fn finish(directory: &Arc<Directory>, channel: &Channel) -> Option<()> {
-    let is_due = |it: &&Run| it.result.is_none() && now() >= it.end_ms + COLLECTING_MS;
+    let is_due = |it: &&Run| it.result.is_none() && unix_ms() >= it.end_ms + COLLECTING_MS;
     let ended = channel.record.borrow().run.as_ref().filter(is_due)?.clone();
     let result = STANDARD.encode(channel.evaluate().await?.encode_to_vec());
     let store = move |record: &mut ChannelRecord| {

@@ -19,8 +19,10 @@ use serde_json::{Value, json};
 use tonic::Status;
 
 use super::{WebsiteHost, blocking, json, no_website, poster_path, recordings};
-use crate::access::{Caller, ClientAddress, Scope, time};
+use crate::access::{Caller, ClientAddress};
 use crate::channels::directory::{Channel, User};
+use crate::clock::time;
+use crate::credentials::Scope;
 
 /// How long a download link works. The dashboard renews it all the time.
 const DOWNLOAD_TTL: Duration = Duration::from_secs(600);

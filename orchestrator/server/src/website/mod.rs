@@ -1,6 +1,5 @@
 //! What the player page asks of a node, and the website that `espalier setup` has described.
 
-mod headcount;
 mod html;
 mod management;
 mod passwords;
@@ -21,17 +20,17 @@ use serde_json::Value;
 use tonic::Status;
 use url::Url;
 
-pub(crate) use self::headcount::Headcount;
 use self::passwords::Guesses;
 use self::uplink::Uplink;
 use crate::access::Access;
-use crate::api::status::refusal;
 use crate::api::{ChannelApi, Opaque};
+use crate::channels::StreamUrl;
 use crate::channels::coordinator::is_origin_full;
 use crate::channels::directory::{Channel, Directory};
 use crate::config::{NodeConfig, StreamPattern};
 use crate::lock;
-use crate::privacy::{Privacy, StreamUrl};
+use crate::privacy::Privacy;
+use crate::status::refusal;
 
 /// How often to look for changes that `espalier setup` has made.
 const RELOAD_INTERVAL: Duration = Duration::from_millis(500);

@@ -17,8 +17,9 @@ use tokio::time::Instant;
 use tonic::{Request, Status};
 
 use super::{WebsiteHost, blocking};
-use crate::access::{ClientAddress, time};
-use crate::channels::registry::{MAX_TTL, password_token_id};
+use crate::access::ClientAddress;
+use crate::clock::time;
+use crate::registry::{MAX_TTL, password_token_id};
 
 /// How many wrong guesses a network has in each period.
 const MAX_WRONG: u32 = 10;

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tonic::Status;
 
 use super::{WebsiteHost, blocking};
-use crate::access::time;
+use crate::clock::time;
 use crate::lock;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -26,10 +26,12 @@ use tokio_util::codec::{BytesCodec, FramedRead};
 use tonic::Status;
 
 use super::{WebsiteHost, blocking};
-use crate::access::time;
-use crate::api::status::{AccessError, refusal};
+use crate::channels::StreamUrl;
+use crate::clock::time;
+use crate::credentials::AccessError;
 use crate::lock;
-use crate::privacy::{StreamUrl, admit, has_pass};
+use crate::privacy::{admit, has_pass};
+use crate::status::refusal;
 
 const PLAYLIST: &str = "application/vnd.apple.mpegurl";
 const READ_BYTES: usize = 64 * 1024;

@@ -19,13 +19,11 @@ use tokio_util::task::TaskTracker;
 use super::LocalShard;
 use super::cells::{Cells, LocalCell};
 use super::demand::{Demand, DemandGuard, User};
-use crate::api::status::ChannelError;
-use crate::channels::registry::{CellStates, ChannelRecord, Registry};
-use crate::channels::{coordinator, signing};
-use crate::events::Observer;
+use crate::channels::{ChannelError, Observer, coordinator, signing};
 use crate::owner::CellParent;
 use crate::owner::cell::{CellHandle, HandleError};
 use crate::owner::ownership::Ownership;
+use crate::registry::{CellStates, ChannelRecord, Registry};
 
 /// How long to wait for a channel's tasks to end.
 const END_TIMEOUT: Duration = Duration::from_secs(2);
@@ -41,7 +39,7 @@ pub(crate) struct Channel {
     pub(crate) signer_bytes: Arc<std::sync::atomic::AtomicU64>,
     /// The guests whose measurements at this node count in the experiment.
     pub(crate) guest_seats: std::sync::Mutex<espalier_records::GuestSeats>,
-    pub(crate) headcount: std::sync::Mutex<crate::website::Headcount>,
+    pub(crate) headcount: std::sync::Mutex<crate::channels::Headcount>,
     pub(crate) attendance: std::sync::Mutex<crate::rehearsal::Attendance>,
     /// Counts the users of the signer's statements.
     pub(crate) demand: Demand,

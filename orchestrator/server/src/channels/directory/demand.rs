@@ -13,8 +13,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::transport::Channel as Transport;
 
-use crate::channels::registry::{CellStates, Registry};
 use crate::owner::ownership::Ownership;
+use crate::registry::{CellStates, Registry};
 
 /// How long a channel's origin is still read after the last user has gone.
 const LINGER: Duration = Duration::from_secs(60);

@@ -15,9 +15,9 @@ use tokio_util::task::TaskTracker;
 use super::cells::Cells;
 use super::demand::{Demand, SourceSelector, User};
 use super::{Channel, Directory, LocalShard};
-use crate::channels::registry::{Changed, ChannelRecord, RecordError, RegistryError};
 use crate::channels::signing::{self, SigningError};
-use crate::owner::ownership;
+use crate::registry::{Changed, ChannelRecord, RecordError, RegistryError};
+use crate::set_if_changed;
 
 /// The shortest time between two comparisons that follow applied entries.
 pub(super) const INTERVAL: Duration = Duration::from_millis(20);
@@ -217,7 +217,7 @@ impl Directory {
         self.streams.send_if_modified(|streams| streams.set(&record.id, Some(&record)));
         let running = self.read().get(&record.id).cloned();
         if let Some(channel) = running {
-            ownership::set(&channel.origin, record.origin());
+            set_if_changed(&channel.origin, record.origin());
             channel.record.send_replace(record);
             return Ok(());
         }
@@ -312,5 +312,5 @@ impl Directory {
 /// Returns whether the channel was created within the last minute.
 fn is_new(record: &ChannelRecord) -> bool {
     let made = u64::try_from(record.create_time_ms / 1_000).unwrap_or(0);
-    crate::access::now().saturating_sub(made) < 60
+    crate::clock::now().saturating_sub(made) < 60
 }

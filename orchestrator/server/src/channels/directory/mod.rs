@@ -34,21 +34,21 @@ use tokio::sync::{Mutex, MutexGuard, RwLockReadGuard, watch};
 pub(crate) use self::cells::LocalCell;
 pub(crate) use self::channel::Channel;
 pub(crate) use self::demand::{Demand, DemandGuard, User};
-use crate::access::{Grant, now_ms, secret};
-use crate::api::policies::check_policy;
-use crate::api::status::ChannelError;
-pub(crate) use crate::channels::registry::Refused;
-use crate::channels::registry::{
-    ChannelRecord, HeaderRecord, Refusals, Registry, RegistryError, SigningRecord, public_etag,
-};
-use crate::channels::signing;
+use crate::channels::{ChannelError, check_policy};
+use crate::channels::{Streams, signing};
+use crate::clock::now_ms;
 use crate::config::Limits;
+use crate::credentials::Grant;
 use crate::events::Event;
 use crate::gateway::{ShardGateway, SignalForwarder};
 use crate::owner::ShardOwner;
 use crate::owner::cell::Arbiters;
 use crate::owner::ownership::Ownership;
-use crate::privacy::Streams;
+pub(crate) use crate::registry::Refused;
+use crate::registry::{
+    ChannelRecord, HeaderRecord, Refusals, Registry, RegistryError, SigningRecord, public_etag,
+};
+use crate::secret;
 
 /// The most channels that are changed at the same time.
 const CHANGED_AT_ONCE: usize = 256;

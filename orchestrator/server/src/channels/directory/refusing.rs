@@ -11,9 +11,9 @@ use espalier_orchestrator_core::{ChannelId, PeerId};
 use espalier_token::Claims;
 
 use super::{Channel, Directory, Refused};
-use crate::access::is_guest_id;
-use crate::api::status::{AccessError, ChannelError};
-use crate::channels::registry::{ChannelRecord, MAX_REFUSED};
+use crate::channels::ChannelError;
+use crate::credentials::{AccessError, is_guest_id};
+use crate::registry::{ChannelRecord, MAX_REFUSED};
 
 /// How often a removal looks for the record of a viewer.
 const RECORD_INTERVAL: Duration = Duration::from_millis(20);

@@ -6,10 +6,9 @@ use std::sync::Arc;
 use espalier_orchestrator_core::{ChannelId, NodeId, Policy, ShardId};
 
 use super::Directory;
-use crate::api::policies::check_policy;
-use crate::api::status::ChannelError;
-use crate::channels::registry::{BackupChannel, RegistryError};
+use crate::channels::{ChannelError, check_policy};
 use crate::owner::cell::HandleError;
+use crate::registry::{BackupChannel, RegistryError};
 
 /// The result of restoring channels at one node.
 #[derive(Default)]

@@ -7,10 +7,10 @@ use espalier_orchestrator_core::{ChannelId, PolicyDraft};
 use openraft::async_runtime::WatchReceiver as _;
 
 use super::support::{TestNode, open, origin, until, within};
-use crate::access::Grant;
 use crate::channels::directory::NewChannel;
-use crate::channels::registry::ChannelRecord;
+use crate::credentials::Grant;
 use crate::events::Event;
+use crate::registry::ChannelRecord;
 
 #[tokio::test]
 async fn a_cancelled_call_leaves_no_incomplete_channel() {

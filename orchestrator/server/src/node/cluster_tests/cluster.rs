@@ -17,10 +17,10 @@ use tonic::transport::Channel;
 use tonic::transport::server::TcpIncoming;
 
 use super::support::{FakePeer, TestNode};
-use crate::channels::registry::RegistryError;
 use crate::node::TestOwnership;
 use crate::owner::cell::Log;
 use crate::owner::ownership::Ownership;
+use crate::registry::RegistryError;
 use crate::{Node, NodeConfig};
 
 /// The shard of the channel `news`.

@@ -102,7 +102,7 @@ fn make_dir(path: &Path) -> Result<(), StoreError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::access::TokenHash;
+    use crate::config::TokenHash;
 
     #[test]
     fn a_data_directory_keeps_its_key_and_token_and_is_locked() {

@@ -26,8 +26,8 @@ use tokio::net::UdpSocket;
 use tokio_util::sync::CancellationToken;
 
 use self::answer::{MAX_BYTES, answer, is_for_other_port};
-use crate::access::forget_inactive;
 use crate::config::StunConfig;
+use crate::rates::forget_inactive;
 
 /// The largest number of answers per second to one IPv4 address or one IPv6 /64 network. A peer
 /// asks each port up to three times, and many peers may share an address.

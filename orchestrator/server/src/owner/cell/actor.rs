@@ -25,9 +25,9 @@ use tokio::sync::{oneshot, watch};
 use super::arbiters::Arbiters;
 use super::log::Log;
 use super::view::{AudienceHistory, CheckReport, Trees};
-use crate::channels::registry::RegistryError;
-use crate::node::metrics;
+use crate::metrics;
 use crate::owner::gateway_streams::GatewaySenders;
+use crate::registry::RegistryError;
 
 /// The shortest time between two published summaries, and the time for each peer of the cell if that
 /// is longer. Making a summary examines every peer.

@@ -8,7 +8,7 @@ use espalier_orchestrator_core::state::{ShardOp, StoredCell};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
-use crate::channels::registry::{Registry, RegistryError};
+use crate::registry::{Registry, RegistryError};
 
 /// The log of one shard, as the actors of its cells use it.
 ///

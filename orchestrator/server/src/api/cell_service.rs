@@ -1,0 +1,37 @@
+//! The service with which the owners of a channel's cells exchange their figures.
+
+use std::sync::Arc;
+
+use espalier_proto::cluster::v1 as wire;
+use espalier_proto::cluster::v1::cell_service_server::CellService;
+use tonic::{Request, Response, Status};
+
+use crate::channels::coordinator::answer_exchange;
+use crate::channels::directory::Directory;
+use crate::clock::unix_ms;
+
+/// Implements the gRPC service `espalier.cluster.v1.CellService`.
+pub(crate) struct CellApi {
+    pub(crate) directory: Arc<Directory>,
+}
+
+#[tonic::async_trait]
+impl CellService for CellApi {
+    async fn observe(
+        &self,
+        request: Request<wire::ObserveRequest>,
+    ) -> Result<Response<wire::ObserveResponse>, Status> {
+        let channel = self.directory.find(&request.get_ref().channel)?;
+        channel.attendance().merge(request.into_inner(), unix_ms());
+        Ok(Response::new(wire::ObserveResponse {}))
+    }
+
+    async fn exchange_figures(
+        &self,
+        request: Request<wire::CellShares>,
+    ) -> Result<Response<wire::CellSummaries>, Status> {
+        let wire::CellShares { channel, shares } = request.into_inner();
+        let channel = self.directory.find(&channel)?;
+        Ok(Response::new(answer_exchange(&channel, shares)))
+    }
+}
